@@ -36,8 +36,8 @@ const SUITES = [
   // This suite starts its own Docker engines, systemd and an OpenTelemetry Collector. It needs root, Go, and Debian's
   // docker.io, debootstrap and systemd-container.
   { name: "deployed", command: test("test/long/deployed") },
-  // This suite checks the cost of known traffic. It needs root, nftables and the CNI plug-ins.
-  { name: "bills", command: long("bills") },
+  // This suite checks the cost of known traffic. It needs root, nftables, Docker, micromamba and the CNI plug-ins.
+  { name: "bills", command: long("bills", "cloud-bills", "dual-stack-bills") },
   { name: "journey", command: long("journey") },
   // These suites follow the page of the Nomad job, and need root and micromamba. Both write to packages/.
   { name: "job", command: long("nomad-job") },

@@ -194,15 +194,26 @@ export const CORE_SETTINGS = [
   beaconSetting(
     "beacon-price",
     "text",
-    "Price of this node's network traffic, in US dollars per GB (10^9 bytes). If you set no price, the " +
-      "default appears only in JSON and in piped output.",
+    "Price of this node's network traffic, in US dollars per GB (10^9 bytes), or as 0.02/GiB or 90/TB. " +
+      "If you set no price, the default appears only in JSON and in piped output.",
     { default: "0.01" },
   ),
   beaconSetting(
     "beacon-price-to",
     "text",
-    "Traffic prices by destination, such as same-zone=0,other-zone=0.01,other-datacenter=0.02,internet=0.09. " +
-      "Traffic to any other destination has the price of --beacon-price.",
+    "Traffic prices by destination or address range, such as same-zone=0,other-zone=0.01,internet=0.09," +
+      "10.8.0.0/16=0.02. Traffic to any other destination has the price of --beacon-price.",
+  ),
+  beaconSetting(
+    "beacon-price-from",
+    "text",
+    "Prices of incoming traffic by its source, such as internet=0 or all=0. Other incoming traffic costs the " +
+      "same as outgoing traffic.",
+  ),
+  beaconSetting(
+    "beacon-ranges",
+    "text",
+    "Names of address ranges for traffic prices, such as db=10.8.0.0/24,db=10.8.1.0/24,other-datacenter=10.9.0.0/16.",
   ),
   beaconSetting(
     "beacon-price-schedule",
@@ -424,6 +435,8 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     probeOpenRate: parseWholeNumber(get("probe-open-rate")),
     beaconPrice: text("beacon-price"),
     beaconPriceTo: text("beacon-price-to"),
+    beaconPriceFrom: text("beacon-price-from"),
+    beaconRanges: text("beacon-ranges"),
     /** A price comes from a schedule or a script, so this setting and `beaconPriceScript` are never both set. */
     beaconPriceSchedule: text("beacon-price-schedule"),
     beaconPriceScript: text("beacon-price-script"),

@@ -4,7 +4,6 @@
  */
 import { createHash } from "node:crypto";
 import type { Logger } from "pino";
-import type { Prices } from "../beacon/records/prices.js";
 import { NAME_RULE } from "../beacon/records/record.js";
 import type { Runtime } from "../runtime/runtime.js";
 import { type ProbeSecretFile, readProbeSecretFile, readOperatorKeys } from "../runtime/key-files.js";
@@ -12,11 +11,12 @@ import { SettingsError, type CoreSettings } from "../runtime/settings.js";
 import type { Agents } from "./self/agents.js";
 import { capabilityNameError } from "./measure/capabilities.js";
 import type { PriceSource } from "./measure/price.js";
-import { createPriceSource, parseDestinationPrices } from "./measure/price-source.js";
+import { createPriceSource } from "./measure/price-source.js";
+import { parseTariff, type Tariff } from "./measure/tariff.js";
 import { checkAllowList, checkNamedFiles } from "./named-files.js";
 import type { Self } from "./self/self.js";
 
-export interface KeysAndPrices {
+export interface KeysAndPrices extends Tariff {
   /** These public keys may sign an allow-list. */
   operatorKeys: ReadonlySet<string>;
   /**
@@ -25,8 +25,6 @@ export interface KeysAndPrices {
    */
   probeKey: Uint8Array | undefined;
   price: PriceSource;
-  /** These prices apply to traffic to particular destinations (--beacon-price-to). */
-  prices: Prices;
 }
 
 /** core.ts gives this context to every part of the sidecar. */
@@ -60,7 +58,7 @@ export function readKeysAndPrices(
   return {
     operatorKeys,
     probeKey: readProbeKey(settings.probeKeyFile, logger),
-    prices: parseDestinationPrices(settings.beaconPriceTo),
+    ...parseTariff(settings),
     price: createPriceSource(settings, {
       clock,
       logger,

@@ -357,7 +357,7 @@ class Sidecar extends ManagedService {
   }
 }
 
-function libfaketime(): string {
+export function libfaketime(): string {
   const found = ["x86_64-linux-gnu", "aarch64-linux-gnu"]
     .map((triple) => `/usr/lib/${triple}/faketime/libfaketimeMT.so.1`)
     .find((path) => existsSync(path));

@@ -100,6 +100,7 @@ test(
             "latency_ms",
             "packet_loss",
             "price_per_gb",
+            "price_set",
             "queue_depth",
             "state",
           ].map((name) => `unique.ibrl.${name}`),

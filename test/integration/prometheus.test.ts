@@ -132,8 +132,9 @@ test("dashboard and alerts: every query is valid, and the dashboard's queries re
     async () => {
       for (const expr of panels.flatMap(({ targets }) => targets.map((target) => target.expr))) {
         const values = (await query(expr)).length;
-        // A healthy cluster has no findings. The alert cases cover that panel.
-        if (!expr.includes("hypercore_ibrl_finding")) expect({ expr, values }).not.toEqual({ expr, values: 0 });
+        // A healthy cluster has no findings. The alert cases cover that panel. These sidecars count no traffic.
+        if (!/hypercore_ibrl_(finding|traffic_cost)/.test(expr))
+          expect({ expr, values }).not.toEqual({ expr, values: 0 });
       }
     },
     { timeoutMs: 60_000 },

@@ -357,7 +357,7 @@ export function decodeNodeAllocations(value: unknown, skip: SkipHandler) {
  */
 export function decodeNodeAllocation(entry: JsonObject) {
   const job = asObject(entry["Job"], "Job");
-  const own = optionalObject(entry, "NetworkStatus")["Address"];
+  const { Address: own, AddressIPv6: own6 } = optionalObject(entry, "NetworkStatus");
   const given = decodeJobAllocation({ ...entry, JobVersion: job["Version"] });
   if (sanitizeText(given.id) !== given.id) throw new ShapeError("ID is not an allocation ID");
   const drivers = readObjects(findTaskGroup(job, given.taskGroup), "Tasks").map((task) =>
@@ -379,7 +379,28 @@ export function decodeNodeAllocation(entry: JsonObject) {
     endpoints: decodePorts(entry).map(({ address, port }) => ({ address, port })),
     /** The allocation has an address of its own only in bridge mode, once its network is set up. */
     ...(typeof own === "string" && own !== "" && { ownAddress: own }),
+    /** Nomad 1.9 and newer report the second address of a dual-stack network. */
+    ...(typeof own6 === "string" && own6 !== "" && { ownAddress6: own6 }),
   };
+}
+
+/** Decodes what only the traffic meter needs from an allocation's job. */
+export function decodeJobNetwork(job: JsonObject, taskGroup: string) {
+  const group = findTaskGroup(job, taskGroup);
+  return {
+    /** The job is a run of this periodic or parameterized job. */
+    parentJob: sanitizeText(textOrEmpty(job["ParentID"])) || undefined,
+    /** The mode is `host`, `bridge`, `none` or `cni/NAME`. */
+    mode: textOrEmpty(readObjects(group, "Networks")[0]?.["Mode"]) || "host",
+    tasks: readObjects(group, "Tasks").map((task) => ({
+      driver: textOrEmpty(task["Driver"]),
+      networkMode: textOrEmpty(optionalObject(task, "Config")["network_mode"]),
+    })),
+  };
+}
+
+function textOrEmpty(value: unknown): string {
+  return typeof value === "string" ? value : "";
 }
 
 /**

@@ -3,6 +3,7 @@
  * the signed bytes for programs and a readable copy for people. A reader derives the copy again from the verified
  * record, and so detects if somebody edited it.
  */
+import { knownPrice } from "./prices.js";
 import { beaconFields } from "./beacon-codec.js";
 import {
   type Purpose,
@@ -150,7 +151,7 @@ export function networkLabels(
 ): { tags: string[]; meta: Record<string, string> } {
   const classes = latencyLimitTags(beacon);
   const meta = Object.fromEntries(classes.map((name) => [`ibrl-${name}`, "true"]));
-  if (beacon.priceMicroUsdPerGb !== undefined && beacon.isDefaultPrice !== true) meta["ibrl-price-set"] = "true";
+  if (knownPrice(beacon) !== undefined) meta["ibrl-price-set"] = "true";
   if (state === undefined) return { tags: classes, meta };
   return { tags: [`network-${state}`, ...classes], meta: { "ibrl-network": state, ...meta } };
 }

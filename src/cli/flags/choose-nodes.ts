@@ -120,14 +120,14 @@ const NUMBER_FIELDS = {
   },
   queue: { read: ({ queueDepth }) => queueDepth, expects: "a count, such as 10", parse: parseDecimal },
   price: {
-    read: ({ pricePerGb }) => pricePerGb,
+    read: ({ setPricePerGb }) => setPricePerGb,
     expects: "US dollars per GB, such as 0.02",
     parse: (text) => parseDecimal(text.replace(/^\$/, "")),
   },
   reputation: {
     read: ({ reputation }) => reputation,
     expects: "a score from 0 to 1, such as 0.8",
-    parse: parseDecimal,
+    parse: (text) => (parseDecimal(text) <= 1 ? Number(text) : Number.NaN),
   },
   bandwidth: { read: ({ bandwidth }) => bandwidth.freeMbit, expects: "free Mbit/s, such as 200", parse: parseDecimal },
   workloads: { read: ({ workloads }) => workloads?.length, expects: "a count, such as 2", parse: parseDecimal },
@@ -259,7 +259,7 @@ function sortValue(view: NodeView, by: SortKey): number | undefined {
   const values = nodeDisplayValues(view);
   const value = NUMBER_FIELDS[by].read(values);
   // A default price sorts after every price that was set, but before the nodes without any values.
-  return by === "price" && value !== undefined ? (values.setPricePerGb ?? Number.MAX_VALUE) : value;
+  return by === "price" && values.pricePerGb !== undefined ? (value ?? Number.MAX_VALUE) : value;
 }
 
 function compareUnknownLast(a: unknown, b: unknown): number {

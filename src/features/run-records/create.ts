@@ -23,6 +23,7 @@ import type { RunRecordSettings } from "./settings.js";
 import { verifyOwnRecord, RUN_LOGS, SeriesDirectory, TRAFFIC_REPORTS } from "./signed-series.js";
 import { AddressBook } from "./traffic/address-book.js";
 import { peerAddresses, type PeerNode } from "./traffic/counters.js";
+import { JobSeries } from "./traffic/job-series.js";
 import { RunRecorder } from "./recorder.js";
 import { RootPublisher } from "./root-publisher.js";
 import { TrafficMeter, trafficHealth } from "./traffic/traffic-meter.js";
@@ -122,7 +123,8 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
     }),
     health: agents.consulHealth.health("usage statements"),
   });
-  const addressBook = new AddressBook({ consul: agents.consul, clock, own: () => self.newest?.state.record });
+  const ranges = core.inputs.addressRanges;
+  const addressBook = new AddressBook({ consul: agents.consul, clock, ranges, own: () => self.newest?.state.record });
   let last: Signed<UsageStatement> | null = null;
   try {
     for (const name of directory.list().slice(-periodsInKv())) {
@@ -137,9 +139,11 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
   } catch (error) {
     logger.error({ err: error }, "could not read the traffic reports on disk");
   }
+  const series = new JobSeries({ metrics, clock });
   const ledger = new TrafficLedger({
     signing: () => self.signing,
-    price: (to) => trafficPrice(self.newest ?? {}, { to }, "out").priceMicroUsdPerGb,
+    price: (end, direction) => trafficPrice(self.newest ?? {}, end, direction),
+    onTraffic: (allocation, traffic) => series.add(allocation, traffic),
     isDefaultPrice: () =>
       self.newest?.beacon.record.isDefaultPrice === true && self.newest.state.record.prices === undefined,
     periodMs: settings.usagePeriodMs,
@@ -167,6 +171,7 @@ function createTrafficMeter(core: Core, settings: RunRecordSettings, metrics: Ru
     sampleIntervalMs: settings.proofIntervalMs,
     reportPeriodMs: settings.usagePeriodMs,
     peers,
+    ranges,
     addressBook,
     ledger,
     publisher,

@@ -3,11 +3,12 @@ import type { Registry } from "prom-client";
 import { metricFactories } from "../../runtime/metric-factories.js";
 
 const VERIFICATION_RESULTS = ["newest", "not-newest", "not-found"] as const;
+const JOB_LABELS = ["namespace", "nomad_job", "destination"];
 
 export type RunRecordMetrics = ReturnType<typeof createRunRecordMetrics>;
 
 export function createRunRecordMetrics(registry: Registry) {
-  const { countBy, gauge, histogram } = metricFactories(registry);
+  const { counter, countBy, gauge, histogram } = metricFactories(registry);
   const proofVerifications = countBy(
     "hypercore_ibrl_proof_verifications_total",
     "Requests to verify the hash of a workload's run record (PROOF_VERIFY), by result. The hash is either " +
@@ -39,6 +40,19 @@ export function createRunRecordMetrics(registry: Registry) {
         "by them (out).",
       "direction",
       ["in", "out"],
+    ),
+    jobBytes: counter(
+      "hypercore_ibrl_traffic_bytes_total",
+      "Network traffic of this node by job and destination. Traffic of no job is under (remainder). Beyond 200 " +
+        "pairs of a job and a destination, jobs are summed under (other).",
+      ...JOB_LABELS,
+      "direction",
+      "price_set",
+    ),
+    jobCost: counter(
+      "hypercore_ibrl_traffic_cost_dollars_total",
+      "Cost of this node's traffic in US dollars. Traffic without a set price adds nothing.",
+      ...JOB_LABELS,
     ),
   };
 }

@@ -184,7 +184,8 @@ function priceForTraffic(
       const each = ends.length > 0 ? ends.map(classify) : [classify({ datacenter: view.datacenter }) ?? destination];
       if (each.includes("same-node")) continue;
       const cheapest = each
-        .map((to = "unknown") => ({ priceMicroUsdPerGb: basePrice, ...trafficPrice(view, { to, range }, direction) }))
+        .map((to = "unknown") => ({ to: range === undefined ? to : ("range" as const), range }))
+        .map((end) => ({ priceMicroUsdPerGb: basePrice, ...trafficPrice(view, end, direction) }))
         .reduce((a, b) => (b.priceMicroUsdPerGb < a.priceMicroUsdPerGb ? b : a));
       amount += share * cheapest.priceMicroUsdPerGb;
       shares[cheapest.isDefaultPrice ? "unset" : "set"] += share;

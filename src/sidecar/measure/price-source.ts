@@ -1,9 +1,8 @@
 /** Creates the price source that the settings select: a script, a schedule or a constant. */
-import { type Destination, DESTINATIONS, type Prices } from "../../beacon/records/prices.js";
 import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
-import { SECRET_VARIABLES, SettingsError, type CoreSettings } from "../../runtime/settings.js";
-import { parsePrice, type PriceSource, parsePriceList } from "./price.js";
+import { SECRET_VARIABLES, type CoreSettings } from "../../runtime/settings.js";
+import { parsePrice, type PriceSource } from "./price.js";
 import { parsePriceSchedule, scheduledPrice } from "./price-schedule.js";
 import { PriceScript, type PriceScriptDeps } from "./price-script.js";
 
@@ -18,12 +17,18 @@ export interface PriceSourceDeps {
 
 /** Creates the source without running the script. Throws SettingsError. */
 export function createPriceSource(
-  settings: Pick<CoreSettings, "defaults" | "beaconPrice" | "beaconPriceSchedule" | "beaconPriceScript">,
+  settings: Pick<
+    CoreSettings,
+    "defaults" | "beaconPrice" | "beaconPriceTo" | "beaconPriceFrom" | "beaconPriceSchedule" | "beaconPriceScript"
+  >,
   deps: PriceSourceDeps,
 ): PriceSource {
   const { beaconPrice, beaconPriceSchedule, beaconPriceScript } = settings;
   const { clock, logger, health, onScriptFailure: onFailure, env } = deps;
   const constant = parsePrice("--beacon-price", beaconPrice);
+  for (const price of [beaconPrice, beaconPriceSchedule, settings.beaconPriceTo, settings.beaconPriceFrom])
+    if (/(^|=)\s*\.\d/.test(price))
+      logger.warn({ price }, "a price begins with a dot: a shell turns $1.20 into .20, so leave out the $");
   if (beaconPriceScript !== "")
     return new PriceScript({ path: beaconPriceScript, env: withoutSecrets(env), clock, health, onFailure });
   if (beaconPriceSchedule === "")
@@ -36,23 +41,6 @@ export function createPriceSource(
   if (missed !== undefined)
     logger.warn({ missed }, "the price schedule leaves out a minute: a range ends before the time of its end");
   return scheduledPrice(schedule, constant, clock);
-}
-
-/** Parses prices by destination, such as `same-zone=0,internet=0.09`. Throws SettingsError. */
-export function parseDestinationPrices(text: string): Prices {
-  const where = "--beacon-price-to";
-  const prices: Partial<Record<Destination, number>> = {};
-  for (const { shown, name, microUsdPerGb } of parsePriceList(where, text)) {
-    const destination = DESTINATIONS.find((known) => known === name);
-    if (destination === undefined)
-      throw new SettingsError(
-        where,
-        `${JSON.stringify(shown)} is not DESTINATION=PRICE. Destinations: ${DESTINATIONS.join(", ")}`,
-      );
-    if (prices[destination] !== undefined) throw new SettingsError(where, `${destination} has two prices`);
-    prices[destination] = microUsdPerGb;
-  }
-  return prices;
 }
 
 function withoutSecrets(env: PriceSourceDeps["env"]): Record<string, string | undefined> {

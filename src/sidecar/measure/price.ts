@@ -1,4 +1,4 @@
-/** Parses prices in dollars per GB (10^9 bytes) into whole micro-dollars. */
+/** Parses prices in dollars per GB (10^9 bytes), GiB, TB or TiB into whole micro-dollars per GB. */
 import { SettingsError, trimAndUnquote } from "../../agents/setting-text.js";
 import type { Reading } from "./reading.js";
 
@@ -13,6 +13,7 @@ export interface PriceSource {
 }
 
 export const MAX_PRICE_MICRO_USD_PER_GB = 1_000_000 * 1_000_000;
+const GB_PER_UNIT: Readonly<Record<string, number>> = { gb: 1, gib: 2 ** 30 / 1e9, tb: 1_000, tib: 2 ** 40 / 1e9 };
 
 /**
  * Parses dollars into micro-dollars. A price that a script printed (`isComputed`) is rounded, while one that an
@@ -21,13 +22,16 @@ export const MAX_PRICE_MICRO_USD_PER_GB = 1_000_000 * 1_000_000;
  */
 export function parsePrice(where: string, text: string, { shown = text, isComputed = false } = {}): number {
   const refuse = (problem: string) => new SettingsError(where, `${JSON.stringify(shown)} ${problem}`);
-  const price = trimAndUnquote(text).replace(/^\$\s*|\s*\/\s*GB$/gi, ""); // Listings print prices as $0.02/GB.
+  const [, price = "", unit = "GB"] = /^(?:\$\s*)?(.*?)(?:\s*\/\s*([GT]i?B))?$/is.exec(trimAndUnquote(text)) ?? [];
+  if (/sh\.\d+$/.test(price)) throw refuse("has no valid price, because the shell has replaced $0. Leave out the $");
   if (/^\d+,\d+$/.test(price)) throw refuse(`has a comma in the price. Write ${price.replace(",", ".")}`);
   if (!/^(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i.test(price) || (!isComputed && /e/i.test(price)))
-    throw refuse("has no valid price. Write dollars per GB in plain digits, such as 0.01");
-  const microUsdPerGb = Math.round(Number(price) * 1e6); // A double has 15 digits, and the largest price needs 13.
+    throw refuse("has no valid price. Write dollars per GB in plain digits, such as 0.01, or 0.02/GiB or 90/TB");
+  // A double has 15 digits, and the largest price needs 13.
+  const microUsdPerGb = Math.round((Number(price) * 1e6) / (GB_PER_UNIT[unit.toLowerCase()] ?? 1));
   if (microUsdPerGb > MAX_PRICE_MICRO_USD_PER_GB) throw refuse("is more than 1000000 dollars per GB");
   if (!isComputed && /\.\d{6}0*[1-9]/.test(price)) throw refuse("has more than six decimals");
+  if (!isComputed && microUsdPerGb === 0 && Number(price) > 0) throw refuse("is less than 0.000001 dollars per GB");
   return microUsdPerGb;
 }
 
@@ -39,6 +43,10 @@ export function parsePriceList(where: string, text: string): { shown: string; na
     .filter((item) => item !== "")
     .map((shown) => {
       const [, name = "", price = ""] = /^([^=]*)=?(.*)$/s.exec(shown) ?? [];
+      const refuse = (advice: string) =>
+        new SettingsError(where, `${JSON.stringify(shown)} has no valid price. ${advice}`);
+      if (!shown.includes("=")) throw refuse("Put = between the name and the price");
+      if (/\S[;\s]+\S+\s*=/.test(price)) throw refuse("Separate the entries with commas");
       return { shown, name: name.trim(), microUsdPerGb: parsePrice(where, price, { shown }) };
     });
 }

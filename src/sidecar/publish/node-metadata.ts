@@ -5,6 +5,7 @@
  * The keys begin with `unique.`, or else each value would create a computed node class in Nomad's schedulers. The units
  * are milliseconds, percent and US dollars per 10^9 bytes. An unknown value has no key.
  */
+import { knownPrice } from "../../beacon/records/prices.js";
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit } from "../../beacon/records/record.js";
 import type { Backoff } from "../../runtime/backoff.js";
@@ -113,6 +114,7 @@ export function toNodeMeta(beacon: Partial<Beacon> | undefined, state?: NetworkS
     "unique.ibrl.packet_loss": formatScaled(lossRatio === undefined ? undefined : lossRatio * 1e6, 4),
     "unique.ibrl.queue_depth": formatScaled(queueDepth, 0),
     "unique.ibrl.price_per_gb": formatScaled(priceMicroUsdPerGb, 6),
+    "unique.ibrl.price_set": priceMicroUsdPerGb === undefined ? null : String(knownPrice(beacon) !== undefined),
     "unique.ibrl.bandwidth_mbit": formatScaled(bandwidthKbit(beacon ?? {}), 3),
     "unique.ibrl.bandwidth_free_mbit": formatScaled(freeBandwidthKbit(beacon ?? {}), 3),
   };

@@ -166,7 +166,7 @@ describe("traffic reports with a wrong clock", () => {
     const ledger = (last: Signed<UsageStatement> | null) =>
       new TrafficLedger({
         signing: () => ({ node: "n1", datacenter: "dc1", epoch: 1, identity: identity(1) }),
-        price: () => 10_000,
+        price: () => ({ priceMicroUsdPerGb: 10_000 }),
         periodMs: HOUR_MS,
         last,
         onLeftOut: (_, error) => {

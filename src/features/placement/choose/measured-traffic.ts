@@ -2,6 +2,7 @@
  * Reads where a workload's traffic went from its node's traffic reports, so that a move does not choose a node on which
  * the same traffic costs more.
  */
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { verifyStatement } from "../../../beacon/records/envelope.js";
 import {
   extractSignedUsageBytes,
@@ -42,13 +43,19 @@ export async function readMeasuredTraffic(
   });
   const byEnd = new Map<string, TrafficPart>();
   for (const end of rows.flatMap((row) => row.destinations ?? inferDestinations(row))) {
-    const to = end.node !== undefined ? { node: end.node } : end.to === "internet" ? end.to : "unknown";
-    const id = JSON.stringify([to, end.zone]);
-    const share = (byEnd.get(id)?.share ?? 0) + end.bytesIn + end.bytesOut;
-    byEnd.set(id, { to, share, ...(end.zone !== undefined && { zone: end.zone }) });
+    for (const { share, ...way } of [{ share: end.bytesOut }, { share: end.bytesIn, direction: "in" as const }]) {
+      const part = omitUndefined({ to: targetOf(end), zone: end.zone, range: end.range, ...way });
+      const id = JSON.stringify(part);
+      byEnd.set(id, { ...part, share: (byEnd.get(id)?.share ?? 0) + share });
+    }
   }
   const parts = [...byEnd.values()].filter(({ share }) => share > 0).sort((a, b) => b.share - a.share);
   return parts.reduce((sum, { share }) => sum + share, 0) < MIN_SAMPLE_BYTES ? undefined : parts;
+}
+
+function targetOf({ to, node }: UsageDestination): TrafficPart["to"] {
+  if (node !== undefined) return { node };
+  return to === "internet" || to === "other-datacenter" || to === "range" ? to : "unknown";
 }
 
 /** Releases up to 0.4 name only peers, and bill the rest as the internet. */

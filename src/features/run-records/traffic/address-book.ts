@@ -2,15 +2,18 @@
  * Tells where the other end of a workload's traffic is. Nodes are known from the local Consul agent's member list, so
  * they need no running sidecar. Consul's servers are asked only for the zones of nodes that had traffic.
  */
+import { BlockList, isIP, isIPv6, SocketAddress } from "node:net";
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import type { TrafficEnd, UsageStatement } from "../../../beacon/proofs/usage-record.js";
 import { parseSignedDocument, stateKey } from "../../../beacon/records/consul-documents.js";
 import { STATE, verifyStatement } from "../../../beacon/records/envelope.js";
 import { sanitizeText } from "../../../beacon/records/fields.js";
+import { DESTINATIONS, listedPrice } from "../../../beacon/records/prices.js";
 import type { NodeState } from "../../../beacon/records/record.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { isLoopback } from "../../../runtime/loopback.js";
+import type { AddressRange } from "../../../sidecar/measure/tariff.js";
 import { canonicalAddress, type PeerNode } from "./counters.js";
 
 const MIN_MEMBERS_READ_INTERVAL_MS = 5_000;
@@ -24,6 +27,7 @@ export interface AddressBookDeps {
   consul: Pick<ConsulApi, "members" | "nodeEntry" | "kvGet">;
   clock: Pick<Clock, "monoMs">;
   own: () => Pick<NodeState, "node" | "zone" | "prices"> | undefined;
+  ranges: readonly AddressRange[];
 }
 
 export class AddressBook {
@@ -32,8 +36,15 @@ export class AddressBook {
   #membersReadAtMs = Number.NEGATIVE_INFINITY;
   #nodeByAddress = new Map<string, string>();
   readonly #zones = new Map<string, { zone: string | undefined; expiresAtMs: number }>();
+  /** The longest prefix comes first. */
+  readonly #ranges: { name: string; subnet: BlockList }[];
+  readonly #containerSubnets = new Map<string, BlockList>();
 
-  constructor(private readonly deps: AddressBookDeps) {}
+  constructor(private readonly deps: AddressBookDeps) {
+    this.#ranges = deps.ranges
+      .toSorted((a, b) => b.prefixLength - a.prefixLength)
+      .map(({ name, address, prefixLength }) => ({ name, subnet: subnetOf(address, prefixLength) }));
+  }
 
   get addresses(): ReadonlySet<string> {
     return new Set(this.#nodeByAddress.keys());
@@ -64,6 +75,14 @@ export class AddressBook {
     for (const { node, zone } of peers) this.#rememberZone(node, zone);
   }
 
+  /** Addresses in these subnets, given in CIDR notation, are on this host. */
+  addContainerSubnets(cidrs: readonly string[]): void {
+    for (const cidr of cidrs) {
+      const [address = "", prefixLength] = cidr.split("/");
+      this.#containerSubnets.set(cidr, subnetOf(address, Number(prefixLength)));
+    }
+  }
+
   /** Looks up the zones of the nodes at these addresses. If Consul fails, the known zones stay. Never rejects. */
   async readZones(addresses: readonly string[]): Promise<void> {
     const own = this.deps.own();
@@ -79,8 +98,22 @@ export class AddressBook {
   locate(other: string): TrafficEnd {
     // Without the member list, a public address could be a node's.
     if (other === "internet" && this.#members !== undefined) return { to: "internet" };
+    if (isIP(other) === 0) return { to: "unknown" };
     const own = this.deps.own();
-    const node = isLoopback(other) ? own?.node : this.#nodeByAddress.get(other);
+    const address = new SocketAddress({ address: other, family: isIPv6(other) ? "ipv6" : "ipv4" });
+    const isLocal = isLoopback(other) || [...this.#containerSubnets.values()].some((subnet) => subnet.check(address));
+    const end = this.#locateNode(this.#nodeByAddress.get(other) ?? (isLocal ? own?.node : undefined));
+    // The price of a member's zone wins, so that a range for the whole private network does not hide it.
+    if (listedPrice(own?.prices ?? {}, end, "out") !== undefined) return end;
+    const range = this.#ranges.find(({ subnet }) => subnet.check(address))?.name;
+    if (range === undefined) return end;
+    const to = DESTINATIONS.find((destination) => destination === range);
+    if (to === "same-zone" && own?.zone !== undefined) return { zone: own.zone, ...end, to };
+    return to === undefined ? { ...end, to: "range", range } : { ...end, to };
+  }
+
+  #locateNode(node: string | undefined): TrafficEnd {
+    const own = this.deps.own();
     if (node === undefined || own === undefined) return { to: "unknown" };
     const zone = node === own.node ? own.zone : this.#zones.get(node)?.zone;
     const place = { node, ...(zone !== undefined && { zone }) };
@@ -120,4 +153,10 @@ export class AddressBook {
     const ttlMs = zone === undefined ? MISSING_ZONE_TTL_MS : ZONE_TTL_MS;
     this.#zones.set(node, { zone: zone ?? this.#zones.get(node)?.zone, expiresAtMs: this.deps.clock.monoMs() + ttlMs });
   }
+}
+
+function subnetOf(address: string, prefixLength: number): BlockList {
+  const subnet = new BlockList();
+  subnet.addSubnet(address, prefixLength, isIPv6(address) ? "ipv6" : "ipv4");
+  return subnet;
 }

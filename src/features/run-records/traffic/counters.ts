@@ -5,13 +5,19 @@
  *   served   all traffic at a host port of a local allocation
  *   own      all traffic at the address of a local allocation in bridge mode
  *   far      traffic between this node's address and a host port of a peer's allocation
+ *
+ * The kernel creates three more kinds by itself:
+ *
+ *   uplink      traffic on the interface that `address` names
+ *   forwarded   packets of a host port that went to the Docker container at the address `other`
+ *   sender      packets from an address that came through the veth interface `other`
  */
 import { isIP, isIPv6, SocketAddress } from "node:net";
 import type { Endpoint, NodeState } from "../../../beacon/records/record.js";
 import type { PeerReach } from "../../../sidecar/probe/links/reach-history.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 
-export type CounterKind = "served" | "own" | "far";
+export type CounterKind = "served" | "own" | "far" | "uplink" | "forwarded" | "sender";
 
 /** A counter is one element of an nftables set. Its direction is as seen from the workload. */
 export interface Counter {
@@ -31,10 +37,20 @@ export interface LocalAllocation {
   endpoints: readonly Endpoint[];
   /** An allocation in bridge mode has its own address, through which all its traffic passes. */
   ownAddress?: string;
+  ownAddress6?: string;
+  /** The field is true even before Nomad has reported the address. */
+  hasOwnNetwork?: boolean;
+  /** If the allocation publishes ports from Docker's bridge, this is the number of its tasks. */
+  dockerTasks?: number;
+  /** The field is absent while the allocation runs. */
+  phase?: "pending" | "ended";
+  parentJob?: string;
   name?: string;
   createdAtMs?: number;
-  /** The field is set if the allocation runs without an address of its own. */
+  /** The field is set if the allocation runs without a known address of its own. */
   portsOnly?: true;
+  /** The field is set if some traffic cannot be attributed to the allocation. */
+  partial?: true;
 }
 
 /** A peer is a trusted node, described by its signed state. */
@@ -88,17 +104,15 @@ export function planCounterGroups(all: {
   peers: readonly PeerNode[];
 }): CounterGroup[] {
   const address = canonicalAddress(all.address);
-  const allocations = all.allocations.map(({ endpoints, ownAddress = "", ...rest }): LocalAllocation =>
-    omitUndefined({ ...rest, endpoints: validEndpoints(endpoints), ownAddress: canonicalAddress(ownAddress) }),
-  );
+  const allocations = all.allocations.map(withValidAddresses);
   const peers = all.peers.flatMap((peer) => {
     const at = canonicalAddress(peer.address);
     return at === undefined ? [] : [{ ...peer, address: at }];
   });
   const own = allocations.flatMap((allocation): CounterGroup[] => {
     const atPorts = allocation.endpoints.flatMap((at) => inAndOutCounters("served", at));
-    const { ownAddress } = allocation;
-    const counters = ownAddress === undefined ? atPorts : inAndOutCounters("own", { address: ownAddress });
+    const atAddresses = ownAddressesOf(allocation).flatMap((at) => inAndOutCounters("own", { address: at }));
+    const counters = atAddresses.length === 0 ? atPorts : atAddresses;
     return counters.length === 0 ? [] : [{ of: { allocation }, counters, atPorts }];
   });
   const others = peers.filter((peer) => peer.address !== address);
@@ -135,6 +149,24 @@ export function canonicalAddress(address: string): string | undefined {
   return new SocketAddress({ address, family: family === 6 ? "ipv6" : "ipv4" }).address;
 }
 
+export function withValidAddresses({
+  endpoints,
+  ownAddress = "",
+  ownAddress6 = "",
+  ...rest
+}: LocalAllocation): LocalAllocation {
+  return omitUndefined({
+    ...rest,
+    endpoints: validEndpoints(endpoints),
+    ownAddress: canonicalAddress(ownAddress),
+    ownAddress6: canonicalAddress(ownAddress6),
+  });
+}
+
+export function ownAddressesOf({ ownAddress, ownAddress6 }: LocalAllocation): string[] {
+  return [...new Set([ownAddress, ownAddress6])].filter((address) => address !== undefined);
+}
+
 function validEndpoints(endpoints: readonly Endpoint[]): Endpoint[] {
   return endpoints.flatMap(({ address, port }) => {
     const at = canonicalAddress(address);
@@ -142,7 +174,7 @@ function validEndpoints(endpoints: readonly Endpoint[]): Endpoint[] {
   });
 }
 
-function inAndOutCounters(kind: CounterKind, at: Omit<Counter, "kind" | "direction">): Counter[] {
+export function inAndOutCounters(kind: CounterKind, at: Omit<Counter, "kind" | "direction">): Counter[] {
   // No packet can match a pair of one IPv4 and one IPv6 address, so such a pair gets no counter.
   if (at.other !== undefined && isIPv6(at.address) !== isIPv6(at.other)) return [];
   return [

@@ -1,49 +1,15 @@
 /**
  * Manages an nftables table that accepts every packet and counts those whose addresses and ports are in its sets. An
  * `nft` child process owns the table, so other programs cannot change it. If the sidecar ends for any reason, that
- * process ends too and the kernel deletes the table. This needs CAP_NET_ADMIN. See nft(8); tested with 1.0.6.
- *
- * A packet of a local allocation is also counted in exactly one of three sets that the kernel fills as traffic flows:
- *
- *   _internet   the other end has a public address that is not a node's
- *   _pairs      any other address, which gets a counter of its own
- *   _unknown    _pairs is full
+ * process ends too and the kernel deletes the table. This needs CAP_NET_ADMIN. nft-rules.ts has the rules.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { isIP, isIPv6 } from "node:net";
 import { createInterface } from "node:readline";
-import { type Counter, counterId, type CounterKind, MAX_COUNTERS } from "./counters.js";
-
-/** Each set names the chain that uses it and the packet fields to match. ADDR stands for `ip` or `ip6`. */
-const COUNTER_SETS: Readonly<
-  Record<`${CounterKind}_${"in" | "out"}`, { hook: "before" | "after"; match: readonly string[] }>
-> = {
-  served_in: { hook: "before", match: ["ADDR daddr", "th dport"] },
-  served_out: { hook: "after", match: ["ADDR saddr", "th sport"] },
-  // Traffic of a bridge-mode allocation is counted after the host port was translated to its address, and before its
-  // response is translated back.
-  own_in: { hook: "after", match: ["ADDR daddr"] },
-  own_out: { hook: "before", match: ["ADDR saddr"] },
-  far_in: { hook: "after", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
-  far_out: { hook: "before", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
-};
-/**
- * The `before` chain runs ahead of connection tracking (priority -200) and destination NAT (-100). The `after` chain
- * runs behind source NAT (100).
- */
-const CHAIN_HOOKS = {
-  before: "type filter hook prerouting priority -350",
-  after: "type filter hook postrouting priority 350",
-} as const;
-/** The internet does not route these ranges: private, shared, loopback, link-local and multicast (RFC 6890). */
-const PRIVATE_RANGES = {
-  ip: "0.0.0.0/8, 10.0.0.0/8, 100.64.0.0/10, 127.0.0.0/8, 169.254.0.0/16, 172.16.0.0/12, 192.168.0.0/16, 224.0.0.0/3",
-  ip6: "::/127, fc00::/7, fe80::/10, ff00::/8",
-};
-const ADDRESS_FAMILIES = [
-  { suffix: "", addr: "ip", type: "ipv4_addr" },
-  { suffix: "6", addr: "ip6", type: "ipv6_addr" },
-] as const;
+import type { AddressRange } from "../../../sidecar/measure/tariff.js";
+import { type Counter, counterId } from "./counters.js";
+import type { HostNetwork } from "./host-network.js";
+import { createTableCommands, dockerCommands } from "./nft-rules.js";
 
 /** Creating the table or listing full sets can take many seconds with the CPU share of a Nomad task on a busy host. */
 const NFT_TIMEOUT_MS = 30_000;
@@ -69,11 +35,14 @@ export class NftTable {
   #ownerProcess: ChildProcess | undefined;
   #stderr = "";
   #nodeAddresses: ReadonlySet<string> = new Set();
+  readonly #uplinks = new Set<string>();
+  #hasDockerRules = false;
 
   constructor(
     /** The table's name may contain letters, digits and underscores. */
     private readonly name: string,
     private readonly env: NodeJS.ProcessEnv,
+    private readonly ranges: readonly AddressRange[],
   ) {}
 
   get isOpen(): boolean {
@@ -85,6 +54,8 @@ export class NftTable {
     await this.close();
     this.#stderr = "";
     this.#nodeAddresses = new Set();
+    this.#uplinks.clear();
+    this.#hasDockerRules = false;
     const owner = spawn("nft", ["-i"], { env: this.#environment(), stdio: ["pipe", "ignore", "pipe"] });
     this.#ownerProcess = owner;
     const failed = new Promise<never>((_, reject) => {
@@ -100,7 +71,7 @@ export class NftTable {
       if (/error|not permitted/i.test(line)) this.#stderr = `${this.#stderr} ${line}`.slice(-STDERR_TAIL_CHARS);
     });
     // One line is one transaction, so the table cannot exist with some of its rules missing.
-    this.#send(createTableCommands(this.name).join("; "));
+    this.#send(createTableCommands(this.name, this.ranges).join("; "));
     try {
       await Promise.race([failed, this.#waitForTable(signal)]);
     } catch (error) {
@@ -109,11 +80,25 @@ export class NftTable {
     }
   }
 
+  /** Starts to count on new uplinks, and to recognize containers once Docker runs. */
+  follow({ uplinks, hasDockerNat }: HostNetwork): void {
+    for (const name of uplinks) {
+      if (!this.#uplinks.has(name)) this.#changeElements("add", [{ set: "uplinks", text: `"${name}"` }]);
+      this.#uplinks.add(name);
+    }
+    // If the kernel refuses these rules, Docker's containers are counted only at their ports, and marked so.
+    if (hasDockerNat && !this.#hasDockerRules) this.#send(dockerCommands(this.name).join("; "));
+    this.#hasDockerRules ||= hasDockerNat;
+  }
+
   /** Returns the byte counters, keyed by counterId(). They restart at 0 with each open(). Rejects with NftError. */
   async read(signal: AbortSignal): Promise<Map<string, number>> {
     const listed = await this.#runNftList(signal);
     if (listed === undefined) throw this.#errorFromStderr();
-    return parseCounters(listed);
+    // The senders are listed last, so that no bytes of an address are read before its new user is known.
+    const senders = this.#hasDockerRules ? await this.#runNftList(signal, "bridge") : undefined;
+    signal.throwIfAborted();
+    return parseCounters(listed + (senders ?? ""));
   }
 
   updateSets(added: readonly Counter[], removed: readonly Counter[]): void {
@@ -168,11 +153,11 @@ export class NftTable {
    * Returns nft's output for the table, or undefined if the table does not exist or reading it is not permitted. The
    * output is text, because nft 1.0.6 prints invalid JSON for a table with an owner.
    */
-  #runNftList(signal: AbortSignal): Promise<string | undefined> {
+  #runNftList(signal: AbortSignal, family = "inet"): Promise<string | undefined> {
     return new Promise((resolve, reject) => {
       execFile(
         "nft",
-        ["-n", "list", "table", "inet", this.name],
+        ["-n", "list", "table", family, this.name],
         { env: this.#environment(), timeout: NFT_TIMEOUT_MS, maxBuffer: MAX_NFT_OUTPUT_BYTES, signal },
         (error, stdout) => {
           if (error !== null && error.code === "ENOENT") return reject(nftMissingError());
@@ -199,44 +184,9 @@ function nftMissingError(): NftError {
   return new NftError("missing", "this needs the program nft: install nftables");
 }
 
-function createTableCommands(table: string): string[] {
-  const lines = [`add table inet ${table} { flags owner; }`];
-  for (const [hook, spec] of Object.entries(CHAIN_HOOKS))
-    lines.push(`add chain inet ${table} ${hook} { ${spec}; policy accept; }`);
-  for (const { suffix, addr, type } of ADDRESS_FAMILIES) {
-    lines.push(`add set inet ${table} nodes${suffix} { type ${type}; }`);
-    for (const [name, { hook, match }] of Object.entries(COUNTER_SETS)) {
-      const set = name + suffix;
-      const types = match.map((field) => (field.startsWith("ADDR") ? type : "inet_service")).join(" . ");
-      const key = match.map((field) => field.replace("ADDR", addr)).join(" . ");
-      const ports = match.some((field) => field.startsWith("th")) ? "meta l4proto { tcp, udp } " : "";
-      const rule = `add rule inet ${table} ${hook} ${ports}${key} @${set}`;
-      lines.push(`add set inet ${table} ${set} { type ${types}; counter; }`);
-      if (name.startsWith("far")) {
-        lines.push(rule);
-        continue;
-      }
-      const other = `${addr} ${name.endsWith("in") ? "saddr" : "daddr"}`;
-      const isPublic = `${other} != { ${PRIVATE_RANGES[addr]} } ${other} != @nodes${suffix}`;
-      const countIn = (part: string, keyTypes: string, fields: string, condition = "") => [
-        `add set inet ${table} ${set}_${part} { type ${keyTypes}; flags dynamic; size ${MAX_COUNTERS}; }`,
-        `add rule inet ${table} ${set} ${condition} update @${set}_${part} { ${fields} counter } return`,
-      ];
-      lines.push(
-        `add chain inet ${table} ${set}`,
-        ...countIn("internet", types, key, isPublic),
-        ...countIn("pairs", `${types} . ${type}`, `${key} . ${other}`),
-        ...countIn("unknown", types, key),
-        `${rule} jump ${set}`,
-      );
-    }
-  }
-  return lines;
-}
-
 function elementOf({ kind, direction, address, port, other }: Counter): { set: string; text: string } {
-  const set = `${kind}_${direction}${isIPv6(address) ? "6" : ""}`;
-  const text = port === undefined ? address : `${address} . ${port}`;
+  const set = `${kind}_${direction}${isIPv6(address) || isIPv6(other ?? "") ? "6" : ""}`;
+  const text = kind === "uplink" ? `"${address}"` : port === undefined ? address : `${address} . ${port}`;
   if (other === undefined) return { set, text };
   if (isIP(other) === 0) return { set: `${set}_${other}`, text };
   return { set: kind === "far" ? set : `${set}_pairs`, text: `${text} . ${other}` };
@@ -249,14 +199,16 @@ function elementOf({ kind, direction, address, port, other }: Counter): { set: s
 export function parseCounters(listed: string): Map<string, number> {
   const counts = new Map<string, number>();
   for (const section of listed.split(/^\s*set /m).slice(1)) {
-    const [, kind, direction, part] = /^(served|own|far)_(in|out)6?(?:_(\w+))? \{/.exec(section) ?? [];
+    const [, kind, direction, part] =
+      /^(served|own|far|uplink|forwarded|sender)_(in|out)6?(?:_(\w+))? \{/.exec(section) ?? [];
     if (kind === undefined || direction === undefined) continue;
-    for (const [, element, bytes] of section.matchAll(
-      /([0-9a-f.:]+(?: \. [0-9a-f.:]+)*) counter packets \d+ bytes (\d+)/g,
-    )) {
+    for (const [, element, bytes] of section
+      .replaceAll(/"| (?:timeout|expires) \w+/g, "")
+      .matchAll(/([\w.:-]+(?: \. [\w.:-]+)*) counter packets \d+ bytes (\d+)/g)) {
       const [address, ...rest] = element?.split(" . ") ?? [];
-      const [port, other = part] = kind === "own" ? [undefined, ...rest] : rest;
-      counts.set(counterId({ kind, direction, address, port, other }), Number(bytes));
+      const [port, other = part] = ["own", "uplink", "sender"].includes(kind) ? [undefined, ...rest] : rest;
+      const id = counterId({ kind, direction, address, port, other });
+      counts.set(id, (counts.get(id) ?? 0) + Number(bytes)); // An uplink is in the sets of both address families.
     }
   }
   return counts;

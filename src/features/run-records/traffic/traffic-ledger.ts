@@ -4,6 +4,7 @@
  */
 import type { Signed } from "../../../beacon/records/envelope.js";
 import { RecordError } from "../../../beacon/records/fields.js";
+import type { Price } from "../../../beacon/records/prices.js";
 import { isNotInFuture } from "../../../beacon/records/record.js";
 import {
   type ByteCounts,
@@ -13,6 +14,7 @@ import {
   comparePeerWorkloadTraffic,
   coversWholePeriod,
   floorToPeriodStart,
+  type PricedTraffic,
   statementName,
   type TrafficEnd,
   type UsageDestination,
@@ -23,6 +25,7 @@ import {
 } from "../../../beacon/proofs/usage-record.js";
 import { signAndVerify, type Signer, TRAFFIC_REPORTS } from "../signed-series.js";
 import type { TrafficDelta } from "./accounts.js";
+import type { LocalAllocation } from "./counters.js";
 
 export interface LedgerEntry extends TrafficDelta {
   /** With `peer`, the bytes are not additional traffic, but the part that this peer can confirm. */
@@ -32,14 +35,21 @@ export interface LedgerEntry extends TrafficDelta {
   existsSinceMs?: number;
 }
 
+export interface UplinkTraffic {
+  /** The uplinks have been counted without a gap since this Unix time. */
+  sinceMs: number;
+  remainder: readonly (ByteCounts & { end: TrafficEnd })[];
+}
+
 export interface TrafficLedgerDeps {
   /**
    * Returns the identity that signs the reports, or undefined while this node is in no cluster or another process uses
    * its key.
    */
   signing: () => Signer | undefined;
-  /** Returns the current price in micro-USD per GB, or undefined if it is unknown. */
-  price: (to: TrafficEnd["to"]) => number | undefined;
+  price: (end: TrafficEnd, direction: "in" | "out") => Price;
+  /** The ledger calls this for all bytes that it bills. The remainder has no allocation. */
+  onTraffic?: (allocation: LocalAllocation | undefined, traffic: PricedTraffic) => void;
   /** Returns true if the operator has set no price. */
   isDefaultPrice?: () => boolean;
   periodMs: number;
@@ -70,7 +80,11 @@ const DESTINATION_BYTES = 40;
 const MAX_NAMED_NODES = 8;
 
 /** An open report is the part of the current period's report that still receives traffic. */
-interface OpenReport extends Pick<UsageStatement, "periodStartMs" | "part" | "untilMs" | "previousHash"> {
+interface OpenReport extends Pick<
+  UsageStatement,
+  "periodStartMs" | "part" | "untilMs" | "previousHash" | "uplinkMeteredMs"
+> {
+  remainder: Map<string, PricedTraffic>;
   sizeBytes: number;
   rows: Map<string, UsageRow & { peers: UsagePeer[] }>;
   seen: Map<string, PeerWorkloadTraffic>;
@@ -95,20 +109,22 @@ export class TrafficLedger {
    * Adds the traffic counted from `fromMs` to `toMs` (Unix milliseconds). Throws what `write` throws, but the traffic
    * is added even then.
    */
-  add(deltas: readonly LedgerEntry[], fromMs: number, toMs: number): void {
+  add(deltas: readonly LedgerEntry[], fromMs: number, toMs: number, uplink?: UplinkTraffic): void {
     // The counters can be read just after a period's end, so the traffic goes to the period that contains the middle of
     // the counted interval.
     const start = floorToPeriodStart((Math.min(fromMs, toMs) + toMs) / 2, this.deps.periodMs);
     if (this.#openReport !== undefined && start > this.#openReport.periodStartMs) {
       const endMs = this.#openReport.periodStartMs + this.deps.periodMs;
-      if (fromMs <= endMs) this.#openReport.untilMs = endMs; // counting covered the period up to its end
+      if (fromMs <= endMs) extendReport(this.#openReport, endMs, uplink); // counting covered the period up to its end
       this.#closeReport();
       // the clock had been ahead
     } else if (this.#openReport !== undefined && !isNotInFuture(this.#openReport.periodStartMs, toMs))
       this.#closeReport();
-    if (this.#openReport === undefined && deltas.length === 0) return this.#writePendingReports();
+    if (this.#openReport === undefined && deltas.length === 0 && uplink === undefined)
+      return this.#writePendingReports();
     const report = (this.#openReport ??= this.#newReportPart(start, this.deps.partsOf?.(start) ?? 0));
-    report.untilMs = Math.min(report.periodStartMs + this.deps.periodMs, Math.max(report.untilMs, toMs));
+    extendReport(report, Math.min(report.periodStartMs + this.deps.periodMs, Math.max(report.untilMs, toMs)), uplink);
+    for (const { end, ...bytes } of uplink?.remainder ?? []) this.#addRemainder(report, end, bytes);
     for (const delta of deltas) {
       try {
         this.#addDelta(delta);
@@ -129,25 +145,53 @@ export class TrafficLedger {
     }
   }
 
-  /** Throws RecordError, before it adds anything, if a report cannot contain this delta. */
-  #addDelta({ of, end, existsSinceMs, ...traffic }: LedgerEntry): void {
-    const { bytesIn, bytesOut } = traffic;
-    const count = (entry: UsageRow | PeerWorkloadTraffic) => {
-      entry.meteredMs = Math.min(this.deps.periodMs, entry.meteredMs + traffic.meteredMs);
-      addBytes(entry, traffic);
-    };
-    if ("far" in of) {
-      validateUsageEntry("seen", { ...of.far, ...traffic });
-      const none = { ...of.far, meteredMs: 0, bytesIn: 0, bytesOut: 0 };
-      return count(this.#getOrAddEntry("seen", peerAllocationEntryId(of.far), none));
+  /** Splits the bytes by direction, because each can have its own price. */
+  #price(end: TrafficEnd, { bytesIn, bytesOut }: ByteCounts): PricedTraffic[] {
+    const incoming = { bytesIn, bytesOut: 0, ...end, ...this.deps.price(end, "in") };
+    const outgoing = { bytesIn: 0, bytesOut, ...end, ...this.deps.price(end, "out") };
+    if (bytesIn === 0 || remainderEntryId(incoming) === remainderEntryId(outgoing)) return [{ ...outgoing, bytesIn }];
+    return bytesOut === 0 ? [incoming] : [incoming, outgoing];
+  }
+
+  #addRemainder(report: OpenReport, { to, range }: TrafficEnd, bytes: ByteCounts): void {
+    for (const traffic of this.#price({ to, ...(range !== undefined && { range }) }, bytes)) {
+      this.deps.onTraffic?.(undefined, traffic);
+      const known = report.remainder.get(remainderEntryId(traffic));
+      if (known === undefined) {
+        report.remainder.set(remainderEntryId(traffic), { ...traffic });
+        report.sizeBytes += destinationsBytes([traffic]);
+      } else addBytes(known, traffic);
     }
-    const { id: allocation, job, namespace, name, portsOnly } = of.allocation;
-    const price = this.deps.price(end?.to ?? "unknown");
+  }
+
+  #count(entry: UsageRow | PeerWorkloadTraffic, traffic: ByteCounts & { meteredMs: number }): void {
+    entry.meteredMs = Math.min(this.deps.periodMs, entry.meteredMs + traffic.meteredMs);
+    addBytes(entry, traffic);
+  }
+
+  /** Throws RecordError if a report cannot contain this delta. */
+  #addDelta(delta: LedgerEntry): void {
+    const { of, end, bytesIn, bytesOut, meteredMs } = delta;
+    if ("far" in of) {
+      validateUsageEntry("seen", { ...of.far, bytesIn, bytesOut, meteredMs });
+      const none = { ...of.far, meteredMs: 0, bytesIn: 0, bytesOut: 0 };
+      return this.#count(this.#getOrAddEntry("seen", peerAllocationEntryId(of.far), none), delta);
+    }
+    for (const [i, priced] of this.#price(end ?? { to: "unknown" }, delta).entries())
+      this.#addToRow(of.allocation, { ...delta, meteredMs: i === 0 ? meteredMs : 0 }, priced);
+  }
+
+  #addToRow(local: LocalAllocation, { of, end, existsSinceMs, meteredMs }: LedgerEntry, priced: PricedTraffic): void {
+    const { id: allocation, job, namespace, name, parentJob, portsOnly, partial } = local;
+    const { priceMicroUsdPerGb: price, ...destination } = priced;
+    const { bytesIn, bytesOut } = priced;
+    const traffic = { bytesIn, bytesOut, meteredMs };
     const empty: UsageRow & { peers: UsagePeer[] } = {
       allocation,
       job,
       namespace,
       ...(name !== undefined && { name }),
+      ...(parentJob !== undefined && { parentJob }),
       ...(price === undefined ? {} : { priceMicroUsdPerGb: price }),
       meteredMs: 0,
       bytesIn: 0,
@@ -164,9 +208,11 @@ export class TrafficLedger {
     const report = this.#openReport as OpenReport;
     if (of.peer === undefined) {
       if (portsOnly) row.portsOnly = true;
-      if (end !== undefined) addDestination(report, row, { bytesIn, bytesOut, ...end });
+      if (partial) row.partial = true;
+      if (end !== undefined) addDestination(report, row, destination);
+      if (bytesIn + bytesOut > 0) this.deps.onTraffic?.(local, priced);
       if (existsSinceMs !== undefined) addGap(report, row, existsSinceMs);
-      return count(row);
+      return this.#count(row, traffic);
     }
     const { key, node } = of.peer;
     const peer = row.peers.find((known) => known.key === key && known.priceMicroUsdPerGb === undefined);
@@ -189,7 +235,11 @@ export class TrafficLedger {
     if (report.sizeBytes >= MAX_REPORT_PART_BYTES) {
       this.#signOpenReport();
       const { periodStartMs, part, untilMs } = report;
-      report = { ...this.#newReportPart(periodStartMs, part + 1), untilMs };
+      report = {
+        ...this.#newReportPart(periodStartMs, part + 1),
+        untilMs,
+        ...(report.uplinkMeteredMs !== undefined && { uplinkMeteredMs: 0 }),
+      };
       this.#openReport = report;
     }
     const map = report[list] as Map<string, typeof empty>;
@@ -208,6 +258,7 @@ export class TrafficLedger {
       untilMs: periodStartMs,
       rows: new Map(),
       seen: new Map(),
+      remainder: new Map(),
       ...(this.#lastSigned === null ? {} : { previousHash: this.#lastSigned.hash }),
     };
   }
@@ -220,9 +271,10 @@ export class TrafficLedger {
   #signOpenReport(): void {
     const open = this.#openReport;
     const signing = this.deps.signing();
-    if (open === undefined || signing === undefined || open.rows.size + open.seen.size === 0) return;
+    if (open === undefined || signing === undefined) return;
+    if (open.rows.size + open.seen.size === 0 && open.uplinkMeteredMs === undefined) return;
     const { node, datacenter, epoch } = signing;
-    const { sizeBytes: _, rows, seen, ...place } = open;
+    const { sizeBytes: _, rows, seen, remainder, ...place } = open;
     const report: UsageStatement = {
       node,
       datacenter,
@@ -232,11 +284,20 @@ export class TrafficLedger {
       periodMs: this.deps.periodMs,
       rows: [...rows.values()].map((row) => ({ ...row, peers: [...row.peers].sort(comparePeers) })).sort(compareRows),
       seen: [...seen.values()].sort(comparePeerWorkloadTraffic),
+      remainder: [...remainder.values()],
       ...(this.deps.isDefaultPrice?.() === true && { isDefaultPrice: true as const }),
     };
     this.#lastSigned = signAndVerify(TRAFFIC_REPORTS, report, signing);
     this.#unwrittenReports.set(statementName(open), this.#lastSigned);
   }
+}
+
+function extendReport(report: OpenReport, untilMs: number, uplink: UplinkTraffic | undefined): void {
+  if (uplink !== undefined) {
+    const addedMs = Math.max(0, Math.round(untilMs - Math.max(report.untilMs, uplink.sinceMs)));
+    report.uplinkMeteredMs = (report.uplinkMeteredMs ?? 0) + addedMs;
+  }
+  report.untilMs = untilMs;
 }
 
 /** Marks the part of the allocation's time in the period for which none of its rows accounts. */
@@ -249,7 +310,8 @@ function addGap({ rows, periodStartMs, untilMs }: OpenReport, row: UsageRow, exi
 
 function addDestination(report: OpenReport, row: UsageRow, added: UsageDestination): void {
   const { destinations = [] } = row;
-  const same = destinations.find(({ to, node, zone }) => to === added.to && node === added.node && zone === added.zone);
+  const fields = ["to", "range", "node", "zone", "isDefaultPrice"] as const;
+  const same = destinations.find((known) => fields.every((field) => known[field] === added[field]));
   if (same !== undefined) addBytes(added, same);
   const all = [...destinations.filter((known) => known !== same), added].sort(
     (a, b) => b.bytesIn + b.bytesOut - (a.bytesIn + a.bytesOut),
@@ -263,7 +325,10 @@ function addDestination(report: OpenReport, row: UsageRow, added: UsageDestinati
 }
 
 function destinationsBytes(all: readonly UsageDestination[] = []): number {
-  return all.reduce((sum, { node = "", zone = "" }) => sum + DESTINATION_BYTES + Buffer.byteLength(node + zone), 0);
+  return all.reduce(
+    (sum, { node = "", zone = "", range = "" }) => sum + DESTINATION_BYTES + Buffer.byteLength(node + zone + range),
+    0,
+  );
 }
 
 /** Estimates the entry's encoded size in bytes. One character of a name can take three bytes. */
@@ -271,8 +336,8 @@ function estimatedBytes(entry: UsageRow | PeerWorkloadTraffic): number {
   const base = ENTRY_BYTES + Math.max(0, Buffer.byteLength(entry.allocation) - UUID_BYTES);
   if ("key" in entry) return base + entry.node.length;
   const peers = entry.peers.reduce((sum, { node }) => sum + ENTRY_BYTES + node.length, 0);
-  const { job, namespace, name = "", destinations } = entry;
-  return base + Buffer.byteLength(job + namespace + name) + peers + destinationsBytes(destinations);
+  const { job, namespace, name = "", parentJob = "", destinations } = entry;
+  return base + Buffer.byteLength(job + namespace + name + parentJob) + peers + destinationsBytes(destinations);
 }
 
 function describeDelta({ of }: LedgerEntry): string {
@@ -293,9 +358,16 @@ function peerAllocationEntryId({ key, allocation }: Pick<PeerWorkloadTraffic, "k
   return `${key} ${allocation}`;
 }
 
-function reopenReport({ periodStartMs, part, untilMs, previousHash, rows, seen }: UsageStatement): OpenReport {
+function remainderEntryId({ to, range, priceMicroUsdPerGb, isDefaultPrice }: PricedTraffic): string {
+  return `${to} ${range} ${priceMicroUsdPerGb} ${isDefaultPrice}`;
+}
+
+function reopenReport(report: UsageStatement): OpenReport {
+  const { periodStartMs, part, untilMs, previousHash, rows, seen, remainder = [], uplinkMeteredMs } = report;
   return {
-    sizeBytes: [...rows, ...seen].reduce((sum, entry) => sum + estimatedBytes(entry), 0),
+    sizeBytes: [...rows, ...seen].reduce((sum, entry) => sum + estimatedBytes(entry), destinationsBytes(remainder)),
+    remainder: new Map(remainder.map((entry) => [remainderEntryId(entry), { ...entry }])),
+    ...(uplinkMeteredMs !== undefined && { uplinkMeteredMs }),
     periodStartMs,
     part,
     untilMs,

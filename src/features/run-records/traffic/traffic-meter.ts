@@ -1,11 +1,8 @@
 /**
- * Counts the traffic of this node's allocations with nftables, for run records and traffic reports. The counters are
+ * Counts the traffic of this node and its allocations with nftables, for run records and traffic reports. The counters are
  * read at every sample interval, at the end of each report period, and when an allocation starts or ends. If counting
  * is impossible, traffic is unknown, not 0.
  */
-import { networkInterfaces } from "node:os";
-import { decodeJobMeta } from "../../../agents/nomad/job-meta.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Traffic } from "../../../beacon/records/record.js";
 import { childController } from "../../../runtime/child-signal.js";
 import { every, watchBlocking, type BlockingQueryOptions } from "../../../runtime/loops.js";
@@ -21,27 +18,36 @@ import {
   type CounterGroup,
   counterId,
   planCounterGroups,
+  inAndOutCounters,
   type LocalAllocation,
+  ownAddressesOf,
   type PeerNode,
 } from "./counters.js";
 import type { AddressBook } from "./address-book.js";
 import { EndCounters } from "./end-counters.js";
+import { type AttributedTraffic, Attribution } from "./attribution.js";
+import { readHostNetwork } from "./host-network.js";
+import { LocalAllocations } from "./local-allocations.js";
+import type { AddressRange } from "../../../sidecar/measure/tariff.js";
 import { NftTable, NftError } from "./nft-table.js";
-import type { LedgerEntry, TrafficLedger } from "./traffic-ledger.js";
+import type { LedgerEntry, TrafficLedger, UplinkTraffic } from "./traffic-ledger.js";
 import type { TrafficReportPublisher } from "./traffic-report-publisher.js";
 import type { Logger } from "pino";
 
 /** Two attempts to create the nftables table are at least this far apart. */
 const TABLE_RETRY_INTERVAL_MS = 60_000;
-/** New counters are first read after this delay. A task that starts and ends within it can be missed. */
+/** New counters are first read after this delay. */
 const FIRST_READ_DELAY_MS = 50;
 const MIN_SLEEP_MS = 20;
+/** Gossip reaches every node, so Consul is asked for a zone only if the remainder has this much in one interval. */
+const MIN_BYTES_FOR_ZONE_LOOKUP = 100_000;
 const NEWEST_REPORT_LABEL = "the newest report";
 
 export interface TrafficMeterDeps {
   sampleIntervalMs: number;
   reportPeriodMs: number;
   peers: () => readonly PeerNode[];
+  ranges: readonly AddressRange[];
   addressBook: AddressBook;
   ledger: TrafficLedger;
   publisher: TrafficReportPublisher;
@@ -57,8 +63,8 @@ export class TrafficMeter {
   readonly #table: NftTable;
   readonly #accounts = new TrafficAccounts();
   readonly #ends = new EndCounters();
-  /** The list is undefined until Nomad has responded. */
-  #allocations: readonly LocalAllocation[] | undefined;
+  readonly #attribution = new Attribution();
+  readonly #allocations = new LocalAllocations();
   #groups: readonly CounterGroup[] = [];
   #tableOpenedAtMs = 0;
   /** These counters have been added to the kernel's sets. The map is keyed by counterId(). */
@@ -68,9 +74,10 @@ export class TrafficMeter {
   #readQueue: Promise<void> = Promise.resolve();
   #wake: () => void = () => {};
   #isReadDue = false;
+  #isStopping = false;
 
   constructor(private readonly deps: TrafficMeterDeps) {
-    this.#table = new NftTable(`ibrl_${deps.self.identity.beaconId}_${process.pid}`, process.env);
+    this.#table = new NftTable(`ibrl_${deps.self.identity.beaconId}_${process.pid}`, process.env, deps.ranges);
   }
 
   /** Reads the counters, and returns the traffic since this process started, keyed by allocation ID. */
@@ -82,6 +89,7 @@ export class TrafficMeter {
   /** Counts until the signal aborts, then reports the last counts and deletes the table. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     await Promise.all([this.#watchAllocations(signal), this.#pollCounters(signal)]);
+    this.#isStopping = true;
     await this.#queueCounterRead(new AbortController().signal);
     await this.#table.close();
     const { self, publisher } = this.deps;
@@ -115,12 +123,7 @@ export class TrafficMeter {
       return nomad.allocations(nodeId, options);
     };
     const onAllocations = ({ value }: { value: NodeAllocation[] }) => {
-      const allocations = value
-        .filter(({ clientStatus }) => clientStatus === "pending" || clientStatus === "running")
-        .map(toLocalAllocation);
-      if (JSON.stringify(allocations) === JSON.stringify(this.#allocations)) return;
-      this.#allocations = allocations;
-      this.#readSoon();
+      if (this.#allocations.update(value)) this.#readSoon();
     };
     // An outage of Nomad is not logged here, because the sidecar's other Nomad reads log it. Counting continues with
     // the last known allocations.
@@ -140,43 +143,51 @@ export class TrafficMeter {
     const own = this.deps.self.node;
     if (own === undefined) return; // the node is not known before the first measurement
     const peers = this.deps.peers();
+    // The list is taken first, so that the counters have the last bytes of each allocation that has ended.
+    const allocations = this.#allocations.take();
     try {
       if (!this.#table.isOpen) {
         if (clock.monoMs() < this.#tableRetryAtMs) return;
         this.#tableRetryAtMs = clock.monoMs() + TABLE_RETRY_INTERVAL_MS;
         this.#accounts.reset();
+        this.#ends.update(new Map());
         this.#installedCounters.clear();
         this.#readAtMs = undefined;
         await this.#table.open(signal);
         this.#tableOpenedAtMs = clock.nowMs();
       }
-      // Each read starts an nft process, so it is skipped if there are no counters.
-      const isEmpty = this.#installedCounters.size === 0 && this.#ends.isEmpty;
-      const counts = isEmpty ? new Map<string, number>() : await this.#table.read(signal);
+      const counts = await this.#table.read(signal);
+      const network = await readHostNetwork(own.address);
+      this.#table.follow(network);
       this.deps.health.up();
       // Counters that the kernel lacks are forgotten here, so that they are added again below.
       for (const id of this.#installedCounters.keys()) if (!counts.has(id)) this.#installedCounters.delete(id);
       const nowMs = clock.nowMs();
       const totals = this.#accounts.update(counts, clock.monoMs());
       this.#ends.update(counts);
-      if (this.#allocations?.length) await addressBook.refresh(peers, this.#localAddresses());
-      await addressBook.readZones(this.#groups.flatMap(({ counters }) => [...this.#ends.split(counters).keys()]));
-      // The report must not claim to cover a time in which the allocations were unknown.
-      if (this.#allocations !== undefined || totals.length > 0)
-        this.#addToTrafficReport([...totals.map((total) => this.#entryOf(total)), ...this.#entriesByEnd(peers)], nowMs);
+      const traffic = this.#attribution.divide({
+        ends: this.#ends,
+        allocations,
+        interfaces: network.interfaces,
+        monoMs: clock.monoMs(),
+        isLast: this.#isStopping,
+      });
+      addressBook.addContainerSubnets(network.containerSubnets);
+      await addressBook.refresh(peers, [...network.addresses, ...allocations.flatMap(ownAddressesOf)]);
+      await addressBook.readZones(endsWorthLocating(traffic));
+      const entries = [...totals.map((total) => this.#entryOf(total)), ...this.#entriesByEnd(traffic, peers)];
+      const remainder = [...traffic.remainder].map(([other, bytes]) => ({ end: addressBook.locate(other), ...bytes }));
+      this.#addToTrafficReport(entries, { sinceMs: this.#tableOpenedAtMs, remainder }, nowMs);
     } catch (error) {
-      if (!signal.aborted) this.deps.health.down(error);
+      if (signal.aborted) this.#allocations.putBack(allocations);
+      else this.deps.health.down(error);
       return;
     }
-    this.#reconcileCounters(own.address, peers);
-  }
-
-  /** The list includes allocations that have ended since the last read. */
-  #localAddresses(): string[] {
-    return [
-      ...Object.values(networkInterfaces()).flatMap((found = []) => found.map(({ address }) => address)),
-      ...this.#groups.flatMap(({ of }) => ("allocation" in of ? (of.allocation.ownAddress ?? []) : [])),
-    ];
+    this.#reconcileCounters(
+      own.address,
+      allocations.filter(({ phase }) => phase !== "ended"),
+      peers,
+    );
   }
 
   /**
@@ -190,13 +201,16 @@ export class TrafficMeter {
     return { ...total, bytesIn: 0, bytesOut: 0, ...(endsGap && { existsSinceMs: createdAtMs }) };
   }
 
-  *#entriesByEnd(peers: readonly PeerNode[]): Iterable<LedgerEntry> {
+  *#entriesByEnd({ jobs }: AttributedTraffic, peers: readonly PeerNode[]): Iterable<LedgerEntry> {
     const { addressBook } = this.deps;
     const peerAt = new Map(peers.map(({ key, node, address }) => [address, { key, node }]));
-    for (const { of, counters, atPorts } of this.#groups) {
-      if (atPorts === undefined) continue;
-      for (const [other, bytes] of this.#ends.split(counters))
-        yield { of, end: addressBook.locate(other), meteredMs: 0, ...bytes };
+    for (const { allocation, bytes: byEnd } of jobs) {
+      const of = { allocation };
+      // A job whose traffic cannot be counted still gets a row, which says so.
+      if (allocation.portsOnly ?? allocation.partial) yield { of, meteredMs: 0, bytesIn: 0, bytesOut: 0 };
+      for (const [other, bytes] of byEnd) yield { of, end: addressBook.locate(other), meteredMs: 0, ...bytes };
+    }
+    for (const { of, atPorts = [] } of this.#groups) {
       for (const [other, bytes] of this.#ends.split(atPorts)) {
         const [end, peer] = [addressBook.locate(other), peerAt.get(other)];
         if (peer !== undefined && end.to !== "same-node") yield { of: { peer, ...of }, end, meteredMs: 0, ...bytes };
@@ -204,7 +218,7 @@ export class TrafficMeter {
     }
   }
 
-  #addToTrafficReport(deltas: readonly LedgerEntry[], nowMs: number): void {
+  #addToTrafficReport(deltas: readonly LedgerEntry[], uplink: UplinkTraffic, nowMs: number): void {
     const { ledger, leftOut, metrics } = this.deps;
     for (const { of, bytesIn, bytesOut } of deltas) {
       if (!("allocation" in of) || of.peer !== undefined) continue;
@@ -212,7 +226,7 @@ export class TrafficMeter {
       metrics.trafficBytes("out", bytesOut);
     }
     try {
-      ledger.add(deltas, this.#readAtMs ?? nowMs, nowMs);
+      ledger.add(deltas, this.#readAtMs ?? nowMs, nowMs, uplink);
       leftOut.remove("traffic-reports", NEWEST_REPORT_LABEL);
     } catch (error) {
       // The traffic report keeps the unwritten counts in memory, and the next write includes them.
@@ -221,13 +235,17 @@ export class TrafficMeter {
     this.#readAtMs = nowMs;
   }
 
-  #reconcileCounters(address: string, peers: readonly PeerNode[]): void {
-    this.#groups = planCounterGroups({ address, allocations: this.#allocations ?? [], peers });
+  #reconcileCounters(address: string, allocations: readonly LocalAllocation[], peers: readonly PeerNode[]): void {
+    this.#groups = planCounterGroups({ address, allocations, peers });
     const all = this.#groups.flatMap(({ counters, atPorts = [] }) => [...counters, ...atPorts]);
     const wanted = new Map(all.map((counter) => [counterId(counter), counter]));
     const added = [...wanted].filter(([id]) => !this.#installedCounters.has(id)).map(([, counter]) => counter);
     const removed = [...this.#installedCounters].filter(([id]) => !wanted.has(id)).map(([, counter]) => counter);
-    const obsolete = this.#ends.takeObsolete(wanted, this.deps.clock.monoMs());
+    const ofContainers = this.#attribution.containers.addresses.flatMap((at) =>
+      inAndOutCounters("own", { address: at }),
+    );
+    const inUse = new Set([...wanted.keys(), ...ofContainers.map(counterId)]);
+    const obsolete = this.#ends.takeObsolete(inUse, this.deps.clock.monoMs());
     this.#table.setNodeAddresses(this.deps.addressBook.addresses);
     this.#table.updateSets(added, [...removed, ...obsolete]);
     // A read must see that a counter is gone before the kernel has counted a new one up to the same value.
@@ -250,12 +268,9 @@ export class TrafficMeter {
   }
 }
 
-function toLocalAllocation(allocation: NodeAllocation): LocalAllocation {
-  const { id, jobId: job, namespace, endpoints, ownAddress, createdAtMs, clientStatus, meta } = allocation;
-  const name = decodeJobMeta(meta)?.source.name;
-  // A pending allocation may still get an address.
-  const portsOnly = (ownAddress === undefined && clientStatus === "running") || undefined;
-  return omitUndefined({ id, job, namespace, endpoints, ownAddress, createdAtMs, name, portsOnly });
+function endsWorthLocating({ jobs, remainder }: AttributedTraffic): string[] {
+  const large = [...remainder].filter(([, { bytesIn, bytesOut }]) => bytesIn + bytesOut >= MIN_BYTES_FOR_ZONE_LOOKUP);
+  return [...jobs.flatMap(({ bytes }) => [...bytes]), ...large].map(([other]) => other);
 }
 
 /**

@@ -89,7 +89,7 @@ describe("sortNodes", () => {
     expect(sortNodes(names, "name").map(({ name }) => name)).toEqual(["a", "node-2", "Node-2", "node-10"]);
   });
 
-  test("puts a default price after every price that was set", () => {
+  test("puts a default price after every price that was set, and filters it as unknown", () => {
     const nodes = [
       fullView({ name: "a", without: ["priceMicroUsdPerGb"] }),
       fullView({ name: "b", beacon: { isDefaultPrice: true } }),
@@ -97,6 +97,8 @@ describe("sortNodes", () => {
       fullView({ name: "d", beacon: { priceMicroUsdPerGb: 0 } }),
     ];
     expect(sortNodes(nodes, "price").map(({ name }) => name)).toEqual(["d", "c", "b", "a"]);
+    expect(nodes.filter(parseFilters(["price<0.5"])).map(({ name }) => name)).toEqual(["c", "d"]);
+    expect(nodes.filter(parseFilters(["price=unknown"])).map(({ name }) => name)).toEqual(["a", "b"]);
   });
 });
 
@@ -111,7 +113,8 @@ describe("parseFilters", () => {
       fc.nat(50),
     );
     fc.assert(
-      fc.property(comparison, ([field, operator, value]) => {
+      fc.property(comparison, ([field, operator, number]) => {
+        const value = field === "reputation" ? number / 50 : number;
         expect(
           pool.filter(parseFilters([`${field}=unknown`])).filter(parseFilters([`${field}${operator}${String(value)}`])),
         ).toEqual([]);
@@ -178,6 +181,7 @@ describe("parseFilters", () => {
     ["latency<=fast", /the value must be milliseconds, such as 20/],
     ["latency<unknown", /latency=unknown/],
     ["loss<1", /percent, such as 0.5%/],
+    ["reputation>90", /from 0 to 1/],
     ["price<-1", /dollars/],
     ["trust=good", /one of pinned, first-use/],
     ["capability<vm", /capability=vm or capability!=vm/],

@@ -151,7 +151,7 @@ function runLedger(counted: readonly LedgerEntry["of"][]) {
     periodMs: PERIOD_MS,
     last: null,
     signing: () => signing,
-    price: () => 10_000,
+    price: () => ({ priceMicroUsdPerGb: 10_000 }),
     write: ({ record }) => void reports.set(record.part, record),
     onLeftOut: (item) => void leftOut.push(item),
   });

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { HealthLog } from "../../../../src/runtime/health-log.js";
 import { PriceScript } from "../../../../src/sidecar/measure/price-script.js";
-import { createPriceSource, parseDestinationPrices } from "../../../../src/sidecar/measure/price-source.js";
+import { createPriceSource } from "../../../../src/sidecar/measure/price-source.js";
 import { type RawSettings, SettingsError } from "../../../../src/runtime/settings.js";
 import { resolveSettings } from "../../../../src/settings.js";
 
@@ -54,6 +54,11 @@ describe("createPriceSource", () => {
     expect(source({ "beacon-price-schedule": "00:00-12:59=0.02" }).logged).toHaveLength(1);
   });
 
+  test("warns about a price that a shell may have cut", () => {
+    expect(source({ "beacon-price": ".20" }).logged).toEqual([{ price: ".20" }]);
+    expect(source({ "beacon-price-to": "internet=.5" }).logged).toEqual([{ price: "internet=.5" }]);
+  });
+
   test("has no price until the script has run, even with a constant", () => {
     const { feed } = source({ "beacon-price-script": "/opt/price" });
     expect(feed).toBeInstanceOf(PriceScript);
@@ -102,22 +107,5 @@ describe("createPriceSource", () => {
   ])("refuses %j and names the setting", (flags, env, message) => {
     expect(() => source(flags, env)).toThrow(SettingsError);
     expect(() => source(flags, env)).toThrow(message);
-  });
-});
-
-describe("parseDestinationPrices", () => {
-  test("accepts each destination once, and names an invalid entry", () => {
-    expect(parseDestinationPrices("")).toEqual({});
-    expect(parseDestinationPrices("same-zone = 0, internet=$0.09,")).toEqual({ "same-zone": 0, internet: 90_000 });
-    for (const [text, why] of [
-      ["internet", '"internet" has no valid price'],
-      ["internet=0.09=1", '"internet=0.09=1" has no valid price'],
-      ["same-zone=0,internet=0,09", '"internet=0,09" has a comma in the price. Write 0.09'],
-      ["mars=1", "is not DESTINATION=PRICE"],
-      ["internet=-1", "has no valid price"],
-      ["internet=1,internet=2", "internet has two prices"],
-    ] as const) {
-      expect(() => parseDestinationPrices(text)).toThrow(why);
-    }
   });
 });

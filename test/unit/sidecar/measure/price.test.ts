@@ -18,6 +18,10 @@ describe("parsePrice", () => {
     ["$0.02/GB", 20_000],
     [" 0.02\r\n", 20_000],
     ["'0.02'", 20_000],
+    ["90/TB", 90_000],
+    ["$1.20 / tb", 1_200],
+    ["0.02/GiB", 18_626],
+    ["100/TiB", 90_949],
     [".5", 500_000],
     ["5.", 5_000_000],
   ])("parses %j dollars as %d micro-dollars", (text, microUsdPerGb) => {
@@ -59,6 +63,9 @@ describe("parsePrice", () => {
   });
 
   test.each([
+    ["bash.09", "the shell has replaced $0"],
+    ["/bin/zsh.5/GB", "the shell has replaced $0"],
+    ["0.0001/TB", "less than 0.000001 dollars"],
     ["0,02", "has a comma in the price. Write 0.02"],
     ["9".repeat(400), "more than 1000000 dollars"],
     ["0.0000001", "more than six decimals"],

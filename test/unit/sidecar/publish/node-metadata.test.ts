@@ -30,6 +30,7 @@ const ALL_GONE = Object.fromEntries(
     "packet_loss",
     "queue_depth",
     "price_per_gb",
+    "price_set",
     "bandwidth_mbit",
     "bandwidth_free_mbit",
   ].map((name) => [`unique.ibrl.${name}`, null]),
@@ -81,6 +82,7 @@ describe("NodeMetadataWriter", () => {
       "unique.ibrl.packet_loss": "2.3",
       "unique.ibrl.queue_depth": "0",
       "unique.ibrl.price_per_gb": "0.01",
+      "unique.ibrl.price_set": "true",
       "unique.ibrl.bandwidth_mbit": "940",
       "unique.ibrl.bandwidth_free_mbit": "739.5",
     };
@@ -88,6 +90,7 @@ describe("NodeMetadataWriter", () => {
     expect((await offerEach([{ ...BEACON, latency: { us: 1_234, source: "estimated" } }])).written).toEqual([
       [0, "n1", { ...values, "unique.ibrl.latency_ms": null }],
     ]);
+    expect(toNodeMeta({ ...BEACON, isDefaultPrice: true })).toEqual({ ...values, "unique.ibrl.price_set": "false" });
     expect(toNodeMeta(undefined)).toEqual(ALL_GONE);
   });
 

@@ -15,30 +15,37 @@ const counted = (documents: string[], job = "web") =>
   );
 
 describe("readMeasuredTraffic", () => {
-  test("takes the destinations of the bill, with their zones", async () => {
+  test("takes the destinations of the bill, with their zones, ranges and directions", async () => {
     const destinations = [
       { to: "same-node", node: "node-1", zone: "a", bytesIn: 1e6, bytesOut: 3e6 },
       { to: "other-zone", zone: "b", bytesIn: 0, bytesOut: 2e6 },
       { to: "unknown", bytesIn: 0, bytesOut: 1e6 },
+      { to: "range", range: "db", bytesIn: 5e5, bytesOut: 0 },
     ] as const;
     expect(await counted([usageDocument(statement({ rows: [row({ destinations })] }))])).toEqual([
-      { to: { node: "node-1" }, zone: "a", share: 4e6 },
+      { to: { node: "node-1" }, zone: "a", share: 3e6 },
       { to: "unknown", zone: "b", share: 2e6 },
+      { to: { node: "node-1" }, zone: "a", direction: "in", share: 1e6 },
       { to: "unknown", share: 1e6 },
+      { to: "range", range: "db", direction: "in", share: 5e5 },
     ]);
   });
 
   test("sums reports without destinations by peer, and attributes the rest to the internet", async () => {
-    const rows = [row({ bytesIn: 0, bytesOut: 40_000_000, peers: [peer] })];
+    const rows = [row({ bytesIn: 1_000_000, bytesOut: 39_000_000, peers: [peer] })];
     expect(await counted([usageDocument(statement({ rows })), usageDocument(statement({ rows, part: 1 }))])).toEqual([
       { to: "internet", share: 60_000_000 },
-      { to: { node: "node-2" }, share: 20_000_000 },
+      { to: { node: "node-2" }, share: 18_000_000 },
+      { to: { node: "node-2" }, direction: "in", share: 2_000_000 },
     ]);
     expect(
       await counted([
         usageDocument(statement({ rows: [row({ bytesIn: 1_000_000, bytesOut: 9_000_000, peers: [peer] })] })),
       ]),
-    ).toEqual([{ to: { node: "node-2" }, share: 10_000_000 }]);
+    ).toEqual([
+      { to: { node: "node-2" }, share: 9_000_000 },
+      { to: { node: "node-2" }, direction: "in", share: 1_000_000 },
+    ]);
   });
 
   test("returns undefined for another job, too little traffic, another node's key, or unreadable reports", async () => {

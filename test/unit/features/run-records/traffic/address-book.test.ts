@@ -2,6 +2,7 @@ import { jest } from "@jest/globals";
 import type { Member } from "../../../../../src/agents/consul/api.js";
 import type { Prices } from "../../../../../src/beacon/records/prices.js";
 import { AddressBook } from "../../../../../src/features/run-records/traffic/address-book.js";
+import type { AddressRange } from "../../../../../src/sidecar/measure/tariff.js";
 import { row } from "../../../../harness/usage.js";
 
 const addressOf = (n: number) => `10.0.${n >> 8}.${n % 256}`;
@@ -12,7 +13,7 @@ const MEMBERS = Array.from({ length: 1_000 }, (_, n): Member => ({
 }));
 const ZONES: Record<string, string> = { n998: "a", n999: "b" };
 
-function setUp(prices: Prices = { "same-zone": 0 }) {
+function setUp(prices: Prices = { "same-zone": 0 }, ranges: AddressRange[] = []) {
   const time = { ms: 0 };
   const consul = {
     members: jest.fn(async () => MEMBERS),
@@ -20,7 +21,7 @@ function setUp(prices: Prices = { "same-zone": 0 }) {
     kvGet: async () => ({ value: null }),
   };
   const own = () => ({ node: "n0", zone: "a", prices });
-  const book = new AddressBook({ consul: consul as never, clock: { monoMs: () => time.ms }, own });
+  const book = new AddressBook({ consul: consul as never, clock: { monoMs: () => time.ms }, own, ranges });
   const locate = async (...others: string[]) => {
     await book.refresh([], ["172.26.64.1"]);
     await book.readZones(others);
@@ -41,6 +42,22 @@ describe("AddressBook", () => {
     ["internet", "internet"],
   ])("locates %s as %s", async (other, to) => {
     expect(await setUp().locate(other)).toEqual([to]);
+  });
+
+  test("takes the longest matching range, unless the address is local or its zone has a price", async () => {
+    const { book, locate } = setUp({ "other-zone": 9 }, [
+      { name: "vpc", address: "10.0.0.0", prefixLength: 8 },
+      { name: "other-datacenter", address: "10.9.0.0", prefixLength: 16 },
+      { name: "storage", address: "2001:db8::", prefixLength: 32 },
+    ]);
+    book.addContainerSubnets(["10.200.0.1/24"]);
+    expect(await locate(addressOf(999), addressOf(998), "10.9.1.1", "10.200.0.7")).toEqual([
+      "other-zone",
+      "range",
+      "other-datacenter",
+      "same-node",
+    ]);
+    expect(book.locate("2001:db8::5")).toEqual({ to: "range", range: "storage" });
   });
 
   test("needs no zone if no price depends on it", async () => {

@@ -2,6 +2,7 @@
  * Checks that a traffic report is signed as it grows, closed at its period's end, continued after a restart, and not
  * lost to a full disk.
  */
+import { omitUndefined } from "../../../../../src/beacon/omit-undefined.js";
 import type { Signed } from "../../../../../src/beacon/records/envelope.js";
 import type { UsageStatement } from "../../../../../src/beacon/proofs/usage-record.js";
 import { type LedgerEntry, TrafficLedger } from "../../../../../src/features/run-records/traffic/traffic-ledger.js";
@@ -20,7 +21,10 @@ function ledger(last: Signed<UsageStatement> | null = null): TrafficLedger {
     periodMs: PERIOD_MS,
     last,
     signing: () => ({ node: "node-1", datacenter: "dc1", epoch: 1, identity: identity(1) }),
-    price: (to) => (to === "same-zone" ? 500 : price),
+    price: ({ to }, direction) =>
+      to === "range" && direction === "in"
+        ? { priceMicroUsdPerGb: 0 }
+        : omitUndefined({ priceMicroUsdPerGb: to === "same-zone" ? 500 : price }),
     onLeftOut: (_, error) => {
       throw error;
     },
@@ -41,6 +45,23 @@ const delta = (bytesIn: number, bytesOut: number, id = "a-1"): LedgerEntry => ({
 const newest = () => written.at(-1)?.record;
 
 describe("TrafficLedger", () => {
+  test("puts the two directions into two rows if their prices differ", () => {
+    const end = { to: "range", range: "db" } as const;
+    ledger().add([{ end, ...delta(30, 4) }], START_MS, START_MS + 1_000);
+    expect(newest()?.rows).toMatchObject([
+      { priceMicroUsdPerGb: 0, bytesIn: 30, bytesOut: 0, meteredMs: 1_000, destinations: [{ bytesIn: 30, ...end }] },
+      { priceMicroUsdPerGb: 10_000, bytesIn: 0, bytesOut: 4, meteredMs: 0, destinations: [{ bytesOut: 4, ...end }] },
+    ]);
+  });
+
+  test("signs the remainder of a node without jobs, and continues it after a restart without the time between", () => {
+    const remainder = [{ end: { to: "same-zone", node: "node-2" }, bytesIn: 5, bytesOut: 7 }] as const;
+    ledger().add([], START_MS, START_MS + 1_000, { sinceMs: 0, remainder });
+    ledger(written.at(-1)).add([], START_MS + 9_000, START_MS + 9_500, { sinceMs: START_MS + 9_000, remainder });
+    expect(newest()).toMatchObject({ rows: [], uplinkMeteredMs: 1_500 });
+    expect(newest()?.remainder).toEqual([{ to: "same-zone", bytesIn: 10, bytesOut: 14, priceMicroUsdPerGb: 500 }]);
+  });
+
   test("signs traffic at once, in one row per price, with each peer's part", () => {
     const account = ledger();
     account.add(

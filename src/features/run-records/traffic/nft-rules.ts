@@ -1,0 +1,129 @@
+/**
+ * Declares the meter's nftables rules, none of which drops or changes a packet. See nft(8); tested with 1.0.6.
+ *
+ * A packet of an uplink, a container or a host port is counted in exactly one of three sets that the kernel fills:
+ *
+ *   _internet   the other end has a public address that is neither a node's nor in a priced range
+ *   _pairs      any other address, which gets a counter of its own
+ *   _unknown    _pairs is full
+ */
+import { isIPv6 } from "node:net";
+import type { AddressRange } from "../../../sidecar/measure/tariff.js";
+import { canonicalAddress, MAX_COUNTERS } from "./counters.js";
+import { CONTAINER_BRIDGES, DOCKER_BRIDGE } from "./host-network.js";
+
+/** Each set names the chain that uses it and the packet fields to match. ADDR stands for `ip` or `ip6`. */
+interface CounterSet {
+  hook: "before" | "after";
+  match: readonly string[];
+}
+
+const COUNTER_SETS: Readonly<Record<string, CounterSet>> = {
+  uplink_in: { hook: "before", match: ["iifname"] },
+  uplink_out: { hook: "after", match: ["oifname"] },
+  served_in: { hook: "before", match: ["ADDR daddr", "th dport"] },
+  served_out: { hook: "after", match: ["ADDR saddr", "th sport"] },
+  // Traffic of a bridge-mode allocation is counted after the host port was translated to its address, and before its
+  // response is translated back.
+  own_in: { hook: "after", match: ["ADDR daddr"] },
+  own_out: { hook: "before", match: ["ADDR saddr"] },
+  far_in: { hook: "after", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
+  far_out: { hook: "before", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
+};
+/**
+ * The `before` chain runs ahead of connection tracking (priority -200) and destination NAT (-100). The `after` chain
+ * runs behind source NAT (100).
+ */
+const CHAIN_HOOKS = {
+  before: "type filter hook prerouting priority -350",
+  after: "type filter hook postrouting priority 350",
+} as const;
+/** The internet does not route these ranges: private, shared, loopback, link-local and multicast (RFC 6890). */
+const PRIVATE_RANGES = {
+  ip: "0.0.0.0/8, 10.0.0.0/8, 100.64.0.0/10, 127.0.0.0/8, 169.254.0.0/16, 172.16.0.0/12, 192.168.0.0/16, 224.0.0.0/3",
+  ip6: "::/127, fc00::/7, fe80::/10, ff00::/8",
+};
+const ADDRESS_FAMILIES = [
+  { suffix: "", addr: "ip", type: "ipv4_addr", nfproto: "ipv4" },
+  { suffix: "6", addr: "ip6", type: "ipv6_addr", nfproto: "ipv6" },
+] as const;
+type AddressFamily = (typeof ADDRESS_FAMILIES)[number];
+
+export function createTableCommands(table: string, ranges: readonly AddressRange[]): string[] {
+  const lines = [`add table inet ${table} { flags owner; }`, `add set inet ${table} uplinks { type ifname; }`];
+  for (const [hook, spec] of Object.entries(CHAIN_HOOKS))
+    lines.push(`add chain inet ${table} ${hook} { ${spec}; policy accept; }`);
+  for (const family of ADDRESS_FAMILIES) {
+    const { suffix, addr, type } = family;
+    const priced = ranges
+      .filter(({ address }) => isIPv6(address) === (addr === "ip6"))
+      .map(({ address, prefixLength }) => `${canonicalAddress(address)}/${prefixLength}`);
+    const elements = `elements = { ${[PRIVATE_RANGES[addr], ...priced].join()} }`;
+    lines.push(
+      `add set inet ${table} nodes${suffix} { type ${type}; }`,
+      `add set inet ${table} ranges${suffix} { type ${type}; flags interval; auto-merge; ${elements}; }`,
+      ...Object.entries(COUNTER_SETS).flatMap(([name, set]) => counterCommands(table, name, set, family)),
+    );
+  }
+  return lines;
+}
+
+function counterCommands(table: string, name: string, { hook, match }: CounterSet, family: AddressFamily): string[] {
+  const { suffix, addr, type, nfproto } = family;
+  const set = name + suffix;
+  const typeOf = (field: string) =>
+    field.startsWith("ADDR") ? type : field.startsWith("th") ? "inet_service" : "ifname";
+  const types = match.map(typeOf).join(" . ");
+  const key = match.map((field) => field.replace("ADDR", addr)).join(" . ");
+  const ports = match.some((field) => field.startsWith("th")) ? "meta l4proto { tcp, udp }" : "";
+  const rule = `add rule inet ${table} ${hook} ${ports}`;
+  const totals = `add set inet ${table} ${set} { type ${types}; counter; }`;
+  if (name.startsWith("far")) return [totals, `${rule} ${key} @${set}`];
+
+  const other = `${addr} ${name.endsWith("in") ? "saddr" : "daddr"}`;
+  const countIn = (part: string, keyTypes: string, fields: string, condition = "") => [
+    `add set inet ${table} ${set}_${part} { type ${keyTypes}; flags dynamic; size ${MAX_COUNTERS}; }`,
+    `add rule inet ${table} ${set} ${condition} update @${set}_${part} { ${fields} counter } return`,
+  ];
+  const lines = [
+    `add chain inet ${table} ${set}`,
+    ...countIn("internet", types, key, `${other} != @ranges${suffix} ${other} != @nodes${suffix}`),
+    ...countIn("pairs", `${types} . ${type}`, `${key} . ${other}`),
+    ...countIn("unknown", types, key),
+  ];
+  if (name.startsWith("uplink")) return [...lines, `${rule} meta nfproto ${nfproto} ${key} @uplinks jump ${set}`];
+
+  lines.push(totals, `${rule} ${key} @${set} jump ${set}`);
+  // A container is counted before its address is known, so that its first bytes are not lost.
+  const onBridge = `${hook === "before" ? "iifname" : "oifname"} { "${CONTAINER_BRIDGES.join('", "')}" }`;
+  if (name.startsWith("own")) lines.push(`${rule} ${onBridge} ${key} != @${set} jump ${set}`);
+  return lines;
+}
+
+/**
+ * Adds the rules that note which host port is forwarded to which container, and which veth interface uses an address.
+ * Only the bridge family sees that interface, so it needs a second table.
+ */
+export function dockerCommands(table: string): string[] {
+  // The timeout is longer than the longest interval between two reads.
+  const flags = `flags dynamic, timeout; timeout 15m; size ${MAX_COUNTERS};`;
+  const isForwarded = "meta l4proto { tcp, udp } ct status dnat";
+  return [
+    `add table bridge ${table} { flags owner; }`,
+    `add chain bridge ${table} senders { type filter hook prerouting priority -350; policy accept; }`,
+    // Replies reveal the connections that are older than the table. A reset can come from an address's next user.
+    `add chain inet ${table} replies { type filter hook prerouting priority -150; policy accept; }`,
+    `add rule inet ${table} replies tcp flags & rst == rst return`,
+    ...ADDRESS_FAMILIES.flatMap(({ suffix, addr, type }) => {
+      const note = (container: string) =>
+        `update @forwarded_in${suffix} { ct original ${addr} daddr . ct original proto-dst . ${addr} ${container} counter }`;
+      return [
+        `add set bridge ${table} sender_out${suffix} { type ${type} . ifname; ${flags} }`,
+        `add rule bridge ${table} senders iifname "veth*" update @sender_out${suffix} { ${addr} saddr . iifname counter }`,
+        `add set inet ${table} forwarded_in${suffix} { type ${type} . inet_service . ${type}; ${flags} }`,
+        `add rule inet ${table} after oifname "${DOCKER_BRIDGE}" ${isForwarded} ct state new ${note("daddr")}`,
+        `add rule inet ${table} replies iifname "${DOCKER_BRIDGE}" ${isForwarded} ct direction reply ${note("saddr")}`,
+      ];
+    }),
+  ];
+}

@@ -1,0 +1,74 @@
+/** Checks the bill of a short bridge job that uses IPv6, which needs Nomad 1.9 or newer. */
+import { execFile } from "node:child_process";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { readStatementsFromStateDir } from "../../src/cli/local/usage-statements.js";
+import { usageDocument } from "../../src/cli/views/work/usage.js";
+import type { LocalCluster } from "../../src/dev/local-cluster.js";
+import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { missing, notRoot, testUnless } from "../harness/needs.js";
+import { NamespaceNetwork } from "../harness/netns.js";
+import { metric, sidecarOf } from "../harness/observe.js";
+import { tariffFlags } from "../harness/tariffs.js";
+
+const WAIT = { timeoutMs: 120_000, everyMs: 1_000 };
+const BYTES = 30_000_000;
+const INTERNET = "2001:db8::2";
+const SINK = `require("net").createServer((socket) => socket.resume()).listen(28000)`;
+const SEND = `require("net").connect(28000, "${INTERNET}").end(Buffer.alloc(${BYTES})).resume()`;
+/** Debian's CNI plugins have no version number, so the job replaces Nomad's constraints on it. */
+const ANY_CNI_VERSION = ["bridge", "firewall", "host-local", "loopback", "portmap"].map((plugin) => ({
+  LTarget: `\${attr.plugins.cni.version.${plugin}}`,
+  Operand: "!=",
+  RTarget: "0",
+}));
+
+let network: NamespaceNetwork;
+let cluster: LocalCluster;
+
+afterAll(async () => {
+  await stopTestCluster(cluster);
+  await network?.remove();
+}, 120_000);
+
+testUnless(notRoot ?? missing("nft", "curl", "/usr/lib/cni/bridge"))(
+  "traffic meter: bills IPv6 from a bridge job's first byte, and the host's as the remainder",
+  async () => {
+    const folder = testRunFolder();
+    network = await NamespaceNetwork.create(2, folder);
+    const [host, outside] = [network.nodes[0]!, network.nodes[1]!];
+    const prefix = join(folder.path, "conda");
+    const source = ["--override-channels", "--channel", "conda-forge", "nomad=1.11.3"];
+    await promisify(execFile)("micromamba", ["create", "--yes", "--quiet", "--prefix", prefix, ...source]);
+    await host.exec("ip", "address", "add", "2001:db8::1/64", "dev", "eth0", "nodad");
+    await outside.exec("ip", "address", "add", `${INTERNET}/64`, "dev", "eth0", "nodad");
+    await outside.start("sink", process.execPath, "-e", SINK);
+    cluster = await startTestCluster({
+      nodes: 1,
+      nomad: true,
+      env: { ...process.env, NOMAD_BIN: join(prefix, "bin/nomad") },
+      placement: () => host.placement,
+      nomadConfig: () => ({
+        client: { network_interface: "eth0", cni_path: "/usr/lib/cni", bridge_network_subnet_ipv6: "fd00:a::/64" },
+      }),
+      sidecarArgs: () => ["--insecure-bind", "--traffic-meter=nft", ...tariffFlags("Hetzner")],
+    });
+    const sidecar = sidecarOf(cluster.nodes[0]);
+    await eventually(async () => expect(await metric(sidecar, "hypercore_ibrl_traffic_metered")).toBe(1), WAIT);
+
+    await host.exec(process.execPath, "-e", SEND);
+    const Tasks = [{ Name: "t", Driver: "raw_exec", Config: { command: process.execPath, args: ["-e", SEND] } }];
+    const TaskGroups = [{ Name: "g", Constraints: ANY_CNI_VERSION, Networks: [{ Mode: "bridge" }], Tasks }];
+    const body = JSON.stringify({ Job: { ID: "upload", Type: "batch", TaskGroups } });
+    await host.exec("curl", "-sf", "-d", body, `http://${cluster.nodes[0]!.nomad!.httpAddr}/v1/jobs`);
+
+    await eventually(() => {
+      const reports = readStatementsFromStateDir(sidecar.stateFolder, { fromMs: 0, toMs: 0 });
+      const { total, remainder } = usageDocument(reports, ["job"], []);
+      for (const part of [total, remainder])
+        expect(Math.abs(Number(part?.amountUsd) / ((1.2 * BYTES) / 1e12) - 1)).toBeLessThan(0.01);
+      expect(total.incomplete).toBe(false);
+    }, WAIT);
+  },
+  600_000,
+);
