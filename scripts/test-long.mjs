@@ -29,6 +29,8 @@ const SUITES = [
   { name: "prices", command: long("prices") },
   // This suite takes the ranks of --nomad-policies through a leader of release 0.5 and through outages.
   { name: "ranks", command: long("ranks") },
+  // This suite tests three datacenters with delays and ACLs, and the manual's federation. It needs root.
+  { name: "datacenters", command: long("datacenters") },
   // This suite takes 90 minutes, or HYPERCORE_TEST_SOAK_MINUTES. It needs root and nftables.
   { name: "soak", command: long("soak") },
   // This suite places 200 workloads beside a lossy node.

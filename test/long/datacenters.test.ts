@@ -174,7 +174,7 @@ async function shell(host: Host, lines: string[]): Promise<void> {
 }
 
 test(
-  "a federation: works as printed, and a sidecar says while it has no server",
+  "a federation: works as printed, and --federated admits its nodes to any policy",
   async () => {
     const page = "connect-clusters.md";
     const [one, two] = servers;
@@ -189,7 +189,7 @@ test(
       ...["server", "member"].flatMap((name) => leaf.map((line) => line.replaceAll("node-1", name))),
     ]);
     const [serve = ""] = printed(page, "hypercore beacon serve");
-    await shell(one, [`${serve} --state-dir federation > serve.log 2>&1 &`]);
+    await shell(one, ["exec > serve.log 2>&1", `${serve} --state-dir federation &`]);
     const key = await eventually(
       async () => /networkKey\W+(\w{64})/.exec(readFileSync(join(folder.path, "serve.log"), "utf8"))![1]!,
       WITHIN,

@@ -85,7 +85,10 @@ export abstract class ReadingCommand extends PlainCommand {
     return withSource({ ...flags, acceptsDatacenters }, async (source) => {
       const read = async (signal: AbortSignal): Promise<ClusterReadResult> => {
         const [cluster] = await Promise.all([readCluster(source, mayLackKv, signal), also?.(source, signal)]);
-        const { all } = cluster;
+        const { all, overview } = cluster;
+        // A node in a lost datacenter must not look like a wrong name.
+        if (flags.node?.length && !flags.watch)
+          for (const why of overview?.missingReasons ?? []) this.logToStderr(`warning: ${why}`);
         const nodes = sortNodes(selectNodes(all, flags.node ?? []).filter(passes), flags.sort);
         if (nodes.length === 0 && !flags.watch) for (const hint of passes.hints?.(all) ?? []) this.logToStderr(hint);
         check?.(nodes);
