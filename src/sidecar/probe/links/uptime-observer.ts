@@ -115,10 +115,11 @@ export class UptimeObserver {
     if (replies === true) return "up";
     const status = peerRecords.statusOf(node);
     // An outage continues if Consul forgets the dead node, or an operator forces it to leave.
-    if (!isListed) return isDown && status !== "alive" ? "down" : "stopped";
+    if (isDown && status !== "alive") return "down";
+    if (!isListed) return "stopped";
     if (status === "leaving" || status === "left") {
       // Autopilot makes a dead server leave within seconds.
-      return isDown || peerRecords.servers.some(({ name }) => name === node) ? "down" : "stopped";
+      return peerRecords.servers.some(({ name }) => name === node) ? "down" : "stopped";
     }
     return status === "failed" || replies === false || peerRecords.hasExpired(node) ? "down" : "up";
   }
