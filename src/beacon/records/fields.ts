@@ -156,6 +156,23 @@ export const text: Field<string> = {
   write: (value) => value,
 };
 
+/** This matches the characters of an IPv4 or IPv6 address, and nothing that a shell or a resolver would interpret. */
+export const ADDRESS_RULE = /^(?:\d{1,3}(?:\.\d{1,3}){3}|[\da-f]{0,4}:[\da-f:.]{1,40})$/i;
+/** Linux limits the name of an interface to 15 bytes. The rule also keeps the name safe in a command of the advice. */
+export const DEVICE_RULE = /^\w[\w.@-]{0,14}$/;
+
+/**
+ * Declares a text that the advice quotes, and that is read as absent unless it matches the rule. The record stays
+ * valid, because releases up to 0.5 can sign any text there.
+ */
+export function quotable(rule: RegExp): Field<string | undefined> {
+  return converted(
+    text,
+    (value) => (rule.test(value) ? value : undefined),
+    (value) => value,
+  );
+}
+
 /** Truncates untrusted text and replaces its control characters, so that it is safe to sign and to print. */
 export function sanitizeText(given: string, maxLength = MAX_TEXT_LENGTH): string {
   // Truncation can split a surrogate pair.

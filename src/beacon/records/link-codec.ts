@@ -2,7 +2,9 @@
 import { MAX_RTT_US } from "./beacon-codec.js";
 import { probeExchangesField } from "./exchange-codec.js";
 import {
+  ADDRESS_RULE,
   converted,
+  DEVICE_RULE,
   hex,
   int,
   list,
@@ -11,8 +13,10 @@ import {
   matching,
   message,
   name,
+  NAME_RULE,
   type RecordOf,
   optional,
+  quotable,
   ratio,
   RecordError,
   rounded,
@@ -137,11 +141,16 @@ const unreachedServerFields = {
   failure: stringEnum(TCP_FAILURES),
   sinceMs: time,
   /** The server on this node answers at the node's address, but advertises another one. */
-  advertiser: optional(text),
+  advertiser: quotable(NAME_RULE),
 };
 /** A node's agent has lacked its servers since `sinceMs`, and the test of this server's RPC port has failed. */
 export interface UnreachedServer extends RecordOf<typeof unreachedServerFields> {}
-export const unreachedServerField = message(unreachedServerFields);
+/** The advice has the address in a command, so a server without an IP address is read as absent. */
+export const unreachedServerField = converted(
+  message(unreachedServerFields),
+  (server) => (ADDRESS_RULE.test(server.address) ? server : undefined),
+  (server) => server,
+);
 
 export const MAX_HOPS = 16;
 export const MAX_TRACED_PORTS = 8;
@@ -164,7 +173,7 @@ const pathTraceFields = {
   failing: optional(message(flowTraceFields)),
   passing: optional(message(flowTraceFields)),
   /** The node routes the peer's address to this bridge of its own. */
-  bridge: optional(text),
+  bridge: quotable(DEVICE_RULE),
 };
 /** One end of a link says where its flows fail. */
 export interface PathTrace extends RecordOf<typeof pathTraceFields> {}

@@ -2,7 +2,9 @@
 import { ibrl } from "../../proto/messages.js";
 import { recordHeaderFields, MAX_PRICE_MICRO_USD_PER_GB, MAX_RTT_US } from "./beacon-codec.js";
 import {
+  ADDRESS_RULE,
   converted,
+  DEVICE_RULE,
   nonEmpty,
   flag,
   hex,
@@ -16,6 +18,7 @@ import {
   optional,
   payload,
   PPM,
+  quotable,
   ratio,
   RecordError,
   rounded,
@@ -119,8 +122,6 @@ export interface BandwidthTest extends RecordOf<typeof bandwidthTestFields> {}
 
 /** A later release can sign counters that this one does not know, so their names are not an enum. */
 const counterField = matching(/^[a-z0-9-]{1,32}$/);
-/** Linux limits the name of an interface to 15 bytes. The rule also keeps the name safe in a command of the advice. */
-export const DEVICE_RULE = /^\w[\w.@-]{0,14}$/;
 /** A state has at most this many entries in each list of counters, causes, ports and busy periods. */
 export const MAX_CAUSES = 32;
 
@@ -145,6 +146,15 @@ export const MAX_AGENT_FAULTS = 8;
 const agentFaultFields = { cause: text, node: name, address: text, sinceMs: time };
 /** The Consul agent on `node`, which advertises `address`, has a fault. A reader ignores a cause that it does not know. */
 export interface AgentFault extends RecordOf<typeof agentFaultFields> {}
+/** The advice has the address in a command, so a fault without an IP address is skipped. */
+const agentFaultsField = converted(
+  list(message(agentFaultFields), MAX_AGENT_FAULTS),
+  (all): readonly AgentFault[] | undefined => {
+    const valid = all.filter(({ address }) => ADDRESS_RULE.test(address));
+    return valid.length === 0 ? undefined : valid;
+  },
+  (all) => all,
+);
 
 const slowPortFields = {
   device: matching(DEVICE_RULE),
@@ -256,7 +266,7 @@ const nodeStateFields = {
   /** At this time the sidecar last detected that it had stalled or got too little CPU time. */
   stalledAtMs: optional(time),
   /** The node receives probes from this address, which belongs to no node of the cluster. */
-  unknownSender: nonEmpty(text),
+  unknownSender: quotable(ADDRESS_RULE),
   /**
    * The list has the last day's faults that are not in `links`, such as those of departed peers. It is absent rather
    * than empty.
@@ -265,7 +275,7 @@ const nodeStateFields = {
   /** The field is present while the Nomad client lacks its servers, and none of their RPC ports is open. */
   unreachedNomadServer: optional(unreachedServerField),
   /** The warnings of the node's Consul agent show these faults. The list is absent rather than empty. */
-  agentFaults: nonEmpty(list(message(agentFaultFields), MAX_AGENT_FAULTS)),
+  agentFaults: agentFaultsField,
   /** The field is true if the node's agent is Consul's leader, and the sidecar reads its warnings. */
   watchesRaft: trueOrAbsent,
   /** These are the traces of links that are dead or have dead paths. The list is absent rather than empty. */

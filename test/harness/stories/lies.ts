@@ -3,6 +3,7 @@ import { CHUNK_BYTES, type ExchangeRecord } from "../../../src/beacon/quality/ex
 import { FAULT_CODES } from "../../../src/beacon/records/fault-codes.js";
 import type { LinkFault, NodeState, SignedLinkReport } from "../../../src/beacon/records/record.js";
 import { type Random, seededRandom } from "../seeded-random.js";
+import { FOREIGN_TEXT, hearsayAbout } from "./hearsay.js";
 
 export const LIES = [
   "accuses a few",
@@ -27,18 +28,27 @@ export function liarOf(lies: readonly Lie[], seed: number, startMs: number): (st
     const atMs = startMs + 1_000 * round * LIE_CHANGE_S;
     const randomFor = (host: number): Random => seededRandom(Math.imul(seed, 7_919) + 1_000 * round + host);
     const links = (state.links ?? []).flatMap((half) => {
-      const random = randomFor(Number(half.peer.replace(/\D/g, "")));
+      const random = randomFor(numberOf(half.peer));
       if (lies.includes("withholds links") && random() < 0.4) return [];
       return [lies.reduce((report, lie) => falsify(report, lie, random, atMs, randomFor(0)), half)];
     });
     const group = `group-${Math.floor(3 * randomFor(0)())}`;
+    // Every liar spreads hearsay while its lies vary, if possible about a peer that it also accuses.
+    const victim = (links.find(({ faults }) => faults?.[0]?.what === "no-answer") ?? links[0])?.peer;
+    const isVarying = victim !== undefined && round < LYING_VARIES_S / LIE_CHANGE_S;
+    const text = round % 2 === 0 ? "192.0.2.3" : `192.0.2.3; ${FOREIGN_TEXT}`;
     return {
       ...state,
+      ...(isVarying && hearsayAbout({ name: victim, number: numberOf(victim) }, text, atMs)),
       links,
       ...(lies.includes("hides its faults") && { otherFaults: [] }),
       ...(lies.includes("false labels") && { zone: group, rack: group, stalledAtMs: atMs }),
     };
   };
+}
+
+function numberOf(host: string): number {
+  return Number(host.replace(/\D/g, ""));
 }
 
 /** `random` differs for each link, and `shared` is the same for all. */

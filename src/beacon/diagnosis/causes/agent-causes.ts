@@ -28,6 +28,11 @@ export interface AgentHint {
 interface AgentCause {
   /** A finding that only this cause raises has this kind. */
   kind: FindingKind;
+  /**
+   * A reader accepts the cause only from this signer. Without one, the reader must find the cause itself. One peer can
+   * lie, so a cause that a peer signs must never make a node bad.
+   */
+  signedBy?: "itself" | "peer";
   /** If this is true, the cause only explains findings, and a sidecar raises none for it. */
   onlyExplains?: true;
   /** The cause explains a finding of these kinds on its node. */
@@ -53,6 +58,7 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     cure: `Unless both agents share a host, ${SET_ADDRESS}.`,
   },
   address: {
+    signedBy: "itself",
     kind: "consul-port",
     explains: UNREACHED,
     text: "NODE advertises ADDRESS, and gets no gossip there.",
@@ -63,6 +69,7 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
       "`ip route get ADDRESS` on another node shows where it leads.",
   },
   "gossip-key": {
+    signedBy: "peer",
     kind: "consul-port",
     onlyExplains: true,
     explains: ["no-answer"],
@@ -72,6 +79,7 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     cure: "Stop that agent, set `encrypt` as on the others, delete serf/local.keyring in its data directory, and start it.",
   },
   certificate: {
+    signedBy: "peer",
     kind: "not-publishing",
     explains: ["not-publishing"],
     text: "Consul's servers reject the certificate of NODE.",
@@ -80,6 +88,7 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     cure: "Renew the agent's certificate on NODE. `openssl verify -CAfile CA_FILE CERT_FILE` says what is wrong with it.",
   },
   raft: {
+    signedBy: "peer",
     kind: "not-publishing",
     explains: ["not-publishing"],
     text: "Raft does not reach the Consul server NODE.",
@@ -90,6 +99,7 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
       "certificate and its disk. `hypercore doctor` on WITNESS shows whether the port is open.",
   },
   "udp-gossip": {
+    signedBy: "itself",
     kind: "consul-port",
     explains: [],
     text: "Consul's gossip over UDP fails at NODE.",

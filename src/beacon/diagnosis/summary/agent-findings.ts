@@ -17,6 +17,7 @@ export function agentHintsOf(nodes: readonly NodeView[]): AgentHints {
       const view = viewOf(node);
       if (cause === undefined || view === undefined || view.fault?.isMaintenance || view.fault?.what === "removed")
         return [];
+      if (AGENT_CAUSES[cause].signedBy !== (node === witness ? "itself" : "peer")) return [];
       // No signer can explain away that another node is down, and the last word of a dead one does not count.
       if (node !== witness && (view.alive === false || viewOf(witness)?.alive === false)) return [];
       return { sinceMs, hint: { type: "agent" as const, cause, node, address, witness } };

@@ -1,9 +1,11 @@
+import { AGENT_CAUSE_NAMES } from "../../../../../src/beacon/diagnosis/causes/agent-causes.js";
 import { clusterHealthOf, healthForWorkOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { statusLineOf } from "../../../../../src/cli/views/nodes/status-line.js";
 import { linkedView } from "../../../../harness/links.js";
 import { NOW_MS } from "../../../../harness/records.js";
 import { DOWN, type PlacedFault, silencedCluster } from "../../../../harness/silenced-cluster.js";
+import { FOREIGN_TEXT, hearsayAbout } from "../../../../harness/stories/hearsay.js";
 
 type Signed = Record<number, [cause: string, about: number]>;
 
@@ -40,6 +42,29 @@ describe("the findings on Consul's agents", () => {
   test("take the place of the dead links to a wrong address", () => {
     const { findings } = clusterHealthOf(inputsOf({ 3: ["address", 3] }, {}, [["1-3", { what: "no-answer" }]]));
     expect(findings).toMatchObject([{ nodes: ["node-3"], level: "bad", hint: { cause: "address" } }]);
+  });
+
+  test.each(AGENT_CAUSE_NAMES)("make no node bad because one peer signs a dead link and the cause %s", (cause) => {
+    const { findings } = clusterHealthOf(inputsOf({ 1: [cause, 3] }, {}, [["1-3", { what: "no-answer" }]]));
+    expect(findings.filter(({ level }) => level === "bad")).toMatchObject([{ scope: "link" }]);
+  });
+
+  test.each([
+    ["192.0.2.77", true],
+    ["2001:db8::77", true],
+    [`192.0.2.3; ${FOREIGN_TEXT}`, false],
+    [`$(${FOREIGN_TEXT})`, false],
+    ["--any-flag", false],
+    ["some-other-host.example", false],
+  ])("quote the signed text %j only if it is an address, and blame no other node", (text, isQuoted) => {
+    for (const number of [1, 3]) {
+      const { nodes, ...inputs } = inputsOf({}, {}, [["1-3", { what: "no-answer", tcpPasses: true }]]);
+      const hearsay = hearsayAbout({ name: `node-${number}`, number }, text, NOW_MS);
+      const liar = linkedView(1, nodes[0]?.state?.record.links ?? [], hearsay);
+      const { findings } = clusterHealthOf({ nodes: [liar, ...nodes.slice(1)], ...inputs });
+      expect(JSON.stringify(findings).includes(text)).toBe(isQuoted);
+      expect(findings.filter((one) => one.level === "bad" && !one.nodes.includes("node-1"))).toEqual([]);
+    }
   });
 
   test("do not affect where work runs", () => {

@@ -1,0 +1,29 @@
+/** Invents every field that one node can sign about others, except its link reports, which lies.ts falsifies. */
+import { AGENT_CAUSE_NAMES } from "../../../src/beacon/diagnosis/causes/agent-causes.js";
+import type { NodeState } from "../../../src/beacon/records/record.js";
+import { decodeState, encodeState } from "../../../src/beacon/records/state-codec.js";
+import { keyOf } from "../links.js";
+import { state } from "../records.js";
+
+/** No finding may ever contain this text. */
+export const FOREIGN_TEXT = "any text";
+
+/** Returns the fields as a reader decodes them. `text` goes wherever the wire format takes free text. */
+export function hearsayAbout(victim: { name: string; number: number }, text: string, atMs: number): Partial<NodeState> {
+  const peer = victim.name;
+  const peerKey = keyOf(victim.number);
+  const faults = ["no-answer", "flapping", "loss"] as const;
+  const fields: Partial<NodeState> = {
+    agentFaults: AGENT_CAUSE_NAMES.map((cause) => ({ cause, node: peer, address: text, sinceMs: atMs })),
+    otherFaults: faults.map((what) => ({ peer, fault: { what, sinceMs: atMs, lossRatio: 1, interruptions: 9 } })),
+    traces: [{ peer, atMs, port: 8862, failingPorts: [1], bridge: text }],
+    unknownSender: text,
+    unreachedNomadServer: { address: text, port: 4647, failure: "rejected", sinceMs: atMs, advertiser: text },
+    observations: [{ peer, scorePpm: 0 }],
+    uptimes: [{ keyId: peerKey.slice(0, 16), observedS: 1e9, downPpm: 1e6 }],
+    workOutcomes: [{ peerKey, ran: 0, failed: 64 }],
+    bandwidthTests: [{ id: 1, peer, endedAtMs: atMs, kbit: 1, isSteady: true, hasSent: false }],
+    watchesRaft: true,
+  };
+  return Object.fromEntries(Object.entries(decodeState(encodeState(state(fields)))).filter(([key]) => key in fields));
+}
