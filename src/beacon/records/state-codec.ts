@@ -94,15 +94,38 @@ const observationFields = {
  */
 export interface Observation extends RecordOf<typeof observationFields> {}
 
-const uptimeReportFields = {
-  /** These are the first 8 bytes of the observed node's public key, in lower-case hex. */
-  keyId: hex(8),
-  observedS: int(MAX_U32, 1),
-  /** The node was down for this share of the observed time. */
-  downPpm: int(PPM),
-};
 /** The signer has observed this of another node in the last 30 days (quality/uptime.ts). */
-export interface UptimeReport extends RecordOf<typeof uptimeReportFields> {}
+export interface UptimeReport {
+  /** These are the first 8 bytes of the observed node's public key, in lower-case hex. */
+  keyId: string;
+  observedS: number;
+  /** The node was down for this share of the observed time. */
+  downPpm: number;
+}
+const KEY_ID_DIGITS = 16;
+const uptimeColumns = {
+  keyIds: hex(0, (MAX_LINKS * KEY_ID_DIGITS) / 2),
+  observedS: list(uint32Field, MAX_LINKS),
+  downPpm: list(int(PPM), MAX_LINKS),
+};
+/** The wire has one column for each value, because a reader would otherwise decode 100 more messages for each node. */
+const uptimesField = converted(
+  message(uptimeColumns, ({ keyIds, observedS, downPpm }) => {
+    if (keyIds.length !== KEY_ID_DIGITS * observedS.length || downPpm.length !== observedS.length)
+      throw new RecordError("key_ids", "must have as many entries as observed_s and down_ppm");
+  }),
+  ({ keyIds, observedS, downPpm }): readonly UptimeReport[] =>
+    observedS.map((seconds, i) => ({
+      keyId: keyIds.slice(i * KEY_ID_DIGITS, (i + 1) * KEY_ID_DIGITS),
+      observedS: seconds,
+      downPpm: downPpm[i] as number,
+    })),
+  (reports) => ({
+    keyIds: reports.map(({ keyId }) => keyId).join(""),
+    observedS: reports.map(({ observedS }) => observedS),
+    downPpm: reports.map(({ downPpm }) => downPpm),
+  }),
+);
 
 export const bandwidthTestFields = {
   /** Both nodes record the test under the same ID. */
@@ -298,8 +321,8 @@ const nodeStateFields = {
   downWorkloads: optional(
     message({ count: int(MAX_U32, 1), oldest: list(message(downWorkloadFields), MAX_DOWN_WORKLOADS) }),
   ),
-  /** The reports are sorted by key ID. The list is absent rather than empty. */
-  uptimes: nonEmpty(list(message(uptimeReportFields), MAX_LINKS, (a, b) => a.keyId < b.keyId)),
+  /** The field is absent if the node has no history of any other. */
+  uptimes: optional(uptimesField),
 };
 export interface NodeState extends RecordOf<typeof nodeStateFields> {}
 

@@ -1,5 +1,5 @@
 /** Remembers for how long this node has seen each other node up and down, in one total per UTC day. Pure. */
-import { compareStrings, PPM } from "../../../beacon/records/fields.js";
+import { PPM } from "../../../beacon/records/fields.js";
 import type { UptimeReport } from "../../../beacon/records/record.js";
 import { DAY_MS } from "../../../beacon/time-text.js";
 
@@ -48,7 +48,7 @@ export class UptimeLog {
       if (index >= MAX_DEPARTED_NODES || nowMs - listedAtMs > WINDOW_DAYS * DAY_MS) this.byNode.delete(node);
   }
 
-  /** Returns the reports to sign, sorted by key ID. If two names have had one key, the newer name's history counts. */
+  /** Returns the reports to sign. If two names have had one key, the newer name's history counts. */
   reports(nowMs: number): UptimeReport[] {
     const sampled = [...this.byNode.values()].filter(({ isSampled }) => isSampled);
     const byKeyId = new Map<string, UptimeReport>();
@@ -58,7 +58,7 @@ export class UptimeLog {
       const observedS = Math.floor(Math.min(observedMs, WINDOW_DAYS * DAY_MS) / 1_000);
       if (observedS > 0) byKeyId.set(keyId, { keyId, observedS, downPpm: Math.round((PPM * downMs) / observedMs) });
     }
-    return [...byKeyId.values()].sort((a, b) => compareStrings(a.keyId, b.keyId));
+    return [...byKeyId.values()];
   }
 }
 

@@ -2,7 +2,6 @@ import fc from "fast-check";
 import { reputationBytes } from "../../../../src/beacon/quality/reputation-document.js";
 import { reputationOf, reputationsOf, withReputations } from "../../../../src/beacon/quality/reputation.js";
 import { dependabilityOf, keyIdOf } from "../../../../src/beacon/quality/uptime.js";
-import { compareStrings } from "../../../../src/beacon/records/fields.js";
 import type { UptimeReport } from "../../../../src/beacon/records/record.js";
 import { encodeState } from "../../../../src/beacon/records/state-codec.js";
 import { DAY_MS } from "../../../../src/beacon/time-text.js";
@@ -16,7 +15,7 @@ const MONTH: Seen = { observedS: 30 * 86_400, downPpm: 40_000 };
 const MINUTE: Seen = { observedS: 60, downPpm: 0 };
 
 const about = (nodes: number[], seen = MONTH): UptimeReport[] =>
-  nodes.map((node) => ({ keyId: keyIdOf(keyOf(node)), ...seen })).sort((a, b) => compareStrings(a.keyId, b.keyId));
+  nodes.map((node) => ({ keyId: keyIdOf(keyOf(node)), ...seen }));
 /** The subject praises itself, which must never count. */
 const SUBJECT = signedState(1, [], { uptimes: about([1], { observedS: 1e9, downPpm: 0 }) });
 
@@ -61,8 +60,15 @@ describe("reputationsOf: uptime", () => {
     expect(uptimeBy(observers.slice(1))).toBeUndefined();
   });
 
-  test("adds at most 22 bytes to a record for each observed node", () => {
-    expect(encodeState(state({ uptimes: about([2]) })).length - encodeState(state()).length).toBe(22);
+  test("adds at most 15 bytes to a record for each observed node", () => {
+    const sizeWith = (nodes: number[]): number => encodeState(state({ uptimes: about(nodes) })).length;
+    expect(sizeWith([2, 3]) - sizeWith([2])).toBe(15);
+  });
+
+  test("reads the reports as they were signed, and refuses columns of different lengths", () => {
+    const uptimes = [...about([2]), ...about([3], MINUTE)];
+    expect(signedState(1, [], { uptimes }).record.uptimes).toEqual(uptimes);
+    expect(() => encodeState(state({ uptimes: [{ keyId: "ab", ...MONTH }] }))).toThrow("uptimes.key_ids: must have");
   });
 });
 
