@@ -18,7 +18,7 @@ import type { Incident } from "../../src/beacon/incidents/incident.js";
 import type { LinkFault } from "../../src/beacon/records/record.js";
 import { eventually } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { NOW_MS } from "../harness/records.js";
+import { NOW_MS, workload } from "../harness/records.js";
 import { servePage, type ShownCluster } from "../harness/shown-cluster.js";
 
 const CHROMIUM = "/usr/bin/chromium";
@@ -40,6 +40,22 @@ const NO_LEADER = {
   sinceMs: NOW_MS - 60_000,
   forMs: 60_000,
 };
+const DOWN = {
+  id: "ibrl-1",
+  name: "shop",
+  node: "node-2",
+  status: "waiting",
+  reason: "it was stopped on node-2. It does not move: no node can run it: node-1, node-3: memory exhausted",
+  sinceMs: SINCE_MS,
+  decisionId: "",
+};
+const WITH_DOWN_WORKLOAD: ShownCluster = {
+  hosts: 3,
+  stateOf: (host) => ({
+    workloads: [{ ...workload(host), job: "hypercore-ibrl" }],
+    ...(host === 1 && { downWorkloads: { count: 1, oldest: [DOWN] } }),
+  }),
+};
 const STATES: Record<string, [shown: ShownCluster, says: string]> = {
   "all good": [{ hosts: 5 }, "All 10 links are good."],
   measuring: [{ hosts: 5, sent: 9 }, "Still measuring: 0 of 10 links are known."],
@@ -53,6 +69,10 @@ const STATES: Record<string, [shown: ShownCluster, says: string]> = {
     "All 112 links are good.",
   ],
   "one bad host": [{ hosts: 5, faultOf: ofHost(3, SLOW) }, "node-3 is slow."],
+  "a workload that is down beside a dead host": [
+    { ...WITH_DOWN_WORKLOAD, isDown: (host) => host === 2 },
+    "node-2 is down.",
+  ],
   "two dead hosts": [{ hosts: 5, isDown: (host) => host === 2 || host === 3 }, "node-2 and node-3 are down."],
   "a partition": [
     { hosts: 5, isDown: (host) => host > 3, isPartition: true },
@@ -163,6 +183,16 @@ for (const [name, [shown, says]] of Object.entries(STATES)) {
     });
   }, 120_000);
 }
+
+test("web UI: lists a workload that is down with its reason, and the sidecars only on request", async () => {
+  await withPage(WITH_DOWN_WORKLOAD, async (page) => {
+    expect(await page.locator(".who").innerText()).toBe("1 workload does not run.");
+    await page.getByRole("tab", { name: "Workloads 1" }).click();
+    expect(await page.locator(".works li").allInnerTexts()).toEqual([expect.stringContaining(DOWN.reason)]);
+    await page.getByRole("button", { name: "Show the sidecars" }).click();
+    expect(await page.locator(".works li", { hasText: "hypercore-ibrl" }).count()).toBe(3);
+  });
+}, 120_000);
 
 test("web UI: fits the width of a phone, and opens a node's details by touch", async () => {
   const [shown] = STATES["a bad host among 100 with long names"] ?? [{ hosts: 5 }];

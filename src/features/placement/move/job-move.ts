@@ -60,9 +60,12 @@ export class JobMoves {
     const job =
       current === null ? undefined : toPlacedJob(current.job, (await nomad.jobAllocations(id, deadline)).value);
     if (current === null || job === undefined) return undefined;
+    // An earlier version on the same client still counts: if the node is cut off, that allocation may still run.
     const allocations =
       job.meta.placed.again === undefined
-        ? job.allocations.filter(({ jobVersion }) => jobVersion === current.version)
+        ? job.allocations.filter(
+            ({ jobVersion, nodeId }) => jobVersion === current.version || nodeId === job.pinnedNodeId,
+          )
         : job.allocations;
     const leaving = await this.deps.checks.check({ ...job, allocations }, deadline);
     if (leaving === undefined) return undefined;
@@ -73,7 +76,7 @@ export class JobMoves {
       await this.#assignNewStopTimeout(current, meta, newest?.nodeId ?? "", deadline, signal);
     if (moveDecision.state !== "move") return undefined;
     const { cause, atOnce, moves, tried } = moveDecision;
-    const isUnscheduled = newest?.jobVersion !== current.version && (cause === "unplaced" || cause === "stopped");
+    const isUnscheduled = newest?.jobVersion !== current.version && ["unplaced", "stopped", "failed"].includes(cause);
     if (isUnscheduled && (await this.#isBeingScheduled(current, deadline))) return undefined;
     if (cause === "failed" && newest !== undefined && lastTaskExit(newest)?.exitCode === 0) {
       if (isFirstAttempt)

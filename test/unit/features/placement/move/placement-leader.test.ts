@@ -323,6 +323,17 @@ describe("PlacementLeader", () => {
     expect(nomad.asked).not.toContain("document ibrl-idle");
   });
 
+  test("treats a job that was edited while its node was cut off as a failover, not as one without an allocation", async () => {
+    const metrics = allMetrics({ defaults: false });
+    nomad.add("ibrl-edited", "lost", true);
+    nomad.edits.set("ibrl-edited", { pinnedNodeId: "client-of-node-1" });
+    failed = ["node-1"];
+    startLeader({ metrics });
+    await eventually(async () =>
+      expect(await metrics.registry.metrics()).toContain('moves_total{cause="node-failed"} 1'),
+    );
+  });
+
   test("exports that it does not lead, even if it cannot ask for the lock", async () => {
     const metrics = allMetrics({ defaults: false });
     const hold = () => Promise.reject(new ConsulError("permission", "session.create", "denied"));
