@@ -25,6 +25,10 @@ const SUITES = [
   { name: "restarts", command: long("restarts") },
   // This suite tests placement under random faults. HYPERCORE_TEST_SEED repeats a run.
   { name: "churn", command: long("churn"), env: { HYPERCORE_TEST_CHURN_MINUTES: "10" } },
+  // This suite tests failover after a drain, a revert and scaling.
+  { name: "failover", command: long("repeated-failover") },
+  // This suite runs commands on a host without agents. It needs root.
+  { name: "laptop", command: long("laptop") },
   // This suite tests placement by price beside a placer of release 0.4. It needs root.
   { name: "prices", command: long("prices") },
   // This suite takes the ranks of --nomad-policies through a leader of release 0.5 and through outages.
