@@ -6,8 +6,11 @@ import type { Standing } from "./standings.js";
 const NOMAD_SAMPLE_SIZE = 100;
 /** Nomad's sample nearly always contains a few nodes of a set that has this share of all nodes. */
 const RELIABLY_SAMPLED_SHARE = 0.05;
-/** A client stays in its band until it is this many tolerances below the band's top, which is the hysteresis. */
-const LEAVE_BAND_TOLERANCES = 2;
+/** A client stays in its band until it is this many widths below the band's top, which is the hysteresis. */
+const LEAVE_BAND_WIDTHS = 2;
+/** The noise of a latency grows with it, so a band is as wide as this share of its distance from the best band. */
+const WIDTH_PER_DISTANCE = 0.1;
+const MAX_WIDTH_TOLERANCES = 4;
 
 export interface Contender extends Standing {
   id: string;
@@ -25,9 +28,10 @@ export function rankByBands(clients: readonly Contender[], tolerancePpm: number)
     .filter(({ state }) => state === "good" || (state === "poor" && !hasGood))
     .sort((a, b) => b.scorePpm - a.scorePpm);
   const wanted = nodesNeededForSample(countSchedulable(clients));
+  const bestPpm = remaining.find(({ isSchedulable }) => isSchedulable)?.scorePpm ?? 0;
   let better = 0;
   while (remaining.length > 0) {
-    const band = remaining.splice(0, firstBandLength(remaining, tolerancePpm));
+    const band = remaining.splice(0, firstBandLength(remaining, bestPpm, tolerancePpm));
     const size = countSchedulable(band);
     const rank = rankOfBand(better, size, wanted);
     for (const { id } of band) ranks.set(id, rank);
@@ -49,12 +53,14 @@ function rankOfBand(better: number, size: number, wanted: number): Rank {
 }
 
 /** A drained client does not set the top of a band, because the best band would then have no place for work. */
-function firstBandLength(sorted: readonly Contender[], tolerancePpm: number): number {
+function firstBandLength(sorted: readonly Contender[], bestPpm: number, tolerancePpm: number): number {
   const top = sorted.find(({ isSchedulable }) => isSchedulable);
   if (top === undefined) return sorted.length;
+  const noisePpm = Math.min(WIDTH_PER_DISTANCE * (bestPpm - top.scorePpm), MAX_WIDTH_TOLERANCES * tolerancePpm);
+  const widthPpm = Math.max(tolerancePpm, noisePpm);
   const isMember = ({ scorePpm, rank }: Contender) => {
     const wasMember = rank !== undefined && rank <= RANK.next && rank <= (top.rank ?? rank);
-    return top.scorePpm - scorePpm < tolerancePpm * (wasMember ? LEAVE_BAND_TOLERANCES : 1);
+    return top.scorePpm - scorePpm < widthPpm * (wasMember ? LEAVE_BAND_WIDTHS : 1);
   };
   // Every client that scores as high as a member is a member too, whatever its past.
   const lowestPpm = (sorted.findLast(isMember) ?? top).scorePpm;

@@ -17,6 +17,7 @@ describe("rankByBands", () => {
   test.each<[string, (number | Partial<Contender>)[], number[]]>([
     ["ties the nodes of a zone", [100, 95, 50, 45, 20], [1, 1, 3, 3, 4]],
     ["gives a lone best node a runner-up", [100, 80, 60, 40, 20], [1, 2, 3, 4, 4]],
+    ["ties far nodes despite more noise", [1_000, 1_000, 300, 270, 250], [1, 1, 3, 3, 4]],
     ["does not chain small differences", [100, 93, 86, 79], [1, 1, 3, 3]],
     ["keeps a node in its band within the hysteresis", [100, { scorePpm: 85, rank: 1 }, 84], [1, 1, 3]],
     ["has a best node beside a drained one", [{ isSchedulable: false }, 60, 20], [1, 1, 2]],
@@ -31,7 +32,7 @@ describe("rankByBands", () => {
   });
 
   test("prefers 5 % of 300 nodes that all differ, so that Nomad's sample has some", () => {
-    const ranks = ranksOf(Array.from({ length: 300 }, (_, i) => -i * TOLERANCE));
+    const ranks = ranksOf(Array.from({ length: 300 }, (_, i) => -i * 4 * TOLERANCE));
     expect(ranks.slice(0, 17).join("")).toBe("12222222222222234");
   });
 
