@@ -84,13 +84,13 @@ function Month(summary: MonthSummary) {
   );
 }
 
-function Notes({ others, total, missing, rejected }: MonthSummary) {
+function Notes({ jobs, others, total, missing, rejected }: MonthSummary) {
   const entries = missingEntries(missing);
   return (
     <div class="quiet">
       <p>
         {others.some(({ isRemainder }) => isRemainder) && "The remainder was counted for no job. "}
-        {total.incomplete && "An amount with + is incomplete. "}
+        {[total, ...jobs, ...others].some(({ incomplete }) => incomplete) && "An amount with + is incomplete. "}
         {total.hasUnsetPrice &&
           "Some traffic has no price set, and * marks an amount that includes the default price. "}
         <code>hypercore cluster usage --since this-month --by job</code> has the details.

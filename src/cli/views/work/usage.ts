@@ -192,7 +192,7 @@ function sumUsage(group: readonly BillRow[], hasHole: boolean) {
     portsOnly: hasMark("ports-only"),
     partial: hasMark("partial"),
     /** The field is true if there may have been more traffic than was counted. */
-    incomplete: hasHole || group.some(isIncomplete),
+    incomplete: hasHole || isIncomplete(group),
     earlierRelease: hasMark("earlier-release"),
     monthly: group.some(({ isMonthly }) => isMonthly),
     bytesByDestination: bytesByDestination(charges),

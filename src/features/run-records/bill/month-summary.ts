@@ -50,6 +50,6 @@ function costOf(rows: readonly MonthlyRow[]) {
     bytes,
     usd: isUnpriced ? null : Number(amountFemtoUsd) / 1e15,
     hasUnsetPrice: unsetPriceBytes > 0,
-    incomplete: rows.some(isIncomplete),
+    incomplete: isIncomplete(rows),
   };
 }

@@ -108,7 +108,10 @@ export function dearestFirst(rows: readonly MonthlyRow[]): MonthlyRow[] {
   return sized.sort((a, b) => b.amount - a.amount || b.bytes - a.bytes).map(({ row }) => row);
 }
 
-/** Returns true if the row's jobs may have had more traffic than was counted for them. */
-export function isIncomplete({ unmeteredMs, marks }: MonthlyRow): boolean {
-  return unmeteredMs > 0 || marks.includes("ports-only") || marks.includes("partial");
+/** Returns true if there may have been more traffic than the sum of these rows has. */
+export function isIncomplete(rows: readonly MonthlyRow[]): boolean {
+  // What could not be attributed to a job is in the remainder, if its node reports one.
+  const hasRemainder = rows.some(({ kind }) => kind === "remainder");
+  const lacking: readonly Mark[] = hasRemainder ? ["earlier-release"] : ["ports-only", "partial"];
+  return rows.some(({ unmeteredMs, marks }) => unmeteredMs > 0 || marks.some((mark) => lacking.includes(mark)));
 }

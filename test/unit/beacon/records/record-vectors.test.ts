@@ -2,6 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { projectRoot } from "../../../../src/dev/project-root.js";
+import { MONTHLY_TOTAL } from "../../../../src/beacon/proofs/monthly-total.js";
 import { PROOF, PROOF_AGGREGATE } from "../../../../src/beacon/proofs/proof-record.js";
 import { USAGE } from "../../../../src/beacon/proofs/usage-record.js";
 import { BEACON, type Purpose, STATE } from "../../../../src/beacon/records/envelope.js";
@@ -23,6 +24,7 @@ const PURPOSES = [
   PROOF,
   PROOF_AGGREGATE,
   USAGE,
+  MONTHLY_TOTAL,
   FEDERATION_ROOT,
 ] as readonly Purpose<unknown>[];
 
@@ -36,10 +38,12 @@ interface Vector {
 
 const vectors = JSON.parse(
   readFileSync(join(projectRoot(), "test/vectors/records.json"), "utf8"),
-  (_, value: unknown) =>
+  (key, value: unknown) =>
     typeof value === "object" && value !== null && "hex" in value
       ? Uint8Array.from(Buffer.from(String(value.hex), "hex"))
-      : value,
+      : key === "amountFemtoUsd"
+        ? BigInt(String(value))
+        : value,
 ) as Vector[];
 
 describe("payload codecs", () => {

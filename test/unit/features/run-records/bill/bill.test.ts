@@ -281,6 +281,12 @@ describe("usageDocument", () => {
     });
   });
 
+  test("marks a job that was counted at its ports, but not a total whose remainder has the rest", async () => {
+    await new Node("a", 1).report(0, 6, { rows: [upload({ portsOnly: true })] });
+    const { rows: billed, total } = await bill(["job"], {}, true);
+    expect([...billed, total].map(({ incomplete }) => incomplete)).toEqual([true, false, false]);
+  });
+
   test("names each missing time and node in JSON, the table and CSV", async () => {
     (await new Node("gone", 2).report(0, 3)).leave();
     await new Node("stopped", 3).report(7, 9);
