@@ -15,6 +15,7 @@ const PROGRAMS = [
   "list-over-grpc",
   "memory-under-load",
   "cold-listing",
+  "usage-queries",
   "idle-sidecar --nodes 9",
   "cluster-size --to 60",
   "simulate-cluster",

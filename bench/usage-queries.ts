@@ -1,0 +1,162 @@
+/** Measures `cluster usage` on a real Consul whose KV has the traffic data of many nodes, and of ten times fewer. */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { connectConsul } from "../src/agents/consul/connect.js";
+import type { ConsulApi } from "../src/agents/consul/api.js";
+import { consulSettingsFrom } from "../src/agents/consul/settings.js";
+import { groupBy } from "../src/beacon/group-by.js";
+import { monthlyTotalKey } from "../src/beacon/proofs/monthly-total.js";
+import { USAGE, type UsageStatement } from "../src/beacon/proofs/usage-record.js";
+import { pinKey, usagePrefix } from "../src/beacon/records/consul-documents.js";
+import { signRecord } from "../src/beacon/records/envelope.js";
+import { HOUR_MS, startOfMonth } from "../src/beacon/time-text.js";
+import { formatPin } from "../src/beacon/trust/pins.js";
+import type { UsageDocument } from "../src/cli/views/work/usage.js";
+import { addPeriod, monthlyDocument } from "../src/features/run-records/bill/monthly-totals.js";
+import { TrafficReportPublisher } from "../src/features/run-records/traffic/traffic-report-publisher.js";
+import { systemClock } from "../src/runtime/clock.js";
+import { computeCadence, TYPICAL_BEACON_BYTES } from "../src/sidecar/self/cadence.js";
+import { finished, startCli } from "../test/harness/built-cli.js";
+import { startTestCluster, stopTestCluster } from "../test/harness/cluster.js";
+import { identity } from "../test/harness/records.js";
+import { keyOf, row, seenOf, statement } from "../test/harness/usage.js";
+import { runBench } from "./report.js";
+
+const HOURS = 26;
+const PEERS = 8;
+const QUERIES = ["--since last-month --by job", "--since 3h --node made-1", "--by job"];
+
+await runBench({ nodes: 200, jobs: 30 }, async ({ nodes, jobs }, signal) => {
+  const few = await measure(Math.ceil(nodes / 10), jobs, signal);
+  const many = await measure(nodes, jobs, signal);
+  return {
+    title: `cluster usage with ${jobs} jobs on each node`,
+    method: "Each query runs once through a sidecar. The baseline is the same query with ten times fewer nodes.",
+    columns: [
+      { key: "query", heading: "query" },
+      { key: "nodes", heading: "nodes" },
+      { key: "storedMb", heading: "MB in KV", digits: 1 },
+      { key: "readMb", heading: "MB of records read", digits: 2 },
+      { key: "seconds", heading: "CPU s of the command", digits: 1 },
+      { key: "ratio", heading: "× baseline", digits: 1 },
+    ],
+    rows: [...few, ...many.map((one, i) => ({ ...one, ratio: one.seconds / few[i]!.seconds }))],
+  };
+});
+
+async function measure(nodes: number, jobs: number, signal: AbortSignal) {
+  const cluster = await startTestCluster({ nodes: 1, signal });
+  const consul = connectConsul(consulSettingsFrom(cluster.environment()));
+  try {
+    const traffic = prepareTraffic(jobs);
+    let storedBytes = 0;
+    for (let i = 1; i <= nodes; i++) {
+      signal.throwIfAborted();
+      await publishNode(consul, i, nodes, traffic);
+      for (const { value } of (await consul.kvList(usagePrefix("dc1", `made-${i}`))).value) storedBytes += value.length;
+    }
+    const rows = [];
+    for (const query of QUERIES) {
+      const file = join(cluster.folder, "usage.json");
+      const before = childCpuSeconds();
+      const { code, stderr } = await finished(
+        startCli(["cluster", "usage", ...query.split(" "), "--json", "-o", file], cluster.environment()),
+      );
+      if (code !== 0) throw new Error(`${query}: ${stderr}`);
+      const seconds = childCpuSeconds() - before;
+      const { statements, months } = JSON.parse(readFileSync(file, "utf8")) as UsageDocument;
+      const readBytes = [...statements, ...months].reduce((bytes, { sealed }) => bytes + sealed.length, 0);
+      rows.push({ query, nodes, storedMb: storedBytes / 1e6, readMb: readBytes / 1e6, seconds });
+    }
+    return rows;
+  } finally {
+    consul.close();
+    await stopTestCluster(cluster);
+  }
+}
+
+/** All nodes report the same traffic, which is encoded and summed once, so that the setup stays short. */
+function prepareTraffic(jobs: number) {
+  const traffic = trafficOf(jobs);
+  const periods = Array.from({ length: HOURS }, (_, i) => {
+    const periodStartMs = (Math.floor(Date.now() / HOUR_MS) - HOURS + i) * HOUR_MS;
+    return statement({
+      periodStartMs,
+      periodMs: HOUR_MS,
+      untilMs: periodStartMs + HOUR_MS,
+      uplinkMeteredMs: HOUR_MS,
+      ...traffic,
+    });
+  });
+  const totals = groupBy(periods.slice(0, -1), ({ record }) => startOfMonth(record.periodStartMs)).map(
+    ([first, ...rest]) => rest.reduce((total, report) => addPeriod(total, [report]), addPeriod(undefined, [first])),
+  );
+  const lists = USAGE.encode(periods[0]!.record);
+  // Protobuf merges concatenated messages, and a later field replaces an earlier one.
+  const encode = (record: UsageStatement) => Buffer.concat([lists, USAGE.encode({ ...record, rows: [], seen: [] })]);
+  return { periods, totals, purpose: { ...USAGE, encode } };
+}
+
+/** Writes a node's data with the sidecar's own publisher, within the budget of a cluster of this size. */
+async function publishNode(
+  consul: ConsulApi,
+  number: number,
+  nodes: number,
+  traffic: ReturnType<typeof prepareTraffic>,
+) {
+  const node = `made-${number}`;
+  const signing = { node, datacenter: "dc1", epoch: 1, identity: identity(number) };
+  const publicKey = keyOf(signing.identity);
+  const { usagePeriods, usageBytes } = computeCadence(nodes, TYPICAL_BEACON_BYTES);
+  const totals = traffic.totals.map((total) => ({
+    key: monthlyTotalKey({ ...total, node }, publicKey),
+    document: monthlyDocument({ ...total, node }, signing),
+  }));
+  const publisher = new TrafficReportPublisher({
+    consul,
+    clock: systemClock,
+    publishIntervalMs: () => 0,
+    mayWrite: () => true,
+    periodsInKv: () => usagePeriods,
+    bytesInKv: () => usageBytes,
+    health: {
+      up: () => {},
+      down: (error) => {
+        throw error;
+      },
+    },
+    months: { update: async () => totals, restore: () => {}, isExpired: () => false },
+  });
+  for (const report of traffic.periods) {
+    const record = { ...report.record, node };
+    publisher.enqueue({ ...report, record, sealed: signRecord(traffic.purpose, record, signing.identity) });
+  }
+  await consul.kvPut(pinKey("dc1", node), formatPin({ ...signing, publicKey, origin: "cluster" }));
+  await publisher.publishDue(signing, new AbortController().signal);
+}
+
+/** Returns the CPU time of the child processes that have ended: the fields cutime and cstime of proc(5). */
+function childCpuSeconds(): number {
+  const [user, system] = readFileSync("/proc/self/stat", "utf8").replace(/.*\) /, "").split(" ").slice(13);
+  return (Number(user) + Number(system)) / 100;
+}
+
+/** Each job has three prices, and the node also counts the workloads of its peers. */
+function trafficOf(jobs: number): Pick<UsageStatement, "rows" | "seen"> {
+  const allocations = (count: number) => Array.from({ length: count }, (_, i) => `${i}`.padStart(36, "0"));
+  const bytes = { bytesIn: 20_000_000, bytesOut: 300_000_000 };
+  return {
+    rows: allocations(jobs).flatMap((allocation, i) =>
+      (["same-zone", "other-zone", "internet"] as const).map((to, rank) =>
+        row({
+          allocation,
+          job: `service-${i}`,
+          priceMicroUsdPerGb: rank * 45_000,
+          destinations: [{ to, ...bytes }],
+          ...bytes,
+        }),
+      ),
+    ),
+    seen: allocations(PEERS * jobs).map((allocation) => seenOf(identity(0), { allocation, ...bytes })),
+  };
+}
