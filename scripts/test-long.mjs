@@ -31,6 +31,8 @@ const SUITES = [
   { name: "laptop", command: long("laptop") },
   // This suite tests placement by price beside a placer of release 0.4. It needs root.
   { name: "prices", command: long("prices") },
+  // This suite follows reputations beside a sidecar of release 0.5. It needs root.
+  { name: "uptime", command: long("uptime") },
   // This suite takes the ranks of --nomad-policies through a leader of release 0.5 and through outages.
   { name: "ranks", command: long("ranks") },
   // This suite tests three datacenters with delays and ACLs, and the manual's federation. It needs root.

@@ -63,6 +63,14 @@ export const NAMED_STORIES: readonly NamedStory[] = [
     bad: [],
   },
   {
+    name: "the hearsay of a dead link's one end does not make the other end bad",
+    ...EIGHT_NODES,
+    size: 4,
+    faults: [fault({ scope: "link", hosts: [1, 3] }, "silence", 1)],
+    liar: { host: 1, startS: 90, lies: [] },
+    bad: ["bad no-answer link host-1 host-3"],
+  },
+  {
     name: "the nodes of a rack do not blame themselves for its uplink",
     ...EIGHT_NODES,
     size: 24,
