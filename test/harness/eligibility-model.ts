@@ -14,6 +14,8 @@ import {
   EligibilityKeeper,
   type EligibilityKeeperDeps,
 } from "../../src/features/placement/steer/eligibility-keeper.js";
+import { RankFollower } from "../../src/features/placement/steer/follow/rank-follower.js";
+import type { Rank } from "../../src/features/placement/steer/ranks/rank.js";
 import type { NodeCondition } from "../../src/features/placement/steer/node-conditions.js";
 import { readLedger } from "../../src/features/placement/steer/ledger.js";
 import { KvStore } from "./kv-store.js";
@@ -22,6 +24,9 @@ import { VirtualTime } from "./virtual-time.js";
 interface ModelJob {
   hasMeta: boolean;
   hasRoom: boolean;
+  followsRanks?: boolean;
+  /** Replacements start on this node. The default is node 1. */
+  replacesOn?: number;
   count: number;
   version: number;
   /** These fields are added to the task group, in the format of Nomad's JSON API. */
@@ -36,6 +41,10 @@ export class EligibilityModel {
   readonly hosts = new Map<string, NodeCondition>();
   readonly clients = new Map<string, NomadClient>();
   readonly jobs = new Map<string, ModelJob>();
+  /** Node `n` has the rank at index `n - 1` by the policy "near". The list is undefined while the view is stale. */
+  ranks: Rank[] | undefined;
+  /** Each plan for a move to a better rank adds the clients that it asked about. */
+  readonly plannedOn: (readonly string[])[] = [];
   /** The model logs each call that changed something in Nomad here. */
   readonly calls: string[] = [];
   readonly log: string[] = [];
@@ -123,7 +132,7 @@ export class EligibilityModel {
         kvGet: (key) => consul(() => this.kv.kvGet(key)),
         kvPut: (key, value, options) => consul(() => this.kv.kvPut(key, value, options)),
       },
-      nomad: this.#nomad(),
+      nomad: this.nomad(),
       clock: this.time,
       logger: { info: log, warn: log },
       onRound: (error) => void (error !== undefined && this.errors.push(error)),
@@ -135,7 +144,19 @@ export class EligibilityModel {
     return () => (stopping.abort(), ended);
   }
 
-  #nomad(): NomadEligibility {
+  /** Works like startLeader(), for a leader that also has --nomad-policies. */
+  startFollowingLeader(mode: EligibilityKeeperDeps["mode"] = "off", followAfterMs = 300_000): void {
+    const ranks = () =>
+      this.ranks?.map((rank, i) => {
+        const { id, consulNode: node, pool, datacenter, isEligible } = this.client(i + 1);
+        return { id, node, pool, datacenter, isSchedulable: isEligible, ranks: new Map([["near", rank]]) };
+      });
+    const logger = { warn: (_: unknown, message?: string) => void this.log.push(String(message)) };
+    const follower = new RankFollower({ nomad: this.nomad(), ranks, followAfterMs, clock: this.time, logger });
+    this.startLeader(mode, { follower });
+  }
+
+  nomad(): NomadEligibility {
     const read = async <T>(request: string, value: () => T): Promise<T> => {
       const code = this.answers.nomad ? this.failures.get(request) : "unreachable";
       if (code !== undefined) throw new NomadError(code, request, `${request}: ${code}`);
@@ -151,6 +172,10 @@ export class EligibilityModel {
     const jobOf = (id: string) => this.jobs.get(id) as ModelJob;
     return {
       clients: () => read("list clients", () => [...this.clients.values()].map((client) => ({ ...client }))),
+      clientsWithMeta: (key, value) =>
+        read("list clients", () =>
+          [...this.clients.values()].filter((_, i) => key.endsWith(".near") && String(this.ranks?.[i]) === value),
+        ),
       client: (id) => read(`read ${id}`, () => ({ ...(this.clients.get(id) as NomadClient) })),
       setEligible: (id, isEligible) =>
         change(`${id} ${isEligible ? "eligible" : "ineligible"}`, () =>
@@ -160,21 +185,38 @@ export class EligibilityModel {
         read("list jobs", () =>
           [...this.jobs].flatMap(([jobId, job]) => (job.hasMeta ? { namespace: "default", jobId } : [])),
         ),
+      followingJobs: () =>
+        read("list jobs", () =>
+          [...this.jobs].flatMap(([jobId, job]) => (job.followsRanks ? { namespace: "default", jobId } : [])),
+        ),
       job: async (name) => {
-        const { count, version, group } = await read(`read ${name.jobId}`, () => jobOf(name.jobId));
+        const { count, version, group, followsRanks } = await read(`read ${name.jobId}`, () => jobOf(name.jobId));
         const TaskGroups = [{ Name: "web", Count: count, ...group }];
-        const document = { Namespace: name.namespace, ID: name.jobId, Version: version, TaskGroups };
+        const Meta = { ibrl_follow_ranks: String(followsRanks) };
+        const document = {
+          Type: "service",
+          Meta,
+          Namespace: name.namespace,
+          ID: name.jobId,
+          Version: version,
+          TaskGroups,
+        };
         return eligibilityCalls(async (_, decode) => decode(document)).job(name);
       },
       allocations: ({ jobId }) => read(`read ${jobId}`, () => jobOf(jobId).allocations.map((one) => ({ ...one }))),
       planExtraCopy: ({ jobId }) => read(`plan ${jobId}`, () => (jobOf(jobId).hasRoom ? [] : ["memory exhausted"])),
+      planCopyOn: ({ jobId }, _, clientIds) =>
+        read(`plan ${jobId}`, () => {
+          this.plannedOn.push(clientIds);
+          return jobOf(jobId).hasRoom ? [] : ["memory exhausted"];
+        }),
       stopAllocation: (_, id) =>
         change(`stop ${id}`, () => {
-          for (const { allocations } of this.jobs.values()) {
+          for (const { allocations, replacesOn = 1 } of this.jobs.values()) {
             const stopped = allocations.find((allocation) => allocation.id === id);
             if (stopped === undefined) continue;
             Object.assign(stopped, { isLive: false, isHealthy: false });
-            allocations.push({ ...allocationOn(`${id}-next`, 1), isHealthy: false });
+            allocations.push({ ...allocationOn(`${id}-next`, replacesOn), name: stopped.name, isHealthy: false });
           }
         }),
     };
@@ -182,5 +224,5 @@ export class EligibilityModel {
 }
 
 function allocationOn(id: string, host: number): GroupAllocation {
-  return { id, clientId: `client-${host}`, group: "web", jobVersion: 0, isLive: true, isHealthy: true };
+  return { id, name: id, clientId: `client-${host}`, group: "web", jobVersion: 0, isLive: true, isHealthy: true };
 }

@@ -1,7 +1,7 @@
 /**
- * Implements the Nomad calls that keep jobs off a node with a bad network: they set a client's scheduling eligibility
- * and move its allocations. They need the ACL policy nomad/acl/nomad-eligibility.hcl. Times are Unix milliseconds by
- * the clock of Nomad's servers.
+ * Implements the Nomad calls that steer users' own jobs: they set a client's scheduling eligibility and move
+ * allocations. They need the ACL policy nomad/acl/nomad-eligibility.hcl. Times are Unix milliseconds by the clock of
+ * Nomad's servers.
  */
 import {
   readCount,
@@ -28,6 +28,8 @@ import { planSender } from "./plan.js";
 
 /** A job sets this key in its `meta` to "true" to have its allocations moved off nodes with a bad network. */
 const MOVE_OPT_IN_META_KEY = "ibrl_leave_bad_hosts";
+/** A job sets this key in its `meta` to "true" to have its allocations moved to nodes with a better rank. */
+export const FOLLOW_META_KEY = "ibrl_follow_ranks";
 
 export type NomadEligibility = ReturnType<typeof eligibilityCalls>;
 export type NomadClient = ReturnType<typeof decodeClient>;
@@ -42,9 +44,26 @@ export interface JobName {
 }
 
 export function eligibilityCalls(send: SendNomadCall) {
+  /** Lists the service jobs that have opted in with the key, in all namespaces that the token may list. */
+  const jobsWith = (key: string, options?: NomadCallOptions): Promise<JobName[]> => {
+    const query = { meta: "true", namespace: "*", filter: `"${key}" in Meta` };
+    const decode = (value: unknown) =>
+      asObjectArray(value, "jobs")
+        .filter((job) => job["Type"] === "service" && job["Stop"] !== true && hasOptedIn(job, key))
+        .map((job) => ({ namespace: readText(job, "Namespace"), jobId: readText(job, "ID") }));
+    return send({ ...JOB_LIST, query }, decode, options);
+  };
+  const planWith = (job: MovableJob, TaskGroups: readonly JsonObject[], options?: NomadCallOptions) => {
+    const call = jobWrite("plan", `${jobPath(job.jobId)}/plan`, { Job: { ...job.document, TaskGroups } });
+    return planSender(send)({ ...call, query: { namespace: job.namespace } }, decodePlacementObstacles, options);
+  };
   return {
-    clients: (options?: NomadCallOptions) =>
-      send(NODE_LIST, (value) => asObjectArray(value, "nodes").map(decodeListedClient), options),
+    clients: (options?: NomadCallOptions) => send(NODE_LIST, decodeClientList, options),
+    /** Lists the clients whose metadata has this value. Nomad's list omits the metadata, but can be filtered by it. */
+    clientsWithMeta: (key: string, wanted: string, options?: NomadCallOptions) => {
+      const filter = `${JSON.stringify(key)} in Meta and Meta[${JSON.stringify(key)}] == ${JSON.stringify(wanted)}`;
+      return send({ ...NODE_LIST, query: { filter } }, decodeClientList, options);
+    },
     /** Rejects with `not-found` if the client was purged. */
     client: (id: string, options?: NomadCallOptions) =>
       send({ operation: "node", needs: "node:read", path: nodePath(id) }, decodeClient, options),
@@ -54,20 +73,8 @@ export function eligibilityCalls(send: SendNomadCall) {
       const path = `${nodePath(id)}/eligibility`;
       return send({ operation: "eligibility", needs: "node:write", method: "POST", path, body }, () => {}, options);
     },
-    /** Lists the service jobs that opted in with MOVE_OPT_IN_META_KEY, in all namespaces that the token may list. */
-    movableJobs: (options?: NomadCallOptions): Promise<JobName[]> => {
-      const query = { meta: "true", namespace: "*", filter: `"${MOVE_OPT_IN_META_KEY}" in Meta` };
-      const decode = (value: unknown) =>
-        asObjectArray(value, "jobs")
-          .filter(
-            (job) =>
-              job["Type"] === "service" &&
-              job["Stop"] !== true &&
-              optionalObject(job, "Meta")[MOVE_OPT_IN_META_KEY] === "true",
-          )
-          .map((job) => ({ namespace: readText(job, "Namespace"), jobId: readText(job, "ID") }));
-      return send({ ...JOB_LIST, query }, decode, options);
-    },
+    movableJobs: (options?: NomadCallOptions) => jobsWith(MOVE_OPT_IN_META_KEY, options),
+    followingJobs: (options?: NomadCallOptions) => jobsWith(FOLLOW_META_KEY, options),
     job: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
       send(jobRead("job", jobPath(jobId), { namespace }), decodeMovableJob, options),
     allocations: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
@@ -85,9 +92,19 @@ export function eligibilityCalls(send: SendNomadCall) {
       const TaskGroups = readObjects(job.document, "TaskGroups").map((one) =>
         one["Name"] === group ? { ...one, Count: readCount(one, "Count") + 1, Scaling: null } : one,
       );
-      const body = { Job: { ...job.document, TaskGroups } };
-      const call = jobWrite("plan", `${jobPath(job.jobId)}/plan`, body);
-      return planSender(send)({ ...call, query: { namespace: job.namespace } }, decodePlacementObstacles, options);
+      return planWith(job, TaskGroups, options);
+    },
+    /**
+     * Works like planExtraCopy(), but the allocation must fit on one of the given clients. A plan does not say where it
+     * would place an allocation, so this one has an extra group that is constrained to those clients.
+     */
+    planCopyOn: (job: MovableJob, group: string, clientIds: readonly string[], options?: NomadCallOptions) => {
+      const groups = readObjects(job.document, "TaskGroups");
+      const original = groups.find(({ Name }) => Name === group) ?? {};
+      const onClients = { LTarget: "${node.unique.id}", Operand: "set_contains_any", RTarget: clientIds.join(",") };
+      const Constraints = [onClients, ...readObjects(original, "Constraints")];
+      const extra = { ...original, Name: `${group}-ibrl-plan`, Count: 1, Scaling: null, Constraints };
+      return planWith(job, [...groups, extra], options);
     },
     /** Stops an allocation, for which Nomad then places a replacement. */
     stopAllocation: (namespace: string, id: string, options?: NomadCallOptions): Promise<void> => {
@@ -96,6 +113,14 @@ export function eligibilityCalls(send: SendNomadCall) {
       return send({ ...call, path, query: { namespace } }, () => {}, options);
     },
   };
+}
+
+function hasOptedIn(job: JsonObject, key: string): boolean {
+  return optionalObject(job, "Meta")[key] === "true";
+}
+
+function decodeClientList(value: unknown) {
+  return asObjectArray(value, "nodes").map(decodeListedClient);
 }
 
 export function decodeListedClient(node: JsonObject) {
@@ -147,16 +172,35 @@ function decodeMovableJob(value: unknown) {
     namespace: readText(document, "Namespace"),
     jobId: readText(document, "ID"),
     version: readCount(document, "Version"),
+    isService: document["Type"] === "service",
+    /** A periodic or parameterized job has no allocations of its own, but launches other jobs. */
+    isParent: Boolean(document["Periodic"] ?? document["ParameterizedJob"]) && !document["ParentID"],
+    followsRanks: hasOptedIn(document, FOLLOW_META_KEY),
     /** The map has the task groups by name. */
-    groups: new Map(readObjects(document, "TaskGroups").map((group) => [readText(group, "Name"), decodeGroup(group)])),
+    groups: new Map(
+      readObjects(document, "TaskGroups").map((group) => [readText(group, "Name"), decodeGroup(group, document)]),
+    ),
     document,
   };
 }
 
-function decodeGroup(group: JsonObject) {
+function decodeGroup(group: JsonObject, job: JsonObject) {
+  const levels = [job, group, ...readObjects(group, "Tasks")];
   const disk = optionalObject(group, "EphemeralDisk");
   return {
     count: readCount(group, "Count"),
+    /** The list includes the affinities of the job, and those of the group's tasks. */
+    affinities: levels
+      .flatMap((level) => readObjects(level, "Affinities"))
+      .map((affinity) => ({
+        attribute: readString(affinity, "LTarget"),
+        operator: readString(affinity, "Operand"),
+        value: readString(affinity, "RTarget"),
+        weight: Number(affinity["Weight"]),
+      })),
+    hasDistinctHosts: levels
+      .flatMap((level) => readObjects(level, "Constraints"))
+      .some(({ Operand, RTarget }) => Operand === "distinct_hosts" && RTarget !== "false"),
     hasStickyDisk: disk["Sticky"] === true || disk["Migrate"] === true,
     volumes: Object.entries(optionalObject(group, "Volumes")).map(([name, value]) => {
       const volume = asObject(value, "volume");
@@ -177,6 +221,8 @@ function decodeGroupAllocation(entry: JsonObject) {
   const isWanted = entry["DesiredStatus"] === "run" && optionalObject(entry, "DesiredTransition")["Migrate"] !== true;
   return {
     id: readText(entry, "ID"),
+    /** A replacement has the same name, such as `api.web[2]`. */
+    name: readText(entry, "Name"),
     clientId: readText(entry, "NodeID"),
     group: readText(entry, "TaskGroup"),
     jobVersion: readCount(entry, "JobVersion"),

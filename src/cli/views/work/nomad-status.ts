@@ -3,10 +3,11 @@ import { formatSinceUtc } from "../../../beacon/time-text.js";
 import type { NomadStatus } from "../../../features/placement/steer/nomad-status-fields.js";
 import { printable } from "../../terminal/printable.js";
 
-const ACTION_TEXTS: ReadonlyMap<string, readonly [done: string, dryRun: string]> = new Map([
+const ACTION_TEXTS: ReadonlyMap<string, readonly [done: string, dryRun?: string]> = new Map([
   ["ineligible", ["made ineligible", "would make ineligible"]],
   ["eligible", ["made eligible", "would make eligible"]],
   ["moved", ["moved off", "would move off"]],
+  ["followed", ["moved off for a better rank"]],
   ["left-to-operator", ["left to the operator", "would leave to the operator"]],
   ["stays-eligible", ["left eligible", "would leave eligible"]],
   ["stays", ["did not move off", "would not move off"]],

@@ -3,25 +3,21 @@
  * Nomad. eligibility-keeper.ts records the move in KV (the ledger) and stops the allocation.
  */
 import { undefinedOnError } from "../../../agents/agent-error.js";
-import { isRefusal } from "../../../agents/nomad/api.js";
 import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { isOverdue, moveProgress, reasonToStay } from "./allocation-rules.js";
-import type { LedgerAction, AllocationMove, LedgerEntry } from "./ledger.js";
+import { jobKey, JobTurns, retainJobs } from "./job-turns.js";
+import type { LedgerAction, AllocationMove, Following, LedgerEntry } from "./ledger.js";
 
 export interface MoveStep {
   /** The caller stores this in KV as the move in progress. The field is absent if there is none. */
   move?: AllocationMove;
   actions?: LedgerAction[];
+  /** If this is present, it replaces that part of the ledger. */
+  following?: Following;
   /** If this is set, the caller stops the allocation of `move` after it has recorded the move in KV. */
   shouldStop?: true;
 }
-
-/**
- * If none of a job's allocations could be moved, the job is checked again only after this time, because each check runs
- * a plan on Nomad's leader.
- */
-const JOB_RECHECK_INTERVAL_MS = 30_000;
 
 export interface AllocationMovesDeps {
   nomad: NomadEligibility;
@@ -31,14 +27,18 @@ export interface AllocationMovesDeps {
 }
 
 export class AllocationMoves {
-  /** The map holds, for each job, the monotonic time before which it is not checked again. */
-  readonly #nextCheckAtMsByJob = new Map<string, number>();
+  readonly #turns: JobTurns;
   /** A dry run reports each allocation only once, so it keeps their IDs here. */
   readonly #reportedInDryRun = new Set<string>();
   /** The map has the allocations that could not move at each job's last check. */
   readonly #staysByJob = new Map<string, { node: string; reason: string }[]>();
 
-  constructor(private readonly deps: AllocationMovesDeps) {}
+  constructor(private readonly deps: AllocationMovesDeps) {
+    this.#turns = new JobTurns({
+      clock: deps.clock,
+      onRefusal: ({ jobId }, { message }) => deps.onStay({ job: jobId, reason: message }),
+    });
+  }
 
   /** Returns why allocations stay on the nodes that the last call of findNextMove() was given. */
   stays(): { node: string; reason: string }[] {
@@ -78,40 +78,20 @@ export class AllocationMoves {
     avoided: ReadonlySet<string>,
     signal: AbortSignal,
   ): Promise<MoveStep> {
-    const { nomad, clock, onStay } = this.deps;
-    if (notes.length === 0) {
-      this.#nextCheckAtMsByJob.clear();
-      this.#reportedInDryRun.clear();
-      this.#staysByJob.clear();
-      return {};
-    }
-    const dueAtMs = (name: JobName) => this.#nextCheckAtMsByJob.get(jobKey(name)) ?? Number.MIN_SAFE_INTEGER;
-    const movable = await nomad.movableJobs({ signal });
-    const keys = new Set(movable.map(jobKey));
+    if (notes.length === 0) this.#reportedInDryRun.clear();
+    const movable = notes.length === 0 ? [] : await this.deps.nomad.movableJobs({ signal });
+    retainJobs(this.#staysByJob, movable);
     for (const [key, stays] of this.#staysByJob)
       this.#staysByJob.set(
         key,
-        keys.has(key) ? stays.filter((stay) => notes.some(({ node }) => node === stay.node)) : [],
+        stays.filter((stay) => notes.some(({ node }) => node === stay.node)),
       );
-    const due = movable.filter((name) => dueAtMs(name) <= clock.monoMs());
-    // The job that has waited longest goes first, so that jobs whose calls fail cannot take every turn.
-    for (const name of due.sort((a, b) => dueAtMs(a) - dueAtMs(b))) {
-      try {
-        const step = await this.#nextMoveInJob(name, notes, avoided, signal);
-        if (step !== undefined) return step;
-        this.postpone(name, JOB_RECHECK_INTERVAL_MS);
-      } catch (error) {
-        this.postpone(name, JOB_RECHECK_INTERVAL_MS);
-        if (!isRefusal(error)) throw error;
-        onStay({ job: name.jobId, reason: error.message });
-      }
-    }
-    return {};
+    return (await this.#turns.find(movable, (name) => this.#nextMoveInJob(name, notes, avoided, signal))) ?? {};
   }
 
   /** Skips the job for `forMs`, so that other jobs go first. */
   postpone(name: JobName, forMs: number): void {
-    this.#nextCheckAtMsByJob.set(jobKey(name), this.deps.clock.monoMs() + forMs);
+    this.#turns.postpone(name, forMs);
   }
 
   async #nextMoveInJob(
@@ -130,7 +110,7 @@ export class AllocationMoves {
       if (note === undefined) continue;
       const job = await nomad.job(name, { signal });
       const reason =
-        reasonToStay(allocation, all, job, avoided) ??
+        reasonToStay(allocation, all, job, new Set([...avoided, note.clientId])) ??
         noCapacityReason(await nomad.planExtraCopy(job, group, { signal }));
       if (reason !== undefined) {
         onStay({ node: note.node, job: name.jobId, allocation: id, reason });
@@ -146,16 +126,15 @@ export class AllocationMoves {
   }
 }
 
-function jobKey({ namespace, jobId }: JobName): string {
-  return JSON.stringify([namespace, jobId]);
-}
-
 function noCapacityReason(obstacles: readonly string[]): string | undefined {
   return obstacles.length === 0 ? undefined : `No node has room for another copy: ${obstacles.join(", ")}.`;
 }
 
 function toMovedLedgerAction(move: AllocationMove, isDryRun: boolean): LedgerAction {
-  return { atMs: move.atMs, node: move.node, what: "moved", reason: allocationText(move), isDryRun };
+  const { atMs, node, rankReason } = move;
+  return rankReason === undefined
+    ? { atMs, node, what: "moved", reason: allocationText(move), isDryRun }
+    : { atMs, node, what: "followed", reason: `${allocationText(move)} ${rankReason}`, isDryRun };
 }
 
 function allocationText({ namespace, jobId, group, allocationId }: JobName & { group: string; allocationId: string }) {

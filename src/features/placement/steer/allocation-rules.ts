@@ -1,8 +1,8 @@
-/** Decides whether an allocation can leave an ineligible node, and when its move is over. It does no I/O. */
+/** Decides whether an allocation can leave its node, and when its move is over. It does no I/O. */
 import type { GroupAllocation, MovableGroup, MovableJob } from "../../../agents/nomad/eligibility.js";
 import { CALL_LOST_AFTER_MS, type AllocationMove } from "./ledger.js";
 
-const MIN_HEALTHY_ALLOCATIONS_ELSEWHERE = 2;
+export const MIN_OTHER_HEALTHY_COPIES = 2;
 /**
  * If a moved allocation's replacement is still unhealthy after this time, other task groups may move again. The value
  * is Nomad's default `progress_deadline`.
@@ -26,10 +26,10 @@ export function reasonToStay(
   // The replacement would run the current version, and only a running allocation shows that this version works.
   if (allocation.jobVersion !== job.version) return "It does not run the job's current version.";
   const others = all.filter(({ id, group, isLive }) => id !== allocation.id && group === allocation.group && isLive);
-  const elsewhere = others.filter(({ clientId }) => clientId !== allocation.clientId && !avoided.has(clientId));
-  if (elsewhere.filter(({ isHealthy }) => isHealthy).length < MIN_HEALTHY_ALLOCATIONS_ELSEWHERE)
+  const counted = others.filter(({ clientId }) => !avoided.has(clientId));
+  if (counted.filter(({ isHealthy }) => isHealthy).length < MIN_OTHER_HEALTHY_COPIES)
     return "Its group has fewer than two healthy copies on other nodes.";
-  const isSettled = others.length + 1 === wanted.count && elsewhere.every(({ isHealthy }) => isHealthy);
+  const isSettled = others.length + 1 === wanted.count && counted.every(({ isHealthy }) => isHealthy);
   return isSettled ? undefined : "Its group is being deployed, or another copy is not healthy.";
 }
 
@@ -37,7 +37,7 @@ export function reasonToStay(
  * Returns what a replacement would need from the old node. A job plan cannot show this, because it places one more
  * copy, which has a new index and no predecessor. See the volume checkers in Nomad's scheduler/feasible/feasible.go.
  */
-function tieToNode({ volumes, hasStickyDisk }: MovableGroup): string | undefined {
+export function tieToNode({ volumes, hasStickyDisk }: MovableGroup): string | undefined {
   for (const { name, isSticky, isPerAllocation, isCsi, isMultiNode } of volumes) {
     if (isSticky) return `Its volume "${name}" is sticky.`;
     if (isPerAllocation) return `Its volume "${name}" is per allocation.`;

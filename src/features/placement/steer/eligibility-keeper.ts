@@ -3,6 +3,8 @@
  * the placement leader acts. Each round reads the ledger of changes in KV, the cluster and Nomad, lets
  * eligibility-rules.ts decide, writes the ledger, and only then calls Nomad. If Consul or Nomad does not respond, the
  * round ends. If Nomad refuses a call about one client or job, the round continues with the others.
+ *
+ * The same rounds move the jobs that follow their ranks, so that only one allocation in the cluster moves at a time.
  */
 import type { Logger } from "pino";
 import { undefinedOnError } from "../../../agents/agent-error.js";
@@ -14,6 +16,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
 import { AllocationMoves, type MoveStep } from "./allocation-moves.js";
 import { clientsToRead, decideEligibility, type EligibilityMode } from "./eligibility-rules.js";
+import type { RankFollower } from "./follow/rank-follower.js";
 import { type NodeCondition, NO_CONDITIONS, addObservation } from "./node-conditions.js";
 import {
   type LedgerAction,
@@ -40,6 +43,8 @@ export interface EligibilityKeeperDeps {
   stillLeads: (signal: AbortSignal) => Promise<boolean>;
   /** Resolves with each node's condition by name, or with undefined during a Consul outage. */
   conditions: () => Promise<ReadonlyMap<string, NodeCondition> | undefined>;
+  /** The follower is absent without --nomad-policies. */
+  follower?: RankFollower | undefined;
 }
 
 /** This is the ledger of eligibility changes as it was read from KV, with the index for a check-and-set. */
@@ -62,10 +67,11 @@ const SHUTDOWN_TIMEOUT_MS = 4_000;
 const MAX_CONCURRENT_READS = 4;
 const MAX_REMEMBERED_WARNINGS = 1_000;
 
-const ACTION_LOG_MESSAGES: Readonly<Record<string, readonly [done: string, dryRun: string]>> = {
+const ACTION_LOG_MESSAGES: Readonly<Record<string, readonly [done: string, dryRun?: string]>> = {
   ineligible: ["made a bad host ineligible in Nomad", "dry run: would make a bad host ineligible in Nomad"],
   eligible: ["made a host eligible in Nomad again", "dry run: would make a host eligible in Nomad again"],
   moved: ["moved an allocation off a bad host", "dry run: would move an allocation off a bad host"],
+  followed: ["moved an allocation toward a better rank"],
   "left-to-operator": ["leaving a host's eligibility to the operator", "dry run: would leave a host to the operator"],
 };
 
@@ -110,7 +116,7 @@ export class EligibilityKeeper {
   }
 
   async #runRound(mode: EligibilityMode, signal: AbortSignal): Promise<void> {
-    const { consul, clock, leads, conditions } = this.deps;
+    const { consul, clock, leads, conditions, follower } = this.deps;
     const datacenter = leads();
     this.#nextRoundDelayMs = ROUND_INTERVAL_MS;
     this.#refusal = undefined;
@@ -118,19 +124,21 @@ export class EligibilityKeeper {
     if (datacenter === undefined) {
       this.#conditions = NO_CONDITIONS;
       this.#ledgerState = "unknown";
+      follower?.forget();
       return;
     }
-    if (mode === "off" && this.#ledgerState === "idle") return;
+    if (mode === "off" && follower === undefined && this.#ledgerState === "idle") return;
     const before = this.#conditions;
     // The nodes' conditions are marked as stale first, so that they stay so if a read of this round fails.
     this.#conditions = addObservation(before, undefined, [], clock.monoMs());
     const stored = { datacenter, ...(await readLedger(consul, datacenter, { signal })) };
     const { notes, move } = stored.ledger;
     this.#ledgerState = notes.length === 0 && move === undefined ? "idle" : "busy";
-    if (mode === "on" || mode === "dry-run") {
+    if (mode !== "stopping" && (mode !== "off" || follower !== undefined)) {
       const inLedger = notes.map(({ node }) => node);
       this.#conditions = addObservation(before, await conditions(), inLedger, clock.monoMs());
-      if (this.#conditions.state !== "fresh") return;
+      // With "off", nodes become eligible again whatever the view shows.
+      if (this.#conditions.state !== "fresh" && mode !== "off") return;
     }
     if ((await this.#reconcileClients(mode, stored, signal)) || mode === "stopping") return;
     if (!(await this.#reconcileAllocations(mode, stored, signal))) await this.#recordRefusals(mode, stored, signal);
@@ -188,15 +196,16 @@ export class EligibilityKeeper {
     }
   }
 
-  /** Moves allocations off ineligible nodes, one step in each round. Returns true if `stored` is out of date. */
+  /** Moves allocations, one step in each round. Returns true if `stored` is out of date. */
   async #reconcileAllocations(mode: EligibilityMode, stored: StoredLedger, signal: AbortSignal): Promise<boolean> {
-    const { move, actions = [], shouldStop } = await this.#nextAllocationMoveStep(mode, stored.ledger, signal);
-    const ledger = appendToHistory({ ...stored.ledger, move }, actions);
+    const { move, actions = [], shouldStop, ...rest } = await this.#nextAllocationMoveStep(mode, stored.ledger, signal);
+    const ledger = appendToHistory({ ...stored.ledger, ...rest, move }, actions);
     if (encodeLedger(ledger) === encodeLedger(stored.ledger)) return false;
     if (!(await this.#writeLedger(mode, stored, ledger, actions, signal)) || move === undefined || !shouldStop)
       return true;
     await this.deps.nomad.stopAllocation(move.namespace, move.allocationId, { signal }).catch((error: unknown) => {
       this.#moves.postpone(move, 5 * CALL_LOST_AFTER_MS);
+      this.deps.follower?.postpone(move, 5 * CALL_LOST_AFTER_MS, error);
       throw error;
     });
     this.#nextRoundDelayMs = CONFIRM_DELAY_MS;
@@ -205,17 +214,25 @@ export class EligibilityKeeper {
 
   async #nextAllocationMoveStep(
     mode: EligibilityMode,
-    { notes, move }: Ledger,
+    { notes, move, following }: Ledger,
     signal: AbortSignal,
   ): Promise<MoveStep> {
-    if (move !== undefined) return mode === "off" && move.isStopped ? {} : this.#moves.checkProgress(move, signal);
-    const { nodes } = this.#conditions;
+    const { follower } = this.deps;
+    const isOff = mode === "off" && follower === undefined;
+    if (move !== undefined) return isOff && move.isStopped ? {} : this.#moves.checkProgress(move, signal);
+    const { state, nodes } = this.#conditions;
+    if (state !== "fresh") return {};
     // Allocations are not moved off a node whose network has recovered.
-    const leaving = notes.filter(({ node, phase }) => phase === "ineligible" && nodes.get(node)?.condition === "bad");
+    const leaving =
+      mode === "off"
+        ? []
+        : notes.filter(({ node, phase }) => phase === "ineligible" && nodes.get(node)?.condition === "bad");
     const avoided = [...nodes.values()].flatMap(({ condition, clientId }) =>
       condition === "bad" || condition === "unresponsive" ? (clientId ?? []) : [],
     );
-    return this.#moves.findNextMove(leaving, new Set(avoided), signal);
+    const step = await this.#moves.findNextMove(leaving, new Set(avoided), signal);
+    if (follower === undefined || step.move !== undefined || step.actions !== undefined) return step;
+    return follower.findNextMove(following, new Set(avoided), signal);
   }
 
   /**

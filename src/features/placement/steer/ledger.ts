@@ -34,7 +34,7 @@ const entryFields = {
   isDryRun: flag,
 };
 
-/** Describes an allocation that is being moved off an ineligible node. Only one is moved at a time. */
+/** Describes an allocation that is being moved off its node. Only one is moved at a time. */
 export type AllocationMove = RecordOf<typeof moveFields>;
 const moveFields = {
   node: text,
@@ -45,6 +45,29 @@ const moveFields = {
   atMs: count,
   /** The flag is true once Nomad shows the allocation as stopped. */
   isStopped: flag,
+  /** If the allocation leaves because of its node's rank, this sentence says so. */
+  rankReason: optional(string),
+};
+
+/** Describes a move toward a better rank that has not shown a gain yet. */
+export type FollowAttempt = RecordOf<typeof attemptFields>;
+const attemptFields = {
+  namespace: text,
+  jobId: text,
+  jobVersion: count,
+  group: text,
+  allocationId: text,
+  allocationName: text,
+  /** This is the rank of the node that the allocation left. */
+  rank: count,
+};
+
+/** Holds the state of the jobs that follow their ranks. A leader of release 0.5 drops it when it writes the ledger. */
+export type Following = RecordOf<typeof followingFields>;
+const followingFields = {
+  attempts: arrayOrEmpty(object(attemptFields)),
+  /** Each entry tells `cluster explain` why an allocation has not moved to a better node. */
+  stays: arrayOrEmpty(object({ allocationId: text, reason: string })),
 };
 
 /** An action is one entry in the history of eligibility changes and moves, which is kept for the operator. */
@@ -52,7 +75,7 @@ export type LedgerAction = RecordOf<typeof actionFields>;
 const actionFields = {
   atMs: count,
   node: text,
-  /** The value is `ineligible`, `eligible`, `left-to-operator` or `moved`. Later releases can add others. */
+  /** The value is `ineligible`, `eligible`, `left-to-operator`, `moved` or `followed`. Later releases can add more. */
   what: text,
   /** This sentence tells the operator why the action was taken. */
   reason: string,
@@ -72,6 +95,7 @@ export interface Ledger {
   actions: readonly LedgerAction[];
   /** Refusals have their own list, so that many of them cannot push the actions out. */
   refusals?: readonly Refusal[] | undefined;
+  following?: Following | undefined;
 }
 
 /** A call to Nomad that shows no effect after this time is assumed to be lost. */
@@ -87,6 +111,7 @@ const storedLedger = object({
   move: optional(object(moveFields)),
   actions: arrayOrEmpty(object(actionFields)),
   refusals: optional(arrayOrEmpty(object({ ...actionFields, untilMs: optional(count) }))),
+  following: optional(object(followingFields)),
 });
 
 export class LedgerError extends Error {
@@ -155,6 +180,6 @@ export function parseLedger(key: string, value: Uint8Array): Ledger {
   }
 }
 
-export function encodeLedger({ notes, move, actions, refusals }: Ledger): string {
-  return JSON.stringify({ version: LEDGER_VERSION, notes, move, actions, refusals });
+export function encodeLedger({ notes, move, actions, refusals, following }: Ledger): string {
+  return JSON.stringify({ version: LEDGER_VERSION, notes, move, actions, refusals, following });
 }

@@ -79,10 +79,10 @@ describe("eligibilityCalls", () => {
   ])("allocations reports one with %j as live: %s, healthy: %s", async (change, isLive, isHealthy) => {
     const healthy = { ClientStatus: "running", DesiredStatus: "run", DeploymentStatus: { Healthy: true } };
     const { nomad } = respondingWith([
-      { ID: "a1", NodeID: "n1", TaskGroup: "front", JobVersion: 4, ...healthy, ...change },
+      { ID: "a1", Name: "web.front[0]", NodeID: "n1", TaskGroup: "front", JobVersion: 4, ...healthy, ...change },
     ]);
     expect(await nomad.allocations(JOB)).toEqual([
-      { id: "a1", clientId: "n1", group: "front", jobVersion: 4, isLive, isHealthy },
+      { id: "a1", name: "web.front[0]", clientId: "n1", group: "front", jobVersion: 4, isLive, isHealthy },
     ]);
   });
 
