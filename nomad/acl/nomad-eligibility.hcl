@@ -1,11 +1,13 @@
-# This policy is for a sidecar that places jobs and has --nomad-eligibility on. It also needs nomad-placer.hcl.
+# This policy is for a sidecar that places jobs and has --nomad-eligibility on, or moves jobs that follow their ranks.
+# It also needs nomad-placer.hcl.
 # SECURITY.md says what else these permissions allow.
 # nomad acl policy apply ibrl-eligibility nomad/acl/nomad-eligibility.hcl
 
 # Make a bad host ineligible, and eligible again. Nomad has no narrower permission.
 node { policy = "write" }
 
-# Stop an allocation, so that Nomad replaces it on another host. The sidecar does this only for jobs with ibrl_leave_bad_hosts in their meta.
+# Stop an allocation, so that Nomad replaces it on another host. The sidecar does this only for jobs with
+# ibrl_leave_bad_hosts or ibrl_follow_ranks in their meta.
 namespace "default" {
   capabilities = ["alloc-lifecycle"]
 }

@@ -43,6 +43,8 @@ export interface JobName {
   jobId: string;
 }
 
+type PlannedJob = Pick<MovableJob, "namespace" | "jobId" | "document">;
+
 export function eligibilityCalls(send: SendNomadCall) {
   /** Lists the service jobs that have opted in with the key, in all namespaces that the token may list. */
   const jobsWith = (key: string, options?: NomadCallOptions): Promise<JobName[]> => {
@@ -53,7 +55,7 @@ export function eligibilityCalls(send: SendNomadCall) {
         .map((job) => ({ namespace: readText(job, "Namespace"), jobId: readText(job, "ID") }));
     return send({ ...JOB_LIST, query }, decode, options);
   };
-  const planWith = (job: MovableJob, TaskGroups: readonly JsonObject[], options?: NomadCallOptions) => {
+  const planWith = (job: PlannedJob, TaskGroups: readonly JsonObject[], options?: NomadCallOptions) => {
     const call = jobWrite("plan", `${jobPath(job.jobId)}/plan`, { Job: { ...job.document, TaskGroups } });
     return planSender(send)({ ...call, query: { namespace: job.namespace } }, decodePlacementObstacles, options);
   };
@@ -87,7 +89,7 @@ export function eligibilityCalls(send: SendNomadCall) {
      * Plans the job with one more allocation of the group, as a dry run. Returns the reasons why that allocation would
      * not fit.
      */
-    planExtraCopy: (job: MovableJob, group: string, options?: NomadCallOptions): Promise<string[]> => {
+    planExtraCopy: (job: PlannedJob, group: string, options?: NomadCallOptions): Promise<string[]> => {
       // A scaling policy's maximum would make Nomad refuse the higher count.
       const TaskGroups = readObjects(job.document, "TaskGroups").map((one) =>
         one["Name"] === group ? { ...one, Count: readCount(one, "Count") + 1, Scaling: null } : one,
@@ -98,7 +100,7 @@ export function eligibilityCalls(send: SendNomadCall) {
      * Works like planExtraCopy(), but the allocation must fit on one of the given clients. A plan does not say where it
      * would place an allocation, so this one has an extra group that is constrained to those clients.
      */
-    planCopyOn: (job: MovableJob, group: string, clientIds: readonly string[], options?: NomadCallOptions) => {
+    planCopyOn: (job: PlannedJob, group: string, clientIds: readonly string[], options?: NomadCallOptions) => {
       const groups = readObjects(job.document, "TaskGroups");
       const original = groups.find(({ Name }) => Name === group) ?? {};
       const onClients = { LTarget: "${node.unique.id}", Operand: "set_contains_any", RTarget: clientIds.join(",") };

@@ -15,6 +15,7 @@ import { NodeSelection } from "./choose/node-selection.js";
 import { ChosenNodeCheck } from "./choose/recheck.js";
 import { ReservationStore } from "./choose/reservations.js";
 import { EligibilityKeeper } from "./steer/eligibility-keeper.js";
+import { RankFollower } from "./steer/follow/rank-follower.js";
 import { classifyNodes } from "./steer/node-conditions.js";
 import { createRankKeeper } from "./steer/ranks/create.js";
 import type { PlacementConfig } from "./config.js";
@@ -182,8 +183,16 @@ function createLeaderLoops(
   const leads = () => (leader.isLeading ? self.nodeRef?.datacenter : undefined);
   const stillLeads = (signal: AbortSignal) => lock.stillHeld(signal);
   const ranks = createRankKeeper(core, inputs, { nodes, wasm, leads, stillLeads });
+  const follower = new RankFollower({
+    nomad: agents.nomad.eligibility,
+    ranks: () => ranks.current(),
+    followAfterMs: settings.followAfterMs,
+    clock,
+    logger,
+  });
   const eligibility = new EligibilityKeeper({
     mode: settings.eligibility,
+    follower: settings.rankedPolicies.length > 0 ? follower : undefined,
     consul,
     nomad: agents.nomad.eligibility,
     clock,

@@ -35,6 +35,13 @@ export const PLACEMENT_SETTINGS = [
       "Nomad ACL policy nomad-metadata.hcl.",
   ),
   placementSetting(
+    "nomad-follow-after",
+    "duration",
+    "Time after which an allocation is moved off a node with a clearly worse rank, if its job has ibrl_follow_ranks " +
+      "in its meta.",
+    { default: "5m", min: 10_000, max: 604_800_000 },
+  ),
+  placementSetting(
     "job-drivers",
     "list",
     "Nomad task drivers that `hypercore cluster spawn` can use. Add raw_exec or qemu only if you trust all " +
@@ -72,6 +79,7 @@ export function placementSettings(values: SettingValues<(typeof PLACEMENT_SETTIN
     placer: values.isOn("enable-placement"),
     eligibility: values.text("nomad-eligibility") as "off" | "dry-run" | "on",
     rankedPolicies: [...new Set(values.list("nomad-policies"))],
+    followAfterMs: values.number("nomad-follow-after"),
     /** The path is empty if there is no cluster policy. */
     clusterPolicy: values.text("cluster-policy"),
     jobDrivers: values.list("job-drivers"),

@@ -71,7 +71,10 @@ export function targetsOf(
   better: readonly RankedClient[],
   copies: readonly RankedCopy[],
 ): string[] | string {
-  const preferred = better.filter(({ ranks }) => prefers(copy, ranks.get(copy.policy) ?? copy.rank));
+  // Leaving a poor or refused node is worth an attempt even if the affinities leave the outcome to chance.
+  const preferred = better.filter(
+    ({ ranks }) => copy.rank >= RANK.poor || prefers(copy, ranks.get(copy.policy) ?? copy.rank),
+  );
   if (preferred.length === 0) return "The job's affinities do not tell its rank from that of the better nodes.";
   // The runner-up exists so that a lone best node does not get all copies.
   const needsOwnNode = copy.group.hasDistinctHosts || copy.rank === RANK.runnerUp;
