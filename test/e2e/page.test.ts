@@ -95,7 +95,7 @@ test("web UI: explains a workload's placement, and ranks the nodes by a policy",
     ),
   );
   await page.getByRole("tab", { name: "Try a policy" }).click();
-  await page.getByRole("button", { name: "Rank the nodes" }).click();
+  await page.getByLabel("Rank by").selectOption("cost-optimized");
   await eventually(async () => expect(await page.locator("[role=tabpanel] tbody tr").count()).toBe(3));
   await page.getByRole("tab", { name: "Nodes" }).click();
 }, 120_000);

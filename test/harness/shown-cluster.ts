@@ -13,6 +13,9 @@ import type { Silence } from "../../src/beacon/silence.js";
 import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
 import { isSelected } from "../../src/features/incidents/listing.js";
 import { workloadApi } from "../../src/features/placement/api/calls.js";
+import { rankingRoutes } from "../../src/features/placement/api/ranking-routes.js";
+import { storedRecordsInConsul } from "../../src/features/placement/choose/stored-records.js";
+import { KvStore } from "./kv-store.js";
 import { pageRoutes } from "../../src/features/placement/api/page-routes.js";
 import type { NomadStatus } from "../../src/features/placement/steer/nomad-status-fields.js";
 import { LinkHistory, HISTORY_STEP_MS, STEPS_PER_DAY } from "../../src/sidecar/probe/links/link-history.js";
@@ -187,7 +190,14 @@ export async function servePage(first: ShownCluster, speed = 1) {
     guard: someGuard(),
     calls: [
       workloadApi(someWorkloads()),
-      { routes: pageRoutes({ services: async () => new Map(), stored: { decision: async () => undefined } }) },
+      {
+        routes: rankingRoutes({
+          services: async () => new Map(),
+          stored: storedRecordsInConsul(new KvStore()),
+          clientRanks: async () => [],
+        }),
+      },
+      { routes: pageRoutes({ stored: { decision: async () => undefined } }) },
       {
         routes: {
           "/incidents": { methods: ["GET"], read: (_, { query }) => jsonResponse(200, listing(query)) },

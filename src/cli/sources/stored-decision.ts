@@ -52,6 +52,9 @@ export async function recordDecision(
   return { kept, policy };
 }
 
+/** The argument names nothing that a sidecar has placed, but it can still name a job that Nomad placed. */
+export class NotPlacedError extends UsageError {}
+
 export interface DecisionWithWorkload {
   kept: VerifiedDecision;
   /** Holds the status of the workload that the decision placed, if Nomad still knows it. */
@@ -79,7 +82,7 @@ export async function findDecision(
   if (id !== undefined) return { kept: await fetchDecision(id, stored), workload };
   const newest = await stored.decisionFor(decisionOrWorkload);
   if (newest === undefined)
-    throw new UsageError(
+    throw new NotPlacedError(
       `${JSON.stringify(decisionOrWorkload)} is neither a decision ID (32 hex digits) nor a workload that was placed here`,
     );
   return { kept: verifyDecisionOrThrow(newest.name, newest.value), workload };

@@ -1,45 +1,74 @@
 import { Args, Flags } from "@oclif/core";
-import { findAndReplayDecision } from "../../cli/sources/stored-decision.js";
+import { findAndReplayDecision, NotPlacedError } from "../../cli/sources/stored-decision.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { withPlacementSource } from "../../cli/sources/placement-source.js";
+import { type PlacementSource, withPlacementSource } from "../../cli/sources/placement-source.js";
 import { readNodes } from "../../cli/sources/source.js";
 import { explanationText, decisionDocument, decisionDetailsText } from "../../cli/views/work/stored-decision.js";
+import type { NodeView } from "../../beacon/trust/node-view.js";
+import { UsageError } from "../../cli/command/failure.js";
+import { findRankedJob, readJobExplanation } from "../../cli/sources/ranked-job.js";
+import { stdoutTableOptions } from "../../cli/terminal/columns.js";
+import { printable } from "../../cli/terminal/printable.js";
+import { jobExplanationText } from "../../cli/views/work/job-explanation.js";
 
 export default class ClusterExplain extends PlainCommand {
-  static override summary = "Explain why a workload runs on its node.";
+  static override summary = "Explain why a job or a workload runs on its nodes.";
   static override description =
-    "The output also shows why the other nodes were not chosen. " +
+    "For a Nomad job with the blocks of `policy render`, the output shows each copy's node and rank, and the better nodes. " +
+    "With --consul, the job is read from NOMAD_ADDR.\n\n" +
+    "For a spawned workload, the output shows why the other nodes were not chosen. " +
     "The command verifies the decision's signature, and recomputes the decision from the inputs that are stored with it. " +
     "`policy replay` accepts the output of --json.\n\n" +
     "The exit code is 1 if the decision fails verification, or if the recomputed result is different.";
   static override examples = this.examplesWith(
+    "api --namespace shop",
     "3f2a6c0e91d84b7795e0c1a2b3d4e5f6",
     "ibrl-82f3e9c695dc6b8d1b11",
     "3f2a6c0e91d84b7795e0c1a2b3d4e5f6 --consul --json",
   );
   static override args = {
     decision: Args.string({
-      description: "Decision ID, or the ID or name of a workload.",
+      description: "Nomad job ID, decision ID, or the ID or name of a workload.",
       required: true,
     }),
   };
   static override flags = {
     ...sourceFlags,
+    namespace: Flags.string({
+      summary: "Nomad namespace of the job. Default: NOMAD_NAMESPACE, or else default.",
+      helpValue: "NAME",
+    }),
     verbose: Flags.boolean({ summary: "Show the rules, scores and input records of each node." }),
   };
 
   async run() {
     const { args, flags } = await this.parse(ClusterExplain);
-    return withPlacementSource(flags, async (source) =>
-      findAndReplayDecision(args.decision, source, await readNodes(source), (found, replayed, signer) => {
-        const { kept, workload = null } = found;
-        this.log(
-          flags.verbose ? decisionDetailsText(kept, replayed, signer) : explanationText(found, replayed, signer),
-        );
-        if (replayed.ok && !replayed.same) process.exitCode = 1;
-        return { ...decisionDocument(kept, replayed, signer), workload };
-      }),
-    );
+    return withPlacementSource(flags, async (source) => {
+      const nodes = await readNodes(source);
+      let notPlaced = `Cannot explain ${JSON.stringify(args.decision)}`;
+      try {
+        if (flags.namespace === undefined)
+          return await this.#explainDecision(args.decision, source, nodes, flags.verbose);
+      } catch (error) {
+        if (!(error instanceof NotPlacedError)) throw error;
+        notPlaced = error.message;
+      }
+      const job = await findRankedJob(args.decision, flags.namespace, source);
+      if (typeof job === "string") throw new UsageError(`${notPlaced}.\n${job}`);
+      const explanation = await readJobExplanation(job, source, nodes);
+      for (const warning of explanation.warnings) process.stderr.write(`warning: ${printable(warning)}\n`);
+      this.log(jobExplanationText(explanation, stdoutTableOptions()));
+      return { schemaVersion: 1, ...explanation };
+    });
+  }
+
+  #explainDecision(id: string, source: PlacementSource, nodes: readonly NodeView[], isVerbose: boolean) {
+    return findAndReplayDecision(id, source, nodes, (found, replayed, signer) => {
+      const { kept, workload = null } = found;
+      this.log(isVerbose ? decisionDetailsText(kept, replayed, signer) : explanationText(found, replayed, signer));
+      if (replayed.ok && !replayed.same) process.exitCode = 1;
+      return { ...decisionDocument(kept, replayed, signer), workload };
+    });
   }
 }

@@ -1,12 +1,12 @@
 /** Shows how a policy ranks the nodes now. */
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
+import { rankText } from "../../cli/views/work/rank-text.js";
+import type { ListedPolicy, PageRanking } from "../../features/placement/api/ranking-fields.js";
 import { fetchJson } from "../state.js";
 
-interface Ranking {
-  problems: string[];
-  nodes: { node: string; place: number | null; status: string; score: number | null; lacks: string }[];
-}
-
+const ROWS_PER_PAGE = 50;
+/** This entry of the list stands for the policy in the text field. */
+const OWN_POLICY = "";
 const EXAMPLE_POLICY = JSON.stringify(
   {
     version: 2,
@@ -20,53 +20,105 @@ const EXAMPLE_POLICY = JSON.stringify(
 );
 
 export function PolicyDryRun() {
+  const [policies, setPolicies] = useState<ListedPolicy[]>();
+  // Without Consul there is no list, but a policy from the text field can still be applied.
+  useEffect(() => void fetchJson<ListedPolicy[]>("/page/policies").then(setPolicies, () => setPolicies([])), []);
+  return policies === undefined ? null : <PolicyChoice policies={policies} />;
+}
+
+function PolicyChoice({ policies }: { policies: readonly ListedPolicy[] }) {
   const [text, setText] = useState(EXAMPLE_POLICY);
-  const [ranking, setRanking] = useState<Ranking>();
-  const rank = (): void =>
-    void fetchJson<Ranking>("/page/rank", text).then(setRanking, (error: Error) =>
-      setRanking({ problems: [error.message], nodes: [] }),
-    );
+  const [asked, setAsked] = useState({ name: policies[0]?.name ?? OWN_POLICY, text });
+  const ranking = useRanking(asked);
   return (
     <>
-      <p class="quiet">Which nodes would it choose now? Nothing is stored, and nothing is started.</p>
-      <textarea
-        aria-label="Policy"
-        rows={12}
-        value={text}
-        onInput={({ currentTarget }) => setText(currentTarget.value)}
-      />
-      <p>
-        <button class="main" onClick={rank}>
+      <p class="rank-by">
+        <select
+          aria-label="Rank by"
+          value={asked.name}
+          onChange={({ currentTarget }) => setAsked({ name: currentTarget.value, text })}
+        >
+          {policies.map(({ name, isRanked }) => (
+            <option key={name} value={name}>
+              {isRanked ? `${name} (steers Nomad)` : name}
+            </option>
+          ))}
+          <option value={OWN_POLICY}>Write your own</option>
+        </select>
+        <button class="main" onClick={() => setAsked({ name: asked.name, text })}>
           Rank the nodes
         </button>
+        <span class="quiet">Nothing is stored, and nothing is started.</span>
       </p>
+      {asked.name === OWN_POLICY && (
+        <textarea
+          aria-label="Policy"
+          rows={12}
+          value={text}
+          onInput={({ currentTarget }) => setText(currentTarget.value)}
+        />
+      )}
       {ranking?.problems.map((problem) => (
         <p key={problem} class="bad">
           {problem}
         </p>
       ))}
-      {ranking !== undefined && ranking.nodes.length > 0 && (
-        <table>
-          <thead>
-            <tr>
-              <th>place</th>
-              <th>node</th>
-              <th>score</th>
-              <th>what it lacks</th>
-            </tr>
-          </thead>
-          <tbody>
-            {ranking.nodes.map(({ node, place, score, lacks }) => (
-              <tr key={node}>
-                <td>{place ?? "-"}</td>
-                <td>{node}</td>
-                <td>{score?.toFixed(2) ?? "-"}</td>
-                <td>{lacks}</td>
-              </tr>
-            ))}
-          </tbody>
-        </table>
-      )}
+      {ranking !== undefined && ranking.nodes.length > 0 && <RankingTable nodes={ranking.nodes} />}
     </>
+  );
+}
+
+/** Fetches a ranking whenever `asked` is a new object. A late response to an earlier request is ignored. */
+function useRanking(asked: { name: string; text: string }): PageRanking | undefined {
+  const [ranking, setRanking] = useState<PageRanking>();
+  useEffect(() => {
+    let isCurrent = true;
+    const response =
+      asked.name === OWN_POLICY
+        ? fetchJson<PageRanking>("/page/rank", asked.text)
+        : fetchJson<PageRanking>(`/page/ranking?policy=${encodeURIComponent(asked.name)}`);
+    void response
+      .catch((error: Error) => ({ problems: [error.message], nodes: [] }))
+      .then((result) => isCurrent && setRanking(result));
+    return () => {
+      isCurrent = false;
+    };
+  }, [asked]);
+  return ranking;
+}
+
+function RankingTable({ nodes }: Pick<PageRanking, "nodes">) {
+  const [maxRows, setMaxRows] = useState(ROWS_PER_PAGE);
+  const hasRanks = nodes.some(({ rank }) => rank !== null);
+  return (
+    <div class="wide" role="region" aria-label="Ranking" tabIndex={0}>
+      <table>
+        <thead>
+          <tr>
+            <th>place</th>
+            <th>node</th>
+            <th>score</th>
+            {hasRanks && <th>rank in Nomad</th>}
+            <th>what it lacks</th>
+          </tr>
+        </thead>
+        <tbody>
+          {nodes.slice(0, maxRows).map(({ node, place, score, rank, lacks }) => (
+            <tr key={node}>
+              <td>{place ?? "-"}</td>
+              <td>{node}</td>
+              <td>{score?.toFixed(2) ?? "-"}</td>
+              {hasRanks && <td>{rankText(rank)}</td>}
+              <td>{lacks}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      {nodes.length > maxRows && (
+        <button onClick={() => setMaxRows(maxRows + ROWS_PER_PAGE)}>
+          {(nodes.length - maxRows).toLocaleString("en")} more
+        </button>
+      )}
+    </div>
   );
 }

@@ -22,6 +22,7 @@ import type { Workloads } from "../workloads.js";
 import { nomadRoute, pageRoutes } from "./page-routes.js";
 import { grpcStatusOf, PLACEMENT_STATUS } from "./placement-status.js";
 import { policyCalls, type PolicyService, policyQueryEvent } from "./policy-calls.js";
+import { rankingRoutes } from "./ranking-routes.js";
 import { type WorkloadHandlers, workloadHandlers, WorkloadsDefinition } from "./workload-handlers.js";
 
 /** A request that uses another HTTP method than POST is refused with this explanation. */
@@ -52,7 +53,7 @@ export function policyApi(service: PolicyService, queries: PolicyQueries): Featu
   return {
     services: [grpcService(PoliciesDefinition, policyCalls(service))],
     events: [policyQueryEvent(queries)],
-    routes: { ...pageRoutes(service), ...nomadRoute(service.stored) },
+    routes: { ...pageRoutes(service), ...rankingRoutes(service), ...nomadRoute(service.stored) },
     statusOf: grpcStatusOfError,
   };
 }

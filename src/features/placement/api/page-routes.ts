@@ -1,4 +1,4 @@
-/** Serves the routes with which the web UI explains why a workload is on its node, and tries out a policy. */
+/** Serves the routes with which the web UI explains why a workload is on its node, and shows what the leader does. */
 import {
   type HttpRequest,
   WEB_UI_NOT_FOUND,
@@ -9,27 +9,19 @@ import {
   type HttpResponse,
   jsonResponse,
 } from "../../../api/server/http-route.js";
-import { decide } from "../../../policy/decide.js";
 import { verifyDecision } from "../../../policy/decision/decision-document.js";
 import { replay } from "../../../policy/decision/replay.js";
-import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
-import { JsonEvaluator } from "../../../policy/evaluate/json-evaluator.js";
-import { readPolicy } from "../../../policy/file/policy-file.js";
 import { reasonsRankedLower, describeMoveConditions, whyChosen } from "../../../policy/why.js";
-import { problemText } from "../../../policy/wording.js";
-import { referencedServiceNames } from "../choose/service-nodes.js";
 import type { StoredRecords } from "../choose/stored-records.js";
 import { nomadReportOf } from "../steer/nomad-status.js";
 
 export interface PageRouteDeps {
   stored: Pick<StoredRecords, "decision">;
-  services: (names: readonly string[], options: { signal: AbortSignal }) => Promise<ServiceNodes>;
 }
 
 export function pageRoutes(deps: PageRouteDeps): Routes {
   return {
     "/page/why": { methods: READ_METHODS, read: (context, request) => explainPlacement(deps, context, request) },
-    "/page/rank": { methods: ["POST"], read: (context, request) => rankNodes(deps, context, request) },
   };
 }
 
@@ -73,44 +65,5 @@ async function explainPlacement(
     others: [...others, ...record.leftOut.map(({ node: other, reason }) => ({ node: other, lacks: reason }))],
     decidedAtMs: record.decidedAtMs,
     decidedBy: record.node,
-  });
-}
-
-/** Ranks the nodes by the policy file in the request's body. It stores nothing and places nothing. */
-async function rankNodes(
-  deps: PageRouteDeps,
-  { page, reader }: RouteContext,
-  { body, signal }: HttpRequest,
-): Promise<HttpResponse> {
-  if (page === undefined) return WEB_UI_NOT_FOUND;
-  const read = readPolicy(body);
-  if (!read.ok) return jsonResponse(200, { problems: read.problems.map(problemText), nodes: [] });
-  const policies = { spawn: new JsonEvaluator(read.file) };
-  const names = referencedServiceNames(policies);
-  const [nodes, services] = await Promise.all([
-    reader.list({ signal }),
-    names.length === 0 ? undefined : deps.services(names, { signal }),
-  ]);
-  const decision = await decide({ nodes, policies, services, nowMs: page.nowMs() });
-  const ranked = decision.all();
-  const first = ranked[0]?.candidate.node;
-  return jsonResponse(200, {
-    problems: read.file.warnings.map(problemText),
-    nodes: [
-      ...ranked.map(({ place, status, scorePpm, candidate: { node } }) => ({
-        node,
-        place: place ?? null,
-        status,
-        score: status === "excluded" ? null : scorePpm / 1_000_000,
-        lacks: node === first && place === 1 ? "" : reasonsRankedLower(decision, node, first).join("; "),
-      })),
-      ...(decision.request.leftOut ?? []).map(({ node, reason }) => ({
-        node,
-        place: null,
-        status: "excluded",
-        score: null,
-        lacks: reason,
-      })),
-    ],
   });
 }

@@ -16,8 +16,12 @@ import { type EventRegistration, eventHandler } from "../../../api/server/event-
 import { policyMessage } from "../../../beacon/records/state-codec.js";
 import type { PolicyQueries, PolicyQuery } from "../choose/policy-queries.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import type { JobName } from "../../../agents/nomad/eligibility.js";
+import { toPlacementError } from "../placement-error.js";
+import { RANKED_JOB_DOCUMENT, type RankedJob } from "../steer/follow/ranked-job.js";
+import type { RankingRouteDeps } from "./ranking-routes.js";
 
-export interface PolicyService {
+export interface PolicyService extends Pick<RankingRouteDeps, "clientRanks" | "clusterEvaluator"> {
   requests: Pick<PolicyRequestHandler, "decide" | "put">;
   stored: StoredRecords;
   /** Returns the policy from --cluster-policy, or undefined if there is none. */
@@ -26,11 +30,14 @@ export interface PolicyService {
   maySubmit: (nomadToken: string, signal: AbortSignal) => Promise<boolean>;
   /** Looks up the nodes that run each of the Consul services. Rejects with ConsulError. */
   services: (names: readonly string[], options: { signal: AbortSignal }) => Promise<ServiceNodes>;
+  /** Resolves with undefined if Nomad has no such job. Rejects with NomadError. */
+  rankedJob: (name: JobName, signal: AbortSignal) => Promise<RankedJob | undefined>;
 }
 
 const MAX_SERVICES = 64;
 /** The pattern matches the Consul service names that a policy file can contain. */
 const SERVICE_NAME_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
+const NOMAD_NAMESPACE_RULE = /^[A-Za-z0-9-]{1,128}$/;
 
 export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDefinition> {
   return {
@@ -64,7 +71,7 @@ export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDef
 }
 
 async function readStoredDocuments(
-  { stored, clusterPolicy }: PolicyService,
+  { stored, clusterPolicy, rankedJob }: PolicyService,
   query: ibrl.v1.StoredQuery.$Properties,
   signal: AbortSignal,
 ): Promise<StoredDocument[]> {
@@ -73,6 +80,14 @@ async function readStoredDocuments(
   if (query.eligibility === true) return stored.eligibility({ signal });
   const one = (name: string, value: Uint8Array | undefined): StoredDocument[] =>
     value === undefined ? [] : [{ name, value }];
+  if (query.ranked_job) {
+    const namespace = requireValidKeyPart("namespace", query.ranked_job.namespace || "default", NOMAD_NAMESPACE_RULE);
+    const jobId = requireJobId(query.ranked_job.id ?? "");
+    const found = await rankedJob({ namespace, jobId }, signal).catch((error: unknown) => {
+      throw toPlacementError(error);
+    });
+    return one(RANKED_JOB_DOCUMENT, found && Buffer.from(JSON.stringify(found)));
+  }
   if (usage !== null && usage !== undefined) {
     const { node } = usage;
     return stored.usage(

@@ -1,6 +1,7 @@
 /**
  * Calls the gRPC service Policies for the command line, which verifies the responses. Each call rejects with ApiError.
  */
+import type { JobName } from "../../../agents/nomad/eligibility.js";
 import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
 import type { ibrl } from "../../../proto/messages.js";
 import type { StoredDocument, StoredRecords } from "../choose/stored-records.js";
@@ -34,6 +35,10 @@ export async function fetchClusterPolicy(options: CallOptions): Promise<StoredDo
     if (error instanceof ApiError && error.code === "unimplemented") return undefined;
     throw error;
   }
+}
+
+export function fetchRankedJob({ namespace, jobId }: JobName, options: CallOptions): Promise<StoredDocument[]> {
+  return fetchStored({ ranked_job: { namespace, id: jobId } }, options);
 }
 
 /** Returns a reader of stored documents that asks a sidecar instead of Consul. */

@@ -58,6 +58,15 @@ describe("eligibilityCalls", () => {
     expect(await nomad.clients()).toMatchObject([{ pool: "gpu", datacenter: "west" }]);
   });
 
+  test("planCopyOn adds a group of one on the given clients, and keeps the user's constraints", async () => {
+    const own = { LTarget: "${node.class}", Operand: "=", RTarget: "web" };
+    const front = { Name: "front", Count: 3, Scaling: { Min: 3 }, Constraints: [own] };
+    const { nomad, sent } = respondingWith({});
+    await nomad.planCopyOn({ ...JOB, document: { TaskGroups: [front] } }, "front", ["n1", "n2"]);
+    const extra = { Count: 1, Scaling: null, Constraints: [{ RTarget: "n1,n2" }, own] };
+    expect(sent).toMatchObject([{ body: { Job: { TaskGroups: [front, extra] } } }]);
+  });
+
   test("movableJobs lists only service jobs that run and have opted in", async () => {
     const job = { Namespace: "team", ID: "web", Type: "service", Meta: { ibrl_leave_bad_hosts: "true" } };
     const { nomad } = respondingWith([

@@ -157,6 +157,8 @@ describe("GrpcApi: statuses and responses", () => {
     },
     clusterPolicy: () => undefined,
     services: answer,
+    rankedJob: answer,
+    clientRanks: answer,
     maySubmit: async () => true,
   });
 

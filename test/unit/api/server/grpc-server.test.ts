@@ -254,6 +254,8 @@ describe("Policies.PutPolicy", () => {
             },
             clusterPolicy: () => undefined,
             services: refuse,
+            rankedJob: async () => undefined,
+            clientRanks: async () => [],
             maySubmit: async () => may,
           },
           {} as never,

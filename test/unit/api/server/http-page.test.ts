@@ -7,6 +7,10 @@ import type { RouteContext } from "../../../../src/api/server/http-route.js";
 import { HttpApi } from "../../../../src/api/server/http-server.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { workloadApi } from "../../../../src/features/placement/api/calls.js";
+import { rankingRoutes } from "../../../../src/features/placement/api/ranking-routes.js";
+import { storedRecordsInConsul } from "../../../../src/features/placement/choose/stored-records.js";
+import { policyBytesKey, policyHash, policyNameKey, signStoredPolicy } from "../../../../src/policy/stored-policy.js";
+import { KvStore } from "../../../harness/kv-store.js";
 import { pageRoutes } from "../../../../src/features/placement/api/page-routes.js";
 import { JsonEvaluator } from "../../../../src/policy/evaluate/json-evaluator.js";
 import { readPolicy } from "../../../../src/policy/file/policy-file.js";
@@ -41,6 +45,7 @@ const decision = async () => {
 };
 
 let nowMs: number;
+const kv = new KvStore();
 let api: HttpApi;
 let url: string;
 let live: PageStateCache;
@@ -67,8 +72,14 @@ beforeEach(async () => {
     calls: [
       workloadApi(someWorkloads()),
       {
-        routes: pageRoutes({
+        routes: rankingRoutes({
           services: async () => new Map(),
+          stored: storedRecordsInConsul(kv),
+          clientRanks: async () => [],
+        }),
+      },
+      {
+        routes: pageRoutes({
           stored: { decision: async (id) => (id === stored.id ? Buffer.from(stored.document) : undefined) },
         }),
       },
@@ -172,6 +183,22 @@ describe("HttpApi: web UI", () => {
       ]) as object[],
     });
     expect((await fetch(`${url}/page/why?decision=../../x&node=node-1`)).status).toBe(404);
+  });
+
+  test("/page/policies lists stored and shipped policies, and /page/ranking ranks by one of them", async () => {
+    const get = async (path: string): Promise<unknown> => (await fetch(`${url}/page/${path}`)).json();
+    const bytes = Buffer.from(JSON.stringify(POLICY));
+    const record = { name: "ours", hash: policyHash(bytes), sizeBytes: bytes.length, putAtMs: 1, putBy: "" };
+    await kv.kvPut(policyBytesKey(record.hash), bytes);
+    await kv.kvPut(policyNameKey("ours"), signStoredPolicy({ kind: "file", ...record }, identity(1)));
+    expect(await get("policies")).toEqual(
+      expect.arrayContaining(["ours", "balanced"].map((name) => ({ name, isRanked: false }))),
+    );
+    expect(await get("ranking?policy=ours")).toMatchObject({ nodes: [1, 2, 3, null].map((place) => ({ place })) });
+    expect(await get("ranking?policy=theirs")).toEqual({
+      problems: [expect.stringContaining("neither stored nor shipped")],
+      nodes: [],
+    });
   });
 
   test("/page/rank ranks the nodes by a policy, and reports the problems of an invalid one", async () => {

@@ -1,0 +1,65 @@
+/** Formats what `cluster explain` says about a job that has the blocks of `policy render`. */
+import type {
+  CopyExplanation,
+  GroupExplanation,
+  JobExplanation,
+} from "../../../features/placement/steer/follow/job-explanation.js";
+import { RANK } from "../../../features/placement/steer/ranks/rank.js";
+import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
+import { printable } from "../../terminal/printable.js";
+import { rankText } from "./rank-text.js";
+
+const shortId = (id: string) => id.slice(0, 8);
+const nodeOf = ({ node, clientId }: CopyExplanation) => node ?? `client ${shortId(clientId)}`;
+
+const COLUMNS: Columns<CopyExplanation> = {
+  allocation: { isLeftAligned: true, cell: ({ allocationId }) => shortId(allocationId) },
+  node: { isLeftAligned: true, cell: nodeOf },
+  rank: { isLeftAligned: true, cell: ({ rank }) => rankText(rank) },
+};
+
+export function jobExplanationText(job: JobExplanation, options: TableOptions): string {
+  const paragraphs = job.groups.flatMap((group) => groupParagraphs(job, group, options));
+  if (job.launchesJobs)
+    paragraphs.push([`This job launches others. Explain one of those that \`nomad job status ${job.job}\` lists.`]);
+  return paragraphs
+    .filter((lines) => lines.length > 0)
+    .map((lines) => lines.map(printable).join("\n"))
+    .join("\n\n");
+}
+
+function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, options: TableOptions): string[][] {
+  const { policy, reasonNotToFollow } = group;
+  const title = `Job ${job}, group ${group.group}`;
+  if (policy === null) return [[`${title}: it names no policy.`]];
+  if (group.copies.length === 0) return [[`${title}: it names the policy ${policy}, and no copy runs.`]];
+  const copies = group.copies.toSorted((a, b) => (a.rank ?? 0) - (b.rank ?? 0) || nodeOf(a).localeCompare(nodeOf(b)));
+  const best = copies.filter(({ rank }) => rank === RANK.best).length;
+  return [
+    [
+      `${title}: ${best} of ${copies.length} ${copies.length === 1 ? "copy" : "copies"} on the best nodes by policy ${policy}.`,
+      reasonNotToFollow === null
+        ? "Running copies follow the ranks."
+        : `Running copies are not moved. ${reasonNotToFollow}`,
+    ],
+    layOutTable(COLUMNS, copies, options).lines,
+    [
+      ...new Set(copies.flatMap(comparisonLines)),
+      ...copies.flatMap(({ allocationId, reasonToStay }) =>
+        reasonToStay === null || !group.follows ? [] : `${shortId(allocationId)}: ${reasonToStay}`,
+      ),
+    ],
+  ];
+}
+
+/** Nodes that are better for the same reasons share a line. */
+function comparisonLines(copy: CopyExplanation): string[] {
+  const nodesByReason = new Map<string, string[]>();
+  for (const { node, rank, why } of copy.betterNodes) {
+    const reason = `(rank ${rank})${why.length === 0 ? "" : `: ${why.join("; ")}`}`;
+    nodesByReason.set(reason, [...(nodesByReason.get(reason) ?? []), node]);
+  }
+  return [...nodesByReason].map(
+    ([reason, nodes]) => `${nodeOf(copy)} is worse than ${nodes.sort().join(", ")} ${reason}`,
+  );
+}
