@@ -39,6 +39,8 @@ const SUITES = [
   { name: "datacenters", command: long("datacenters") },
   // This suite takes 90 minutes, or HYPERCORE_TEST_SOAK_MINUTES. It needs root and nftables.
   { name: "soak", command: long("soak") },
+  // This suite tests twelve shapes of job files with ranks, and a job that follows them. It needs root.
+  { name: "job-shapes", command: long("job-shapes") },
   // This suite places 200 workloads beside a lossy node.
   { name: "spread", command: long("placement-spread"), env: { HYPERCORE_TEST_WAVES: "10" } },
   // This suite starts its own Docker engines, systemd and an OpenTelemetry Collector. It needs root, Go, and Debian's

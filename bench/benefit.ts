@@ -1,0 +1,160 @@
+/**
+ * Measures what a job gains from the blocks of `policy render`, on real Nomad in two zones. It compares Nomad alone,
+ * the policy, and the best placement by hand. It needs root, network namespaces, curl and redis-server.
+ */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { eventually } from "../test/harness/cluster.js";
+import { type Host, whyNoLab } from "../test/harness/lab.js";
+import { missing } from "../test/harness/needs.js";
+import { seededRandom } from "../test/harness/seeded-random.js";
+import {
+  type LabAllocation,
+  onlyOn,
+  PATIENTLY,
+  SAME_ZONE_MS,
+  USD_PER_GB,
+  type Zone,
+  ZonedLab,
+} from "../test/harness/zoned-lab.js";
+import { apiJob, COPIES, databaseJob, uploadJob } from "./benefit/jobs.js";
+import { median, runBench } from "./report.js";
+
+const WAYS = ["alone", "policy", "hand"] as const;
+type Way = (typeof WAYS)[number];
+type Sample = { figure: string; way: Way; value: number };
+
+const REQUESTS_PER_COPY = 9;
+const MAX_FILL = 0.8;
+const FOLLOW_AFTER = "20s";
+const CURL = ["curl", "-fsS", "--noproxy", "*", "--max-time", "20"] as const;
+const FLAGS = { layouts: 6, "hosts-per-zone": 3, "delay-ms": 30, seed: 1 };
+
+await runBench(FLAGS, async ({ layouts, "hosts-per-zone": hostsPerZone, "delay-ms": delayMs, seed }, signal) => {
+  const skipReason = whyNoLab ?? missing("curl") ?? (existsSync("/usr/bin/redis-server") ? null : "needs redis-server");
+  if (skipReason !== null) throw new Error(`This benchmark ${skipReason}.`);
+  const zoned = await ZonedLab.start(hostsPerZone, delayMs, FOLLOW_AFTER);
+  try {
+    signal.throwIfAborted();
+    const aborted = new Promise<never>((_, reject) => signal.addEventListener("abort", reject));
+    const samples = await Promise.race([measureLayouts(zoned, layouts, seededRandom(seed)), aborted]);
+    return {
+      title: "The benefit of placing by policy",
+      method:
+        `Two zones of ${hostsPerZone} nodes, ${delayMs} ms apart. Means over ${layouts} layouts, in which each node is ` +
+        `0 to ${100 * MAX_FILL} % full at random. A cost is the measured payload at the nodes' prices. ` +
+        `--nomad-follow-after is ${FOLLOW_AFTER}, and near-db counts up to ${SAME_ZONE_MS} ms as equal.`,
+      columns: [
+        { key: "figure", heading: "figure" },
+        { key: "alone", heading: "Nomad alone", digits: 3 },
+        { key: "policy", heading: "policy", digits: 3 },
+        { key: "hand", heading: "best by hand", digits: 3 },
+        { key: "gainPercent", heading: "share of the best gain, %" },
+      ],
+      rows: [...new Set(samples.map(({ figure }) => figure))].map((figure) => rowOf(figure, samples)),
+    };
+  } finally {
+    await zoned.lab.end();
+  }
+});
+
+function rowOf(figure: string, samples: readonly Sample[]) {
+  const [alone = 0, policy = 0, hand = 0] = WAYS.map((way) => {
+    const own = samples.filter((sample) => sample.figure === figure && sample.way === way);
+    return own.reduce((sum, { value }) => sum + value, 0) / own.length;
+  });
+  return { figure, alone, policy, hand, gainPercent: alone > hand ? (100 * (alone - policy)) / (alone - hand) : null };
+}
+
+async function measureLayouts(zoned: ZonedLab, layouts: number, random: () => number): Promise<Sample[]> {
+  // The sink ends with the lab.
+  zoned.leader.router.exec(process.execPath, join(import.meta.dirname, "benefit/sink.js")).catch(() => {});
+  let zone: Zone = "a";
+  let database = await moveDatabase(zoned, zone);
+  await zoned.ranksFavour("cost-optimized", "b");
+  const render = async (policy: string) =>
+    (await zoned.leader.run("policy", "render", policy, `--count=${COPIES}`)).stdout;
+  const near = `${await render("near-db")}\nmeta { ibrl_follow_ranks = "true" }`;
+  const cheap = { alone: "", policy: await render("cost-optimized"), hand: onlyOn(zoned.hostsIn("b")) };
+  const samples: Sample[] = [];
+  for (let layout = 1; layout <= layouts; layout++) {
+    console.error(`Layout ${layout} of ${layouts}`);
+    await zoned.fill(() => MAX_FILL * random());
+    const placements = { alone: "", policy: near, hand: onlyOn(zoned.hostsIn(zone)) };
+    for (const way of WAYS) await zoned.runJob(`api-${way}`, apiJob(placements[way]));
+    for (const way of WAYS) samples.push(...(await measureApi(zoned, way, database, "API")));
+    for (const way of WAYS) samples.push(await measureUpload(zoned, way, cheap[way], `upload-${way}-${layout}`));
+
+    zone = zone === "a" ? "b" : "a";
+    await zoned.runJob("api-hand", apiJob(onlyOn(zoned.hostsIn(zone))));
+    database = await moveDatabase(zoned, zone);
+    await eventually(() => hasFinishedFollowing(zoned, zone), PATIENTLY);
+    for (const way of WAYS) samples.push(...(await measureApi(zoned, way, database, "API after the database moved")));
+    for (const way of WAYS) await zoned.nomad(["job", "stop", "-detach", `api-${way}`]);
+  }
+  return samples;
+}
+
+/** Runs Redis in the zone, and resolves with its host once the ranks reflect that. */
+async function moveDatabase(zoned: ZonedLab, zone: Zone): Promise<Host> {
+  const host = zoned.hostsIn(zone).at(-1) as Host;
+  await zoned.runJob("db", databaseJob(onlyOn([host])));
+  await zoned.healthy("db", 1);
+  await zoned.ranksFavour("near-db", zone);
+  return host;
+}
+
+/** Returns true if each copy is in the zone, or the leader has given up on it. */
+async function hasFinishedFollowing(zoned: ZonedLab, zone: Zone): Promise<boolean> {
+  const copies = await zoned.healthy("api-policy", COPIES);
+  const stays = (await zoned.ledger()).following?.stays ?? [];
+  const givenUp = stays.filter(({ reason }) => /gained nothing|has room/.test(reason)).map((stay) => stay.allocationId);
+  return copies.every(({ ID, NodeName }) => zoned.zoneOf(NodeName) === zone || givenUp.includes(ID));
+}
+
+/** Each copy gets the same number of requests, as behind a round-robin balancer. */
+function measureApi(zoned: ZonedLab, way: Way, database: Host, title: string): Promise<Sample[]> {
+  return eventually(async () => {
+    const samples: Sample[] = [];
+    const copies = await zoned.healthy(`api-${way}`, COPIES);
+    for (const copy of copies) {
+      const { timeMs, bytes } = await callCopy(zoned, copy, database);
+      const usdPerGb = zoned.zoneOf(copy.NodeName) === zoned.zoneOf(database.name) ? 0 : USD_PER_GB.betweenZones;
+      samples.push(
+        { figure: `${title}: response time, ms`, way, value: timeMs },
+        { figure: `${title}: $ per million requests`, way, value: (bytes / 1_000) * usdPerGb },
+      );
+    }
+    console.error(`${title}, ${way}: ${copies.map(({ NodeName }) => NodeName).join(" ")}; Redis on ${database.name}`);
+    return samples;
+  }, PATIENTLY);
+}
+
+/** Calls a copy from its own host, and returns the medians of a request's time and of its traffic with Redis. */
+async function callCopy(zoned: ZonedLab, { ID, NodeName }: LabAllocation, database: Host) {
+  type WithPorts = { AllocatedResources: { Shared: { Ports: [{ Value: number }] } } };
+  const [port] = (await zoned.server.getJson<WithPorts>(`/v1/allocation/${ID}`)).AllocatedResources.Shared.Ports;
+  const urls = `http://127.0.0.1:${port.Value}/[1-${REQUESTS_PER_COPY}]`;
+  const { stdout, stderr } = await zoned.host(NodeName).exec(...CURL, "-w", " %{time_total}\n", urls);
+  const responses = stdout
+    .trimEnd()
+    .split("\n")
+    .map((line) => line.split(" "));
+  if (responses.some(([address]) => address !== database.address))
+    throw new Error(`The copy on ${NodeName} does not use Redis on ${database.name}: ${stdout}${stderr}`);
+  return {
+    bytes: median(responses.map(([, bytes]) => Number(bytes))),
+    timeMs: median(responses.map(([, , seconds]) => 1_000 * Number(seconds))),
+  };
+}
+
+async function measureUpload(zoned: ZonedLab, way: Way, placement: string, job: string): Promise<Sample> {
+  const url = `http://${zoned.leader.router.address}/${job}`;
+  await zoned.runJob(job, uploadJob(placement, url));
+  const completed = async () => (await zoned.allocations(job)).filter((one) => one.ClientStatus === "complete");
+  await eventually(async () => (await completed()).length === COPIES, PATIENTLY);
+  const received = JSON.parse((await zoned.leader.exec(...CURL, url)).stdout) as Record<string, number>;
+  const bytesFrom = (zone: Zone) => zoned.hostsIn(zone).reduce((sum, { address }) => sum + (received[address] ?? 0), 0);
+  const usdPerGb = (bytesFrom("a") * USD_PER_GB.a + bytesFrom("b") * USD_PER_GB.b) / (bytesFrom("a") + bytesFrom("b"));
+  return { figure: "Upload: $ per TB", way, value: 1_000 * usdPerGb };
+}

@@ -1,0 +1,193 @@
+/**
+ * Runs a lab whose Nomad clients are in two zones, with a real delay between them. Traffic to the internet is dear in
+ * zone a, and cheap in zone b. The first host is the placement leader, and ranks by near-db and cost-optimized.
+ */
+import { readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import type { NomadAgent } from "../../src/dev/agents/nomad-agent.js";
+import { findBinary } from "../../src/dev/binaries/binaries.js";
+import { type Ledger, ledgerKey } from "../../src/features/placement/steer/ledger.js";
+import { RANK, rankKey } from "../../src/features/placement/steer/ranks/rank.js";
+import { eventually, quiet } from "./cluster.js";
+import { type Host, Lab } from "./lab.js";
+
+export type Zone = "a" | "b";
+export const USD_PER_GB = { a: 0.09, b: 0.02, betweenZones: 0.01 };
+/** A busy machine adds milliseconds to every link, so the lab's near-db counts latencies up to this as equal. */
+export const SAME_ZONE_MS = 10;
+export const PATIENTLY = { timeoutMs: 480_000, everyMs: 2_000 };
+
+export interface LabAllocation {
+  ID: string;
+  JobID: string;
+  JobVersion: number;
+  NodeName: string;
+  TaskGroup: string;
+  ClientStatus: string;
+  DesiredStatus: string;
+  DeploymentStatus: { Healthy: boolean | null } | null;
+}
+
+interface LabClient {
+  Meta: Record<string, string>;
+  NodeResources: { Cpu: { CpuShares: number }; Memory: { MemoryMB: number } };
+}
+
+/** Returns the HCL of a task. `more` is added to its block. */
+export function taskBlock(command: readonly string[], { cpu = 10, memory = 16, more = "" } = {}): string {
+  return `task "main" {
+    driver = "raw_exec"
+    config {
+      command = ${JSON.stringify(command[0])}
+      args    = ${JSON.stringify(command.slice(1))}
+    }
+    resources {
+      cpu    = ${cpu}
+      memory = ${memory}
+    }
+    ${more}
+  }`;
+}
+
+/** Returns the HCL of a constraint that allows only these hosts. */
+export function onlyOn(hosts: readonly Host[]): string {
+  return `constraint {
+    attribute = "\${node.unique.name}"
+    operator  = "set_contains_any"
+    value     = "${hosts.map(({ name }) => name).join(",")}"
+  }`;
+}
+
+export class ZonedLab {
+  readonly leader: Host;
+  readonly server: NomadAgent;
+
+  private constructor(
+    readonly lab: Lab,
+    private readonly nomadPath: string,
+  ) {
+    this.leader = lab.hosts[0] as Host;
+    this.server = this.leader.nomad as NomadAgent;
+  }
+
+  static async start(hostsPerZone: number, delayMs: number, followAfter: string): Promise<ZonedLab> {
+    const { path } = await findBinary("nomad", { env: process.env, progress: quiet });
+    const lab = await Lab.start(2 * hostsPerZone, {
+      nomad: 2 * hostsPerZone,
+      before: (host) => {
+        const zone = host.number <= hostsPerZone ? "a" : "b";
+        host.consul["node_meta"] = { zone };
+        host.env["IBRL_BEACON_PRICE"] = String(USD_PER_GB[zone]);
+        host.env["IBRL_BEACON_PRICE_TO"] = `same-zone=0,other-zone=${USD_PER_GB.betweenZones}`;
+        if (host.number > 1) host.flags = [];
+        else host.flags.push("--nomad-policies=near-db,cost-optimized", `--nomad-follow-after=${followAfter}`);
+      },
+    });
+    const zoned = new ZonedLab(lab, path);
+    try {
+      await Promise.all(zoned.hostsIn("b").map((host) => host.delay(delayMs, ...zoned.hostsIn("a"))));
+      await zoned.#storeNearPolicy();
+    } catch (error) {
+      await lab.end();
+      throw error;
+    }
+    return zoned;
+  }
+
+  async #storeNearPolicy(): Promise<void> {
+    const shipped = readFileSync(join(this.leader.project, "nomad/policies/near-db.json"), "utf8");
+    const policy = JSON.parse(shipped) as { scoring: { ranges: { link_ms: { best: number } } } };
+    policy.scoring.ranges.link_ms.best = SAME_ZONE_MS;
+    const { code, stderr } = await this.leader.run("policy", "put", this.#save("near-db.json", JSON.stringify(policy)));
+    if (code !== 0) throw new Error(stderr);
+  }
+
+  #save(name: string, text: string): string {
+    const path = join(dirname(this.leader.sidecar.stateFolder), name);
+    writeFileSync(path, text);
+    return path;
+  }
+
+  zoneOf(name: string): Zone {
+    return this.host(name).number <= this.lab.hosts.length / 2 ? "a" : "b";
+  }
+
+  host(name: string): Host {
+    return this.lab.hosts.find((host) => host.name === name) as Host;
+  }
+
+  hostsIn(zone: Zone): Host[] {
+    return this.lab.hosts.filter(({ name }) => this.zoneOf(name) === zone);
+  }
+
+  /** Runs the `nomad` command on a host, and rejects if it fails. */
+  async nomad(args: readonly string[], on = this.leader): Promise<string> {
+    const { code, stdout, stderr } = await on.exec(this.nomadPath, ...args);
+    if (code !== 0) throw new Error(`nomad ${args.join(" ")}: ${stdout}${stderr}`);
+    return stdout;
+  }
+
+  /** Runs `nomad job run` on a job file with this body, without waiting for the deployment. */
+  async runJob(name: string, body: string): Promise<void> {
+    const file = this.#save(`${name}.nomad.hcl`, `job "${name}" {\n${body}\n}\n`);
+    await this.nomad(["job", "run", "-detach", file]);
+  }
+
+  /** Reserves this share (0..1) of each host's CPU and memory, in place of an earlier reservation. */
+  async fill(shareOf: (host: Host) => number): Promise<void> {
+    const groups = [];
+    for (const host of this.lab.hosts) {
+      const { Cpu, Memory } = (await this.client(host)).NodeResources;
+      const share = shareOf(host);
+      const part = (total: number) => Math.max(10, Math.floor(total * share));
+      const task = taskBlock(["/bin/sleep", "86400"], { cpu: part(Cpu.CpuShares), memory: part(Memory.MemoryMB) });
+      groups.push(`group "${host.name}" {\n${onlyOn([host])}\n${task}\n}`);
+    }
+    await this.runJob("filler", `update { min_healthy_time = "1s" }\n${groups.join("\n")}`);
+    await this.healthy("filler", groups.length);
+  }
+
+  /** Lists the allocations of a job and of the jobs that it launched, including ended ones. */
+  async allocations(job: string): Promise<LabAllocation[]> {
+    const filter = encodeURIComponent(`JobID matches "^${job}(/|$)"`);
+    return this.server.getJson(`/v1/allocations?namespace=*&task_states=false&filter=${filter}`);
+  }
+
+  async live(job: string): Promise<LabAllocation[]> {
+    return (await this.allocations(job)).filter(
+      ({ DesiredStatus, ClientStatus }) => DesiredStatus === "run" && ["pending", "running"].includes(ClientStatus),
+    );
+  }
+
+  /** Waits until the job has exactly `count` allocations, all healthy and of its current version. */
+  healthy(job: string, count: number, namespace = "default"): Promise<LabAllocation[]> {
+    return eventually(async () => {
+      const { Version } = await this.server.getJson<{ Version: number }>(`/v1/job/${job}?namespace=${namespace}`);
+      const live = await this.live(job);
+      const good = live.filter((one) => one.JobVersion === Version && one.DeploymentStatus?.Healthy === true);
+      if (live.length === count && good.length === count) return live;
+      throw new Error(`${job} has ${live.length} allocations, ${good.length} healthy, instead of ${count}`);
+    }, PATIENTLY);
+  }
+
+  /** Waits until Nomad shows the best rank by the policy for the hosts of this zone, and a worse one for the others. */
+  async ranksFavour(policy: string, zone: Zone): Promise<void> {
+    await eventually(async () => {
+      for (const host of this.lab.hosts) {
+        const rank = (await this.client(host)).Meta[rankKey(policy)];
+        const isRight = this.zoneOf(host.name) === zone ? Number(rank) === RANK.best : Number(rank) > RANK.best;
+        if (!isRight) throw new Error(`${host.name} has rank ${String(rank)} by ${policy}`);
+      }
+    }, PATIENTLY);
+  }
+
+  /** Rejects if the leader has not written the ledger yet. */
+  ledger(): Promise<Ledger> {
+    return this.leader.agent.getJson(`/v1/kv/${ledgerKey("dc1")}?raw`);
+  }
+
+  async client({ name }: Host): Promise<LabClient> {
+    const listed = await this.server.getJson<{ ID: string; Name: string }[]>("/v1/nodes");
+    return this.server.getJson(`/v1/node/${listed.find(({ Name }) => Name === name)?.ID ?? name}`);
+  }
+}
