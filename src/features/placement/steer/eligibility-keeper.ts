@@ -124,11 +124,11 @@ export class EligibilityKeeper {
     if (datacenter === undefined) {
       this.#conditions = NO_CONDITIONS;
       this.#ledgerState = "unknown";
-      follower?.forget();
       return;
     }
     if (mode === "off" && follower === undefined && this.#ledgerState === "idle") return;
     const before = this.#conditions;
+    if (before.state !== "fresh") follower?.forget();
     // The nodes' conditions are marked as stale first, so that they stay so if a read of this round fails.
     this.#conditions = addObservation(before, undefined, [], clock.monoMs());
     const stored = { datacenter, ...(await readLedger(consul, datacenter, { signal })) };

@@ -113,12 +113,16 @@ describe("RankFollower", () => {
     expect(model.calls).toEqual(["stop api-2"]);
   });
 
-  test("moves nothing while the nodes' conditions are unknown", async () => {
+  test("moves nothing while the nodes' conditions are unknown, and does not count that time", async () => {
     const { model, pass } = following([1, 1, 3], [1, 2, 3]);
     await pass(4);
     model.answers.view = false;
     await pass(10);
+    model.answers.view = true;
+    await pass(4);
     expect(model.calls).toEqual([]);
+    await pass(2);
+    expect(model.calls).toEqual(["stop api-2"]);
   });
 
   test("does not repeat a move that gained nothing, even under a new leader, until the node turns bad", async () => {
