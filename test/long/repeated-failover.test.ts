@@ -10,7 +10,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
 import { chromium } from "playwright-core";
 import type { SpawnDocument } from "../../src/cli/views/work/spawn-view.js";
-import { taskPids } from "../../src/dev/agents/nomad-leftovers.js";
+import { pidsWithVariable } from "../../src/dev/agents/process-identity.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import { killNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
@@ -201,14 +201,19 @@ test(
 );
 
 test(
-  "an outage of Nomad's servers: stops the workloads, which run again afterwards",
+  "an outage of Nomad's servers: stops the workloads, which are reported and run again afterwards",
   async () => {
     await nomad("node", "eligibility", "-enable", await clientOf("node-1"));
-    const tasks = () => taskPids(join(cluster.folder, "node-3"));
+    const tasks = () => Object.values(jobs).flatMap((job) => pidsWithVariable("NOMAD_JOB_ID", job));
     expect(tasks()).not.toEqual([]);
     const stoppedAtNs = Date.now() * 1e6;
     await placer.nomad?.stop();
     await eventually(async () => expect(tasks()).toEqual([]), WITHIN);
+    await eventually(
+      async () =>
+        expect(await placer.sidecar?.getText("/metrics")).toMatch(/workload_down_seconds\{.*Nomad does not answer/),
+      WITHIN,
+    );
     await placer.nomad?.start();
     await placer.nomad?.waitReady();
     await eventually(async () => {

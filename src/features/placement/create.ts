@@ -26,7 +26,7 @@ import { packagedDirectory } from "./job/packaged-files.js";
 import { withLargePolicies } from "./job/large-policies.js";
 import { DRIVERS } from "./job/reference.js";
 import { StopClaims } from "./job/stop-claims.js";
-import { DOWN_CHECK_INTERVAL_MS, DownWorkloads } from "./move/down-workloads.js";
+import { DownWorkloads, watchDownWorkloads } from "./move/down-workloads.js";
 import { LeaderLock } from "./move/leader-lock.js";
 import { OwnPermissions } from "./move/own-permissions.js";
 import { PlacementLeader, type PlacementLeaderDeps } from "./move/placement-leader.js";
@@ -207,17 +207,12 @@ function createLeaderLoops(
       return classifyNodes(views, healthForWorkOf({ nodes: views, silent: view.outages(), nowMs, links }));
     },
   });
-  // Without a leader nothing moves, so every placing sidecar then reports the workloads that are down.
-  const reportDown = async (signal: AbortSignal) =>
-    down.update(lock.isHeldByOther || leader.seesAllRunning ? [] : await workloads.status(undefined, { signal }));
   return {
     "placer permissions": (signal) => permissions.run(signal),
     placement: (signal) => leader.run(signal),
     eligibility: (signal) => eligibility.run(signal),
     ranks: (signal) => ranks.run(signal),
-    "down workloads": every(clock, DOWN_CHECK_INTERVAL_MS, reportDown, {
-      onResult: (error) => error && logger.debug({ err: error }, "could not list the workloads that are down"),
-    }),
+    "down workloads": watchDownWorkloads({ down, workloads, lock, leader, nodes, clock, logger }),
     "dead records": every(clock, DEAD_RECORD_CLEANUP_INTERVAL_MS, (signal) =>
       removeDeadRecordsIfLeader({ consul, clock, self, leader, logger }, signal),
     ),

@@ -113,6 +113,7 @@ export class PlacementLeader {
   #wake: () => void = () => {};
   /** A check last found every workload running at this time, on the monotonic clock. */
   #allRanAtMs = -Infinity;
+  #lastSeenJobs: readonly PlacedJob[] = [];
 
   readonly #outcomes: MoveOutcomes;
   readonly #overview: JobOverview;
@@ -154,6 +155,11 @@ export class PlacementLeader {
   /** Returns true if this sidecar has just seen, as the leader, that every workload runs which should. */
   get seesAllRunning(): boolean {
     return this.deps.clock.monoMs() - this.#allRanAtMs < 2 * CHECK_INTERVAL_MS;
+  }
+
+  /** Returns the jobs of the leader's last successful read. They outlast an outage of Nomad. */
+  get lastSeenJobs(): readonly PlacedJob[] {
+    return this.#lastSeenJobs;
   }
 
   /** Runs until the signal aborts, and then releases the leader lock. Never rejects. */
@@ -211,6 +217,7 @@ export class PlacementLeader {
     const { clock, lock, metrics } = this.deps;
     const nowMs = clock.nowMs();
     const { ids, placed } = await this.#overview.read(signal);
+    this.#lastSeenJobs = placed;
     leader.policiesInUse = placed.map(({ meta }) => meta.policy);
     const checked = placed.map((job) =>
       this.#checks.check(job, deadline).catch((error: unknown) => this.#logJobFailure(job.id, error)),
@@ -366,6 +373,7 @@ export class PlacementLeader {
     for (const part of [this.deps.policies, this.#overview, this.#disconnects, this.#checks, this.#outcomes])
       part.forget();
     this.#retainSearches(new Set());
+    this.#lastSeenJobs = [];
     this.deps.metrics.setStuck(undefined);
   }
 

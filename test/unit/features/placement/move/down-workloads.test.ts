@@ -1,7 +1,10 @@
+import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import { decodeState, encodeState } from "../../../../../src/beacon/records/state-codec.js";
-import { DownWorkloads } from "../../../../../src/features/placement/move/down-workloads.js";
+import { DownWorkloads, watchDownWorkloads } from "../../../../../src/features/placement/move/down-workloads.js";
+import type { PlacedJob } from "../../../../../src/features/placement/move/job-check.js";
 import type { WorkloadStatus } from "../../../../../src/features/placement/workload-status.js";
 import { allMetrics } from "../../../../harness/all-metrics.js";
+import { bareView, fullView } from "../../../../harness/node-views.js";
 import { NOW_MS, state } from "../../../../harness/records.js";
 
 const failed = (id: string, more: Partial<WorkloadStatus> = {}) =>
@@ -50,5 +53,44 @@ describe("DownWorkloads", () => {
     const downWorkloads = reportAt(30, ...all)!;
     expect([downWorkloads.count, downWorkloads.oldest.length, downWorkloads.oldest[0]?.id]).toEqual([40, 10, "w39"]);
     expect(decodeState(encodeState(state({ downWorkloads }))).downWorkloads).toEqual(downWorkloads);
+  });
+});
+
+describe("watchDownWorkloads", () => {
+  const running = (id: string, node: string, allowOverlap = false) =>
+    ({
+      id,
+      meta: { source: { name: id, allowOverlap }, placed: { node, stopAfterMs: 40_000 } },
+      allocations: [{ clientStatus: "running" }],
+    }) as unknown as PlacedJob;
+
+  // node-1 still lists its workloads, and node-2 does not.
+  test.each([
+    ["unreachable", 35, []],
+    ["unreachable", 45, ["api"]],
+    ["no-leader", 45, ["web", "api"]],
+  ] as const)("if Nomad fails with %s for %i s, takes %j as stopped", async (code, seconds, expected) => {
+    const ending = new AbortController();
+    let nowMs = 0;
+    let stopped: string[] | undefined;
+    await watchDownWorkloads({
+      down: { update: (all) => void (stopped = all.map(({ id }) => id)) },
+      workloads: { status: () => Promise.reject(new Error("failed", { cause: new NomadError(code, "jobs", code) })) },
+      lock: { isHeldByOther: false },
+      leader: {
+        seesAllRunning: false,
+        lastSeenJobs: [running("web", "node-1"), running("api", "node-2"), running("cache", "node-2", true)],
+      },
+      nodes: async () => [fullView(), bareView("node-2")],
+      clock: {
+        nowMs: () => nowMs,
+        sleep: async (ms) => {
+          nowMs += ms;
+          if (nowMs > seconds * 1_000) ending.abort();
+        },
+      },
+      logger: { debug: () => {} },
+    })(ending.signal);
+    expect(stopped).toEqual(expected);
   });
 });
