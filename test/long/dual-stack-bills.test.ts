@@ -1,11 +1,9 @@
 /** Checks the bill of a short bridge job that uses IPv6, which needs Nomad 1.9 or newer. */
-import { execFile } from "node:child_process";
-import { join } from "node:path";
-import { promisify } from "node:util";
 import { readStatementsFromStateDir } from "../../src/cli/local/usage-statements.js";
 import { usageDocument } from "../../src/cli/views/work/usage.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { missing, notRoot, testUnless } from "../harness/needs.js";
 import { NamespaceNetwork } from "../harness/netns.js";
 import { metric, sidecarOf } from "../harness/observe.js";
@@ -31,22 +29,19 @@ afterAll(async () => {
   await network?.remove();
 }, 120_000);
 
-testUnless(notRoot ?? missing("nft", "curl", "/usr/lib/cni/bridge"))(
+testUnless(notRoot ?? whyNoNewerNomad ?? missing("nft", "curl", "/usr/lib/cni/bridge"))(
   "traffic meter: bills IPv6 from a bridge job's first byte, and the host's as the remainder",
   async () => {
     const folder = testRunFolder();
     network = await NamespaceNetwork.create(2, folder);
     const [host, outside] = [network.nodes[0]!, network.nodes[1]!];
-    const prefix = join(folder.path, "conda");
-    const source = ["--override-channels", "--channel", "conda-forge", "nomad=1.11.3"];
-    await promisify(execFile)("micromamba", ["create", "--yes", "--quiet", "--prefix", prefix, ...source]);
     await host.exec("ip", "address", "add", "2001:db8::1/64", "dev", "eth0", "nodad");
     await outside.exec("ip", "address", "add", `${INTERNET}/64`, "dev", "eth0", "nodad");
     await outside.start("sink", process.execPath, "-e", SINK);
     cluster = await startTestCluster({
       nodes: 1,
       nomad: true,
-      env: { ...process.env, NOMAD_BIN: join(prefix, "bin/nomad") },
+      env: { ...process.env, NOMAD_BIN: (await newerNomad(folder)).path },
       placement: () => host.placement,
       nomadConfig: () => ({
         client: { network_interface: "eth0", cni_path: "/usr/lib/cni", bridge_network_subnet_ipv6: "fd00:a::/64" },

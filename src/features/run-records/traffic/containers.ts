@@ -80,12 +80,20 @@ export class Containers {
       container.wasSending = veths.length > 0;
       const reported = allocations.filter((allocation) => ownAddressesOf(allocation).includes(address));
       container.allocationId = (allocations.find(({ id }) => id === container.allocationId) ?? soleOwner(reported))?.id;
+    }
+    const containers = [...this.#byAddress.values()];
+    // An IPv6 address belongs to the allocation that has the IPv4 address on the same interface.
+    const ownerByVeth = new Map(
+      containers.flatMap(({ veth, allocationId: id }) => (veth && id ? [[veth, id] as const] : [])),
+    );
+    for (const container of containers) {
+      container.allocationId ??= ownerByVeth.get(container.veth ?? "");
       if (container.allocationId === undefined && (isLast || monoMs - container.firstSeenAtMs >= HOLD_MS)) {
         container.hasLostBytes ||= container.held.size > 0;
         container.held.clear();
       }
     }
-    return [...this.#byAddress.values(), ...replaced];
+    return [...containers, ...replaced];
   }
 }
 

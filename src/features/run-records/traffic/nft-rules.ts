@@ -102,28 +102,30 @@ function counterCommands(table: string, name: string, { hook, match }: CounterSe
 
 /**
  * Adds the rules that note which host port is forwarded to which container, and which veth interface uses an address.
- * Only the bridge family sees that interface, so it needs a second table.
+ * They need two more tables. Only the bridge family sees that interface, and `ct` in the inet family would turn on
+ * connection tracking for IPv6, which Docker may not use.
  */
 export function dockerCommands(table: string): string[] {
   // The timeout is longer than the longest interval between two reads.
   const flags = `flags dynamic, timeout; timeout 15m; size ${MAX_COUNTERS};`;
   const isForwarded = "meta l4proto { tcp, udp } ct status dnat";
+  const note = (container: string) =>
+    `update @forwarded_in { ct original ip daddr . ct original proto-dst . ip ${container} counter }`;
   return [
-    `add table bridge ${table} { flags owner; }`,
-    `add chain bridge ${table} senders { type filter hook prerouting priority -350; policy accept; }`,
+    `add table ip ${table} { flags owner; }`,
+    `add set ip ${table} forwarded_in { type ipv4_addr . inet_service . ipv4_addr; ${flags} }`,
+    `add chain ip ${table} requests { ${CHAIN_HOOKS.after}; policy accept; }`,
+    `add rule ip ${table} requests oifname "${DOCKER_BRIDGE}" ${isForwarded} ct state new ${note("daddr")}`,
     // Replies reveal the connections that are older than the table. A reset can come from an address's next user.
-    `add chain inet ${table} replies { type filter hook prerouting priority -150; policy accept; }`,
-    `add rule inet ${table} replies tcp flags & rst == rst return`,
-    ...ADDRESS_FAMILIES.flatMap(({ suffix, addr, type }) => {
-      const note = (container: string) =>
-        `update @forwarded_in${suffix} { ct original ${addr} daddr . ct original proto-dst . ${addr} ${container} counter }`;
-      return [
-        `add set bridge ${table} sender_out${suffix} { type ${type} . ifname; ${flags} }`,
-        `add rule bridge ${table} senders iifname "veth*" update @sender_out${suffix} { ${addr} saddr . iifname counter }`,
-        `add set inet ${table} forwarded_in${suffix} { type ${type} . inet_service . ${type}; ${flags} }`,
-        `add rule inet ${table} after oifname "${DOCKER_BRIDGE}" ${isForwarded} ct state new ${note("daddr")}`,
-        `add rule inet ${table} replies iifname "${DOCKER_BRIDGE}" ${isForwarded} ct direction reply ${note("saddr")}`,
-      ];
-    }),
+    `add chain ip ${table} replies { type filter hook prerouting priority -150; policy accept; }`,
+    `add rule ip ${table} replies tcp flags & rst == rst return`,
+    `add rule ip ${table} replies iifname "${DOCKER_BRIDGE}" ${isForwarded} ct direction reply ${note("saddr")}`,
+    `add table bridge ${table} { flags owner; }`,
+    `add chain bridge ${table} senders { ${CHAIN_HOOKS.before}; policy accept; }`,
+    `add rule bridge ${table} senders ip6 saddr { ::, fe80::/10 } return`,
+    ...ADDRESS_FAMILIES.flatMap(({ suffix, addr, type }) => [
+      `add set bridge ${table} sender_out${suffix} { type ${type} . ifname; ${flags} }`,
+      `add rule bridge ${table} senders iifname "veth*" update @sender_out${suffix} { ${addr} saddr . iifname counter }`,
+    ]),
   ];
 }

@@ -93,12 +93,13 @@ export class NftTable {
 
   /** Returns the byte counters, keyed by counterId(). They restart at 0 with each open(). Rejects with NftError. */
   async read(signal: AbortSignal): Promise<Map<string, number>> {
-    const listed = await this.#runNftList(signal);
+    let listed = await this.#runNftList(signal);
     if (listed === undefined) throw this.#errorFromStderr();
     // The senders are listed last, so that no bytes of an address are read before its new user is known.
-    const senders = this.#hasDockerRules ? await this.#runNftList(signal, "bridge") : undefined;
+    if (this.#hasDockerRules)
+      for (const family of ["ip", "bridge"]) listed += (await this.#runNftList(signal, family)) ?? "";
     signal.throwIfAborted();
-    return parseCounters(listed + (senders ?? ""));
+    return parseCounters(listed);
   }
 
   updateSets(added: readonly Counter[], removed: readonly Counter[]): void {

@@ -196,6 +196,22 @@ describe("buildCandidates", () => {
       Number(placeA ?? 99) - Number(placeB ?? 99) || (key(a) < key(b) ? -1 : 1);
   }
 
+  test.each([
+    [{ to: "internet" }, 90_000, undefined],
+    [{ to: "internet", direction: "in" }, 0, undefined],
+    [{ to: "range", range: "db", direction: "in" }, 4_000, undefined],
+    [{ to: "other-datacenter" }, 10_000, true],
+  ] as const)("prices %j at %d on a node without a base price, with the unset mark %s", (part, price, isDefault) => {
+    const prices = {
+      internet: 90_000,
+      ranges: [{ name: "db", microUsdPerGb: 4_000 }],
+      incoming: [{ name: "internet", microUsdPerGb: 0 }],
+    };
+    const node = fullView({ beacon: { isDefaultPrice: true }, view: { state: verifiedState({ prices }) } });
+    const [candidate] = buildCandidates([node], { ...NO_INPUTS, traffic: [{ share: 1, ...part }] }, at);
+    expect([candidate?.priceMicroUsdPerGb, candidate?.isDefaultPrice]).toEqual([price, isDefault]);
+  });
+
   test("computes a node's price from the destinations of the workload's traffic", () => {
     const prices = { "same-zone": 0, "other-zone": 10_000, internet: 90_000 } as const;
     const nodeInZone = (key: number, zone: string | undefined, more: object = {}) =>

@@ -70,6 +70,12 @@ describe("Attribution", () => {
     expect(read([web], [sent("vethA", 7)])).toBe("web 7, rest 0");
   });
 
+  test("counts a Docker container's IPv6 address, which is on the same interface", () => {
+    const sender: Counted = [[{ kind: "sender", direction: "out", address: "fd00::2", other: "vethA" }, 300]];
+    const counted = [uplink(300), own(300, "fd00::2"), sender, sent("vethA", 4), forwarded(80)];
+    expect(meter()([web], counted)).toBe("web 304, rest 0");
+  });
+
   test("gives up the bytes of a container without a connection after a minute, and marks its job", () => {
     const read = meter();
     read([web], [sent("vethA", 500)]);
