@@ -4,7 +4,7 @@
 #   nomad job run -var-file=sidecar-docker.vars.hcl sidecar-docker.nomad.hcl
 
 # Name the image that nomad/Dockerfile makes. Change it after each update.
-image = "hypercore-ibrl:0.5.0"
+image = "hypercore-ibrl:0.6.0"
 
 # List the Nomad datacenters to run in.
 datacenters = ["*"]
