@@ -188,8 +188,11 @@ step("an ordinary job with the pasted blocks runs on the cheapest node", async (
   await lab.run("nomad job stop -detach api");
 });
 
-step("this month's bill has an amount, and every node stores its monthly totals", async () => {
-  await expectPrints(/^total .*\$[\d.]*[1-9]/m, ...printedCommands("report-traffic.md", "this-month").slice(0, 1));
+step("this month's bill has a job's traffic and the remainder, and every node stores its totals", async () => {
+  const [lastMonth = ""] = printedCommands("report-traffic.md", "--by job");
+  const thisMonth = lastMonth.replace("last-month --until ", "");
+  await expectPrints(/^hypercore-ibrl .* [kM]B +\$\d/m, thisMonth);
+  await expectPrints("true", `${thisMonth} --json | jq '.remainder.bytesOut | tonumber > 0'`);
   for (const { name } of lab.cluster.nodes)
     await expectPrints("/month.", `consul kv get -keys ibrl/v1/usage/dc1/${name}/`);
 });
