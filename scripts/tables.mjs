@@ -17,7 +17,7 @@ const [
 ] = await Promise.all(
   [
     "settings.js",
-    "runtime/metrics.js",
+    "runtime/telemetry/metrics.js",
     "cli/views/trust/trust-list.js",
     "policy/file/policy-schema.js",
     "policy/file/policy-fields.js",

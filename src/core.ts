@@ -5,7 +5,7 @@ import { createServers } from "./api/server/create.js";
 import type { Core, Feature } from "./feature.js";
 import { runAll, reconcileLoops } from "./runtime/loops.js";
 import type { Runtime } from "./runtime/runtime.js";
-import type { CoreSettings } from "./runtime/settings.js";
+import type { CoreSettings } from "./runtime/settings/settings.js";
 import { StateDirLock } from "./sidecar/disk/state-dir-lock.js";
 import { readKeysAndPrices } from "./sidecar/inputs.js";
 import { createProbe, loadProbeHost } from "./sidecar/probe/create.js";

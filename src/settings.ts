@@ -8,9 +8,9 @@ import { FEDERATION_SETTINGS, federationSettings } from "./features/federation/s
 import { INCIDENT_SETTINGS, readWebhook } from "./features/incidents/settings.js";
 import { PLACEMENT_SETTINGS, placementSettings } from "./features/placement/settings.js";
 import { RUN_RECORD_SETTINGS, runRecordSettings } from "./features/run-records/settings.js";
-import { readSettingValues } from "./runtime/setting-table.js";
-import type { SettingSources } from "./runtime/setting-values.js";
-import { CORE_SETTINGS, coreSettings } from "./runtime/settings.js";
+import { readSettingValues } from "./runtime/settings/setting-table.js";
+import type { SettingSources } from "./runtime/settings/setting-values.js";
+import { CORE_SETTINGS, coreSettings } from "./runtime/settings/settings.js";
 
 export const SETTINGS = [
   ...CORE_SETTINGS,

@@ -8,7 +8,7 @@ import { openConsul } from "../cli/sources/source.js";
 import { stdoutTableOptions } from "../cli/terminal/columns.js";
 import { progressLine } from "../cli/terminal/progress.js";
 import { FAULT_LEVELS } from "../beacon/diagnosis/kinds.js";
-import { parseDurationInRange } from "../runtime/setting-values.js";
+import { parseDurationInRange } from "../runtime/settings/setting-values.js";
 
 const DURATION_RANGE_MS = { min: 1_000, max: 86_400_000 };
 

@@ -8,7 +8,7 @@ import type { ProbeSample } from "../beacon/quality/statistics.js";
 import { omitUndefined } from "../beacon/omit-undefined.js";
 import { ON_DEMAND_LIMITS, DEFAULT_PROBE_PORT } from "../sidecar/probe/probe-settings.js";
 import { AUTHENTICATED, MAX_PACKET_BYTES, UNAUTHENTICATED } from "../sidecar/probe/stamp/stamp-layout.js";
-import { parseDurationInRange } from "../runtime/setting-values.js";
+import { parseDurationInRange } from "../runtime/settings/setting-values.js";
 import { runUntilInterrupted } from "../cli/command/daemon.js";
 import { describeFailure, UsageError } from "../cli/command/failure.js";
 import { PlainCommand } from "../cli/command/plain-command.js";
@@ -345,7 +345,7 @@ export default class Probe extends PlainCommand {
 
   async #readHmacKey(path: string | undefined): Promise<Uint8Array | undefined> {
     if (path === undefined) return undefined;
-    const { readProbeSecretFile } = await import("../runtime/key-files.js");
+    const { readProbeSecretFile } = await import("../runtime/settings/key-files.js");
     try {
       const { key, exposed } = readProbeSecretFile(path);
       if (exposed) this.logToStderr(`warning: other users of this host can read ${path}: chmod 600 it`);

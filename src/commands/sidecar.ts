@@ -4,9 +4,9 @@ import { BaseCommand } from "../cli/command/base-command.js";
 import { runDaemon, settingFlags } from "../cli/command/daemon.js";
 import { copyFormerKey } from "../cli/local/adopt-state.js";
 import { prepareHandover, runWithHandover } from "../cli/local/key-handover.js";
-import type { RawSettings } from "../runtime/settings.js";
+import type { RawSettings } from "../runtime/settings/settings.js";
 import { resolveSettings, type SettingName, SETTINGS } from "../settings.js";
-import { readConfigFile } from "../runtime/setting-values.js";
+import { readConfigFile } from "../runtime/settings/setting-values.js";
 import { RUN_AS_OWNER_ADVICE, StateError } from "../sidecar/disk/atomic-file.js";
 
 export default class Sidecar extends BaseCommand {

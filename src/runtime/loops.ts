@@ -1,9 +1,9 @@
 /** Builds the sidecar's background loops, which repeat a task or watch Consul or Nomad, and runs them as one group. */
 import type { Logger } from "pino";
-import type { Backoff } from "./backoff.js";
+import type { Backoff } from "./limits/backoff.js";
 import { childController } from "./child-signal.js";
 import { type Clock, msUntilTick } from "./clock.js";
-import type { HealthLog } from "./health-log.js";
+import type { HealthLog } from "./telemetry/health-log.js";
 
 /** A loop runs until its signal aborts. */
 export type Loop = (signal: AbortSignal) => Promise<void>;

@@ -2,9 +2,9 @@
  * Every part of the sidecar gets its logger, clock, random numbers and metrics from a Runtime, which tests can replace.
  */
 import type { Logger } from "pino";
-import { Backoff } from "./backoff.js";
+import { Backoff } from "./limits/backoff.js";
 import { type Clock, systemClock } from "./clock.js";
-import { createMetrics, type Metrics, type MetricsOptions } from "./metrics.js";
+import { createMetrics, type Metrics, type MetricsOptions } from "./telemetry/metrics.js";
 
 export interface Runtime {
   logger: Logger;

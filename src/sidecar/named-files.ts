@@ -9,7 +9,7 @@ import { nomadSettingsFrom } from "../agents/nomad/settings.js";
 import { readFileUpTo, MAX_SMALL_FILE_BYTES, readTokenFile, isExecutable } from "../agents/read-file.js";
 import { tlsOptions } from "../agents/tls.js";
 import { verifyAllowList } from "../beacon/trust/allow-list.js";
-import { SettingsError, type CoreSettings } from "../runtime/settings.js";
+import { SettingsError, type CoreSettings } from "../runtime/settings/settings.js";
 
 /** Throws SettingsError, which names the setting and the file. `searchPath` is the value of PATH. */
 export function checkNamedFiles(settings: CoreSettings, searchPath: string): void {

@@ -1,5 +1,5 @@
 /** Tests the event feed against a real agent's ring buffer and index, including overflow and restart. */
-import { Backoff } from "../../src/runtime/backoff.js";
+import { Backoff } from "../../src/runtime/limits/backoff.js";
 import type { ConsulApi, ReadResult, UserEvent } from "../../src/agents/consul/api.js";
 import { eventFeed } from "../../src/sidecar/watch/cluster/event-feed.js";
 import { systemClock } from "../../src/runtime/clock.js";

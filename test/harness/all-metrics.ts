@@ -4,7 +4,7 @@ import { createFederationMetrics } from "../../src/features/federation/metrics.j
 import { createIncidentMetrics } from "../../src/features/incidents/metrics.js";
 import { createPlacementMetrics } from "../../src/features/placement/metrics.js";
 import { createRunRecordMetrics } from "../../src/features/run-records/metrics.js";
-import { createMetrics, type MetricsOptions } from "../../src/runtime/metrics.js";
+import { createMetrics, type MetricsOptions } from "../../src/runtime/telemetry/metrics.js";
 
 export function allMetrics(options?: MetricsOptions) {
   const core = createMetrics(options);

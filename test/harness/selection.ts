@@ -2,7 +2,7 @@
  * Builds a NodeSelection for tests, with an in-memory KV and a fake Nomad that has free capacity and no allocations.
  */
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
-import { HealthLog } from "../../src/runtime/health-log.js";
+import { HealthLog } from "../../src/runtime/telemetry/health-log.js";
 import { Decisions } from "../../src/features/placement/choose/decisions.js";
 import {
   NodeSelection,

@@ -2,7 +2,7 @@
  * Models the input chain of a host's firewall on the simulated network, with the token buckets of nftables. It sees all
  * that the host receives: probes, the replies to its own probes, TCP handshakes and Consul's gossip.
  */
-import { TokenBucket } from "../../src/runtime/token-bucket.js";
+import { TokenBucket } from "../../src/runtime/limits/token-bucket.js";
 import type { Packet, SimulatedNetwork } from "./simulated-network.js";
 
 interface Limit {

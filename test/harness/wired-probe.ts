@@ -1,7 +1,7 @@
 /** Builds the probing of a simulated sidecar with the production wiring, from a model of its prober and its disk. */
 import { pino } from "pino";
 import type { Clock } from "../../src/runtime/clock.js";
-import { createMetrics } from "../../src/runtime/metrics.js";
+import { createMetrics } from "../../src/runtime/telemetry/metrics.js";
 import { DEFAULT_PEER_COUNT } from "../../src/sidecar/probe/choose-peers.js";
 import { createProbe, type Probe, type ProbeContext, type ProbeHost } from "../../src/sidecar/probe/create.js";
 import { LinkHistory } from "../../src/sidecar/probe/links/link-history.js";

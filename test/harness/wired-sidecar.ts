@@ -9,9 +9,9 @@ import { BEACON, type Purpose, signRecord, STATE, type Verified } from "../../sr
 import { beaconId } from "../../src/beacon/records/keys.js";
 import type { RecordHeader, SignedLinkReport } from "../../src/beacon/records/record.js";
 import { ibrl } from "../../src/proto/messages.js";
-import { Backoff } from "../../src/runtime/backoff.js";
+import { Backoff } from "../../src/runtime/limits/backoff.js";
 import type { Clock } from "../../src/runtime/clock.js";
-import type { CoreSettings } from "../../src/runtime/settings.js";
+import type { CoreSettings } from "../../src/runtime/settings/settings.js";
 import { resolveSettings } from "../../src/settings.js";
 import type { FileSystem } from "../../src/sidecar/disk/atomic-file.js";
 import { EpochCounter } from "../../src/sidecar/disk/epoch.js";

@@ -5,8 +5,8 @@ import { listNodes } from "../../src/api/client/client.js";
 import { createCore } from "../../src/core.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { createRuntime } from "../../src/runtime/runtime.js";
-import { readSettingValues } from "../../src/runtime/setting-table.js";
-import { CORE_SETTINGS, coreSettings } from "../../src/runtime/settings.js";
+import { readSettingValues } from "../../src/runtime/settings/setting-table.js";
+import { CORE_SETTINGS, coreSettings } from "../../src/runtime/settings/settings.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 
 const stop = new AbortController();

@@ -13,15 +13,15 @@ export interface WriteTarget {
 export async function deniedWrites(transport: Transport, targets: readonly WriteTarget[], options?: CallOptions) {
   const body = targets.map(({ resource, name }) => ({ Resource: resource, Segment: name, Access: "write" }));
   try {
- return await transport.call(options, {
-    operation: "acl.authorize",
-    needs: "a known token",
-    request: { method: "POST", path: "/internal/acl/authorize", body },
-    decode: (response) => {
-      const decisions = asObjectArray(response.json(), "the answer");
-      return targets.filter((_, index) => decisions[index]?.["Allow"] === false);
-    },
-  });
+    return await transport.call(options, {
+      operation: "acl.authorize",
+      needs: "a known token",
+      request: { method: "POST", path: "/internal/acl/authorize", body },
+      decode: (response) => {
+        const decisions = asObjectArray(response.json(), "the answer");
+        return targets.filter((_, index) => decisions[index]?.["Allow"] === false);
+      },
+    });
   } catch (error) {
     // Consul without ACLs responds with 401.
     if (error instanceof ConsulError && error.fields.status === 401) return [];

@@ -7,7 +7,7 @@ import type { Server } from "node:net";
 import type { Logger } from "pino";
 import { hostPortText } from "../../beacon/figure-text.js";
 import { isLoopback } from "../../runtime/loopback.js";
-import type { HostPort } from "../../runtime/settings.js";
+import type { HostPort } from "../../runtime/settings/settings.js";
 
 type ServerKind = "grpc" | "http" | "health";
 

@@ -9,8 +9,8 @@
  */
 import { Metadata, ServerInterceptingCall, type ServerInterceptor, status } from "@grpc/grpc-js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Connections } from "../../runtime/connections.js";
-import { TokenBucket } from "../../runtime/token-bucket.js";
+import type { Connections } from "../../runtime/limits/connections.js";
+import { TokenBucket } from "../../runtime/limits/token-bucket.js";
 import { OVER_LIMIT_TRAILER } from "../messages/api-error.js";
 import { type CallLimits, clientName } from "./call-limits.js";
 import { certificateIdentities } from "./certificate-identity.js";

@@ -4,8 +4,8 @@
  * so at the limit the oldest stream is closed to admit a unary call.
  */
 import type { Clock } from "../../runtime/clock.js";
-import { clientLimitKey } from "../../runtime/connections.js";
-import { TokenBucket } from "../../runtime/token-bucket.js";
+import { clientLimitKey } from "../../runtime/limits/connections.js";
+import { TokenBucket } from "../../runtime/limits/token-bucket.js";
 
 export interface CallBudget {
   /** At most `open` calls can be open in total, and at most `openPerClient` for one client. */

@@ -18,14 +18,14 @@ import type { HealthImplementation } from "grpc-health-check";
 import type { Logger } from "pino";
 import { childController } from "../../runtime/child-signal.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
-import type { HostPort } from "../../runtime/settings.js";
+import type { HostPort } from "../../runtime/settings/settings.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import { checkBind, listen } from "../guard/bind-address.js";
 import { CallGuard } from "../guard/call-guard.js";
 import { CALL_BUDGET, type CallBudget, CallLimits } from "../guard/call-limits.js";
 import type { Caller, CallerGuard, Credentials } from "../guard/caller.js";
 import { certificateIdentities } from "../guard/certificate-identity.js";
-import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../runtime/connections.js";
+import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../runtime/limits/connections.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 import type { AccessLevel } from "../messages/service-definition.js";
 import {

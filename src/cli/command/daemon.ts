@@ -8,7 +8,7 @@ import { messageWithSource } from "../../agents/setting-text.js";
 import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
-import type { SettingSpec, CoreSettings } from "../../runtime/settings.js";
+import type { SettingSpec, CoreSettings } from "../../runtime/settings/settings.js";
 import { withoutSecrets } from "../flags/secrets.js";
 import { withProgramName } from "./program-name.js";
 
@@ -42,7 +42,7 @@ export async function runDaemon<S extends CoreSettings>(
   let settings: S | undefined;
   try {
     settings = settingsOf();
-    const { createLogger } = await import("../../runtime/log.js");
+    const { createLogger } = await import("../../runtime/telemetry/log.js");
     logger = createLogger(settings);
     await runUntilStopped(logger, run.bind(null, settings, logger));
   } catch (error) {

@@ -1,7 +1,7 @@
 /** The commands that call a sidecar's workload API, such as spawn, stop and logs, extend this class. */
 import { Args, Flags, type Interfaces } from "@oclif/core";
 import type { WorkloadClient } from "../../features/placement/api/workload-client.js";
-import { parseDuration } from "../../runtime/setting-values.js";
+import { parseDuration } from "../../runtime/settings/setting-values.js";
 import { apiTokenFlags, sidecarAndTokensFromFlags, sidecarFlags } from "../flags/sidecar-flags.js";
 import { UsageError } from "./failure.js";
 import { PlainCommand } from "./plain-command.js";

@@ -6,7 +6,7 @@
  */
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { TRUST_STATES } from "../../beacon/trust/trust-state.js";
-import { parseDuration } from "../../runtime/setting-values.js";
+import { parseDuration } from "../../runtime/settings/setting-values.js";
 import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
 import { type NodeDisplayValues, nodeDisplayValues } from "../terminal/figures.js";

@@ -3,7 +3,7 @@ import { Args, Flags, type Interfaces } from "@oclif/core";
 import { FAULT_LEVELS } from "../../beacon/diagnosis/kinds.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { TRUST_MODES } from "../../beacon/trust/trust-policy.js";
-import { parseDurationInRange } from "../../runtime/setting-values.js";
+import { parseDurationInRange } from "../../runtime/settings/setting-values.js";
 import { UNLIMITED_WIDTH } from "../terminal/columns.js";
 import type { NodeTableOptions } from "../views/nodes/node-state.js";
 import { type SidecarFlags, sidecarFlags } from "./sidecar-flags.js";

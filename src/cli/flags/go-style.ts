@@ -3,7 +3,7 @@
  * boolean. It rewrites them to the spelling that oclif parses. Unknown flags are rejected here, because oclif would
  * print their values, which could be secrets.
  */
-import { parseBoolean } from "../../runtime/setting-values.js";
+import { parseBoolean } from "../../runtime/settings/setting-values.js";
 import { UsageError } from "../command/failure.js";
 import { unknownFlagText } from "./guess.js";
 

@@ -5,7 +5,7 @@ import { figureUnitOf } from "../../beacon/diagnosis/silences/figures.js";
 import { nearestName } from "../../beacon/nearest-name.js";
 import { sanitizeText } from "../../beacon/records/fields.js";
 import { MAX_REASON_LENGTH } from "../../beacon/silence-codec.js";
-import { parseDuration } from "../../runtime/setting-values.js";
+import { parseDuration } from "../../runtime/settings/setting-values.js";
 import { UsageError } from "../command/failure.js";
 
 const MAX_DURATION_MS = 366 * 86_400_000;

@@ -1,6 +1,6 @@
 /** Parses flags that take a point in time, such as --since and --until. */
 import { trimAndUnquote } from "../../agents/setting-text.js";
-import { parseDuration } from "../../runtime/setting-values.js";
+import { parseDuration } from "../../runtime/settings/setting-values.js";
 import { UsageError } from "../command/failure.js";
 import { DAY_MS, startOfMonth } from "../../beacon/time-text.js";
 

@@ -4,7 +4,7 @@ import { Flags, type Interfaces } from "@oclif/core";
 import type { SpawnRequest } from "../../features/placement/api/workload-client.js";
 import { trimAndUnquote } from "../../agents/setting-text.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import { parseQuantity, type QuantityUnit } from "../../runtime/setting-values.js";
+import { parseQuantity, type QuantityUnit } from "../../runtime/settings/setting-values.js";
 import { PlacementError } from "../../features/placement/placement-error.js";
 import { parseImageReference } from "../../features/placement/job/reference.js";
 import { referencedServiceNames } from "../../features/placement/choose/service-nodes.js";

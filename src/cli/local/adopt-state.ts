@@ -34,7 +34,7 @@ import { PROBE_KEY_FILE } from "../../sidecar/probe/probe-keys.js";
 import { ALLOW_LIST_FILE } from "../../sidecar/watch/trust/allow-list-watch.js";
 import { CommandError } from "../command/command-error.js";
 import { runAsDirectoryOwner, asUser, type HostUser } from "./host-users.js";
-import { defaultStateDir } from "../../runtime/settings.js";
+import { defaultStateDir } from "../../runtime/settings/settings.js";
 import { StateDirLock } from "../../sidecar/disk/state-dir-lock.js";
 import { sudoCallerStateDirs, SERVICE_STATE_DIR } from "./find-state-dir.js";
 

@@ -2,8 +2,13 @@
 import { accessSync, constants, statSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, join, relative } from "node:path";
-import { lookUpSetting, type RawSettings, readConfigFile, type SettingSpec } from "../../runtime/setting-values.js";
-import { CORE_SETTINGS, defaultStateDir } from "../../runtime/settings.js";
+import {
+  lookUpSetting,
+  type RawSettings,
+  readConfigFile,
+  type SettingSpec,
+} from "../../runtime/settings/setting-values.js";
+import { CORE_SETTINGS, defaultStateDir } from "../../runtime/settings/settings.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { PIN_FILE } from "../../sidecar/disk/pin-file.js";
 import { type HostUser, hostUsers } from "./host-users.js";

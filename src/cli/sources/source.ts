@@ -166,7 +166,7 @@ export async function openConsul(
 
 /** Builds the trust configuration from the flags. Rejects with UsageError or SettingsError. */
 export async function readerTrustFromFlags(flags: SourceFlags): Promise<ReaderTrust> {
-  const { readOperatorKeys } = await import("../../runtime/key-files.js");
+  const { readOperatorKeys } = await import("../../runtime/settings/key-files.js");
   const mode = flags["trust-mode"] ?? "first-use";
   const operators = readOperatorKeys(flags["operator-key"] ?? []);
   if (mode === "allow-list" && operators.size === 0)

@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { Flags } from "@oclif/core";
 import { BaseCommand } from "../../cli/command/base-command.js";
-import { defaultStateDir } from "../../runtime/settings.js";
+import { defaultStateDir } from "../../runtime/settings/settings.js";
 import { resolveSettings, SETTINGS } from "../../settings.js";
 import { runDaemon, settingFlags } from "../../cli/command/daemon.js";
 

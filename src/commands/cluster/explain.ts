@@ -7,7 +7,7 @@ import { readNodes } from "../../cli/sources/source.js";
 import { explanationText, decisionDocument, decisionDetailsText } from "../../cli/views/work/stored-decision.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { findRankedJob, readJobExplanation } from "../../cli/sources/ranked-job.js";
+import { findRankedJob, readJobExplanation } from "../../cli/sources/ranks/ranked-job.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { jobExplanationText } from "../../cli/views/work/job-explanation.js";

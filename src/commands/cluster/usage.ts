@@ -1,6 +1,6 @@
 import { writeFile } from "node:fs/promises";
 import { Args, Flags } from "@oclif/core";
-import { readPublicKeys } from "../../runtime/key-files.js";
+import { readPublicKeys } from "../../runtime/settings/key-files.js";
 import { EXIT, UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";

@@ -14,7 +14,7 @@ import {
   manualRunStateDirs,
 } from "../../cli/local/find-state-dir.js";
 import { runAsDirectoryOwner, type HostUser, hostUsers, userName } from "../../cli/local/host-users.js";
-import { SettingsError } from "../../runtime/settings.js";
+import { SettingsError } from "../../runtime/settings/settings.js";
 import { makeStateDir } from "../../sidecar/disk/atomic-file.js";
 import { StateDirLock } from "../../sidecar/disk/state-dir-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";

@@ -5,8 +5,8 @@ import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { testMessage } from "../../features/incidents/notify/messages.js";
 import { NOTIFY_FORMATS, NOTIFY_SETTINGS, readWebhook } from "../../features/incidents/settings.js";
-import { readSettingValues } from "../../runtime/setting-table.js";
-import { readConfigFile } from "../../runtime/setting-values.js";
+import { readSettingValues } from "../../runtime/settings/setting-table.js";
+import { readConfigFile } from "../../runtime/settings/setting-values.js";
 
 export default class NotifyTest extends PlainCommand {
   static override summary = "Send a test message to the webhook for notifications.";

@@ -2,7 +2,7 @@ import { Args, Flags } from "@oclif/core";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
-import { readRankWarnings } from "../../cli/sources/rank-warnings.js";
+import { readRankWarnings } from "../../cli/sources/ranks/rank-warnings.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { rankAffinities, rankBlocks, rankConstraint } from "../../features/placement/steer/ranks/blocks.js";
 import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";

@@ -4,7 +4,7 @@ import { serializeMergedProofs, mergeProofs } from "../../beacon/proofs/proof-me
 import { verifyAndSummarizeDecision } from "../../policy/decision/decision-document.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { requiredOutputFlag, trustedKeysFlag } from "../../cli/flags/flags.js";
-import { readPublicKeys } from "../../runtime/key-files.js";
+import { readPublicKeys } from "../../runtime/settings/key-files.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { proofMergeDocument, proofMergeText } from "../../cli/views/work/proofs.js";
 

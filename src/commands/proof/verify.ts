@@ -5,7 +5,7 @@ import { verifyAndSummarizeDecision } from "../../policy/decision/decision-docum
 import { EXIT, UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { trustedKeysFlag } from "../../cli/flags/flags.js";
-import { readPublicKeys } from "../../runtime/key-files.js";
+import { readPublicKeys } from "../../runtime/settings/key-files.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { proofVerifyDocument, proofVerifyText } from "../../cli/views/work/proofs.js";
 

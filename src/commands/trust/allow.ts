@@ -3,7 +3,7 @@ import { Args, Flags } from "@oclif/core";
 import { allowListKey } from "../../beacon/records/consul-documents.js";
 import { DAY_MS } from "../../beacon/time-text.js";
 import { readPins } from "../../sidecar/watch/catalog.js";
-import { readOperatorKeys } from "../../runtime/key-files.js";
+import { readOperatorKeys } from "../../runtime/settings/key-files.js";
 import { repeatable } from "../../cli/flags/flags.js";
 import { putAllowListDocument, readAllowListDocument, readCurrentKeys } from "../../cli/sources/trust-records.js";
 import { nodesToAllow, signAllowList } from "../../cli/local/allow-list-signing.js";

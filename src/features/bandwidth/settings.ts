@@ -1,5 +1,5 @@
 /** Declares the settings of bandwidth tests. */
-import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
+import { settingGroup, type SettingValues } from "../../runtime/settings/setting-table.js";
 
 const measuringSetting = settingGroup("Measuring");
 

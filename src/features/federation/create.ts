@@ -4,7 +4,7 @@
  */
 import { formatSinceUtc } from "../../beacon/time-text.js";
 import type { Core, Feature } from "../../feature.js";
-import { readPublicKeys } from "../../runtime/key-files.js";
+import { readPublicKeys } from "../../runtime/settings/key-files.js";
 import { every } from "../../runtime/loops.js";
 import { connectionState, parseBeaconEndpoint, checkReachability } from "./endpoint.js";
 import { FederationMember } from "./member.js";

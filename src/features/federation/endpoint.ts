@@ -6,8 +6,8 @@ import { once } from "node:events";
 import { createConnection } from "node:net";
 import { childController } from "../../runtime/child-signal.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { HealthLog } from "../../runtime/health-log.js";
-import { SettingsError } from "../../runtime/settings.js";
+import type { HealthLog } from "../../runtime/telemetry/health-log.js";
+import { SettingsError } from "../../runtime/settings/settings.js";
 
 const SCHEMES = ["grpc:", "grpcs:", "http:", "https:", "tcp:"];
 const CHECK_INTERVAL_MS = 15_000;

@@ -6,7 +6,7 @@
 import { readFileUpTo, MAX_SMALL_FILE_BYTES } from "../../agents/read-file.js";
 import { type AllowList, verifyAllowList } from "../../beacon/trust/allow-list.js";
 import type { Clock } from "../../runtime/clock.js";
-import { SettingsError } from "../../runtime/settings.js";
+import { SettingsError } from "../../runtime/settings/settings.js";
 
 export interface MemberListsDeps {
   paths: readonly string[];

@@ -1,6 +1,6 @@
 /** Declares the metrics of a sidecar's membership in a federation. They exist even while the feature is off. */
 import type { Registry } from "prom-client";
-import { metricFactories } from "../../runtime/metric-factories.js";
+import { metricFactories } from "../../runtime/telemetry/metric-factories.js";
 
 export type FederationMetrics = ReturnType<typeof createFederationMetrics>;
 

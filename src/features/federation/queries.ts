@@ -10,7 +10,7 @@ import type { BeaconNetworkDefinition } from "../../api/messages/service-definit
 import { CallError, type Handlers } from "../../api/server/calls.js";
 import { registryHash } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
-import { Semaphore } from "../../runtime/semaphore.js";
+import { Semaphore } from "../../runtime/limits/semaphore.js";
 import type { RankResponse, RankRequest, VerifyFileResponse, VerifyFileRequest } from "./query-worker.js";
 import type { FederationRefusal, MemberStore } from "./member-store.js";
 import type { KeyPair } from "./record.js";

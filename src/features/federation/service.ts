@@ -7,7 +7,7 @@ import { PRE_ENCODED_RESPONSE, BeaconNetworkDefinition } from "../../api/message
 import { CallError, type Handlers } from "../../api/server/calls.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { Clock } from "../../runtime/clock.js";
-import { TokenBucket } from "../../runtime/token-bucket.js";
+import { TokenBucket } from "../../runtime/limits/token-bucket.js";
 import type { ListedMembers, MemberStore } from "./member-store.js";
 import type { Nonces } from "./nonces.js";
 import { queryCalls, type QueryCallsDeps } from "./queries.js";

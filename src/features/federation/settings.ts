@@ -2,7 +2,7 @@
  * Declares the settings with which a sidecar joins a federation. Their flags begin with `--beacon`, as in Vistara
  * Hypercore.
  */
-import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
+import { settingGroup, type SettingValues } from "../../runtime/settings/setting-table.js";
 
 const beaconSetting = settingGroup("Beacon");
 

@@ -1,6 +1,6 @@
 /** Declares the metrics of the incidents. They exist even while the feature is off. */
 import type { Registry } from "prom-client";
-import { metricFactories } from "../../runtime/metric-factories.js";
+import { metricFactories } from "../../runtime/telemetry/metric-factories.js";
 
 export function createIncidentMetrics(registry: Registry) {
   const { gauge } = metricFactories(registry);

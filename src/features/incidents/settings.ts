@@ -2,8 +2,8 @@
 import { readTextFile } from "../../agents/read-file.js";
 import { trimAndUnquote } from "../../agents/setting-text.js";
 import { type Proxy, proxyFromEnv } from "../../agents/proxy.js";
-import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
-import { type SettingSources, SettingsError } from "../../runtime/setting-values.js";
+import { settingGroup, type SettingValues } from "../../runtime/settings/setting-table.js";
+import { type SettingSources, SettingsError } from "../../runtime/settings/setting-values.js";
 
 const incidentSetting = settingGroup("Incidents");
 

@@ -9,7 +9,7 @@ import { MAX_WRITES_PER_ROUND } from "../../beacon/incidents/waits.js";
 import { faultText, incidentText } from "../../beacon/incidents/wording.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
-import { Semaphore } from "../../runtime/semaphore.js";
+import { Semaphore } from "../../runtime/limits/semaphore.js";
 import type { SigningContext } from "../../sidecar/self/self.js";
 import type { Lease } from "./lease.js";
 import { needsMessage } from "./limits.js";

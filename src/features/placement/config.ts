@@ -1,7 +1,7 @@
 /** Checks the settings of placement, and reads the files that they name. */
 import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 import type { Runtime } from "../../runtime/runtime.js";
-import { SettingsError } from "../../runtime/settings.js";
+import { SettingsError } from "../../runtime/settings/settings.js";
 import { type ClusterPolicy, readClusterPolicy } from "./choose/cluster-policy.js";
 import { wasmObserver } from "./choose/policy-telemetry.js";
 import { wasLastClusterPolicy } from "./earlier-releases.js";

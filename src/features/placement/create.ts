@@ -6,7 +6,7 @@ import { healthForWorkOf } from "../../beacon/diagnosis/verdict.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Core, Feature } from "../../feature.js";
 import { every, type Loops } from "../../runtime/loops.js";
-import { SettingsError } from "../../runtime/settings.js";
+import { SettingsError } from "../../runtime/settings/settings.js";
 import { removeDeadRecordsIfLeader } from "../../sidecar/watch/records/dead-records.js";
 import { policyApi, workloadApi } from "./api/calls.js";
 import { createPeerCheck } from "./api/peer-call.js";

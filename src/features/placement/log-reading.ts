@@ -1,6 +1,6 @@
 /** Reads the tail of a task's log, or streams the log until the workload ends. A slow reader causes backpressure. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { Backoff, type BackoffLimits } from "../../runtime/backoff.js";
+import { Backoff, type BackoffLimits } from "../../runtime/limits/backoff.js";
 import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { watchBlocking, type BlockingQueryOptions } from "../../runtime/loops.js";

@@ -3,7 +3,7 @@ import type { Registry } from "prom-client";
 import type { DownWorkload } from "../../beacon/records/state-codec.js";
 import { RULE_KINDS } from "../../policy/evaluate/rules.js";
 import type { WasmFault } from "../../policy/wasm/wasm-host.js";
-import { keysOf, metricFactories } from "../../runtime/metric-factories.js";
+import { keysOf, metricFactories } from "../../runtime/telemetry/metric-factories.js";
 
 /** A workload moves for one of these causes. */
 const MOVE_CAUSES = ["failed", "stopped", "unplaced", "node-left", "node-failed", "policy", "rebalance"] as const;

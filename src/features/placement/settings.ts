@@ -1,5 +1,5 @@
 /** Defines the flags of placement, and reads their values. */
-import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
+import { settingGroup, type SettingValues } from "../../runtime/settings/setting-table.js";
 
 const policySetting = settingGroup("Policy");
 const placementSetting = settingGroup("Placement");

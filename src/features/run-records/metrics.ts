@@ -1,6 +1,6 @@
 /** Declares the metrics of run records and traffic reports. They exist even while the feature is off. */
 import type { Registry } from "prom-client";
-import { metricFactories } from "../../runtime/metric-factories.js";
+import { metricFactories } from "../../runtime/telemetry/metric-factories.js";
 
 const VERIFICATION_RESULTS = ["newest", "not-newest", "not-found"] as const;
 const JOB_LABELS = ["namespace", "nomad_job", "destination"];

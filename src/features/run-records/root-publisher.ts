@@ -7,7 +7,7 @@ import { proofRootKey } from "../../beacon/records/consul-documents.js";
 import { signRecord } from "../../beacon/records/envelope.js";
 import { merkleRoot } from "../../beacon/merkle.js";
 import { PROOF_AGGREGATE } from "../../beacon/proofs/proof-record.js";
-import type { HealthLog } from "../../runtime/health-log.js";
+import type { HealthLog } from "../../runtime/telemetry/health-log.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Self } from "../../sidecar/self/self.js";

@@ -1,7 +1,7 @@
 /** Declares the settings of run records and traffic reports. */
 import { DAY_MS } from "../../beacon/time-text.js";
-import { settingGroup, type SettingValues } from "../../runtime/setting-table.js";
-import { SettingsError } from "../../runtime/setting-values.js";
+import { settingGroup, type SettingValues } from "../../runtime/settings/setting-table.js";
+import { SettingsError } from "../../runtime/settings/setting-values.js";
 
 const measuringSetting = settingGroup("Measuring");
 

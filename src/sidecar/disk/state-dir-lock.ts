@@ -5,7 +5,7 @@
 import { closeSync, openSync, rmSync, statSync } from "node:fs";
 import { connect, createServer, type Server } from "node:net";
 import { join } from "node:path";
-import { SettingsError } from "../../runtime/setting-values.js";
+import { SettingsError } from "../../runtime/settings/setting-values.js";
 import { makeStateDir } from "./atomic-file.js";
 
 const SOCKET_NAME = "sidecar.sock";

@@ -3,7 +3,7 @@
  * include link-layer headers, and cover this process's network namespace.
  */
 import { readFile } from "node:fs/promises";
-import type { InterfaceCounters } from "../../runtime/metrics.js";
+import type { InterfaceCounters } from "../../runtime/telemetry/metrics.js";
 import { measured, type Reading, unmeasured } from "./reading.js";
 
 const PROC_NET_DEV = "/proc/net/dev";

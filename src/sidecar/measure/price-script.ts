@@ -8,7 +8,7 @@ import { parsePrice, type PriceSource } from "./price.js";
 import { measured, type Reading, unmeasured } from "./reading.js";
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
-import type { HealthLog } from "../../runtime/health-log.js";
+import type { HealthLog } from "../../runtime/telemetry/health-log.js";
 
 const RUN_INTERVAL_MS = 60_000;
 const RUN_TIMEOUT_MS = 10_000;

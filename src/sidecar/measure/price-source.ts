@@ -1,7 +1,7 @@
 /** Creates the price source that the settings select: a script, a schedule or a constant. */
 import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
-import { SECRET_VARIABLES, type CoreSettings } from "../../runtime/settings.js";
+import { SECRET_VARIABLES, type CoreSettings } from "../../runtime/settings/settings.js";
 import { parsePrice, type PriceSource } from "./price.js";
 import { parsePriceSchedule, scheduledPrice } from "./price-schedule.js";
 import { PriceScript, type PriceScriptDeps } from "./price-script.js";

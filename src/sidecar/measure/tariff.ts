@@ -9,7 +9,7 @@ import {
   type Prices,
   TRAFFIC_ENDS,
 } from "../../beacon/records/prices.js";
-import type { CoreSettings } from "../../runtime/settings.js";
+import type { CoreSettings } from "../../runtime/settings/settings.js";
 import { parsePriceList } from "./price.js";
 
 const MAX_RANGES = 256;

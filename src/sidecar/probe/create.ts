@@ -5,7 +5,7 @@ import type { NodeState } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { type Loops, onTick } from "../../runtime/loops.js";
 import type { Runtime } from "../../runtime/runtime.js";
-import type { CoreSettings } from "../../runtime/settings.js";
+import type { CoreSettings } from "../../runtime/settings/settings.js";
 import type { KeysAndPrices } from "../inputs.js";
 import type { Agents } from "../self/agents.js";
 import { readHistory } from "./links/history-file.js";

@@ -9,7 +9,7 @@ import { isIP } from "node:net";
 import { networkInterfaces } from "node:os";
 import type { AgentAddress } from "../../agents/settings.js";
 import { isLoopback } from "../../runtime/loopback.js";
-import { type HostPort, isWildcard } from "../../runtime/setting-values.js";
+import { type HostPort, isWildcard } from "../../runtime/settings/setting-values.js";
 import type { OwnProblems } from "../self/own-problems.js";
 import { DEFAULT_PROBE_PORT } from "./probe-settings.js";
 import { ANY_ADDRESS, canonicalAddress } from "./stamp/udp-socket.js";

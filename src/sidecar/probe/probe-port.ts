@@ -1,8 +1,8 @@
 /** Binds the STAMP reflector's port, and tracks the address at which peers reach it. */
 import type { ProbeContact } from "../../beacon/records/record.js";
 import { type Clock, clockStepDetector } from "../../runtime/clock.js";
-import type { HealthLog } from "../../runtime/health-log.js";
-import { type HostPort, isWildcard } from "../../runtime/setting-values.js";
+import type { HealthLog } from "../../runtime/telemetry/health-log.js";
+import { type HostPort, isWildcard } from "../../runtime/settings/setting-values.js";
 import { canBind, hostAddresses, isOnThisHost } from "./host-addresses.js";
 import type { Self } from "../self/self.js";
 import type { Prober } from "./prober.js";

@@ -1,7 +1,7 @@
 /** Turns the prober's samples and reports into metrics and log lines. */
 import type { Logger } from "pino";
 import type { NodeSummary } from "../../beacon/quality/node-summary.js";
-import type { Metrics } from "../../runtime/metrics.js";
+import type { Metrics } from "../../runtime/telemetry/metrics.js";
 import type { SignedLinks } from "./links/signed-links.js";
 import type { ProbeReport, TargetSample } from "./probe-report.js";
 

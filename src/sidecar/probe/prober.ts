@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from "node:util";
 import { Worker } from "node:worker_threads";
 import type { ProbeSample } from "../../beacon/quality/statistics.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import { Backoff } from "../../runtime/backoff.js";
+import { Backoff } from "../../runtime/limits/backoff.js";
 import { ReachHistory } from "./links/reach-history.js";
 import type { PingOptions, PingResult } from "./ping.js";
 import type { ProbePeers } from "./probe-engine.js";

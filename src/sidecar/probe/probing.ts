@@ -10,7 +10,7 @@ import type { Logger } from "pino";
 import type { EarlierLoss } from "../../beacon/diagnosis/detect/loss.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { HealthLog } from "../../runtime/health-log.js";
+import type { HealthLog } from "../../runtime/telemetry/health-log.js";
 import { every } from "../../runtime/loops.js";
 import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";

@@ -8,14 +8,14 @@
 import { knownPrice } from "../../beacon/records/prices.js";
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit } from "../../beacon/records/record.js";
-import type { Backoff } from "../../runtime/backoff.js";
+import type { Backoff } from "../../runtime/limits/backoff.js";
 import type { Cadence } from "../self/cadence.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 import type { OwnDiagnosis } from "../view/own-diagnosis.js";
 import type { NodeMeta, NomadCallOptions } from "../../agents/nomad/api.js";
 import { beaconChangeDetector } from "./significance.js";
-import { TokenBucket } from "../../runtime/token-bucket.js";
+import { TokenBucket } from "../../runtime/limits/token-bucket.js";
 import { ThrottledWriter, type WriteOutcome } from "./throttled-writer.js";
 
 /** The timeout is short, so that a hanging write does not delay the shutdown. */

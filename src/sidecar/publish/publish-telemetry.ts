@@ -2,8 +2,8 @@
  * Turns the publisher's events into metrics and log lines. Each kind of write (service, KV, event and so on) is logged
  * only when it begins to fail or recovers.
  */
-import type { HealthLog } from "../../runtime/health-log.js";
-import { WRITE_TARGETS, type WriteTarget } from "../../runtime/metrics.js";
+import type { HealthLog } from "../../runtime/telemetry/health-log.js";
+import { WRITE_TARGETS, type WriteTarget } from "../../runtime/telemetry/metrics.js";
 import type { Runtime } from "../../runtime/runtime.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import type { RecordHeader } from "../../beacon/records/record.js";

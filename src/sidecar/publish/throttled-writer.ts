@@ -3,9 +3,9 @@
  * the publish interval, and after a failure only when the backoff has ended. Nothing is queued, so an outage ends with
  * a single write of the newest record.
  */
-import type { Backoff } from "../../runtime/backoff.js";
+import type { Backoff } from "../../runtime/limits/backoff.js";
 import type { ChangeDetector } from "./significance.js";
-import type { TokenBucket } from "../../runtime/token-bucket.js";
+import type { TokenBucket } from "../../runtime/limits/token-bucket.js";
 
 export type WriteOutcome = "written" | "not-due" | "deferred" | "failed";
 /** `first` means that no record is known to be stored. `hastened` means that `hasten()` asked for the write. */

@@ -5,7 +5,7 @@ import { connectNomad, type NomadConnection } from "../../agents/nomad/connect.j
 import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
 import type { Loops } from "../../runtime/loops.js";
 import type { Runtime } from "../../runtime/runtime.js";
-import type { CoreSettings } from "../../runtime/settings.js";
+import type { CoreSettings } from "../../runtime/settings/settings.js";
 import { OwnProblems } from "./own-problems.js";
 import { LeftOutItems } from "./left-out.js";
 import { ConsulHealth } from "./consul-health.js";

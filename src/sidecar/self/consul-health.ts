@@ -13,7 +13,7 @@ import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agent
 import { type AgentSelf, type CallOptions, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
 import type { OwnAgent } from "./agent-faults/own-agent.js";
 import type { OwnProblems } from "./own-problems.js";
-import { HealthLog, type HealthLogger } from "../../runtime/health-log.js";
+import { HealthLog, type HealthLogger } from "../../runtime/telemetry/health-log.js";
 
 /**
  * No service has this name, so a query for it is the cheapest way to learn whether a server knows a leader. It is an

@@ -4,7 +4,7 @@
  */
 import { excerpt } from "../../agents/json.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { ItemSkippingComponent } from "../../runtime/metrics.js";
+import type { ItemSkippingComponent } from "../../runtime/telemetry/metrics.js";
 
 export interface LeftOutItem {
   part: ItemSkippingComponent;

@@ -3,7 +3,7 @@ import type { Registry } from "../../beacon/trust/registry.js";
 import type { TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import { TRUST_STATES, type TrustState } from "../../beacon/trust/trust-state.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Metrics } from "../../runtime/metrics.js";
+import type { Metrics } from "../../runtime/telemetry/metrics.js";
 import type { ClockTelemetry } from "./clocks/clock-telemetry.js";
 import type { PeerRecords } from "./peer-records.js";
 import type { SavedPins } from "./trust/saved-pins.js";

@@ -5,8 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { readPemFile } from "../../../src/agents/pem.js";
 import { readJsonFile, readFileUpTo, readTokenFile } from "../../../src/agents/read-file.js";
-import { readPublicKeys } from "../../../src/runtime/key-files.js";
-import { readConfigFile } from "../../../src/runtime/setting-values.js";
+import { readPublicKeys } from "../../../src/runtime/settings/key-files.js";
+import { readConfigFile } from "../../../src/runtime/settings/setting-values.js";
 
 const folder = mkdtempSync(join(tmpdir(), "ibrl-read-file-"));
 afterAll(() => rmSync(folder, { recursive: true }));

@@ -25,7 +25,7 @@ import { projectRoot } from "../../../src/dev/project-root.js";
 import { verifyAndSummarizeDecision, signDecision } from "../../../src/policy/decision/decision-document.js";
 import { readPolicy } from "../../../src/policy/file/policy-file.js";
 import { readJsonFile } from "../../../src/agents/read-file.js";
-import type { RawSettings } from "../../../src/runtime/settings.js";
+import type { RawSettings } from "../../../src/runtime/settings/settings.js";
 import { resolveSettings } from "../../../src/settings.js";
 import { loadTemplates } from "../../../src/features/placement/job/job-template.js";
 import { candidate, decideOver, evaluator } from "../../harness/candidates.js";

@@ -2,7 +2,7 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { RawSettings } from "../../../src/runtime/settings.js";
+import type { RawSettings } from "../../../src/runtime/settings/settings.js";
 import { resolveSettings } from "../../../src/settings.js";
 import { readBandwidthTests } from "../../../src/features/bandwidth/bandwidth-file.js";
 import { withEarlierDefaults } from "../../../src/features/earlier-releases.js";

@@ -1,7 +1,7 @@
 /** Tests the timing of loops, the indexes of blocking queries, and how a group of loops stops. */
 import { getEventListeners } from "node:events";
 import { pino } from "pino";
-import { Backoff } from "../../../src/runtime/backoff.js";
+import { Backoff } from "../../../src/runtime/limits/backoff.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import {
   every,

@@ -1,4 +1,4 @@
-import { HealthLog } from "../../../src/runtime/health-log.js";
+import { HealthLog } from "../../../src/runtime/telemetry/health-log.js";
 import { reconcileLoops } from "../../../src/runtime/loops.js";
 import { VirtualTime } from "../../harness/virtual-time.js";
 

@@ -6,7 +6,7 @@ import { pino } from "pino";
 import { signRecord, verifyStatement } from "../../../src/beacon/records/envelope.js";
 import { ALLOW_LIST, allowListDocument } from "../../../src/beacon/trust/allow-list.js";
 import { runSidecar } from "../../../src/main.js";
-import { SettingsError } from "../../../src/runtime/settings.js";
+import { SettingsError } from "../../../src/runtime/settings/settings.js";
 import { resolveSettings, SETTINGS } from "../../../src/settings.js";
 import { checkAllowList, checkNamedFiles } from "../../../src/sidecar/named-files.js";
 import { TestCa } from "../../harness/certificates.js";

@@ -16,10 +16,10 @@ import {
   STORM_INTERVAL_MS,
 } from "../../../beacon/incidents/waits.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
-import { Backoff } from "../../../runtime/backoff.js";
+import { Backoff } from "../../../runtime/limits/backoff.js";
 import { type Clock, msUntilTick } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
-import { TokenBucket } from "../../../runtime/token-bucket.js";
+import { TokenBucket } from "../../../runtime/limits/token-bucket.js";
 import {
   consulMessage,
   type DueMessage,

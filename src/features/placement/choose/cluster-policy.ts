@@ -13,7 +13,7 @@ import { WASM_LIMITS } from "../../../policy/wasm/wasm-module.js";
 import { policyHash } from "../../../policy/stored-policy.js";
 import { problemText } from "../../../policy/wording.js";
 import { readFileUpTo } from "../../../agents/read-file.js";
-import { SettingsError } from "../../../runtime/settings.js";
+import { SettingsError } from "../../../runtime/settings/settings.js";
 import { resolvePolicyPath } from "../job/packaged-files.js";
 import type { StoredDocument } from "./stored-records.js";
 

@@ -26,7 +26,7 @@ import type { StopOnDisconnect } from "../job/client-stops.js";
 import type { Decisions } from "./decisions.js";
 import { nodeLoads, type NomadResourceUsage } from "./node-loads.js";
 import type { Driver } from "../job/reference.js";
-import { Semaphore } from "../../../runtime/semaphore.js";
+import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import type { ReservationStore } from "./reservations.js";
 import type { StoredRecords } from "./stored-records.js";
 

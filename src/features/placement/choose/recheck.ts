@@ -11,7 +11,7 @@ import type { NodeState } from "../../../beacon/records/record.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { readInstances } from "../../../sidecar/watch/catalog.js";
-import type { HostPort } from "../../../runtime/settings.js";
+import type { HostPort } from "../../../runtime/settings/settings.js";
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { Deadline } from "../deadline.js";
 import { hasSimultaneousStopFix, planStopOnDisconnect } from "../job/client-stops.js";

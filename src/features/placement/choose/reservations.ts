@@ -10,7 +10,7 @@ import { int, list, type RecordOf, optional, text } from "../../../beacon/record
 import { isNotInFuture } from "../../../beacon/records/record.js";
 import { jsonString, jsonObject } from "../../../agents/json-fields.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { HealthLog } from "../../../runtime/health-log.js";
+import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import { lenient } from "../../../beacon/json-fields.js";
 

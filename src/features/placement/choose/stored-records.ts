@@ -15,7 +15,7 @@ import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { listKeys, listSubPrefixes, readKeys, rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
 import { isLedgerKey, LEDGERS_PREFIX } from "../steer/ledger.js";
 import { isLeaderLockKey } from "../move/leader-lock.js";
-import { Semaphore } from "../../../runtime/semaphore.js";
+import { Semaphore } from "../../../runtime/limits/semaphore.js";
 
 export interface StoredDocument {
   name: string;

@@ -6,7 +6,7 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { readJsonFile } from "../../../agents/read-file.js";
-import { SettingsError } from "../../../runtime/setting-values.js";
+import { SettingsError } from "../../../runtime/settings/setting-values.js";
 import { DRIVERS, type Driver } from "./reference.js";
 
 export type Json = string | number | boolean | null | readonly Json[] | { readonly [name: string]: Json };

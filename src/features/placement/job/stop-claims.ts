@@ -9,7 +9,7 @@ import { lenient } from "../../../beacon/json-fields.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import { int, list, type RecordOf, text } from "../../../beacon/records/fields.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { Semaphore } from "../../../runtime/semaphore.js";
+import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import { uniqueStopTimeoutMs } from "./client-stops.js";
 

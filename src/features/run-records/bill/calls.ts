@@ -12,7 +12,7 @@ import {
 } from "../../../api/server/http-route.js";
 import { NAME_RULE } from "../../../beacon/records/fields.js";
 import type { ibrl } from "../../../proto/messages.js";
-import { Semaphore } from "../../../runtime/semaphore.js";
+import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import type { MonthSummary } from "./month-summary.js";
 import type { BillQuery, UsageStore } from "./stored-usage.js";
 

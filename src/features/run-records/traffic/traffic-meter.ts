@@ -9,7 +9,7 @@ import { every, watchBlocking, type BlockingQueryOptions } from "../../../runtim
 import type { NodeAllocation, NomadApi } from "../../../agents/nomad/api.js";
 import { type TrafficDelta, TrafficAccounts } from "./accounts.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { HealthLog } from "../../../runtime/health-log.js";
+import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import type { LeftOutItems } from "../../../sidecar/self/left-out.js";
 import type { RunRecordMetrics } from "../metrics.js";

@@ -16,7 +16,7 @@ import {
 import type { Signed } from "../../../beacon/records/envelope.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { ConsulApi } from "../../../agents/consul/api.js";
-import type { HealthLog } from "../../../runtime/health-log.js";
+import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
 import type { NodeRef } from "../../../sidecar/self/self.js";
 import type { MonthlyTotals } from "../bill/monthly-totals.js";
 

@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import { COUNTER_SOURCES, type Kernel } from "../../../beacon/diagnosis/causes/sources.js";
 import type { SlowPort } from "../../../beacon/records/record.js";
 import { DEVICE_RULE } from "../../../beacon/records/fields.js";
-import { Semaphore } from "../../../runtime/semaphore.js";
+import { Semaphore } from "../../../runtime/limits/semaphore.js";
 
 export interface HostKernel extends Kernel {
   /** Returns no names if the directory is absent or unreadable. */

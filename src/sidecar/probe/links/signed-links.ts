@@ -15,7 +15,7 @@ import {
 } from "../../../beacon/records/record.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { HealthLog } from "../../../runtime/health-log.js";
+import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
 import type { SavedObservations } from "../../disk/observation-file.js";
 import type { Cadence } from "../../self/cadence.js";
 import type { PeerRecords } from "../../watch/peer-records.js";

@@ -11,7 +11,7 @@ import { MIN_INTERRUPTION_PROBES } from "../../../beacon/diagnosis/detect/loss-w
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { TokenBucket } from "../../../runtime/token-bucket.js";
+import { TokenBucket } from "../../../runtime/limits/token-bucket.js";
 import { LinkScan } from "./link-scan.js";
 import { PROBES_PER_REQUESTED_ROUND, type ScanNetwork, type ScanTarget } from "./scan-network.js";
 

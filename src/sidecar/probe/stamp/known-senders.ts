@@ -9,7 +9,7 @@ import type { KnownSender, ReflectorSettings } from "../probe-settings.js";
 import { ReflectorSession } from "./reflector-session.js";
 import { decodeScanProbeNumber } from "./scan-packet.js";
 import type { SenderPacket } from "./stamp-packet.js";
-import { TokenBucket } from "../../../runtime/token-bucket.js";
+import { TokenBucket } from "../../../runtime/limits/token-bucket.js";
 
 /**
  * Packets from a peer's address may cause this many HMAC checks for each reply that its rate limit allows. That bounds

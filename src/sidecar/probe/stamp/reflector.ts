@@ -25,7 +25,7 @@ import {
   type PacketFault,
   type SenderPacket,
 } from "./stamp-packet.js";
-import { TokenBucket } from "../../../runtime/token-bucket.js";
+import { TokenBucket } from "../../../runtime/limits/token-bucket.js";
 
 export type DropReason = PacketFault | "unknown-peer" | "replay" | "rate";
 

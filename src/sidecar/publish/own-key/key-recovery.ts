@@ -2,7 +2,7 @@
 import type { Logger } from "pino";
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { CatalogNode, ConsulApi } from "../../../agents/consul/api.js";
-import type { CoreSettings } from "../../../runtime/settings.js";
+import type { CoreSettings } from "../../../runtime/settings/settings.js";
 import { readIdentity } from "../../disk/identity.js";
 import { readOwnRotations } from "../../disk/rotation-files.js";
 import type { Self } from "../../self/self.js";

@@ -7,7 +7,7 @@ import type { ConsulApi } from "../../../agents/consul/api.js";
 import { parseSignedDocument, stateKey } from "../../../beacon/records/consul-documents.js";
 import { type Signed, STATE, verifyStatement } from "../../../beacon/records/envelope.js";
 import type { RecordHeader } from "../../../beacon/records/record.js";
-import type { Backoff } from "../../../runtime/backoff.js";
+import type { Backoff } from "../../../runtime/limits/backoff.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
 import { computeCadence, TYPICAL_BEACON_BYTES } from "../../self/cadence.js";

@@ -2,7 +2,7 @@
 import type { Logger } from "pino";
 import type { OwnProblems } from "../../self/own-problems.js";
 import type { ClockFaults, ClockWatch } from "./clock-watch.js";
-import type { Metrics } from "../../../runtime/metrics.js";
+import type { Metrics } from "../../../runtime/telemetry/metrics.js";
 
 export interface ClockTelemetryDeps {
   metrics: Pick<Metrics, "clockOffset" | "clockFaults">;

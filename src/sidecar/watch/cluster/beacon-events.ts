@@ -1,10 +1,10 @@
 /** Receives the beacons that sidecars send as Consul user events, and passes them to the intake. */
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { EVENT_NAME } from "../../../beacon/records/consul-documents.js";
-import type { Backoff } from "../../../runtime/backoff.js";
+import type { Backoff } from "../../../runtime/limits/backoff.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Loop } from "../../../runtime/loops.js";
-import type { Metrics } from "../../../runtime/metrics.js";
+import type { Metrics } from "../../../runtime/telemetry/metrics.js";
 import type { ConsulHealth } from "../../self/consul-health.js";
 import type { Self } from "../../self/self.js";
 import { ownAndNewestEvents, eventFeed } from "./event-feed.js";

@@ -6,7 +6,7 @@
  */
 import type { ConsulApi, UserEvent } from "../../../agents/consul/api.js";
 import { BEACON, readUnverifiedKey } from "../../../beacon/records/envelope.js";
-import type { Backoff } from "../../../runtime/backoff.js";
+import type { Backoff } from "../../../runtime/limits/backoff.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { watchBlocking, type Loop } from "../../../runtime/loops.js";
 

@@ -6,7 +6,7 @@ import { SIGNED_BEACON_META_KEY } from "../../../beacon/records/consul-documents
 import { BEACON, readUnverifiedKey } from "../../../beacon/records/envelope.js";
 import type { PinStore } from "../../../beacon/trust/pins.js";
 import type { Registry } from "../../../beacon/trust/registry.js";
-import type { Backoff } from "../../../runtime/backoff.js";
+import type { Backoff } from "../../../runtime/limits/backoff.js";
 import { readInstances, ingestInstances } from "../catalog.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { watchBlocking, type BlockingQueryOptions } from "../../../runtime/loops.js";

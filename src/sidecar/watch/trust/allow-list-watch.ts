@@ -4,11 +4,11 @@
  */
 import { allowListDocument, type AllowListStore } from "../../../beacon/trust/allow-list.js";
 import { allowListKey } from "../../../beacon/records/consul-documents.js";
-import type { Backoff } from "../../../runtime/backoff.js";
+import type { Backoff } from "../../../runtime/limits/backoff.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { HealthLog, HealthLogger } from "../../../runtime/health-log.js";
+import type { HealthLog, HealthLogger } from "../../../runtime/telemetry/health-log.js";
 import { watchBlocking, type BlockingQueryOptions } from "../../../runtime/loops.js";
-import type { Metrics } from "../../../runtime/metrics.js";
+import type { Metrics } from "../../../runtime/telemetry/metrics.js";
 import type { Cadence } from "../../self/cadence.js";
 import type { Self } from "../../self/self.js";
 import type { ConsulApi } from "../../../agents/consul/api.js";

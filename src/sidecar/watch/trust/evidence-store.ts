@@ -4,8 +4,8 @@
  */
 import type { Contradiction, Evidence } from "../../../beacon/trust/evidence.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { HealthLogger } from "../../../runtime/health-log.js";
-import type { Metrics } from "../../../runtime/metrics.js";
+import type { HealthLogger } from "../../../runtime/telemetry/health-log.js";
+import type { Metrics } from "../../../runtime/telemetry/metrics.js";
 
 const MAX_STORED_CASES = 256;
 /** This limit applies to all stored records together. A single state can have 320 KiB. */

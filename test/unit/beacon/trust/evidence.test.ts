@@ -11,7 +11,7 @@ import {
   readEvidenceDocument,
   verifyEvidence,
 } from "../../../../src/beacon/trust/evidence.js";
-import { createMetrics } from "../../../../src/runtime/metrics.js";
+import { createMetrics } from "../../../../src/runtime/telemetry/metrics.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
 import { EvidenceStore } from "../../../../src/sidecar/watch/trust/evidence-store.js";
 import { readEvidence, writeEvidence } from "../../../../src/sidecar/disk/evidence-file.js";

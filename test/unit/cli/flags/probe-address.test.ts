@@ -2,7 +2,7 @@
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { readProbeSecretFile } from "../../../../src/runtime/key-files.js";
+import { readProbeSecretFile } from "../../../../src/runtime/settings/key-files.js";
 import { CommandError } from "../../../../src/cli/command/command-error.js";
 import { parseProbeAddress, resolveProbeAddress } from "../../../../src/cli/flags/probe-address.js";
 

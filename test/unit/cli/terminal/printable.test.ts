@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { LogWriter, printable, printableLines, safeJson } from "../../../../src/cli/terminal/printable.js";
-import { escapeLogLine } from "../../../../src/runtime/log.js";
+import { escapeLogLine } from "../../../../src/runtime/telemetry/log.js";
 
 const UNSAFE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/u;
 const anything = fc.string({ unit: "binary" });

@@ -3,7 +3,7 @@ import { pino } from "pino";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, Socket } from "node:net";
 import { jest } from "@jest/globals";
-import { CONNECTION_LIMITS } from "../../../../src/runtime/connections.js";
+import { CONNECTION_LIMITS } from "../../../../src/runtime/limits/connections.js";
 import type { BandwidthTest } from "../../../../src/beacon/records/record.js";
 import { receiveTestTraffic, type TestRequest, type TestResult } from "../../../../src/features/bandwidth/receive.js";
 import {

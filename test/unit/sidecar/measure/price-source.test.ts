@@ -1,10 +1,10 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { HealthLog } from "../../../../src/runtime/health-log.js";
+import { HealthLog } from "../../../../src/runtime/telemetry/health-log.js";
 import { PriceScript } from "../../../../src/sidecar/measure/price-script.js";
 import { createPriceSource } from "../../../../src/sidecar/measure/price-source.js";
-import { type RawSettings, SettingsError } from "../../../../src/runtime/settings.js";
+import { type RawSettings, SettingsError } from "../../../../src/runtime/settings/settings.js";
 import { resolveSettings } from "../../../../src/settings.js";
 
 const MIDNIGHT = Date.parse("2026-11-23T00:00:00Z");

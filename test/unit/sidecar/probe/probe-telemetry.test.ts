@@ -1,5 +1,5 @@
 import { type ProbeSample, summarizeProbes } from "../../../../src/beacon/quality/statistics.js";
-import { createMetrics } from "../../../../src/runtime/metrics.js";
+import { createMetrics } from "../../../../src/runtime/telemetry/metrics.js";
 import { ProbeTelemetry } from "../../../../src/sidecar/probe/probe-telemetry.js";
 
 describe("ProbeTelemetry", () => {

@@ -1,5 +1,5 @@
 import type { Beacon } from "../../../../src/beacon/records/record.js";
-import { Backoff } from "../../../../src/runtime/backoff.js";
+import { Backoff } from "../../../../src/runtime/limits/backoff.js";
 import type { NetworkState } from "../../../../src/beacon/records/consul-documents.js";
 import type { OwnNetworkDiagnosis } from "../../../../src/sidecar/view/own-diagnosis.js";
 import { toNodeMeta, NodeMetadataWriter } from "../../../../src/sidecar/publish/node-metadata.js";

@@ -6,7 +6,7 @@ import { type ConsulApi, ConsulError } from "../../../../src/agents/consul/api.j
 import type { SignedLinkReport } from "../../../../src/beacon/records/record.js";
 import { PinStore } from "../../../../src/beacon/trust/pins.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
-import { Backoff } from "../../../../src/runtime/backoff.js";
+import { Backoff } from "../../../../src/runtime/limits/backoff.js";
 import { every } from "../../../../src/runtime/loops.js";
 import { DEFAULT_LIMITS } from "../../../../src/sidecar/self/cadence.js";
 import { DuplicateKeyGuard, SelfCheck } from "../../../../src/sidecar/watch/duplicates/duplicate-key-guard.js";

@@ -1,6 +1,6 @@
 import { ConsulError } from "../../../../src/agents/consul/api.js";
-import { HealthLog } from "../../../../src/runtime/health-log.js";
-import { createMetrics } from "../../../../src/runtime/metrics.js";
+import { HealthLog } from "../../../../src/runtime/telemetry/health-log.js";
+import { createMetrics } from "../../../../src/runtime/telemetry/metrics.js";
 import { PublishTelemetry } from "../../../../src/sidecar/publish/publish-telemetry.js";
 import { computeCadence } from "../../../../src/sidecar/self/cadence.js";
 import { NOW_MS, verifiedBeacon, verifiedState } from "../../../harness/records.js";

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { NODES_PREFIX, pinKey, SERVICE_NAME, stateKey } from "../../../../src/beacon/records/consul-documents.js";
 import { PinStore } from "../../../../src/beacon/trust/pins.js";
-import { Backoff } from "../../../../src/runtime/backoff.js";
+import { Backoff } from "../../../../src/runtime/limits/backoff.js";
 import { OwnPin } from "../../../../src/sidecar/publish/own-key/own-pin.js";
 import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
 import { RecordWrites } from "../../../../src/sidecar/publish/record-writes.js";

@@ -1,5 +1,5 @@
-import { Backoff } from "../../../../src/runtime/backoff.js";
-import { TokenBucket } from "../../../../src/runtime/token-bucket.js";
+import { Backoff } from "../../../../src/runtime/limits/backoff.js";
+import { TokenBucket } from "../../../../src/runtime/limits/token-bucket.js";
 import { ThrottledWriter } from "../../../../src/sidecar/publish/throttled-writer.js";
 
 function createWriter(options: { perS?: number; burst?: number } = {}) {

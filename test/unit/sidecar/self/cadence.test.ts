@@ -5,7 +5,7 @@ import {
   DEFAULT_LIMITS,
   IDLE_WRITES_PER_S,
 } from "../../../../src/sidecar/self/cadence.js";
-import { TokenBucket } from "../../../../src/runtime/token-bucket.js";
+import { TokenBucket } from "../../../../src/runtime/limits/token-bucket.js";
 
 const SEALED = 170;
 

@@ -1,4 +1,4 @@
-import { createMetrics } from "../../../../src/runtime/metrics.js";
+import { createMetrics } from "../../../../src/runtime/telemetry/metrics.js";
 import { WatchTelemetry } from "../../../../src/sidecar/watch/watch-telemetry.js";
 import { rotation } from "../../../harness/rotations.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";

@@ -7,7 +7,7 @@ import { forEachConcurrently } from "../../../../agents/for-each-concurrently.js
 import { type NodeMeta, NomadError } from "../../../../agents/nomad/api.js";
 import type { NomadConnection } from "../../../../agents/nomad/connect.js";
 import type { Clock } from "../../../../runtime/clock.js";
-import { TokenBucket } from "../../../../runtime/token-bucket.js";
+import { TokenBucket } from "../../../../runtime/limits/token-bucket.js";
 import { type RankedClient, ranksInMeta } from "./rank.js";
 
 /** Each write makes Nomad evaluate every job on that client. */

@@ -9,7 +9,7 @@ import { inspect } from "node:util";
 import { testMessage } from "../../../../../src/features/incidents/notify/messages.js";
 import { postMessage } from "../../../../../src/features/incidents/notify/post.js";
 import { NOTIFY_SETTINGS, readWebhook, type Webhook } from "../../../../../src/features/incidents/settings.js";
-import { readSettingValues } from "../../../../../src/runtime/setting-table.js";
+import { readSettingValues } from "../../../../../src/runtime/settings/setting-table.js";
 
 const MESSAGE = testMessage({ node: "node-1" });
 const directory = mkdtempSync(join(tmpdir(), "notify-"));

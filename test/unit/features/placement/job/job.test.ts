@@ -22,7 +22,7 @@ import {
 } from "../../../../../src/features/placement/job/job-template.js";
 import { jobIdOf, buildJob, shutdownTimeoutMs, buildMovedJob } from "../../../../../src/features/placement/job/job.js";
 import { DRIVERS, parseImageReference } from "../../../../../src/features/placement/job/reference.js";
-import { SettingsError } from "../../../../../src/runtime/setting-values.js";
+import { SettingsError } from "../../../../../src/runtime/settings/setting-values.js";
 import { parseSpawnRequest } from "../../../../../src/features/placement/spawn-order.js";
 import { state, workload } from "../../../../harness/records.js";
 

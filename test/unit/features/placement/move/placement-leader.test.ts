@@ -3,7 +3,7 @@ import { setImmediate as immediate, setTimeout as delay } from "node:timers/prom
 import type { Logger } from "pino";
 import { DEFAULT_KILL_TIMEOUT_MS, encodeJobMeta } from "../../../../../src/agents/nomad/job-meta.js";
 import { type ConsulApi, ConsulError } from "../../../../../src/agents/consul/api.js";
-import { HealthLog } from "../../../../../src/runtime/health-log.js";
+import { HealthLog } from "../../../../../src/runtime/telemetry/health-log.js";
 import {
   type BlockingCallOptions,
   type JobAllocation,

@@ -1,6 +1,6 @@
 import { stateDocument, stateKey } from "../../../../../src/beacon/records/consul-documents.js";
 import type { RecordDigest } from "../../../../../src/beacon/records/record-digest.js";
-import { Backoff } from "../../../../../src/runtime/backoff.js";
+import { Backoff } from "../../../../../src/runtime/limits/backoff.js";
 import { computeCadence, DEFAULT_LIMITS } from "../../../../../src/sidecar/self/cadence.js";
 import { ClockSampler } from "../../../../../src/sidecar/watch/clocks/clock-sampler.js";
 import { ClockWatch } from "../../../../../src/sidecar/watch/clocks/clock-watch.js";

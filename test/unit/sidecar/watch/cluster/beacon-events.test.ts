@@ -1,6 +1,6 @@
 import { EVENT_NAME } from "../../../../../src/beacon/records/consul-documents.js";
-import { Backoff } from "../../../../../src/runtime/backoff.js";
-import { createMetrics } from "../../../../../src/runtime/metrics.js";
+import { Backoff } from "../../../../../src/runtime/limits/backoff.js";
+import { createMetrics } from "../../../../../src/runtime/telemetry/metrics.js";
 import { beaconEventLoop } from "../../../../../src/sidecar/watch/cluster/beacon-events.js";
 import { ModelConsul } from "../../../../harness/model-consul.js";
 import { identity, NOW_MS, verifiedBeacon } from "../../../../harness/records.js";

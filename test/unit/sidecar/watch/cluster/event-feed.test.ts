@@ -1,7 +1,7 @@
 /**
  * These tests use a fake agent that responds over HTTP as Consul does, with a ring of events and a hash as the index.
  */
-import { Backoff } from "../../../../../src/runtime/backoff.js";
+import { Backoff } from "../../../../../src/runtime/limits/backoff.js";
 import type { Clock } from "../../../../../src/runtime/clock.js";
 import type { UserEvent } from "../../../../../src/agents/consul/api.js";
 import { eventFeed, ownAndNewestEvents } from "../../../../../src/sidecar/watch/cluster/event-feed.js";

@@ -2,7 +2,7 @@
 import { pinKey, pinsPrefix, SERVICE_NAME, serviceMeta } from "../../../../../src/beacon/records/consul-documents.js";
 import { formatPin, PinStore } from "../../../../../src/beacon/trust/pins.js";
 import { Registry } from "../../../../../src/beacon/trust/registry.js";
-import { Backoff } from "../../../../../src/runtime/backoff.js";
+import { Backoff } from "../../../../../src/runtime/limits/backoff.js";
 import {
   type CatalogNode,
   ConsulError,

@@ -12,13 +12,13 @@ import { allowListKey, pinKey, rotationsPrefix } from "../../../../../src/beacon
 import { verifyStatement, signRecord } from "../../../../../src/beacon/records/envelope.js";
 import { formatPin, type Pin, PinStore } from "../../../../../src/beacon/trust/pins.js";
 import { AllowListWatch } from "../../../../../src/sidecar/watch/trust/allow-list-watch.js";
-import { Backoff } from "../../../../../src/runtime/backoff.js";
-import { createMetrics } from "../../../../../src/runtime/metrics.js";
+import { Backoff } from "../../../../../src/runtime/limits/backoff.js";
+import { createMetrics } from "../../../../../src/runtime/telemetry/metrics.js";
 import { syncPins } from "../../../../../src/sidecar/watch/catalog.js";
 import { type ConsulApi, ConsulError, type KvEntry, type ReadOptions } from "../../../../../src/agents/consul/api.js";
 import { RotationReader } from "../../../../../src/sidecar/watch/trust/rotation-reader.js";
-import { readOperatorKeys } from "../../../../../src/runtime/key-files.js";
-import { SettingsError } from "../../../../../src/runtime/settings.js";
+import { readOperatorKeys } from "../../../../../src/runtime/settings/key-files.js";
+import { SettingsError } from "../../../../../src/runtime/settings/settings.js";
 import { resolveSettings } from "../../../../../src/settings.js";
 import { makeStateDir } from "../../../../../src/sidecar/disk/atomic-file.js";
 import { PinFile, writePins } from "../../../../../src/sidecar/disk/pin-file.js";

@@ -1,8 +1,8 @@
 import fc from "fast-check";
-import { parseBeaconEndpoint } from "../../../src/features/federation/endpoint.js";
-import { parseDuration } from "../../../src/runtime/setting-values.js";
-import { type RawSettings, type SettingSpec, SettingsError } from "../../../src/runtime/settings.js";
-import { resolveSettings, SETTINGS } from "../../../src/settings.js";
+import { parseBeaconEndpoint } from "../../../../src/features/federation/endpoint.js";
+import { parseDuration } from "../../../../src/runtime/settings/setting-values.js";
+import { type RawSettings, type SettingSpec, SettingsError } from "../../../../src/runtime/settings/settings.js";
+import { resolveSettings, SETTINGS } from "../../../../src/settings.js";
 
 const resolve = (flags: RawSettings = {}, env: Record<string, string> = {}, content?: RawSettings) =>
   resolveSettings({

@@ -1,8 +1,8 @@
 /** Creates the logger, which writes to stderr. By default it writes text on a terminal and JSON lines elsewhere. */
 import { type Logger, pino } from "pino";
 import pretty from "pino-pretty";
-import { escapeCharacter, UNSAFE_CHARACTERS_EXCEPT_NEWLINE } from "./unsafe-text.js";
-import type { CoreSettings } from "./settings.js";
+import { escapeCharacter, UNSAFE_CHARACTERS_EXCEPT_NEWLINE } from "../unsafe-text.js";
+import type { CoreSettings } from "../settings/settings.js";
 
 /**
  * Escapes terminal control characters in a JSON log line, because names in it can come from other machines. A JSON

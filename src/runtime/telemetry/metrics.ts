@@ -3,17 +3,17 @@
  * Counters start at 0 for every label value, so that a rate exists from the first scrape. scripts/tables.mjs copies the
  * help texts into docs/reference/metrics.md.
  */
-import type { Finding } from "../beacon/diagnosis/findings.js";
+import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { collectDefaultMetrics, Counter, Registry } from "prom-client";
-import { ATTESTATION_TYPES, type AttestationType } from "../beacon/trust/attestation.js";
-import { CONTRADICTION_KINDS } from "../beacon/trust/evidence.js";
-import type { LatencySource, LinkFault } from "../beacon/records/record.js";
-import { RELEASE_0_2_LINK_FAULTS } from "../beacon/earlier-releases.js";
-import type { Carrier } from "../beacon/trust/registry.js";
-import { TRUST_STATES, type TrustState } from "../beacon/trust/trust-state.js";
-import { REJECT_REASONS, type RejectReason } from "../beacon/records/rejection.js";
-import { TRUST_MODES, type TrustMode } from "../beacon/trust/trust-policy.js";
-import { ConsulError, type ConsulErrorCode } from "../agents/consul/api.js";
+import { ATTESTATION_TYPES, type AttestationType } from "../../beacon/trust/attestation.js";
+import { CONTRADICTION_KINDS } from "../../beacon/trust/evidence.js";
+import type { LatencySource, LinkFault } from "../../beacon/records/record.js";
+import { RELEASE_0_2_LINK_FAULTS } from "../../beacon/earlier-releases.js";
+import type { Carrier } from "../../beacon/trust/registry.js";
+import { TRUST_STATES, type TrustState } from "../../beacon/trust/trust-state.js";
+import { REJECT_REASONS, type RejectReason } from "../../beacon/records/rejection.js";
+import { TRUST_MODES, type TrustMode } from "../../beacon/trust/trust-policy.js";
+import { ConsulError, type ConsulErrorCode } from "../../agents/consul/api.js";
 import { createAlwaysZeroMetrics } from "./earlier-releases.js";
 import { keysOf, metricFactories } from "./metric-factories.js";
 

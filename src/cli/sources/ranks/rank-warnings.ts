@@ -1,18 +1,18 @@
 /** Finds out why the blocks of `policy render` might not do what the user expects. */
-import { referencedServiceNames, serviceWarnings } from "../../features/placement/choose/service-nodes.js";
-import { shippedPolicies } from "../../features/placement/job/packaged-files.js";
-import { isLeaderLockKey } from "../../features/placement/move/leader-lock.js";
-import { PlacementError } from "../../features/placement/placement-error.js";
-import { NamedPolicies } from "../../features/placement/steer/ranks/named-policies.js";
-import { parseRankStatus } from "../../features/placement/steer/ranks/rank-status.js";
-import { decideForRanks } from "../../features/placement/steer/ranks/standings.js";
-import { AgentError } from "../../agents/agent-error.js";
-import { ApiError } from "../../api/messages/api-error.js";
-import { UsageError } from "../command/failure.js";
-import type { SourceFlags } from "../flags/flags.js";
-import { rankStatusWarnings, unsharedRuleWarnings } from "../views/work/rank-warnings.js";
-import { type PlacementSource, withPlacementSource } from "./placement-source.js";
-import { readNodes } from "./source.js";
+import { referencedServiceNames, serviceWarnings } from "../../../features/placement/choose/service-nodes.js";
+import { shippedPolicies } from "../../../features/placement/job/packaged-files.js";
+import { isLeaderLockKey } from "../../../features/placement/move/leader-lock.js";
+import { PlacementError } from "../../../features/placement/placement-error.js";
+import { NamedPolicies } from "../../../features/placement/steer/ranks/named-policies.js";
+import { parseRankStatus } from "../../../features/placement/steer/ranks/rank-status.js";
+import { decideForRanks } from "../../../features/placement/steer/ranks/standings.js";
+import { AgentError } from "../../../agents/agent-error.js";
+import { ApiError } from "../../../api/messages/api-error.js";
+import { UsageError } from "../../command/failure.js";
+import type { SourceFlags } from "../../flags/flags.js";
+import { rankStatusWarnings, unsharedRuleWarnings } from "../../views/work/rank-warnings.js";
+import { type PlacementSource, withPlacementSource } from "../placement-source.js";
+import { readNodes } from "../source.js";
 
 /**
  * A job file is often written far from the cluster, so a shipped policy needs no connection. Rejects with UsageError if

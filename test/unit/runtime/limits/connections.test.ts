@@ -2,10 +2,10 @@
  * Tests how clients are identified and their calls are limited. The tests of HttpApi and e2e/hostile-clients.test.ts
  * check the limits over real sockets.
  */
-import { CALL_BUDGET, CallLimits } from "../../../src/api/guard/call-limits.js";
+import { CALL_BUDGET, CallLimits } from "../../../../src/api/guard/call-limits.js";
 import { type Socket } from "node:net";
 import { EventEmitter } from "node:events";
-import { clientLimitKey, Connections } from "../../../src/runtime/connections.js";
+import { clientLimitKey, Connections } from "../../../../src/runtime/limits/connections.js";
 
 describe("clientLimitKey", () => {
   test.each([

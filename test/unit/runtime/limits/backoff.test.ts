@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { Backoff, DEFAULT_BACKOFF } from "../../../src/runtime/backoff.js";
+import { Backoff, DEFAULT_BACKOFF } from "../../../../src/runtime/limits/backoff.js";
 
 describe("Backoff", () => {
   it("doubles the delay up to the maximum, and restores the initial delay on reset", () => {

@@ -5,9 +5,9 @@
  */
 import { createPublicKey } from "node:crypto";
 import { closeSync, existsSync, openSync, readSync, statSync } from "node:fs";
-import { readTextFile } from "../agents/read-file.js";
-import { parsePathSetting } from "../agents/setting-text.js";
-import { strictKeyCheckFailure } from "../beacon/trust/named-key.js";
+import { readTextFile } from "../../agents/read-file.js";
+import { parsePathSetting } from "../../agents/setting-text.js";
+import { strictKeyCheckFailure } from "../../beacon/trust/named-key.js";
 import { SettingsError } from "./setting-values.js";
 
 const HEX_KEY = /^[0-9a-fA-F]{64}$/;

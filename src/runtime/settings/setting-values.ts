@@ -5,15 +5,15 @@
 import { existsSync } from "node:fs";
 import { isIP } from "node:net";
 import { dirname } from "node:path";
-import { readJsonFile } from "../agents/read-file.js";
+import { readJsonFile } from "../../agents/read-file.js";
 import {
   parseGoBoolean,
   parseHostAndPort,
   parsePathSetting,
   SettingsError,
   trimAndUnquote,
-} from "../agents/setting-text.js";
-import { hostPortText } from "../beacon/figure-text.js";
+} from "../../agents/setting-text.js";
+import { hostPortText } from "../../beacon/figure-text.js";
 
 export { SettingsError };
 

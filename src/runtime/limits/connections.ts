@@ -4,7 +4,7 @@
  * new connection is refused only if all of that client's connections have a request in progress.
  */
 import { isIPv6, type Socket } from "node:net";
-import { isLoopback } from "./loopback.js";
+import { isLoopback } from "../loopback.js";
 
 export interface ConnectionLimits {
   total: number;

@@ -1,5 +1,5 @@
-import { ConsulError, type ConsulErrorCode } from "../../../src/agents/consul/api.js";
-import { HealthLog } from "../../../src/runtime/health-log.js";
+import { ConsulError, type ConsulErrorCode } from "../../../../src/agents/consul/api.js";
+import { HealthLog } from "../../../../src/runtime/telemetry/health-log.js";
 
 function fixture() {
   const lines: [string, object][] = [];

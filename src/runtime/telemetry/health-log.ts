@@ -5,7 +5,7 @@
  *                ▲           ▲
  *                └► refused ◄┘
  */
-import type { Clock } from "./clock.js";
+import type { Clock } from "../clock.js";
 
 /**
  * A dependency that is `down` can recover by itself, and is logged as a warning. One that has `refused` a request needs

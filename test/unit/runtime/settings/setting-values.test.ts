@@ -3,18 +3,18 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, realpathSync, rmSync, 
 import { generateKeyPairSync } from "node:crypto";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { TokenSource } from "../../../src/agents/consul/token.js";
-import { consulSettingsFrom } from "../../../src/agents/consul/settings.js";
-import { signRecord, verifyStatement } from "../../../src/beacon/records/envelope.js";
-import { publicKeyPem } from "../../../src/beacon/records/keys.js";
-import { ALLOW_LIST, allowListDocument } from "../../../src/beacon/trust/allow-list.js";
-import { callerTokens } from "../../../src/cli/flags/sidecar-flags.js";
-import { readPublicKeys } from "../../../src/runtime/key-files.js";
-import { parseQuantity, readConfigFile } from "../../../src/runtime/setting-values.js";
-import { type RawSettings, SettingsError } from "../../../src/runtime/settings.js";
-import { mistypedVariables, resolveSettings } from "../../../src/settings.js";
-import { identity, NOW_MS } from "../../harness/records.js";
-import { runCli } from "../../harness/built-cli.js";
+import { TokenSource } from "../../../../src/agents/consul/token.js";
+import { consulSettingsFrom } from "../../../../src/agents/consul/settings.js";
+import { signRecord, verifyStatement } from "../../../../src/beacon/records/envelope.js";
+import { publicKeyPem } from "../../../../src/beacon/records/keys.js";
+import { ALLOW_LIST, allowListDocument } from "../../../../src/beacon/trust/allow-list.js";
+import { callerTokens } from "../../../../src/cli/flags/sidecar-flags.js";
+import { readPublicKeys } from "../../../../src/runtime/settings/key-files.js";
+import { parseQuantity, readConfigFile } from "../../../../src/runtime/settings/setting-values.js";
+import { type RawSettings, SettingsError } from "../../../../src/runtime/settings/settings.js";
+import { mistypedVariables, resolveSettings } from "../../../../src/settings.js";
+import { identity, NOW_MS } from "../../../harness/records.js";
+import { runCli } from "../../../harness/built-cli.js";
 
 const resolve = (flags: RawSettings, env: Record<string, string> = {}, content: RawSettings = {}) =>
   resolveSettings({ flags, env, hostname: "h", isRoot: true, file: { path: "s.json", content } });

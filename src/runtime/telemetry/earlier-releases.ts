@@ -1,6 +1,6 @@
 /** This file has the metrics that remain only because dashboards written for release 0.1 query them. */
 import type { Registry } from "prom-client";
-import type { Carrier } from "../beacon/trust/registry.js";
+import type { Carrier } from "../../beacon/trust/registry.js";
 import { metricFactories } from "./metric-factories.js";
 
 const ALWAYS_ZERO_HELP_TEXT = "Always 0. Exported only so that dashboards and alerts that query it keep working.";

@@ -1,12 +1,12 @@
-import { ConsulError } from "../../../src/agents/consul/api.js";
-import { REJECT_REASONS } from "../../../src/beacon/records/rejection.js";
-import { TRUST_STATES } from "../../../src/beacon/trust/trust-state.js";
-import { OptionalGauge } from "../../../src/runtime/metric-factories.js";
-import { WRITE_TARGETS } from "../../../src/runtime/metrics.js";
-import { SystemProbeClock } from "../../../src/sidecar/probe/stamp/probe-clock.js";
-import { DEFAULT_PROBE_SETTINGS } from "../../../src/sidecar/probe/probe-settings.js";
-import { Reflector } from "../../../src/sidecar/probe/stamp/reflector.js";
-import { allMetrics } from "../../harness/all-metrics.js";
+import { ConsulError } from "../../../../src/agents/consul/api.js";
+import { REJECT_REASONS } from "../../../../src/beacon/records/rejection.js";
+import { TRUST_STATES } from "../../../../src/beacon/trust/trust-state.js";
+import { OptionalGauge } from "../../../../src/runtime/telemetry/metric-factories.js";
+import { WRITE_TARGETS } from "../../../../src/runtime/telemetry/metrics.js";
+import { SystemProbeClock } from "../../../../src/sidecar/probe/stamp/probe-clock.js";
+import { DEFAULT_PROBE_SETTINGS } from "../../../../src/sidecar/probe/probe-settings.js";
+import { Reflector } from "../../../../src/sidecar/probe/stamp/reflector.js";
+import { allMetrics } from "../../../harness/all-metrics.js";
 
 const newMetrics = () => allMetrics({ defaults: false });
 
