@@ -46,6 +46,8 @@ const SUITES = [
   // This suite starts its own Docker engines, systemd and an OpenTelemetry Collector. It needs root, Go, and Debian's
   // docker.io, debootstrap and systemd-container.
   { name: "deployed", command: test("test/long/deployed") },
+  // This suite checks two months' bills beside release 0.5. It needs root, nftables and Chromium.
+  { name: "monthly-bill", command: long("monthly-bill") },
   // This suite checks the cost of known traffic. It needs root, nftables, Docker, micromamba and the CNI plug-ins.
   { name: "bills", command: long("bills", "cloud-bills", "dual-stack-bills") },
   { name: "journey", command: long("journey") },

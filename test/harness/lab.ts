@@ -116,6 +116,8 @@ export class Host {
   readonly agent: ConsulAgent;
   readonly sidecar: Sidecar;
   nomad: NomadAgent | undefined;
+  /** These settings override the Nomad agent's configuration. By default, the sidecar connects to it at 127.0.0.1. */
+  readonly nomadConfig: Record<string, unknown> = { bind_addr: "0.0.0.0" };
   /** These settings override the Consul agent's configuration from its next start. */
   readonly consul: Record<string, unknown>;
   /** The sidecar gets these extra flags and environment variables at its next start. */
@@ -187,8 +189,7 @@ export class Host {
       binary,
       folder: join(this.#folder, "nomad"),
       host: this.#host,
-      // By default, the sidecar connects to Nomad at 127.0.0.1.
-      extraConfig: { bind_addr: "0.0.0.0" },
+      extraConfig: this.nomadConfig,
     });
     this.flags.push("--enable-placement", "--job-drivers=raw_exec");
   }
