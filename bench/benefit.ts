@@ -67,8 +67,9 @@ function rowOf(figure: string, samples: readonly Sample[]) {
 }
 
 async function measureLayouts(zoned: ZonedLab, layouts: number, random: () => number): Promise<Sample[]> {
-  // The sink ends with the lab.
-  zoned.leader.router.exec(process.execPath, join(import.meta.dirname, "benefit/sink.js")).catch(() => {});
+  // The sink runs in the router's namespace, but with a host's environment, by which the lab finds and ends it.
+  const sink = join(import.meta.dirname, "benefit/sink.js");
+  void zoned.leader.exec("env", ...zoned.leader.router.prefix, process.execPath, sink);
   let zone: Zone = "a";
   let database = await moveDatabase(zoned, zone);
   await zoned.ranksFavour("cost-optimized", "b");
