@@ -8,6 +8,8 @@ import { median } from "./statistics.js";
 const ASSUMED_OUTAGE_MS = 1_800_000;
 /** A node with no more than this share of downtime is fully dependable. Without an outage, that takes ten days. */
 const DEPENDABLE_DOWN_RATIO = 0.002;
+/** The plain uptime has this weight. Among short histories, the assumed outage would otherwise hide the real ones. */
+const UPTIME_WEIGHT = 0.25;
 
 /** Returns the first 8 bytes of a public key. Both are in hex. */
 export function keyIdOf(key: string): string {
@@ -28,11 +30,11 @@ export function medianUptime(reports: readonly UptimeReport[], count: number): U
 }
 
 /**
- * Rates a history from 0 to 1, in steps of 0.001. The scale is logarithmic, like a count of nines. It has no
- * thresholds, because nodes of almost the same age would cross one at different times, and work would move meanwhile.
+ * Rates a history from 0 to 1, in steps of 0.001. Most of the scale is logarithmic, like a count of nines. It has
+ * no thresholds, because nodes of almost the same age would cross one at different times, and work would move meanwhile.
  */
 export function dependabilityOf({ ratio, observedMs }: Pick<Uptime, "ratio" | "observedMs">): number {
   const downRatio = ((1 - ratio) * observedMs + ASSUMED_OUTAGE_MS) / (observedMs + ASSUMED_OUTAGE_MS);
-  const rating = Math.log(1 / downRatio) / Math.log(1 / DEPENDABLE_DOWN_RATIO);
-  return Math.round(1_000 * Math.min(1, rating)) / 1_000;
+  const proven = Math.min(1, Math.log(downRatio) / Math.log(DEPENDABLE_DOWN_RATIO));
+  return Math.round(1_000 * (UPTIME_WEIGHT * ratio + (1 - UPTIME_WEIGHT) * proven)) / 1_000;
 }

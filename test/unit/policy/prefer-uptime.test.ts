@@ -19,9 +19,9 @@ const HIGH_TRUST = shipped("high-trust");
 const recordOf = (decision: Decision) => buildDecisionRecord(decision, { node: "node-1", datacenter: "dc1" });
 
 /** Ranks a dear and dependable node-1 against a free node-2 with the given history. */
-function rank(ratio: number, days: number, policies = HIGH_TRUST): Promise<Decision> {
+function rank(ratio: number, days: number, policies = HIGH_TRUST, dependableDays = 10): Promise<Decision> {
   const nodes = [
-    { priceMicroUsdPerGb: 150_000, uptime: { ratio: 1, observedMs: 10 * DAY_MS, observers: 3 } },
+    { priceMicroUsdPerGb: 150_000, uptime: { ratio: 1, observedMs: dependableDays * DAY_MS, observers: 3 } },
     { priceMicroUsdPerGb: 0, uptime: { ratio, observedMs: days * DAY_MS, observers: 3 } },
   ].map(({ uptime, ...beacon }, i) =>
     fullView({ name: `node-${i + 1}`, key: i + 1, beacon, view: { uptime, reputation: { score: 1, observers: 3 } } }),
@@ -41,8 +41,17 @@ describe("the tag ibrl:prefer-uptime", () => {
     const [first, second] = decision.all();
     expect([first?.node, second?.status]).toEqual(["node-1", "eligible"]);
     expect((first?.scorePpm ?? 0) - (second?.scorePpm ?? 0)).toBeGreaterThan(100_000);
-    expect(reasonsRankedLower(decision, "node-2", "node-1")[0]).toMatch(/^dependability 0\.\d+ instead of 0\.994$/);
+    expect(reasonsRankedLower(decision, "node-2", "node-1")[0]).toMatch(/^dependability 0\.\d+ instead of 0\.995$/);
     expect((await whyNot(decision, "node-2"))?.changes.map(({ fact }) => fact)).toEqual(["dependability"]);
+  });
+
+  test.each([
+    [0.6, 10],
+    [0.8, 30],
+    [0.9, 180],
+  ])("puts a free node with an uptime of %d last, in a cluster that is %i minutes old", async (ratio, minutes) => {
+    const decision = await rank(ratio, minutes / 1_440, HIGH_TRUST, minutes / 1_440);
+    expect(decision.all().map(({ node }) => node)).toEqual(["node-1", "node-2"]);
   });
 
   test("keeps the order and the ties of nodes with equal histories", () => {

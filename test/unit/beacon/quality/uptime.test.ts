@@ -108,10 +108,11 @@ describe("withReputations", () => {
 
 describe("dependabilityOf", () => {
   test.each([
-    [1, 1 / 144, 0.05],
-    [23 / 24, 30, 0.51],
-    [1, 1, 0.63],
-    [1, 10, 0.99],
+    [0.6, 1 / 144, 0.17],
+    [1, 1 / 144, 0.285],
+    [23 / 24, 30, 0.62],
+    [1, 1, 0.72],
+    [1, 10, 0.995],
     [0.999, 30, 1],
     [0, 30, 0],
   ])("rates an uptime of %d over %d days as %d", (ratio, days, expected) => {
