@@ -16,7 +16,7 @@ export const RELEASE_0_4 = "e10e4d226cdf554e203873f78cbb75ef7c665a9e";
 /** Release 0.5 is the last release without ranks in Nomad, monthly traffic totals and uptime. */
 export const RELEASE_0_5 = "d7fda7bb4512df3350b887b5ea6dd55364e85baa";
 /** CI and bench/against-release.ts run beside this release. Change it after each release. */
-export const LAST_RELEASE: string = RELEASE_0_5;
+export const LAST_RELEASE = "d7fda7bb";
 const run = promisify(execFile);
 
 /** Returns a skip reason for `testUnless` if the commit is missing, as in a shallow clone or an unpacked archive. */

@@ -15,7 +15,10 @@ beforeAll(async () => {
   lab = new Journey(await newerNomad(scratch), false, { nodes: 2, servers: 1, rules: SHIPPED_RULES });
   await lab.start();
 }, TIMEOUT_MS);
-afterAll(() => lab.end().finally(() => scratch.remove()), TIMEOUT_MS);
+afterAll(async () => {
+  await lab?.end();
+  await scratch?.remove();
+}, TIMEOUT_MS);
 
 testUnless(whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl"))(
   "README's Nomad job: spawns a workload through a placer, and moves it off a drained node",

@@ -47,7 +47,10 @@ beforeAll(async () => {
   await lab.start();
   lab.env["ADDRESS"] = lab.node(0).address;
 }, TIMEOUT_MS);
-afterAll(() => lab.end().finally(() => scratch.remove()), TIMEOUT_MS);
+afterAll(async () => {
+  await lab?.end();
+  await scratch?.remove();
+}, TIMEOUT_MS);
 
 const sidecars = async () => (await lab.running("")).filter(({ JobID }) => JobID === "hypercore-ibrl");
 const expectPrints = (text: string | RegExp, ...commands: string[]) =>
