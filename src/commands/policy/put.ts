@@ -1,3 +1,4 @@
+import { statSync } from "node:fs";
 import { Args, Flags } from "@oclif/core";
 import { verifyStoredPolicy, POLICY_NAME_RULE, policyHash } from "../../policy/stored-policy.js";
 import { UsageError } from "../../cli/command/failure.js";
@@ -16,7 +17,7 @@ export default class PolicyPut extends PlainCommand {
     "Its Consul token needs the role `placer` (docs/how-to/secure-consul.md). " +
     "You need the sidecar's API token or a Nomad token (docs/reference/api.md).\n\n" +
     "If the name is already in use, the new policy replaces the old one under that name. " +
-    "You can still read the old policy by its SHA-256. A stored policy can be at most 512 KiB.";
+    "You can still read the old policy by its SHA-256. A stored module can be at most 512 KiB, and a JSON policy 64 KiB.";
   static override examples = this.examplesWith(
     "nomad/policies/low-latency.json",
     "module.wasm --name short-queue --api-token-file api.token",
@@ -52,14 +53,15 @@ export default class PolicyPut extends PlainCommand {
         },
       ]);
     this.log(storedPolicyText(opened.signed));
-    await this.#warnIfNoNodeMatches(args.file, flags);
+    // A pipe cannot be read twice.
+    await this.#warnIfNoNodeMatches(statSync(args.file).isFile() ? args.file : opened.signed.record.hash, flags);
     return { schemaVersion: 1, ...storedPolicyDocument(opened.signed) };
   }
 
   /** Evaluates the policy on the current nodes. A problem is only a warning, because the policy is already stored. */
-  async #warnIfNoNodeMatches(file: string, flags: SidecarFlags): Promise<void> {
+  async #warnIfNoNodeMatches(policy: string, flags: SidecarFlags): Promise<void> {
     try {
-      await withLiveDecision(file, flags, requireMatch);
+      await withLiveDecision(policy, flags, requireMatch);
     } catch (error) {
       const what = error instanceof NoMatchError ? "" : "could not try it on the nodes: ";
       const text = printableLines((error as Error).message);

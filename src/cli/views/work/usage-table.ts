@@ -63,7 +63,9 @@ function notesOf(row: UsageLine): Record<string, string> {
   const gap = formatDuration(Math.max(1_000, unmeteredMs));
   const unknown = bytesByDestination?.["unknown"] ?? 0;
   return {
-    ...(unmeteredMs > 0 && { [`${gap} gap`]: "incomplete (+). The sidecar did not count for this long." }),
+    ...(unmeteredMs > 0 && {
+      [`${gap} gap`]: "incomplete (+). The sidecars did not count for at least this long, summed over all allocations.",
+    }),
     ...(portsOnly && {
       "ports only":
         "incomplete (+). The job had no known address of its own, so only traffic at its ports is in its row.",
