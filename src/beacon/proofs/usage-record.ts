@@ -143,6 +143,8 @@ const usageStatementFields = {
   remainder: nonEmpty(list(message(pricedTrafficFields), MAX_ENTRIES)),
   /** The uplinks were counted for this long in this part of the report. Releases up to 0.5 do not count them. */
   uplinkMeteredMs: optional(int()),
+  /** The uplinks were first counted at this time in this part of the report. */
+  uplinkSinceMs: optional(int()),
 };
 export interface UsageStatement extends RecordOf<typeof usageStatementFields> {}
 

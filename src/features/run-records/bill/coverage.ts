@@ -44,16 +44,15 @@ export type ReportParts = readonly [Signed<UsageStatement>, ...Signed<UsageState
 
 export function coverageOfPeriod(parts: ReportParts): Coverage {
   const records = parts.map(({ record }) => record);
-  const { periodStartMs: fromMs, previousHash } = parts[0].record;
+  const { periodStartMs, previousHash, uplinkSinceMs = periodStartMs } = parts[0].record;
   const isFirst = previousHash === undefined;
+  // A node's first report begins when the node began to count.
+  const fromMs = isFirst ? uplinkSinceMs : periodStartMs;
   const untilMs = Math.max(...records.map((record) => record.untilMs));
   const metered = records.flatMap(({ uplinkMeteredMs }) => uplinkMeteredMs ?? []);
   // Releases up to 0.5 mark a gap only in the rows of the allocations.
   const missingMs = metered.length === 0 ? 0 : metered.reduce((left, ms) => left - ms, untilMs - fromMs);
-  if (missingMs <= METERING_SLACK_MS) return { fromMs, untilMs, isFirst, gaps: [] };
-  // A node's first report lacks the time before the node began to count.
-  if (isFirst) return { fromMs: fromMs + missingMs, untilMs, isFirst, gaps: [] };
-  return { fromMs, untilMs, isFirst, gaps: [{ fromMs, untilMs, missingMs }] };
+  return { fromMs, untilMs, isFirst, gaps: missingMs > METERING_SLACK_MS ? [{ fromMs, untilMs, missingMs }] : [] };
 }
 
 export function joinCoverage(earlier: Coverage, later: Coverage): Coverage {

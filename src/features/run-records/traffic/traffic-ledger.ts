@@ -82,7 +82,7 @@ const MAX_NAMED_NODES = 8;
 /** An open report is the part of the current period's report that still receives traffic. */
 interface OpenReport extends Pick<
   UsageStatement,
-  "periodStartMs" | "part" | "untilMs" | "previousHash" | "uplinkMeteredMs"
+  "periodStartMs" | "part" | "untilMs" | "previousHash" | "uplinkMeteredMs" | "uplinkSinceMs"
 > {
   remainder: Map<string, PricedTraffic>;
   sizeBytes: number;
@@ -295,6 +295,7 @@ export class TrafficLedger {
 function extendReport(report: OpenReport, untilMs: number, uplink: UplinkTraffic | undefined): void {
   if (uplink !== undefined) {
     const addedMs = Math.max(0, Math.round(untilMs - Math.max(report.untilMs, uplink.sinceMs)));
+    report.uplinkSinceMs ??= Math.round(untilMs) - addedMs;
     report.uplinkMeteredMs = (report.uplinkMeteredMs ?? 0) + addedMs;
   }
   report.untilMs = untilMs;
@@ -363,11 +364,22 @@ function remainderEntryId({ to, range, priceMicroUsdPerGb, isDefaultPrice }: Pri
 }
 
 function reopenReport(report: UsageStatement): OpenReport {
-  const { periodStartMs, part, untilMs, previousHash, rows, seen, remainder = [], uplinkMeteredMs } = report;
+  const {
+    periodStartMs,
+    part,
+    untilMs,
+    previousHash,
+    rows,
+    seen,
+    remainder = [],
+    uplinkMeteredMs,
+    uplinkSinceMs,
+  } = report;
   return {
     sizeBytes: [...rows, ...seen].reduce((sum, entry) => sum + estimatedBytes(entry), destinationsBytes(remainder)),
     remainder: new Map(remainder.map((entry) => [remainderEntryId(entry), { ...entry }])),
     ...(uplinkMeteredMs !== undefined && { uplinkMeteredMs }),
+    ...(uplinkSinceMs !== undefined && { uplinkSinceMs }),
     periodStartMs,
     part,
     untilMs,

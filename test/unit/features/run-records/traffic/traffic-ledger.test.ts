@@ -5,6 +5,7 @@
 import { omitUndefined } from "../../../../../src/beacon/omit-undefined.js";
 import type { Signed } from "../../../../../src/beacon/records/envelope.js";
 import type { UsageStatement } from "../../../../../src/beacon/proofs/usage-record.js";
+import { coverageOfPeriod } from "../../../../../src/features/run-records/bill/coverage.js";
 import { type LedgerEntry, TrafficLedger } from "../../../../../src/features/run-records/traffic/traffic-ledger.js";
 import { identity } from "../../../../harness/records.js";
 import { keyOf, PERIOD_MS, START_MS } from "../../../../harness/usage.js";
@@ -60,6 +61,13 @@ describe("TrafficLedger", () => {
     ledger(written.at(-1)).add([], START_MS + 9_000, START_MS + 9_500, { sinceMs: START_MS + 9_000, remainder });
     expect(newest()).toMatchObject({ rows: [], uplinkMeteredMs: 1_500 });
     expect(newest()?.remainder).toEqual([{ to: "same-zone", bytesIn: 10, bytesOut: 14, priceMicroUsdPerGb: 500 }]);
+  });
+
+  test("tells a restart in the node's first period from the time before it began to count", () => {
+    const [beganMs, restartedMs] = [START_MS + 3_000, START_MS + 9_000];
+    ledger().add([], beganMs, beganMs + 1_000, { sinceMs: beganMs, remainder: [] });
+    ledger(written.at(-1)).add([], restartedMs, restartedMs + 500, { sinceMs: restartedMs, remainder: [] });
+    expect(coverageOfPeriod([written.at(-1)!])).toMatchObject({ fromMs: beganMs, gaps: [{ missingMs: 5_000 }] });
   });
 
   test("signs traffic at once, in one row per price, with each peer's part", () => {
