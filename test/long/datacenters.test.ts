@@ -140,10 +140,12 @@ test(
 test(
   "--datacenter: names the known datacenters after a wrong name, and one that denies the token",
   async () => {
-    for (const wrong of ["dc9", "dc1,dc9"]) {
-      const { error } = await client.json<{ error: Error }>("cluster", "list", "--consul", "--datacenter", wrong);
-      expect(error.message).toBe('Consul knows no datacenter "dc9". Known: dc1, dc2, dc3.');
-    }
+    const { error } = await client.json<{ error: Error }>("cluster", "list", "--consul", "--datacenter", "dc9");
+    expect(error.message).toBe('Consul knows no datacenter "dc9". Known: dc1, dc2, dc3.');
+    expect(await client.run("cluster", "list", "--consul", "--datacenter=dc1,dc9", "--fail-on=bad")).toMatchObject({
+      code: 3,
+      stdout: expect.stringMatching(/dc9 is unreachable.*Known: dc1, dc2, dc3.*dc1 \(origin\)/s),
+    });
     expect((await client.run("cluster", "links", ...ALL)).code).toBe(2);
     client.env["CONSUL_HTTP_TOKEN"] = await tokenWith(policyOf("reader"), ["dc1", "dc3"]);
     await eventually(

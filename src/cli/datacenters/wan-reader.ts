@@ -33,7 +33,7 @@ type DatacenterReader<T> = (datacenter: string, signal: AbortSignal) => Promise<
 
 /**
  * Reads the datacenters that the value of --datacenter names. Rejects with ConsulError if Consul cannot list them, and
- * with CommandError if a name is unknown or none can be read.
+ * with CommandError if none of them is known or can be read.
  */
 export async function readWan<T extends { nodes: readonly NodeView[] }>(
   consul: ConsulWan,
@@ -45,21 +45,28 @@ export async function readWan<T extends { nodes: readonly NodeView[] }>(
     consul.datacenters({ signal }),
     consul.serverCoordinates({ signal }),
   ]);
-  const results = await Promise.all(chooseDatacenters(wanted, known).map((name) => readOne(name, read, signal)));
+  const { chosen, unknown } = chooseDatacenters(wanted, known);
+  const results = await Promise.all(chosen.map((name) => readOne(name, read, signal)));
   const datacenters = results.flatMap(({ found }) => (found === undefined ? [] : [found]));
-  const missing = results.flatMap(({ failure }) => failure ?? []);
+  const missing = [...results.flatMap(({ failure }) => failure ?? []), ...unknown];
   if (datacenters.length === 0) throw new CommandError("no-datacenter", missing.map(missingText).join("\n"));
   return { origin: known[0] ?? "", distanceUs: (from, to) => distanceUs(coordinates, from, to), datacenters, missing };
 }
 
-/** Returns the chosen names in the order of `known`. Throws CommandError for a name that Consul does not know. */
-export function chooseDatacenters(wanted: string, known: readonly string[]): string[] {
+/**
+ * Returns the chosen names in the order of `known`. An unknown name counts as unreachable, because Consul forgets a lost
+ * datacenter when its own servers restart. Throws CommandError if no name is known.
+ */
+export function chooseDatacenters(wanted: string, known: readonly string[]) {
   // Consul converts the name of a datacenter to lower case.
-  const names = wanted.split(",").map((name) => name.trim().toLowerCase());
-  const unknown = names.find((name) => name !== "all" && !known.includes(name));
-  if (unknown === undefined) return known.filter((name) => names.includes("all") || names.includes(name));
-  const message = `Consul knows no datacenter ${JSON.stringify(unknown)}. Known: ${known.join(", ")}.`;
-  throw new CommandError("unknown-datacenter", message);
+  const names = new Set(wanted.toLowerCase().match(/[^,\s]+/g));
+  const chosen = known.filter((name) => names.has("all") || names.has(name));
+  const detailOf = (name: string) => `Consul knows no datacenter ${JSON.stringify(name)}. Known: ${known.join(", ")}`;
+  if (chosen.length === 0) throw new CommandError("unknown-datacenter", `${detailOf(wanted)}.`);
+  const unknown = [...names]
+    .filter((name) => name !== "all" && !known.includes(name))
+    .map((name): MissingDatacenter => ({ name, status: "unreachable", detail: detailOf(name) }));
+  return { chosen, unknown };
 }
 
 async function readOne<T extends { nodes: readonly NodeView[] }>(

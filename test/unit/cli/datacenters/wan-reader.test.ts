@@ -34,12 +34,19 @@ describe("readWan", () => {
     expect(KNOWN.map((name) => wan.distanceUs(wan.origin, name))).toEqual([0, 8_000, undefined]);
   });
 
+  test("reports a named datacenter that Consul has forgotten, and keeps the others", async () => {
+    expect(await readWan(consul, "fra,lhr", failingInSfo("server"))).toMatchObject({
+      datacenters: [{ name: "fra" }],
+      missing: [{ name: "lhr", status: "unreachable", detail: expect.stringContaining("Known: fra, ams, sfo") }],
+    });
+  });
+
   test("fails if every catalog is filtered", async () => {
     await expect(readWan(consul, "all", async () => ({ nodes: [] }))).rejects.toThrow(/fra denied.*sfo denied/s);
   });
 });
 
 test("chooseDatacenters: ignores case, spaces and repeats, and names the known datacenters", () => {
-  expect(chooseDatacenters("SFO, fra,sfo", KNOWN)).toEqual(["fra", "sfo"]);
-  expect(() => chooseDatacenters("fra,lhr", KNOWN)).toThrow('no datacenter "lhr". Known: fra, ams, sfo.');
+  expect(chooseDatacenters("SFO, fra,sfo", KNOWN)).toEqual({ chosen: ["fra", "sfo"], unknown: [] });
+  expect(() => chooseDatacenters("lhr", KNOWN)).toThrow('no datacenter "lhr". Known: fra, ams, sfo.');
 });
