@@ -156,7 +156,7 @@ step("a placer whose tokens lose permissions names them, and recovers", async ()
   const [{ ID }] = (await lab.running("placer")) as [Allocation];
   const inPlacer = `nomad alloc exec ${ID} /local/hypercore cluster`;
   await lab.run(
-    "nomad acl policy delete ibrl-placer; nomad acl policy delete ibrl-metadata",
+    "nomad acl policy delete ibrl-placer; nomad acl policy delete ibrl-eligibility",
     "hypercore acl render --role shared | consul acl policy update -name ibrl-placer -rules -",
   );
   // A spawn makes the placer repeat its tests.
