@@ -4,7 +4,7 @@ import { formatTimeSpan } from "../../../beacon/time-text.js";
 import type { Missing, MissingReason } from "../../../features/run-records/bill/coverage.js";
 
 const REASONS: Record<MissingReason, string> = {
-  "no-reports": "no report is stored: counting was off, or the reports have expired",
+  "no-reports": "no stored report begins in this time",
   "not-stored": "no report of this time is stored",
   "hours-only": "release 0.5 and earlier keep no monthly total",
   stopped: "the sidecar has stopped",

@@ -1,5 +1,5 @@
 /** Formats traffic and its cost as a table, with a line below it for each thing that the amounts leave out. */
-import { startOfMonth } from "../../../beacon/time-text.js";
+import { HOUR_MS, startOfMonth } from "../../../beacon/time-text.js";
 import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../terminal/columns.js";
 import { formatBytes, formatDuration } from "../../terminal/format-values.js";
 import { printable } from "../../terminal/printable.js";
@@ -141,6 +141,8 @@ export function missingLines({ missing, scope }: UsageDocument): string[] {
     lines.push(`missing: ${missing.length - lines.length} more. --json lists them all.`);
   if (missing.some(({ reason }) => reason === "not-stored") && scope.fromMs !== startOfMonth(scope.fromMs))
     lines.push("The cluster has totals of this month and the last: use --since this-month, or --since last-month.");
+  if (missing.some(({ reason }) => reason === "no-reports") && scope.readAtMs - scope.fromMs < HOUR_MS)
+    lines.push("A range has only the reports that begin in it, by default on the hour. Try --since 1h.");
   return lines;
 }
 

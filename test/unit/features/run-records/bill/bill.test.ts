@@ -310,6 +310,11 @@ describe("usageDocument", () => {
     expect(usageCsv(await bill(["job"], { node: "a", toMs: hour(5) }))).toMatch(/,missing\r\n,+"a: .* 05:00:00/);
   });
 
+  test("says that a range of ten minutes is too short for a report", async () => {
+    await new Node("a", 1).report(0, 10);
+    expect(usageTable(await bill(["job"], { fromMs: hour(10) - 600_000 }), PIPE)).toContain("Try --since 1h");
+  });
+
   test("matches its schema, and gives the same bill from a file, even if the file repeats a total", async () => {
     consul.members.add("uncounted");
     await new Node("a", 1).report(1, 10, { rows });
