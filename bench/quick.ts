@@ -69,7 +69,7 @@ await runBench({ only: "" }, ({ only }) => {
     columns: [
       { key: "what", heading: "What" },
       { key: "value", heading: "Value", digits: 2 },
-      { key: "atMost", heading: "At most", digits: 1 },
+      { key: "atMost", heading: "Regression limit", digits: 1 },
       { key: "unit", heading: "Unit" },
       { key: "result", heading: "Result" },
     ],
