@@ -220,6 +220,7 @@ testUnless(missing("haproxy", "jq", "curl"))(
       await eventually(async () => {
         expect(await shown(lossy)).toMatchObject({ status: "passing", state: "good", tags: ["network-good"] });
         expect((await shown(lossy)).output).toMatch(/^No link is bad\./);
+        expect((await nomadNodeOf(2)).Meta?.["unique.ibrl.state"]).not.toBe("bad");
       }, WITHIN);
     } finally {
       await Promise.all([proxy.stop(), ...stops.map((stop) => stop())]);
