@@ -307,7 +307,7 @@ describe("usageDocument", () => {
     for (const text of [usageTable(document, PIPE), usageCsv(document)])
       expect(text).toContain("a: 2027-03-01 02:00:00 to 2027-03-01 06:00:00");
     // The total reaches beyond this range, so it cannot stand in for the expired reports.
-    expect(usageCsv(await bill(["job"], { node: "a", toMs: hour(5) }))).toMatch(/,missing\r\n,+"a: .* 05:00:00/);
+    expect(usageCsv(await bill(["job"], { node: "a", toMs: hour(5) }))).toMatch(/,missing\r\n,+a: .* 05:00:00/);
   });
 
   test("says that a range of ten minutes is too short for a report", async () => {
