@@ -238,18 +238,17 @@ export function connectNomad(
     /** Lists the running and pending allocations of the cluster, with the resources that each has reserved. */
     reservedWork: async (options?: NomadCallOptions) => {
       const filter = 'DesiredStatus == "run" and (ClientStatus == "pending" or ClientStatus == "running")';
-      const [reservations, work] = await Promise.all([
-        get(
-          { ...JOB_LIST, query: { meta: "true", namespace: "*", filter: `"${BANDWIDTH_META_KEY}" in Meta` } },
-          reportingSkips("jobs", decodeBandwidthReservations),
-          options,
-        ),
-        get(
-          allocationList({ resources: "true", namespace: "*", filter }),
-          reportingSkips("allocations", decodeAllocationReservations),
-          options,
-        ),
-      ]);
+      const work = await get(
+        allocationList({ resources: "true", namespace: "*", filter }),
+        reportingSkips("allocations", decodeAllocationReservations),
+        options,
+      );
+      // The jobs are read second. An earlier list could lack the job of a new allocation, whose bandwidth would seem free.
+      const reservations = await get(
+        { ...JOB_LIST, query: { meta: "true", namespace: "*", filter: `"${BANDWIDTH_META_KEY}" in Meta` } },
+        reportingSkips("jobs", decodeBandwidthReservations),
+        options,
+      );
       return work.map((one) => ({
         ...one,
         /** This is the outgoing bandwidth that the allocation's job reserves, in kbit/s. */

@@ -421,6 +421,19 @@ describe("connectNomad", () => {
     ]);
   });
 
+  test("reservedWork has the bandwidth of a job that is registered just before Nomad lists the allocations", async () => {
+    const jobs: object[] = [];
+    const nomad = await clientOfServer((request, response) => {
+      if (request.url?.startsWith("/v1/jobs")) return json(jobs)(request, response);
+      jobs.push({ ID: "web", Namespace: "default", Meta: { ibrl_bandwidth_mbit: "200" } });
+      json([{ NodeID: "n1", JobID: "web", Namespace: "default", AllocatedResources: { Tasks: {} } }])(
+        request,
+        response,
+      );
+    });
+    expect(await nomad.reservedWork()).toMatchObject([{ jobId: "web", promisedKbit: 200_000 }]);
+  });
+
   test("maySubmit fails instead of deciding if Nomad has no leader", async () => {
     const nomad = await clientOfServer((_, response) => response.writeHead(500).end("No cluster leader"));
     expect((await failure(nomad.maySubmit("submitter", [], new AbortController().signal))).code).toBe("no-leader");
