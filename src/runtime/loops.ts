@@ -4,6 +4,7 @@ import type { Backoff } from "./limits/backoff.js";
 import { childController } from "./child-signal.js";
 import { type Clock, msUntilTick } from "./clock.js";
 import type { HealthLog } from "./telemetry/health-log.js";
+import { errorMessage } from "./error-message.js";
 
 /** A loop runs until its signal aborts. */
 export type Loop = (signal: AbortSignal) => Promise<void>;
@@ -118,7 +119,7 @@ export async function runAll(loops: Loops, signal: AbortSignal, logger: Logger):
     try {
       await run?.(running.signal);
     } catch (cause) {
-      firstError ??= new LoopError(`${name} failed: ${cause instanceof Error ? cause.message : String(cause)}`, {
+      firstError ??= new LoopError(`${name} failed: ${errorMessage(cause)}`, {
         cause,
       });
       logger.error({ err: cause, loop: name }, "stopping, because a part of the sidecar failed");

@@ -6,6 +6,7 @@ import { createHash } from "node:crypto";
 import type { Logger } from "pino";
 import { NAME_RULE } from "../beacon/records/record.js";
 import type { Runtime } from "../runtime/runtime.js";
+import { errorMessage } from "../runtime/error-message.js";
 import { type ProbeSecretFile, readProbeSecretFile, readOperatorKeys } from "../runtime/settings/key-files.js";
 import { SettingsError, type CoreSettings } from "../runtime/settings/settings.js";
 import type { Agents } from "./self/agents.js";
@@ -76,7 +77,7 @@ function readProbeKey(path: string, logger: Logger): Uint8Array | undefined {
   try {
     file = readProbeSecretFile(path);
   } catch (error) {
-    throw new SettingsError("--probe-key-file", `${path} ${error instanceof Error ? error.message : String(error)}`);
+    throw new SettingsError("--probe-key-file", `${path} ${errorMessage(error)}`);
   }
   if (file.exposed)
     throw new SettingsError("--probe-key-file", `${path} can be read by other users of the host: chmod 600 ${path}`);

@@ -9,6 +9,7 @@ import { networkInterfaces } from "node:os";
 import type { Logger } from "pino";
 import type { NomadTokenCheck } from "../../agents/nomad/api.js";
 import { isLoopback } from "../../runtime/loopback.js";
+import { errorMessage } from "../../runtime/error-message.js";
 
 export interface Caller {
   by: "certificate" | "bearer" | "nomad";
@@ -113,7 +114,7 @@ export class CallerGuard {
     try {
       result = await this.options.nomadToken(nomadToken, signal);
     } catch (cause) {
-      const text = cause instanceof Error ? cause.message : String(cause);
+      const text = errorMessage(cause);
       throw new CallerError("unavailable", `cannot check the Nomad token: ${text}`, { cause });
     }
     if (result.known) return { by: "nomad", name: result.accessor, nomadToken };

@@ -8,6 +8,7 @@ import { createSecureContext, type Server, type TlsOptions } from "node:tls";
 import type { Logger } from "pino";
 import { readPemFile, rethrowAsSettingsError, statFingerprint } from "../../agents/pem.js";
 import type { Clock } from "../../runtime/clock.js";
+import { errorMessage } from "../../runtime/error-message.js";
 import { every } from "../../runtime/loops.js";
 
 export interface TlsPaths {
@@ -78,10 +79,7 @@ export class TlsFiles {
     } catch (error) {
       const isSameFailure = this.#reloadFailure?.stamp === stamp;
       if (isSameFailure && this.#reloadFailure?.isLogged !== true) {
-        this.logger.error(
-          { reason: error instanceof Error ? error.message : String(error) },
-          "the new TLS files are not valid: still using the old ones",
-        );
+        this.logger.error({ reason: errorMessage(error) }, "the new TLS files are not valid: still using the old ones");
       }
       this.#reloadFailure = { stamp, isLogged: isSameFailure };
     }

@@ -9,6 +9,7 @@ import { ConsulError } from "../../agents/consul/api.js";
 import { certificateHash } from "../guard/certificate-identity.js";
 import type { EventsDefinition } from "../messages/service-definition.js";
 import { CallError, type Handlers } from "./calls.js";
+import { errorMessage } from "../../runtime/error-message.js";
 
 const api = cluster.services.api;
 
@@ -105,8 +106,6 @@ function decodeOrThrow<M>(what: string, decode: () => M): M {
   try {
     return decode();
   } catch (error) {
-    throw new CallError(
-      `wrappedMessage is not a valid ${what}: ${error instanceof Error ? error.message : String(error)}`,
-    );
+    throw new CallError(`wrappedMessage is not a valid ${what}: ${errorMessage(error)}`);
   }
 }

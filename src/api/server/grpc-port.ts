@@ -17,6 +17,7 @@ import {
 import type { HealthImplementation } from "grpc-health-check";
 import type { Logger } from "pino";
 import { childController } from "../../runtime/child-signal.js";
+import { errorMessage } from "../../runtime/error-message.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
 import type { HostPort } from "../../runtime/settings/settings.js";
 import { isLoopback } from "../../runtime/loopback.js";
@@ -163,7 +164,7 @@ export class GrpcPort {
   #statusOfUnknownError(call: string, error: unknown, { aborted }: AbortSignal) {
     if (aborted) return { code: status.CANCELLED, details: "ended before the answer" };
     this.options.logger.error({ err: error, call }, "grpc call failed");
-    return { code: status.INTERNAL, details: error instanceof Error ? error.message : String(error) };
+    return { code: status.INTERNAL, details: errorMessage(error) };
   }
 
   /** Enforces the method's access level, and rejects with CallerError if the client does not meet it. */

@@ -20,6 +20,7 @@ import { status } from "@grpc/grpc-js";
 import type { ibrl } from "../../proto/messages.js";
 import { PROBE_REQUEST_CODEC, PROBED_HOST_CODEC, SCAN_FIGURES_CODEC } from "../messages/message-codecs.js";
 import { reflectionService } from "./reflection.js";
+import { errorMessage } from "../../runtime/error-message.js";
 
 export interface GrpcApiOptions extends GrpcPortOptions {
   reader: ClusterReader;
@@ -59,7 +60,7 @@ function probeCalls(probes: Pick<OnDemandProbes, "run">): Handlers<typeof Probes
     try {
       await probes.run(request, (event) => void send(toProbeResponse(event)), signal);
     } catch (error) {
-      throw new CallError(error instanceof Error ? error.message : String(error), status.UNAVAILABLE);
+      throw new CallError(errorMessage(error), status.UNAVAILABLE);
     }
   };
   return {

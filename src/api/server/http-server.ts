@@ -8,6 +8,7 @@ import type { AddressInfo, Socket } from "node:net";
 import type { Logger } from "pino";
 import { createServer } from "../../agents/node-http.js";
 import { childController } from "../../runtime/child-signal.js";
+import { errorMessage } from "../../runtime/error-message.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
 import type { HostPort } from "../../runtime/settings/settings.js";
 import { checkBind, listen } from "../guard/bind-address.js";
@@ -197,7 +198,7 @@ export class HttpApi {
     try {
       return await result(body);
     } catch (failure) {
-      return { ...errorResponse(400, failure instanceof Error ? failure.message : String(failure)), failure };
+      return { ...errorResponse(400, errorMessage(failure)), failure };
     } finally {
       endRequest();
     }

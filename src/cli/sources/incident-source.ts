@@ -9,6 +9,7 @@ import {
   verifyLease,
 } from "../../features/incidents/store/documents.js";
 import type { ClusterSource } from "./source.js";
+import { errorMessage } from "../../runtime/error-message.js";
 
 export interface ReadIncidents extends IncidentListing {
   /** The map has the signed record of each incident, by ID. */
@@ -35,7 +36,7 @@ export async function readIncidents(
 ): Promise<ReadIncidents> {
   const { documents, problem } = await readDocuments(endpoint, query, signal).catch((error: unknown): Documents => ({
     documents: [],
-    problem: error instanceof Error ? error.message : String(error),
+    problem: errorMessage(error),
   }));
   const [lease] = documents.flatMap(({ key, value }) => (isLease(key) && verifyLease(key, value)?.record) || []);
   const verified = documents.flatMap(({ key, value }) =>

@@ -21,6 +21,7 @@ import { type RawPolicy, loadPolicy } from "./policy-source.js";
 import { type PlacementSource, withPlacementSource } from "./placement-source.js";
 import { resolveJobFlag } from "./workload-id.js";
 import { WasmPolicyError } from "../../policy/wasm/wasm-host.js";
+import { errorMessage } from "../../runtime/error-message.js";
 
 export interface VerifiedDecision {
   id: string;
@@ -154,7 +155,7 @@ export async function readDecisionFile(path: string): Promise<VerifiedDecision> 
     return verifyDecisionOrThrow(document.decision.id, Buffer.from(JSON.stringify(document)));
   } catch (error) {
     if (error instanceof CommandError) throw error;
-    throw new UsageError(`${path} has no decision: ${error instanceof Error ? error.message : String(error)}`);
+    throw new UsageError(`${path} has no decision: ${errorMessage(error)}`);
   }
 }
 

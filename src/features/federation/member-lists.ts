@@ -6,6 +6,7 @@
 import { readFileUpTo, MAX_SMALL_FILE_BYTES } from "../../agents/read-file.js";
 import { type AllowList, verifyAllowList } from "../../beacon/trust/allow-list.js";
 import type { Clock } from "../../runtime/clock.js";
+import { errorMessage } from "../../runtime/error-message.js";
 import { SettingsError } from "../../runtime/settings/settings.js";
 
 export interface MemberListsDeps {
@@ -49,7 +50,7 @@ export class MemberLists {
         logger.info({ path, datacenter, serial, nodes: nodes.length }, "using a newer allow-list");
         return read;
       } catch (error) {
-        const reason = error instanceof Error ? error.message : String(error);
+        const reason = errorMessage(error);
         if (this.#loggedErrors.get(path) !== reason)
           logger.error({ path, reason }, "cannot use an allow-list: the one before it counts until it expires");
         this.#loggedErrors.set(path, reason);

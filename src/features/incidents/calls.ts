@@ -7,6 +7,7 @@ import { READ_METHODS, errorResponse, type HttpResponse, jsonResponse } from "..
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { DAY_MS } from "../../beacon/time-text.js";
 import type { Clock } from "../../runtime/clock.js";
+import { errorMessage } from "../../runtime/error-message.js";
 import { type IncidentQuery, isSelected, listingOf } from "./listing.js";
 import { leaseKey, verifyLease } from "./store/documents.js";
 import { type IncidentKv, IncidentStore } from "./store/incident-store.js";
@@ -86,7 +87,7 @@ class Reader {
       [this.#lease, this.#readAtMs] = [value ?? undefined, clock.nowMs()];
       return undefined;
     } catch (error) {
-      return error instanceof Error ? error.message : String(error);
+      return errorMessage(error);
     }
   }
 }

@@ -7,6 +7,7 @@ import { toProofReference } from "../../beacon/proofs/proof-record.js";
 import type { ProofReference, Traffic } from "../../beacon/records/record.js";
 import type { NodeAllocation, NomadApi } from "../../agents/nomad/api.js";
 import { every } from "../../runtime/loops.js";
+import { errorMessage } from "../../runtime/error-message.js";
 import { decisionKey } from "../../policy/decision/decision-document.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
@@ -154,7 +155,7 @@ export class RunRecorder {
   }
 
   #logErrorOnce(error: unknown, signal: AbortSignal): void {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = errorMessage(error);
     if (signal.aborted || this.#lastLoggedError === reason) return;
     this.#lastLoggedError = reason;
     this.deps.logger.error({ reason }, "could not write run records");

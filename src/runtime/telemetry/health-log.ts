@@ -6,6 +6,7 @@
  *                └► refused ◄┘
  */
 import type { Clock } from "../clock.js";
+import { errorMessage } from "../error-message.js";
 
 /**
  * A dependency that is `down` can recover by itself, and is logged as a warning. One that has `refused` a request needs
@@ -102,7 +103,7 @@ function errorDetails(error: unknown) {
   return {
     code: typeof code === "string" ? code : "",
     permission: typeof fields?.permission === "string" ? fields.permission : "",
-    message: error instanceof Error ? error.message : String(error),
+    message: errorMessage(error),
     transient: transient !== false,
   };
 }

@@ -4,6 +4,7 @@
  */
 import { readFile } from "node:fs/promises";
 import type { InterfaceCounters } from "../../runtime/telemetry/metrics.js";
+import { errorMessage } from "../../runtime/error-message.js";
 import { measured, type Reading, unmeasured } from "./reading.js";
 
 const PROC_NET_DEV = "/proc/net/dev";
@@ -37,6 +38,6 @@ export async function readInterfaces(path = PROC_NET_DEV): Promise<Reading<Inter
   try {
     return measured(parseNetDev(await readFile(path, "utf8")));
   } catch (error) {
-    return unmeasured("interfaces-unreadable", error instanceof Error ? error.message : String(error));
+    return unmeasured("interfaces-unreadable", errorMessage(error));
   }
 }

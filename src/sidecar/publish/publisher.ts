@@ -6,6 +6,7 @@ import { RecordError } from "../../beacon/records/fields.js";
 import type { Registry } from "../../beacon/trust/registry.js";
 import type { AgentSelf, ConsulApi } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
+import { errorMessage } from "../../runtime/error-message.js";
 import { onTick } from "../../runtime/loops.js";
 import type { NodeReader, Readings } from "../measure/reading.js";
 import type { Self, SignedRecords } from "../self/self.js";
@@ -112,7 +113,7 @@ export class Publisher {
     try {
       records = signer.sign(self.node, readings, self.cadence.validityMs, extraFields);
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error);
+      const reason = errorMessage(error);
       self.problems.set(
         "record",
         error instanceof RecordError && error.field === "node"

@@ -4,6 +4,7 @@
  */
 import { excerpt } from "../../agents/json.js";
 import type { Clock } from "../../runtime/clock.js";
+import { errorMessage } from "../../runtime/error-message.js";
 import type { ItemSkippingComponent } from "../../runtime/telemetry/metrics.js";
 
 export interface LeftOutItem {
@@ -38,7 +39,7 @@ export class LeftOutItems {
     const key = itemKey(part, item);
     const known = this.#items.get(key)?.shown;
     if (known === undefined && this.#items.size >= MAX_ITEMS) return;
-    const reason = excerpt(error instanceof Error ? error.message : String(error));
+    const reason = excerpt(errorMessage(error));
     const facts = { part, item: excerpt(item), reason };
     const nowMs = this.clock.nowMs();
     const shown = { ...facts, sinceMs: known?.sinceMs ?? nowMs, lastMs: nowMs };

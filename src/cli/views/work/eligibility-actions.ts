@@ -6,6 +6,7 @@ import type { StoredRecords } from "../../../features/placement/choose/stored-re
 import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { actionText, nomadStatusLines } from "./nomad-status.js";
+import { errorMessage } from "../../../runtime/error-message.js";
 
 /** If Consul takes longer than this, the faults are listed without the actions. */
 const READ_TIMEOUT_MS = 3_000;
@@ -23,7 +24,7 @@ export class EligibilityActions {
       this.problem = undefined;
     } catch (error) {
       this.#report = undefined;
-      const problem = printable(error instanceof Error ? error.message : String(error));
+      const problem = printable(errorMessage(error));
       this.problem = `Cannot read whether --nomad-eligibility has acted: ${problem}`;
     }
   }

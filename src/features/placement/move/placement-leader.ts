@@ -18,6 +18,7 @@ import type { Logger } from "pino";
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import type { NomadJobs } from "../../../agents/nomad/api.js";
 import { childController } from "../../../runtime/child-signal.js";
+import { errorMessage } from "../../../runtime/error-message.js";
 import { Backoff, type BackoffLimits } from "../../../runtime/limits/backoff.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
@@ -394,8 +395,4 @@ function mayBeDown({ id, count, allocations: [newest] }: PlacedJob, leaving: rea
   if (count === 0 || runsOrHasEnded(newest)) return false;
   // A failed job that need not move is a batch program that has exited.
   return newest?.clientStatus !== "failed" || leaving.some((job) => job.id === id);
-}
-
-function errorMessage(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

@@ -7,6 +7,7 @@ import type { PinStore } from "../../../beacon/trust/pins.js";
 import { verifyRotation, type Rotation, signRotation } from "../../../beacon/records/rotation.js";
 import type { Logger } from "pino";
 import type { Clock } from "../../../runtime/clock.js";
+import { errorMessage } from "../../../runtime/error-message.js";
 import type { OwnPin } from "./own-pin.js";
 import { type Identity, readIdentity } from "../../disk/identity.js";
 import { adoptNextKey, readNextKey, writeOwnRotations } from "../../disk/rotation-files.js";
@@ -38,7 +39,7 @@ export class KeyRotator {
       if (signing !== undefined) await this.#rotateIfPrepared(signing, signal);
       this.#lastLoggedError = "";
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error);
+      const reason = errorMessage(error);
       if (!signal.aborted && reason !== this.#lastLoggedError)
         this.deps.logger.error({ reason }, "could not rotate the node's key: it keeps the old one and tries again");
       this.#lastLoggedError = reason;

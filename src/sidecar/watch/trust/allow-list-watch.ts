@@ -5,6 +5,7 @@
 import { allowListDocument, type AllowListStore } from "../../../beacon/trust/allow-list.js";
 import { allowListKey } from "../../../beacon/records/consul-documents.js";
 import type { Backoff } from "../../../runtime/limits/backoff.js";
+import { errorMessage } from "../../../runtime/error-message.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog, HealthLogger } from "../../../runtime/telemetry/health-log.js";
 import { watchBlocking, type BlockingQueryOptions } from "../../../runtime/loops.js";
@@ -64,7 +65,7 @@ export class AllowListWatch {
     try {
       this.#applyListIfNewer(source, read(), datacenter);
     } catch (error) {
-      this.#logRejection(source, "unreadable", error instanceof Error ? error.message : String(error));
+      this.#logRejection(source, "unreadable", errorMessage(error));
     }
   }
 

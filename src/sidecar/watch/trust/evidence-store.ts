@@ -4,6 +4,7 @@
  */
 import type { Contradiction, Evidence } from "../../../beacon/trust/evidence.js";
 import type { Clock } from "../../../runtime/clock.js";
+import { errorMessage } from "../../../runtime/error-message.js";
 import type { HealthLogger } from "../../../runtime/telemetry/health-log.js";
 import type { Metrics } from "../../../runtime/telemetry/metrics.js";
 
@@ -60,7 +61,7 @@ export class EvidenceStore {
         "found signed records that contradict each other: `hypercore trust evidence` shows them",
       );
     } catch (error) {
-      logNotStored(error instanceof Error ? error.message : String(error));
+      logNotStored(errorMessage(error));
     }
   }
 }

@@ -5,6 +5,7 @@
 import type { Logger } from "pino";
 import type { GroupAllocation, JobName, MovableJob, NomadEligibility } from "../../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../../runtime/clock.js";
+import { errorMessage } from "../../../../runtime/error-message.js";
 import type { MoveStep } from "../allocation-moves.js";
 import { reasonToStay } from "../allocation-rules.js";
 import { JOB_RECHECK_INTERVAL_MS, jobKey, JobTurns, retainJobs } from "../job-turns.js";
@@ -189,7 +190,7 @@ export class RankFollower {
 
   /** Gives the error as the reason for the job's waiting allocations, and logs it if it is new. */
   #noteFailure(name: JobName, error: unknown): void {
-    const reason = `The leader cannot move it: ${error instanceof Error ? error.message : String(error)}`;
+    const reason = `The leader cannot move it: ${errorMessage(error)}`;
     const waiting = [...(this.#waitingByJob.get(jobKey(name))?.values() ?? [])];
     if (waiting.length > 0 && waiting.every((one) => one.reason !== reason))
       this.deps.logger.warn(

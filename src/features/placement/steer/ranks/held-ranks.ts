@@ -1,4 +1,5 @@
 /** Holds the ranks of one policy, and changes a rank only after a hold-down time. It does no I/O. */
+import { groupBy } from "../../../../beacon/group-by.js";
 import { nodesNeededForSample, rankByBands } from "./bands.js";
 import { RANK, type Rank, type RankedClient } from "./rank.js";
 import type { Standing, Standings } from "./standings.js";
@@ -75,11 +76,5 @@ function isRanked(rank: Rank | undefined): rank is Rank {
 
 /** A job reaches only one node pool, and often one datacenter, so each needs best nodes of its own. */
 function groupByScope(clients: readonly RankedClient[]): RankedClient[][] {
-  const scopes = new Map<string, RankedClient[]>();
-  for (const client of clients) {
-    const key = JSON.stringify([client.pool, client.datacenter]);
-    if (!scopes.has(key)) scopes.set(key, []);
-    scopes.get(key)?.push(client);
-  }
-  return [...scopes.values()];
+  return groupBy(clients, ({ pool, datacenter }) => JSON.stringify([pool, datacenter]));
 }

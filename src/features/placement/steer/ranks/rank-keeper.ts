@@ -9,6 +9,7 @@ import type { ClusterCache } from "../../../../beacon/quality/cluster-cache.js";
 import type { NodeView } from "../../../../beacon/trust/node-view.js";
 import { nodesWithWarnings } from "../../../../policy/node-warnings.js";
 import type { Clock } from "../../../../runtime/clock.js";
+import { errorMessage } from "../../../../runtime/error-message.js";
 import { onTick } from "../../../../runtime/loops.js";
 import type { ClusterPolicy } from "../../choose/cluster-policy.js";
 import { findServiceNodes, referencedServiceNames, serviceWarnings } from "../../choose/service-nodes.js";
@@ -105,7 +106,7 @@ export class RankKeeper {
       this.#report(await this.#reconcile(datacenter, this.#term, signal));
     } catch (error) {
       this.#view = undefined;
-      if (!signal.aborted) this.#report(this.#failedStatus(messageOf(error)));
+      if (!signal.aborted) this.#report(this.#failedStatus(errorMessage(error)));
       throw error;
     }
   }
@@ -174,7 +175,7 @@ export class RankKeeper {
     } catch (error) {
       if (signal.aborted) throw error;
       this.#held.delete(policy);
-      return { policy, problem: messageOf(error), warnings: [] };
+      return { policy, problem: errorMessage(error), warnings: [] };
     }
   }
 
@@ -225,8 +226,4 @@ export class RankKeeper {
   #isViewFresh(): boolean {
     return this.#view !== undefined && this.deps.clock.monoMs() - this.#view.atMs <= MAX_VIEW_AGE_MS;
   }
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
