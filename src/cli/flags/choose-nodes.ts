@@ -103,6 +103,9 @@ interface TextField {
 }
 
 const parseDecimal = (text: string): number => (/^(\d+(\.\d*)?|\.\d+)$/.test(text) ? Number(text) : Number.NaN);
+/** The % sign is required, because a bare 0.5 could mean 0.5% or 50%. Rounding makes 99.9% equal 0.999. */
+const parsePercent = (text: string): number =>
+  text.endsWith("%") ? Math.round(parseDecimal(text.slice(0, -1).trim()) * 1e7) / 1e9 : Number.NaN;
 const millisecondsField = {
   expects: "milliseconds, such as 20, 500us or 1.5s",
   parse: (text: string) => parseDuration(text, "ms"),
@@ -112,12 +115,7 @@ const millisecondsField = {
 const NUMBER_FIELDS = {
   latency: { read: ({ latencyMs }) => latencyMs, ...millisecondsField },
   jitter: { read: ({ jitterMs }) => jitterMs, ...millisecondsField },
-  // A loss must be written with a % sign, because a bare 0.5 could mean 0.5% or 50%.
-  loss: {
-    read: ({ lossRatio }) => lossRatio,
-    expects: "percent, such as 0.5%",
-    parse: (text) => (text.endsWith("%") ? parseDecimal(text.slice(0, -1).trim()) / 100 : Number.NaN),
-  },
+  loss: { read: ({ lossRatio }) => lossRatio, expects: "percent, such as 0.5%", parse: parsePercent },
   queue: { read: ({ queueDepth }) => queueDepth, expects: "a count, such as 10", parse: parseDecimal },
   price: {
     read: ({ setPricePerGb }) => setPricePerGb,
@@ -136,6 +134,7 @@ const NUMBER_FIELDS = {
     expects: "a duration, such as 30s or 5m (a number alone is seconds)",
     parse: (text) => parseDuration(text, "s"),
   },
+  uptime: { read: ({ uptime }) => uptime?.ratio, expects: "percent, such as 99.9%", parse: parsePercent },
 } satisfies Record<string, NumberField>;
 
 const booleanField = { values: ["true", "false"], expects: "true or false" };
@@ -218,10 +217,20 @@ function parseFilter(expression: string): NodeFilter | string {
   return Object.assign((view: NodeView) => holds(view, wanted) === (operator === "="), { hints });
 }
 
-export const SORT_KEYS = ["name", "latency", "price", "reputation", "queue", "jitter", "loss", "bandwidth"] as const;
+export const SORT_KEYS = [
+  "name",
+  "latency",
+  "price",
+  "reputation",
+  "queue",
+  "jitter",
+  "loss",
+  "bandwidth",
+  "uptime",
+] as const;
 export type SortKey = (typeof SORT_KEYS)[number];
 
-const HIGHER_IS_BETTER: ReadonlySet<SortKey> = new Set(["reputation", "bandwidth"]);
+const HIGHER_IS_BETTER: ReadonlySet<SortKey> = new Set(["reputation", "bandwidth", "uptime"]);
 
 /** Splits a name such as `node-12` into its prefix and trailing number. */
 const TRAILING_NUMBER = /^(.*?)(\d{1,15})$/;

@@ -32,7 +32,11 @@ const pool: readonly NodeView[] = [
         priceMicroUsdPerGb: (i % 3) * 10_000,
         capabilities: i % 2 === 0 ? ["vm"] : ["container"],
       },
-      view: { reputation: { score: (i % 6) / 5, observers: 3 }, trust: i % 3 === 0 ? "first-use" : "pinned" },
+      view: {
+        uptime: { ratio: (1_000 - i) / 1_000, observedMs: 86_400_000, observers: 3 },
+        reputation: { score: (i % 6) / 5, observers: 3 },
+        trust: i % 3 === 0 ? "first-use" : "pinned",
+      },
     }),
   ),
   ...UNKNOWN.map((field, i) =>
@@ -49,6 +53,7 @@ const RANK: Record<Exclude<SortKey, "name">, (f: NodeDisplayValues) => number | 
   queue: (f) => f.queueDepth,
   price: (f) => f.pricePerGb,
   reputation: (f) => (f.reputation === undefined ? undefined : -f.reputation),
+  uptime: ({ uptime }) => uptime && -uptime.ratio,
   bandwidth: ({ bandwidth: { freeMbit } }) => (freeMbit === undefined ? undefined : -freeMbit),
 };
 
@@ -104,6 +109,11 @@ describe("sortNodes", () => {
 
 describe("parseFilters", () => {
   const names = (...expressions: string[]): string[] => pool.filter(parseFilters(expressions)).map(({ name }) => name);
+
+  test("takes an uptime in percent, and includes a node that is exactly at the limit", () => {
+    expect(names("uptime>=99.9%")).toEqual(["node-0", "node-1"]);
+    expect(() => names("uptime>0.99")).toThrow("percent, such as 99.9%");
+  });
 
   test("fails every numeric comparison for a node whose value is unknown", () => {
     const fields = ["latency", "jitter", "queue", "price", "reputation", "workloads", "age"] as const;
