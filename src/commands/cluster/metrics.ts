@@ -2,7 +2,7 @@ import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
 import { datacentersFlag, formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { metricsDocument } from "../../cli/views/nodes/documents.js";
-import { metricsListing } from "../../cli/views/nodes/metrics-listing.js";
+import { defaultPriceNote, metricsListing } from "../../cli/views/nodes/metrics-listing.js";
 import { metricsTable } from "../../cli/terminal/metrics-table.js";
 
 export default class ClusterMetrics extends ReadingCommand {
@@ -25,9 +25,14 @@ export default class ClusterMetrics extends ReadingCommand {
 
   async run() {
     const { flags } = await this.parse(ClusterMetrics);
+    const listing: typeof metricsListing = (nodes, options) => {
+      const note = options?.columns === Infinity ? defaultPriceNote(nodes, process.stderr.isTTY) : undefined;
+      if (note !== undefined) this.logToStderr(note);
+      return metricsListing(nodes, options);
+    };
     return this.readAndPrint(flags, {
       acceptsDatacenters: true,
-      text: rendererForFormat(flags.format, { table: metricsTable, listing: metricsListing }),
+      text: rendererForFormat(flags.format, { table: metricsTable, listing }),
       document: metricsDocument,
       needsOnlyCatalog: true,
     });

@@ -29,6 +29,17 @@ export function metricsListing(
   );
 }
 
+/**
+ * Returns a note for stderr if the piped listing has a default price, which its format cannot mark. In a cluster without
+ * any price, only a person gets it, so that a cron job stays quiet.
+ */
+export function defaultPriceNote(nodes: readonly NodeView[], isReadByPerson: boolean): string | undefined {
+  const shown = nodes.map((view) => nodeDisplayValues(view)).filter(({ pricePerGb }) => pricePerGb !== undefined);
+  const unset = shown.filter(({ setPricePerGb }) => setPricePerGb === undefined).length;
+  if (unset === 0 || (unset === shown.length && !isReadByPerson)) return undefined;
+  return `note: Price/GB is only the default on ${unset} of ${shown.length} nodes. --filter price=unknown lists them.`;
+}
+
 /** Returns the line with a node's key ID. If the node is not trusted (open mode), its trust state is appended. */
 export function keyIdLine({ trust }: NodeView, beaconId: string | undefined): string {
   return beaconId === undefined

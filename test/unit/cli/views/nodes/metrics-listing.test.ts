@@ -1,6 +1,6 @@
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { metricsDocument } from "../../../../../src/cli/views/nodes/documents.js";
-import { metricsListing } from "../../../../../src/cli/views/nodes/metrics-listing.js";
+import { defaultPriceNote, metricsListing } from "../../../../../src/cli/views/nodes/metrics-listing.js";
 import { nodeWarnings } from "../../../../../src/cli/views/nodes/outages.js";
 import { bareView, fullView, type OptionalBeaconField, unobserved } from "../../../../harness/node-views.js";
 import { identity } from "../../../../harness/records.js";
@@ -191,5 +191,19 @@ describe("nodeWarnings", () => {
       "warning: node-3: unverified",
       "warning: node-5: its newest record in Consul's catalog is refused: expired: 600000 ms old",
     ]);
+  });
+});
+
+describe("defaultPriceNote", () => {
+  const [priced, unpriced] = [fullView(), fullView({ beacon: { isDefaultPrice: true } })];
+
+  test("counts the default prices among the nodes that show a price", () => {
+    expect(defaultPriceNote([priced, unpriced, unpriced, bareView("bare")], false)).toContain("on 2 of 3 nodes");
+    expect(defaultPriceNote([priced, bareView("bare")], true)).toBeUndefined();
+  });
+
+  test("is only for a person if no node has a price", () => {
+    expect(defaultPriceNote([unpriced, unpriced], true)).toContain("on 2 of 2 nodes");
+    expect(defaultPriceNote([unpriced, unpriced], false)).toBeUndefined();
   });
 });
