@@ -1,8 +1,8 @@
 /**
  * Runs a secured cluster for 90 minutes, or for HYPERCORE_TEST_SOAK_MINUTES, in rounds of ten minutes. In each round a
  * fault begins and is repaired, one client replaces another, and the leader of Consul or Nomad crashes. The cluster
- * starts with release 0.4, and is updated before the first fault. During the second fault, Nomad replaces all sidecars
- * once more.
+ * starts with the last release, and is updated before the first fault. During the second fault, Nomad replaces all
+ * sidecars once more. A job that follows a policy must leave each node that loses packets, and end on the cheap nodes.
  *
  * A failed step does not end the run, so that a week is not lost to it. Each event is printed when it happens.
  */
@@ -14,7 +14,7 @@ import { eventually, quiet } from "../harness/cluster.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { instances } from "../harness/observe.js";
-import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 import { SoakCluster } from "../harness/soak/cluster.js";
 import { type Fault, faultOfRound } from "../harness/soak/faults.js";
 import { ResourceUsage, valueIn } from "../harness/soak/resource-usage.js";
@@ -24,13 +24,14 @@ const MINUTE_MS = 60_000;
 const ROUND_MS = 10 * MINUTE_MS;
 const SAMPLE_INTERVAL_MS = 5_000;
 const WORKLOADS = 5;
+const POLICY = "cost-optimized";
 /** A timer of Node.js, and so a test, lasts at most 24 days. */
 const MAX_MINUTES = 30_000;
 const minutes = Number(process.env["HYPERCORE_TEST_SOAK_MINUTES"] ?? 90);
 if (!(minutes >= 10 && minutes <= MAX_MINUTES))
   throw new Error(`HYPERCORE_TEST_SOAK_MINUTES must be a number from 10 to ${MAX_MINUTES}`);
 const rounds = Math.ceil((minutes * MINUTE_MS) / ROUND_MS);
-const whyNot = whyNoLab ?? missing("/usr/bin/python3", "jq", "nft", "curl") ?? whyNoRelease(RELEASE_0_4);
+const whyNot = whyNoLab ?? missing("/usr/bin/python3", "jq", "nft", "curl") ?? whyNoRelease(LAST_RELEASE);
 
 let lab: SoakCluster;
 /** These are the node that is faulty now, or the two ends of the faulty link. */
@@ -73,6 +74,15 @@ async function nodesTagged(tag: string): Promise<string[]> {
   return all.filter(({ Service }) => Service.Tags.includes(tag)).map(({ Node }) => Node.Node);
 }
 
+/** Returns the node of each running copy of the job that follows the policy. */
+async function followerNodes(): Promise<string[]> {
+  return (await lab.running("api")).map(({ NodeName }) => NodeName);
+}
+
+async function waitForFollower(isWanted: (node: string) => boolean): Promise<void> {
+  await within(10, async () => expect((await followerNodes()).map(isWanted)).toEqual([true, true, true]));
+}
+
 async function expectHealthy(): Promise<void> {
   const names = namesOf(lab.members);
   expect(await nodesTagged("network-good")).toEqual(names);
@@ -100,6 +110,8 @@ async function watch(usage: ResourceUsage, signal: AbortSignal): Promise<number>
       for (const { text, node, isLink } of findings)
         if (isLink ? !hasFaultyEnd : !isFaultyNode(node)) recordFailure(`${member.name} reports ${text}`);
     }
+    const copies = await followerNodes().catch(() => null);
+    if (copies !== null && copies.length < 2) recordFailure(`the follower has only ${copies.length} running copies`);
     for (const node of await nodesTagged("network-bad").catch(() => []))
       if (!isFaultyNode(node)) recordFailure(`${node} has the tag network-bad`);
   }
@@ -113,7 +125,7 @@ function isFaultyNode(name: string): boolean {
 async function update(): Promise<void> {
   const keys = async () => (await lab.beacons()).map(({ key }) => key);
   const before = await keys();
-  await lab.deploy(builtProject());
+  await lab.deploy(builtProject(), { IBRL_NOMAD_POLICIES: POLICY });
   await within(2, async () => expect(await keys()).toEqual(before));
 }
 
@@ -131,16 +143,26 @@ async function recover(): Promise<void> {
   faulty = [];
 }
 
+async function updateFromLastRelease(): Promise<void> {
+  const workloads = async () => (await lab.running("work")).map(({ ID }) => ID).sort();
+  const before = await workloads();
+  await step("rolling update from the last release", update);
+  await recover();
+  await step("no workload has moved", async () => expect(await workloads()).toEqual(before));
+}
+
 async function playRound(round: number, fault: Fault, endMs: number): Promise<void> {
   const earlier = lab.messages().length;
   const messages = () => lab.messages().slice(earlier);
   const told = (wanted: string) => within(7, () => messages().some(({ status }) => status === wanted));
-  if (round === 0) await step("rolling update from release 0.4", update).then(recover);
+  if (round === 0) await updateFromLastRelease();
   faulty = namesOf(fault.nodes);
   note(`Round ${round + 1} of ${rounds}: ${fault.title} at ${faulty.join(" and ")}`);
+  note(`The follower runs on ${(await followerNodes()).join(", ")}`);
   const repair = await fault.begin();
   await step("firing", () => told("firing"));
   await (round === 1 ? step("rolling restart", update) : sleep(MINUTE_MS));
+  if (fault.kind === "loss") await step("the follower leaves", () => waitForFollower((node) => !faulty.includes(node)));
   await step("still firing", () => expect(messages().at(-1)?.status).toBe("firing"));
   await step("resolved", () => repair().then(() => told("resolved")));
   await recover();
@@ -160,14 +182,20 @@ async function playRound(round: number, fault: Fault, endMs: number): Promise<vo
 
 async function startCluster(): Promise<void> {
   lab = new SoakCluster(await findBinary("nomad", { env: process.env, progress: quiet }));
-  const released = await builtRelease(lab.folder, RELEASE_0_4);
+  const released = await builtRelease(lab.folder, LAST_RELEASE);
   await lab.start();
   note(`Until the end, the logs are in ${lab.cluster.folder}`);
   await lab.deploy(released);
   const spawn = "hypercore cluster spawn --image-ref 'raw_exec:///bin/sleep?arg=infinity' --cpu 0.05 --mem 16";
   await within(3, async () => expect(await nodesTagged("network-good")).toEqual(namesOf(lab.members)));
-  for (let i = 0; i < WORKLOADS; i += 1)
-    await within(2, () => lab.run(`${spawn} --allow-overlap --request-id soak-${i}`));
+  // The first workload's policy enforces a limit on reputation, which the update must not violate.
+  for (let i = 0; i < WORKLOADS; i += 1) {
+    const policy = i === 0 ? `--policy ${released}/nomad/policies/high-trust.json` : "";
+    await within(2, () => lab.run(`${spawn} ${policy} --allow-overlap --request-id soak-${i}`));
+  }
+  // The last release may write no ranks, and the job must start without them.
+  await lab.runFollower(POLICY);
+  await waitForFollower(() => true);
   await within(3, expectHealthy);
   expect(lab.messages()).toEqual([]);
 }
@@ -193,6 +221,8 @@ testUnless(whyNot)(
         await playRound(round, faultOfRound(lab, round), beganMs + (round + 1) * ROUND_MS);
         if (round <= 1) updatedAt = await startTimes();
       }
+      const cheap = namesOf([lab.node(2), lab.client]);
+      await step("the follower is on the cheap nodes", () => waitForFollower((node) => cheap.includes(node)));
     } finally {
       ended.abort();
       note(`${await watching} verdicts were read`);
