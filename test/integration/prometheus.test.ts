@@ -3,36 +3,23 @@
  * works.
  */
 import { execFile, spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { projectRoot } from "../../src/dev/project-root.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { ALERT_CASES, promtoolTest } from "../harness/alert-cases.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { notRoot, testUnless } from "../harness/needs.js";
+import { dashboardQueries, MONITORING, unpackPrometheus } from "../harness/prometheus.js";
 
 type Output = { stdout: string; stderr: string };
 const run = promisify(execFile);
 const ADDRESS = "127.0.0.1:29999";
-const MONITORING = join(projectRoot(), "nomad/monitoring");
 let folder: RunFolder;
 let cluster: LocalCluster;
 let bin: string;
-
-/** Downloads and unpacks a Debian package. Installing it would start a system-wide server. */
-async function unpackPackage(name: string): Promise<string> {
-  const at = join(folder.path, name);
-  mkdirSync(at);
-  await run("apt-get", ["download", name], { cwd: at }).catch(async () => {
-    await run("apt-get", ["update"]);
-    await run("apt-get", ["download", name], { cwd: at });
-  });
-  await run("sh", ["-c", `dpkg-deb -x ${name}_*.deb .`], { cwd: at });
-  return join(at, "usr/bin");
-}
 
 async function query(expr: string): Promise<{ metric: Record<string, string>; value: [number, string] }[]> {
   const answer = (await (
@@ -50,7 +37,7 @@ const test = testUnless(canDownload ? null : "needs the Debian package prometheu
 beforeAll(async () => {
   folder = testRunFolder();
   cluster = await startTestCluster();
-  bin = await unpackPackage("prometheus");
+  bin = await unpackPrometheus(folder);
   await run(join(bin, "promtool"), ["check", "rules", join(MONITORING, "alerts.yml")]);
   const { consul, ports } = cluster.nodes[0] as LocalNode;
   // Debian's Prometheus has no Consul discovery, so the targets come from a file, as in docs/how-to/monitor.md.
@@ -120,9 +107,6 @@ test("Prometheus: scrapes all sidecars, each with its links", async () => {
 }, 130_000);
 
 test("dashboard and alerts: every query is valid, and the dashboard's queries return values", async () => {
-  const { panels } = JSON.parse(readFileSync(join(MONITORING, "dashboard.json"), "utf8")) as {
-    panels: { targets: { expr: string }[] }[];
-  };
   const alerts = Array.from(
     readFileSync(join(MONITORING, "alerts.yml"), "utf8").matchAll(/^\s*expr: (.*)$/gm),
     ([, expr = ""]) => expr,
@@ -130,9 +114,9 @@ test("dashboard and alerts: every query is valid, and the dashboard's queries re
   for (const expr of alerts) await query(expr);
   await eventually(
     async () => {
-      for (const expr of panels.flatMap(({ targets }) => targets.map((target) => target.expr))) {
+      for (const expr of dashboardQueries()) {
         const values = (await query(expr)).length;
-        // A healthy cluster has no findings. The alert cases cover that panel. These sidecars count no traffic.
+        // This cluster has no findings, and counts no traffic. The alert cases and cloud-bills.test.ts cover those panels.
         if (!/hypercore_ibrl_(finding|traffic_cost)/.test(expr))
           expect({ expr, values }).not.toEqual({ expr, values: 0 });
       }

@@ -18,6 +18,7 @@ import { libfaketime } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { NamespaceNetwork } from "../harness/netns.js";
 import { metric, sidecarOf } from "../harness/observe.js";
+import { dashboardQueries, startPrometheus } from "../harness/prometheus.js";
 import { builtRelease, RELEASE_0_5, whyNoRelease } from "../harness/released.js";
 import { tariffFlags } from "../harness/tariffs.js";
 
@@ -209,6 +210,21 @@ test(
       const dollars = await metric(sidecar(node), "hypercore_ibrl_traffic_cost_dollars_total", labels);
       expectWithinOnePercent("Prometheus", dollars, owed[node].get(`batch-${node}`)!);
     }
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "dashboard: the panel of traffic costs shows the job that uploads first",
+  async () => {
+    const query = await startPrometheus(host(2), folder, [sidecar(0).httpAddr]);
+    const panel = dashboardQueries().find((expr) => expr.includes("traffic_cost")) ?? "";
+    await eventually(async () => expect(await query(panel)).toContain("web-0"), WAIT);
+    await call(0, 28_080, INTERNET);
+    owe(0, "web-0", "internet");
+    const labels = '{"destination":"internet","namespace":"default","nomad_job":"web-0"}';
+    await eventually(async () => expect(await query(`topk(1, ${panel} > 0)`)).toContain(labels), WAIT);
+    await expectBills();
   },
   TIMEOUT_MS,
 );

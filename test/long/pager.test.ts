@@ -1,9 +1,5 @@
 /** Tests on real agents that messages survive a refusal, a change of sender and an update, and that their failure shows. */
-import { execFile } from "node:child_process";
 import { rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
-import { promisify } from "node:util";
-import { projectRoot } from "../../src/dev/project-root.js";
 import type { IncidentListing } from "../../src/features/incidents/listing.js";
 import { eventually } from "../harness/cluster.js";
 import { drop, PROBE_PORT, repair } from "../harness/lab-faults.js";
@@ -11,10 +7,10 @@ import { missing, testUnless } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";
 import { NotifiedCluster, type Received } from "../harness/notified-cluster.js";
 import { sidecarOf } from "../harness/observe.js";
+import { startPrometheus } from "../harness/prometheus.js";
 import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
 
 const TIMEOUT_MS = 1_200_000;
-const run = promisify(execFile);
 const test = testUnless(missing("nft", "curl") ?? whyNoRelease(RELEASE_0_4) ?? (await whyNoNamespaces()));
 let lab: NotifiedCluster;
 
@@ -67,20 +63,9 @@ test(
 test(
   "pager: while the receiver is down, the senders take turns, and Prometheus and the status line say so",
   async () => {
-    await run("sh", ["-c", "apt-get download prometheus && dpkg-deb -x prometheus_*.deb ."], { cwd: lab.folder.path });
-    const config = {
-      global: { scrape_interval: "10s", evaluation_interval: "5s" },
-      rule_files: [join(projectRoot(), "nomad/monitoring/alerts.yml")],
-      scrape_configs: [
-        { job_name: "ibrl", static_configs: [{ targets: [1, 2, 3, 4].map((n) => sidecar(n).httpAddr) }] },
-      ],
-    };
-    writeFileSync(lab.path("prometheus.yml"), JSON.stringify(config));
-    const flags = [`--config.file=${lab.path("prometheus.yml")}`, `--storage.tsdb.path=${lab.path("tsdb")}`];
-    await lab.space(5).start("prometheus", lab.path("usr/bin/prometheus"), ...flags);
-    const query = ['query=ALERTS{alertstate="firing"}', "http://127.0.0.1:9090/api/v1/query"];
-    const alerts = async () =>
-      (await run("env", [...lab.space(5).prefix, "curl", "-s", "--noproxy", "*", "-d", ...query])).stdout;
+    const targets = [1, 2, 3, 4].map((n) => sidecar(n).httpAddr);
+    const query = await startPrometheus(lab.space(5), lab.folder, targets);
+    const alerts = () => query('ALERTS{alertstate="firing"}');
 
     lab.setWebhookBroken(true);
     await cutLink(1, 2);
