@@ -212,6 +212,16 @@ step("a workload is placed by policy, and survives a drain and then a death", as
   await lab.expectRunsOn("ibrl-", "node-3");
 });
 
+step("a workload without any node is reported with the reason, and runs again when a node returns", async () => {
+  await lab.run("nomad node eligibility -disable $ID1", "nomad node drain -enable -yes -ignore-system $ID3");
+  await expectPrints(/1 workload does not run[^]*reports web down.*not eligible/, "hypercore cluster top --consul");
+  const metrics = `${READER} https://$ADDRESS:8001/metrics`;
+  await expectPrints(/^hypercore_ibrl_workload_down_seconds\{.*"web"/m, metrics);
+  await lab.run("nomad node eligibility -enable $ID3");
+  await lab.expectRunsOn("ibrl-", "node-3");
+  await lab.run("nomad node eligibility -enable $ID1");
+});
+
 step("removing one node leaves the other sidecars, and every volume", async () => {
   const [kept] = await sidecars();
   await lab.run("ID=$ID3", ...printedCommands("upgrade.md", "excluded_nodes"));
@@ -223,7 +233,10 @@ step("removing one node leaves the other sidecars, and every volume", async () =
 step("the uninstall leaves no allocation, volume or data", async () => {
   const spawned = await lab.run(...printedCommands("upgrade.md", "prefix=ibrl-"));
   // The flag is for the volume of the dead client.
-  await lab.run(`nomad job stop ${spawned}`, `${printedCommands("upgrade.md", "volume delete").join("\n")} --force`);
+  await lab.run(
+    `nomad job stop -detach ${spawned}`,
+    `${printedCommands("upgrade.md", "volume delete").join("\n")} --force`,
+  );
   await lab.expectRunsOn("");
   expect(await lab.run(...printedCommands("upgrade.md", "kv delete"), "consul kv get -keys ibrl/")).not.toContain("v1");
   expect((await lab.readNomad("/v1/volumes?type=host")) ?? []).toEqual([]);

@@ -23,6 +23,10 @@ export function hearsayAbout(victim: { name: string; number: number }, text: str
     uptimes: [{ keyId: peerKey.slice(0, 16), observedS: 1e9, downPpm: 1e6 }],
     workOutcomes: [{ peerKey, ran: 0, failed: 64 }],
     bandwidthTests: [{ id: 1, peer, endedAtMs: atMs, kbit: 1, isSteady: true, hasSent: false }],
+    downWorkloads: {
+      count: 1,
+      oldest: [{ id: text, name: text, node: peer, status: text, reason: text, sinceMs: atMs, decisionId: text }],
+    },
     watchesRaft: true,
   };
   return Object.fromEntries(Object.entries(decodeState(encodeState(state(fields)))).filter(([key]) => key in fields));
