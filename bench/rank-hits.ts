@@ -9,7 +9,7 @@ import { rankAffinities } from "../src/features/placement/steer/ranks/blocks.js"
 import { rankKey } from "../src/features/placement/steer/ranks/rank.js";
 import { eventually, startTestCluster, stopTestCluster } from "../test/harness/cluster.js";
 import { type Random, seededRandom } from "../test/harness/seeded-random.js";
-import { type Layout, LAYOUTS, nodeCount, percentByChance } from "./rank-hits/layouts.js";
+import { type Layout, LAYOUTS, nodeCount } from "./rank-hits/layouts.js";
 import { CLIENT_SIZE, type MockClient, registerClients } from "./rank-hits/mock-clients.js";
 import { runBench } from "./report.js";
 
@@ -18,6 +18,7 @@ const CLIENTS = 300;
 const DATACENTER_SIZE = 10;
 const MAX_FILL = 0.9;
 const BLOCKS = {
+  none: () => [],
   default: (policy: string) => rankAffinities(policy),
   counted: rankAffinities,
 };
@@ -111,13 +112,13 @@ async function measureLayout(nomad: NomadAgent, layout: Layout, trials: readonly
       signal.throwIfAborted();
       for (const { count, hitShare, isStacked } of await runTrial(nomad, trial, blocks)) {
         percentByCount.set(count, (percentByCount.get(count) ?? 0) + (100 * hitShare) / trials.length);
-        if (isStacked) stacked += 1;
+        if (isStacked && blocks !== "none") stacked += 1;
       }
     }
     row[blocks] = [...percentByCount.values()].map((percent) => percent.toFixed(0)).join(" ");
   }
   console.error(JSON.stringify(row));
-  return { ...row, chance: percentByChance(layout), stacked };
+  return { ...row, stacked };
 }
 
 await runBench({ trials: 50, "large-trials": 15, seed: 1, only: "" }, async (flags, signal) => {
@@ -155,7 +156,7 @@ await runBench({ trials: 50, "large-trials": 15, seed: 1, only: "" }, async (fla
       columns: [
         { key: "layout", heading: "layout" },
         { key: "counts", heading: "counts" },
-        { key: "chance", heading: "by chance" },
+        { key: "none", heading: "Nomad alone" },
         { key: "default", heading: "default blocks" },
         { key: "counted", heading: "with --count" },
         { key: "stacked", heading: "groups on one node" },

@@ -34,9 +34,3 @@ export const LAYOUTS: readonly Layout[] = [
 export function nodeCount({ bands }: Layout): number {
   return bands.reduce((sum, size) => sum + size);
 }
-
-/** Without the blocks Nomad does not know the bands, so it hits as often as the wanted nodes' share of all. */
-export function percentByChance({ bands, wantedBands = 1, excludesBest, spread }: Layout): number | null {
-  const nodesUpTo = (end: number) => bands.slice(excludesBest ? 1 : 0, end).reduce((sum, size) => sum + size);
-  return spread ? null : (100 * nodesUpTo(wantedBands)) / nodesUpTo(bands.length);
-}
