@@ -15,16 +15,20 @@ export class LocalAllocations {
     return [...(this.#listed?.values() ?? [])].filter(({ phase }) => phase !== "ended");
   }
 
-  /** Returns whether an allocation or a task has started or ended. */
-  update(allocations: readonly NodeAllocation[]): boolean {
+  /** Returns whether an allocation or a task has started or ended. The kernel has counted since `countedSinceMs`. */
+  update(allocations: readonly NodeAllocation[], countedSinceMs: number): boolean {
     const listed = new Map(allocations.map((allocation) => [allocation.id, toLocalAllocation(allocation)]));
     for (const purged of this.#live) if (!listed.has(purged.id)) this.#ended.push({ ...purged, phase: "ended" });
-    const started = allocations.filter(({ tasks }) =>
-      [...tasks.values()].some((task) => task.startedAtMs !== undefined),
+    // Nomad's first list also has allocations that ended long ago, whose addresses and ports may have new users.
+    const counted = allocations.filter(({ tasks }) =>
+      [...tasks.values()].some(
+        ({ startedAtMs, finishedAtMs = 0 }) =>
+          startedAtMs !== undefined && (this.#listed !== undefined || finishedAtMs >= countedSinceMs),
+      ),
     );
     // A short allocation can have ended when Nomad first lists it.
-    for (const allocation of started.flatMap(({ id }) => listed.get(id) ?? []))
-      if (allocation.phase === "ended" && this.#listed && this.#listed.get(allocation.id)?.phase !== "ended")
+    for (const allocation of counted.flatMap(({ id }) => listed.get(id) ?? []))
+      if (allocation.phase === "ended" && this.#listed?.get(allocation.id)?.phase !== "ended")
         this.#ended.push(allocation);
     this.#listed = listed;
     const before = this.#fingerprint;

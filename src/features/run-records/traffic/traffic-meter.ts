@@ -66,7 +66,7 @@ export class TrafficMeter {
   readonly #attribution = new Attribution();
   readonly #allocations = new LocalAllocations();
   #groups: readonly CounterGroup[] = [];
-  #tableOpenedAtMs = 0;
+  #tableOpenedAtMs = Infinity;
   /** These counters have been added to the kernel's sets. The map is keyed by counterId(). */
   #installedCounters = new Map<string, Counter>();
   #tableRetryAtMs = Number.NEGATIVE_INFINITY;
@@ -123,7 +123,7 @@ export class TrafficMeter {
       return nomad.allocations(nodeId, options);
     };
     const onAllocations = ({ value }: { value: NodeAllocation[] }) => {
-      if (this.#allocations.update(value)) this.#readSoon();
+      if (this.#allocations.update(value, this.#tableOpenedAtMs)) this.#readSoon();
     };
     // An outage of Nomad is not logged here, because the sidecar's other Nomad reads log it. Counting continues with
     // the last known allocations.
