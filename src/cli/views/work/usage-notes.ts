@@ -35,8 +35,11 @@ export function missingEntries(missing: readonly Missing[]) {
 export function missingText({ nodes, from, until, missingMs, reason }: MissingEntry, maxNodes = Infinity): string {
   const names =
     nodes.slice(0, maxNodes).join(", ") + (nodes.length > maxNodes ? ` and ${nodes.length - maxNodes} more` : "");
-  const part = missingMs < Date.parse(until) - Date.parse(from) ? `${formatTimeSpan(missingMs)} of ` : "";
-  return `${names}: ${part}${shortTime(from)} to ${shortTime(until)} (${REASONS[reason]})`;
+  const time =
+    missingMs < Date.parse(until) - Date.parse(from)
+      ? `${formatTimeSpan(missingMs)} between ${shortTime(from)} and ${shortTime(until)}`
+      : `${shortTime(from)} to ${shortTime(until)}`;
+  return `${names}: ${time} (${REASONS[reason]})`;
 }
 
 export function shortTime(isoTime: string): string {

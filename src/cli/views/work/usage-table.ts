@@ -115,7 +115,7 @@ function hiddenColumns({ rows, total, by }: UsageDocument): string[] {
   return hidden;
 }
 
-function explanations({ rows, total, remainder }: UsageDocument): string[] {
+function explanations({ rows, total, remainder, missing }: UsageDocument): string[] {
   const lines: string[] = [];
   if (remainder?.isInTotal === true) {
     const amount = amountText(remainder);
@@ -130,6 +130,8 @@ function explanations({ rows, total, remainder }: UsageDocument): string[] {
     const charged = printable(total.downloadsChargedFrom.join(", "));
     lines.push(charged === "" ? "Downloads were not charged." : `Downloads were charged from: ${charged}.`);
   }
+  if (missing.length > 0 && amountText(total)?.endsWith("+"))
+    lines.push("An amount with + can lack traffic from the missing times below.");
   return lines;
 }
 

@@ -65,7 +65,7 @@ export function usageDocument(
     rows: groupRows(used, by, new Set(lost.map(({ node }) => node))),
     total: sumUsage(used, lacksTraffic),
     /** This is the traffic of the nodes' uplinks that was counted for no job. */
-    remainder: remainder.length === 0 ? null : { isInTotal: withRemainder, ...sumUsage(remainder, false) },
+    remainder: remainder.length === 0 ? null : { isInTotal: withRemainder, ...sumUsage(remainder, lacksTraffic) },
     missing: missingEntries(missing),
     /** With the scope, `cluster usage --from FILE` finds the same missing times. */
     scope,

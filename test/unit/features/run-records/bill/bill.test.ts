@@ -304,6 +304,8 @@ describe("usageDocument", () => {
       { nodes: ["stopped"], until: iso(7), reason: "not-started" },
     ]);
     expect(document.rows.map(({ incomplete }) => incomplete)).toEqual([false, true, true]);
+    expect(document.remainder?.incomplete).toBe(true);
+    expect(usageTable(document, PIPE)).toMatch(/An amount with \+ .*a: 40 s between \S+ 09:00:00 and \S+ 10:00:00/s);
     for (const text of [usageTable(document, PIPE), usageCsv(document)])
       expect(text).toContain("a: 2027-03-01 02:00:00 to 2027-03-01 06:00:00");
     // The total reaches beyond this range, so it cannot stand in for the expired reports.
