@@ -269,7 +269,13 @@ test(
         },
         { timeoutMs: 5 * MINUTE_MS, everyMs: 1_000 },
       ).catch(async (error: unknown) => {
-        note(`wrong: ${JSON.stringify(await fetchWorkloadStatuses(undefined, { address }))}`);
+        for (const status of await fetchWorkloadStatuses(undefined, { address })) {
+          note(`wrong: ${JSON.stringify(status)}`);
+          note(`its evaluations: ${JSON.stringify(await nomad(`/v1/job/${status.id}/evaluations`))}`);
+        }
+        for (const { Name, Status } of await nomad<{ Name: string; Status: string }[]>("/v1/nodes"))
+          note(`Nomad's client ${Name} is ${Status}`);
+        for (const index of CHURNED_NODES) note(`Nomad's log on ${node(index).name}:\n${node(index).nomad?.tail()}`);
         throw error;
       });
       note("every workload runs once");

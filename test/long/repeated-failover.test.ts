@@ -154,6 +154,22 @@ test(
 );
 
 test(
+  "an outage of one Nomad agent: restarts its workloads in place, so that they can still fail over",
+  async () => {
+    const agent = cluster.nodes[1]!.nomad!;
+    agent.kill();
+    await eventually(
+      async () => expect(await read(`/v1/node/${await clientOf("node-2")}`)).toMatchObject({ Status: "down" }),
+      WITHIN,
+    );
+    await delay(5_000);
+    await agent.restart();
+    for (const job of Object.values(jobs)) await runsOn(job, "node-2");
+  },
+  TIMEOUT_MS,
+);
+
+test(
   "failover: moves all of them again when their new node dies",
   async () => {
     killNode(join(cluster.folder, "node-2"), TEST_FOLDER_PREFIX);

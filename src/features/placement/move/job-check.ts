@@ -81,8 +81,8 @@ export class JobChecks {
     const { placed, source, policy } = meta;
     const consul = livenessOf(placed.node);
     const [newest] = allocations;
-    const disconnect =
-      consul === "alive" || newest === undefined ? undefined : await disconnects.read(newest.nodeId, deadline);
+    const mayBeAway = newest !== undefined && (consul !== "alive" || newest.clientStatus === "lost");
+    const disconnect = mayBeAway ? await disconnects.read(newest.nodeId, deadline) : undefined;
     const isReplaced =
       consul === "alive" && newest?.clientStatus === "lost" && (await this.#hasNewClient(placed.node, newest.nodeId));
     const batch = meta.batch

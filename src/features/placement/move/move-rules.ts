@@ -124,7 +124,10 @@ const STOP_MARGIN_MS = 2_000;
 export function decideMove(input: MoveInput): MoveDecision {
   const { placed, allowOverlap, disconnect, nowMs } = input;
   const cause = moveCause(input);
-  if (cause === undefined) return { state: "fine" };
+  const newTimeout = wouldRepeatStopTimeout(input) ? ({ needsNewStopTimeout: true } as const) : undefined;
+  // If only the Nomad agent is away, nothing moves, but Nomad restarts the job there when the agent is back.
+  if (cause === undefined)
+    return newTimeout ? { state: "wait", cause: "node-failed", ...newTimeout } : { state: "fine" };
   if (cause === "policy" || cause === "rebalance") {
     const minStayMs = Math.max(
       placed.moves > 0 ? STABLE_RUN_MS : SETTLE_DELAY_MS,
@@ -153,11 +156,15 @@ export function decideMove(input: MoveInput): MoveDecision {
   const [newest] = input.allocations;
   const leftMs = disconnectTimeUntilStoppedMs(placed, newest, disconnect) - disconnect.forMs;
   if (leftMs <= 0) return { ...move, atOnce: true };
-  const needsNewStopTimeout =
-    newest?.clientStatus === "lost" &&
-    !hasSimultaneousStopFix(disconnect.version) &&
-    (placed.again === undefined || isRestartedInPlace(placed, newest));
-  return { state: "wait", cause, forMs: leftMs, ...(needsNewStopTimeout ? { needsNewStopTimeout } : {}) };
+  return { state: "wait", cause, forMs: leftMs, ...newTimeout };
+}
+
+/** Returns true if the next allocation on a returning client before 1.10.2 would have the timeout of the lost one. */
+function wouldRepeatStopTimeout({ placed, allowOverlap, allocations: [newest], disconnect }: MoveInput): boolean {
+  if (allowOverlap || newest?.clientStatus !== "lost" || disconnect === undefined) return false;
+  return (
+    !hasSimultaneousStopFix(disconnect.version) && (placed.again === undefined || isRestartedInPlace(placed, newest))
+  );
 }
 
 /**

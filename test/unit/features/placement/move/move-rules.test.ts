@@ -177,6 +177,22 @@ describe("decideMove", () => {
     });
   });
 
+  test("asks for a new stop timeout, but moves nothing, if only Nomad has lost the node", () => {
+    const away = (version: string) => ({
+      consul: "alive" as const,
+      allocations: [allocation("lost")],
+      disconnect: { forMs: 3_600_000, version, stopTimeoutsMs: [30_000] },
+    });
+    expect(decideWith(away("1.9.3"))).toEqual({ state: "wait", cause: "node-failed", needsNewStopTimeout: true });
+    for (const input of [
+      away("1.10.2"),
+      { ...away("1.9.3"), allowOverlap: true },
+      { ...away("1.9.3"), disconnect: undefined },
+      { ...away("1.9.3"), placed: { ...placed, again: { version: 1, stopAfterMs: 36_000 } } },
+    ])
+      expect(decideWith(input)).toEqual({ state: "fine" });
+  });
+
   test("backs off between moves, gives up after a few, and restarts the count after a stable run", () => {
     const after = (moves: number, ms: number, lastedMs = 2_000) => {
       const newest = {
