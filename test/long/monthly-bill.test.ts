@@ -169,7 +169,8 @@ test(
       code: 0,
     });
     await Promise.all([aws.sidecar.stop(), old.sidecar.stop()]);
-    setClocks(MONTH_END_MS - 15 * PERIOD_MS);
+    // KV keeps 24 periods, so the reports so far expire, and only the monthly totals have their traffic.
+    setClocks(MONTH_END_MS - 26 * PERIOD_MS);
     await Promise.all(lab.hosts.map(({ sidecar }) => sidecar.restart(WAIT)));
     await untilCounting();
     await send(30);
