@@ -28,9 +28,13 @@ jobs:
           test "$GITHUB_REF_NAME" = "v$version"
           awk -v version="$version" '/^## / { inside = $2 == version; next } inside' CHANGELOG.md > "$RUNNER_TEMP/notes.md"
           test -s "$RUNNER_TEMP/notes.md"
+      - name: Point the links of the release notes at the tag
+        run: sed -i "s|](docs/|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/docs/|g" "$RUNNER_TEMP/notes.md"
       - run: npm ci
       - run: npm test
       - run: npm run package
+        env:
+          DEBEMAIL: ${{ vars.DEBEMAIL }}
       - run: sha256sum --check SHA256SUMS
         working-directory: packages
       - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file "$RUNNER_TEMP/notes.md" packages/*

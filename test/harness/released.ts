@@ -15,7 +15,7 @@ export const RELEASE_0_3 = "b53daffbc817594e6c5ef21f702fb6494eaabc28";
 export const RELEASE_0_4 = "e10e4d226cdf554e203873f78cbb75ef7c665a9e";
 /** Release 0.5 is the last release without ranks in Nomad, monthly traffic totals and uptime. */
 export const RELEASE_0_5 = "d7fda7bb4512df3350b887b5ea6dd55364e85baa";
-/** CI and bench/against-release.ts run beside this release. Change it after each release. */
+/** CI and bench/against-release.ts run beside this release. It is the one before the version in package.json. */
 export const LAST_RELEASE = "d7fda7bb";
 const run = promisify(execFile);
 
