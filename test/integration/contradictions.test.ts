@@ -3,7 +3,7 @@
  * with one sequence number. A contradiction is reported, with evidence that anybody can verify again. Also tests a
  * clock that is an hour off, and a process that was paused.
  */
-import { copyFileSync, cpSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { createServer, type AddressInfo } from "node:net";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
@@ -20,6 +20,7 @@ import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "..
 import { missing, testUnless } from "../harness/needs.js";
 import { listedNode, metric, sidecarCheck, sidecarOf } from "../harness/observe.js";
 import { context } from "../harness/records.js";
+import { copyStateDirectory } from "../harness/state-copy.js";
 import { eventPayloads, fireByHand, putByHand } from "../harness/tampering.js";
 
 const WITHIN = { timeoutMs: 60_000 };
@@ -73,9 +74,7 @@ const listedBeacon = async (node: LocalNode): Promise<{ trust: string; verified:
 async function startDuplicate(node: LocalNode): Promise<SidecarProcess> {
   const home = join(folder.path, "twin");
   mkdirSync(home, { recursive: true });
-  // Node.js cannot copy sockets, and the running sidecar has one in this directory.
-  const filter = (path: string): boolean => !statSync(path).isSocket();
-  cpSync(sidecarOf(node).stateFolder, join(home, "data"), { recursive: true, filter });
+  copyStateDirectory(sidecarOf(node).stateFolder, join(home, "data"));
   const [sidecarGrpc, sidecarHttp, sidecarProbe] = await Promise.all([
     freePort(node.address),
     freePort(node.address),

@@ -1,5 +1,5 @@
 /** Tests the name and key of a node that is rebuilt, cloned from a machine image, renamed or removed. */
-import { cpSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pinKey, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
@@ -7,6 +7,7 @@ import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { testUnless } from "../harness/needs.js";
 import { identity, verifiedState } from "../harness/records.js";
+import { copyStateDirectory } from "../harness/state-copy.js";
 
 const test = testUnless(whyNoLab);
 const WITHIN = { timeoutMs: 150_000, everyMs: 2_000 };
@@ -82,10 +83,7 @@ test(
   "cloned state directory: the clone reports that it is a copy, and the original node is unaffected",
   async () => {
     const [one, two] = hosts;
-    cpSync(two.sidecar.stateFolder, clone.sidecar.stateFolder, {
-      recursive: true,
-      filter: (path) => !path.endsWith(".sock"),
-    });
+    copyStateDirectory(two.sidecar.stateFolder, clone.sidecar.stateFolder);
     await clone.agent.start();
     await clone.sidecar.start();
     await eventually(async () => expect(await statusLinesOf(clone)).toContain("is a copy of host-2's"), WITHIN);

@@ -1,5 +1,5 @@
 /** Tests a cluster in the middle of a rolling update: three nodes run release 0.1, and three the current code. */
-import { cpSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";
@@ -7,6 +7,7 @@ import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { expectLinksMeasured, type LinksDocument, pageOf } from "../harness/lab-outputs.js";
 import { testUnless } from "../harness/needs.js";
 import { builtRelease, whyNoRelease } from "../harness/released.js";
+import { copyStateDirectory } from "../harness/state-copy.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 
 const test = testUnless(whyNoLab ?? whyNoRelease());
@@ -141,10 +142,7 @@ test("mixed releases: both trust a rebuilt node of each release after one `trust
 
 /** Starts a host with a copy of the state directory of `original`. */
 async function startClone(image: Host, original: Host): Promise<void> {
-  cpSync(original.sidecar.stateFolder, image.sidecar.stateFolder, {
-    recursive: true,
-    filter: (path) => !path.endsWith(".sock"),
-  });
+  copyStateDirectory(original.sidecar.stateFolder, image.sidecar.stateFolder);
   await image.agent.start();
   await image.sidecar.start();
 }
