@@ -17,7 +17,7 @@ import {
   type SpawnResponse,
   type SpawnRequest,
   WorkloadClient,
-} from "../src/features/placement/api/workload-client.js";
+} from "../src/features/pinned-workloads/api/workload-client.js";
 import { NamespaceNetwork, whyNoNamespaces } from "../test/harness/netns.js";
 import { median, type Report, runBench } from "./report.js";
 

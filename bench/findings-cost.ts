@@ -6,7 +6,7 @@ import { diagnoseCluster } from "../src/beacon/diagnosis/diagnosis.js";
 import { historyOf } from "../src/beacon/diagnosis/history/past.js";
 import type { LinkFault, NodeState, SignedLinkReport } from "../src/beacon/records/record.js";
 import type { NodeView } from "../src/beacon/trust/node-view.js";
-import { choosePeers } from "../src/sidecar/probe/choose-peers.js";
+import { choosePeers } from "../src/sidecar/probe/peers/choose-peers.js";
 import { type Random, seededRandom } from "../test/harness/seeded-random.js";
 import { median, type Report, runBench } from "./report.js";
 

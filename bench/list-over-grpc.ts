@@ -13,7 +13,7 @@ import { Client, credentials } from "@grpc/grpc-js";
 import { pino } from "pino";
 import { ClusterCache } from "../src/beacon/quality/cluster-cache.js";
 import type { NodeView } from "../src/beacon/trust/node-view.js";
-import { workloadApi } from "../src/features/placement/api/calls.js";
+import { workloadApi } from "../src/features/pinned-workloads/api/calls.js";
 import { cluster } from "../src/proto/messages.js";
 import { buildListResponse } from "../src/api/messages/contract.js";
 import { ClusterServiceDefinition } from "../src/api/messages/service-definition.js";

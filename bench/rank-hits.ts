@@ -4,9 +4,9 @@
  */
 import { randomUUID } from "node:crypto";
 import type { NomadAgent } from "../src/dev/agents/nomad-agent.js";
-import { rankByBands } from "../src/features/placement/steer/ranks/bands.js";
-import { rankAffinities } from "../src/features/placement/steer/ranks/blocks.js";
-import { rankKey } from "../src/features/placement/steer/ranks/rank.js";
+import { rankByBands } from "../src/features/steering/ranks/bands.js";
+import { rankAffinities } from "../src/features/steering/ranks/blocks.js";
+import { rankKey } from "../src/features/steering/ranks/rank.js";
 import { eventually, startTestCluster, stopTestCluster } from "../test/harness/cluster.js";
 import { type Random, seededRandom } from "../test/harness/seeded-random.js";
 import { type Layout, LAYOUTS, nodeCount } from "./rank-hits/layouts.js";

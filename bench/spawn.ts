@@ -16,7 +16,7 @@ import {
 import { createProgress } from "../src/dev/progress.js";
 import { waitFor } from "../src/dev/agents/readiness.js";
 import type { SidecarProcess } from "../src/dev/agents/sidecar-process.js";
-import { type SpawnResponse, WorkloadClient } from "../src/features/placement/api/workload-client.js";
+import { type SpawnResponse, WorkloadClient } from "../src/features/pinned-workloads/api/workload-client.js";
 import { metric } from "../test/harness/observe.js";
 import { median, type Report, runBench } from "./report.js";
 

@@ -5,7 +5,7 @@ import { createBandwidth } from "./features/bandwidth/create.js";
 import { withEarlierDefaults } from "./features/earlier-releases.js";
 import { createFederation, loadFederationConfig } from "./features/federation/create.js";
 import { createIncidents } from "./features/incidents/create.js";
-import { createPlacement } from "./features/placement/create.js";
+import { createPlacement } from "./features/pinned-workloads/create.js";
 import { loadPlacementConfig } from "./features/placement/config.js";
 import { createRunRecords } from "./features/run-records/create.js";
 import { createRuntime } from "./runtime/runtime.js";

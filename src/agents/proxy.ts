@@ -6,7 +6,7 @@ import { Agent as TlsAgent, type AgentOptions, type RequestOptions } from "node:
 import { BlockList, isIP } from "node:net";
 import { unescape } from "node:querystring";
 import { connect, type ConnectionOptions } from "node:tls";
-import { hostPortText } from "../beacon/figure-text.js";
+import { hostPortText } from "../beacon/text/figure-text.js";
 import { Agent, request } from "./node-http.js";
 
 export interface Proxy {

@@ -7,7 +7,7 @@
  */
 import { existsSync } from "node:fs";
 import { isIP } from "node:net";
-import { hostPortText } from "../beacon/figure-text.js";
+import { hostPortText } from "../beacon/text/figure-text.js";
 import { type Proxy, proxyFromEnv } from "./proxy.js";
 import {
   parseGoBoolean,

@@ -3,7 +3,7 @@
  * Consul's ACLs protect it. Pure.
  */
 import { createHash } from "node:crypto";
-import * as json from "./json-fields.js";
+import * as json from "./json/json-fields.js";
 import { omitUndefined } from "./omit-undefined.js";
 import { sanitizeText, stringEnum, matching } from "./records/fields.js";
 import type { Silence, SilenceTarget } from "./silence.js";

@@ -6,7 +6,7 @@
 import { join } from "node:path";
 import { readDocument, readPrivateFile, writeDocument } from "../sidecar/disk/atomic-file.js";
 import { BANDWIDTH_FILE } from "./bandwidth/bandwidth-file.js";
-import { SeriesDirectory, TRAFFIC_REPORTS } from "./run-records/signed-series.js";
+import { SeriesDirectory, TRAFFIC_REPORTS } from "./signed-series.js";
 
 export const EARLIER_DEFAULTS_FILE = "earlier-defaults.json";
 

@@ -3,7 +3,7 @@
  * height in every state, so that nothing below it moves.
  */
 import { useEffect } from "preact/hooks";
-import { formatUtcTime } from "../beacon/time-text.js";
+import { formatUtcTime } from "../beacon/text/time-text.js";
 import { formatDuration } from "../cli/terminal/format-values.js";
 import { displayedStatusLineOf, type StatusLine } from "../cli/views/nodes/status-line.js";
 import { stateAgeMs, cluster, isStale, nowMs, shortName } from "./state.js";

@@ -2,7 +2,7 @@
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { RELEASE_0_2_LINK_FAULTS } from "../beacon/earlier-releases.js";
-import { MAX_FAULTS } from "../beacon/records/link-codec.js";
+import { MAX_FAULTS } from "../beacon/records/codecs/link-codec.js";
 import type { PeerFault } from "../beacon/records/record.js";
 
 /** Release 0.2 kept a cache of checked keys in the state directory, which nothing reads. */

@@ -6,7 +6,7 @@ import { rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ConsulApi } from "../../src/agents/consul/api.js";
 import { usageKey } from "../../src/beacon/proofs/usage-record.js";
-import { TrafficReportPublisher } from "../../src/features/run-records/traffic/traffic-report-publisher.js";
+import { TrafficReportPublisher } from "../../src/features/traffic/reports/traffic-report-publisher.js";
 import { runCli } from "../harness/built-cli.js";
 import { policyOf } from "../harness/cluster.js";
 import { PERIOD_MS, START_MS, statement } from "../harness/usage.js";

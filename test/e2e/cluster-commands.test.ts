@@ -12,7 +12,7 @@ import { beaconId } from "../../src/beacon/records/keys.js";
 import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
 import { formatHostPort } from "../../src/api/guard/bind-address.js";
 import { GrpcApi } from "../../src/api/server/grpc-server.js";
-import { workloadApi } from "../../src/features/placement/api/calls.js";
+import { workloadApi } from "../../src/features/pinned-workloads/api/calls.js";
 import { someGuard } from "../harness/some-guard.js";
 import { someWorkloads } from "../harness/some-workloads.js";
 import { builtProject, finished, type Finished, runCli, startCli } from "../harness/built-cli.js";

@@ -10,7 +10,7 @@ import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import type { SignedLinkReport } from "../../src/beacon/records/record.js";
 import { formatHostPort } from "../../src/api/guard/bind-address.js";
 import { GrpcApi } from "../../src/api/server/grpc-server.js";
-import { workloadApi } from "../../src/features/placement/api/calls.js";
+import { workloadApi } from "../../src/features/pinned-workloads/api/calls.js";
 import { someGuard } from "../harness/some-guard.js";
 import { someWorkloads } from "../harness/some-workloads.js";
 import { builtProject, type Finished, runCli } from "../harness/built-cli.js";

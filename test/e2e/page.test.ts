@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { type Browser, chromium, type Page } from "playwright-core";
 import { disturbNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
+import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 

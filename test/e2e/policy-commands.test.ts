@@ -10,7 +10,7 @@ import { pino } from "pino";
 import { projectRoot } from "../../src/dev/project-root.js";
 import { formatHostPort } from "../../src/api/guard/bind-address.js";
 import { GrpcApi } from "../../src/api/server/grpc-server.js";
-import { workloadApi } from "../../src/features/placement/api/calls.js";
+import { workloadApi } from "../../src/features/pinned-workloads/api/calls.js";
 import { someGuard } from "../harness/some-guard.js";
 import { someWorkloads } from "../harness/some-workloads.js";
 import { builtProject, finished, runCli } from "../harness/built-cli.js";

@@ -6,7 +6,7 @@ import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { Ajv2020 } from "ajv/dist/2020.js";
-import { ProbeEngine } from "../../src/sidecar/probe/probe-engine.js";
+import { ProbeEngine } from "../../src/sidecar/probe/thread/probe-engine.js";
 import { type KnownSender } from "../../src/sidecar/probe/probe-settings.js";
 import { builtProject, runCli, startCli } from "../harness/built-cli.js";
 import { testUnless } from "../harness/needs.js";

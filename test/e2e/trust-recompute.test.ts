@@ -12,7 +12,7 @@ import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import type { RecordExport } from "../../src/beacon/quality/reputation-document.js";
 import { formatHostPort } from "../../src/api/guard/bind-address.js";
 import { GrpcApi } from "../../src/api/server/grpc-server.js";
-import { workloadApi } from "../../src/features/placement/api/calls.js";
+import { workloadApi } from "../../src/features/pinned-workloads/api/calls.js";
 import { builtProject, type Finished, runCli } from "../harness/built-cli.js";
 import { fullView, unobserved } from "../harness/node-views.js";
 import { mesh } from "../harness/observers.js";

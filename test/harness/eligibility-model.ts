@@ -13,11 +13,11 @@ import {
 import {
   EligibilityKeeper,
   type EligibilityKeeperDeps,
-} from "../../src/features/placement/steer/eligibility-keeper.js";
-import { RankFollower } from "../../src/features/placement/steer/follow/rank-follower.js";
-import type { Rank } from "../../src/features/placement/steer/ranks/rank.js";
-import type { NodeCondition } from "../../src/features/placement/steer/node-conditions.js";
-import { readLedger } from "../../src/features/placement/steer/ledger.js";
+} from "../../src/features/steering/eligibility/eligibility-keeper.js";
+import { RankFollower } from "../../src/features/steering/follow/rank-follower.js";
+import type { Rank } from "../../src/features/steering/ranks/rank.js";
+import type { NodeCondition } from "../../src/features/steering/eligibility/node-conditions.js";
+import { readLedger } from "../../src/features/steering/ledger.js";
 import { KvStore } from "./kv-store.js";
 import { VirtualTime } from "./virtual-time.js";
 

@@ -3,7 +3,7 @@
  * `verifyRecord` turns into a rejection. Any other exception is a finding, and so is a mutated record that passes
  * verification.
  */
-import { decodeBeacon, encodeBeacon } from "../../src/beacon/records/beacon-codec.js";
+import { decodeBeacon, encodeBeacon } from "../../src/beacon/records/codecs/beacon-codec.js";
 import { RecordError } from "../../src/beacon/records/fields.js";
 import {
   BEACON,
@@ -15,8 +15,8 @@ import {
   STATE,
 } from "../../src/beacon/records/envelope.js";
 import type { RecordHeader } from "../../src/beacon/records/record.js";
-import { decodeState, encodeState } from "../../src/beacon/records/state-codec.js";
-import { encodeBatches, decodeBatches } from "../../src/beacon/records/workload-codec.js";
+import { decodeState, encodeState } from "../../src/beacon/records/codecs/state-codec.js";
+import { encodeBatches, decodeBatches } from "../../src/beacon/records/codecs/workload-codec.js";
 import { mutated, seededIntegers } from "./mutations.js";
 import { beacon, context, identity, placedWorkloads, state, workload } from "./records.js";
 

@@ -4,7 +4,7 @@
  */
 import { parentPort } from "node:worker_threads";
 import { ping, type PingOptions } from "../../src/sidecar/probe/ping.js";
-import { ProbeEngine } from "../../src/sidecar/probe/probe-engine.js";
+import { ProbeEngine } from "../../src/sidecar/probe/thread/probe-engine.js";
 import { DEFAULT_PROBE_SETTINGS } from "../../src/sidecar/probe/probe-settings.js";
 import { UdpSocket } from "../../src/sidecar/probe/stamp/udp-socket.js";
 

@@ -1,8 +1,8 @@
 /** Runs a real prober on loopback, and lets a test wait for its samples and reports. */
 import { once, EventEmitter } from "node:events";
 import type { ProbeSample } from "../../src/beacon/quality/statistics.js";
-import { Prober } from "../../src/sidecar/probe/prober.js";
-import type { ProbeReport } from "../../src/sidecar/probe/probe-report.js";
+import { Prober } from "../../src/sidecar/probe/thread/prober.js";
+import type { ProbeReport } from "../../src/sidecar/probe/thread/probe-report.js";
 import { DEFAULT_PROBE_SETTINGS, type ProbeSettings } from "../../src/sidecar/probe/probe-settings.js";
 
 /** These settings probe fast enough for a test, and use only loopback addresses. */

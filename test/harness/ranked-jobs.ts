@@ -2,7 +2,7 @@
 import { execFileSync } from "node:child_process";
 import type { NomadAgent } from "../../src/dev/agents/nomad-agent.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import { rankKey } from "../../src/features/placement/steer/ranks/rank.js";
+import { rankKey } from "../../src/features/steering/ranks/rank.js";
 import { plainEnvironment } from "./built-cli.js";
 import { eventually } from "./cluster.js";
 

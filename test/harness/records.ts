@@ -16,7 +16,7 @@ import { type Pin, PinStore } from "../../src/beacon/trust/pins.js";
 import type { Registry } from "../../src/beacon/trust/registry.js";
 import type { Beacon, NodeState, Workload } from "../../src/beacon/records/record.js";
 import { attachWorkloadBatches } from "../../src/beacon/records/consul-documents.js";
-import { encodeBatches } from "../../src/beacon/records/workload-codec.js";
+import { encodeBatches } from "../../src/beacon/records/codecs/workload-codec.js";
 
 export const NOW_MS = 1_795_000_000_000;
 

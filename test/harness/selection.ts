@@ -3,13 +3,13 @@
  */
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { HealthLog } from "../../src/runtime/telemetry/health-log.js";
-import { Decisions } from "../../src/features/placement/choose/decisions.js";
+import { Decisions } from "../../src/features/placement/policies/decisions.js";
 import {
   NodeSelection,
   type NodeSelectionDeps,
   type SelectionRequest,
-} from "../../src/features/placement/choose/node-selection.js";
-import { ReservationStore } from "../../src/features/placement/choose/reservations.js";
+} from "../../src/features/pinned-workloads/choose/node-selection.js";
+import { ReservationStore } from "../../src/features/pinned-workloads/choose/reservations.js";
 import { allMetrics } from "./all-metrics.js";
 import type { KvStore } from "./kv-store.js";
 import { identity } from "./records.js";

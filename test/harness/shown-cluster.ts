@@ -12,12 +12,12 @@ import type { LinkFault, NodeState, SignedLinkReport } from "../../src/beacon/re
 import type { Silence } from "../../src/beacon/silence.js";
 import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
 import { isSelected } from "../../src/features/incidents/listing.js";
-import { workloadApi } from "../../src/features/placement/api/calls.js";
-import { rankingRoutes } from "../../src/features/placement/api/ranking-routes.js";
-import { storedRecordsInConsul } from "../../src/features/placement/choose/stored-records.js";
+import { workloadApi } from "../../src/features/pinned-workloads/api/calls.js";
+import { rankingRoutes } from "../../src/features/steering/api/ranking-routes.js";
+import { storedRecordsInConsul } from "../../src/features/placement/stored-records.js";
 import { KvStore } from "./kv-store.js";
 import { pageRoutes } from "../../src/features/placement/api/page-routes.js";
-import type { NomadStatus } from "../../src/features/placement/steer/nomad-status-fields.js";
+import type { NomadStatus } from "../../src/features/steering/nomad-status-fields.js";
 import { LinkHistory, HISTORY_STEP_MS, STEPS_PER_DAY } from "../../src/sidecar/probe/links/link-history.js";
 import { PageStateCache } from "../../src/sidecar/view/live-state.js";
 import { fullView } from "./node-views.js";

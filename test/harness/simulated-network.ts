@@ -7,7 +7,7 @@ import { type ClusterHealth, clusterHealthOf } from "../../src/beacon/diagnosis/
 import type { Verified } from "../../src/beacon/records/envelope.js";
 import type { NodeState, SignedLinkReport } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
-import { choosePeers } from "../../src/sidecar/probe/choose-peers.js";
+import { choosePeers } from "../../src/sidecar/probe/peers/choose-peers.js";
 import { HISTORY_STEP_MS, LinkHistory } from "../../src/sidecar/probe/links/link-history.js";
 import { LOSS_WINDOW_PROBES } from "../../src/sidecar/probe/scan/link-estimator.js";
 import { hasStateChanged } from "../../src/sidecar/publish/significance.js";

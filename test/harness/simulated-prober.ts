@@ -4,8 +4,8 @@ import type { LinkSummary, ProbeSample } from "../../src/beacon/quality/statisti
 import { ProbeWindow } from "../../src/beacon/quality/window.js";
 import { omitUndefined } from "../../src/beacon/omit-undefined.js";
 import { ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
-import type { ProbePeers } from "../../src/sidecar/probe/probe-engine.js";
-import type { OutgoingLink, ProbeReport } from "../../src/sidecar/probe/probe-report.js";
+import type { ProbePeers } from "../../src/sidecar/probe/thread/probe-engine.js";
+import type { OutgoingLink, ProbeReport } from "../../src/sidecar/probe/thread/probe-report.js";
 import type { ProbeEndpoint } from "../../src/sidecar/probe/probe-settings.js";
 import type { SimulatedHost, SimulatedNetwork } from "./simulated-network.js";
 import { PROBE_BYTES, SimulatedScans } from "./simulated-scans.js";

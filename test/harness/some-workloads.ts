@@ -2,7 +2,7 @@
  * Fakes the workload API of a sidecar without placement, for server tests. A test overrides the methods that it needs.
  */
 import { PlacementError } from "../../src/features/placement/placement-error.js";
-import type { Workloads } from "../../src/features/placement/workloads.js";
+import type { Workloads } from "../../src/features/pinned-workloads/workloads.js";
 
 export function someWorkloads(more: Partial<Workloads> = {}): Workloads {
   const refuse = (): Promise<never> =>

@@ -2,7 +2,7 @@
 import { pino } from "pino";
 import type { Clock } from "../../src/runtime/clock.js";
 import { createMetrics } from "../../src/runtime/telemetry/metrics.js";
-import { DEFAULT_PEER_COUNT } from "../../src/sidecar/probe/choose-peers.js";
+import { DEFAULT_PEER_COUNT } from "../../src/sidecar/probe/peers/choose-peers.js";
 import { createProbe, type Probe, type ProbeContext, type ProbeHost } from "../../src/sidecar/probe/create.js";
 import { LinkHistory } from "../../src/sidecar/probe/links/link-history.js";
 import { DEFAULT_PROBE_SETTINGS } from "../../src/sidecar/probe/probe-settings.js";

@@ -6,8 +6,8 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { NomadAgent } from "../../src/dev/agents/nomad-agent.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
-import { type Ledger, ledgerKey } from "../../src/features/placement/steer/ledger.js";
-import { RANK, rankKey } from "../../src/features/placement/steer/ranks/rank.js";
+import { type Ledger, ledgerKey } from "../../src/features/steering/ledger.js";
+import { RANK, rankKey } from "../../src/features/steering/ranks/rank.js";
 import { eventually, quiet } from "./cluster.js";
 import { type Host, Lab } from "./lab.js";
 

@@ -1,6 +1,6 @@
 /** Tests measured use and reservations of bandwidth, on three nodes in network namespaces with a real Nomad. */
 import { readFileSync } from "node:fs";
-import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
+import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { metricsTable } from "../../src/cli/terminal/metrics-table.js";

@@ -4,9 +4,9 @@ import {
   type SpawnResponse,
   type SpawnRequest,
   WorkloadClient,
-} from "../../src/features/placement/api/workload-client.js";
+} from "../../src/features/pinned-workloads/api/workload-client.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import { jobIdOf } from "../../src/features/placement/job/job.js";
+import { jobIdOf } from "../../src/features/pinned-workloads/job/job.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 
 /** A test takes 30 s on an idle machine. Nomad starts two processes of its own for each workload. */

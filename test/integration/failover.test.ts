@@ -11,7 +11,7 @@ import {
   type SpawnResponse,
   type SpawnRequest,
   WorkloadClient,
-} from "../../src/features/placement/api/workload-client.js";
+} from "../../src/features/pinned-workloads/api/workload-client.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { listedNode, sidecarOf } from "../harness/observe.js";

@@ -5,7 +5,7 @@
  * Each change must show within two publish intervals, on the node itself and on another node. The probe window is as
  * long as that interval. Time is counted in the beacons that the node signs, because a slow machine signs fewer.
  */
-import { decodeState } from "../../src/beacon/records/state-codec.js";
+import { decodeState } from "../../src/beacon/records/codecs/state-codec.js";
 import type { NodeState, SignedLinkReport } from "../../src/beacon/records/record.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";

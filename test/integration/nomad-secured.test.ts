@@ -19,7 +19,7 @@ import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
 import { toNodeMeta } from "../../src/sidecar/publish/node-metadata.js";
 import { nomadTls } from "../harness/nomad-tls.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
-import { stopTimeoutFields } from "../../src/features/placement/job/client-stops.js";
+import { stopTimeoutFields } from "../../src/features/pinned-workloads/job/client-stops.js";
 import { type LocalNomadReadings, readLocalNomad } from "../../src/sidecar/measure/local-nomad.js";
 import { workloadsOf } from "../../src/sidecar/measure/workloads.js";
 

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { listNodes } from "../../src/api/client/client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
+import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";

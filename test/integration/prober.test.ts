@@ -4,7 +4,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { joinReports, type LinkReport } from "../../src/beacon/quality/join.js";
 import { agreeProbeKeys, probeKeysFromPrivate } from "../../src/sidecar/probe/probe-keys.js";
-import type { ProbePeers } from "../../src/sidecar/probe/probe-engine.js";
+import type { ProbePeers } from "../../src/sidecar/probe/thread/probe-engine.js";
 import type { KnownSender, ProbeTarget } from "../../src/sidecar/probe/probe-settings.js";
 import { CLOCK_ERROR_ESTIMATE, encodeSenderPacket } from "../../src/sidecar/probe/stamp/stamp-packet.js";
 import { ProberBench } from "../harness/prober-bench.js";

@@ -14,7 +14,7 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/dev/project-root.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { readIdentity } from "../../src/sidecar/disk/identity.js";
-import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
+import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { plainEnvironment, runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { missing, notRoot, testUnless } from "../harness/needs.js";

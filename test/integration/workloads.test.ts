@@ -29,14 +29,14 @@ import {
   type SpawnResponse,
   type SpawnRequest,
   WorkloadClient,
-} from "../../src/features/placement/api/workload-client.js";
+} from "../../src/features/pinned-workloads/api/workload-client.js";
 import { connectNomad } from "../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
-import { stopTimeoutFields } from "../../src/features/placement/job/client-stops.js";
-import { buildJob } from "../../src/features/placement/job/job.js";
-import { type JsonObject, loadTemplates } from "../../src/features/placement/job/job-template.js";
-import { parseImageReference } from "../../src/features/placement/job/reference.js";
-import { parseSpawnRequest } from "../../src/features/placement/spawn-order.js";
+import { stopTimeoutFields } from "../../src/features/pinned-workloads/job/client-stops.js";
+import { buildJob } from "../../src/features/pinned-workloads/job/job.js";
+import { type JsonObject, loadTemplates } from "../../src/features/pinned-workloads/job/job-template.js";
+import { parseImageReference } from "../../src/features/pinned-workloads/job/reference.js";
+import { parseSpawnRequest } from "../../src/features/pinned-workloads/spawn-order.js";
 import { plainEnvironment, runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { notRoot, testUnless } from "../harness/needs.js";

@@ -8,7 +8,7 @@ import { readStatementsFromStateDir } from "../../src/cli/local/usage-statements
 import { usageDocument } from "../../src/cli/views/work/usage.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
+import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { decisionKey, verifyDecision } from "../../src/policy/decision/decision-document.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";

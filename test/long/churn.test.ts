@@ -9,7 +9,7 @@ import { mkdirSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { storedRecordsViaSidecar } from "../../src/features/placement/api/policy-client.js";
-import { WorkloadClient, fetchWorkloadStatuses } from "../../src/features/placement/api/workload-client.js";
+import { WorkloadClient, fetchWorkloadStatuses } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { findDecision } from "../../src/cli/sources/stored-decision.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";

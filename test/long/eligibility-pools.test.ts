@@ -12,7 +12,7 @@ import type { NomadEligibility } from "../../src/agents/nomad/eligibility.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
 import { disturbNode } from "../../src/dev/disturb-node.js";
 import { type LocalCluster, type LocalNode, withoutClusterVariables } from "../../src/dev/local-cluster.js";
-import { type Ledger, ledgerKey } from "../../src/features/placement/steer/ledger.js";
+import { type Ledger, ledgerKey } from "../../src/features/steering/ledger.js";
 import {
   eventually,
   failureDiagnostics,

@@ -11,7 +11,7 @@ import { promisify } from "node:util";
 import { disturbNode } from "../../src/dev/disturb-node.js";
 import { type LocalCluster, type LocalNode, withoutClusterVariables } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/dev/project-root.js";
-import { type Ledger, ledgerKey } from "../../src/features/placement/steer/ledger.js";
+import { type Ledger, ledgerKey } from "../../src/features/steering/ledger.js";
 import { runCli } from "../harness/built-cli.js";
 import {
   eventually,

@@ -6,7 +6,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { chromium } from "playwright-core";
-import { HOUR_MS, startOfMonth } from "../../src/beacon/time-text.js";
+import { HOUR_MS, startOfMonth } from "../../src/beacon/text/time-text.js";
 import type { UsageDocument } from "../../src/cli/views/work/usage.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";

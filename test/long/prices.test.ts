@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { SpawnDocument } from "../../src/cli/views/work/spawn-view.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import type { WorkloadStatus } from "../../src/features/placement/workload-status.js";
+import type { WorkloadStatus } from "../../src/features/pinned-workloads/workload-status.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";

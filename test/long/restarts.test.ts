@@ -8,7 +8,7 @@
  */
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { WorkloadClient } from "../../src/features/placement/api/workload-client.js";
+import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { listed, sidecarOf } from "../harness/observe.js";

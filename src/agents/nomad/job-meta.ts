@@ -21,7 +21,7 @@ import {
 import { NAME_RULE } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { jsonString, jsonObject } from "../json-fields.js";
-import { lenient } from "../../beacon/json-fields.js";
+import { lenient } from "../../beacon/json/json-fields.js";
 
 /**
  * The ID of every Nomad job that the sidecar places starts with this prefix. The rest is derived from the ID of the

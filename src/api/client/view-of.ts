@@ -28,7 +28,7 @@ import {
 } from "../../beacon/trust/node-view.js";
 import { decodeSilence } from "../../beacon/silence-codec.js";
 import { sanitizeText } from "../../beacon/records/fields.js";
-import { decodeState, policyMessage } from "../../beacon/records/state-codec.js";
+import { decodeState, policyMessage } from "../../beacon/records/codecs/state-codec.js";
 import type { Beacon, NodeState } from "../../beacon/records/record.js";
 import { TRUST_STATES, type TrustState } from "../../beacon/trust/trust-state.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";

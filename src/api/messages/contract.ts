@@ -13,7 +13,7 @@ import {
   type Reputation,
   type DependencyOutage,
 } from "../../beacon/trust/node-view.js";
-import { encodeState, policyMessage } from "../../beacon/records/state-codec.js";
+import { encodeState, policyMessage } from "../../beacon/records/codecs/state-codec.js";
 import type { Beacon, NodeState, ProofReference, Workload } from "../../beacon/records/record.js";
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { trustedRecords } from "../../beacon/quality/reputation.js";

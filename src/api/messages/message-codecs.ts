@@ -3,7 +3,7 @@
  * validation. The codecs of the probe messages are here too, because both client and server use them.
  */
 import { type Field, type Fields, flag, message, optional } from "../../beacon/records/fields.js";
-import { pathTraceField } from "../../beacon/records/link-codec.js";
+import { pathTraceField } from "../../beacon/records/codecs/link-codec.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { ProbedNode, OnDemandProbeRequest } from "../../sidecar/probe/on-demand-probes.js";
 import type { ScanFigures } from "../../sidecar/probe/scan/on-demand-scan.js";

@@ -5,7 +5,7 @@
 import { hasEnoughProbesToJudge } from "../quality/peer-measurements.js";
 import type { LinkView } from "../quality/links.js";
 import { median } from "../quality/statistics.js";
-import type { PathTrace, UnreachedServer } from "../records/link-codec.js";
+import type { PathTrace, UnreachedServer } from "../records/codecs/link-codec.js";
 import type { NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
 import type { BusyPeriod } from "../records/record.js";

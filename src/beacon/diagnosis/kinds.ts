@@ -2,7 +2,7 @@
  * Declares each kind of finding once: its levels, the test that it needs, what explains it away, and its words. The
  * rest of the diagnosis treats all kinds alike. Pure.
  */
-import { bytesText, percentText, timeText } from "../figure-text.js";
+import { bytesText, percentText, timeText } from "../text/figure-text.js";
 import type { FaultCode, LinkFault } from "../records/record.js";
 
 /** A kind is worse than the later ones of the same level, because it can cause them. */

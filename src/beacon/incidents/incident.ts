@@ -39,7 +39,7 @@ export interface Incident extends Fault {
   told?: Told;
 }
 
-/** This is an entry of the ledger of --nomad-eligibility (features/placement/steer/ledger.ts). */
+/** This is an entry of the ledger of --nomad-eligibility (features/steering/ledger.ts). */
 export interface IncidentAction {
   atMs: number;
   node: string;

@@ -2,7 +2,7 @@
 import { type FindingKind, KINDS } from "../diagnosis/kinds.js";
 import { isInterruption, type NodeCondition, type Fault } from "../diagnosis/summary/faults.js";
 import { agentWordsOf, busyNodeOf, findingText, locationText, subjectText } from "../diagnosis/wording.js";
-import { formatDuration, formatTimeSpan } from "../time-text.js";
+import { formatDuration, formatTimeSpan } from "../text/time-text.js";
 import type { Incident } from "./incident.js";
 
 /** Returns what is wrong with `count` unresponsive nodes, as `now` and `past` clauses, and the sentence that cures it. */

@@ -22,7 +22,7 @@ import {
   text,
   time,
 } from "../records/fields.js";
-import { startOfMonth } from "../time-text.js";
+import { startOfMonth } from "../text/time-text.js";
 import type { UsageQuery } from "./usage-record.js";
 
 const chargeFields = {

@@ -24,7 +24,7 @@ import {
 } from "../records/fields.js";
 import { HASH_BYTES } from "../merkle.js";
 import type { ProofReference, ProofTotals, Traffic } from "../records/record.js";
-import { proofTotalsField, trafficField } from "../records/workload-codec.js";
+import { proofTotalsField, trafficField } from "../records/codecs/workload-codec.js";
 
 /**
  * A run record has about ten spans (intervals between two resource samples). Nomad keeps ten events per task, so

@@ -4,7 +4,7 @@
  * record, and so detects if somebody edited it.
  */
 import { knownPrice } from "./prices.js";
-import { beaconFields } from "./beacon-codec.js";
+import { beaconFields } from "./codecs/beacon-codec.js";
 import {
   type Purpose,
   type Signed,
@@ -14,11 +14,11 @@ import {
   verifyStatement,
 } from "./envelope.js";
 import { readableCopiesOf } from "./fields.js";
-import { readJson, decodeText } from "../read-json.js";
+import { readJson, decodeText } from "../json/read-json.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit, type NodeState, type Workload } from "./record.js";
 import { reject } from "./rejection.js";
 import type { KeyRotation } from "./rotation.js";
-import { BATCH_SIZE, batchHash, decodeBatches } from "./workload-codec.js";
+import { BATCH_SIZE, batchHash, decodeBatches } from "./codecs/workload-codec.js";
 
 export const SERVICE_NAME = "ibrl-beacon";
 /** The sidecar renews this TTL check at each measurement. */

@@ -8,8 +8,8 @@
  */
 import { hash, type KeyObject, sign } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
-import { decodeBeacon, encodeBeacon } from "./beacon-codec.js";
-import { decodeState, encodeState } from "./state-codec.js";
+import { decodeBeacon, encodeBeacon } from "./codecs/beacon-codec.js";
+import { decodeState, encodeState } from "./codecs/state-codec.js";
 import { beaconId, verifySignature, invalidKeyReason, verifySignatureInPool } from "./keys.js";
 import { type Beacon, compareRecordOrder, DEFAULT_SKEW_MS, type NodeState, type RecordHeader } from "./record.js";
 import { reject, type Rejection } from "./rejection.js";

@@ -2,12 +2,12 @@
  * Exports the types of a node's records, and helpers that apply to all of them. beacon-codec.ts and state-codec.ts
  * declare their fields, and envelope.ts signs them.
  */
-import type { Beacon, RecordHeader } from "./beacon-codec.js";
+import type { Beacon, RecordHeader } from "./codecs/beacon-codec.js";
 
 export type { Beacon, RecordHeader };
-export type * from "./link-codec.js";
-export type * from "./state-codec.js";
-export type * from "./workload-codec.js";
+export type * from "./codecs/link-codec.js";
+export type * from "./codecs/state-codec.js";
+export type * from "./codecs/workload-codec.js";
 export type { FaultCode } from "./fault-codes.js";
 export { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./limits.js";
 export { NAME_RULE } from "./fields.js";

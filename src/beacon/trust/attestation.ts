@@ -3,7 +3,7 @@
  * or runs a workload. It contains the caller's nonce, so that a replayed response is detected. Pure.
  */
 import { ibrl } from "../../proto/messages.js";
-import { recordHeaderFields } from "../records/beacon-codec.js";
+import { recordHeaderFields } from "../records/codecs/beacon-codec.js";
 import {
   converted,
   nonEmpty,

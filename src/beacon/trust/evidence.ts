@@ -12,7 +12,7 @@ import { int, matching, name, stringEnum } from "../records/fields.js";
 import { beaconId } from "../records/keys.js";
 import { type Beacon, compareRecordOrder, type NodeState } from "../records/record.js";
 import { omitUndefined } from "../omit-undefined.js";
-import * as json from "../json-fields.js";
+import * as json from "../json/json-fields.js";
 
 export const CONTRADICTION_KINDS = ["equivocation", "id-collision", "duplicate-process"] as const;
 export type ContradictionKind = (typeof CONTRADICTION_KINDS)[number];

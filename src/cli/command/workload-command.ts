@@ -1,6 +1,6 @@
 /** The commands that call a sidecar's workload API, such as spawn, stop and logs, extend this class. */
 import { Args, Flags, type Interfaces } from "@oclif/core";
-import type { WorkloadClient } from "../../features/placement/api/workload-client.js";
+import type { WorkloadClient } from "../../features/pinned-workloads/api/workload-client.js";
 import { parseDuration } from "../../runtime/settings/setting-values.js";
 import { apiTokenFlags, sidecarAndTokensFromFlags, sidecarFlags } from "../flags/sidecar-flags.js";
 import { UsageError } from "./failure.js";
@@ -39,7 +39,7 @@ export abstract class WorkloadCommand extends PlainCommand {
     act: (client: WorkloadClient, timeoutMs: number) => Promise<T>,
   ): Promise<T> {
     const { address, tls, ...tokens } = sidecarAndTokensFromFlags(flags);
-    const { WorkloadClient } = await import("../../features/placement/api/workload-client.js");
+    const { WorkloadClient } = await import("../../features/pinned-workloads/api/workload-client.js");
     const client = new WorkloadClient(address, { tls, quiet: true, ...tokens });
     try {
       return await act(client, flags.timeout * 1_000);

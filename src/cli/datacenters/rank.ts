@@ -1,5 +1,5 @@
 /** Reads several datacenters for `policy rank`, and ranks their nodes together. */
-import { findServiceNodes, referencedServiceNames } from "../../features/placement/choose/service-nodes.js";
+import { findServiceNodes, referencedServiceNames } from "../../features/placement/policies/service-nodes.js";
 import { decideAcrossDatacenters } from "../../policy/across-datacenters.js";
 import type { Policies } from "../../policy/decide.js";
 import { readCluster } from "../sources/consul-reader.js";

@@ -2,7 +2,7 @@
 import { trimAndUnquote } from "../../agents/setting-text.js";
 import { FINDING_KINDS, type FindingKind } from "../../beacon/diagnosis/kinds.js";
 import { figureUnitOf } from "../../beacon/diagnosis/silences/figures.js";
-import { nearestName } from "../../beacon/nearest-name.js";
+import { nearestName } from "../../beacon/text/nearest-name.js";
 import { sanitizeText } from "../../beacon/records/fields.js";
 import { MAX_REASON_LENGTH } from "../../beacon/silence-codec.js";
 import { parseDuration } from "../../runtime/settings/setting-values.js";

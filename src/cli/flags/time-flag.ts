@@ -2,7 +2,7 @@
 import { trimAndUnquote } from "../../agents/setting-text.js";
 import { parseDuration } from "../../runtime/settings/setting-values.js";
 import { UsageError } from "../command/failure.js";
-import { DAY_MS, startOfMonth } from "../../beacon/time-text.js";
+import { DAY_MS, startOfMonth } from "../../beacon/text/time-text.js";
 
 /** A time counts as future only beyond this margin, because it can come from a node whose clock is slightly ahead. */
 const CLOCK_MARGIN_MS = 60_000;

@@ -1,14 +1,14 @@
 /** Defines the flags of the commands that start a workload, and builds the spawn request from them. */
 import { randomUUID } from "node:crypto";
 import { Flags, type Interfaces } from "@oclif/core";
-import type { SpawnRequest } from "../../features/placement/api/workload-client.js";
+import type { SpawnRequest } from "../../features/pinned-workloads/api/workload-client.js";
 import { trimAndUnquote } from "../../agents/setting-text.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { parseQuantity, type QuantityUnit } from "../../runtime/settings/setting-values.js";
 import { PlacementError } from "../../features/placement/placement-error.js";
-import { parseImageReference } from "../../features/placement/job/reference.js";
-import { referencedServiceNames } from "../../features/placement/choose/service-nodes.js";
-import { MHZ_PER_CORE, parseSpawnRequest } from "../../features/placement/spawn-order.js";
+import { parseImageReference } from "../../features/pinned-workloads/job/reference.js";
+import { referencedServiceNames } from "../../features/placement/policies/service-nodes.js";
+import { MHZ_PER_CORE, parseSpawnRequest } from "../../features/pinned-workloads/spawn-order.js";
 import { UsageError } from "../command/failure.js";
 import { policyFlag, warnOfMissingServices } from "../sources/live-decision.js";
 import { loadPolicy } from "../sources/policy-source.js";

@@ -5,13 +5,7 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { PROOF, type ProofSegment } from "../../beacon/proofs/proof-record.js";
 import type { ProofFile, RootProof } from "../../beacon/proofs/proof-file.js";
 import { StateError } from "../../sidecar/disk/atomic-file.js";
-import {
-  readRoot,
-  RUN_LOGS,
-  type RunLog,
-  SeriesDirectory,
-  type StoredRoot,
-} from "../../features/run-records/signed-series.js";
+import { readRoot, RUN_LOGS, type RunLog, SeriesDirectory, type StoredRoot } from "../../features/signed-series.js";
 import { readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
 import { printable } from "../terminal/printable.js";

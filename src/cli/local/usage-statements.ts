@@ -18,16 +18,16 @@ import {
   type UsageQuery,
   type UsageStatement,
 } from "../../beacon/proofs/usage-record.js";
-import type { BillScope } from "../../features/run-records/bill/coverage.js";
-import { nodeId, type UsageRecords } from "../../features/run-records/bill/rows.js";
-import type { BillQuery } from "../../features/run-records/bill/stored-usage.js";
-import { NODE_STATES, VerifiedUsage } from "../../features/run-records/bill/verify.js";
+import type { BillScope } from "../../features/traffic/bill/coverage.js";
+import { nodeId, type UsageRecords } from "../../features/traffic/bill/rows.js";
+import type { BillQuery } from "../../features/traffic/bill/stored-usage.js";
+import { NODE_STATES, VerifiedUsage } from "../../features/traffic/bill/verify.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
-import { SeriesDirectory, TRAFFIC_REPORTS } from "../../features/run-records/signed-series.js";
+import { SeriesDirectory, TRAFFIC_REPORTS } from "../../features/signed-series.js";
 import { runAsDirectoryOwner } from "./host-users.js";
 import { readOwnIdentity } from "./own-identity.js";
 import { UsageError } from "../command/failure.js";
-import { array, checked, lenient, object, optional, string } from "../../beacon/json-fields.js";
+import { array, checked, lenient, object, optional, string } from "../../beacon/json/json-fields.js";
 
 export interface CheckedStatements extends UsageRecords {
   /** Lists the reports that are not used, with the reason. */

@@ -7,7 +7,7 @@ import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { decide, type Decision, type Policies } from "../../policy/decide.js";
 import type { Evaluator } from "../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../policy/open-policy.js";
-import { referencedServiceNames, serviceWarnings } from "../../features/placement/choose/service-nodes.js";
+import { referencedServiceNames, serviceWarnings } from "../../features/placement/policies/service-nodes.js";
 import { type SourceFlags, sourceFlags } from "../flags/flags.js";
 import { printable } from "../terminal/printable.js";
 import { invalidPolicyError, loadPolicy } from "./policy-source.js";

@@ -5,8 +5,8 @@
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { CallOptions } from "../../api/client/grpc-call.js";
-import type { StoredDocument, StoredRecords } from "../../features/placement/choose/stored-records.js";
-import type { WorkloadStatus } from "../../features/placement/workload-status.js";
+import type { StoredDocument, StoredRecords } from "../../features/placement/stored-records.js";
+import type { WorkloadStatus } from "../../features/pinned-workloads/workload-status.js";
 import type { NodeAvailability, ServiceNodes } from "../../policy/evaluate/candidates.js";
 import type { SourceFlags } from "../flags/flags.js";
 import { type ClusterSource, withSource } from "./source.js";
@@ -49,7 +49,7 @@ export async function toPlacementSource(source: ClusterSource): Promise<Placemen
 async function sidecarPlacementReader(sidecar: CallOptions): Promise<PlacementReader> {
   const [{ fetchFreeCapacity, fetchWorkloadStatuses }, { fetchClusterPolicy, findServices, storedRecordsViaSidecar }] =
     await Promise.all([
-      import("../../features/placement/api/workload-client.js"),
+      import("../../features/pinned-workloads/api/workload-client.js"),
       import("../../features/placement/api/policy-client.js"),
     ]);
   return {
@@ -64,8 +64,8 @@ async function sidecarPlacementReader(sidecar: CallOptions): Promise<PlacementRe
 
 async function consulPlacementReader(consul: ConsulApi): Promise<PlacementReader> {
   const [{ storedRecordsInConsul: storedIn }, { findServiceNodes: serviceNodes }] = await Promise.all([
-    import("../../features/placement/choose/stored-records.js"),
-    import("../../features/placement/choose/service-nodes.js"),
+    import("../../features/placement/stored-records.js"),
+    import("../../features/placement/policies/service-nodes.js"),
   ]);
   return {
     workloads: async () => undefined,

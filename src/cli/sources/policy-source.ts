@@ -17,8 +17,8 @@ import { WASM_LIMITS } from "../../policy/wasm/wasm-module.js";
 import { problemText } from "../../policy/wording.js";
 import { readFileUpTo } from "../../agents/read-file.js";
 import { parsePathSetting } from "../../agents/setting-text.js";
-import type { StoredRecords } from "../../features/placement/choose/stored-records.js";
-import { shippedPolicies } from "../../features/placement/job/packaged-files.js";
+import type { StoredRecords } from "../../features/placement/stored-records.js";
+import { shippedPolicies } from "../../features/placement/packaged-files.js";
 import { UsageError } from "../command/failure.js";
 import { printable } from "../terminal/printable.js";
 

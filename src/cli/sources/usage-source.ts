@@ -12,14 +12,14 @@ import { type Rotation, verifyRotation } from "../../beacon/records/rotation.js"
 import { AllowListStore } from "../../beacon/trust/allow-list.js";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { storedRecordsViaSidecar } from "../../features/placement/api/policy-client.js";
-import { type BillQuery, readStoredUsage } from "../../features/run-records/bill/stored-usage.js";
+import { type BillQuery, readStoredUsage } from "../../features/traffic/bill/stored-usage.js";
 import {
   type BilledNode,
   NODE_STATES,
   type NodeKeys,
   type NodeUsage,
   VerifiedUsage,
-} from "../../features/run-records/bill/verify.js";
+} from "../../features/traffic/bill/verify.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { SourceFlags } from "../flags/flags.js";
 import { type CheckedStatements, toCheckedStatements } from "../local/usage-statements.js";

@@ -3,7 +3,7 @@ import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { figureUnitOf } from "../../beacon/diagnosis/silences/figures.js";
 import { endText, silenceText } from "../../beacon/diagnosis/silences/words.js";
 import { findingText, linkIssueText } from "../../beacon/diagnosis/wording.js";
-import { bytesText } from "../../beacon/figure-text.js";
+import { bytesText } from "../../beacon/text/figure-text.js";
 import type { Silence, SilenceTarget } from "../../beacon/silence.js";
 import { type Columns, layOutTable, type TableOptions } from "../terminal/columns.js";
 import { printable } from "../terminal/printable.js";

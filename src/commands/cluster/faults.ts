@@ -17,7 +17,7 @@ import { incidentLines, signerOf } from "../../cli/views/incidents/incident.js";
 import { listedFault, involvesNode, listFaults, type ListedFault } from "../../cli/views/nodes/fault-list.js";
 import { documentHeader } from "../../cli/views/nodes/outages.js";
 import { EligibilityActions, actionTable } from "../../cli/views/work/eligibility-actions.js";
-import { DAY_MS, formatSinceUtc, formatUtcTime } from "../../beacon/time-text.js";
+import { DAY_MS, formatSinceUtc, formatUtcTime } from "../../beacon/text/time-text.js";
 import { parseSinceFlag } from "../../cli/flags/time-flag.js";
 
 export default class ClusterFaults extends ReadingCommand {

@@ -1,5 +1,5 @@
 import { Flags } from "@oclif/core";
-import type { LogsRequest } from "../../features/placement/api/workload-client.js";
+import type { LogsRequest } from "../../features/pinned-workloads/api/workload-client.js";
 import { ResumableLogPrinter, LogWriter } from "../../cli/terminal/printable.js";
 import { runUntilInterrupted } from "../../cli/command/daemon.js";
 import { WorkloadCommand, workloadIdArgument } from "../../cli/command/workload-command.js";

@@ -5,7 +5,7 @@ import { pruneLocalPins, stateDirForPins } from "../../cli/local/local-pins.js";
 import { pinFlags, TrustCommand } from "../../cli/command/trust-command.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { pluralize } from "../../cli/terminal/format-values.js";
-import { removeExpiredUsage } from "../../features/run-records/bill/prune.js";
+import { removeExpiredUsage } from "../../features/traffic/bill/prune.js";
 import {
   DEAD_AFTER_DAYS,
   MAX_NODES_PER_CLEANUP,

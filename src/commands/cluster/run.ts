@@ -1,4 +1,4 @@
-import type { WorkloadClient } from "../../features/placement/api/workload-client.js";
+import type { WorkloadClient } from "../../features/pinned-workloads/api/workload-client.js";
 import { runUntilInterrupted } from "../../cli/command/daemon.js";
 import { WorkloadCommand } from "../../cli/command/workload-command.js";
 import { spawnRequest, workloadFlags } from "../../cli/flags/workload-flags.js";
@@ -7,7 +7,7 @@ import { undefinedToNull, ResumableLogPrinter, pick, printable } from "../../cli
 import { printSpawnWarnings } from "../../cli/views/work/spawn-view.js";
 import { workloadStatusText } from "../../cli/views/work/stored-decision.js";
 import { systemClock } from "../../runtime/clock.js";
-import type { WorkloadStatus } from "../../features/placement/workload-status.js";
+import type { WorkloadStatus } from "../../features/pinned-workloads/workload-status.js";
 
 const STATUS_POLL_INTERVAL_MS = 500;
 /**

@@ -13,8 +13,8 @@ import { printable, safeJson } from "../../cli/terminal/printable.js";
 import { type Dimension, DIMENSIONS, isOfWorkload, usageDocument } from "../../cli/views/work/usage.js";
 import { usageCsv } from "../../cli/views/work/usage-csv.js";
 import { missingLines, rejectedReportLine, usageTable } from "../../cli/views/work/usage-table.js";
-import { type BillRow, billRows } from "../../features/run-records/bill/rows.js";
-import type { BillQuery } from "../../features/run-records/bill/stored-usage.js";
+import { type BillRow, billRows } from "../../features/traffic/bill/rows.js";
+import type { BillQuery } from "../../features/traffic/bill/stored-usage.js";
 
 export default class ClusterUsage extends PlainCommand {
   static override summary = "Show network traffic and its cost for each workload.";

@@ -1,7 +1,7 @@
 import { Args } from "@oclif/core";
 import { findWideScales } from "../../policy/file/wide-scales.js";
 import { problemText } from "../../policy/wording.js";
-import { resolvePolicyPath } from "../../features/placement/job/packaged-files.js";
+import { resolvePolicyPath } from "../../features/placement/packaged-files.js";
 import { describeFailure } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { checkPolicy, readPolicyFromStdin } from "../../cli/sources/policy-source.js";

@@ -4,7 +4,7 @@ import { PlainCommand } from "../../cli/command/plain-command.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { readRankWarnings } from "../../cli/sources/ranks/rank-warnings.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { rankAffinities, rankBlocks, rankConstraint } from "../../features/placement/steer/ranks/blocks.js";
+import { rankAffinities, rankBlocks, rankConstraint } from "../../features/steering/ranks/blocks.js";
 import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 
 export default class PolicyRender extends PlainCommand {

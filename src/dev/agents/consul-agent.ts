@@ -4,7 +4,7 @@ import { isVersionAtLeast, type Program } from "../binaries/program.js";
 import type { NodeSecurity } from "./consul-security.js";
 import { type AgentSpec, ManagedService } from "./managed-service.js";
 import type { NodePorts } from "../ports.js";
-import { isObject } from "../../beacon/read-json.js";
+import { isObject } from "../../beacon/json/read-json.js";
 
 export interface ConsulAgentSpec extends AgentSpec {
   ports: Pick<NodePorts, "consulHttp" | "consulDns" | "consulRpc" | "consulSerf" | "sidecarHttp">;

@@ -4,7 +4,7 @@
 import { join } from "node:path";
 import { hasFields, int, type RecordOf } from "../../beacon/records/fields.js";
 import { type BandwidthTest, NAME_RULE } from "../../beacon/records/record.js";
-import { bandwidthTestFields } from "../../beacon/records/state-codec.js";
+import { bandwidthTestFields } from "../../beacon/records/codecs/state-codec.js";
 import type { ScheduledTest } from "./schedule.js";
 import { readDocument, writeDocument } from "../../sidecar/disk/atomic-file.js";
 

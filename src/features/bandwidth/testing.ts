@@ -6,14 +6,14 @@
 import type { Logger } from "pino";
 import { TEST_RETENTION_MS } from "../../beacon/quality/capacity.js";
 import { type BandwidthTest, isNotInFuture, MAX_BANDWIDTH_TESTS } from "../../beacon/records/record.js";
-import { DAY_MS } from "../../beacon/time-text.js";
+import { DAY_MS } from "../../beacon/text/time-text.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/telemetry/health-log.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import { every } from "../../runtime/loops.js";
 import type { HostPort } from "../../runtime/settings/settings.js";
 import type { StoredTests, TestTransfer } from "./bandwidth-file.js";
-import type { ProbePeer } from "../../sidecar/probe/known-peers.js";
+import type { ProbePeer } from "../../sidecar/probe/peers/known-peers.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { BandwidthMetrics } from "./metrics.js";
 import type { receiveTestTraffic } from "./receive.js";

@@ -10,7 +10,7 @@
  * goes to the host that requested it, not to a spoofed address.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
-import { parseObject } from "../../beacon/read-json.js";
+import { parseObject } from "../../beacon/json/read-json.js";
 
 /** A test uses this many parallel TCP connections. */
 export const CONNECTIONS_PER_TEST = 4;

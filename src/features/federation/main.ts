@@ -9,7 +9,7 @@ import { grpcService } from "../../api/server/calls.js";
 import { every, runAll } from "../../runtime/loops.js";
 import { formatHostPort } from "../../api/guard/bind-address.js";
 import { CallerGuard } from "../../api/guard/caller.js";
-import { workloadApi } from "../placement/api/calls.js";
+import { workloadApi } from "../pinned-workloads/api/calls.js";
 import { federationCalls, FederationCallsDefinition } from "./service.js";
 import { connectionState } from "./endpoint.js";
 import { GrpcPort } from "../../api/server/grpc-port.js";
@@ -32,7 +32,7 @@ import type { CoreSettings } from "../../runtime/settings/settings.js";
 import { loadOrCreateApiToken } from "../../sidecar/disk/api-token.js";
 import { makeStateDir } from "../../sidecar/disk/atomic-file.js";
 import { loadOrCreateIdentity } from "../../sidecar/disk/identity.js";
-import type { Workloads } from "../placement/workloads.js";
+import type { Workloads } from "../pinned-workloads/workloads.js";
 
 /** The limits are high because each member node keeps one connection with one stream open. */
 const SERVER_CONNECTION_LIMITS = { total: 4_096, perClient: 1_024 };

@@ -5,7 +5,7 @@ import { grpcService } from "../../api/server/calls.js";
 import type { FeatureCalls } from "../../api/server/feature-calls.js";
 import { READ_METHODS, errorResponse, type HttpResponse, jsonResponse } from "../../api/server/http-route.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import { DAY_MS } from "../../beacon/time-text.js";
+import { DAY_MS } from "../../beacon/text/time-text.js";
 import type { Clock } from "../../runtime/clock.js";
 import { errorMessage } from "../../runtime/error-message.js";
 import { type IncidentQuery, isSelected, listingOf } from "./listing.js";

@@ -7,7 +7,7 @@ import { endedFaultsOf } from "../../beacon/incidents/relation.js";
 import type { LinkView } from "../../beacon/quality/links.js";
 import { isNotInFuture } from "../../beacon/records/record.js";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
-import { actionsOf, type LedgerAction, readLedger } from "../placement/steer/ledger.js";
+import { actionsOf, type LedgerAction, readLedger } from "../steering/ledger.js";
 import type { Core } from "../../feature.js";
 import { lastsOnLinks, waitForNodeMs } from "./locating.js";
 import { Restarts } from "./restarts.js";

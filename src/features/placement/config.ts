@@ -2,12 +2,12 @@
 import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 import type { Runtime } from "../../runtime/runtime.js";
 import { SettingsError } from "../../runtime/settings/settings.js";
-import { type ClusterPolicy, readClusterPolicy } from "./choose/cluster-policy.js";
-import { wasmObserver } from "./choose/policy-telemetry.js";
+import { type ClusterPolicy, readClusterPolicy } from "./policies/cluster-policy.js";
+import { wasmObserver } from "./policies/policy-telemetry.js";
 import { wasLastClusterPolicy } from "./earlier-releases.js";
 import { createPlacementMetrics, type PlacementMetrics } from "./metrics.js";
 import type { PlacementSettings } from "./settings.js";
-import { listTemplateFiles } from "./job/job-template.js";
+import { listTemplateFiles } from "../pinned-workloads/job/job-template.js";
 
 export interface PlacementConfig {
   settings: PlacementSettings;

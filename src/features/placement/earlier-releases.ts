@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import { readPrivateFile, writeAtomically } from "../../sidecar/disk/atomic-file.js";
 import { readEpoch } from "../../sidecar/disk/epoch.js";
-import type { ClusterPolicy } from "./choose/cluster-policy.js";
+import type { ClusterPolicy } from "./policies/cluster-policy.js";
 
 /**
  * This file in the state directory holds the hash of the cluster policy with which the sidecar last started. It is

@@ -1,6 +1,6 @@
 /** Defines the metrics of policies and placement. They are registered even while the feature is off. */
 import type { Registry } from "prom-client";
-import type { DownWorkload } from "../../beacon/records/state-codec.js";
+import type { DownWorkload } from "../../beacon/records/codecs/state-codec.js";
 import { RULE_KINDS } from "../../policy/evaluate/rules.js";
 import type { WasmFault } from "../../policy/wasm/wasm-host.js";
 import { keysOf, metricFactories } from "../../runtime/telemetry/metric-factories.js";

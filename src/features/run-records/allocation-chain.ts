@@ -15,7 +15,7 @@ import {
 } from "../../beacon/proofs/proof-record.js";
 import type { Traffic } from "../../beacon/records/record.js";
 import type { AllocationUsage } from "../../agents/nomad/api.js";
-import { verifyOwnRecord, RUN_LOGS, type RunLog, type Signer, signAndVerify } from "./signed-series.js";
+import { verifyOwnRecord, RUN_LOGS, type RunLog, type Signer, signAndVerify } from "../signed-series.js";
 import type { AllocationRun } from "./allocation-run.js";
 
 /** An allocation's log keeps at most this many signed run records (segments) on disk. The oldest are deleted. */

@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import type { ProofSubject } from "../../beacon/proofs/proof-record.js";
 import type { NodeAllocation, TaskState } from "../../agents/nomad/api.js";
 import { decodeJobMeta } from "../../agents/nomad/job-meta.js";
-import { isObject } from "../../beacon/read-json.js";
+import { isObject } from "../../beacon/json/read-json.js";
 
 /** Describes an allocation that has started. `driver` lists its tasks' distinct drivers, separated by commas. */
 export interface AllocationRun extends Omit<ProofSubject, "node" | "datacenter">, Pick<NodeAllocation, "clientStatus"> {

@@ -14,21 +14,21 @@ import { CallError } from "../../api/server/calls.js";
 import { eventHandler } from "../../api/server/event-calls.js";
 import type { FeatureCalls } from "../../api/server/feature-calls.js";
 import { cluster } from "../../proto/messages.js";
-import { billCalls } from "./bill/calls.js";
-import { MonthlyTotals } from "./bill/monthly-totals.js";
-import type { UsageStore } from "./bill/stored-usage.js";
+import { billCalls } from "../traffic/bill/calls.js";
+import { MonthlyTotals } from "../traffic/bill/monthly-totals.js";
+import type { UsageStore } from "../traffic/bill/stored-usage.js";
 import { createRunRecordMetrics, type RunRecordMetrics } from "./metrics.js";
 import { RunRecordChecker, ProofCheckError } from "./run-record-checker.js";
 import type { RunRecordSettings } from "./settings.js";
-import { verifyOwnRecord, RUN_LOGS, SeriesDirectory, TRAFFIC_REPORTS } from "./signed-series.js";
-import { AddressBook } from "./traffic/address-book.js";
-import { peerAddresses, type PeerNode } from "./traffic/counters.js";
-import { JobSeries } from "./traffic/job-series.js";
+import { verifyOwnRecord, RUN_LOGS, SeriesDirectory, TRAFFIC_REPORTS } from "../signed-series.js";
+import { AddressBook } from "../traffic/meter/address-book.js";
+import { peerAddresses, type PeerNode } from "../traffic/meter/counters.js";
+import { JobSeries } from "../traffic/meter/job-series.js";
 import { RunRecorder } from "./recorder.js";
 import { RootPublisher } from "./root-publisher.js";
-import { TrafficMeter, trafficHealth } from "./traffic/traffic-meter.js";
-import { TrafficLedger } from "./traffic/traffic-ledger.js";
-import { TrafficReportPublisher } from "./traffic/traffic-report-publisher.js";
+import { TrafficMeter, trafficHealth } from "../traffic/meter/traffic-meter.js";
+import { TrafficLedger } from "../traffic/reports/traffic-ledger.js";
+import { TrafficReportPublisher } from "../traffic/reports/traffic-report-publisher.js";
 
 export interface RunRecords extends Feature {
   /** Returns each allocation's traffic since this process started. The map is empty if traffic is not counted. */

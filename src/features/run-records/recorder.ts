@@ -14,7 +14,7 @@ import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { LeftOutItems } from "../../sidecar/self/left-out.js";
 import type { RunRecordMetrics } from "./metrics.js";
-import type { RunLog, SeriesDirectory } from "./signed-series.js";
+import type { RunLog, SeriesDirectory } from "../signed-series.js";
 import { AllocationChain, type SignerWithBeacon } from "./allocation-chain.js";
 import { toAllocationRun } from "./allocation-run.js";
 import type { RootPublisher } from "./root-publisher.js";

@@ -11,7 +11,7 @@ import type { HealthLog } from "../../runtime/telemetry/health-log.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Self } from "../../sidecar/self/self.js";
-import { type RunLog, type SeriesDirectory, type Signer, writeRoot } from "./signed-series.js";
+import { type RunLog, type SeriesDirectory, type Signer, writeRoot } from "../signed-series.js";
 
 export interface RootPublisherDeps {
   stateDir: string;

@@ -1,9 +1,9 @@
 /** Shows what the placement leader does in Nomad: the nodes that it holds, its refusals, and its actions. */
 import { signal } from "@preact/signals";
 import type { IncidentAction } from "../../beacon/incidents/incident.js";
-import { formatUtcTime } from "../../beacon/time-text.js";
+import { formatUtcTime } from "../../beacon/text/time-text.js";
 import { actionText, nomadStatusLines } from "../../cli/views/work/nomad-status.js";
-import type { NomadStatus } from "../../features/placement/steer/nomad-status-fields.js";
+import type { NomadStatus } from "../../features/steering/nomad-status-fields.js";
 import { cluster, poll } from "../state.js";
 
 /** The newest action comes first. */

@@ -1,7 +1,7 @@
 /** Shows how a policy ranks the nodes now. */
 import { useEffect, useState } from "preact/hooks";
 import { rankText } from "../../cli/views/work/rank-text.js";
-import type { ListedPolicy, PageRanking } from "../../features/placement/api/ranking-fields.js";
+import type { ListedPolicy, PageRanking } from "../../features/steering/api/ranking-fields.js";
 import { fetchJson } from "../state.js";
 
 const ROWS_PER_PAGE = 50;

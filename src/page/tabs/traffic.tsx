@@ -2,7 +2,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { formatBytes, pluralize } from "../../cli/terminal/format-values.js";
 import { formatAmount, missingEntries, missingText, ROW_LABELS } from "../../cli/views/work/usage-notes.js";
-import type { MonthSummary } from "../../features/run-records/bill/month-summary.js";
+import type { MonthSummary } from "../../features/traffic/bill/month-summary.js";
 import { fetchJson } from "../state.js";
 
 type Cost = MonthSummary["total"];

@@ -13,7 +13,7 @@ import {
   SettingsError,
   trimAndUnquote,
 } from "../../agents/setting-text.js";
-import { hostPortText } from "../../beacon/figure-text.js";
+import { hostPortText } from "../../beacon/text/figure-text.js";
 
 export { SettingsError };
 

@@ -12,12 +12,12 @@ import { type ConsulApi, ConsulError, type Member } from "../../agents/consul/ap
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
-import type { KnownPeers, ProbePeer } from "./known-peers.js";
+import type { KnownPeers, ProbePeer } from "./peers/known-peers.js";
 import type { PingOptions, PingResult } from "./ping.js";
 import type { AgreedKeys } from "./probe-keys.js";
 import type { ProbePort } from "./probe-port.js";
 import { ON_DEMAND_LIMITS, DEFAULT_PROBE_PORT } from "./probe-settings.js";
-import { type Prober, ProberError } from "./prober.js";
+import { type Prober, ProberError } from "./thread/prober.js";
 import type { Probing } from "./probing.js";
 import type { ScanFigures } from "./scan/on-demand-scan.js";
 import type { Tracer } from "./scan/tracer.js";

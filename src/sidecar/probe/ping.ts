@@ -8,7 +8,7 @@ import {
   summarizeProbes,
   type WindowBounds,
 } from "../../beacon/quality/statistics.js";
-import { ProbeEngine } from "./probe-engine.js";
+import { ProbeEngine } from "./thread/probe-engine.js";
 import {
   DEFAULT_PROBE_SETTINGS,
   type PortRange,

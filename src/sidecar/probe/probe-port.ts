@@ -5,7 +5,7 @@ import type { HealthLog } from "../../runtime/telemetry/health-log.js";
 import { type HostPort, isWildcard } from "../../runtime/settings/setting-values.js";
 import { canBind, hostAddresses, isOnThisHost } from "./host-addresses.js";
 import type { Self } from "../self/self.js";
-import type { Prober } from "./prober.js";
+import type { Prober } from "./thread/prober.js";
 import { familyOf } from "./stamp/udp-socket.js";
 
 export interface ProbePortDeps {

@@ -3,7 +3,7 @@ import type { Logger } from "pino";
 import type { NodeSummary } from "../../beacon/quality/node-summary.js";
 import type { Metrics } from "../../runtime/telemetry/metrics.js";
 import type { SignedLinks } from "./links/signed-links.js";
-import type { ProbeReport, TargetSample } from "./probe-report.js";
+import type { ProbeReport, TargetSample } from "./thread/probe-report.js";
 
 /** The reflector's counters since the worker started (stamp/reflector.ts). */
 interface ReflectorTotals {

@@ -15,12 +15,12 @@ import { every } from "../../runtime/loops.js";
 import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
-import { choosePeers } from "./choose-peers.js";
-import { KnownPeers, type KnownPeersDeps, type ProbePeer } from "./known-peers.js";
+import { choosePeers } from "./peers/choose-peers.js";
+import { KnownPeers, type KnownPeersDeps, type ProbePeer } from "./peers/known-peers.js";
 import { SignedLinks, type SignedLinksDeps } from "./links/signed-links.js";
 import type { AgreedKeys } from "./probe-keys.js";
 import { ProbePort, type ProbePortDeps } from "./probe-port.js";
-import type { Prober } from "./prober.js";
+import type { Prober } from "./thread/prober.js";
 import type { ScanTarget } from "./scan/scan-network.js";
 
 /** Everything that the loop and its three parts (ProbePort, KnownPeers and SignedLinks) need. */

@@ -13,7 +13,7 @@ import type {
   RecordHeader,
   SignedLinkReport,
 } from "../../beacon/records/record.js";
-import { DEFAULT_PEER_COUNT } from "../probe/choose-peers.js";
+import { DEFAULT_PEER_COUNT } from "../probe/peers/choose-peers.js";
 
 /** Returns true if `now` differs significantly from `before`, the value that was written last. */
 export type ChangeDetector<R> = (before: R, now: R, monoMs: number) => boolean;

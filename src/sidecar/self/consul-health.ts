@@ -6,7 +6,7 @@
  */
 import { OWN_AGENT_STATES } from "../../beacon/diagnosis/causes/agent-causes.js";
 import { unreachedServerAdvice } from "../../beacon/diagnosis/summary/servers.js";
-import type { UnreachedServer } from "../../beacon/records/link-codec.js";
+import type { UnreachedServer } from "../../beacon/records/codecs/link-codec.js";
 import type { OutageReason, DependencyOutage, DependencyName } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";

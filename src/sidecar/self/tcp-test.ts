@@ -4,7 +4,7 @@
  */
 import { readFile } from "node:fs/promises";
 import { connect } from "node:net";
-import type { TcpFailure } from "../../beacon/records/link-codec.js";
+import type { TcpFailure } from "../../beacon/records/codecs/link-codec.js";
 
 /** `hung` means that the network works: the peer's kernel has acknowledged the FIN, but its agent does not respond. */
 export type TcpResult = "connected" | "hung" | "unknown" | TcpFailure;

@@ -4,7 +4,7 @@
  */
 import { faultsByPeer } from "../../beacon/diagnosis/history/signed-faults.js";
 import type { NodeState, SignedLinkReport } from "../../beacon/records/record.js";
-import { DAY_MS } from "../../beacon/time-text.js";
+import { DAY_MS } from "../../beacon/text/time-text.js";
 import { isRejected, isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 

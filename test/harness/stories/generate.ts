@@ -4,7 +4,7 @@
  * network belongs to no node, and a story has at most one.
  */
 import { omitUndefined } from "../../../src/beacon/omit-undefined.js";
-import { DEFAULT_PEER_COUNT } from "../../../src/sidecar/probe/choose-peers.js";
+import { DEFAULT_PEER_COUNT } from "../../../src/sidecar/probe/peers/choose-peers.js";
 import { type Random, seededRandom } from "../seeded-random.js";
 import { SimulatedNetwork } from "../simulated-network.js";
 import { FAULT_KINDS, type FaultKindName, isBadSize } from "./fault-kinds.js";

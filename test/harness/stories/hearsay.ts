@@ -1,7 +1,7 @@
 /** Invents every field that one node can sign about others, except its link reports, which lies.ts falsifies. */
 import { AGENT_CAUSE_NAMES } from "../../../src/beacon/diagnosis/causes/agent-causes.js";
 import type { NodeState } from "../../../src/beacon/records/record.js";
-import { decodeState, encodeState } from "../../../src/beacon/records/state-codec.js";
+import { decodeState, encodeState } from "../../../src/beacon/records/codecs/state-codec.js";
 import { keyOf } from "../links.js";
 import { state } from "../records.js";
 

@@ -27,7 +27,7 @@ import { readPolicy } from "../../../src/policy/file/policy-file.js";
 import { readJsonFile } from "../../../src/agents/read-file.js";
 import type { RawSettings } from "../../../src/runtime/settings/settings.js";
 import { resolveSettings } from "../../../src/settings.js";
-import { loadTemplates } from "../../../src/features/placement/job/job-template.js";
+import { loadTemplates } from "../../../src/features/pinned-workloads/job/job-template.js";
 import { candidate, decideOver, evaluator } from "../../harness/candidates.js";
 import { mesh } from "../../harness/observers.js";
 import { chainOf, fileOf } from "../../harness/proofs.js";

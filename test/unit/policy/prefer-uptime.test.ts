@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
-import { DAY_MS } from "../../../src/beacon/time-text.js";
-import { shippedPolicies } from "../../../src/features/placement/job/packaged-files.js";
+import { DAY_MS } from "../../../src/beacon/text/time-text.js";
+import { shippedPolicies } from "../../../src/features/placement/packaged-files.js";
 import { decide, type Decision } from "../../../src/policy/decide.js";
 import { DECISION, shortenRecordToFit } from "../../../src/policy/decision/decision-codec.js";
 import { buildDecisionRecord } from "../../../src/policy/decision/decision-record.js";

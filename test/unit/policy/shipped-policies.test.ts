@@ -1,7 +1,7 @@
 /** Tests the default and the shipped policies on generated markets, from 0 to $0.15/GB and from 0.2 to 100 ms. */
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
-import { shippedPolicies } from "../../../src/features/placement/job/packaged-files.js";
+import { shippedPolicies } from "../../../src/features/placement/packaged-files.js";
 import { decide, decideAmong } from "../../../src/policy/decide.js";
 import { DECISION, shortenRecordToFit } from "../../../src/policy/decision/decision-codec.js";
 import { buildDecisionRecord } from "../../../src/policy/decision/decision-record.js";

@@ -11,7 +11,7 @@ import { Observations } from "../../../src/sidecar/probe/links/observations.js";
 import { BandwidthTesting, type BandwidthTestingDeps } from "../../../src/features/bandwidth/testing.js";
 import { TestSchedule } from "../../../src/features/bandwidth/schedule.js";
 import { readHistory, writeHistory } from "../../../src/sidecar/probe/links/history-file.js";
-import { TrafficLedger } from "../../../src/features/run-records/traffic/traffic-ledger.js";
+import { TrafficLedger } from "../../../src/features/traffic/reports/traffic-ledger.js";
 import {
   LinkHistory,
   type LinkStepStats,

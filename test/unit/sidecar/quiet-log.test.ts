@@ -1,9 +1,9 @@
 /** The sidecar must log each event that matters to an operator once, and nothing else. */
 import type { Logger } from "pino";
-import { NftError } from "../../../src/features/run-records/traffic/nft-table.js";
+import { NftError } from "../../../src/features/traffic/meter/nft-table.js";
 import { createMetrics } from "../../../src/runtime/telemetry/metrics.js";
 import { ProbeTelemetry } from "../../../src/sidecar/probe/probe-telemetry.js";
-import { trafficHealth } from "../../../src/features/run-records/traffic/traffic-meter.js";
+import { trafficHealth } from "../../../src/features/traffic/meter/traffic-meter.js";
 
 function log() {
   const lines: [string, object, string][] = [];

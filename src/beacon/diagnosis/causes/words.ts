@@ -1,6 +1,6 @@
 /** Puts a node's counters, slow ports and traffic into words for all outputs. Pure. */
 import type { BusyPeriod, Cause, CounterReport, SlowPort } from "../../records/record.js";
-import { formatSinceUtc } from "../../time-text.js";
+import { formatSinceUtc } from "../../text/time-text.js";
 import { COUNTER_SOURCES } from "./sources.js";
 
 /** This is one node's report, with the causes that belong to a finding. */

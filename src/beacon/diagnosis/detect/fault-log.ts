@@ -6,9 +6,9 @@
  * faults are held back for a minute unless a scan or Consul confirms them, and their links are undecided meanwhile. If
  * the node is the cause, its peers report the fault without waiting.
  */
-import { MAX_FAULTS, MAX_FAULTS_OUTSIDE_LINK_REPORTS } from "../../records/link-codec.js";
+import { MAX_FAULTS, MAX_FAULTS_OUTSIDE_LINK_REPORTS } from "../../records/codecs/link-codec.js";
 import { isNotInFuture, type LinkFault, type PeerFault } from "../../records/record.js";
-import { DAY_MS } from "../../time-text.js";
+import { DAY_MS } from "../../text/time-text.js";
 import { endFaultAsUnobserved } from "../history/signed-faults.js";
 import { FAULT_CLASSIFICATION } from "../kinds.js";
 import { isDelay, lastBadProbeMs } from "./delay.js";

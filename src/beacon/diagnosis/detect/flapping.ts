@@ -3,7 +3,7 @@
  * has its own series. Otherwise one interruption at each end of a link would add up to flapping. Pure.
  * In a cluster of two nodes they do add up, because the causes cannot be told apart.
  */
-import { MAX_RTT_US } from "../../records/beacon-codec.js";
+import { MAX_RTT_US } from "../../records/codecs/beacon-codec.js";
 import type { LinkFault } from "../../records/record.js";
 import type { Interruption } from "./outages.js";
 

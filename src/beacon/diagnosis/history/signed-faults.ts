@@ -3,7 +3,7 @@
  * times. past.ts builds the list of past faults from them. Pure.
  */
 import type { LinkFault, NodeState } from "../../records/record.js";
-import { DAY_MS } from "../../time-text.js";
+import { DAY_MS } from "../../text/time-text.js";
 import { omitUndefined } from "../../omit-undefined.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import { isExcused } from "../causes/busy.js";

@@ -1,5 +1,5 @@
 /** Adds the traces that the nodes have signed to the findings on dead links, and puts them into words. Pure. */
-import type { PathTrace } from "../../records/link-codec.js";
+import type { PathTrace } from "../../records/codecs/link-codec.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import type { Finding, NodeTrace } from "../findings.js";
 

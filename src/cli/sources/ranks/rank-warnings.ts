@@ -1,11 +1,11 @@
 /** Finds out why the blocks of `policy render` might not do what the user expects. */
-import { referencedServiceNames, serviceWarnings } from "../../../features/placement/choose/service-nodes.js";
-import { shippedPolicies } from "../../../features/placement/job/packaged-files.js";
-import { isLeaderLockKey } from "../../../features/placement/move/leader-lock.js";
+import { referencedServiceNames, serviceWarnings } from "../../../features/placement/policies/service-nodes.js";
+import { shippedPolicies } from "../../../features/placement/packaged-files.js";
+import { isLeaderLockKey } from "../../../features/placement/leader/leader-lock.js";
 import { PlacementError } from "../../../features/placement/placement-error.js";
-import { NamedPolicies } from "../../../features/placement/steer/ranks/named-policies.js";
-import { parseRankStatus } from "../../../features/placement/steer/ranks/rank-status.js";
-import { decideForRanks } from "../../../features/placement/steer/ranks/standings.js";
+import { NamedPolicies } from "../../../features/steering/ranks/named-policies.js";
+import { parseRankStatus } from "../../../features/steering/ranks/rank-status.js";
+import { decideForRanks } from "../../../features/steering/ranks/standings.js";
 import { AgentError } from "../../../agents/agent-error.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { UsageError } from "../../command/failure.js";

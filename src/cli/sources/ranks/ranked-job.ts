@@ -3,20 +3,20 @@ import { connectNomad } from "../../../agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../../agents/nomad/settings.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { fetchRankedJob } from "../../../features/placement/api/policy-client.js";
-import { referencedServiceNames } from "../../../features/placement/choose/service-nodes.js";
-import { isLeaderLockKey } from "../../../features/placement/move/leader-lock.js";
+import { referencedServiceNames } from "../../../features/placement/policies/service-nodes.js";
+import { isLeaderLockKey } from "../../../features/placement/leader/leader-lock.js";
 import { PlacementError } from "../../../features/placement/placement-error.js";
-import { explainJob, type JobExplanation } from "../../../features/placement/steer/follow/job-explanation.js";
+import { explainJob, type JobExplanation } from "../../../features/steering/follow/job-explanation.js";
 import {
   parseRankedJob,
   RANKED_JOB_DOCUMENT,
   type RankedJob,
   readRankedJob,
-} from "../../../features/placement/steer/follow/ranked-job.js";
-import { isLedgerKey, parseLedger } from "../../../features/placement/steer/ledger.js";
-import { NamedPolicies } from "../../../features/placement/steer/ranks/named-policies.js";
-import { parseRankStatus } from "../../../features/placement/steer/ranks/rank-status.js";
-import { decideForRanks } from "../../../features/placement/steer/ranks/standings.js";
+} from "../../../features/steering/follow/ranked-job.js";
+import { isLedgerKey, parseLedger } from "../../../features/steering/ledger.js";
+import { NamedPolicies } from "../../../features/steering/ranks/named-policies.js";
+import { parseRankStatus } from "../../../features/steering/ranks/rank-status.js";
+import { decideForRanks } from "../../../features/steering/ranks/standings.js";
 import type { Decision } from "../../../policy/decide.js";
 import { nodesWithWarnings } from "../../../policy/node-warnings.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";

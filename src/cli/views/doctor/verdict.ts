@@ -3,9 +3,9 @@ import { causesText, noCauseText } from "../../../beacon/diagnosis/causes/words.
 import { type FaultLevel, type FindingKind, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { nomadAddressAdvice, tcpFailureText } from "../../../beacon/diagnosis/summary/servers.js";
 import { NEVER_TESTED } from "../../../beacon/diagnosis/summary/test-coverage.js";
-import { bytesText, percentText, timeText } from "../../../beacon/figure-text.js";
+import { bytesText, percentText, timeText } from "../../../beacon/text/figure-text.js";
 import { groupBy } from "../../../beacon/group-by.js";
-import type { TcpFailure } from "../../../beacon/records/link-codec.js";
+import type { TcpFailure } from "../../../beacon/records/codecs/link-codec.js";
 import { MAX_PEERS_FOR_UDP_WARNINGS } from "../../../sidecar/self/agent-faults/warnings.js";
 import type { Examination } from "../../doctor/examine.js";
 import { type DoctorFinding, findingsOf, isSilence, type TestedMember } from "../../doctor/findings.js";

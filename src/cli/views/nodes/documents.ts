@@ -10,7 +10,7 @@ import {
   type NodeView,
   type DependencyOutage,
 } from "../../../beacon/trust/node-view.js";
-import { withoutHeader } from "../../../beacon/records/beacon-codec.js";
+import { withoutHeader } from "../../../beacon/records/codecs/beacon-codec.js";
 import { nodeDisplayValues } from "../../terminal/figures.js";
 import { undefinedToNull, pick } from "../../terminal/printable.js";
 import { documentHeader } from "./outages.js";

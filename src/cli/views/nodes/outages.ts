@@ -10,7 +10,7 @@ import {
 } from "../../../beacon/trust/node-view.js";
 import { isOwnAgentFaulty, ownAgentText } from "../../../beacon/diagnosis/causes/agent-causes.js";
 import { outageHidesNodeStates } from "../../../beacon/diagnosis/verdict.js";
-import { formatSinceUtc } from "../../../beacon/time-text.js";
+import { formatSinceUtc } from "../../../beacon/text/time-text.js";
 import { undefinedToNull, pick, printable } from "../../terminal/printable.js";
 import { formatDuration } from "../../terminal/format-values.js";
 

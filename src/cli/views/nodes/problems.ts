@@ -26,7 +26,7 @@ import {
 } from "../../../beacon/diagnosis/wording.js";
 import { groupBy } from "../../../beacon/group-by.js";
 import { conditionWords } from "../../../beacon/incidents/wording.js";
-import { formatSinceUtc, formatUtcTime } from "../../../beacon/time-text.js";
+import { formatSinceUtc, formatUtcTime } from "../../../beacon/text/time-text.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { formatDuration, pluralize } from "../../terminal/format-values.js";
 import { consulAdvice } from "./outages.js";

@@ -9,10 +9,10 @@ import { type EndedFault, isBadFault } from "../../../beacon/diagnosis/summary/f
 import { type LinkTestSummary, NEVER_TESTED } from "../../../beacon/diagnosis/summary/test-coverage.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { locationText } from "../../../beacon/diagnosis/wording.js";
-import { bytesText, percentText, timeText } from "../../../beacon/figure-text.js";
+import { bytesText, percentText, timeText } from "../../../beacon/text/figure-text.js";
 import { groupBy } from "../../../beacon/group-by.js";
 import { incidentText } from "../../../beacon/incidents/wording.js";
-import { formatSinceUtc, formatUtcTime } from "../../../beacon/time-text.js";
+import { formatSinceUtc, formatUtcTime } from "../../../beacon/text/time-text.js";
 import type { NodeView, DependencyOutage } from "../../../beacon/trust/node-view.js";
 import type { TableOptions } from "../../terminal/columns.js";
 import { formatDuration, formatTimeSpan, pluralize, formatIsoTime } from "../../terminal/format-values.js";

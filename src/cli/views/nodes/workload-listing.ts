@@ -1,8 +1,8 @@
 /** Renders `cluster list` for a pipe, in the style of the metrics listing. node-list.ts renders it for a terminal. */
 import { isCurrent, type NodeView } from "../../../beacon/trust/node-view.js";
-import type { WorkloadStatus } from "../../../features/placement/workload-status.js";
+import type { WorkloadStatus } from "../../../features/pinned-workloads/workload-status.js";
 import type { Workload } from "../../../beacon/records/record.js";
-import type { DownWorkload } from "../../../beacon/records/state-codec.js";
+import type { DownWorkload } from "../../../beacon/records/codecs/state-codec.js";
 import { nodeDisplayValues } from "../../terminal/figures.js";
 import { labelledLines, joinLines, printable } from "../../terminal/printable.js";
 import { keyIdLine } from "./metrics-listing.js";

@@ -3,8 +3,8 @@ import type {
   CopyExplanation,
   GroupExplanation,
   JobExplanation,
-} from "../../../features/placement/steer/follow/job-explanation.js";
-import { RANK } from "../../../features/placement/steer/ranks/rank.js";
+} from "../../../features/steering/follow/job-explanation.js";
+import { RANK } from "../../../features/steering/ranks/rank.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { rankText } from "./rank-text.js";

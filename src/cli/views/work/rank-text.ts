@@ -1,5 +1,5 @@
 /** Words a node's rank, for `cluster explain` and the web UI. */
-import { RANK, type Rank } from "../../../features/placement/steer/ranks/rank.js";
+import { RANK, type Rank } from "../../../features/steering/ranks/rank.js";
 
 const RANK_WORDS: Readonly<Record<Rank, string>> = {
   [RANK.best]: "best",

@@ -1,5 +1,5 @@
 /** Words the warnings of `policy render`. */
-import type { RankStatus } from "../../../features/placement/steer/ranks/rank-status.js";
+import type { RankStatus } from "../../../features/steering/ranks/rank-status.js";
 import type { Policy } from "../../../policy/file/policy.js";
 
 /** `status` is undefined if there is no placement leader, or if it does not rank by the policy. */

@@ -1,8 +1,8 @@
 /** Formats the output of `cluster spawn`: where the workload runs or would run, and which nodes were rejected. */
-import type { SpawnResponse } from "../../../features/placement/api/workload-client.js";
+import type { SpawnResponse } from "../../../features/pinned-workloads/api/workload-client.js";
 import { ONLY_NODE_TEXT } from "../../../policy/why.js";
 import { labelledLines, joinLines, printable } from "../../terminal/printable.js";
-import { parseObject } from "../../../beacon/read-json.js";
+import { parseObject } from "../../../beacon/json/read-json.js";
 
 export type SpawnDocument = ReturnType<typeof spawnDocument>;
 

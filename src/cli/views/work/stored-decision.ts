@@ -10,7 +10,7 @@ import type { RuleResult, ScoreTermResult, RuleOutcome } from "../../../policy/e
 import type { ReplayResult } from "../../../policy/decision/replay.js";
 import { failureText, limitText, candidateValueText, valueText } from "../../../policy/wording.js";
 import type { MoveCause } from "../../../features/placement/metrics.js";
-import type { WorkloadStatus } from "../../../features/placement/workload-status.js";
+import type { WorkloadStatus } from "../../../features/pinned-workloads/workload-status.js";
 import type { DecisionWithWorkload, VerifiedDecision } from "../../sources/stored-decision.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
 import { formatDuration, formatIsoTime } from "../../terminal/format-values.js";

@@ -1,7 +1,7 @@
 /** Words what a bill does not cover, for the terminal, CSV and the web UI. */
 import { groupBy } from "../../../beacon/group-by.js";
-import { formatTimeSpan } from "../../../beacon/time-text.js";
-import type { Missing, MissingReason } from "../../../features/run-records/bill/coverage.js";
+import { formatTimeSpan } from "../../../beacon/text/time-text.js";
+import type { Missing, MissingReason } from "../../../features/traffic/bill/coverage.js";
 
 const REASONS: Record<MissingReason, string> = {
   "no-reports": "no stored report begins in this time",

@@ -9,8 +9,8 @@ import {
   findMissing,
   type Missing,
   type MissingReason,
-} from "../../../features/run-records/bill/coverage.js";
-import { type BillRow, billRows, isIncomplete } from "../../../features/run-records/bill/rows.js";
+} from "../../../features/traffic/bill/coverage.js";
+import { type BillRow, billRows, isIncomplete } from "../../../features/traffic/bill/rows.js";
 import { hashChainBreaks, type CheckedStatements } from "../../local/usage-statements.js";
 import { pick } from "../../terminal/printable.js";
 import { formatIsoTime } from "../../terminal/format-values.js";

@@ -9,7 +9,7 @@ import {
   listedKindOf,
   returnsText,
 } from "../../../beacon/incidents/wording.js";
-import { formatSinceUtc, formatUtcTime } from "../../../beacon/time-text.js";
+import { formatSinceUtc, formatUtcTime } from "../../../beacon/text/time-text.js";
 import { escapeCharacter, UNSAFE_CHARACTERS } from "../../../runtime/unsafe-text.js";
 import type { MessageStatus } from "../../../beacon/incidents/told.js";
 import type { Webhook } from "../settings.js";

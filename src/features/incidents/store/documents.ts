@@ -5,7 +5,7 @@
 import { linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
 import { incidentText } from "../../../beacon/incidents/wording.js";
-import * as json from "../../../beacon/json-fields.js";
+import * as json from "../../../beacon/json/json-fields.js";
 import { signedDocument, verifyDocument } from "../../../beacon/records/consul-documents.js";
 import { type Purpose, type Signed, signRecord } from "../../../beacon/records/envelope.js";
 import { type Field, flag, matching, RecordError, type RecordOf } from "../../../beacon/records/fields.js";

@@ -18,9 +18,9 @@ import {
   string,
   text,
   arrayOrEmpty,
-} from "../../../beacon/json-fields.js";
+} from "../../../beacon/json/json-fields.js";
 import { type Field, flag, matching, stringEnum, trueOrAbsent } from "../../../beacon/records/fields.js";
-import { TCP_FAILURES } from "../../../beacon/records/link-codec.js";
+import { TCP_FAILURES } from "../../../beacon/records/codecs/link-codec.js";
 
 /** A later time has no date with four digits for the year. */
 const MAX_TIME_MS = Date.UTC(9_999, 0);

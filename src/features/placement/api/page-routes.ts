@@ -12,8 +12,8 @@ import {
 import { verifyDecision } from "../../../policy/decision/decision-document.js";
 import { replay } from "../../../policy/decision/replay.js";
 import { reasonsRankedLower, describeMoveConditions, whyChosen } from "../../../policy/why.js";
-import type { StoredRecords } from "../choose/stored-records.js";
-import { nomadReportOf } from "../steer/nomad-status.js";
+import type { StoredRecords } from "../stored-records.js";
+import { nomadReportOf } from "../../steering/nomad-status.js";
 
 export interface PageRouteDeps {
   stored: Pick<StoredRecords, "decision">;

@@ -8,18 +8,18 @@ import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
 import { DECISION_ID_RULE } from "../../../policy/decision/decision-document.js";
 import { POLICY_HASH_RULE, POLICY_NAME_RULE } from "../../../policy/stored-policy.js";
 import { type ibrl, cluster } from "../../../proto/messages.js";
-import type { PolicyRequestHandler } from "../choose/policy-requests.js";
-import type { StoredDocument, StoredRecords } from "../choose/stored-records.js";
+import type { PolicyRequestHandler } from "../policies/policy-requests.js";
+import type { StoredDocument, StoredRecords } from "../stored-records.js";
 import type { PoliciesDefinition } from "../../../api/messages/service-definition.js";
 import { CallError, type Handlers } from "../../../api/server/calls.js";
 import { type EventRegistration, eventHandler } from "../../../api/server/event-calls.js";
-import { policyMessage } from "../../../beacon/records/state-codec.js";
-import type { PolicyQueries, PolicyQuery } from "../choose/policy-queries.js";
+import { policyMessage } from "../../../beacon/records/codecs/state-codec.js";
+import type { PolicyQueries, PolicyQuery } from "../policies/policy-queries.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { JobName } from "../../../agents/nomad/eligibility.js";
 import { toPlacementError } from "../placement-error.js";
-import { RANKED_JOB_DOCUMENT, type RankedJob } from "../steer/follow/ranked-job.js";
-import type { RankingRouteDeps } from "./ranking-routes.js";
+import { RANKED_JOB_DOCUMENT, type RankedJob } from "../../steering/follow/ranked-job.js";
+import type { RankingRouteDeps } from "../../steering/api/ranking-routes.js";
 
 export interface PolicyService extends Pick<RankingRouteDeps, "clientRanks" | "clusterEvaluator"> {
   requests: Pick<PolicyRequestHandler, "decide" | "put">;

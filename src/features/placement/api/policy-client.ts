@@ -4,12 +4,12 @@
 import type { JobName } from "../../../agents/nomad/eligibility.js";
 import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
 import type { ibrl } from "../../../proto/messages.js";
-import type { StoredDocument, StoredRecords } from "../choose/stored-records.js";
+import type { StoredDocument, StoredRecords } from "../stored-records.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { callSidecar } from "../../../api/client/client.js";
 import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { PoliciesDefinition } from "../../../api/messages/service-definition.js";
-import type { DecideRequest } from "../choose/policy-requests.js";
+import type { DecideRequest } from "../policies/policy-requests.js";
 
 /** Asks the sidecar to rank the nodes by the policy, and to sign and store the decision. */
 export async function requestDecision(order: DecideRequest, options: CallOptions): Promise<StoredDocument> {

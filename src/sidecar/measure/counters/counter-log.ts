@@ -2,7 +2,7 @@
 import { RISE_WINDOW_MS } from "../../../beacon/diagnosis/causes/counters.js";
 import { COUNTER_SOURCES, DEFAULT_MIN_COUNT } from "../../../beacon/diagnosis/causes/sources.js";
 import type { Cause, CounterReport } from "../../../beacon/records/record.js";
-import { MAX_CAUSES } from "../../../beacon/records/state-codec.js";
+import { MAX_CAUSES } from "../../../beacon/records/codecs/state-codec.js";
 import { type CounterValue, isSameCounter, risesBetween } from "./counter-reader.js";
 
 /** An interval is the time between two readings. */

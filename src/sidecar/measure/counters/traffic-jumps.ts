@@ -5,8 +5,8 @@ import { type CountedProbe, hasRtt } from "../../../beacon/diagnosis/detect/prob
 import { median } from "../../../beacon/quality/statistics.js";
 import { MAX_U32 } from "../../../beacon/records/fields.js";
 import type { BusyPeriod, SignedLinkReport } from "../../../beacon/records/record.js";
-import { MAX_CAUSES } from "../../../beacon/records/state-codec.js";
-import { DAY_MS } from "../../../beacon/time-text.js";
+import { MAX_CAUSES } from "../../../beacon/records/codecs/state-codec.js";
+import { DAY_MS } from "../../../beacon/text/time-text.js";
 
 export interface TrafficTotals {
   receiveBytes: number;

@@ -5,7 +5,7 @@
 import type { CountedProbe } from "../../../beacon/diagnosis/detect/probes.js";
 import { UNRESPONSIVE_AFTER_PROBES } from "../../../beacon/quality/node-summary.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
-import type { TargetSample } from "../probe-report.js";
+import type { TargetSample } from "../thread/probe-report.js";
 
 /**
  * Says whether a peer replies to this node's probes, independently of Consul. Times are Unix milliseconds on this

@@ -8,7 +8,7 @@
  */
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { median } from "../../../beacon/quality/statistics.js";
-import { MAX_RTT_US } from "../../../beacon/records/beacon-codec.js";
+import { MAX_RTT_US } from "../../../beacon/records/codecs/beacon-codec.js";
 import type { NodeState } from "../../../beacon/records/record.js";
 
 const WINDOW_MS = 60_000;

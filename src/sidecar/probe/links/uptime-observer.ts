@@ -9,7 +9,7 @@
 import { keyIdOf } from "../../../beacon/quality/uptime.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
-import type { KnownPeers } from "../known-peers.js";
+import type { KnownPeers } from "../peers/known-peers.js";
 import type { PeerReach } from "./reach-history.js";
 import { addTime, type NodeHistory, type UptimeLog } from "./uptime-log.js";
 

@@ -3,7 +3,7 @@
  * one packet that is most useful now, so the caller alone sets the pace (scanner.ts, on-demand-scan.ts).
  */
 import type { FlowPorts } from "../../../beacon/diagnosis/detect/loss.js";
-import { MAX_TRACED_PORTS } from "../../../beacon/records/link-codec.js";
+import { MAX_TRACED_PORTS } from "../../../beacon/records/codecs/link-codec.js";
 import type { LinkFault, ScanCoverage } from "../../../beacon/records/record.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";

@@ -4,7 +4,7 @@
  * link's routine scans.
  */
 import { type FlowPorts, judgeLoss } from "../../../beacon/diagnosis/detect/loss.js";
-import type { PathTrace } from "../../../beacon/records/link-codec.js";
+import type { PathTrace } from "../../../beacon/records/codecs/link-codec.js";
 import { median } from "../../../beacon/quality/statistics.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";

@@ -4,7 +4,7 @@
  */
 import type { FlowPorts } from "../../../beacon/diagnosis/detect/loss.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
-import { type FlowTrace, MAX_TRACES, type PathTrace } from "../../../beacon/records/link-codec.js";
+import { type FlowTrace, MAX_TRACES, type PathTrace } from "../../../beacon/records/codecs/link-codec.js";
 import type { PeerFault } from "../../../beacon/records/record.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { isLoopback } from "../../../runtime/loopback.js";

@@ -6,7 +6,7 @@
 import { spawn } from "node:child_process";
 import { isIP } from "node:net";
 import { createInterface } from "node:readline";
-import { type FlowTrace, MAX_HOPS } from "../../../beacon/records/link-codec.js";
+import { type FlowTrace, MAX_HOPS } from "../../../beacon/records/codecs/link-codec.js";
 import type { ProbeEndpoint } from "../probe-settings.js";
 
 /** Each hop gets two packets, half a second apart, and each packet a second for its reply. */

@@ -2,7 +2,7 @@
 import type { AgentSelf, ConsulApi, ConsulDiagnostics, Member } from "../../../agents/consul/api.js";
 import type { AgentCauseName } from "../../../beacon/diagnosis/causes/agent-causes.js";
 import { NAME_RULE, type NodeState } from "../../../beacon/records/record.js";
-import { type AgentFault, MAX_AGENT_FAULTS } from "../../../beacon/records/state-codec.js";
+import { type AgentFault, MAX_AGENT_FAULTS } from "../../../beacon/records/codecs/state-codec.js";
 import { childController } from "../../../runtime/child-signal.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { sendsFromOtherAddress } from "./addresses.js";

@@ -9,7 +9,7 @@ import type { ApiErrorCode } from "../../../../src/api/messages/api-error.js";
 import { ClusterServiceDefinition, EventsDefinition } from "../../../../src/api/messages/service-definition.js";
 import { GrpcApi } from "../../../../src/api/server/grpc-server.js";
 import type { DependencyOutage, NodeView } from "../../../../src/beacon/trust/node-view.js";
-import { workloadApi } from "../../../../src/features/placement/api/calls.js";
+import { workloadApi } from "../../../../src/features/pinned-workloads/api/calls.js";
 import { NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
 import { someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";

@@ -5,8 +5,11 @@ import { Registry } from "prom-client";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { NomadError } from "../../../../src/agents/nomad/api.js";
 import { callSidecar } from "../../../../src/api/client/client.js";
-import { policyApi, workloadApi } from "../../../../src/features/placement/api/calls.js";
-import { fetchFreeCapacity, fetchWorkloadStatuses } from "../../../../src/features/placement/api/workload-client.js";
+import { policyApi, workloadApi } from "../../../../src/features/pinned-workloads/api/calls.js";
+import {
+  fetchFreeCapacity,
+  fetchWorkloadStatuses,
+} from "../../../../src/features/pinned-workloads/api/workload-client.js";
 import { formatHostPort } from "../../../../src/api/guard/bind-address.js";
 import {
   ClusterServiceDefinition,
@@ -19,12 +22,12 @@ import { GrpcApi, type GrpcApiOptions } from "../../../../src/api/server/grpc-se
 import { HttpApi } from "../../../../src/api/server/http-server.js";
 import { runRecordCalls } from "../../../../src/features/run-records/create.js";
 import type { NodeAvailability } from "../../../../src/policy/evaluate/candidates.js";
-import type { WorkloadStatus } from "../../../../src/features/placement/workload-status.js";
+import type { WorkloadStatus } from "../../../../src/features/pinned-workloads/workload-status.js";
 import { WasmPolicyError } from "../../../../src/policy/wasm/wasm-host.js";
 import { cluster } from "../../../../src/proto/messages.js";
-import { PolicyQueryError } from "../../../../src/features/placement/choose/policy-queries.js";
+import { PolicyQueryError } from "../../../../src/features/placement/policies/policy-queries.js";
 import { PlacementError, type PlacementErrorCode } from "../../../../src/features/placement/placement-error.js";
-import type { WorkloadCallOptions, Workloads } from "../../../../src/features/placement/workloads.js";
+import type { WorkloadCallOptions, Workloads } from "../../../../src/features/pinned-workloads/workloads.js";
 import { AttestError } from "../../../../src/sidecar/view/attestor.js";
 import { ProofCheckError } from "../../../../src/features/run-records/run-record-checker.js";
 import { BEARER, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";

@@ -17,7 +17,7 @@ import { callSidecar, listNodes } from "../../../../src/api/client/client.js";
 import { sendGrpcLogTo } from "../../../../src/api/client/grpc-log.js";
 import { GrpcApi, type GrpcApiOptions } from "../../../../src/api/server/grpc-server.js";
 import { ClusterServiceDefinition, PoliciesDefinition } from "../../../../src/api/messages/service-definition.js";
-import { policyApi, workloadApi } from "../../../../src/features/placement/api/calls.js";
+import { policyApi, workloadApi } from "../../../../src/features/pinned-workloads/api/calls.js";
 import { bareView } from "../../../harness/node-views.js";
 import { BEARER, NOMAD_ACCESSOR, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";

@@ -10,7 +10,7 @@ import { ClusterServiceDefinition } from "../../../../src/api/messages/service-d
 import type { ReadyStatus } from "../../../../src/api/server/cluster-reader.js";
 import type { HttpResponse } from "../../../../src/api/server/http-route.js";
 import { HttpApi, type HttpApiOptions } from "../../../../src/api/server/http-server.js";
-import { workloadApi } from "../../../../src/features/placement/api/calls.js";
+import { workloadApi } from "../../../../src/features/pinned-workloads/api/calls.js";
 import type { HostPort } from "../../../../src/runtime/settings/settings.js";
 import { BEARER, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";

@@ -1,7 +1,7 @@
 /** Tests merging and extracting proofs, and that any change to the resulting files is detected. */
 import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
-import { readJson } from "../../../../src/beacon/read-json.js";
+import { readJson } from "../../../../src/beacon/json/read-json.js";
 import { type ProofFile } from "../../../../src/beacon/proofs/proof-file.js";
 import {
   extractProof,

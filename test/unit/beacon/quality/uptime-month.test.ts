@@ -4,9 +4,9 @@
  */
 import { isSampledObserver, observerSeeds } from "../../../../src/beacon/quality/draw.js";
 import { reputationsOf } from "../../../../src/beacon/quality/reputation.js";
-import { DAY_MS, HOUR_MS } from "../../../../src/beacon/time-text.js";
+import { DAY_MS, HOUR_MS } from "../../../../src/beacon/text/time-text.js";
 import type { Uptime } from "../../../../src/beacon/trust/node-view.js";
-import { choosePeers } from "../../../../src/sidecar/probe/choose-peers.js";
+import { choosePeers } from "../../../../src/sidecar/probe/peers/choose-peers.js";
 import { signedState, unsignedState } from "../../../harness/observers.js";
 import { NOW_MS } from "../../../harness/records.js";
 import { sampled } from "../../../harness/sampling.js";

@@ -3,8 +3,8 @@ import { reputationBytes } from "../../../../src/beacon/quality/reputation-docum
 import { reputationOf, reputationsOf, withReputations } from "../../../../src/beacon/quality/reputation.js";
 import { dependabilityOf, keyIdOf } from "../../../../src/beacon/quality/uptime.js";
 import type { UptimeReport } from "../../../../src/beacon/records/record.js";
-import { encodeState } from "../../../../src/beacon/records/state-codec.js";
-import { DAY_MS } from "../../../../src/beacon/time-text.js";
+import { encodeState } from "../../../../src/beacon/records/codecs/state-codec.js";
+import { DAY_MS } from "../../../../src/beacon/text/time-text.js";
 import { keyOf } from "../../../harness/links.js";
 import { fullView } from "../../../harness/node-views.js";
 import { mesh, signedState, unsignedState } from "../../../harness/observers.js";

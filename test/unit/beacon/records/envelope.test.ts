@@ -11,7 +11,7 @@ import {
   verifyStatement,
   verifyStatementInPool,
 } from "../../../../src/beacon/records/envelope.js";
-import { encodeBeacon } from "../../../../src/beacon/records/beacon-codec.js";
+import { encodeBeacon } from "../../../../src/beacon/records/codecs/beacon-codec.js";
 import type { Beacon } from "../../../../src/beacon/records/record.js";
 import { ibrl } from "../../../../src/proto/messages.js";
 import { ROTATION } from "../../../../src/beacon/records/rotation.js";

@@ -1,6 +1,6 @@
 import { Point } from "@noble/ed25519";
 import { BEACON, verifyRecord } from "../../../../src/beacon/records/envelope.js";
-import { encodeBeacon } from "../../../../src/beacon/records/beacon-codec.js";
+import { encodeBeacon } from "../../../../src/beacon/records/codecs/beacon-codec.js";
 import { invalidKeyReason } from "../../../../src/beacon/records/keys.js";
 import { strictKeyCheckFailure } from "../../../../src/beacon/trust/named-key.js";
 import { ibrl } from "../../../../src/proto/messages.js";

@@ -1,7 +1,7 @@
 /** Tests a workload's display name, and its way from the Nomad job's metadata into the signed state. */
 import { encodeJobMeta, decodeJobMeta } from "../../../../src/agents/nomad/job-meta.js";
 import type { Workload, WorkloadSource } from "../../../../src/beacon/records/record.js";
-import { workloadField as table } from "../../../../src/beacon/records/workload-codec.js";
+import { workloadField as table } from "../../../../src/beacon/records/codecs/workload-codec.js";
 import { workloadName } from "../../../../src/beacon/records/workload-name.js";
 
 const SOURCE: WorkloadSource = {

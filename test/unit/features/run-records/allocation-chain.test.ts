@@ -13,7 +13,7 @@ import {
   MAX_STORED_SEGMENTS,
   type SignerWithBeacon,
 } from "../../../../src/features/run-records/allocation-chain.js";
-import { RUN_LOGS, type RunLog, SeriesDirectory } from "../../../../src/features/run-records/signed-series.js";
+import { RUN_LOGS, type RunLog, SeriesDirectory } from "../../../../src/features/signed-series.js";
 import { STARTED_MS, SUBJECT } from "../../../harness/proofs.js";
 import { beacon, identity } from "../../../harness/records.js";
 

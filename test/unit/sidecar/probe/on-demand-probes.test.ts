@@ -5,7 +5,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { jest } from "@jest/globals";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
-import type { ProbePeer } from "../../../../src/sidecar/probe/known-peers.js";
+import type { ProbePeer } from "../../../../src/sidecar/probe/peers/known-peers.js";
 import { ReachHistory } from "../../../../src/sidecar/probe/links/reach-history.js";
 import {
   OnDemandProbes,

@@ -1,7 +1,7 @@
 /** Tests when FaultLog begins and ends a fault from one end's probes. */
 import { FaultLog } from "../../../../../src/beacon/diagnosis/detect/fault-log.js";
 import type { CountedProbe } from "../../../../../src/beacon/diagnosis/detect/probes.js";
-import { MAX_FAULTS } from "../../../../../src/beacon/records/link-codec.js";
+import { MAX_FAULTS } from "../../../../../src/beacon/records/codecs/link-codec.js";
 import type { LinkFault } from "../../../../../src/beacon/records/record.js";
 import {
   type Behaviour,

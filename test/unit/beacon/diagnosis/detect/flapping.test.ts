@@ -1,5 +1,5 @@
 import { addInterruption, faultsOfSeries } from "../../../../../src/beacon/diagnosis/detect/flapping.js";
-import { peerFaultField } from "../../../../../src/beacon/records/link-codec.js";
+import { peerFaultField } from "../../../../../src/beacon/records/codecs/link-codec.js";
 import { type Behaviour, JudgingNode, START_MS } from "../../../../harness/judging-node.js";
 
 const downAt =

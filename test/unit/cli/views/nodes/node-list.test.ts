@@ -2,7 +2,7 @@ import stringWidth from "string-width";
 import type { Workload } from "../../../../../src/beacon/records/record.js";
 import { UNLIMITED_WIDTH } from "../../../../../src/cli/terminal/columns.js";
 import { nodeList } from "../../../../../src/cli/views/nodes/node-list.js";
-import type { WorkloadStatus } from "../../../../../src/features/placement/workload-status.js";
+import type { WorkloadStatus } from "../../../../../src/features/pinned-workloads/workload-status.js";
 import { linkedView } from "../../../../harness/links.js";
 import { bareView } from "../../../../harness/node-views.js";
 import { NOW_MS, placedWorkloads, workload } from "../../../../harness/records.js";

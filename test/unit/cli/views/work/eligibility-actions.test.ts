@@ -1,7 +1,7 @@
 import { EligibilityActions, actionTable } from "../../../../../src/cli/views/work/eligibility-actions.js";
-import { storedRecordsInConsul } from "../../../../../src/features/placement/choose/stored-records.js";
+import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { stdoutTableOptions } from "../../../../../src/cli/terminal/columns.js";
-import { ledgerKey } from "../../../../../src/features/placement/steer/ledger.js";
+import { ledgerKey } from "../../../../../src/features/steering/ledger.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 import type { KvStore } from "../../../../harness/kv-store.js";
 

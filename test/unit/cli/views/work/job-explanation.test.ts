@@ -1,7 +1,7 @@
 import { jobExplanationText } from "../../../../../src/cli/views/work/job-explanation.js";
-import { explainJob } from "../../../../../src/features/placement/steer/follow/job-explanation.js";
-import { parseRankedJob, readRankedJob } from "../../../../../src/features/placement/steer/follow/ranked-job.js";
-import { rankAffinities } from "../../../../../src/features/placement/steer/ranks/blocks.js";
+import { explainJob } from "../../../../../src/features/steering/follow/job-explanation.js";
+import { parseRankedJob, readRankedJob } from "../../../../../src/features/steering/follow/ranked-job.js";
+import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 

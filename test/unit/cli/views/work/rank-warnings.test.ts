@@ -1,5 +1,5 @@
 import { rankStatusWarnings, unsharedRuleWarnings } from "../../../../../src/cli/views/work/rank-warnings.js";
-import { parseRankStatus } from "../../../../../src/features/placement/steer/ranks/rank-status.js";
+import { parseRankStatus } from "../../../../../src/features/steering/ranks/rank-status.js";
 import { evaluator } from "../../../../harness/candidates.js";
 
 describe("rankStatusWarnings", () => {

@@ -1,4 +1,4 @@
-import type { KnownPeers } from "../../../../../src/sidecar/probe/known-peers.js";
+import type { KnownPeers } from "../../../../../src/sidecar/probe/peers/known-peers.js";
 import { ReachHistory } from "../../../../../src/sidecar/probe/links/reach-history.js";
 import { SignedLinks } from "../../../../../src/sidecar/probe/links/signed-links.js";
 import { NOW_MS } from "../../../../harness/records.js";

@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { keyIdOf } from "../../../../../src/beacon/quality/uptime.js";
-import { DAY_MS, HOUR_MS } from "../../../../../src/beacon/time-text.js";
+import { DAY_MS, HOUR_MS } from "../../../../../src/beacon/text/time-text.js";
 import { readUptimeLog, UPTIME_FILE, writeUptimeLog } from "../../../../../src/sidecar/probe/links/uptime-file.js";
 import { addTime, UptimeLog } from "../../../../../src/sidecar/probe/links/uptime-log.js";
 import { keyOf } from "../../../../harness/links.js";

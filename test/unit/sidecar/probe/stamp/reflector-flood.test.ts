@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
 import { jest } from "@jest/globals";
-import { ProbeEngine } from "../../../../../src/sidecar/probe/probe-engine.js";
+import { ProbeEngine } from "../../../../../src/sidecar/probe/thread/probe-engine.js";
 import type { ProbeEndpoint } from "../../../../../src/sidecar/probe/probe-settings.js";
 import { CLOCK_ERROR_ESTIMATE, encodeSenderPacket } from "../../../../../src/sidecar/probe/stamp/stamp-packet.js";
 import type { Flood, FloodResult } from "../../../../harness/flooding-worker.js";

@@ -1,0 +1,110 @@
+/**
+ * Keeps the placement leader's view of every job that IBRL has placed, its allocations, and its node's health in
+ * Consul. Nomad's job list has no meta, so each changed job is read separately. If such a read fails, only that job is
+ * affected.
+ */
+import type { ConsulApi } from "../../../agents/consul/api.js";
+import { JOB_PREFIX } from "../../../agents/nomad/job-meta.js";
+import type { JobAllocation, ListedJob, NomadJob, NomadJobs } from "../../../agents/nomad/api.js";
+import { rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
+import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import type { Clock } from "../../../runtime/clock.js";
+import { type BlockingQuery, BlockingQueryCache } from "../../../runtime/blocking-query-cache.js";
+import type { PlacementSettings } from "../../placement/settings.js";
+import { type PlacedJob, toPlacedJob } from "./job-check.js";
+import type { NodeLiveness } from "./move-rules.js";
+
+const MAX_CONCURRENT_READS = 8;
+
+export interface JobOverviewDeps {
+  nomad: Pick<NomadJobs, "jobs" | "allocationsOf" | "job">;
+  consul: Pick<ConsulApi, "nodes" | "failedNodes">;
+  clock: Pick<Clock, "monoMs" | "sleep">;
+  settings: Pick<PlacementSettings, "nomadDownAfterMs">;
+  /** The overview calls this as soon as a job, an allocation or a node changes. */
+  onChange: () => void;
+  /** The overview calls this for each job that it cannot read. */
+  onFailure: (jobId: string, error: unknown) => void;
+}
+
+export class JobOverview {
+  readonly #jobList: BlockingQueryCache<ListedJob[]>;
+  readonly #allocations: BlockingQueryCache<JobAllocation[]>;
+  readonly #catalogNodes: BlockingQueryCache<ReadonlySet<string>>;
+  readonly #failedNodes: BlockingQueryCache<readonly string[]>;
+  readonly #jobs = new Map<string, NomadJob>();
+  /**
+   * The map holds, for each node that is missing from Consul's catalog, the monotonic time when that was first seen.
+   */
+  readonly #missingSinceMs = new Map<string, number>();
+  #reportedLiveness: (node: string) => NodeLiveness = () => "alive";
+
+  constructor(private readonly deps: JobOverviewDeps) {
+    const { nomad, consul, clock, onChange } = deps;
+    const watch = <T>(query: BlockingQuery<T>) => new BlockingQueryCache(query, clock, onChange);
+    this.#jobList = watch((options) => nomad.jobs(JOB_PREFIX, options));
+    this.#allocations = watch((options) => nomad.allocationsOf(JOB_PREFIX, options));
+    this.#catalogNodes = watch(async (options) => {
+      const { value, index } = await rejectIfFilteredByAcl(consul.nodes(options), "catalog.nodes", "node:read");
+      return { value: new Set(value.map(({ node }) => node)), index };
+    });
+    // An ACL-filtered response is accepted here, because Consul from 1.20 on also flags it as filtered if it withheld
+    // other services' checks. Reading the catalog's nodes already proves that the token has node:read.
+    this.#failedNodes = watch((options) => consul.failedNodes(options));
+  }
+
+  /**
+   * Returns the IDs of all jobs that are not stopped, and in `placed` those that could be read. Rejects with NomadError
+   * or ConsulError if a list cannot be read.
+   */
+  async read(signal: AbortSignal): Promise<{ ids: ReadonlySet<string>; placed: PlacedJob[] }> {
+    const [listed, all, nodes, failed] = await Promise.all([
+      this.#jobList.read(signal),
+      this.#allocations.read(signal),
+      this.#catalogNodes.read(signal),
+      this.#failedNodes.read(signal),
+    ]);
+    this.#reportedLiveness = (node) => (!nodes.has(node) ? "left" : failed.includes(node) ? "failed" : "alive");
+    const active = listed.filter(({ stopped }) => !stopped);
+    const ids = new Set(active.map(({ id }) => id));
+    for (const id of this.#jobs.keys()) if (!ids.has(id)) this.#jobs.delete(id);
+    await this.#readChangedJobs(active, signal);
+    const allocations = new Map(active.map(({ id }): [string, JobAllocation[]] => [id, []]));
+    for (const allocation of all) allocations.get(allocation.jobId)?.push(allocation);
+    const placed = [...this.#jobs.values()].flatMap((job) => toPlacedJob(job, allocations.get(job.id) ?? []) ?? []);
+    return { ids, placed };
+  }
+
+  /**
+   * Returns the node's status by Consul's last health report for the node itself, not for its sidecar. Consul also
+   * removes a failed server from its catalog after a few seconds. So a missing node counts as failed until Nomad must
+   * have noticed a failure, which takes at most twice --nomad-down-after.
+   */
+  livenessOf(node: string): NodeLiveness {
+    const life = this.#reportedLiveness(node);
+    if (life !== "left") this.#missingSinceMs.delete(node);
+    if (life !== "left") return life;
+    const { clock, settings } = this.deps;
+    const missingSinceMs = this.#missingSinceMs.get(node) ?? clock.monoMs();
+    this.#missingSinceMs.set(node, missingSinceMs);
+    return clock.monoMs() - missingSinceMs > 2 * settings.nomadDownAfterMs ? "left" : "failed";
+  }
+
+  forget(): void {
+    for (const list of [this.#jobList, this.#allocations, this.#catalogNodes, this.#failedNodes]) list.forget();
+    this.#jobs.clear();
+    this.#missingSinceMs.clear();
+  }
+
+  async #readChangedJobs(active: readonly ListedJob[], signal: AbortSignal): Promise<void> {
+    const changed = active.filter(({ id, modifyIndex }) => (this.#jobs.get(id)?.modifyIndex ?? -1) < modifyIndex);
+    await forEachConcurrently(changed, MAX_CONCURRENT_READS, async ({ id }) => {
+      try {
+        const job = await this.deps.nomad.job(id, { signal });
+        if (job !== null) this.#jobs.set(id, job);
+      } catch (error) {
+        this.deps.onFailure(id, error); // The version of the job that was read before stays in use.
+      }
+    });
+  }
+}

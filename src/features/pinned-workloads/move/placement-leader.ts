@@ -1,0 +1,398 @@
+/**
+ * Runs failover. One of the sidecars with --enable-placement is elected placement leader. Every second, and as soon as
+ * something changes, it checks each workload that IBRL has placed:
+ *
+ *   check ─► MoveDecision (move-rules.ts)
+ *              fine    The workload stays where it is.
+ *              wait    It moves later, because its old allocation may still run.
+ *              stuck   It has moved too often, and a person must investigate.
+ *              move ─► moving (job-move.ts) ─► registered on another node
+ *                       ▲    │ no node can run it
+ *                       │    ▼
+ *                      searching: retried after 2 to 30 s
+ *
+ * Each check decides from scratch, and only moves and searches in progress are kept in memory. Everything else about a
+ * workload is in its job's meta, so any other sidecar can take over.
+ */
+import type { Logger } from "pino";
+import type { ConsulApi } from "../../../agents/consul/api.js";
+import type { NomadJobs } from "../../../agents/nomad/api.js";
+import { childController } from "../../../runtime/child-signal.js";
+import { errorMessage } from "../../../runtime/error-message.js";
+import { Backoff, type BackoffLimits } from "../../../runtime/limits/backoff.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
+import { every } from "../../../runtime/loops.js";
+import { Semaphore } from "../../../runtime/limits/semaphore.js";
+import type { LeftOutItems } from "../../../sidecar/self/left-out.js";
+import type { NodeSelection } from "../choose/node-selection.js";
+import type { JobPlacement } from "../job-placement.js";
+import type { StopClaims } from "../job/stop-claims.js";
+import type { PlacementMetrics } from "../../placement/metrics.js";
+import type { PlacementSettings } from "../../placement/settings.js";
+import { ClientDisconnects } from "./client-disconnects.js";
+import { JobChecks, type JobToMove, type PlacedJob } from "./job-check.js";
+import { JobMoves } from "./job-move.js";
+import type { LeaderLock } from "../../placement/leader/leader-lock.js";
+import { isMoveInProgress, mayStillRun, needsNewStopTimeout } from "./move-rules.js";
+import { JobOverview } from "./job-overview.js";
+import { MoveOutcomes, type PlacementOutcomes } from "./placement-outcomes.js";
+import { type Deadline, withDeadline } from "../deadline.js";
+import { isOutage } from "../../placement/placement-error.js";
+import type { PolicyWatch } from "./policy-watch.js";
+import { ScaledJobs } from "./scaled-jobs.js";
+import { runsOrHasEnded } from "../workload-status.js";
+
+/** Tracks a workload for which no node was found. */
+interface NodeSearch {
+  backoff: Backoff;
+  /** The next attempt is made at this time, on the monotonic clock. */
+  retryAtMs: number;
+  /** The flag is false if the move would only reach a better node. Such a workload does not count as stuck. */
+  mustMove: boolean;
+  reason: string;
+}
+
+/** This is the state of a workload that must move. A workload without such a state is not being moved. */
+type MoveState =
+  /** A move is under way, and `done` resolves when it ends. `search` is present if earlier attempts found no node. */
+  | { phase: "moving"; done: Promise<void>; search: NodeSearch | undefined }
+  /** The last attempt found no node, and the next one waits for its backoff. */
+  | { phase: "searching"; search: NodeSearch };
+
+/** This is the sidecar's role as of the last check of the leader lock. */
+type Leadership =
+  | { role: "follower" }
+  | {
+      role: "leader";
+      /** The list has each workload's own policy. It is undefined until the leader has read the jobs. */
+      policiesInUse: readonly (Uint8Array | undefined)[] | undefined;
+      /** The flag is true if the nodes were checked against the policies since the workloads were last checked. */
+      hasNewPolicyCheck: boolean;
+    };
+type LeaderState = Extract<Leadership, { role: "leader" }>;
+
+const CHECK_INTERVAL_MS = 1_000;
+const POLICY_CHECK_INTERVAL_MS = 5_000;
+/** This timeout applies to one check of all workloads, and to one move. */
+const OPERATION_TIMEOUT_MS = 30_000;
+const MAX_CONCURRENT_MOVES = 16;
+const NODE_SEARCH_BACKOFF: BackoffLimits = { initialMs: 2_000, maxMs: 30_000 };
+/** A rebalance can be refused for good, and each attempt writes to KV. */
+const REBALANCE_BACKOFF: BackoffLimits = { initialMs: 2_000, maxMs: 600_000 };
+const RELEASE_TIMEOUT_MS = 2_000;
+
+export interface PlacementLeaderDeps {
+  nomad: NomadJobs;
+  consul: Pick<ConsulApi, "nodes" | "failedNodes">;
+  lock: Pick<LeaderLock, "hold" | "stillHeld" | "publishBlockedMoves" | "release">;
+  placement: JobPlacement;
+  stopClaims: Pick<StopClaims, "claim">;
+  selection: Pick<NodeSelection, "nomadClientIds">;
+  policies: Pick<PolicyWatch, "check" | "resultsFor" | "forget">;
+  outcomes: Pick<PlacementOutcomes, "recordRun">;
+  /** A job that cannot be checked or moved is reported here. */
+  leftOut: Pick<LeftOutItems, "add">;
+  /** The leader logs here whether its rounds succeed, which they do not during an outage of Nomad or Consul. */
+  health: Pick<HealthLog, "onResult">;
+  settings: Pick<PlacementSettings, "nomadDownAfterMs" | "stopOnClientAfterMs">;
+  clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
+  random: () => number;
+  metrics: Pick<PlacementMetrics, "placementLeader" | "workloadMoved" | "setStuck">;
+  logger: Pick<Logger, "debug" | "info" | "warn" | "error">;
+}
+
+export class PlacementLeader {
+  #leadership: Leadership = { role: "follower" };
+  /** The map is keyed by job ID. */
+  readonly #moveStates = new Map<string, MoveState>();
+  readonly #moveSemaphore = new Semaphore(MAX_CONCURRENT_MOVES);
+  /** The workloads are checked again after this delay. It is shortened if a waiting workload is due to move sooner. */
+  #nextCheckDelayMs = CHECK_INTERVAL_MS;
+  /** The promise resolves when something has changed since the last check began. */
+  #changeNotification = Promise.resolve();
+  #wake: () => void = () => {};
+  /** A check last found every workload running at this time, on the monotonic clock. */
+  #allRanAtMs = -Infinity;
+  #lastSeenJobs: readonly PlacedJob[] = [];
+
+  readonly #outcomes: MoveOutcomes;
+  readonly #overview: JobOverview;
+  readonly #disconnects: ClientDisconnects;
+  readonly #checks: JobChecks;
+  readonly #moves: JobMoves;
+  readonly #scaledJobs: ScaledJobs;
+
+  constructor(private readonly deps: PlacementLeaderDeps) {
+    this.#outcomes = new MoveOutcomes(deps.outcomes);
+    this.#overview = new JobOverview({
+      ...deps,
+      onChange: () => this.#wake(),
+      onFailure: (id, error) => this.#logJobFailure(id, error),
+    });
+    this.#disconnects = new ClientDisconnects(deps);
+    this.#scaledJobs = new ScaledJobs(deps);
+    this.#checks = new JobChecks({
+      ...deps,
+      disconnects: this.#disconnects,
+      livenessOf: (node) => this.#overview.livenessOf(node),
+    });
+    this.#moves = new JobMoves({
+      ...deps,
+      checks: this.#checks,
+      disconnects: this.#disconnects,
+      outcomes: this.#outcomes,
+    });
+  }
+
+  /**
+   * Returns true if this sidecar held the leader lock at the last check. The value outlasts run(), because the shutdown
+   * needs it to make nodes eligible again.
+   */
+  get isLeading(): boolean {
+    return this.#leadership.role === "leader";
+  }
+
+  /** Returns true if this sidecar has just seen, as the leader, that every workload runs which should. */
+  get seesAllRunning(): boolean {
+    return this.deps.clock.monoMs() - this.#allRanAtMs < 2 * CHECK_INTERVAL_MS;
+  }
+
+  /** Returns the jobs of the leader's last successful read. They outlast an outage of Nomad. */
+  get lastSeenJobs(): readonly PlacedJob[] {
+    return this.#lastSeenJobs;
+  }
+
+  /** Runs until the signal aborts, and then releases the leader lock. Never rejects. */
+  async run(signal: AbortSignal): Promise<void> {
+    const { health, lock, clock, metrics, logger } = this.deps;
+    // The alert for a missing leader needs a sample, also from a sidecar that cannot ask for the lock.
+    metrics.placementLeader.set(false);
+    const pause = { sleep: (ms: number, until?: AbortSignal) => this.#sleepUntilChange(ms, until) };
+    const workloads = every(
+      pause,
+      () => this.#nextCheckDelayMs,
+      (until) => this.#runRound(until),
+      { onResult: health.onResult },
+    );
+    const policies = every(
+      clock,
+      () => (this.isLeading ? POLICY_CHECK_INTERVAL_MS : CHECK_INTERVAL_MS),
+      (until) => this.#checkPolicies(until),
+      { onResult: (error) => error && logger.debug({ err: error }, "could not check the nodes against the policies") },
+    );
+    await Promise.all([workloads(signal), policies(signal)]);
+    await Promise.all(
+      [...this.#moveStates.values()].flatMap((state) => (state.phase === "moving" ? [state.done] : [])),
+    );
+    this.#clearLeaderState();
+    // If this fails, the session's TTL releases the lock.
+    await lock.release(AbortSignal.timeout(RELEASE_TIMEOUT_MS)).catch(() => {});
+  }
+
+  /** Sleeps for `ms`, but wakes early if a job, an allocation or a node changes. */
+  async #sleepUntilChange(ms: number, signal?: AbortSignal): Promise<void> {
+    const pause = childController(signal);
+    await Promise.race([this.#changeNotification, this.#disconnects.waitForChange(ms, pause.signal)]);
+    pause.abort();
+  }
+
+  async #runRound(signal: AbortSignal): Promise<void> {
+    const { lock, metrics } = this.deps;
+    this.#nextCheckDelayMs = CHECK_INTERVAL_MS;
+    this.#changeNotification = new Promise((resolve) => (this.#wake = resolve));
+    const isHeld = await lock.hold(signal).catch((error: unknown) => {
+      metrics.placementLeader.set(false);
+      throw error;
+    });
+    if (!isHeld) this.#leadership = { role: "follower" };
+    else if (!this.isLeading) this.#leadership = { role: "leader", policiesInUse: undefined, hasNewPolicyCheck: false };
+    const leadership = this.#leadership;
+    metrics.placementLeader.set(this.isLeading);
+    if (leadership.role === "leader")
+      await this.#withTimeout(signal, (deadline) => this.#checkAllWorkloads(leadership, deadline, signal));
+    else this.#clearLeaderState();
+  }
+
+  async #checkAllWorkloads(leader: LeaderState, deadline: Deadline, signal: AbortSignal): Promise<void> {
+    const { clock, lock, metrics } = this.deps;
+    const nowMs = clock.nowMs();
+    const { ids, placed } = await this.#overview.read(signal);
+    this.#lastSeenJobs = placed;
+    leader.policiesInUse = placed.map(({ meta }) => meta.policy);
+    const checked = placed.map((job) =>
+      this.#checks.check(job, deadline).catch((error: unknown) => this.#logJobFailure(job.id, error)),
+    );
+    const leaving = (await Promise.all(checked)).filter((job) => job !== undefined);
+    const toMove = leaving.filter(
+      ({ moveDecision }) => moveDecision.state === "move" || needsNewStopTimeout(moveDecision),
+    );
+    if (placed.length === ids.size && !placed.some((job) => mayBeDown(job, leaving))) this.#allRanAtMs = clock.monoMs();
+    this.#checks.retainJobs(ids);
+    // A workload that must move does not wait for the backoff of a rebalance that was refused.
+    const hasSameNeed = ({ id, moveDecision }: JobToMove) =>
+      this.#moveStates.get(id)?.search?.mustMove === (moveDecision.cause !== "rebalance");
+    this.#retainSearches(new Set(toMove.filter(hasSameNeed).map(({ id }) => id)));
+    this.#outcomes.recordStableMoves(placed, nowMs);
+
+    const ready = toMove.filter(({ id }) => {
+      const state = this.#moveStates.get(id);
+      return state === undefined || (state.phase === "searching" && clock.monoMs() >= state.search.retryAtMs);
+    });
+    // The job that has been due longest comes first, so that refused moves do not starve the others.
+    const dueAtMs = ({ id }: JobToMove) => this.#moveStates.get(id)?.search?.retryAtMs ?? 0;
+    ready.sort((a, b) => dueAtMs(a) - dueAtMs(b));
+    const isMoving = ({ id, meta, allocations }: (typeof placed)[number]) =>
+      this.#moveStates.get(id)?.phase === "moving" || isMoveInProgress({ placed: meta.placed, allocations, nowMs });
+    const underWay = placed.filter(isMoving).length;
+    // Running workloads move after those that are down, one at a time, and only after a fresh check of the policies.
+    const running = leader.hasNewPolicyCheck
+      ? ready.filter((job) => isPolicyMove(job) && underWay < this.#maxParallelMoves(job)).slice(0, 1)
+      : [];
+    leader.hasNewPolicyCheck = false;
+    for (const job of [...ready.filter((one) => !isPolicyMove(one)), ...running]) this.#startMove(job, signal);
+
+    const noNode = [...this.#moveStates].flatMap(([id, { search }]) =>
+      search?.mustMove ? [[id, search.reason] as const] : [],
+    );
+    const mayBeRunning = leaving.filter(({ moveDecision }) => mayStillRun(moveDecision));
+    const stuck = leaving.filter(({ moveDecision }) => moveDecision.state === "stuck");
+    metrics.setStuck({ "moved-too-often": stuck.length, "may-live": mayBeRunning.length, "no-node": noNode.length });
+    this.#logBlockedMoves(stuck, mayBeRunning);
+    await lock.publishBlockedMoves(
+      new Map([
+        ...noNode,
+        ...mayBeRunning.map(
+          ({ id, meta }) =>
+            [
+              id,
+              `the Nomad client of ${meta.placed.node} may never stop the old copy. If the node is dead, purge it from Nomad`,
+            ] as const,
+        ),
+        ...leaving.flatMap(({ id, wait }) => {
+          const reason = wait ?? this.#moveStates.get(id)?.search?.reason;
+          return reason === undefined ? [] : [[id, reason] as const];
+        }),
+      ]),
+      signal,
+    );
+    for (const { moveDecision } of leaving)
+      if (moveDecision.state === "wait")
+        this.#nextCheckDelayMs = Math.min(this.#nextCheckDelayMs, moveDecision.forMs ?? Infinity);
+    await this.#scaledJobs.prepare(placed, (id, error) => this.#logJobFailure(id, error), deadline);
+  }
+
+  /**
+   * Logs each workload that cannot move. It logs once per placement, because a crashing workload can alternate between
+   * running and blocked.
+   */
+  #logBlockedMoves(stuck: readonly JobToMove[], mayBeRunning: readonly JobToMove[]): void {
+    const { logger } = this.deps;
+    const isNew = ({ id, meta }: JobToMove, kind: string) => this.#checks.shouldLog(id, kind, String(meta.placed.atMs));
+    for (const job of stuck.filter((one) => isNew(one, "stuck")))
+      logger.error(
+        { job: job.id, node: job.meta.placed.node, moves: job.meta.placed.moves, ...job.moveDecision },
+        "workload is stuck: it was moved too often, and now stays where it is",
+      );
+    for (const job of mayBeRunning.filter((one) => isNew(one, "may still run")))
+      logger.warn(
+        { job: job.id, node: job.meta.placed.node },
+        "a workload does not move: the Nomad client of its node may never stop the old copy " +
+          "(before 1.10.2 it stops one at a time). If the node is dead, purge it from Nomad",
+      );
+  }
+
+  /**
+   * Checks the nodes against the policies in use. This has a loop of its own, so that a slow or failing policy delays
+   * no failover.
+   */
+  async #checkPolicies(signal: AbortSignal): Promise<void> {
+    const leadership = this.#leadership;
+    if (leadership.role !== "leader" || leadership.policiesInUse === undefined) return;
+    await this.deps.policies.check(leadership.policiesInUse, signal);
+    leadership.hasNewPolicyCheck = true;
+    this.#wake();
+  }
+
+  /** Starts the move in the background, so that a slow or failing move delays no other. */
+  #startMove({ id, moveDecision }: JobToMove, signal: AbortSignal): void {
+    const currentSearch = () => this.#moveStates.get(id)?.search;
+    const done = this.#moveSemaphore
+      .run(() =>
+        this.#withTimeout(signal, (deadline) => this.#moves.move(id, currentSearch() === undefined, deadline, signal)),
+      )
+      .catch((error: unknown) => {
+        this.#logJobFailure(id, error);
+        // An outage needs no backoff: the next check tries again.
+        return isOutage(error) ? undefined : errorMessage(error);
+      })
+      .then((reason) => {
+        if (reason === undefined) this.#moveStates.delete(id);
+        else this.#scheduleSearch(id, moveDecision.cause !== "rebalance", reason);
+      });
+    this.#moveStates.set(id, { phase: "moving", done, search: currentSearch() });
+  }
+
+  /**
+   * Schedules the next search for a node that can run the job. The first reason for the failure is kept, because later
+   * reasons differ only in their figures and each change would be a write to KV.
+   */
+  #scheduleSearch(id: string, mustMove: boolean, newestReason: string): void {
+    const { random, clock } = this.deps;
+    const { backoff, reason } = this.#moveStates.get(id)?.search ?? {
+      backoff: new Backoff(random, mustMove ? NODE_SEARCH_BACKOFF : REBALANCE_BACKOFF),
+      reason: newestReason,
+    };
+    const search = { backoff, retryAtMs: clock.monoMs() + backoff.next(), mustMove, reason };
+    this.#moveStates.set(id, { phase: "searching", search });
+  }
+
+  /** Stops searching for a node for every job that is not in `jobIds`. A move that is under way continues. */
+  #retainSearches(jobIds: ReadonlySet<string>): void {
+    for (const [id, state] of this.#moveStates) {
+      if (jobIds.has(id)) continue;
+      if (state.phase === "moving") state.search = undefined;
+      else this.#moveStates.delete(id);
+    }
+  }
+
+  /** Logs a job's failure once. It skips outages of Nomad or Consul, which are logged for the whole leader loop. */
+  #logJobFailure(id: string, error: unknown): undefined {
+    if (isOutage(error)) return;
+    this.deps.leftOut.add("placement", `job ${id}`, error, { isLogged: true });
+    if (this.#checks.shouldLog(id, "failure", errorMessage(error)))
+      this.deps.logger.warn({ job: id, err: error }, "could not check or move a workload; the others are not affected");
+  }
+
+  /** Returns how many moves may be in progress at once, including this one, if this running workload is to move. */
+  #maxParallelMoves({ meta, moveDecision }: JobToMove): number {
+    if (moveDecision.cause === "policy") return 1;
+    return this.deps.policies.resultsFor(meta.policy)?.targets.targetFor(meta.placed.node)?.rebalance.maxParallel ?? 0;
+  }
+
+  #clearLeaderState(): void {
+    for (const part of [this.deps.policies, this.#overview, this.#disconnects, this.#checks, this.#outcomes])
+      part.forget();
+    this.#retainSearches(new Set());
+    this.#lastSeenJobs = [];
+    this.deps.metrics.setStuck(undefined);
+  }
+
+  #withTimeout<T>(signal: AbortSignal, act: (deadline: Deadline) => Promise<T>): Promise<T> {
+    const nowMs = () => this.deps.clock.monoMs();
+    return withDeadline(signal, nowMs() + OPERATION_TIMEOUT_MS, nowMs, act, (error, isPastDeadline) =>
+      isPastDeadline ? new Error(`not done within ${OPERATION_TIMEOUT_MS / 1_000} s`, { cause: error }) : error,
+    );
+  }
+}
+
+/** Returns true if the workload still runs and moves only because of a policy, so it can wait for other moves. */
+function isPolicyMove({ moveDecision: { cause } }: JobToMove): boolean {
+  return cause === "policy" || cause === "rebalance";
+}
+
+function mayBeDown({ id, count, allocations: [newest] }: PlacedJob, leaving: readonly JobToMove[]): boolean {
+  if (count === 0 || runsOrHasEnded(newest)) return false;
+  // A failed job that need not move is a batch program that has exited.
+  return newest?.clientStatus !== "failed" || leaving.some((job) => job.id === id);
+}

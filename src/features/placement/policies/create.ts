@@ -1,0 +1,52 @@
+/** Builds the parts of placement that evaluate and store policies. */
+import type { Core } from "../../../feature.js";
+import type { PolicyService } from "../api/policy-calls.js";
+import { storeClusterPolicyHash } from "../earlier-releases.js";
+import type { PlacementConfig } from "../config.js";
+import { type RankedJob, readClientRanks, readRankedJob } from "../../steering/follow/ranked-job.js";
+import { jobKey } from "../../steering/moves/job-turns.js";
+import { wasmObserver } from "./policy-telemetry.js";
+import { Decisions } from "./decisions.js";
+import { PolicyQueries } from "./policy-queries.js";
+import { PolicyRequestHandler } from "./policy-requests.js";
+import { findServiceNodes } from "./service-nodes.js";
+import { SharedReadQueue, storedRecordsInConsul } from "../stored-records.js";
+
+/**
+ * Builds the components that evaluate and store policies. It also logs the cluster policy, and records in the state
+ * directory that the sidecar has started with that policy. The components also run without --enable-placement.
+ */
+export function createPolicyComponents({ settings, runtime, agents, self, view }: Core, inputs: PlacementConfig) {
+  const { stateDir } = settings;
+  const { clock, logger } = runtime;
+  const { consul, nomad } = agents;
+  const { metrics, clusterPolicy } = inputs;
+  storeClusterPolicyHash(stateDir, clusterPolicy);
+  if (clusterPolicy !== undefined) {
+    logger.info(clusterPolicy.context, "cluster policy applies");
+    for (const warning of clusterPolicy.warnings)
+      logger.warn({ warning }, "a part of the cluster policy has no effect");
+    self.problems.set("policy", clusterPolicy.fault);
+  }
+  const nodes = () => view.list();
+  const wasm = { observer: wasmObserver(metrics) };
+  const stored = storedRecordsInConsul(consul);
+  const decisions = new Decisions({ consul, nomad, self, stateDir, clusterPolicy, clock, metrics, logger });
+  const jobReads = new SharedReadQueue<RankedJob | undefined>();
+  return {
+    decisions,
+    stored,
+    wasm,
+    service: {
+      requests: new PolicyRequestHandler({ consul, decisions, self, nodes, clock, wasm }),
+      stored,
+      services: (names, options) => findServiceNodes(consul, names, options),
+      maySubmit: (token, signal) => nomad.maySubmit(token, inputs.settings.jobDrivers, signal),
+      clusterPolicy: () => clusterPolicy?.document,
+      clusterEvaluator: clusterPolicy?.evaluator,
+      clientRanks: (policy, signal) => readClientRanks(nomad.eligibility, policy, { signal }),
+      rankedJob: (name, signal) => jobReads.read(jobKey(name), () => readRankedJob(nomad.eligibility, name), signal),
+    } satisfies PolicyService,
+    queries: new PolicyQueries({ clusterPolicy, nodes, stored }),
+  };
+}

@@ -1,0 +1,21 @@
+/** Declares the JSON of ranking-routes.ts. The browser imports this file too. */
+import type { Rank } from "../ranks/rank.js";
+
+export interface ListedPolicy {
+  name: string;
+  /** The placement leader writes this policy's ranks into Nomad. */
+  isRanked: boolean;
+}
+
+export interface PageRanking {
+  problems: string[];
+  /** `rank` is the value in the metadata of the node's Nomad client. */
+  nodes: {
+    node: string;
+    place: number | null;
+    rank: Rank | null;
+    status: string;
+    score: number | null;
+    lacks: string;
+  }[];
+}

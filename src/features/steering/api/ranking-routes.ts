@@ -1,0 +1,137 @@
+/** Serves the routes with which the web UI ranks the nodes by a policy. They store nothing and place nothing. */
+import { NomadError } from "../../../agents/nomad/api.js";
+import {
+  type HttpRequest,
+  jsonResponse,
+  READ_METHODS,
+  type RouteContext,
+  type Routes,
+  WEB_UI_NOT_FOUND,
+} from "../../../api/server/http-route.js";
+import { decide, type Decision, type Policies } from "../../../policy/decide.js";
+import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
+import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
+import { JsonEvaluator } from "../../../policy/evaluate/json-evaluator.js";
+import { readPolicy } from "../../../policy/file/policy-file.js";
+import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
+import { reasonsRankedLower } from "../../../policy/why.js";
+import { problemText } from "../../../policy/wording.js";
+import { referencedServiceNames, serviceWarnings } from "../../placement/policies/service-nodes.js";
+import { SharedReadQueue, type StoredRecords } from "../../placement/stored-records.js";
+import { shippedPolicies } from "../../placement/packaged-files.js";
+import { isLeaderLockKey } from "../../placement/leader/leader-lock.js";
+import { PlacementError } from "../../placement/placement-error.js";
+import type { ClientRank } from "../follow/ranked-job.js";
+import { NamedPolicies } from "../ranks/named-policies.js";
+import { parseRankStatus } from "../ranks/rank-status.js";
+import type { ListedPolicy, PageRanking } from "./ranking-fields.js";
+
+export interface RankingRouteDeps {
+  stored: Pick<StoredRecords, "policies" | "policy" | "policyBytes" | "eligibility">;
+  services: (names: readonly string[], options: { signal: AbortSignal }) => Promise<ServiceNodes>;
+  /** Reads the ranks that Nomad's clients have by the policy. Rejects with NomadError. */
+  clientRanks: (policy: string, signal: AbortSignal) => Promise<ClientRank[]>;
+  clusterEvaluator?: Evaluator | undefined;
+}
+
+type PageContext = Pick<RouteContext, "reader"> & { nowMs: number; signal: AbortSignal };
+
+/** Several requests can share one ranking, so it has a timeout instead of their signals. */
+const RANKING_TIMEOUT_MS = 20_000;
+
+export function rankingRoutes(deps: RankingRouteDeps): Routes {
+  // A stored policy can be a WebAssembly module, which takes a worker thread.
+  const rankings = new SharedReadQueue<PageRanking>();
+  const rankByName = (context: PageContext, { query }: HttpRequest) => {
+    const name = query.get("policy") ?? "";
+    const read = () => rankByNamedPolicy(deps, { ...context, signal: AbortSignal.timeout(RANKING_TIMEOUT_MS) }, name);
+    return rankings.read(name, read, context.signal);
+  };
+  return {
+    "/page/policies": { methods: READ_METHODS, read: forPage(({ signal }) => listPolicies(deps, signal)) },
+    "/page/ranking": { methods: READ_METHODS, read: forPage(rankByName) },
+    "/page/rank": { methods: ["POST"], read: forPage((context, { body }) => rankByFile(deps, context, body)) },
+  };
+}
+
+function forPage(read: (context: PageContext, request: HttpRequest) => Promise<object>) {
+  return async ({ page, reader }: RouteContext, request: HttpRequest) =>
+    page === undefined
+      ? WEB_UI_NOT_FOUND
+      : jsonResponse(200, await read({ reader, nowMs: page.nowMs(), signal: request.signal }, request));
+}
+
+/** Lists the stored and the shipped policies, beginning with those whose ranks the leader writes. */
+async function listPolicies({ stored }: RankingRouteDeps, signal: AbortSignal): Promise<ListedPolicy[]> {
+  const lock = (await stored.eligibility({ signal })).find(({ name }) => isLeaderLockKey(name));
+  const names = new Set([...(await stored.policies({ signal })).map(({ name }) => name), ...shippedPolicies().keys()]);
+  return [...names]
+    .map((name) => ({ name, isRanked: lock !== undefined && parseRankStatus(lock.value, name) !== undefined }))
+    .sort((a, b) => Number(b.isRanked) - Number(a.isRanked));
+}
+
+async function rankByNamedPolicy(deps: RankingRouteDeps, context: PageContext, name: string): Promise<PageRanking> {
+  const named = new NamedPolicies({ stored: deps.stored, wasm: {} });
+  try {
+    const spawn = await named.open(name, { signal: context.signal });
+    // The policy's own order needs no Nomad.
+    const inNomad = await deps.clientRanks(name, context.signal).catch((error: unknown) => {
+      if (error instanceof NomadError) return [];
+      throw error;
+    });
+    return await rankBy(deps, context, { cluster: deps.clusterEvaluator, spawn }, inNomad);
+  } catch (error) {
+    if (!(error instanceof PlacementError || error instanceof WasmPolicyError)) throw error;
+    return { problems: [error.message], nodes: [] };
+  } finally {
+    await named.close();
+  }
+}
+
+async function rankByFile(deps: RankingRouteDeps, context: PageContext, file: Buffer): Promise<PageRanking> {
+  const read = readPolicy(file);
+  if (!read.ok) return { problems: read.problems.map(problemText), nodes: [] };
+  const { problems, nodes } = await rankBy(deps, context, { spawn: new JsonEvaluator(read.file) }, []);
+  return { problems: [...read.file.warnings.map(problemText), ...problems], nodes };
+}
+
+async function rankBy(
+  deps: RankingRouteDeps,
+  { reader, nowMs, signal }: PageContext,
+  policies: Policies,
+  inNomad: readonly ClientRank[],
+): Promise<PageRanking> {
+  const names = referencedServiceNames(policies);
+  const [nodes, services] = await Promise.all([
+    reader.list({ signal }),
+    names.length === 0 ? new Map<string, string[]>() : deps.services(names, { signal }),
+  ]);
+  const decision = await decide({ nodes, policies, services, nowMs });
+  const ranksById = new Map(inNomad.map(({ id, rank }) => [id, rank]));
+  const ranks = new Map(nodes.map(({ name, state }) => [name, ranksById.get(state?.record.nomadNodeId ?? "")]));
+  return {
+    problems: [serviceWarnings(services, nodes), decision.priceWarning ?? []].flat(),
+    nodes: rowsOf(decision).map((row) => ({ rank: ranks.get(row.node) ?? null, ...row })),
+  };
+}
+
+function rowsOf(decision: Decision) {
+  const ranked = decision.all();
+  const first = ranked[0]?.node;
+  return [
+    ...ranked.map(({ place, status, scorePpm, node }) => ({
+      node,
+      place: place ?? null,
+      status,
+      score: status === "excluded" ? null : scorePpm / 1_000_000,
+      lacks: node === first && place === 1 ? "" : reasonsRankedLower(decision, node, first).join("; "),
+    })),
+    ...(decision.request.leftOut ?? []).map(({ node, reason }) => ({
+      node,
+      place: null,
+      status: "excluded",
+      score: null,
+      lacks: reason,
+    })),
+  ];
+}

@@ -1,0 +1,185 @@
+/**
+ * The ledger is one JSON value in Consul KV. It records which Nomad clients the placement leader is changing, and its
+ * recent actions. The leader writes it with check-and-set before each call to Nomad, so that any later leader can
+ * finish or undo the action. Times are Unix milliseconds.
+ */
+import type { CallOptions, ConsulApi } from "../../agents/consul/api.js";
+import { placementPrefix } from "../../beacon/records/consul-documents.js";
+import { arrayOrEmpty, checked, count, object, optional, string, text } from "../../beacon/json/json-fields.js";
+import { flag, RecordError, type RecordOf, stringEnum } from "../../beacon/records/fields.js";
+
+const ENTRY_PHASES = [
+  "disabling", // The leader is about to make the client ineligible, or has not seen the result yet.
+  "ineligible", // The client is ineligible because of IBRL.
+  "enabling", // The leader is about to make the client eligible again, or has not seen the result yet.
+  "operator", // An operator has taken over. IBRL leaves the client alone until the fault is over.
+] as const;
+
+/** An entry tracks one node whose Nomad eligibility the placement leader is changing or has changed. */
+export type LedgerEntry = RecordOf<typeof entryFields>;
+const entryFields = {
+  node: text,
+  clientId: text,
+  phase: stringEnum(ENTRY_PHASES),
+  /** The current phase began at this time. */
+  atMs: count,
+  /** This sentence tells the operator why the phase began. */
+  reason: string,
+  /**
+   * `clientIndex` and `lastDrain` are the client's values before IBRL changed it. A difference shows that an operator
+   * has changed or drained the client since.
+   */
+  clientIndex: count,
+  lastDrain: string,
+  isDryRun: flag,
+};
+
+/** Describes an allocation that is being moved off its node. Only one is moved at a time. */
+export type AllocationMove = RecordOf<typeof moveFields>;
+const moveFields = {
+  node: text,
+  namespace: text,
+  jobId: text,
+  group: text,
+  allocationId: text,
+  atMs: count,
+  /** The flag is true once Nomad shows the allocation as stopped. */
+  isStopped: flag,
+  /** If the allocation leaves because of its node's rank, this sentence says so. */
+  rankReason: optional(string),
+};
+
+/** Describes a move toward a better rank that has not shown a gain yet. */
+export type FollowAttempt = RecordOf<typeof attemptFields>;
+const attemptFields = {
+  namespace: text,
+  jobId: text,
+  jobVersion: count,
+  group: text,
+  allocationId: text,
+  allocationName: text,
+  /** This is the rank of the node that the allocation left. */
+  rank: count,
+};
+
+/** Holds the state of the jobs that follow their ranks. A leader of release 0.5 drops it when it writes the ledger. */
+export type Following = RecordOf<typeof followingFields>;
+const followingFields = {
+  attempts: arrayOrEmpty(object(attemptFields)),
+  /** Each entry tells `cluster explain` why an allocation has not moved to a better node. */
+  stays: arrayOrEmpty(object({ allocationId: text, reason: string })),
+};
+
+/** An action is one entry in the history of eligibility changes and moves, which is kept for the operator. */
+export type LedgerAction = RecordOf<typeof actionFields>;
+const actionFields = {
+  atMs: count,
+  node: text,
+  /** The value is `ineligible`, `eligible`, `left-to-operator`, `moved` or `followed`. Later releases can add more. */
+  what: text,
+  /** This sentence tells the operator why the action was taken. */
+  reason: string,
+  isDryRun: flag,
+};
+
+/** The leader declines to make a bad node ineligible (`stays-eligible`), or to move an allocation off it (`stays`). */
+export interface Refusal extends LedgerAction {
+  /** The field is absent while the reason holds. */
+  untilMs?: number;
+}
+
+export interface Ledger {
+  notes: readonly LedgerEntry[];
+  move?: AllocationMove | undefined;
+  /** The oldest action comes first. */
+  actions: readonly LedgerAction[];
+  /** Refusals have their own list, so that many of them cannot push the actions out. */
+  refusals?: readonly Refusal[] | undefined;
+  following?: Following | undefined;
+}
+
+/** A call to Nomad that shows no effect after this time is assumed to be lost. */
+export const CALL_LOST_AFTER_MS = 60_000;
+const MAX_HISTORY_ACTIONS = 200;
+/** The ledger keeps this many present refusals, and as many past ones. */
+const MAX_REFUSALS = 50;
+const LEDGER_VERSION = 1;
+
+const storedLedger = object({
+  version: checked(String(LEDGER_VERSION), (version) => version === LEDGER_VERSION),
+  notes: arrayOrEmpty(object(entryFields)),
+  move: optional(object(moveFields)),
+  actions: arrayOrEmpty(object(actionFields)),
+  refusals: optional(arrayOrEmpty(object({ ...actionFields, untilMs: optional(count) }))),
+  following: optional(object(followingFields)),
+});
+
+export class LedgerError extends Error {
+  override readonly name = "LedgerError";
+  readonly code = "invalid-ledger";
+  readonly transient = false;
+}
+
+export function ledgerKey(datacenter: string): string {
+  return `${placementPrefix(datacenter)}eligibility`;
+}
+
+/** A reader that does not know the datacenter's name lists this KV prefix to find the ledger. */
+export const LEDGERS_PREFIX = placementPrefix("").slice(0, -1);
+
+export function isLedgerKey(key: string): boolean {
+  return key === ledgerKey(key.slice(LEDGERS_PREFIX.length).split("/")[0] ?? "");
+}
+
+export function appendToHistory(ledger: Ledger, actions: readonly LedgerAction[]): Ledger {
+  return { ...ledger, actions: [...ledger.actions, ...actions].slice(-MAX_HISTORY_ACTIONS) };
+}
+
+/** Ends the ledger's refusals that are not among the `present` ones, and adds those that are new. */
+export function withRefusals(ledger: Ledger, present: readonly LedgerAction[], nowMs: number): Ledger {
+  const keyOf = ({ node, what, reason, isDryRun }: LedgerAction) => JSON.stringify([node, what, reason, isDryRun]);
+  const added = new Map(present.map((one) => [keyOf(one), one]));
+  const known = (ledger.refusals ?? []).map((one) =>
+    one.untilMs !== undefined || added.delete(keyOf(one)) ? one : { ...one, untilMs: nowMs },
+  );
+  const ended = known.filter(({ untilMs }) => untilMs !== undefined).slice(-MAX_REFUSALS);
+  const lasting = [...known.filter(({ untilMs }) => untilMs === undefined), ...added.values()].slice(0, MAX_REFUSALS);
+  return ended.length + lasting.length === 0 ? ledger : { ...ledger, refusals: [...ended, ...lasting] };
+}
+
+/** Returns what the leader did and what it declined to do, the oldest first. */
+export function actionsOf({ actions, refusals = [] }: Ledger): LedgerAction[] {
+  const declined = refusals.map(({ atMs, node, what, reason, isDryRun }) => ({ atMs, node, what, reason, isDryRun }));
+  return [...actions, ...declined].sort((a, b) => a.atMs - b.atMs);
+}
+
+/**
+ * Returns the ledger and the `index` for the check-and-set of the next write. Rejects with ConsulError or LedgerError.
+ */
+export async function readLedger(
+  consul: Pick<ConsulApi, "kvGet">,
+  datacenter: string,
+  options?: CallOptions,
+): Promise<{ ledger: Ledger; index: string }> {
+  const key = ledgerKey(datacenter);
+  const { value: entry } = await consul.kvGet(key, options);
+  if (entry === null) return { ledger: { notes: [], actions: [] }, index: "0" };
+  return { ledger: parseLedger(key, entry.value), index: entry.modifyIndex };
+}
+
+/** Throws LedgerError if the value is not a valid ledger. */
+export function parseLedger(key: string, value: Uint8Array): Ledger {
+  try {
+    const { version: _, ...ledger } = storedLedger.read(JSON.parse(Buffer.from(value).toString("utf8")));
+    return ledger;
+  } catch (error) {
+    const problem = error instanceof RecordError ? error.message : "it is not JSON";
+    throw new LedgerError(
+      `The Consul key ${key} is not valid: ${problem}. Delete it, and check \`nomad node status\` for ineligible nodes.`,
+    );
+  }
+}
+
+export function encodeLedger({ notes, move, actions, refusals, following }: Ledger): string {
+  return JSON.stringify({ version: LEDGER_VERSION, notes, move, actions, refusals, following });
+}

@@ -1,0 +1,26 @@
+/** Says what --nomad-eligibility does at present, from the ledger and the leader lock. Neither is signed. */
+import type { StoredDocument } from "../placement/stored-records.js";
+import { isLeaderLockKey, parseLeaderLock } from "../placement/leader/leader-lock.js";
+import { actionsOf, isLedgerKey, parseLedger } from "./ledger.js";
+import type { NomadStatus } from "./nomad-status-fields.js";
+
+export type NomadReport = ReturnType<typeof nomadReportOf>;
+
+/** Takes the result of `StoredRecords.eligibility()`, and ignores other documents. Throws LedgerError. */
+export function nomadReportOf(documents: readonly StoredDocument[]) {
+  const ledgers = documents.filter(({ name }) => isLedgerKey(name)).map(({ name, value }) => parseLedger(name, value));
+  const lock = documents.find(({ name }) => isLeaderLockKey(name));
+  const leader = lock && parseLeaderLock(lock.value);
+  const ineligible = ledgers
+    .flatMap(({ notes }) => notes.filter(({ phase }) => phase === "ineligible"))
+    .map(({ node, atMs, reason, isDryRun }) => ({ node, sinceMs: atMs, reason, isDryRun }));
+  // Only a leader with the setting keeps its refusals up to date. A node stays ineligible without one.
+  const declined = (leader?.mode === undefined ? [] : ledgers)
+    .flatMap(({ refusals = [] }) => refusals.filter(({ untilMs }) => untilMs === undefined))
+    .map(({ node, atMs, what, reason, isDryRun }) => ({ node, sinceMs: atMs, what, reason, isDryRun }));
+  return {
+    status: { leader: leader?.node ?? null, mode: leader?.mode ?? null, ineligible, declined } satisfies NomadStatus,
+    /** The oldest action comes first. */
+    actions: ledgers.flatMap(actionsOf),
+  };
+}

@@ -1,0 +1,104 @@
+/**
+ * Reads and writes the ranks in the metadata of Nomad's clients. A write goes to the client, which tells the servers 5
+ * to 10 s later, and a write that timed out can still take effect. So only what the servers show counts as written.
+ */
+import { undefinedOnError } from "../../../agents/agent-error.js";
+import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { type NodeMeta, NomadError } from "../../../agents/nomad/api.js";
+import type { NomadConnection } from "../../../agents/nomad/connect.js";
+import type { Clock } from "../../../runtime/clock.js";
+import { TokenBucket } from "../../../runtime/limits/token-bucket.js";
+import { type RankedClient, ranksInMeta } from "./rank.js";
+
+/** Each write makes Nomad evaluate every job on that client. */
+const WRITES_PER_S = 2;
+const WRITE_BURST = 20;
+/** The servers show a write within this time, so no client is written to more often. */
+export const WRITE_VISIBLE_AFTER_MS = 20_000;
+const MAX_CONCURRENT_CALLS = 4;
+
+export interface ClientMetadataDeps {
+  nomad: Pick<NomadConnection, "clients" | "node" | "setNodeMeta">;
+  clock: Pick<Clock, "monoMs">;
+}
+
+export interface MetadataChange {
+  client: RankedClient;
+  meta: NodeMeta;
+}
+
+interface KnownClient {
+  client: RankedClient;
+  modifyIndex: number;
+  isReady: boolean;
+  consulDatacenter: string | undefined;
+  /** The last write began at this monotonic time, and failed if it has an error. */
+  lastWrite: { atMs: number; error?: NomadError } | undefined;
+}
+
+export class ClientMetadata {
+  readonly #known = new Map<string, KnownClient>();
+  readonly #writes = new TokenBucket(WRITES_PER_S, WRITE_BURST);
+
+  constructor(private readonly deps: ClientMetadataDeps) {}
+
+  /**
+   * Lists the clients, except those of another Consul datacenter, which has its own leader. Nomad's list has no
+   * metadata, so each client that has changed is read too. Rejects with NomadError.
+   */
+  async read(consulDatacenter: string, signal: AbortSignal): Promise<RankedClient[]> {
+    const { nomad } = this.deps;
+    const listed = await nomad.clients({ signal });
+    const ids = new Set(listed.map(({ id }) => id));
+    for (const id of this.#known.keys()) if (!ids.has(id)) this.#known.delete(id);
+    const changed = listed.filter(({ id, modifyIndex }) => this.#known.get(id)?.modifyIndex !== modifyIndex);
+    await forEachConcurrently(changed, MAX_CONCURRENT_CALLS, async (entry) => {
+      const { id, pool, datacenter, isReady, isEligible, modifyIndex } = entry;
+      const details = await undefinedOnError("not-found", nomad.node(id, { signal }));
+      if (details === undefined) return;
+      const node = details.attributes.get("unique.consul.name");
+      this.#known.set(id, {
+        client: { id, node, pool, datacenter, isSchedulable: isReady && isEligible, ranks: ranksInMeta(details.meta) },
+        modifyIndex,
+        isReady,
+        consulDatacenter: details.attributes.get("consul.datacenter"),
+        lastWrite: this.#known.get(id)?.lastWrite,
+      });
+    });
+    return [...this.#known.values()]
+      .filter((known) => (known.consulDatacenter ?? consulDatacenter) === consulDatacenter)
+      .map(({ client }) => client);
+  }
+
+  /** Makes as many of the changes as the rate limit allows, and returns those that a client accepted. */
+  async write(changes: readonly MetadataChange[], signal: AbortSignal): Promise<MetadataChange[]> {
+    const { nomad, clock } = this.deps;
+    const atMs = clock.monoMs();
+    const waitedMs = ({ client }: MetadataChange) =>
+      atMs - (this.#known.get(client.id)?.lastWrite?.atMs ?? Number.MIN_SAFE_INTEGER);
+    // The longest wait comes first, so that clients whose writes keep failing cannot use up the rate.
+    const due = changes
+      .filter((change) => waitedMs(change) >= WRITE_VISIBLE_AFTER_MS)
+      .sort((a, b) => waitedMs(b) - waitedMs(a));
+    const accepted: MetadataChange[] = [];
+    await forEachConcurrently(due, MAX_CONCURRENT_CALLS, async (change) => {
+      const known = this.#known.get(change.client.id);
+      if (known?.isReady !== true || !this.#writes.tryTake(atMs)) return;
+      try {
+        await nomad.setNodeMeta(change.client.id, change.meta, { signal });
+        known.lastWrite = { atMs };
+        accepted.push(change);
+      } catch (error) {
+        if (!(error instanceof NomadError)) throw error;
+        known.lastWrite = { atMs, error };
+      }
+    });
+    return accepted;
+  }
+
+  /** Returns why the last write to a ready client failed, or undefined if it did not. */
+  writeErrorOf(clientId: string): NomadError | undefined {
+    const known = this.#known.get(clientId);
+    return known?.isReady === true ? known.lastWrite?.error : undefined;
+  }
+}

@@ -1,0 +1,80 @@
+/** Holds the ranks of one policy, and changes a rank only after a hold-down time. It does no I/O. */
+import { groupBy } from "../../../beacon/group-by.js";
+import { nodesNeededForSample, rankByBands } from "./bands.js";
+import { RANK, type Rank, type RankedClient } from "./rank.js";
+import type { Standing, Standings } from "./standings.js";
+
+/** A rank must be wrong for this long before it changes. That outlasts the restart of a sidecar. */
+const HOLD_DOWN_MS = 60_000;
+const NO_DATA: Standing = { state: "noData", scorePpm: 0 };
+
+interface HeldRank {
+  rank: Rank;
+  /** Every update since this monotonic time has computed another rank. */
+  wrongSinceMs?: number;
+}
+
+export class HeldRanks {
+  #byClient = new Map<string, HeldRank>();
+
+  constructor(private readonly policy: string) {}
+
+  /** Returns the rank that the client's metadata should have. */
+  rankOf(clientId: string): Rank | undefined {
+    return this.#byClient.get(clientId)?.rank;
+  }
+
+  /** Returns true if the last update computed the rank that Nomad shows for the client. */
+  confirms({ id, ranks }: RankedClient): boolean {
+    const held = this.#byClient.get(id);
+    return held !== undefined && held.wrongSinceMs === undefined && held.rank === ranks.get(this.policy);
+  }
+
+  /** The first update starts from the ranks that Nomad shows, so that a new leader changes nothing. */
+  update(clients: readonly RankedClient[], { byNode, tolerancePpm }: Standings, monoMs: number): void {
+    const updated = new Map<string, HeldRank>();
+    for (const scope of groupByScope(clients)) {
+      const contenders = scope.map(({ id, node, isSchedulable, ranks }) => ({
+        id,
+        isSchedulable,
+        rank: this.rankOf(id) ?? ranks.get(this.policy),
+        ...(byNode.get(node ?? "") ?? NO_DATA),
+      }));
+      const computed = rankByBands(contenders, tolerancePpm);
+      // A client's first rank is not held. If it is the best one, the clients that it displaces must not share it.
+      const hasNewBest = contenders.some(({ id, rank }) => !isRanked(rank) && computed.get(id) === RANK.best);
+      for (const { id, rank } of contenders) {
+        const next = computed.get(id) as Rank;
+        const wrongSinceMs = this.#byClient.get(id)?.wrongSinceMs ?? monoMs;
+        const isDue = monoMs - wrongSinceMs >= HOLD_DOWN_MS || (hasNewBest && next <= RANK.rest);
+        updated.set(id, isRanked(rank) && rank !== next && !isDue ? { rank, wrongSinceMs } : { rank: next });
+      }
+    }
+    this.#byClient = updated;
+  }
+
+  /** Returns the reasons why jobs would gain less from these ranks than their owners expect. */
+  warnings(clients: readonly RankedClient[]): string[] {
+    const scopes = groupByScope(clients.filter(({ isSchedulable }) => isSchedulable));
+    const countBest = (scope: RankedClient[]) => scope.filter(({ id }) => this.rankOf(id) === RANK.best).length;
+    const warnings: string[] = [];
+    if (scopes.every((scope) => countBest(scope) === 0))
+      warnings.push("No node has a good rank, because each is refused or lacks data.");
+    else if (scopes.some((scope) => countBest(scope) < nodesNeededForSample(scope.length)))
+      warnings.push("Fewer than 5 % of the nodes have the best rank. Nomad scores only 100 nodes, and can miss them.");
+    if (scopes.flat().some(({ ranks }) => !ranks.has(this.policy)))
+      warnings.push("Nomad does not show a rank for every client yet, and treats such a client like the best.");
+    if (new Set(scopes.map(([client]) => client?.pool)).size < scopes.length)
+      warnings.push("Each Nomad datacenter has its own best nodes, so the ranks do not choose between datacenters.");
+    return warnings;
+  }
+}
+
+function isRanked(rank: Rank | undefined): rank is Rank {
+  return rank !== undefined && rank !== RANK.noData;
+}
+
+/** A job reaches only one node pool, and often one datacenter, so each needs best nodes of its own. */
+function groupByScope(clients: readonly RankedClient[]): RankedClient[][] {
+  return groupBy(clients, ({ pool, datacenter }) => JSON.stringify([pool, datacenter]));
+}

@@ -1,0 +1,87 @@
+/** Applies a policy to the nodes for all jobs at once, and says of each node how it stands. It does no I/O. */
+import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
+import { measuredLinks } from "../../../beacon/quality/links.js";
+import { PPM } from "../../../beacon/records/fields.js";
+import { type AppliedPolicy, decide, type DecideInput, type Decision } from "../../../policy/decide.js";
+import { type Candidate, type CandidateLink, isVerifiedAndUp } from "../../../policy/evaluate/candidate.js";
+import { buildCandidates } from "../../../policy/evaluate/candidates.js";
+import type { RuleOutcome, ScoreTermResult } from "../../../policy/evaluate/evaluator.js";
+import type { LinkTarget } from "../../../policy/file/policy.js";
+import { siteLatencies } from "./site-latencies.js";
+
+export interface Standing {
+  /** `RANK` defines the states other than `good`. */
+  state: "good" | "noData" | "poor" | "refused";
+  scorePpm: number;
+}
+
+export interface Standings {
+  byNode: ReadonlyMap<string, Standing>;
+  /** The policy counts scores that are closer than this as equal. */
+  tolerancePpm: number;
+}
+
+/**
+ * Decides as a spawn does, with three differences. Latencies do not depend on the sampling of peers, no job's copies
+ * count, and nodes with a fault stay among the candidates. Rejects with WasmPolicyError.
+ */
+export function decideForRanks(
+  input: Pick<DecideInput, "nodes" | "policies" | "services" | "nowMs">,
+  cache?: ClusterCache,
+): Promise<Decision> {
+  const { nodes, services, nowMs } = input;
+  const links = cache?.links(nodes, nowMs) ?? measuredLinks(nodes, nowMs);
+  const latencies = siteLatencies(
+    links.flatMap(({ a, b, rtt }) => (rtt === undefined ? [] : { a: a.name, b: b.name, rttUs: rtt.p50Us })),
+  );
+  const steadyLink = (node: string, link: CandidateLink, target: LinkTarget): CandidateLink => {
+    // A probed link that gets no reply must not look as good as its neighbours.
+    if (link.state === "here" || link.lossPpm === PPM) return link;
+    const ends = "node" in target ? [target.node] : (services?.get(target.service) ?? []);
+    const rttsUs = ends.flatMap((end) => latencies.betweenUs(node, end) ?? []);
+    if (rttsUs.length === 0) return link;
+    return { ...link, state: link.state === "unknown" ? "estimated" : link.state, latencyUs: Math.min(...rttsUs) };
+  };
+  return decide({
+    ...input,
+    warned: new Map(),
+    candidatesFor: (needed) =>
+      buildCandidates(nodes, needed, input).map((candidate) => ({
+        ...candidate,
+        latencyUs: latencies.medianUs(candidate.node) ?? candidate.latencyUs,
+        links: candidate.links.map((link, i) => steadyLink(candidate.node, link, needed.targets[i] as LinkTarget)),
+        copies: candidate.copies.map(() => 0),
+      })),
+  });
+}
+
+/** `warned` has the nodes with a network fault, by name. */
+export function standingsOf(decision: Decision, warned: ReadonlyMap<string, string>): Standings {
+  const { table, applied, ranking } = decision;
+  const scoring = (applied.at(-1) as AppliedPolicy).evaluation;
+  const termsByIndex = table.candidates.map((_, index) => scoring.reasonsFor(index).terms);
+  const knownTerms = new Set(termsByIndex.flat().flatMap(({ term, value }) => (value === undefined ? [] : term.name)));
+  // A value that no node has lowers all scores alike, and an unset price has a score of its own.
+  const isMissing = ({ term, value }: ScoreTermResult) =>
+    value === undefined && term.name !== "price" && knownTerms.has(term.name);
+
+  const stateOf = (candidate: Candidate, index: number): Standing["state"] => {
+    // A WebAssembly policy does not say whether it refused a node only because that is not measured yet.
+    if (!isVerifiedAndUp(candidate) || candidate.latencyUs === undefined) return "noData";
+    const policiesWith = (outcome: RuleOutcome) =>
+      applied.filter(({ evaluation }) => evaluation.resultsFor(index).some(({ verdict }) => verdict === outcome));
+    const broken = policiesWith("fail");
+    if (broken.some(({ evaluator }) => evaluator.identity.mode === "enforce")) return "refused";
+    if (broken.length > 0 || warned.has(candidate.node)) return "poor";
+    return policiesWith("unknown-fails").length > 0 || termsByIndex[index]?.some(isMissing) ? "noData" : "good";
+  };
+  return {
+    byNode: new Map(
+      table.candidates.map((one, index) => [
+        one.node,
+        { state: stateOf(one, index), scorePpm: ranking.scorePpm(index) },
+      ]),
+    ),
+    tolerancePpm: Math.max(1, scoring.equalWithinPpm),
+  };
+}

@@ -1,0 +1,804 @@
+/** Tests --nomad-eligibility in virtual time, against a model of Nomad. */
+import { type ClusterHealth, clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import { omitUndefined } from "../../../../../src/beacon/omit-undefined.js";
+import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
+import { maxIneligibleNodes } from "../../../../../src/features/steering/eligibility/eligibility-rules.js";
+import { classifyNodes } from "../../../../../src/features/steering/eligibility/node-conditions.js";
+import { ledgerKey } from "../../../../../src/features/steering/ledger.js";
+import { EligibilityModel } from "../../../../harness/eligibility-model.js";
+import { SimulatedNetwork } from "../../../../harness/simulated-network.js";
+
+/** Returns a model in which node 3 has been bad for long enough and is ineligible. */
+async function withIneligibleNode(size = 4, prepare: (model: EligibilityModel) => unknown = () => {}) {
+  const model = new EligibilityModel(size);
+  prepare(model);
+  const stop = model.startLeader();
+  model.set(3, "bad");
+  await model.pass(130);
+  expect(model.ineligible).toEqual([3]);
+  return Object.assign(model, { stop });
+}
+
+/** Kills the leader at its next change in Nomad, either before or after the change takes effect. */
+function crashAt(model: EligibilityModel, when: "beforeCall" | "afterCall"): void {
+  model[when] = () => {
+    model[when] = () => {};
+    model.killLeader();
+    throw new Error("killed");
+  };
+}
+
+describe("EligibilityKeeper: timing", () => {
+  test("makes a node ineligible after two bad minutes, and eligible after five good minutes", async () => {
+    const model = new EligibilityModel(3);
+    model.set(3, "bad");
+    model.startLeader();
+    await model.pass(119);
+    expect([model.ineligible, model.kv.writes]).toEqual([[], []]);
+    await model.pass(3);
+    expect(model.ineligible).toEqual([3]);
+    model.set(3, "good");
+    await model.pass(299);
+    expect(model.ineligible).toEqual([3]);
+    await model.pass(10);
+    expect(model.calls).toEqual(["client-3 ineligible", "client-3 eligible"]);
+    expect([await model.actions(), (await model.ledger()).notes]).toEqual([
+      ["node-3 ineligible", "node-3 eligible"],
+      [],
+    ]);
+    expect(model.log).toEqual([
+      'made a bad host ineligible in Nomad {"node":"node-3","reason":"node-3 loses packets."}',
+      'made a host eligible in Nomad again {"node":"node-3","reason":"It has been good for five minutes."}',
+    ]);
+  });
+
+  test("does not add up two shorter faults", async () => {
+    const model = new EligibilityModel(3);
+    model.startLeader();
+    for (const condition of ["bad", "good", "bad", "good"] as const) {
+      model.set(3, condition);
+      await model.pass(100);
+    }
+    expect(model.calls).toEqual([]);
+  });
+
+  test.each(["bad", "unclear"] as const)("restarts the five good minutes if the node is briefly %s", async (now) => {
+    const model = await withIneligibleNode();
+    for (const [condition, seconds] of [
+      ["good", 280],
+      [now, 10],
+      ["good", 280],
+    ] as const) {
+      model.set(3, condition);
+      await model.pass(seconds);
+    }
+    expect(model.ineligible).toEqual([3]);
+  });
+
+  test.each([
+    [90, "unresponsive", 10, 130],
+    [25, "unresponsive", 20, 200],
+    [70, "unresponsive", 120, 240],
+    [90, "unclear", 30, 150],
+  ] as const)(
+    "adds up the bad time of a node that is bad for %i s and %s for %i s",
+    async (badS, other, otherS, atS) => {
+      const model = new EligibilityModel(8);
+      let firstCallAtMs: number | undefined;
+      model.afterCall = () => (firstCallAtMs ??= model.time.nowMs());
+      const startMs = model.time.nowMs();
+      model.startLeader();
+      for (let turn = 0; turn < 10; turn++) {
+        model.set(3, "bad");
+        await model.pass(badS);
+        model.set(3, other);
+        await model.pass(otherS);
+      }
+      expect(Math.abs(((firstCallAtMs ?? 0) - startMs) / 1_000 - atS)).toBeLessThanOrEqual(10);
+      expect(model.calls[0]).toBe("client-3 ineligible");
+      if (otherS <= 30) expect(model.calls).toHaveLength(1);
+      model.set(3, "unresponsive");
+      await model.pass(40);
+      expect(model.ineligible).toEqual([]);
+    },
+  );
+
+  test("forgets the bad time of a node that was down for five minutes", async () => {
+    const model = await withIneligibleNode();
+    model.set(3, "unresponsive");
+    await model.pass(310);
+    model.set(3, "bad");
+    await model.pass(110);
+    expect(model.ineligible).toEqual([]);
+  });
+
+  test("writes nothing more while a fault lasts", async () => {
+    const model = await withIneligibleNode();
+    await model.pass(3_600);
+    expect([model.kv.writes.length, model.calls.length]).toEqual([2, 1]);
+  });
+});
+
+describe("EligibilityKeeper: limit on ineligible nodes", () => {
+  test("maxIneligibleNodes allows a tenth of the nodes, and at least one in a cluster of three or more", () => {
+    expect([1, 2, 3, 19, 20, 29, 30, 100].map(maxIneligibleNodes)).toEqual([0, 0, 1, 1, 2, 2, 3, 10]);
+  });
+
+  test.each([
+    [2, 0],
+    [3, 1],
+    [19, 1],
+    [35, 3],
+  ])("with %i bad nodes, makes %i ineligible", async (size, limit) => {
+    const model = new EligibilityModel(size);
+    for (let n = 1; n <= size; n++) model.set(n, "bad");
+    model.startLeader();
+    await model.pass(900);
+    expect(model.ineligible).toHaveLength(limit);
+    expect(model.log.filter((line) => line.startsWith("a bad host stays eligible"))).toHaveLength(size - limit);
+  });
+
+  test("makes a second bad node ineligible only after the first is eligible again", async () => {
+    const model = await withIneligibleNode();
+    model.set(2, "bad");
+    model.set(3, "good");
+    await model.pass(320);
+    expect(model.calls).toEqual(["client-3 ineligible", "client-3 eligible", "client-2 ineligible"]);
+  });
+
+  test("does not count nodes that an operator has drained toward the cluster's size", async () => {
+    const model = new EligibilityModel(3);
+    model.drain(1);
+    model.set(3, "bad");
+    model.startLeader();
+    await model.pass(600);
+    expect(model.calls).toEqual([]);
+  });
+
+  test("makes the node eligible if the cluster shrinks to two nodes, but not while a sidecar restarts", async () => {
+    const model = await withIneligibleNode(3);
+    model.set(1, "unresponsive");
+    await model.pass(25);
+    expect(model.ineligible).toEqual([3]);
+    await model.pass(15);
+    expect((await model.ledger()).actions.at(-1)?.reason).toBe("Too few other nodes take work.");
+    expect(model.ineligible).toEqual([]);
+  });
+});
+
+describe("EligibilityKeeper: a bad node needs the place of another", () => {
+  test.each(["unclear", "good"] as const)("releases a node that has been %s for two minutes", async (condition) => {
+    const model = await withIneligibleNode(8);
+    model.set(5, "bad");
+    await model.pass(300);
+    model.set(3, condition);
+    await model.pass(115);
+    expect(model.ineligible).toEqual([3]);
+    await model.pass(15);
+    expect(model.calls).toEqual(["client-3 ineligible", "client-3 eligible", "client-5 ineligible"]);
+    expect((await model.ledger()).actions[1]?.reason).toBe("It is not bad, and node-5 needs its place.");
+  });
+
+  test("releases only as many degraded nodes as bad ones need", async () => {
+    const model = new EligibilityModel(30);
+    model.startLeader();
+    for (const n of [1, 2, 3]) model.set(n, "bad");
+    await model.pass(130);
+    for (const n of [1, 2, 3]) model.set(n, "unclear");
+    await model.pass(3_600);
+    expect(model.ineligible).toEqual([1, 2, 3]);
+    for (const n of [8, 9]) model.set(n, "bad");
+    await model.pass(600);
+    expect([model.ineligible, model.calls.length]).toEqual([[3, 8, 9], 7]);
+  });
+
+  test.each<[string, (model: EligibilityModel) => unknown]>([
+    [
+      "the held node's fault is marked as known",
+      (m) => m.hosts.set("node-3", { condition: "unclear", isUnjudged: true }),
+    ],
+    ["the bad node is the last of its pool", (m) => (m.client(5).pool = "gpu")],
+  ])("releases nothing if %s", async (_, arrange) => {
+    const model = await withIneligibleNode(8);
+    model.set(3, "unclear");
+    model.set(5, "bad");
+    arrange(model);
+    await model.pass(900);
+    expect(model.calls).toEqual(["client-3 ineligible"]);
+  });
+
+  test("reports the exchange in a dry run", async () => {
+    const model = new EligibilityModel(8);
+    model.startLeader("dry-run");
+    model.set(3, "bad");
+    await model.pass(130);
+    model.set(3, "unclear");
+    model.set(5, "bad");
+    await model.pass(600);
+    expect(await model.actions()).toEqual(["dry node-3 ineligible", "dry node-3 eligible", "dry node-5 ineligible"]);
+  });
+});
+
+describe.each([{ pool: "gpu" }, { datacenter: "edge" }])("EligibilityKeeper: the last node of %j", (place) => {
+  /** Returns a cluster of 40 nodes, of which the given ones are in `place`. */
+  function clusterWith(members: number[], bad: number[], mode: "on" | "dry-run" = "on") {
+    const model = new EligibilityModel(40);
+    for (const n of members) Object.assign(model.client(n), place);
+    for (const n of bad) model.set(n, "bad");
+    model.startLeader(mode);
+    return model;
+  }
+
+  test.each(["on", "dry-run"] as const)("stays eligible if all are bad, in mode %s", async (mode) => {
+    const model = clusterWith([1, 2], [1, 2, 9], mode);
+    await model.pass(900);
+    expect((await model.ledger()).notes.map(({ node }) => node)).toEqual(["node-1", "node-9"]);
+    expect(await model.actions()).toHaveLength(2);
+    expect(model.log).toContainEqual(expect.stringMatching(/stays eligible.*node-2.*No other node of .*(gpu|edge)/));
+  });
+
+  test.each<[string, (model: EligibilityModel) => unknown]>([
+    ["dies", (m) => (m.client(3).isReady = false)],
+    ["is drained", (m) => m.drain(3)],
+    ["is purged", (m) => m.clients.delete("client-3")],
+  ])("is released if the last eligible one %s", async (_, lose) => {
+    const model = clusterWith([1, 2, 3], [1, 2, 9]);
+    const held = () => model.ineligible.filter((n) => n !== 3);
+    await model.pass(130);
+    expect(held()).toEqual([1, 2, 9]);
+    lose(model);
+    await model.pass(20);
+    const callCount = model.calls.length;
+    await model.pass(600);
+    expect([held(), model.calls.length]).toEqual([[1, 9], callCount]);
+  });
+
+  test("becomes ineligible once another node joins it", async () => {
+    const model = clusterWith([1], [1]);
+    await model.pass(300);
+    expect(model.calls).toEqual([]);
+    Object.assign(model.client(2), place);
+    await model.pass(10);
+    expect(model.ineligible).toEqual([1]);
+  });
+
+  test("stays eligible if the others are in another pool or another datacenter", async () => {
+    const model = clusterWith([1, 2], [1]);
+    Object.assign(model.client(1), { pool: "gpu", datacenter: "edge" });
+    await model.pass(300);
+    expect(model.calls).toEqual([]);
+  });
+
+  test("changes places with an ineligible one that is only degraded", async () => {
+    const model = clusterWith([1, 2], [1, 2]);
+    await model.pass(130);
+    model.set(1, "unclear");
+    await model.pass(600);
+    expect(model.calls).toEqual(["client-1 ineligible", "client-1 eligible", "client-2 ineligible"]);
+  });
+});
+
+describe("EligibilityKeeper: calls that Nomad refuses", () => {
+  async function withTwoBadNodes(failing?: string) {
+    const model = new EligibilityModel(20);
+    if (failing !== undefined) model.failures.set(failing, "server");
+    for (const n of [3, 4]) model.set(n, "bad");
+    model.addJob("a", [1, 2, 4]);
+    const stop = model.startLeader();
+    await model.pass(150);
+    return Object.assign(model, { stop });
+  }
+
+  test.each(["read client-3", "client-3 ineligible"])(
+    "handles the other node and its job if '%s' fails",
+    async (call) => {
+      const model = await withTwoBadNodes(call);
+      expect(model.calls).toEqual(["client-4 ineligible", "stop a-2"]);
+      expect(model.errors.at(-1)).toMatchObject({ operation: call });
+      model.failures.clear();
+      await model.pass(10);
+      expect(model.ineligible).toEqual([3, 4]);
+    },
+  );
+
+  test.each(["read client-3", "client-3 eligible"])("releases the other node if '%s' fails", async (call) => {
+    const model = await withTwoBadNodes();
+    model.failures.set(call, "server");
+    await model.stop();
+    expect([model.ineligible, model.log.at(-1)]).toEqual([[3], expect.stringContaining("may stay ineligible")]);
+    model.failures.clear();
+    model.startLeader("off");
+    await model.pass(10);
+    expect(model.ineligible).toEqual([]);
+  });
+
+  test.each([
+    ["read JOB", "permission"],
+    ["plan JOB", "rejected"],
+    ["plan JOB", "timeout"],
+    ["stop JOB-2", "permission"],
+  ] as const)("moves the last job if '%s' fails with %s for eight others", async (request, code) => {
+    const model = await withIneligibleNode(4, (m) => {
+      for (const id of "abcdefghz") m.addJob(id, [1, 2, 3]);
+      for (const id of "abcdefgh") m.failures.set(request.replace("JOB", id), code);
+    });
+    await model.pass(600);
+    expect(model.calls).toEqual(["client-3 ineligible", "stop z-2"]);
+  });
+
+  test("moves the next job after ten minutes if a job becomes unreadable during its move", async () => {
+    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3]), m.addJob("b", [1, 2, 3])]);
+    model.failures.set("read a", "permission");
+    await model.pass(580);
+    expect(model.calls.at(-1)).toBe("stop a-2");
+    await model.pass(30);
+    expect(model.calls.at(-1)).toBe("stop b-2");
+  });
+});
+
+describe("EligibilityKeeper: matching nodes to Nomad clients", () => {
+  test.each([
+    ["stops publishing", (model: EligibilityModel) => model.set(3, "unresponsive")],
+    ["leaves the cluster", (model: EligibilityModel) => model.hosts.delete("node-3")],
+  ])("makes a node eligible 30 s after its sidecar %s", async (_, end) => {
+    const model = await withIneligibleNode();
+    end(model);
+    await model.pass(25);
+    expect(model.ineligible).toEqual([3]);
+    await model.pass(15);
+    expect([model.ineligible, (await model.ledger()).notes]).toEqual([[], []]);
+  });
+
+  test.each([
+    ["signs another node's client", (model: EligibilityModel) => model.set(3, "bad", "client-1")],
+    ["signs a client that does not exist", (model: EligibilityModel) => model.set(3, "bad", "../jobs")],
+    [
+      "signs the client of a same-named node in another datacenter",
+      (m: EligibilityModel) => (m.client(3).consulDatacenter = "dc2"),
+    ],
+    ["has a client that is down", (model: EligibilityModel) => (model.client(3).isReady = false)],
+  ])("ignores a bad node that %s, and does not count it toward the limit", async (_, arrange) => {
+    const model = new EligibilityModel(5);
+    model.set(3, "bad");
+    arrange(model);
+    model.startLeader();
+    await model.pass(300);
+    expect([model.calls, model.log]).toEqual([[], [expect.stringContaining("a bad host stays eligible")]]);
+    model.set(2, "bad");
+    await model.pass(130);
+    expect(model.ineligible).toEqual([2]);
+  });
+
+  test("releases only the node's own client if an ineligible node then signs another node's client", async () => {
+    const model = await withIneligibleNode(5);
+    model.set(3, "bad", "client-1");
+    await model.pass(600);
+    expect(model.calls).toEqual(["client-3 ineligible", "client-3 eligible"]);
+  });
+
+  test("deletes the ledger entry of a purged client", async () => {
+    const model = await withIneligibleNode();
+    model.clients.delete("client-3");
+    await model.pass(10);
+    expect([(await model.ledger()).notes, model.errors]).toEqual([[], []]);
+  });
+});
+
+describe("EligibilityKeeper: changes by an operator", () => {
+  test.each([
+    ["drains the node", (model: EligibilityModel) => model.drain(3)],
+    [
+      "makes it eligible and ineligible between two rounds",
+      (model: EligibilityModel) => [true, false].forEach((value) => model.setEligible(model.client(3), value)),
+    ],
+  ])("undoes nothing after an operator %s", async (_, act) => {
+    const model = await withIneligibleNode();
+    act(model);
+    model.set(3, "good");
+    await model.pass(900);
+    await model.stop();
+    expect([model.ineligible, (await model.ledger()).notes]).toEqual([[3], []]);
+    expect(await model.actions()).toEqual(["node-3 ineligible", "node-3 left-to-operator"]);
+  });
+
+  test("does not overrule an operator who makes the node eligible until the fault is over, even under a new leader", async () => {
+    const model = await withIneligibleNode();
+    model.setEligible(model.client(3), true);
+    await model.pass(600);
+    await model.stop();
+    model.startLeader();
+    for (const condition of ["unresponsive", "bad", "good", "bad"] as const) {
+      model.set(3, condition);
+      await model.pass(200);
+    }
+    expect(model.ineligible).toEqual([]);
+    model.set(3, "good");
+    await model.pass(310);
+    model.set(3, "bad");
+    await model.pass(130);
+    expect(model.ineligible).toEqual([3]);
+  });
+
+  test("leaves a node alone for the whole fault if an operator had already made it ineligible", async () => {
+    const model = await withIneligibleNode(4, (m) => m.setEligible(m.client(3), false));
+    model.setEligible(model.client(3), true);
+    await model.pass(600);
+    expect([model.calls, await model.actions()]).toEqual([[], ["node-3 left-to-operator"]]);
+  });
+});
+
+describe("EligibilityKeeper: leader changes and outages", () => {
+  test("writes the ledger entry to KV before it calls Nomad", async () => {
+    const phases: unknown[] = [];
+    const model = await withIneligibleNode(4, (m) => {
+      m.beforeCall = () => {
+        const value = Buffer.from(m.kv.entries.get(ledgerKey("dc1"))?.value ?? []).toString();
+        phases.push(/"phase":"(\w+)"/.exec(value)?.[1]);
+      };
+    });
+    await model.stop();
+    expect(phases).toEqual(["disabling", "enabling"]);
+  });
+
+  test("a new leader makes the node eligible only after it has seen five good minutes itself", async () => {
+    const model = await withIneligibleNode();
+    model.set(3, "good");
+    await model.pass(200);
+    model.startLeader();
+    await model.pass(295);
+    expect(model.ineligible).toEqual([3]);
+    await model.pass(10);
+    expect(model.ineligible).toEqual([]);
+  });
+
+  test.each(["beforeCall", "afterCall"] as const)(
+    "completes the change exactly once after a crash (%s) while disabling",
+    async (when) => {
+      const model = new EligibilityModel(4);
+      crashAt(model, when);
+      model.set(3, "bad");
+      model.startLeader();
+      await model.pass(600);
+      model.startLeader();
+      await model.pass(130);
+      expect([model.calls, await model.actions()]).toEqual([["client-3 ineligible"], ["node-3 ineligible"]]);
+      model.set(3, "good");
+      await model.pass(310);
+      expect(model.ineligible).toEqual([]);
+    },
+  );
+
+  test.each(["beforeCall", "afterCall"] as const)(
+    "completes the change exactly once after a crash (%s) while enabling",
+    async (when) => {
+      const model = await withIneligibleNode();
+      crashAt(model, when);
+      model.set(3, "good");
+      await model.pass(600);
+      model.startLeader();
+      await model.pass(10);
+      expect([model.ineligible, await model.actions()]).toEqual([[], ["node-3 ineligible", "node-3 eligible"]]);
+    },
+  );
+
+  test("does not mistake an operator's later change for the result of its own lost call", async () => {
+    const model = new EligibilityModel(4);
+    crashAt(model, "beforeCall");
+    model.set(3, "bad");
+    model.startLeader();
+    await model.pass(600);
+    model.setEligible(model.client(3), false);
+    model.set(3, "good");
+    model.startLeader();
+    await model.pass(900);
+    expect([model.ineligible, model.calls]).toEqual([[3], []]);
+  });
+
+  test("does nothing if it has lost the leader lock without noticing", async () => {
+    const model = new EligibilityModel(4);
+    model.set(3, "bad");
+    model.startLeader("on", { stillLeads: async () => false });
+    await model.pass(600);
+    expect([model.calls, model.kv.writes]).toEqual([[], []]);
+  });
+
+  test("does not call Nomad if the ledger's check-and-set fails", async () => {
+    const model = new EligibilityModel(4);
+    model.set(3, "bad");
+    model.startLeader("on", { consul: { kvGet: (key) => model.kv.kvGet(key), kvPut: async () => false } });
+    await model.pass(600);
+    expect(model.calls).toEqual([]);
+  });
+
+  test.each(["consul", "view"] as const)(
+    "counts an outage (%s) neither as good time nor as an unresponsive sidecar",
+    async (source) => {
+      const model = await withIneligibleNode();
+      model.set(3, "good");
+      await model.pass(280);
+      model.answers[source] = false;
+      await model.pass(40);
+      model.answers[source] = true;
+      await model.pass(10);
+      expect(model.ineligible).toEqual([3]);
+      model.answers[source] = false;
+      await model.pass(3_600);
+      model.answers[source] = true;
+      await model.pass(290);
+      expect(model.ineligible).toEqual([3]);
+      await model.pass(20);
+      expect(model.ineligible).toEqual([]);
+    },
+  );
+
+  test("keeps the ledger entry during a Nomad outage, and makes the node eligible afterwards", async () => {
+    const model = await withIneligibleNode();
+    model.answers.nomad = false;
+    model.set(3, "good");
+    await model.pass(900);
+    expect((await model.ledger()).notes).toMatchObject([{ phase: "ineligible" }]);
+    model.answers.nomad = true;
+    await model.pass(10);
+    expect(model.ineligible).toEqual([]);
+  });
+
+  test.each(["{", '{"version":2}', '{"version":1,"notes":[{}]}'])(
+    "reports the invalid ledger %s and does not overwrite it",
+    async (value) => {
+      const model = new EligibilityModel(4);
+      await model.kv.kvPut(ledgerKey("dc1"), value);
+      model.set(3, "bad");
+      model.startLeader();
+      await model.pass(200);
+      expect([model.calls, model.kv.writes.length]).toEqual([[], 1]);
+      expect(String(model.errors[0])).toMatch("ibrl/v1/placement/dc1/eligibility is not valid");
+    },
+  );
+});
+
+describe("EligibilityKeeper: modes", () => {
+  test.each(["off", "dry-run"] as const)(
+    "in mode %s, releases the nodes that an earlier leader made ineligible",
+    async (mode) => {
+      const model = await withIneligibleNode();
+      model.startLeader(mode);
+      await model.pass(10);
+      expect(model.ineligible).toEqual([]);
+      await model.pass(600);
+      expect(model.calls).toHaveLength(2);
+    },
+  );
+
+  test("in mode off, reads the ledger once and nothing else", async () => {
+    const model = new EligibilityModel(4);
+    model.set(3, "bad");
+    model.answers.nomad = false;
+    model.startLeader("off");
+    await model.pass(1);
+    model.answers.consul = false;
+    await model.pass(600);
+    expect([model.errors, model.kv.writes]).toEqual([[], []]);
+  });
+
+  test("makes the node eligible at shutdown, and the next leader makes it ineligible without waiting two minutes", async () => {
+    const model = await withIneligibleNode();
+    await model.stop();
+    expect([model.ineligible, (await model.ledger()).notes]).toEqual([[], []]);
+    model.startLeader();
+    await model.pass(2);
+    expect(model.ineligible).toEqual([3]);
+  });
+
+  test("warns that nodes may stay ineligible if it shuts down during a Nomad outage", async () => {
+    const model = await withIneligibleNode();
+    model.answers.nomad = false;
+    await model.stop();
+    expect(model.log.at(-1)).toMatch("hosts may stay ineligible");
+  });
+
+  test("in a dry run, reports each action once and changes nothing in Nomad", async () => {
+    const model = new EligibilityModel(4);
+    model.addJob("shop", [1, 2, 3]);
+    model.set(3, "bad");
+    model.startLeader("dry-run");
+    await model.pass(600);
+    model.set(3, "good");
+    await model.pass(310);
+    expect(await model.actions()).toEqual(["dry node-3 ineligible", "dry node-3 moved", "dry node-3 eligible"]);
+    expect([model.calls, model.log.map((line) => line.slice(0, 14))]).toEqual([[], Array(3).fill("dry run: would")]);
+  });
+
+  test("makes the node ineligible when the mode changes from dry-run to on", async () => {
+    const model = new EligibilityModel(4);
+    model.set(3, "bad");
+    model.startLeader("dry-run");
+    await model.pass(130);
+    model.startLeader("on");
+    await model.pass(130);
+    expect(model.ineligible).toEqual([3]);
+  });
+});
+
+describe("EligibilityKeeper: moving allocations", () => {
+  const stops = (model: EligibilityModel) => model.calls.filter((call) => call.startsWith("stop"));
+  const becomeHealthy = (model: EligibilityModel) => {
+    for (const { allocations } of model.jobs.values()) for (const one of allocations) one.isHealthy = one.isLive;
+  };
+
+  test("moves one allocation at a time, across jobs and leader changes", async () => {
+    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3, 3]), m.addJob("b", [1, 2, 3])]);
+    await model.pass(100);
+    model.startLeader();
+    await model.pass(100);
+    expect(stops(model)).toEqual(["stop a-2"]);
+    becomeHealthy(model);
+    await model.pass(100);
+    expect(stops(model)).toEqual(["stop a-2", "stop a-3"]);
+    becomeHealthy(model);
+    await model.pass(100);
+    expect(stops(model)).toEqual(["stop a-2", "stop a-3", "stop b-2"]);
+    expect((await model.actions()).filter((action) => action === "node-3 moved")).toHaveLength(3);
+  });
+
+  test("lets an unhealthy replacement block its own group for good, and other groups for ten minutes", async () => {
+    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3, 3]), m.addJob("b", [1, 2, 3])]);
+    await model.pass(3_600);
+    expect(stops(model)).toEqual(["stop a-2", "stop b-2"]);
+  });
+
+  test.each<[string, (model: EligibilityModel) => unknown]>([
+    ["has no meta", (m) => m.addJob("a", [1, 2, 3], { hasMeta: false })],
+    ["has only one allocation elsewhere", (m) => m.addJob("a", [1, 3, 3])],
+    ["finds no free capacity", (m) => m.addJob("a", [1, 2, 3], { hasRoom: false })],
+    ["lacks an allocation", (m) => m.addJob("a", [1, 2, 3], { count: 4 })],
+    ["has a canary", (m) => m.addJob("a", [1, 2, 3, 4], { count: 3 })],
+    [
+      "has an unhealthy allocation",
+      (m) => Object.assign(m.addJob("a", [1, 2, 3]).allocations[0] ?? {}, { isHealthy: false }),
+    ],
+    ["has an allocation on an unresponsive node", (m) => [m.addJob("a", [1, 2, 3]), m.set(2, "unresponsive")]],
+  ])("moves nothing if the job %s", async (_, prepare) => {
+    const model = await withIneligibleNode(5, prepare);
+    await model.pass(600);
+    expect(stops(model)).toEqual([]);
+  });
+
+  const withVolume = (data: object) => ({ group: { Volumes: { logs: { Type: "host" }, data } } });
+  const csi = (AccessMode: string) => withVolume({ Type: "csi", AccessMode });
+
+  test.each([
+    [withVolume({ Type: "host", Sticky: true, AccessMode: "single-node-single-writer" }), "is sticky"],
+    [withVolume({ Type: "host", PerAlloc: true }), "is per allocation"],
+    [withVolume({ Type: "csi", PerAlloc: true, AccessMode: "multi-node-multi-writer" }), "is per allocation"],
+    [csi("single-node-writer"), "only one node or writer"],
+    [csi("single-node-reader-only"), "only one node or writer"],
+    [csi("multi-node-single-writer"), "only one node or writer"],
+    [{ group: { EphemeralDisk: { Sticky: true } } }, "ephemeral disk"],
+    [{ group: { EphemeralDisk: { Migrate: true } } }, "ephemeral disk"],
+    [{ version: 1 }, "does not run the job's current version"],
+    [{ group: { Name: "renamed" } }, "not in the job's current version"],
+  ])("leaves a job with %j in place although one more copy fits, and moves the next job", async (options, reason) => {
+    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3], options), m.addJob("b", [1, 2, 3])]);
+    expect(stops(model)).toEqual(["stop b-2"]);
+    expect(model.log.filter((line) => line.includes("stays on a bad host"))).toEqual([expect.stringContaining(reason)]);
+  });
+
+  test.each([
+    withVolume({ Type: "host", Sticky: false, PerAlloc: false, AccessMode: "single-node-single-writer" }),
+    csi("multi-node-multi-writer"),
+    csi("multi-node-reader-only"),
+    { group: { Volumes: null, EphemeralDisk: { Sticky: false, Migrate: false } } },
+  ])("moves a job with %j", async (options) => {
+    const model = await withIneligibleNode(4, (m) => m.addJob("a", [1, 2, 3], options));
+    expect(stops(model)).toEqual(["stop a-2"]);
+  });
+
+  test("moves nothing off an ineligible node that is only degraded", async () => {
+    const model = await withIneligibleNode();
+    model.set(3, "unclear");
+    model.addJob("a", [1, 2, 3]);
+    await model.pass(900);
+    expect(stops(model)).toEqual([]);
+  });
+
+  test("moves an allocation once another node has free capacity", async () => {
+    const model = await withIneligibleNode(4, (m) => m.addJob("a", [1, 2, 3], { hasRoom: false }));
+    await model.pass(100);
+    expect(model.log.filter((line) => line.includes("memory exhausted"))).toHaveLength(1);
+    Object.assign(model.jobs.get("a") ?? {}, { hasRoom: true });
+    await model.pass(40);
+    expect(stops(model)).toEqual(["stop a-2"]);
+  });
+
+  test.each(["beforeCall", "afterCall"] as const)(
+    "stops and reports the allocation exactly once after a crash (%s)",
+    async (when) => {
+      const model = await withIneligibleNode();
+      crashAt(model, when);
+      model.addJob("a", [1, 2, 3]);
+      await model.pass(10);
+      model.startLeader();
+      await model.pass(100);
+      expect([stops(model), await model.actions()]).toEqual([["stop a-2"], ["node-3 ineligible", "node-3 moved"]]);
+    },
+  );
+});
+
+describe("classifyNodes", () => {
+  let network: SimulatedNetwork;
+  const conditions = (change: Partial<NodeView> = {}, silent: DependencyOutage[] = []) => {
+    const nodes = network.hosts.map((host) => ({ ...host.view(), ...(host.name === "host-3" && change) }));
+    const all = classifyNodes(nodes, clusterHealthOf({ nodes, silent, nowMs: network.time.nowMs() }));
+    return all && [...all.values()].map(({ condition }) => condition);
+  };
+
+  beforeAll(async () => {
+    network = new SimulatedNetwork(4, 1);
+    await network.time.pass(120_000);
+    network.impairment = ({ from, to, protocol }) =>
+      (from === 3 || to === 3) && protocol === "probe" && network.random() < 0.2 ? undefined : 0;
+    await network.time.pass(120_000);
+  });
+
+  test("classifies only the node that loses packets as bad", () => {
+    expect(conditions()).toEqual(["good", "good", "bad", "good"]);
+  });
+
+  test.each<[string, Partial<NodeView>, string]>([
+    ["is down", { alive: false, fault: { what: "node-down" } }, "unresponsive"],
+    ["has no running sidecar", { fault: { what: "sidecar-down" } }, "unresponsive"],
+    ["has an expired record", { trust: "expired" }, "unresponsive"],
+    ["is in maintenance", { fault: { what: "unhealthy", isMaintenance: true } }, "unclear"],
+    ["has a known fault", { knownUntilMs: Number.MAX_SAFE_INTEGER }, "unclear"],
+  ])("classifies a lossy node that %s as neither bad nor good", (_, change, expected) => {
+    expect(conditions(change)?.[2]).toBe(expected);
+  });
+
+  /** Classifies the lossy node, with a changed view and a changed verdict. */
+  const classify = (change: Partial<NodeView>, edit = (verdict: ClusterHealth) => verdict) => {
+    const nodes = network.hosts.map((host) => ({ ...host.view(), ...(host.name === "host-3" && change) }));
+    const verdict = clusterHealthOf({ nodes, silent: [], nowMs: network.time.nowMs() });
+    return classifyNodes(nodes, edit(verdict))?.get("host-3");
+  };
+
+  test("classifies a lossy node as bad if it still replies to probes while Consul reports it as failed", () => {
+    expect(classify({ alive: true, fault: { what: "agent-down" } })).toMatchObject({ condition: "bad" });
+  });
+
+  test("classifies a node that has lost its Consul agent as unresponsive if its network is not the cause", () => {
+    const withoutCause = (verdict: ClusterHealth) => ({
+      ...verdict,
+      missed: verdict.missed.map((host) => omitUndefined({ ...host, cause: undefined })),
+    });
+    expect(classify({ fault: { what: "agent-down" } }, withoutCause)).toMatchObject({ condition: "unresponsive" });
+  });
+
+  test("classifies a node with a degraded finding as unclear, and marks it as unjudged only if its fault is known", () => {
+    const degrade = (verdict: ClusterHealth) => ({
+      ...verdict,
+      findings: verdict.findings.map((finding) => ({ ...finding, level: "degraded" as const })),
+    });
+    expect(classify({}, degrade)).toMatchObject({ condition: "unclear", isUnjudged: false });
+    expect(classify({ knownUntilMs: Number.MAX_SAFE_INTEGER })).toMatchObject({ isUnjudged: true });
+  });
+
+  test("does not classify a node as bad if it replies to probes but has stopped publishing", async () => {
+    const healthy = new SimulatedNetwork(4, 1);
+    await healthy.time.pass(120_000);
+    const frozen = healthy.hosts[2]?.view() as NodeView;
+    await healthy.time.pass(frozen.beacon?.record.validityMs ?? 0);
+    for (const [trust, condition] of [
+      [frozen.trust, "unclear"],
+      ["expired", "unresponsive"],
+    ] as const) {
+      const nodes = healthy.hosts.map((host) => (host.name === frozen.name ? { ...frozen, trust } : host.view()));
+      const verdict = clusterHealthOf({ nodes, silent: [], nowMs: healthy.time.nowMs() });
+      expect(verdict.findings).toMatchObject([{ kind: "not-publishing", nodes: [frozen.name] }]);
+      expect(classifyNodes(nodes, verdict)?.get(frozen.name)?.condition).toBe(condition);
+    }
+  });
+
+  test("returns undefined during an outage of Consul's servers", () => {
+    expect(conditions({}, [{ source: "consul-servers", reason: "no-leader", sinceMs: 0, forMs: 1 }])).toBeUndefined();
+  });
+});

@@ -1,0 +1,51 @@
+import fc from "fast-check";
+import { type Contender, rankByBands } from "../../../../../src/features/steering/ranks/bands.js";
+import { RANK } from "../../../../../src/features/steering/ranks/rank.js";
+
+const TOLERANCE = 10;
+
+/** A number stands for a good node with that score. */
+function ranksOf(nodes: readonly (number | Partial<Contender>)[]): number[] {
+  const contenders = nodes.map((node, i): Contender => {
+    const given = typeof node === "number" ? { scorePpm: node } : node;
+    return { id: String(i), state: "good", scorePpm: 100, isSchedulable: true, rank: undefined, ...given };
+  });
+  return [...rankByBands(contenders, TOLERANCE).values()];
+}
+
+describe("rankByBands", () => {
+  test.each<[string, (number | Partial<Contender>)[], number[]]>([
+    ["ties the nodes of a zone", [100, 95, 50, 45, 20], [1, 1, 3, 3, 4]],
+    ["gives a lone best node a runner-up", [100, 80, 60, 40, 20], [1, 2, 3, 4, 4]],
+    ["ties far nodes despite more noise", [1_000, 1_000, 300, 270, 250], [1, 1, 3, 3, 4]],
+    ["does not chain small differences", [100, 93, 86, 79], [1, 1, 3, 3]],
+    ["keeps a node in its band within the hysteresis", [100, { scorePpm: 85, rank: 1 }, 84], [1, 1, 3]],
+    ["has a best node beside a drained one", [{ isSchedulable: false }, 60, 20], [1, 1, 2]],
+    [
+      "ignores the scores of other states",
+      [1, { state: "noData" }, { state: "poor" }, { state: "refused" }],
+      [1, 5, 6, 9],
+    ],
+    ["orders poor nodes if none is good", [{ state: "poor" }, { state: "poor", scorePpm: 1 }], [1, 2]],
+  ])("%s", (_, nodes, expected) => {
+    expect(ranksOf(nodes)).toEqual(expected);
+  });
+
+  test("prefers 5 % of 300 nodes that all differ, so that Nomad's sample has some", () => {
+    const ranks = ranksOf(Array.from({ length: 300 }, (_, i) => -i * 4 * TOLERANCE));
+    expect(ranks.slice(0, 17).join("")).toBe("12222222222222234");
+  });
+
+  test("ties equal nodes and keeps clearly worse ones out of the best band, whatever their past", () => {
+    const node = fc.record({ scorePpm: fc.nat(60), rank: fc.constantFrom(undefined, ...Object.values(RANK)) });
+    const property = fc.property(fc.array(node, { minLength: 1 }), (nodes) => {
+      const ranked = ranksOf(nodes).map((rank, i) => ({ rank, score: nodes[i]?.scorePpm ?? NaN }));
+      for (const a of ranked)
+        for (const b of ranked) {
+          if (a.score >= b.score) expect(a.rank).toBeLessThanOrEqual(b.rank);
+          if (a.score - b.score >= 2 * TOLERANCE) expect(b.rank).not.toBe(RANK.best);
+        }
+    });
+    fc.assert(property, { seed: 1 });
+  });
+});

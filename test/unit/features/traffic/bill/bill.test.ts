@@ -1,0 +1,417 @@
+/** Follows traffic reports from a node's disk through KV to the bill: monthly totals, holes, keys, budget and pruning. */
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { Ajv2020 } from "ajv/dist/2020.js";
+import fc from "fast-check";
+import type { CatalogNode, ServiceInstance } from "../../../../../src/agents/consul/api.js";
+import { statementName, type UsageRow, type UsageStatement } from "../../../../../src/beacon/proofs/usage-record.js";
+import { pinKey, rotationKey, usagePrefix } from "../../../../../src/beacon/records/consul-documents.js";
+import { rotationDocument } from "../../../../../src/beacon/records/rotation.js";
+import { DAY_MS, HOUR_MS } from "../../../../../src/beacon/text/time-text.js";
+import { ALLOW_LIST, allowListDocument, AllowListStore } from "../../../../../src/beacon/trust/allow-list.js";
+import { formatPin } from "../../../../../src/beacon/trust/pins.js";
+import { readStatementsFromFile } from "../../../../../src/cli/local/usage-statements.js";
+import { type Dimension, usageDocument } from "../../../../../src/cli/views/work/usage.js";
+import { usageCsv } from "../../../../../src/cli/views/work/usage-csv.js";
+import { usageTable } from "../../../../../src/cli/views/work/usage-table.js";
+import { summarizeMonth } from "../../../../../src/features/traffic/bill/month-summary.js";
+import { MonthlyTotals } from "../../../../../src/features/traffic/bill/monthly-totals.js";
+import { removeExpiredUsage } from "../../../../../src/features/traffic/bill/prune.js";
+import {
+  type BillQuery,
+  readStoredUsage,
+  type UsageStore,
+} from "../../../../../src/features/traffic/bill/stored-usage.js";
+import { type NodeUsage, VerifiedUsage } from "../../../../../src/features/traffic/bill/verify.js";
+import { signAndVerify } from "../../../../../src/features/signed-series.js";
+import { TrafficReportPublisher } from "../../../../../src/features/traffic/reports/traffic-report-publisher.js";
+import { removeDeadPins } from "../../../../../src/sidecar/watch/records/dead-records.js";
+import { KvStore } from "../../../../harness/kv-store.js";
+import { identity } from "../../../../harness/records.js";
+import { keyHex, rotation } from "../../../../harness/rotations.js";
+import { row, statement } from "../../../../harness/usage.js";
+
+const GB = 1e9;
+const MARCH = Date.UTC(2027, 2);
+const FEBRUARY = Date.UTC(2027, 1);
+const hour = (n: number) => MARCH + n * HOUR_MS;
+const iso = (n: number) => new Date(hour(n)).toISOString();
+const PIPE = { columns: Infinity, color: false };
+const fail = (...reasons: unknown[]) => {
+  throw reasons.at(-1);
+};
+
+/** The job uploads a GB for $0.09. */
+const upload = (fields: Partial<UsageRow> = {}): UsageRow => {
+  const bytes = { bytesIn: 0, bytesOut: GB };
+  return row({ ...bytes, priceMicroUsdPerGb: 90_000, destinations: [{ to: "internet", ...bytes }], ...fields });
+};
+
+class Consul extends KvStore {
+  readonly members = new Set<string>();
+  readonly running = new Set<string>();
+  readonly readKeys: string[] = [];
+  nowMs = 0;
+
+  override kvGet(key: string) {
+    this.readKeys.push(key);
+    return super.kvGet(key);
+  }
+  nodes = async () => this.#list<CatalogNode>(this.members);
+  serviceInstances = async () => this.#list<ServiceInstance>(this.running);
+  #list<T>(names: Set<string>) {
+    const value = [...names].map((node) => ({ node, serviceId: "ibrl-beacon", checks: [] }) as T);
+    return { value, index: "1", lastContactMs: 0, knownLeader: true };
+  }
+}
+
+let consul: Consul;
+beforeEach(() => (consul = new Consul()));
+
+/** The node keeps four periods in KV. */
+class Node {
+  readonly disk = new Map<string, Uint8Array>();
+  publisher!: TrafficReportPublisher;
+  bytesInKv = Infinity;
+  epoch = 0;
+  readonly #keys = new Set<string>();
+  #previousHash: string | undefined;
+
+  constructor(
+    readonly name: string,
+    public seed: number,
+    public isOld = false,
+  ) {
+    consul.members.add(name);
+    consul.running.add(name);
+    this.restart();
+  }
+
+  get signing() {
+    return { node: this.name, datacenter: "dc1", epoch: this.epoch, identity: identity(this.seed) };
+  }
+
+  isOwnKey(hex: string): boolean {
+    return this.#keys.has(hex);
+  }
+
+  restart(): void {
+    this.epoch += 1;
+    const publicKey = keyHex(this.seed);
+    this.#keys.add(publicKey);
+    void consul.kvPut(pinKey("dc1", this.name), formatPin({ ...this.signing, publicKey, origin: "cluster" }));
+    const clock = { nowMs: () => consul.nowMs, monoMs: () => consul.nowMs };
+    const directory = { list: () => [...this.disk.keys()], read: (name: string) => this.disk.get(name) ?? null };
+    this.publisher = new TrafficReportPublisher({
+      consul,
+      clock,
+      publishIntervalMs: () => HOUR_MS,
+      mayWrite: () => true,
+      periodsInKv: () => 4,
+      bytesInKv: () => this.bytesInKv,
+      health: { up: () => {}, down: fail },
+      ...(!this.isOld && {
+        months: new MonthlyTotals({ directory, self: this, clock, isClockWrong: () => false, onLeftOut: fail }),
+      }),
+    });
+  }
+
+  /** Reports each hour from `from` until before `to`, by default with one upload and a remainder of $0.02. */
+  async report(from: number, to: number, fields: Partial<UsageStatement> = {}): Promise<this> {
+    const remainder = [{ to: "other-zone" as const, bytesIn: GB, bytesOut: GB, priceMicroUsdPerGb: 10_000 }];
+    for (let n = from; n < to; n++) {
+      const report = statement(
+        {
+          node: this.name,
+          epoch: this.epoch,
+          periodStartMs: hour(n),
+          periodMs: HOUR_MS,
+          untilMs: hour(n + 1),
+          rows: [upload()],
+          ...(this.#previousHash !== undefined && { previousHash: this.#previousHash }),
+          ...(!this.isOld && { remainder, uplinkMeteredMs: HOUR_MS }),
+          ...fields,
+        },
+        identity(this.seed),
+      );
+      consul.nowMs = report.record.untilMs;
+      this.#previousHash = report.hash;
+      this.disk.set(statementName(report.record), report.sealed);
+      this.publisher.enqueue(report);
+      await this.publisher.publishDue(this.signing, new AbortController().signal);
+    }
+    return this;
+  }
+
+  leave(): void {
+    consul.members.delete(this.name);
+    consul.running.delete(this.name);
+  }
+
+  get stored() {
+    return [...consul.entries.values()].filter(({ key }) => key.startsWith(usagePrefix("dc1", this.name)));
+  }
+}
+
+function store(): UsageStore {
+  const trust = { mode: "first-use" as const, lists: new AllowListStore(new Set()) };
+  return { consul, datacenter: "dc1", trust, pins: [], nowMs: consul.nowMs };
+}
+
+async function read(range: Partial<BillQuery> = {}, reader: Partial<UsageStore> = {}) {
+  const query: BillQuery = { fromMs: MARCH, toMs: 0, monthlyTotals: "if-needed", ...range };
+  const all: NodeUsage[] = [];
+  for await (const node of readStoredUsage({ ...store(), ...reader }, query)) all.push(node);
+  const { statements, months, rejected } = all.reduce((verified, node) => verified.addNode(node), new VerifiedUsage());
+  const nodes = all.map(({ node, datacenter, state }) => ({ node, datacenter, state }));
+  const scope = { fromMs: query.fromMs, toMs: query.toMs, readAtMs: consul.nowMs, nodes };
+  return { statements, months, rejected, scope, rotations: all.flatMap(({ rotations }) => rotations) };
+}
+
+const bill = async (by: Dimension[], range: Partial<BillQuery> = {}, withRemainder = false) =>
+  usageDocument(await read(range), by, [], consul.nowMs, { withRemainder });
+
+describe("monthly totals", () => {
+  test("have each hour once, in its own month, and every other hour is missing, whenever the sidecar restarts", async () => {
+    const hours = fc.array(fc.constantFrom("runs", "runs", "restarts", "is down"), { minLength: 16, maxLength: 16 });
+    const property = fc.asyncProperty(hours, async (plan) => {
+      consul = new Consul();
+      const node = await new Node("a", 1).report(-9, -8);
+      for (const [i, step] of plan.entries()) {
+        if (step !== "runs") node.restart();
+        if (step !== "is down") await node.report(i - 8, i - 7);
+      }
+      await node.report(8, 9);
+      for (const [fromMs, toMs, steps] of [
+        [FEBRUARY, MARCH, plan.slice(0, 8)],
+        [MARCH, hour(9), plan.slice(8)],
+      ] as const) {
+        const counted = 1 + steps.filter((step) => step !== "is down").length;
+        const { total, missing } = await bill(["job"], { fromMs, toMs }, true);
+        expect(Number(total.amountUsd)).toBeCloseTo(counted * 0.11, 10);
+        expect(missing.reduce((ms, { missingMs }) => ms + missingMs, 0)).toBe(toMs - fromMs - counted * HOUR_MS);
+      }
+    });
+    await fc.assert(property, { seed: 1, numRuns: 12 });
+  });
+
+  test("are used only if the reports do not reach, and then replace their reads", async () => {
+    const node = await new Node("a", 1).report(0, 4);
+    expect(await bill(["period"])).toMatchObject({ months: [], rows: { length: 4 }, missing: [] });
+    await node.report(4, 10);
+    consul.readKeys.length = 0;
+    expect((await bill(["period"])).rows).toMatchObject([
+      { monthly: true, amountUsd: "0.81" },
+      { period: iso(9), amountUsd: "0.09" },
+    ]);
+    expect(consul.readKeys.filter((key) => key.includes("/usage/"))).toHaveLength(2);
+  });
+
+  test("are filled from disk after an update, before which the node's hours are marked", async () => {
+    const node = await new Node("a", 1, true).report(0, 10, { rows: [upload({ job: "backup/periodic-1803859200" })] });
+    expect(await bill(["job"])).toMatchObject({
+      rows: [{ job: "backup", amountUsd: "0.36", incomplete: true, earlierRelease: true }],
+      missing: [{ nodes: ["a"], from: iso(0), until: iso(6), reason: "hours-only" }],
+    });
+    node.isOld = false;
+    node.restart();
+    await node.report(10, 11);
+    expect(await bill(["node"])).toMatchObject({ total: { amountUsd: "0.99", incomplete: false }, missing: [] });
+  });
+
+  test("outlive the reports on disk, and expire after the next month", async () => {
+    const node = await new Node("a", 1).report(-6, 6);
+    node.disk.clear();
+    node.restart();
+    await node.report(6, 12);
+    expect((await bill(["job"], { fromMs: FEBRUARY, toMs: MARCH })).total.amountUsd).toBe("0.54");
+    await node.report(31 * 24, 31 * 24 + 2);
+    expect(node.stored.flatMap(({ key }) => /month\.(\d+)/.exec(key)?.[1] ?? [])).toEqual(["202703", "202704"]);
+  });
+
+  test("sum the cheapest jobs by namespace if there are too many, and say so if a job is selected", async () => {
+    const rows = Array.from({ length: 60 }, (_, i) =>
+      upload({ allocation: `${100 + i}`, job: `${i}`.padEnd(900, "x"), priceMicroUsdPerGb: 1_000 * (i + 1) }),
+    );
+    const node = await new Node("a", 1).report(0, 5, { rows });
+    expect(node.stored.find(({ key }) => key.includes("month"))?.value.length).toBeLessThan(50_000);
+    expect((await bill(["namespace"])).rows).toMatchObject([{ namespace: "default", amountUsd: "9.15" }]);
+    expect((await bill(["job"])).rows.slice(0, 2)).toMatchObject([{ kind: "other-jobs" }, { amountUsd: "0.3" }]);
+    expect(usageDocument(await read(), ["job"], [rows[0]!.job]).missing).toMatchObject([{ reason: "other-jobs" }]);
+  });
+});
+
+describe("usageDocument", () => {
+  const rows = [
+    upload({ allocation: "1", job: "etl/dispatch-1-0a0a0a0a", parentJob: "etl", namespace: "data" }),
+    upload({ allocation: "2", job: "etl/dispatch-2-0b0b0b0b", parentJob: "etl", namespace: "data" }),
+    upload({
+      allocation: "3",
+      job: "etl",
+      priceMicroUsdPerGb: 10_000,
+      destinations: [{ to: "range", range: "db", bytesIn: 0, bytesOut: GB, isDefaultPrice: true }],
+    }),
+  ];
+
+  test("groups by job, namespace and destination, and adds the remainder only if asked", async () => {
+    await new Node("a", 1).report(0, 10, { rows });
+    expect(usageTable(await bill(["job"], {}, true), PIPE).split("\n")).toEqual([
+      "NAMESPACE  JOB               IN      OUT  AMOUNT  NOTE",
+      "data       etl              0 B  20.0 GB   $1.80  -",
+      "           (remainder)  10.0 GB  10.0 GB  $0.200  -",
+      "default    etl              0 B  10.0 GB       -  price unset",
+      "           total        10.0 GB  40.0 GB  $2.10*  price unset",
+      expect.stringMatching(/^price unset: /),
+      "The total includes a remainder of 20.0 GB ($0.200) that was counted for no job.",
+      "Downloads were charged from: other-zone.",
+    ]);
+    expect(await bill(["destination"])).toMatchObject({
+      rows: [
+        { destination: "internet", pricePerGb: 0.09 },
+        { destination: "db", amountUsd: "0.1", unsetPriceBytes: 10 * GB },
+      ],
+      total: { amountUsd: "1.9" },
+      remainder: { isInTotal: false, amountUsd: "0.2" },
+    });
+    expect(await summarizeMonth(store())).toMatchObject({
+      jobs: [{ usd: 1.8 }, { usd: null }],
+      others: [{ isRemainder: true, usd: 0.2 }],
+      total: { usd: 2.1, hasUnsetPrice: true },
+    });
+  });
+
+  test("marks a job that was counted at its ports, but not a total whose remainder has the rest", async () => {
+    await new Node("a", 1).report(0, 6, { rows: [upload({ portsOnly: true })] });
+    const { rows: billed, total } = await bill(["job"], {}, true);
+    expect([...billed, total].map(({ incomplete }) => incomplete)).toEqual([true, false, false]);
+  });
+
+  test("names each missing time and node in JSON, the table and CSV", async () => {
+    (await new Node("gone", 2).report(0, 3)).leave();
+    await new Node("stopped", 3).report(7, 9);
+    consul.running.delete("stopped");
+    consul.members.add("uncounted");
+    const node = await new Node("a", 1).report(0, 9);
+    await node.report(9, 10, { uplinkMeteredMs: HOUR_MS - 40_000 });
+    const document = await bill(["node"], { fromMs: hour(2) });
+    expect(document.missing).toMatchObject([
+      { nodes: ["uncounted"], from: iso(2), until: iso(10), reason: "no-reports" },
+      { nodes: ["a"], from: iso(2), until: iso(6), reason: "not-stored" },
+      { nodes: ["stopped"], from: iso(9), until: iso(10), reason: "stopped" },
+      { nodes: ["a"], from: iso(9), missingMs: 40_000, reason: "gap" },
+      { nodes: ["gone"], from: iso(3), reason: "left" },
+      { nodes: ["stopped"], until: iso(7), reason: "not-started" },
+    ]);
+    expect(document.rows.map(({ incomplete }) => incomplete)).toEqual([false, true, true]);
+    expect(document.remainder?.incomplete).toBe(true);
+    expect(usageTable(document, PIPE)).toMatch(/An amount with \+ .*a: 40 s between \S+ 09:00:00 and \S+ 10:00:00/s);
+    for (const text of [usageTable(document, PIPE), usageCsv(document)])
+      expect(text).toContain("a: 2027-03-01 02:00:00 to 2027-03-01 06:00:00");
+    // The total reaches beyond this range, so it cannot stand in for the expired reports.
+    expect(usageCsv(await bill(["job"], { node: "a", toMs: hour(5) }))).toMatch(/,missing\r\n,+a: .* 05:00:00/);
+  });
+
+  test("says that a range of ten minutes is too short for a report", async () => {
+    await new Node("a", 1).report(0, 10);
+    expect(usageTable(await bill(["job"], { fromMs: hour(10) - 600_000 }), PIPE)).toContain("Try --since 1h");
+  });
+
+  test("matches its schema, and gives the same bill from a file, even if the file repeats a total", async () => {
+    consul.members.add("uncounted");
+    await new Node("a", 1).report(1, 10, { rows });
+    const document = await bill(["job"]);
+    const ajv = new Ajv2020({ strict: true, allowUnionTypes: true, formats: { "date-time": true } });
+    const validate = ajv.compile(JSON.parse(readFileSync("schemas/cluster-usage.schema.json", "utf8")) as object);
+    expect([validate(document), validate.errors]).toEqual([true, null]);
+    const directory = mkdtempSync(join(tmpdir(), "bill-"));
+    try {
+      const path = join(directory, "bill.json");
+      writeFileSync(path, JSON.stringify({ ...document, months: [...document.months, ...document.months] }));
+      const saved = async (seed: number) =>
+        usageDocument(await readStatementsFromFile(path, new Set([keyHex(seed)]), { fromMs: 0, toMs: 0 }), ["job"], []);
+      expect(await saved(1)).toMatchObject({ rows: document.rows, missing: document.missing });
+      expect(await saved(2)).toMatchObject({ rows: [], rejected: { length: 3 } });
+    } finally {
+      rmSync(directory, { recursive: true });
+    }
+  });
+});
+
+describe("readStoredUsage", () => {
+  test("verifies a departed node's earlier key by its rotation, and only by a key that the reader trusts", async () => {
+    const node = await new Node("a", 1).report(-6, 3);
+    const step = rotation(1, 2, 2, "a");
+    await consul.kvPut(rotationKey(step), JSON.stringify(rotationDocument(step)));
+    node.seed = 2;
+    node.restart();
+    (await node.report(3, 9)).leave();
+    consul.members.add("server");
+    const amount = async (reader: Partial<UsageStore>) =>
+      usageDocument(await read({ fromMs: FEBRUARY }, reader), [], []).total.amountUsd;
+    const allowing = (name: string, seed: number) => {
+      const lists = new AllowListStore(new Set([keyHex(9)]));
+      const list = { datacenter: "dc1", serial: 1, issuedAtMs: 0, nodes: [{ node: name, publicKey: keyHex(seed) }] };
+      const signed = signAndVerify({ title: "list", purpose: ALLOW_LIST }, list, {
+        ...node.signing,
+        identity: identity(9),
+      });
+      lists.offer(Buffer.from(allowListDocument(signed)), "dc1");
+      return { trust: { mode: "allow-list" as const, lists } };
+    };
+    for (const reader of [{}, allowing("a", 1), allowing("a", 2)]) expect(await amount(reader)).toBe("1.35");
+    const pins = [{ node: "a", datacenter: "dc1", publicKey: keyHex(3), origin: "cluster" as const }];
+    for (const reader of [{ pins }, allowing("a", 3), allowing("b", 2)]) expect(await amount(reader)).toBe("0");
+  });
+
+  test("names the total of a reinstalled node's former key, and still reads the new key's reports", async () => {
+    await new Node("a", 1).report(0, 6);
+    await new Node("a", 2).report(6, 8);
+    expect(await bill(["job"])).toMatchObject({
+      total: { amountUsd: "0.18" },
+      rejected: [{ name: expect.stringContaining("month.202703") as string }],
+    });
+  });
+});
+
+describe("TrafficReportPublisher", () => {
+  test.each([
+    [1_900, 2],
+    [2_500, 3],
+    [9_000, 4],
+  ])("keeps within %d bytes with %d periods, and the month stays whole", async (bytes, periods) => {
+    const node = new Node("a", 1);
+    node.bytesInKv = bytes;
+    await node.report(0, 10);
+    expect(node.stored.reduce((sum, { value }) => sum + value.length, 0)).toBeLessThanOrEqual(bytes);
+    expect(node.stored).toHaveLength(periods + 1);
+    expect((await bill(["job"])).total.amountUsd).toBe("0.9");
+  });
+
+  test("writes the last counts at shutdown, although they are not due", async () => {
+    const node = await new Node("a", 1).report(0, 1, { untilMs: hour(0.1) });
+    await node.report(0, 1, { untilMs: hour(0.2), rows: [upload({ priceMicroUsdPerGb: 500_000 })] });
+    expect((await bill(["job"])).total.amountUsd).toBe("0.09");
+    await node.publisher.flush(node.signing);
+    expect((await bill(["job"])).total.amountUsd).toBe("0.5");
+  });
+});
+
+describe("removeExpiredUsage", () => {
+  test("keeps a departed node's bill and pin until the next month has ended", async () => {
+    const gone = await new Node("gone", 1).report(0, 10);
+    const old = await new Node("old", 2, true).report(0, 10);
+    const member = await new Node("member", 3).report(0, 10);
+    for (const node of [gone, old]) node.leave();
+    const prune = async (days: number, dryRun = false) => {
+      await removeExpiredUsage(consul, { datacenter: "dc1", nowMs: MARCH + days * DAY_MS, dryRun });
+      const { removed } = await removeDeadPins(consul, { datacenter: "dc1" });
+      return [...[gone, old, member].map(({ stored }) => stored.length), ...removed];
+    };
+    expect(await prune(6)).toEqual([5, 4, 5]);
+    expect(await prune(99, true)).toEqual([5, 4, 5]);
+    expect(await prune(60.9)).toEqual([2, 4, 5]);
+    expect((await bill(["job"])).total.amountUsd).toBe("2.16");
+    expect(await prune(61)).toEqual([0, 0, 5, "gone", "old"]);
+  });
+});

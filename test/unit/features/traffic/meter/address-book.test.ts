@@ -1,0 +1,102 @@
+import { jest } from "@jest/globals";
+import type { Member } from "../../../../../src/agents/consul/api.js";
+import type { Prices } from "../../../../../src/beacon/records/prices.js";
+import { AddressBook } from "../../../../../src/features/traffic/meter/address-book.js";
+import type { AddressRange } from "../../../../../src/sidecar/measure/tariff.js";
+import { row } from "../../../../harness/usage.js";
+
+const addressOf = (n: number) => `10.0.${n >> 8}.${n % 256}`;
+const MEMBERS = Array.from({ length: 1_000 }, (_, n): Member => ({
+  name: `n${n}`,
+  address: addressOf(n),
+  status: "alive",
+}));
+const ZONES: Record<string, string> = { n998: "a", n999: "b" };
+
+function setUp(prices: Prices = { "same-zone": 0 }, ranges: AddressRange[] = []) {
+  const time = { ms: 0 };
+  const consul = {
+    members: jest.fn(async () => MEMBERS),
+    nodeEntry: jest.fn(async (node: string) => ({ nodeMeta: { zone: ZONES[node] } })),
+    kvGet: async () => ({ value: null }),
+  };
+  const own = () => ({ node: "n0", zone: "a", prices });
+  const book = new AddressBook({ consul: consul as never, clock: { monoMs: () => time.ms }, own, ranges });
+  const locate = async (...others: string[]) => {
+    await book.refresh([], ["172.26.64.1"]);
+    await book.readZones(others);
+    return others.map((other) => book.locate(other).to);
+  };
+  return { time, consul, book, locate };
+}
+
+describe("AddressBook", () => {
+  test.each([
+    [addressOf(0), "same-node"],
+    ["172.26.64.1", "same-node"],
+    ["127.0.0.53", "same-node"],
+    [addressOf(998), "same-zone"],
+    [addressOf(999), "other-zone"],
+    [addressOf(5), "unknown"],
+    ["192.168.1.1", "unknown"],
+    ["internet", "internet"],
+  ])("locates %s as %s", async (other, to) => {
+    expect(await setUp().locate(other)).toEqual([to]);
+  });
+
+  test("takes the longest matching range, unless the address is local or its zone has a price", async () => {
+    const { book, locate } = setUp({ "other-zone": 9 }, [
+      { name: "vpc", address: "10.0.0.0", prefixLength: 8 },
+      { name: "other-datacenter", address: "10.9.0.0", prefixLength: 16 },
+      { name: "storage", address: "2001:db8::", prefixLength: 32 },
+    ]);
+    book.addContainerSubnets(["10.200.0.1/24"]);
+    expect(await locate(addressOf(999), addressOf(998), "10.9.1.1", "10.200.0.7")).toEqual([
+      "other-zone",
+      "range",
+      "other-datacenter",
+      "same-node",
+    ]);
+    expect(book.locate("2001:db8::5")).toEqual({ to: "range", range: "storage" });
+  });
+
+  test("needs no zone if no price depends on it", async () => {
+    expect(await setUp({ internet: 9 }).locate(addressOf(5))).toEqual(["other-node"]);
+  });
+
+  test("asks once for each node with traffic, and keeps its zone while Consul is down", async () => {
+    const { time, consul, locate } = setUp();
+    for (time.ms of [0, 3_600_000]) await locate(addressOf(999));
+    expect(consul.nodeEntry).toHaveBeenCalledTimes(1);
+    time.ms = 86_400_000;
+    consul.members.mockRejectedValue(new Error("down"));
+    consul.nodeEntry.mockRejectedValue(new Error("down"));
+    expect(await locate(addressOf(999), addressOf(998))).toEqual(["other-zone", "unknown"]);
+  });
+
+  test("uses the zones of an earlier report, unless Consul has newer ones", async () => {
+    const { book, locate } = setUp();
+    const destinations = ["n5", "n999"].map((node) => ({
+      to: "same-zone" as const,
+      node,
+      zone: "a",
+      bytesIn: 1,
+      bytesOut: 1,
+    }));
+    book.restoreZones({ rows: [row({ destinations })] });
+    expect(await locate(addressOf(5), addressOf(999))).toEqual(["same-zone", "other-zone"]);
+  });
+
+  test("calls nothing the internet before it has read the members", async () => {
+    const { consul, locate } = setUp();
+    consul.members.mockRejectedValue(new Error("down"));
+    expect(await locate("internet")).toEqual(["unknown"]);
+  });
+
+  test("gives an address to its live member, not to a departed one or to a peer that claims it", async () => {
+    const { consul, book } = setUp();
+    consul.members.mockResolvedValue([...MEMBERS, { name: "gone", address: addressOf(7), status: "left" }]);
+    await book.refresh([{ key: "", node: "n8", address: addressOf(7) }], []);
+    expect(book.locate(addressOf(7)).node).toBe("n7");
+  });
+});

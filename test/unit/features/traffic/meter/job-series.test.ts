@@ -1,0 +1,39 @@
+import { Registry } from "prom-client";
+import { createRunRecordMetrics } from "../../../../../src/features/run-records/metrics.js";
+import { JobSeries } from "../../../../../src/features/traffic/meter/job-series.js";
+
+const TRAFFIC = { to: "internet", bytesIn: 0, bytesOut: 2e9, priceMicroUsdPerGb: 250_000 } as const;
+const allocation = (job: string) => ({ id: job, job, namespace: "shop", endpoints: [] });
+
+function setUp() {
+  const time = { ms: 0 };
+  const metrics = createRunRecordMetrics(new Registry());
+  const costs = async () =>
+    Object.fromEntries(
+      (await metrics.jobCost.get()).values.map(({ labels, value }) => [String(labels["nomad_job"]), value]),
+    );
+  return { time, metrics, costs, series: new JobSeries({ metrics, clock: { monoMs: () => time.ms } }) };
+}
+
+describe("JobSeries", () => {
+  test("sums runs under their parent, and has no dollars for an unset price", async () => {
+    const { series, metrics, costs } = setUp();
+    for (const run of ["a", "b"]) series.add({ ...allocation(run), parentJob: "backup" }, TRAFFIC);
+    series.add(undefined, { ...TRAFFIC, isDefaultPrice: true });
+    expect(await costs()).toEqual({ backup: 1 });
+    expect((await metrics.jobBytes.get()).values).toMatchObject([
+      { value: 4e9, labels: { namespace: "shop", destination: "internet", direction: "out", price_set: "true" } },
+      { value: 2e9, labels: { nomad_job: "(remainder)", price_set: "false" } },
+    ]);
+  });
+
+  test("sums the jobs beyond its limit, and removes series after a day without traffic", async () => {
+    const { series, time, metrics, costs } = setUp();
+    for (let i = 0; i < 300; i++) series.add(allocation(`job-${i}`), TRAFFIC);
+    expect(Object.keys(await costs())).toHaveLength(201);
+    time.ms = 90_000_000;
+    series.add(allocation("new"), TRAFFIC);
+    expect(await costs()).toEqual({ "(other)": 50, new: 0.5 });
+    expect((await metrics.jobBytes.get()).values).toHaveLength(2);
+  });
+});
