@@ -190,7 +190,7 @@ function basisText(good: readonly TestedMember[], examination: Examination): str
   const paths = Math.min(...good.map((member) => member.paths));
   const reached = examination.servers.filter(({ result }) => result === "connected");
   const tests = {
-    [`loss above ${percentText(visibleLossRatio)}`]: true,
+    [`loss below ${percentText(visibleLossRatio)}`]: true,
     [packetBytes > 0 ? `packets of ${bytesText(packetBytes)} to each peer` : "large packets"]: packetBytes > 0,
     [paths > 0 ? pluralize(paths, "path") : "paths"]: paths > 0,
     ...(paths === 0 && { UDP: false }),
@@ -206,7 +206,7 @@ function basisText(good: readonly TestedMember[], examination: Examination): str
       .filter((name) => tests[name as "TCP"] === isTested)
       .join(", ");
   return sentences(
-    `Tested: ${listed(true)}. Not tested: ${listed(false)}.`,
+    `Checked: ${listed(true)}. Not tested: ${listed(false)}.`,
     slowest.rttUs !== undefined && `Slowest good link: ${timeText(slowest.rttUs)}, to ${slowest.name}.`,
     examination.elapsedMs < LONG_TEST_MS && "`--for 5m` sees a smaller loss.",
   );

@@ -223,9 +223,9 @@ function testedText(tested: LinkTestSummary, beyondScope: readonly string[] = []
   const { maxLossRatio, unscanned, packetBytes, paths, tcp } = tested;
   const scans = packetBytes === undefined ? [] : [`packets of ${bytesText(packetBytes)}`, `${paths} paths`];
   const gaps = [...(scans.length > 0 ? [] : ["large packets", "paths"]), ...(tcp ? [] : ["TCP"]), ...beyondScope];
-  const loss = `loss above ${percentText(maxLossRatio)}${maxLossRatio < 0.01 ? " (1 % per node)" : ""}`;
+  const loss = `loss below ${percentText(maxLossRatio)}${maxLossRatio < 0.01 ? " (1 % per node)" : ""}`;
   return joinSentences([
-    `Tested: ${[loss, ...scans, ...(tcp ? ["TCP"] : [])].join(", ")}.`,
+    `Passed: ${[loss, ...scans, ...(tcp ? ["TCP"] : [])].join(", ")}.`,
     gaps.length > 0 ? `Not tested: ${gaps.join(", ")}.` : undefined,
     scans.length > 0 && unscanned > 0
       ? `Not tested on ${pluralize(unscanned, "link")}: large packets, paths, TCP.`

@@ -96,7 +96,7 @@ describe("clusterHealthOf: simulated healthy network", () => {
     expect(lineFor(network)).toMatchObject({
       advice: "Something is slow? Loss and delay between these nodes are as usual.",
       basis: expect.stringMatching(
-        /^Tested: loss above 0\.5 % \(1 % per node\), packets of 1,500 bytes, 32 paths, TCP\. Not tested: bandwidth, .*\. Slowest link: 0\.3 ms/,
+        /^Passed: loss below 0\.5 % \(1 % per node\), packets of 1,500 bytes, 32 paths, TCP\. Not tested: bandwidth, .*\. Slowest link: 0\.3 ms/,
       ),
     });
     for (const { sent } of network.hosts) expect(sent.scanBytes).toBeLessThan(sent.steadyBytes / 2);

@@ -611,7 +611,7 @@ describe("statusHeaderLines", () => {
   test("gives a good cluster one line, and one for what was tested", () => {
     expect(headerFor(cluster())).toEqual([
       "All 10 links are good. 5 nodes reach each other as usual.",
-      "Tested: loss above 0.5 % (1 % per node), packets of 1,500 bytes, 32 paths, TCP.",
+      "Passed: loss below 0.5 % (1 % per node), packets of 1,500 bytes, 32 paths, TCP.",
     ]);
   });
 

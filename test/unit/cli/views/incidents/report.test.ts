@@ -163,7 +163,7 @@ describe("reportDocument", () => {
   });
 
   test("says what was tested if nothing is wrong", () => {
-    expect(reportOn(cluster([])).words).toMatch(/NO FAULT IS KNOWN State All 10 links are good\..* Tested: /);
+    expect(reportOn(cluster([])).words).toMatch(/NO FAULT IS KNOWN State All 10 links are good\..* Passed: /);
   });
 
   test.each([
