@@ -115,6 +115,8 @@ export class Host {
   readonly name: string;
   readonly agent: ConsulAgent;
   readonly sidecar: Sidecar;
+  /** If this is false, `start()` starts only the agents. */
+  hasSidecar = true;
   nomad: NomadAgent | undefined;
   /** These settings override the Nomad agent's configuration. By default, the sidecar connects to it at 127.0.0.1. */
   readonly nomadConfig: Record<string, unknown> = { bind_addr: "0.0.0.0" };
@@ -207,9 +209,9 @@ export class Host {
 
   /** Starts the agents and then the sidecar, and resolves when all are ready. */
   async start(): Promise<void> {
-    for (const service of [this.agent, ...(this.nomad === undefined ? [] : [this.nomad]), this.sidecar]) {
-      await service.start();
-      await service.waitReady();
+    for (const service of [this.agent, this.nomad, this.hasSidecar ? this.sidecar : undefined]) {
+      await service?.start();
+      await service?.waitReady();
     }
   }
 
