@@ -18,6 +18,10 @@ const LAYERS = [
   "features/federation/",
   "features/bandwidth/",
   "features/run-records/",
+  "features/traffic/",
+  "features/signed-series.ts",
+  "features/steering/",
+  "features/pinned-workloads/",
   "features/placement/",
   "policy/",
   // The core is below the features, so it cannot import them.

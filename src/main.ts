@@ -5,9 +5,12 @@ import { createBandwidth } from "./features/bandwidth/create.js";
 import { withEarlierDefaults } from "./features/earlier-releases.js";
 import { createFederation, loadFederationConfig } from "./features/federation/create.js";
 import { createIncidents } from "./features/incidents/create.js";
-import { createPlacement } from "./features/pinned-workloads/create.js";
+import { checkTemplateDirectory, createPinnedWorkloads } from "./features/pinned-workloads/create.js";
+import { createPlacement } from "./features/placement/create.js";
 import { loadPlacementConfig } from "./features/placement/config.js";
 import { createRunRecords } from "./features/run-records/create.js";
+import { createSteering, type Steering } from "./features/steering/create.js";
+import { createTraffic } from "./features/traffic/create.js";
 import { createRuntime } from "./runtime/runtime.js";
 import { mistypedVariables, type SidecarSettings } from "./settings.js";
 import { readInterfaces } from "./sidecar/measure/interfaces.js";
@@ -28,17 +31,27 @@ export async function runSidecar(
   for (const fields of mistypedVariables(process.env)) logger.warn(fields, "an unknown variable has no effect");
   const runtime = createRuntime(logger, async () => (await readInterfaces()).value, version);
   // The features check their settings first, because the core writes to the state directory.
+  checkTemplateDirectory(settings.placement);
   const placementConfig = loadPlacementConfig(settings, runtime);
   const federationConfig = loadFederationConfig(settings);
 
   const core = await createCore(settings, runtime, signal, formerKey);
   const effectiveSettings = withEarlierDefaults(settings, logger);
-  const runRecords = createRunRecords(core, effectiveSettings);
+  const traffic = createTraffic(core, effectiveSettings);
+  const placement = createPlacement(core, placementConfig, {
+    rankStatus: () => steering.rankStatus(),
+    rankedJob: (...query) => steering.rankedJob(...query),
+  });
+  const pinnedWorkloads = createPinnedWorkloads(core, placement);
+  const steering: Steering = createSteering(core, placement, pinnedWorkloads.isLeading);
   await core.run([
     createIncidents(core, settings),
-    createPlacement(core, placementConfig),
-    runRecords,
-    createBandwidth(core, effectiveSettings, runRecords.traffic),
+    placement.feature,
+    pinnedWorkloads,
+    steering,
+    createRunRecords(core, settings, traffic.totals),
+    traffic,
+    createBandwidth(core, effectiveSettings, traffic.totals),
     createFederation(core, federationConfig),
   ]);
 }

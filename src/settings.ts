@@ -8,6 +8,7 @@ import { FEDERATION_SETTINGS, federationSettings } from "./features/federation/s
 import { INCIDENT_SETTINGS, readWebhook } from "./features/incidents/settings.js";
 import { PLACEMENT_SETTINGS, placementSettings } from "./features/placement/settings.js";
 import { RUN_RECORD_SETTINGS, runRecordSettings } from "./features/run-records/settings.js";
+import { TRAFFIC_SETTINGS, trafficSettings } from "./features/traffic/settings.js";
 import { readSettingValues } from "./runtime/settings/setting-table.js";
 import type { SettingSources } from "./runtime/settings/setting-values.js";
 import { CORE_SETTINGS, coreSettings } from "./runtime/settings/settings.js";
@@ -17,6 +18,7 @@ export const SETTINGS = [
   ...INCIDENT_SETTINGS,
   ...PLACEMENT_SETTINGS,
   ...RUN_RECORD_SETTINGS,
+  ...TRAFFIC_SETTINGS,
   ...BANDWIDTH_SETTINGS,
   ...FEDERATION_SETTINGS,
 ] as const;
@@ -33,6 +35,7 @@ export function resolveSettings(sources: SettingSources) {
     webhook: readWebhook(values, sources.env),
     placement: placementSettings(values),
     ...runRecordSettings(values),
+    ...trafficSettings(values),
     ...bandwidthSettings(values),
     ...federationSettings(values),
   };

@@ -4,7 +4,7 @@ import type { NomadError, NomadNode } from "../../src/agents/nomad/api.js";
 import { withNetworkValues } from "../../src/beacon/quality/peer-measurements.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { storedRecordsInConsul } from "../../src/features/placement/stored-records.js";
-import { createPlacementMetrics } from "../../src/features/placement/metrics.js";
+import { createSteeringMetrics } from "../../src/features/steering/metrics.js";
 import { ClientMetadata, type ClientMetadataDeps } from "../../src/features/steering/ranks/client-metadata.js";
 import { NamedPolicies } from "../../src/features/steering/ranks/named-policies.js";
 import { rankKey } from "../../src/features/steering/ranks/rank.js";
@@ -102,7 +102,7 @@ export class RankedCluster {
       stillLeads: async () => this.holdsLock,
       onRound: () => {},
       clock,
-      metrics: createPlacementMetrics(new Registry()),
+      metrics: createSteeringMetrics(new Registry()),
       logger: { info: () => {}, warn: () => {} },
     });
     this.#running.abort();

@@ -6,10 +6,11 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { NomadAgent } from "../../src/dev/agents/nomad-agent.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
-import { type Ledger, ledgerKey } from "../../src/features/steering/ledger.js";
+import type { Ledger } from "../../src/features/steering/ledger.js";
 import { RANK, rankKey } from "../../src/features/steering/ranks/rank.js";
 import { eventually, quiet } from "./cluster.js";
 import { type Host, Lab } from "./lab.js";
+import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 
 export type Zone = "a" | "b";
 export const USD_PER_GB = { a: 0.09, b: 0.02, betweenZones: 0.01 };

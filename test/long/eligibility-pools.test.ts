@@ -12,7 +12,7 @@ import type { NomadEligibility } from "../../src/agents/nomad/eligibility.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
 import { disturbNode } from "../../src/dev/disturb-node.js";
 import { type LocalCluster, type LocalNode, withoutClusterVariables } from "../../src/dev/local-cluster.js";
-import { type Ledger, ledgerKey } from "../../src/features/steering/ledger.js";
+import type { Ledger } from "../../src/features/steering/ledger.js";
 import {
   eventually,
   failureDiagnostics,
@@ -20,6 +20,7 @@ import {
   stopTestCluster,
   testRunFolder,
 } from "../harness/cluster.js";
+import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 
 const MINUTE_MS = 60_000;
 const PREFIX = "hypercore-pools";

@@ -11,7 +11,7 @@ import { promisify } from "node:util";
 import { disturbNode } from "../../src/dev/disturb-node.js";
 import { type LocalCluster, type LocalNode, withoutClusterVariables } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/dev/project-root.js";
-import { type Ledger, ledgerKey } from "../../src/features/steering/ledger.js";
+import type { Ledger } from "../../src/features/steering/ledger.js";
 import { runCli } from "../harness/built-cli.js";
 import {
   eventually,
@@ -21,6 +21,7 @@ import {
   testRunFolder,
   failureDiagnostics,
 } from "../harness/cluster.js";
+import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 
 const MINUTE_MS = 60_000;
 const PREFIX = "hypercore-eligibility";

@@ -1,7 +1,7 @@
 /**
  * Defines traffic reports, which the code calls usage statements. In one, a node signs its workloads' traffic in a
  * period. It also signs what it exchanged with its peers' workloads, so that their reports can be cross-checked.
- * src/features/run-records counts the traffic, and usage.ts compares the reports. Directions are as seen from the
+ * src/features/traffic counts the traffic, and usage.ts compares the reports. Directions are as seen from the
  * workload, bytes include IP headers, and times are Unix milliseconds.
  */
 

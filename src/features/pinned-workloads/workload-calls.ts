@@ -2,7 +2,7 @@
  * Implements Spawn, Stop, Logs and Workloads for the API: resolves an ID to its job, and enforces the call's deadline.
  */
 import type { ConsulApi } from "../../agents/consul/api.js";
-import { isTrusted, isInService, type NodeView } from "../../beacon/trust/node-view.js";
+import type { NodeView } from "../../beacon/trust/node-view.js";
 import { JOB_PREFIX, decodeJobMeta, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
 import type { JobAllocation, NomadJob, NomadJobs } from "../../agents/nomad/api.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -20,9 +20,8 @@ import { followLogs, readLogs } from "./log-reading.js";
 import type { Placer } from "./placer.js";
 import { type Deadline, withDeadline } from "./deadline.js";
 import { readBlockedMoves } from "../placement/leader/leader-lock.js";
+import { isPlacer } from "../placement/leader/placers.js";
 
-/** A node advertises this capability if its sidecar runs with --enable-placement and lacks no permission. */
-export const PLACER_CAPABILITY = "placer";
 /** This timeout applies to reading a list of all workloads or nodes. Several callers can share one such read. */
 const LIST_TIMEOUT_MS = 10_000;
 /** The status of a running workload comes from Nomad, so an outage of Consul must not hold it up for long. */
@@ -32,14 +31,6 @@ const DEFAULT_CALL_TIMEOUT_MS = 60_000;
 const RESPONSE_MARGIN_MS = 300;
 /** The pattern matches the beginning of an allocation ID, as Nomad's command line shows it. */
 const ALLOCATION_PREFIX = /^[0-9a-f]{8}(?:-[0-9a-f-]{0,27})?$/;
-
-export function isPlacer(view: NodeView): boolean {
-  return (
-    isTrusted(view.trust) &&
-    isInService(view) === true &&
-    view.beacon?.record.capabilities.includes(PLACER_CAPABILITY) === true
-  );
-}
 
 export interface WorkloadCallsDeps {
   /** The placer is undefined if this sidecar runs without --enable-placement. */

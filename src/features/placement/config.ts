@@ -7,7 +7,6 @@ import { wasmObserver } from "./policies/policy-telemetry.js";
 import { wasLastClusterPolicy } from "./earlier-releases.js";
 import { createPlacementMetrics, type PlacementMetrics } from "./metrics.js";
 import type { PlacementSettings } from "./settings.js";
-import { listTemplateFiles } from "../pinned-workloads/job/job-template.js";
 
 export interface PlacementConfig {
   settings: PlacementSettings;
@@ -21,7 +20,6 @@ export function loadPlacementConfig(
   { placement: settings, stateDir }: { placement: PlacementSettings; stateDir: string },
   runtime: Runtime,
 ): PlacementConfig {
-  if (settings.jobTemplates !== "") listTemplateFiles(settings.jobTemplates); // An unreadable directory stops the start.
   const notAName = settings.rankedPolicies.find((name) => !POLICY_NAME_RULE.test(name));
   if (notAName !== undefined)
     throw new SettingsError(

@@ -13,7 +13,7 @@ import { decisionKey, readableDecision } from "../../policy/decision/decision-do
 import { MAX_STORED_POLICY_BYTES, policyBytesKey, policyNameKey } from "../../policy/stored-policy.js";
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
 import { listKeys, listSubPrefixes, readKeys, rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
-import { isLedgerKey, LEDGERS_PREFIX } from "../steering/ledger.js";
+import { isLedgerKey, LEDGERS_PREFIX } from "./leader/ledger-key.js";
 import { isLeaderLockKey } from "./leader/leader-lock.js";
 import { Semaphore } from "../../runtime/limits/semaphore.js";
 

@@ -4,9 +4,9 @@
  * finish or undo the action. Times are Unix milliseconds.
  */
 import type { CallOptions, ConsulApi } from "../../agents/consul/api.js";
-import { placementPrefix } from "../../beacon/records/consul-documents.js";
 import { arrayOrEmpty, checked, count, object, optional, string, text } from "../../beacon/json/json-fields.js";
 import { flag, RecordError, type RecordOf, stringEnum } from "../../beacon/records/fields.js";
+import { ledgerKey } from "../placement/leader/ledger-key.js";
 
 const ENTRY_PHASES = [
   "disabling", // The leader is about to make the client ineligible, or has not seen the result yet.
@@ -118,17 +118,6 @@ export class LedgerError extends Error {
   override readonly name = "LedgerError";
   readonly code = "invalid-ledger";
   readonly transient = false;
-}
-
-export function ledgerKey(datacenter: string): string {
-  return `${placementPrefix(datacenter)}eligibility`;
-}
-
-/** A reader that does not know the datacenter's name lists this KV prefix to find the ledger. */
-export const LEDGERS_PREFIX = placementPrefix("").slice(0, -1);
-
-export function isLedgerKey(key: string): boolean {
-  return key === ledgerKey(key.slice(LEDGERS_PREFIX.length).split("/")[0] ?? "");
 }
 
 export function appendToHistory(ledger: Ledger, actions: readonly LedgerAction[]): Ledger {

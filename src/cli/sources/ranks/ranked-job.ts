@@ -13,7 +13,7 @@ import {
   type RankedJob,
   readRankedJob,
 } from "../../../features/steering/follow/ranked-job.js";
-import { isLedgerKey, parseLedger } from "../../../features/steering/ledger.js";
+import { parseLedger } from "../../../features/steering/ledger.js";
 import { NamedPolicies } from "../../../features/steering/ranks/named-policies.js";
 import { parseRankStatus } from "../../../features/steering/ranks/rank-status.js";
 import { decideForRanks } from "../../../features/steering/ranks/standings.js";
@@ -23,6 +23,7 @@ import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import { rankStatusWarnings } from "../../views/work/rank-warnings.js";
 import { openClusterPolicy } from "../live-decision.js";
 import type { PlacementSource } from "../placement-source.js";
+import { isLedgerKey } from "../../../features/placement/leader/ledger-key.js";
 
 /** Returns the job, or a sentence that says why it cannot be explained. Rejects with SettingsError. */
 export async function findRankedJob(

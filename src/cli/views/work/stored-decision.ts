@@ -9,7 +9,7 @@ import type { Candidate } from "../../../policy/evaluate/candidate.js";
 import type { RuleResult, ScoreTermResult, RuleOutcome } from "../../../policy/evaluate/evaluator.js";
 import type { ReplayResult } from "../../../policy/decision/replay.js";
 import { failureText, limitText, candidateValueText, valueText } from "../../../policy/wording.js";
-import type { MoveCause } from "../../../features/placement/metrics.js";
+import type { MoveCause } from "../../../features/pinned-workloads/metrics.js";
 import type { WorkloadStatus } from "../../../features/pinned-workloads/workload-status.js";
 import type { DecisionWithWorkload, VerifiedDecision } from "../../sources/stored-decision.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";

@@ -1,8 +1,6 @@
-/** Registers the gRPC and HTTP calls of placement with the sidecar's servers. */
-import { status } from "@grpc/grpc-js";
+/** Registers the gRPC and HTTP calls of pinned workloads with the sidecar's servers. */
 import { legacyJson } from "../../../api/messages/legacy-json.js";
 import type { Caller } from "../../../api/guard/caller.js";
-import { PoliciesDefinition } from "../../../api/messages/service-definition.js";
 import { grpcService } from "../../../api/server/calls.js";
 import type { FeatureCalls } from "../../../api/server/feature-calls.js";
 import { protobufRoute } from "../../../api/earlier-releases.js";
@@ -14,16 +12,12 @@ import {
   jsonResponse,
 } from "../../../api/server/http-route.js";
 import { readJson, isObject } from "../../../beacon/json/read-json.js";
-import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
-import { type PolicyQueries, PolicyQueryError } from "../../placement/policies/policy-queries.js";
 import { PlacementError } from "../../placement/placement-error.js";
 import { checkJsonFields } from "../spawn-order.js";
 import type { Workloads } from "../workloads.js";
-import { nomadRoute, pageRoutes } from "../../placement/api/page-routes.js";
-import { grpcStatusOf, PLACEMENT_STATUS } from "../../placement/api/placement-status.js";
-import { policyCalls, type PolicyService, policyQueryEvent } from "../../placement/api/policy-calls.js";
-import { rankingRoutes } from "../../steering/api/ranking-routes.js";
+import { PLACEMENT_STATUS } from "../../placement/api/placement-status.js";
 import { type WorkloadHandlers, workloadHandlers, WorkloadsDefinition } from "./workload-handlers.js";
+import { grpcStatusOfError } from "../../placement/api/calls.js";
 
 /** A request that uses another HTTP method than POST is refused with this explanation. */
 const POST_ONLY_REASON = "it changes the cluster, and any web page can make a browser send a GET request";
@@ -46,24 +40,6 @@ export function workloadApi(workloads: Workloads): FeatureCalls {
     },
     statusOf: grpcStatusOfError,
   };
-}
-
-/** Returns the calls that store, read and evaluate policies. */
-export function policyApi(service: PolicyService, queries: PolicyQueries): FeatureCalls {
-  return {
-    services: [grpcService(PoliciesDefinition, policyCalls(service))],
-    events: [policyQueryEvent(queries)],
-    routes: { ...pageRoutes(service), ...rankingRoutes(service), ...nomadRoute(service.stored) },
-    statusOf: grpcStatusOfError,
-  };
-}
-
-function grpcStatusOfError(error: unknown) {
-  if (error instanceof PlacementError) return grpcStatusOf(error);
-  if (error instanceof WasmPolicyError) return { code: status.INVALID_ARGUMENT, details: error.message };
-  if (error instanceof PolicyQueryError)
-    return { code: error.code === "not-found" ? status.NOT_FOUND : status.DATA_LOSS, details: error.message };
-  return undefined;
 }
 
 type JsonMethod = "Spawn" | "Stop" | "Logs";

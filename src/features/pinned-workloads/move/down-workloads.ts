@@ -10,7 +10,7 @@ import { workloadName } from "../../../beacon/records/workload-name.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { every, type Loop } from "../../../runtime/loops.js";
-import type { PlacementMetrics } from "../../placement/metrics.js";
+import type { WorkloadMetrics } from "../metrics.js";
 import type { WorkloadStatus } from "../workload-status.js";
 import type { Workloads } from "../workloads.js";
 import type { PlacedJob } from "./job-check.js";
@@ -26,7 +26,7 @@ type NotRunning = Omit<WorkloadStatus, "allocationId" | "exitCode" | "passedOver
 
 export interface DownWorkloadsDeps {
   clock: Pick<Clock, "nowMs">;
-  metrics: Pick<PlacementMetrics, "setDown">;
+  metrics: Pick<WorkloadMetrics, "setDown">;
 }
 
 export class DownWorkloads {

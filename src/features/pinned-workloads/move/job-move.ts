@@ -12,7 +12,7 @@ import type { JobPlacement } from "../job-placement.js";
 import { stopTimeoutFields } from "../job/client-stops.js";
 import { buildMovedJob } from "../job/job.js";
 import { parseImageReference } from "../job/reference.js";
-import type { PlacementMetrics } from "../../placement/metrics.js";
+import type { WorkloadMetrics } from "../metrics.js";
 import { PlacementError } from "../../placement/placement-error.js";
 import { MHZ_PER_CORE } from "../spawn-order.js";
 import { lastTaskExit } from "../workload-status.js";
@@ -38,7 +38,7 @@ export interface JobMovesDeps {
   lock: Pick<LeaderLock, "stillHeld">;
   outcomes: Pick<MoveOutcomes, "recordMove">;
   clock: Pick<Clock, "nowMs">;
-  metrics: Pick<PlacementMetrics, "workloadMoved">;
+  metrics: Pick<WorkloadMetrics, "workloadMoved">;
   logger: Pick<Logger, "warn" | "error">;
 }
 

@@ -18,7 +18,7 @@ import { isNotInFuture } from "../../../beacon/records/record.js";
 import { formatTimeSpan, formatUtcTime } from "../../../beacon/text/time-text.js";
 import type { PlacementMeta } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation } from "../../../agents/nomad/api.js";
-import type { MoveCause } from "../../placement/metrics.js";
+import type { MoveCause } from "../metrics.js";
 import { hasSimultaneousStopFix, maxStopDelayMs } from "../job/client-stops.js";
 import type { Disconnect } from "./client-disconnects.js";
 

@@ -28,7 +28,7 @@ import type { LeftOutItems } from "../../../sidecar/self/left-out.js";
 import type { NodeSelection } from "../choose/node-selection.js";
 import type { JobPlacement } from "../job-placement.js";
 import type { StopClaims } from "../job/stop-claims.js";
-import type { PlacementMetrics } from "../../placement/metrics.js";
+import type { WorkloadMetrics } from "../metrics.js";
 import type { PlacementSettings } from "../../placement/settings.js";
 import { ClientDisconnects } from "./client-disconnects.js";
 import { JobChecks, type JobToMove, type PlacedJob } from "./job-check.js";
@@ -98,7 +98,7 @@ export interface PlacementLeaderDeps {
   settings: Pick<PlacementSettings, "nomadDownAfterMs" | "stopOnClientAfterMs">;
   clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
   random: () => number;
-  metrics: Pick<PlacementMetrics, "placementLeader" | "workloadMoved" | "setStuck">;
+  metrics: Pick<WorkloadMetrics, "placementLeader" | "workloadMoved" | "setStuck">;
   logger: Pick<Logger, "debug" | "info" | "warn" | "error">;
 }
 

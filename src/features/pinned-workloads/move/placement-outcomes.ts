@@ -5,7 +5,7 @@
  */
 import { MAX_WORK_OUTCOMES, type WorkOutcome } from "../../../beacon/records/record.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { MoveCause } from "../../placement/metrics.js";
+import type { MoveCause } from "../metrics.js";
 import type { PlacedJob } from "./job-check.js";
 import { STABLE_RUN_MS } from "./move-rules.js";
 

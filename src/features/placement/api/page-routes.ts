@@ -1,4 +1,4 @@
-/** Serves the routes with which the web UI explains why a workload is on its node, and shows what the leader does. */
+/** Serves the route with which the web UI explains why a workload is on its node. */
 import {
   type HttpRequest,
   WEB_UI_NOT_FOUND,
@@ -13,7 +13,6 @@ import { verifyDecision } from "../../../policy/decision/decision-document.js";
 import { replay } from "../../../policy/decision/replay.js";
 import { reasonsRankedLower, describeMoveConditions, whyChosen } from "../../../policy/why.js";
 import type { StoredRecords } from "../stored-records.js";
-import { nomadReportOf } from "../../steering/nomad-status.js";
 
 export interface PageRouteDeps {
   stored: Pick<StoredRecords, "decision">;
@@ -23,16 +22,6 @@ export function pageRoutes(deps: PageRouteDeps): Routes {
   return {
     "/page/why": { methods: READ_METHODS, read: (context, request) => explainPlacement(deps, context, request) },
   };
-}
-
-/** Serves what --nomad-eligibility does, and its actions with the newest first. */
-export function nomadRoute(stored: Pick<StoredRecords, "eligibility">): Routes {
-  const read = async ({ page }: RouteContext, { signal }: HttpRequest): Promise<HttpResponse> => {
-    if (page === undefined) return WEB_UI_NOT_FOUND;
-    const { status, actions } = nomadReportOf(await stored.eligibility({ signal }));
-    return jsonResponse(200, { ...status, actions: actions.reverse() });
-  };
-  return { "/page/nomad": { methods: READ_METHODS, read } };
 }
 
 /** Handles `?decision=ID&node=node-1`: explains why the workload is on that node, and what would move it. */

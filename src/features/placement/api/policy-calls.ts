@@ -18,10 +18,8 @@ import type { PolicyQueries, PolicyQuery } from "../policies/policy-queries.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { JobName } from "../../../agents/nomad/eligibility.js";
 import { toPlacementError } from "../placement-error.js";
-import { RANKED_JOB_DOCUMENT, type RankedJob } from "../../steering/follow/ranked-job.js";
-import type { RankingRouteDeps } from "../../steering/api/ranking-routes.js";
 
-export interface PolicyService extends Pick<RankingRouteDeps, "clientRanks" | "clusterEvaluator"> {
+export interface PolicyService {
   requests: Pick<PolicyRequestHandler, "decide" | "put">;
   stored: StoredRecords;
   /** Returns the policy from --cluster-policy, or undefined if there is none. */
@@ -31,7 +29,7 @@ export interface PolicyService extends Pick<RankingRouteDeps, "clientRanks" | "c
   /** Looks up the nodes that run each of the Consul services. Rejects with ConsulError. */
   services: (names: readonly string[], options: { signal: AbortSignal }) => Promise<ServiceNodes>;
   /** Resolves with undefined if Nomad has no such job. Rejects with NomadError. */
-  rankedJob: (name: JobName, signal: AbortSignal) => Promise<RankedJob | undefined>;
+  rankedJob: (name: JobName, signal: AbortSignal) => Promise<StoredDocument | undefined>;
 }
 
 const MAX_SERVICES = 64;
@@ -86,7 +84,7 @@ async function readStoredDocuments(
     const found = await rankedJob({ namespace, jobId }, signal).catch((error: unknown) => {
       throw toPlacementError(error);
     });
-    return one(RANKED_JOB_DOCUMENT, found && Buffer.from(JSON.stringify(found)));
+    return found === undefined ? [] : [found];
   }
   if (usage !== null && usage !== undefined) {
     const { node } = usage;

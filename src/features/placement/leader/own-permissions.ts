@@ -9,13 +9,18 @@ import { DECISIONS_PREFIX, placementPrefix } from "../../../beacon/records/consu
 import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
 import type { NodeRef, Self } from "../../../sidecar/self/self.js";
-import type { SpawnResult } from "../../pinned-workloads/workloads.js";
 
 /** The interval is long, because Nomad logs each test that it refuses. */
 const TEST_INTERVAL_MS = 300_000;
 /** This interval applies while a permission is missing or unknown. A spawn also repeats a test that is older. */
 const RETEST_INTERVAL_MS = 15_000;
 const NO_JOB_ID = "ibrl-may-read";
+
+/** The parts of a spawn's result that depend on the permissions. */
+interface Spawned {
+  failoverMs?: number;
+  warnings?: readonly string[];
+}
 
 export interface OwnPermissionsDeps {
   consul: Pick<ConsulConnection, "deniedWrites">;
@@ -54,7 +59,10 @@ export class OwnPermissions {
   }
 
   /** Replaces the spawn's time of a failover with a warning if no placer could move the workload. */
-  async checkFailover(spawning: Promise<SpawnResult>, signal: AbortSignal): Promise<SpawnResult> {
+  async checkFailover<T extends Spawned>(
+    spawning: Promise<T>,
+    signal: AbortSignal,
+  ): Promise<T | (Omit<T, keyof Spawned> & Spawned)> {
     const isDue = this.deps.clock.monoMs() - this.#testedAtMs >= RETEST_INTERVAL_MS;
     const [spawned] = await Promise.all([spawning, isDue ? this.#testAll(signal) : Promise.resolve()]);
     const { missing } = this;

@@ -3,14 +3,12 @@ import type { Core } from "../../../feature.js";
 import type { PolicyService } from "../api/policy-calls.js";
 import { storeClusterPolicyHash } from "../earlier-releases.js";
 import type { PlacementConfig } from "../config.js";
-import { type RankedJob, readClientRanks, readRankedJob } from "../../steering/follow/ranked-job.js";
-import { jobKey } from "../../steering/moves/job-turns.js";
 import { wasmObserver } from "./policy-telemetry.js";
 import { Decisions } from "./decisions.js";
 import { PolicyQueries } from "./policy-queries.js";
 import { PolicyRequestHandler } from "./policy-requests.js";
 import { findServiceNodes } from "./service-nodes.js";
-import { SharedReadQueue, storedRecordsInConsul } from "../stored-records.js";
+import { storedRecordsInConsul } from "../stored-records.js";
 
 /**
  * Builds the components that evaluate and store policies. It also logs the cluster policy, and records in the state
@@ -32,7 +30,6 @@ export function createPolicyComponents({ settings, runtime, agents, self, view }
   const wasm = { observer: wasmObserver(metrics) };
   const stored = storedRecordsInConsul(consul);
   const decisions = new Decisions({ consul, nomad, self, stateDir, clusterPolicy, clock, metrics, logger });
-  const jobReads = new SharedReadQueue<RankedJob | undefined>();
   return {
     decisions,
     stored,
@@ -43,10 +40,7 @@ export function createPolicyComponents({ settings, runtime, agents, self, view }
       services: (names, options) => findServiceNodes(consul, names, options),
       maySubmit: (token, signal) => nomad.maySubmit(token, inputs.settings.jobDrivers, signal),
       clusterPolicy: () => clusterPolicy?.document,
-      clusterEvaluator: clusterPolicy?.evaluator,
-      clientRanks: (policy, signal) => readClientRanks(nomad.eligibility, policy, { signal }),
-      rankedJob: (name, signal) => jobReads.read(jobKey(name), () => readRankedJob(nomad.eligibility, name), signal),
-    } satisfies PolicyService,
+    } satisfies Omit<PolicyService, "rankedJob">,
     queries: new PolicyQueries({ clusterPolicy, nodes, stored }),
   };
 }

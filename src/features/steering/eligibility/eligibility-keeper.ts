@@ -23,11 +23,11 @@ import {
   CALL_LOST_AFTER_MS,
   encodeLedger,
   type Ledger,
-  ledgerKey,
   readLedger,
   appendToHistory,
   withRefusals,
 } from "../ledger.js";
+import { ledgerKey } from "../../placement/leader/ledger-key.js";
 
 export interface EligibilityKeeperDeps {
   mode: Exclude<EligibilityMode, "stopping">;

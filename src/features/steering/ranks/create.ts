@@ -1,23 +1,16 @@
 /** Builds the keeper of the ranks from its parts. */
 import { outageHidesNodeStates } from "../../../beacon/diagnosis/verdict.js";
-import type { NodeView } from "../../../beacon/trust/node-view.js";
 import type { Core } from "../../../feature.js";
-import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
 import { storedRecordsInConsul } from "../../placement/stored-records.js";
-import type { PlacementConfig } from "../../placement/config.js";
+import type { Placement } from "../../placement/create.js";
 import { ClientMetadata } from "./client-metadata.js";
 import { NamedPolicies } from "./named-policies.js";
 import { RankKeeper, type RankKeeperDeps } from "./rank-keeper.js";
 
-interface LeaderParts extends Pick<RankKeeperDeps, "leads" | "stillLeads"> {
-  nodes: () => Promise<NodeView[]>;
-  wasm: WasmHostOptions;
-}
-
 export function createRankKeeper(
   { agents, view, runtime }: Core,
-  { settings, metrics, clusterPolicy }: PlacementConfig,
-  { nodes, wasm, leads, stillLeads }: LeaderParts,
+  { settings, clusterPolicy, nodes, wasm }: Placement,
+  { metrics, leads, stillLeads }: Pick<RankKeeperDeps, "metrics" | "leads" | "stillLeads">,
 ): RankKeeper {
   const { consul, nomad, consulHealth } = agents;
   const { clock, logger } = runtime;

@@ -13,7 +13,7 @@ import { errorMessage } from "../../../runtime/error-message.js";
 import { onTick } from "../../../runtime/loops.js";
 import type { ClusterPolicy } from "../../placement/policies/cluster-policy.js";
 import { findServiceNodes, referencedServiceNames, serviceWarnings } from "../../placement/policies/service-nodes.js";
-import type { PlacementMetrics } from "../../placement/metrics.js";
+import type { SteeringMetrics } from "../metrics.js";
 import { PlacementError } from "../../placement/placement-error.js";
 import { type ClientMetadata, type MetadataChange, WRITE_VISIBLE_AFTER_MS } from "./client-metadata.js";
 import { HeldRanks } from "./held-ranks.js";
@@ -44,7 +44,7 @@ export interface RankKeeperDeps {
   /** The keeper calls this after each round, with the error if the round failed and otherwise with undefined. */
   onRound: (error: unknown) => void;
   clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
-  metrics: Pick<PlacementMetrics, "rankWrites" | "setRanksCurrent">;
+  metrics: Pick<SteeringMetrics, "rankWrites" | "setRanksCurrent">;
   logger: Pick<Logger, "info" | "warn">;
 }
 

@@ -3,7 +3,7 @@ import type { PricedTraffic } from "../../../beacon/proofs/usage-record.js";
 import { destinationName, knownPrice } from "../../../beacon/records/prices.js";
 import { DAY_MS } from "../../../beacon/text/time-text.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { RunRecordMetrics } from "../../run-records/metrics.js";
+import type { TrafficMetrics } from "../metrics.js";
 import type { LocalAllocation } from "./counters.js";
 
 /** This many pairs of a job and a destination have series. A pair gives up its place after a day without traffic. */
@@ -13,7 +13,7 @@ const MAX_PAIRS = 200;
 type Labels = Record<"namespace" | "nomad_job" | "destination", string>;
 
 export interface JobSeriesDeps {
-  metrics: Pick<RunRecordMetrics, "jobBytes" | "jobCost">;
+  metrics: Pick<TrafficMetrics, "jobBytes" | "jobCost">;
   clock: Pick<Clock, "monoMs">;
 }
 

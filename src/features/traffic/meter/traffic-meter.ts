@@ -12,7 +12,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import type { LeftOutItems } from "../../../sidecar/self/left-out.js";
-import type { RunRecordMetrics } from "../../run-records/metrics.js";
+import type { TrafficMetrics } from "../metrics.js";
 import {
   type Counter,
   type CounterGroup,
@@ -55,7 +55,7 @@ export interface TrafficMeterDeps {
   nomad: Pick<NomadApi, "allocations">;
   leftOut: Pick<LeftOutItems, "add" | "remove">;
   health: Pick<HealthLog, "up" | "down">;
-  metrics: Pick<RunRecordMetrics, "trafficMetered" | "trafficBytes">;
+  metrics: Pick<TrafficMetrics, "trafficMetered" | "trafficBytes">;
   clock: Clock;
 }
 

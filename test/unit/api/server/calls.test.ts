@@ -5,7 +5,7 @@ import { Registry } from "prom-client";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { NomadError } from "../../../../src/agents/nomad/api.js";
 import { callSidecar } from "../../../../src/api/client/client.js";
-import { policyApi, workloadApi } from "../../../../src/features/pinned-workloads/api/calls.js";
+import { workloadApi } from "../../../../src/features/pinned-workloads/api/calls.js";
 import {
   fetchFreeCapacity,
   fetchWorkloadStatuses,
@@ -32,6 +32,7 @@ import { AttestError } from "../../../../src/sidecar/view/attestor.js";
 import { ProofCheckError } from "../../../../src/features/run-records/run-record-checker.js";
 import { BEARER, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
+import { policyApi } from "../../../../src/features/placement/api/calls.js";
 
 const common = {
   bind: { host: "127.0.0.1", port: 0 },

@@ -17,12 +17,13 @@ import { callSidecar, listNodes } from "../../../../src/api/client/client.js";
 import { sendGrpcLogTo } from "../../../../src/api/client/grpc-log.js";
 import { GrpcApi, type GrpcApiOptions } from "../../../../src/api/server/grpc-server.js";
 import { ClusterServiceDefinition, PoliciesDefinition } from "../../../../src/api/messages/service-definition.js";
-import { policyApi, workloadApi } from "../../../../src/features/pinned-workloads/api/calls.js";
+import { workloadApi } from "../../../../src/features/pinned-workloads/api/calls.js";
 import { bareView } from "../../../harness/node-views.js";
 import { BEARER, NOMAD_ACCESSOR, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
 import { NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
 import { sampledCount } from "../../../harness/sampling.js";
+import { policyApi } from "../../../../src/features/placement/api/calls.js";
 
 /** A Vistara Hypercore client knows only these messages of ClusterService, without the fields that IBRL adds. */
 const VISTARA_PROTO = `syntax = "proto3"; package cluster.services.api;
@@ -255,7 +256,6 @@ describe("Policies.PutPolicy", () => {
             clusterPolicy: () => undefined,
             services: refuse,
             rankedJob: async () => undefined,
-            clientRanks: async () => [],
             maySubmit: async () => may,
           },
           {} as never,

@@ -1,9 +1,10 @@
 import { EligibilityActions, actionTable } from "../../../../../src/cli/views/work/eligibility-actions.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { stdoutTableOptions } from "../../../../../src/cli/terminal/columns.js";
-import { ledgerKey } from "../../../../../src/features/steering/ledger.js";
+import {} from "../../../../../src/features/steering/ledger.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 import type { KvStore } from "../../../../harness/kv-store.js";
+import { ledgerKey } from "../../../../../src/features/placement/leader/ledger-key.js";
 
 describe("EligibilityActions", () => {
   test("lists the newest action first, and an old one only while its node is ineligible", async () => {

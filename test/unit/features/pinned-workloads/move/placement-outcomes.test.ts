@@ -3,7 +3,7 @@ import { decodeState, encodeState } from "../../../../../src/beacon/records/code
 import type { JobAllocation } from "../../../../../src/agents/nomad/api.js";
 import type { PlacedJob } from "../../../../../src/features/pinned-workloads/move/job-check.js";
 import { STABLE_RUN_MS } from "../../../../../src/features/pinned-workloads/move/move-rules.js";
-import type { MoveCause } from "../../../../../src/features/placement/metrics.js";
+import type { MoveCause } from "../../../../../src/features/pinned-workloads/metrics.js";
 import {
   MoveOutcomes,
   PlacementOutcomes,

@@ -4,9 +4,10 @@ import { omitUndefined } from "../../../../../src/beacon/omit-undefined.js";
 import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { maxIneligibleNodes } from "../../../../../src/features/steering/eligibility/eligibility-rules.js";
 import { classifyNodes } from "../../../../../src/features/steering/eligibility/node-conditions.js";
-import { ledgerKey } from "../../../../../src/features/steering/ledger.js";
+import {} from "../../../../../src/features/steering/ledger.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 import { SimulatedNetwork } from "../../../../harness/simulated-network.js";
+import { ledgerKey } from "../../../../../src/features/placement/leader/ledger-key.js";
 
 /** Returns a model in which node 3 has been bad for long enough and is ineligible. */
 async function withIneligibleNode(size = 4, prepare: (model: EligibilityModel) => unknown = () => {}) {

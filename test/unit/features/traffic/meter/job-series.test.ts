@@ -1,5 +1,5 @@
 import { Registry } from "prom-client";
-import { createRunRecordMetrics } from "../../../../../src/features/run-records/metrics.js";
+import { createTrafficMetrics } from "../../../../../src/features/traffic/metrics.js";
 import { JobSeries } from "../../../../../src/features/traffic/meter/job-series.js";
 
 const TRAFFIC = { to: "internet", bytesIn: 0, bytesOut: 2e9, priceMicroUsdPerGb: 250_000 } as const;
@@ -7,7 +7,7 @@ const allocation = (job: string) => ({ id: job, job, namespace: "shop", endpoint
 
 function setUp() {
   const time = { ms: 0 };
-  const metrics = createRunRecordMetrics(new Registry());
+  const metrics = createTrafficMetrics(new Registry());
   const costs = async () =>
     Object.fromEntries(
       (await metrics.jobCost.get()).values.map(({ labels, value }) => [String(labels["nomad_job"]), value]),

@@ -1,0 +1,58 @@
+/** Builds what steering and pinned workloads share: policies, signed decisions and the election of the leader. */
+import { omitUndefined } from "../../beacon/omit-undefined.js";
+import type { Core, Feature } from "../../feature.js";
+import { policyApi } from "./api/calls.js";
+import { createPolicyComponents } from "./policies/create.js";
+import type { PlacementConfig } from "./config.js";
+import { LeaderLock } from "./leader/leader-lock.js";
+import { OwnPermissions } from "./leader/own-permissions.js";
+import { isPlacer, PLACER_CAPABILITY } from "./leader/placers.js";
+import type { PolicyService } from "./api/policy-calls.js";
+
+/** Steering lies above this layer, but reports through the leader's lock and the gRPC service Policies. */
+export interface SteeringReports extends Pick<PolicyService, "rankedJob"> {
+  rankStatus: () => readonly object[];
+}
+
+export type Placement = ReturnType<typeof createPlacement>;
+
+/** Without --enable-placement, the feature runs no loop, but still stores and evaluates policies. */
+export function createPlacement(core: Core, config: PlacementConfig, steering: SteeringReports) {
+  const { agents, self, view } = core;
+  const { clock } = core.runtime;
+  const { consul } = agents;
+  const { settings, clusterPolicy } = config;
+  const { decisions, stored, wasm, service, queries } = createPolicyComponents(core, config);
+  // Nomad can place jobs only on this cluster's nodes.
+  const nodes = async () => (await view.list()).filter(({ trust }) => trust !== "federated");
+  const permissions = new OwnPermissions({
+    consul,
+    nomad: agents.nomad,
+    self,
+    clock,
+    drivers: settings.jobDrivers,
+    writesNodes: settings.eligibility === "on" || settings.rankedPolicies.length > 0,
+    hasOtherPlacer: async () => (await nodes()).some((node) => node.name !== self.nodeRef?.node && isPlacer(node)),
+  });
+  const lock = new LeaderLock({
+    consul,
+    clock,
+    self,
+    eligibility: settings.eligibility,
+    ranks: () => steering.rankStatus(),
+    mayLead: () => permissions.mayLead(),
+  });
+  const feature: Feature = {
+    loops: settings.placer ? { "placer permissions": (signal) => permissions.run(signal) } : {},
+    calls: [policyApi({ ...service, rankedJob: steering.rankedJob }, queries)],
+    publishes: {
+      get capabilities() {
+        return settings.placer && permissions.missing === undefined ? [PLACER_CAPABILITY] : [];
+      },
+      stateFields: () => omitUndefined({ policy: clusterPolicy?.context }),
+    },
+    readsWholeCluster: settings.placer,
+    close: async () => clusterPolicy?.evaluator.close?.(),
+  };
+  return { feature, settings, clusterPolicy, nodes, decisions, stored, wasm, permissions, lock };
+}

@@ -1,0 +1,83 @@
+/** Builds the feature that steers Nomad's scheduler, by the ranks and the eligibility of its clients. */
+import { healthForWorkOf } from "../../beacon/diagnosis/verdict.js";
+import type { Core, Feature } from "../../feature.js";
+import type { Loops } from "../../runtime/loops.js";
+import { EligibilityKeeper } from "./eligibility/eligibility-keeper.js";
+import { RankFollower } from "./follow/rank-follower.js";
+import { classifyNodes } from "./eligibility/node-conditions.js";
+import { createRankKeeper } from "./ranks/create.js";
+import type { Placement, SteeringReports } from "../placement/create.js";
+import { findServiceNodes } from "../placement/policies/service-nodes.js";
+import { SharedReadQueue } from "../placement/stored-records.js";
+import { nomadRoute } from "./api/nomad-route.js";
+import { rankingRoutes } from "./api/ranking-routes.js";
+import { RANKED_JOB_DOCUMENT, type RankedJob, readClientRanks, readRankedJob } from "./follow/ranked-job.js";
+import { createSteeringMetrics } from "./metrics.js";
+import { jobKey } from "./moves/job-turns.js";
+
+export type Steering = Feature & SteeringReports;
+
+/** Every sidecar with --enable-placement runs the loops, but they act only while it is the placement leader. */
+export function createSteering(core: Core, placement: Placement, isLeading: () => boolean): Steering {
+  const { agents, self, view, runtime } = core;
+  const { clock, logger } = runtime;
+  const { consul, consulHealth } = agents;
+  const { settings, nodes, lock } = placement;
+  if (!settings.placer) {
+    if (settings.eligibility !== "off")
+      logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it lacks --enable-placement");
+    if (settings.rankedPolicies.length > 0)
+      logger.warn({}, "--nomad-policies has no effect on this sidecar, because it lacks --enable-placement");
+  }
+  const metrics = createSteeringMetrics(runtime.metrics.registry);
+  const leads = () => (isLeading() ? self.nodeRef?.datacenter : undefined);
+  const stillLeads = (signal: AbortSignal) => lock.stillHeld(signal);
+  const ranks = createRankKeeper(core, placement, { metrics, leads, stillLeads });
+  const follower = new RankFollower({
+    nomad: agents.nomad.eligibility,
+    ranks: () => ranks.current(),
+    followAfterMs: settings.followAfterMs,
+    clock,
+    logger,
+  });
+  const eligibility = new EligibilityKeeper({
+    mode: settings.eligibility,
+    follower: settings.rankedPolicies.length > 0 ? follower : undefined,
+    consul,
+    nomad: agents.nomad.eligibility,
+    clock,
+    logger,
+    onRound: consulHealth.health("nomad eligibility").onResult,
+    leads,
+    stillLeads,
+    conditions: async () => {
+      const views = await nodes();
+      const nowMs = clock.nowMs();
+      const links = view.cache.links(views, nowMs);
+      return classifyNodes(views, healthForWorkOf({ nodes: views, silent: view.outages(), nowMs, links }));
+    },
+  });
+  const loops: Loops = { eligibility: (signal) => eligibility.run(signal), ranks: (signal) => ranks.run(signal) };
+  const jobReads = new SharedReadQueue<RankedJob | undefined>();
+  return {
+    loops: settings.placer ? loops : {},
+    calls: [{ routes: pageRoutes(core, placement) }],
+    rankStatus: () => ranks.status(),
+    rankedJob: async (name, signal) => {
+      const job = await jobReads.read(jobKey(name), () => readRankedJob(agents.nomad.eligibility, name), signal);
+      return job && { name: RANKED_JOB_DOCUMENT, value: Buffer.from(JSON.stringify(job)) };
+    },
+  };
+}
+
+function pageRoutes({ agents: { consul, nomad } }: Core, { stored, clusterPolicy }: Placement) {
+  return {
+    ...rankingRoutes({
+      stored,
+      services: (names, options) => findServiceNodes(consul, names, options),
+      clientRanks: (policy, signal) => readClientRanks(nomad.eligibility, policy, { signal }),
+      clusterEvaluator: clusterPolicy?.evaluator,
+    }),
+    ...nomadRoute(stored),
+  };
+}

@@ -1,0 +1,22 @@
+/** Declares the metrics of the ranks in Nomad. They exist even while the feature is off. */
+import type { Registry } from "prom-client";
+import { metricFactories } from "../../runtime/telemetry/metric-factories.js";
+
+export type SteeringMetrics = ReturnType<typeof createSteeringMetrics>;
+
+export function createSteeringMetrics(registry: Registry) {
+  const { counter, gaugeBy } = metricFactories(registry);
+  const ranksCurrent = gaugeBy(
+    "hypercore_ibrl_ranks_current",
+    "1 while the ranks of a policy in --nomad-policies are kept up to date, and otherwise 0. Only the placement " +
+      "leader exports this metric.",
+    "policy",
+  );
+  return {
+    rankWrites: counter("hypercore_ibrl_rank_writes_total", "Changes of a Nomad client's ranks by this sidecar."),
+    setRanksCurrent: (byPolicy: ReadonlyMap<string, boolean>) => {
+      ranksCurrent.reset();
+      for (const [policy, isCurrent] of byPolicy) ranksCurrent.set({ policy }, Number(isCurrent));
+    },
+  };
+}
