@@ -1,88 +1,75 @@
-// Generates the messages of proto/, compiles src/ to dist/ and bundles it (bundle.mjs). With --tests it also compiles
-// everything to build/, where jest runs. A target whose sources have not changed is skipped. Files that are not
-// TypeScript are copied, and outputs without a source are deleted.
-import { createHash } from "node:crypto";
-import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+// Generates the messages of proto/, compiles src/ to dist/ and bundles it (bundle.mjs). With --tests it also refreshes
+// build/ (transpile.mjs). A target whose sources have not changed is skipped. Files that are not TypeScript are copied,
+// and outputs without a source are deleted. Modules that import esbuild are loaded late, because setup.mjs imports this
+// file before it installs the packages.
+import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { capture, root, tool } from "./children.mjs";
 import { makeMessages, MESSAGES } from "./proto.mjs";
 import { writeSbomAndLicences } from "./sbom.mjs";
-
-const TARGETS = {
-  dist: { config: "tsconfig.json", sources: ["src"], base: "src", emits: [".js", ".d.ts"] },
-  build: { config: "tsconfig.test.json", sources: ["src", "test", "bench"], base: ".", emits: [".js", ".js.map"] },
-};
+import { filesUnder, hashOf, isCompiled, isPageSource } from "./sources.mjs";
 
 /** Throws an error with the compiler's output. `progress` comes from src/dev/progress.js. */
 export async function build(progress, { tests = false } = {}) {
-  const protoStamp = stampOf("proto", [join(root, "scripts/proto.mjs"), ...filesUnder(join(root, "proto"))]);
-  if (!MESSAGES.every(existsSync) || !protoStamp.isCurrent()) {
-    await makeMessages();
-    protoStamp.write();
-  }
-  for (const name of tests ? ["dist", "build"] : ["dist"]) {
-    const { config, sources, base, emits } = TARGETS[name];
-    const output = join(root, name);
-    const files = sources.flatMap((directory) => filesUnder(join(root, directory)));
-    const scripts = ["bundle", "page", "sbom"].map((script) => `scripts/${script}.mjs`);
-    const settings = ["tsconfig.json", config, "package.json", "package-lock.json", ...scripts];
-    const stamp = stampOf(name, [...settings.map((file) => join(root, file)), ...files]);
-    if (existsSync(output) && stamp.isCurrent()) continue;
-
-    const step = progress.step(`Compiling to ${name}/`);
-    stamp.remove();
-    const { code, output: errors } = await capture(tool("typescript/bin/tsc", "-p", config));
-    if (code !== 0) {
-      step.fail();
-      throw new Error(errors);
-    }
-    const expected = new Set();
-    for (const file of files) {
-      if (isPageSource(file)) continue;
-      const target = join(output, relative(join(root, base), file));
-      if (isCompiled(file)) {
-        // A .cts file compiles to .cjs and .d.cts.
-        const withC = (extension) => (file.endsWith(".cts") ? extension.replace(/[jt]s/, "c$&") : extension);
-        for (const extension of emits) expected.add(target.replace(/\.c?ts$/, withC(extension)));
-      } else {
-        mkdirSync(dirname(target), { recursive: true });
-        copyFileSync(file, target);
-        expected.add(target);
-      }
-    }
-    for (const file of filesUnder(output)) if (!expected.has(file)) rmSync(file);
-    const { buildPage } = await import("./page.mjs"); // esbuild may have been installed only a moment ago.
-    const page = await buildPage(join(output, relative(base, "src"), "page"));
-    if (name === "dist") {
-      const { bundle } = await import("./bundle.mjs");
-      writeSbomAndLicences([await bundle(), page]);
-    }
-    stamp.write();
-    step.done();
-  }
+  await buildMessages();
+  await buildDist(progress);
+  if (tests) await buildForTests();
 }
 
-/** The page's code is bundled for browsers (page.mjs), so tsc does not compile it. */
-const isPageSource = (file) => /[\\/]src[\\/]page[\\/].*\.(tsx?|json)$/.test(file);
-const isCompiled = (file) => /\.c?ts$/.test(file) && !file.endsWith(".d.ts");
+/** Builds what a unit test needs, which leaves out the type check and the bundle. */
+export async function buildForTests() {
+  await buildMessages();
+  const { transpile } = await import("./transpile.mjs");
+  await transpile();
+}
 
-function filesUnder(directory) {
-  if (!existsSync(directory)) return [];
-  return readdirSync(directory, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile())
-    .map((entry) => join(entry.parentPath ?? entry.path, entry.name))
-    .sort();
+async function buildMessages() {
+  const stamp = stampOf("proto", [join(root, "scripts/proto.mjs"), ...filesUnder(join(root, "proto"))]);
+  if (MESSAGES.every(existsSync) && stamp.isCurrent()) return;
+  await makeMessages();
+  stamp.write();
+}
+
+async function buildDist(progress) {
+  const output = join(root, "dist");
+  const files = filesUnder(join(root, "src")).filter((file) => !file.endsWith(".md"));
+  const scripts = ["bundle", "page", "sbom"].map((script) => `scripts/${script}.mjs`);
+  const settings = ["tsconfig.json", "package.json", "package-lock.json", ...scripts];
+  const stamp = stampOf("dist", [...settings.map((file) => join(root, file)), ...files]);
+  if (existsSync(output) && stamp.isCurrent()) return;
+
+  const step = progress.step("Compiling to dist/");
+  stamp.remove();
+  const { code, output: errors } = await capture(tool("typescript/bin/tsc", "-p", "tsconfig.json"));
+  if (code !== 0) {
+    step.fail();
+    throw new Error(errors);
+  }
+  const expected = new Set();
+  for (const file of files) {
+    if (isPageSource(file)) continue;
+    const target = join(output, relative(join(root, "src"), file));
+    if (isCompiled(file)) {
+      // A .cts file compiles to .cjs and .d.cts.
+      for (const extension of [".$1js", ".d.$1ts"]) expected.add(target.replace(/\.(c?)ts$/, extension));
+    } else {
+      mkdirSync(dirname(target), { recursive: true });
+      copyFileSync(file, target);
+      expected.add(target);
+    }
+  }
+  for (const file of filesUnder(output)) if (!expected.has(file)) rmSync(file);
+  const { buildPage } = await import("./page.mjs");
+  const { bundle } = await import("./bundle.mjs");
+  const page = await buildPage(join(output, "page"));
+  writeSbomAndLicences([await bundle(), page]);
+  stamp.write();
+  step.done();
 }
 
 /** A stamp is the hash of the files from which a target was last built. */
 function stampOf(name, files) {
-  const hash = createHash("sha256");
-  for (const file of files)
-    hash
-      .update(`${relative(root, file)}\0`)
-      .update(readFileSync(file))
-      .update("\0");
-  const digest = hash.digest("hex");
+  const digest = hashOf(files);
   const stamp = join(root, "node_modules", ".cache", "hypercore-ibrl", `${name}.sha256`);
   return {
     isCurrent: () => existsSync(stamp) && readFileSync(stamp, "utf8") === digest,

@@ -9,6 +9,8 @@ export const root = join(import.meta.dirname, "..");
 /** A check exits with this code if it has nothing to examine on this machine. */
 export const NOT_RUN = 77;
 
+export const JEST_NODE_FLAGS = ["--experimental-vm-modules", "--disable-warning=ExperimentalWarning"];
+
 /**
  * Returns the command line of a tool in node_modules. The tool runs on the current Node.js, without a shell wrapper.
  */

@@ -7,11 +7,11 @@ import { build } from "./build.mjs";
 import { capture, root } from "./children.mjs";
 
 /** Prints the error and returns false if a step fails. */
-export async function setup({ tests = false } = {}) {
+export async function setup({ tests = false, onlyPackages = false } = {}) {
   const progress = createProgress();
   try {
     if (!packagesAreInstalled()) await installPackages(progress);
-    await build(progress, { tests });
+    if (!onlyPackages) await build(progress, { tests });
     return true;
   } catch (error) {
     console.error(error.message);

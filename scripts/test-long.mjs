@@ -15,7 +15,7 @@ const SUITES = [
   // Other tests use the committed Rego module, so this suite checks that Open Policy Agent still builds the same bytes.
   { name: "rego", command: [process.execPath, join(root, "scripts/wasm-policies.mjs"), "--check", "--rego"] },
   // This suite repeats every cluster test on a Consul with TLS and the ACL policies of nomad/acl/.
-  { name: "secured", command: test("--again", ...SECURED_TESTS), env: { HYPERCORE_TEST_SECURED: "1" } },
+  { name: "secured", command: test(...SECURED_TESTS), env: { HYPERCORE_TEST_SECURED: "1" } },
   // `npm test` runs only a sample of the longest simulations and property tests.
   { name: "simulations", command: test("test/unit") },
   // These suites take clusters through all states, and through an update from release 0.1. They need root and nftables.

@@ -3,6 +3,8 @@
 import { join } from "node:path";
 import { root } from "../children.mjs";
 
+/** `npm test` runs only these of the tests on real agents, because all of them together take too long. */
+const MAIN_SCENARIOS = ["integration/listing", "integration/reasons", "e2e/cluster-links", "e2e/page"].map(pathOf);
 /**
  * These test files mostly wait for the intervals of sidecars and agents, and need about half the CPU time per second
  * that the others do. Large clusters alternate with small ones.
@@ -77,7 +79,7 @@ const TIMING_TESTS = [
 const LONE_TESTS = ["integration/distribution"].map(pathOf);
 
 /** Three busy clusters nearly fill two cores. A fourth stalls the others until their tests fail. */
-export const CLUSTER_WORKERS = 3;
+const CLUSTER_WORKERS = 3;
 /**
  * Two busy clusters leave enough CPU time for two that wait. A cluster at rest takes up to a third of a core, and the
  * tests' commands get what remains. With a fifth cluster, they starve on a slow machine.
@@ -85,33 +87,37 @@ export const CLUSTER_WORKERS = 3;
 const BUSY_WORKERS = 2;
 const WAITING_WORKERS = 2;
 
-export const isTiming = (file) => TIMING_TESTS.includes(file);
-export const isLone = (file) => LONE_TESTS.includes(file);
+export const isMainScenario = (file) => MAIN_SCENARIOS.includes(file);
+export const isUnit = (file) => file.startsWith(join(root, "test/unit/"));
+const isTiming = (file) => TIMING_TESTS.includes(file);
+const isLone = (file) => LONE_TESTS.includes(file) || file.startsWith(join(root, "test/long/"));
 
-/** Returns the files and flags of each jest. The waiting tests get their own if both kinds can fill their workers. */
-export function splitIntoLanes(files, flags) {
-  const listed = [...WAITING_TESTS, ...LONG_BUSY_TESTS, ...TIMING_TESTS].filter((file) => files.includes(file));
-  const ordered = [...new Set([...listed, ...files])];
-  const inOrder = [...flags, `--testSequencer=${import.meta.filename}`];
-  const waiting = ordered.filter((file) => WAITING_TESTS.includes(file));
-  const busy = ordered.filter((file) => !WAITING_TESTS.includes(file));
-  if (waiting.length < WAITING_WORKERS || busy.length < BUSY_WORKERS) return [{ files: ordered, flags: inOrder }];
+/** Returns the stages, which run one after the other. The lanes of a stage run side by side. */
+export function stagesOnAgents(files) {
   return [
-    { files: busy, flags: withWorkers(inOrder, BUSY_WORKERS) },
-    { files: waiting, flags: withWorkers(inOrder, WAITING_WORKERS) },
+    { name: "tests on agents", lanes: splitIntoLanes(files.filter((file) => !isTiming(file) && !isLone(file))) },
+    { name: "tests of timing", lanes: [{ files: files.filter(isTiming), workers: CLUSTER_WORKERS }] },
+    { name: "tests that run alone", lanes: [{ files: files.filter(isLone), workers: 1 }] },
+  ].filter(({ lanes }) => lanes[0].files.length > 0);
+}
+
+/** The waiting tests get their own lane if both kinds can fill their workers. */
+function splitIntoLanes(files) {
+  const waiting = files.filter((file) => WAITING_TESTS.includes(file));
+  const busy = files.filter((file) => !WAITING_TESTS.includes(file));
+  if (waiting.length < WAITING_WORKERS || busy.length < BUSY_WORKERS) return [{ files, workers: CLUSTER_WORKERS }];
+  return [
+    { files: busy, workers: BUSY_WORKERS },
+    { files: waiting, workers: WAITING_WORKERS },
   ];
 }
 
-export function withWorkers(flags, workers) {
-  const wanted = workers === 1 ? "--runInBand" : `--maxWorkers=${workers}`;
-  return flags.map((flag) => (flag.startsWith("--maxWorkers") ? wanted : flag));
-}
-
-/** Starts the files in the order of the --testMatch flags. In a clean clone, jest would order them by their size. */
-export default class GivenOrder {
+/** Starts the files in the order of the lists above. In a clean clone, jest would order them by their size. */
+export default class ListedOrder {
   sort(tests) {
-    const placeOf = ({ path, context }) => context.config.testMatch.indexOf(path);
-    return tests.toSorted((a, b) => placeOf(a) - placeOf(b));
+    const listed = [...WAITING_TESTS, ...LONG_BUSY_TESTS, ...TIMING_TESTS];
+    const placeOf = ({ path }) => (listed.includes(path) ? listed.indexOf(path) : listed.length);
+    return tests.toSorted((a, b) => placeOf(a) - placeOf(b) || a.path.localeCompare(b.path));
   }
 
   /** Jest requires this method, but the order does not depend on earlier runs. */

@@ -14,7 +14,7 @@ export function formatElapsed(ms) {
 }
 
 /**
- * Starts a step's stopwatch, and returns its `done` and `fail` functions, which print the elapsed time.
+ * Starts a step's stopwatch, and returns its `done`, `fail` and `skip` functions, which print the elapsed time.
  * @param {(text: string) => void} line
  * @param {string} title
  * @param {() => void} [stop]
@@ -29,7 +29,7 @@ function timed(line, title, stop) {
       stop?.();
       line(`${mark} ${result}, ${elapsed()}`);
     };
-  return { elapsed, done: end("✓"), fail: end("✗") };
+  return { elapsed, done: end("✓"), fail: end("✗"), skip: end("-") };
 }
 
 /** @type {import("./progress.js").createProgress} */
@@ -42,7 +42,7 @@ export function createProgress(stream = process.stderr) {
   return {
     note: line,
     step(title) {
-      const { elapsed, done, fail } = timed(line, title, () => clearInterval(timer));
+      const { elapsed, ...endings } = timed(line, title, () => clearInterval(timer));
       let detail = "";
       let frame = 0;
       const text = () => `${title}${detail && `: ${detail}`}, ${elapsed()}`;
@@ -55,7 +55,7 @@ export function createProgress(stream = process.stderr) {
       else line(`${title} …`);
       const timer = setInterval(live ? draw : () => line(`  ${text()}`), live ? FRAME_INTERVAL_MS : LINE_INTERVAL_MS);
       timer.unref();
-      return { update: (next) => void (detail = next), done, fail };
+      return { update: (next) => void (detail = next), ...endings };
     },
   };
 }

@@ -12,12 +12,14 @@ export interface Finished {
   stderr: string;
 }
 
-/** Returns the project's root directory. Throws if the project has not been built. */
+/** Returns the project's root directory. Throws if the project has not been built, or not for this test. */
 export function builtProject(): string {
   const root = projectRoot();
   if (!existsSync(join(root, "dist/program/js/program.js"))) {
     throw new Error("dist/ is not built, and this test runs what is published: run `npm run build` first");
   }
+  if (process.env["JEST_WORKER_ID"] !== undefined && process.env["HYPERCORE_TEST_BUILT"] === undefined)
+    throw new Error("dist/ is not rebuilt for this test, and may be stale: add it to ON_COMMAND in jest.config.mjs");
   return root;
 }
 

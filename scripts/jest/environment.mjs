@@ -7,10 +7,10 @@ import vm from "node:vm";
 import { TestEnvironment } from "jest-environment-node";
 
 export default class FastEnvironment extends TestEnvironment {
-  readonly #stdoutListeners = process.stdout.listeners("error");
+  #stdoutListeners = process.stdout.listeners("error");
 
   /** Jest has no option for the kind of context, so `createContext` is replaced while its constructor runs. */
-  constructor(...args: ConstructorParameters<typeof TestEnvironment>) {
+  constructor(...args) {
     const { createContext } = vm;
     vm.createContext = () => createContext(vm.constants.DONT_CONTEXTIFY);
     super(...args);
@@ -18,9 +18,9 @@ export default class FastEnvironment extends TestEnvironment {
   }
 
   /** oclif adds a listener to the worker's stdout whenever a test file loads it, and never removes the listener. */
-  override async teardown(): Promise<void> {
+  async teardown() {
     for (const listener of process.stdout.listeners("error"))
-      if (!this.#stdoutListeners.includes(listener)) process.stdout.off("error", listener as () => void);
+      if (!this.#stdoutListeners.includes(listener)) process.stdout.off("error", listener);
     await super.teardown();
   }
 }

@@ -1,0 +1,2 @@
+// Jest's line for each test file, without its summary.
+export { DefaultReporter as default } from "@jest/reporters";

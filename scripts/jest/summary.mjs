@@ -1,0 +1,92 @@
+// Adds up the results of several runs of jest and of the static checks. The last line that it prints is
+// `N passed, N failed, N skipped`, which counts only tests. A test file that did not run counts as one.
+import { relative } from "node:path";
+import { formatElapsed } from "../../src/dev/progress.js";
+import { root } from "../children.mjs";
+
+/** test/harness/needs.ts wraps skipped tests in a `describe` whose title is this prefix followed by the reason. */
+const SKIP_TITLE_PREFIX = "not run: ";
+const LACKS_PACKAGE = /Debian package/;
+export const LACKS_AGENTS = "needs Consul and Nomad";
+
+/** Names the failed tests in jest's result for one file. */
+export function failuresOf({ name, status, assertionResults }) {
+  const titles = assertionResults.filter((test) => test.status === "failed").map(({ fullName }) => fullName);
+  if (titles.length === 0 && status === "failed") titles.push("the suite could not run");
+  return titles.map((title) => `${relative(root, name)}: ${title}`);
+}
+
+export class Summary {
+  notes = [];
+  /** Names of the tests that passed only on a retry. */
+  flaky = [];
+  /** The result of `check()`, if the static checks ran. */
+  checks;
+  #passed = 0;
+  #failed = [];
+  #skipped = [];
+  #stages = [];
+
+  /** With `noSkips`, a test fails if it lacks an agent or a package. */
+  constructor({ noSkips }) {
+    this.noSkips = noSkips;
+  }
+
+  get hasFailed() {
+    return this.#failed.length > 0 || this.checks?.failed.length > 0;
+  }
+
+  fail(what) {
+    this.#failed.push(what);
+  }
+
+  skip(file, reason) {
+    const isAvoidable = reason === LACKS_AGENTS || LACKS_PACKAGE.test(reason);
+    (this.noSkips && isAvoidable ? this.#failed : this.#skipped).push(`${relative(root, file)}: ${reason}`);
+  }
+
+  /** Takes jest's result for each file. */
+  add(results) {
+    for (const file of results) {
+      this.#failed.push(...failuresOf(file));
+      for (const { status, ancestorTitles, fullName } of file.assertionResults) {
+        if (status === "passed") this.#passed += 1;
+        if (status !== "pending" && status !== "todo") continue;
+        const title = ancestorTitles.find((each) => each.startsWith(SKIP_TITLE_PREFIX));
+        this.skip(file.name, title?.slice(SKIP_TITLE_PREFIX.length) ?? fullName);
+      }
+    }
+  }
+
+  async timed(stage, run) {
+    const startedAt = performance.now();
+    const result = await run();
+    const elapsedMs = performance.now() - startedAt;
+    if (elapsedMs >= 1_000) this.#stages.push(`${stage} ${formatElapsed(elapsedMs)}`);
+    return result;
+  }
+
+  lines() {
+    const skipped = this.#skipped;
+    return [
+      ...[...new Set(skipped)].map((line) => `skipped: ${skipped.filter((each) => each === line).length} of ${line}`),
+      ...(skipped.some((line) => LACKS_PACKAGE.test(line)) ? ["`npm run test:setup` installs these packages."] : []),
+      ...this.notes,
+      ...this.flaky.map((test) => `flaky, passed only on a retry: ${test}`),
+      ...this.#failed.map((test) => `failed: ${test}`),
+      ...this.#checkLines(),
+      [`Took ${formatElapsed(performance.now())}`, this.#stages.join(", ")].filter(Boolean).join(": "),
+      `${this.#passed} passed, ${this.#failed.length} failed, ${skipped.length} skipped`,
+    ];
+  }
+
+  #checkLines() {
+    if (this.checks === undefined) return [];
+    const { passed, failed, notRun } = this.checks;
+    return [
+      ...notRun.map((name) => `check not run: ${name}`),
+      ...failed.map((name) => `check failed: ${name}`),
+      `Static checks: ${passed.length} passed, ${failed.length} failed, ${notRun.length} not run`,
+    ];
+  }
+}
