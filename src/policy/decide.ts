@@ -25,7 +25,7 @@ import {
 import { type PolicyInputs, policyInputsOf } from "./evaluate/policy-inputs.js";
 import type { Policy, ScoreRange, TrafficPart } from "./file/policy.js";
 import { Ranking } from "./evaluate/ranking.js";
-import { hasPrice, partlyPricedWarning, substitutePrice } from "./evaluate/unset-prices.js";
+import { basePriceWarning, hasPrice, partlyPricedWarning, substitutePrice } from "./evaluate/unset-prices.js";
 import { nodesWithWarnings } from "./node-warnings.js";
 
 export type PolicyRole = (typeof POLICY_ROLES)[number];
@@ -151,9 +151,10 @@ export class Decision {
     return this.applied.map(({ evaluator }) => evaluator.identity.name);
   }
 
-  /** The warning is set if the scores depend on prices that only some nodes have. */
+  /** The warning is set if the scores depend on prices that only some nodes have, or overlook those for the internet. */
   get priceWarning(): string | undefined {
-    return partlyPricedWarning(this.table.candidates, this.applied.at(-1)?.evaluator.policy);
+    const policy = this.applied.at(-1)?.evaluator.policy;
+    return partlyPricedWarning(this.table.candidates, policy) ?? basePriceWarning(this.table.inputs, policy);
   }
 
   /** Returns the node's index in the candidate table, or undefined if it was not a candidate. */
@@ -227,7 +228,8 @@ export async function decide(input: DecideInput): Promise<Decision> {
 async function decideFromViews(input: DecideInput): Promise<Decision> {
   const { nodes, policies, nowMs, request = {}, among } = input;
   const declared = policyInputsOf(filePoliciesOf(policies), request.job);
-  const needed = request.traffic === undefined ? declared : { ...declared, traffic: request.traffic };
+  const traffic = request.traffic ?? declared.traffic;
+  const needed = { ...declared, traffic, internetPrice: traffic === undefined && scoresInternetPrice(input) };
   const all = input.candidatesFor?.(needed) ?? buildCandidates(nodes, needed, input);
   const candidates = among === undefined ? all : all.filter(({ node }) => among.has(node));
   const hasPrices = candidates.some(hasPrice);
@@ -236,10 +238,20 @@ async function decideFromViews(input: DecideInput): Promise<Decision> {
     ...needed,
     unrated: (input.unrated ?? areReputationsPending(nodes)) || undefined,
     acceptsFederated: input.acceptsFederated,
+    hasInternetPrices: nodes.some(({ state }) => state?.record.prices?.internet !== undefined),
     linearPrices: !hasPrices,
     substitutePriceMicroUsdPerGb: substitutePrice(candidates, filePoliciesOf(applied)),
   };
   return decideAmong(new CandidateTable(candidates, inputs), applied, request, nowMs);
+}
+
+function scoresInternetPrice({ policies, nodes, acceptsFederated }: DecideInput): boolean {
+  const scoring = policies.spawn ?? policies.cluster;
+  // Other clusters share only their base prices, which must not be compared with this cluster's internet prices.
+  if ((acceptsFederated || scoring?.policy?.federated) && nodes.some(({ trust }) => trust === "federated"))
+    return false;
+  // Without any policy, the default one applies, which has the tag.
+  return scoring === undefined || scoring.policy?.scoring.internetPrice === true;
 }
 
 function filePoliciesOf(policies: Policies): Policy[] {

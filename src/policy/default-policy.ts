@@ -3,7 +3,12 @@
  * rejected.
  */
 import { JsonEvaluator } from "./evaluate/json-evaluator.js";
-import { PRICE_BY_RATIO_TAG, UNSET_PRICE_AS_HIGHEST_TAG, type FileV2 } from "./file/policy-fields.js";
+import {
+  INTERNET_PRICE_TAG,
+  PRICE_BY_RATIO_TAG,
+  UNSET_PRICE_AS_HIGHEST_TAG,
+  type FileV2,
+} from "./file/policy-fields.js";
 import { readPolicy } from "./file/policy-file.js";
 
 const WITHOUT_PRICES: FileV2 = { version: 2, name: "default", mode: "permissive" };
@@ -14,7 +19,7 @@ const WITHOUT_PRICES: FileV2 = { version: 2, name: "default", mode: "permissive"
  */
 const WITH_PRICES: FileV2 = {
   ...WITHOUT_PRICES,
-  tags: [PRICE_BY_RATIO_TAG, UNSET_PRICE_AS_HIGHEST_TAG],
+  tags: [PRICE_BY_RATIO_TAG, UNSET_PRICE_AS_HIGHEST_TAG, INTERNET_PRICE_TAG],
   scoring: {
     latency_weight: 0.86,
     price_weight: 0.1,

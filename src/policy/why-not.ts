@@ -2,7 +2,7 @@
  * Explains why a node does not rank first, and which changes would make it first. Nothing is estimated: each result
  * comes from evaluating the same policies over the same candidates with one value changed.
  */
-import type { Candidate } from "./evaluate/candidate.js";
+import { type Candidate, isScoredPriceUnset, scoredPrice } from "./evaluate/candidate.js";
 import { CandidateTable } from "./evaluate/candidate-table.js";
 import { decideAmong, type Decision, type Policies, type RankedNode } from "./decide.js";
 import { targetName } from "./evaluate/policy-inputs.js";
@@ -70,7 +70,14 @@ const ADJUSTABLE_NODE_VALUES: readonly AdjustableValue[] = [
   adjustableValue("jitter", "jitterUs", HOUR_US),
   adjustableValue("packet loss", "lossPpm", 1_000_000),
   adjustableValue("queue depth", "queueDepth", 0xffff_ffff),
-  adjustableValue("price", "priceMicroUsdPerGb", 1e12),
+  {
+    ...adjustableValue("price", "priceMicroUsdPerGb", 1e12),
+    get: scoredPrice,
+    set: (candidate, price) =>
+      candidate.internetPriceMicroUsdPerGb === undefined
+        ? { ...candidate, priceMicroUsdPerGb: price }
+        : { ...candidate, internetPriceMicroUsdPerGb: price },
+  },
   adjustableValue("reputation", "reputationPpm", 1_000_000),
   {
     name: "dependability",
@@ -114,7 +121,7 @@ async function findWinningChanges(decision: Decision, met: Candidate, now: Candi
   const changes: WinningChange[] = [];
   const orBetter = decision.applied.every(({ evaluator }) => evaluator.policy !== undefined);
   // A lower price is not suggested if some node has only the default price, which is no real basis for comparison.
-  const isSomePriceUnset = decision.table.candidates.some(({ isDefaultPrice }) => isDefaultPrice === true);
+  const isSomePriceUnset = decision.table.candidates.some(isScoredPriceUnset);
   const links = decision.table.inputs.targets.map((target, i): AdjustableValue => ({
     name: `latency to ${targetName(target)}`,
     unit: "us",

@@ -2,7 +2,7 @@
  * Formats values, rules and problems of policies in familiar units. The sidecar, the CLI and the web UI share these
  * texts.
  */
-import type { Candidate } from "./evaluate/candidate.js";
+import { type Candidate, isScoredPriceUnset } from "./evaluate/candidate.js";
 import type { RuleResult, RuleDescription, ScoreTermDescription } from "./evaluate/evaluator.js";
 import type { PolicyProblem } from "./file/read-fields.js";
 import { UNITS_PER_DISPLAY_UNIT, type Unit } from "./file/values.js";
@@ -22,8 +22,8 @@ export function valueText(value: number | undefined, unit: Unit): string {
   }[unit];
 }
 
-/** These rules and score terms depend on a node's price. */
-const PRICE_RULES_AND_TERMS: ReadonlySet<string> = new Set(["price", "max_price_per_gb", "budget"]);
+/** These rules depend on a node's price. */
+const PRICE_RULES: ReadonlySet<string> = new Set(["max_price_per_gb", "budget"]);
 
 /** Formats a candidate's value for a rule or term. A default price is shown as "not set". */
 export function candidateValueText(
@@ -31,7 +31,8 @@ export function candidateValueText(
   value: number | undefined,
   of: Candidate | undefined,
 ): string {
-  return PRICE_RULES_AND_TERMS.has(name) && of?.isDefaultPrice === true ? "not set" : valueText(value, unit);
+  const isUnset = name === "price" ? of && isScoredPriceUnset(of) : PRICE_RULES.has(name) && of?.isDefaultPrice;
+  return isUnset ? "not set" : valueText(value, unit);
 }
 
 /** Describes a broken rule, as in `max_latency_ms: 120 ms > 100 ms` or `max_jitter_ms: unknown (at most 5 ms)`. */

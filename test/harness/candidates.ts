@@ -25,6 +25,7 @@ export function candidate(n: number, facts: Partial<Candidate> = {}): Candidate 
     lossPpm: 0,
     queueDepth: 0,
     priceMicroUsdPerGb: 10_000,
+    internetPriceMicroUsdPerGb: undefined,
     isDefaultPrice: undefined,
     reputationPpm: 900_000,
     declaredReputationPpm: 1_000_000,

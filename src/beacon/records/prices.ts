@@ -86,6 +86,11 @@ export function knownPrice(price: Price | undefined): number | undefined {
   return price?.isDefaultPrice ? undefined : price?.priceMicroUsdPerGb;
 }
 
+/** Returns what the internet costs on a node that has prices by destination, and undefined for any other node. */
+export function internetPriceByTariff(node: PricedNode): number | undefined {
+  return node.state?.record.prices && knownPrice(trafficPrice(node, { to: "internet" }, "out"));
+}
+
 function priceNamed(name: string, prices: readonly NamedPrice[] = []): number | undefined {
   return prices.find((price) => price.name === name)?.microUsdPerGb;
 }

@@ -8,7 +8,7 @@ import {
   effectiveNetworkValues,
   type NodeView,
 } from "../../beacon/trust/node-view.js";
-import { knownPrice } from "../../beacon/records/prices.js";
+import { internetPriceByTariff, knownPrice } from "../../beacon/records/prices.js";
 import { bandwidthKbit, freeBandwidthKbit, type LatencySource } from "../../beacon/records/record.js";
 import { VERSION_OF_RELEASE_0_1 } from "../earlier-releases.js";
 
@@ -40,6 +40,7 @@ export function nodeDisplayValues(view: NodeView) {
     pricePerGb: divideIfKnown(record?.priceMicroUsdPerGb, 1_000_000),
     /** This is the price if an operator configured it, and undefined if it is the default. */
     setPricePerGb: divideIfKnown(knownPrice(record), 1_000_000),
+    internetPricePerGb: divideIfKnown(internetPriceByTariff(seen), 1_000_000),
     /** The score ranges from 0 to 1 and is computed from other nodes' observations. */
     reputation: beacon === undefined ? undefined : view.reputation?.score,
     uptime: beacon === undefined ? undefined : view.uptime,

@@ -54,7 +54,7 @@ export const NODE_COLUMNS: Columns<Row> = {
   bandwidth: { cell: bandwidthText, dropOrder: 1 },
   price: {
     heading: "PRICE/GB",
-    cell: ({ setPricePerGb }) => formatOrDash(setPricePerGb, formatDollars),
+    cell: (row) => `${basePriceText(row)}${row.state !== undefined && row.internetPricePerGb !== undefined ? "+" : ""}`,
     dropOrder: 10,
   },
   reputation: { cell: ({ reputation }) => formatOrDash(reputation, formatScore), dropOrder: 8 },
@@ -75,8 +75,10 @@ export const NODE_COLUMNS: Columns<Row> = {
 
 const WIDE_COLUMNS: Columns<Row> = {
   ...NODE_COLUMNS,
+  price: { ...NODE_COLUMNS["price"], cell: basePriceText },
   uptime: { cell: (row) => formatCurrentOrLastKnown(row, row.uptime?.ratio, formatUptime) },
   observed: { cell: ({ uptime }) => formatOrDash(uptime?.observedMs, formatDuration) },
+  internet: { heading: "INTERNET/GB", cell: (row) => formatOrDash(row.internetPricePerGb, formatDollars) },
 };
 
 /** With long names or states, a short heading and then narrow gaps make room before a value of the beacon is dropped. */
@@ -96,7 +98,9 @@ export function metricsTable(
   const states = isTerminal ? (options.states ?? nodeStates(nodes, nowMs, options.verdict)) : [];
   const rows = nodes.map((view, i) => ({ view, nowMs, state: states[i], ...nodeDisplayValues(view) }));
   const allColumns = options.columns === UNLIMITED_WIDTH ? WIDE_COLUMNS : NODE_COLUMNS;
-  let laidOut = layOutTable(allColumns, rows, options, isTerminal ? [] : ["state", "version"]);
+  const internetPrices = rows.flatMap(({ internetPricePerGb }) => internetPricePerGb ?? []);
+  const omitted = [...(isTerminal ? [] : ["state", "version"]), ...(internetPrices.length === 0 ? ["internet"] : [])];
+  let laidOut = layOutTable(allColumns, rows, options, omitted);
   for (const gap of ["  ", " "])
     if (laidOut.dropped.some((name) => BEACON_COLUMNS.includes(name)))
       laidOut = layOutTable(NARROW_COLUMNS, rows, { ...options, gap });
@@ -110,8 +114,17 @@ export function metricsTable(
     has("!", "loss") && `! too much loss: ${isInTop ? "Enter" : "`hypercore cluster top`"} shows which links`,
     has("*", "latency", "jitter", "loss", "bandwidth") &&
       (isTerminal ? "* declared, not measured by others" : "* declared, not measured"),
+    has("+", "price") && `+ has prices by destination: the internet costs ${priceRangeText(internetPrices)}`,
     nodes.some((view) => view.beacon !== undefined && !isCurrent(view)) && "( ) last value, not the present one",
   );
+}
+
+function basePriceText({ setPricePerGb }: Row): string {
+  return formatOrDash(setPricePerGb, formatDollars);
+}
+
+function priceRangeText(prices: readonly number[]): string {
+  return [...new Set([Math.min(...prices), Math.max(...prices)].map((usd) => formatDollars(usd)))].join(" to ");
 }
 
 /** Formats a value, in parentheses if it is only the node's last known value. */

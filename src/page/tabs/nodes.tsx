@@ -33,6 +33,7 @@ function numberColumn({
   return { ...column, isNumber: true, text: (node) => textOrDash(column.value(node), (value) => write(value, node)) };
 }
 
+const hasTariff = (node: PageNode): boolean => node.internetPriceMicroUsdPerGb !== undefined;
 const stateText = (node: PageNode): [string, boolean] =>
   cluster.value === undefined ? ["", false] : hostStateText(node, cluster.value.verdict);
 const COLUMNS: readonly Column[] = [
@@ -61,8 +62,8 @@ const COLUMNS: readonly Column[] = [
   }),
   numberColumn({
     name: "price",
-    value: ({ priceMicroUsdPerGb }) => priceMicroUsdPerGb,
-    write: (micro) => `${formatDollars(micro / 1e6)}/GB`,
+    value: (node) => node.internetPriceMicroUsdPerGb ?? node.priceMicroUsdPerGb,
+    write: (micro, node) => `${formatDollars(micro / 1e6)}/GB${hasTariff(node) ? "†" : ""}`,
     widthRem: 7,
   }),
   numberColumn({
@@ -148,6 +149,9 @@ export function Nodes() {
           </tbody>
         </table>
       </div>
+      {nodes.some(hasTariff) && (
+        <p class="quiet">† The node has prices by destination. This one is for the internet.</p>
+      )}
       {nodes.length === 0 && <p class="quiet">No node matches.</p>}
       {nodes.length > maxRows.value && (
         <button onClick={() => (maxRows.value += ROWS_PER_PAGE)}>

@@ -54,14 +54,15 @@ export interface BriefCandidate {
 /**
  * This is the newest version of the decision algorithm. A decision records the oldest version, from 2 on, that computes
  * it, so that earlier releases can replay it if possible. Version 3 can compare prices by ratio, and version 4 can
- * substitute a price for an unset one, and score uptime.
+ * substitute a price for an unset one, and score uptime. Version 5 can score the internet's price.
  *
  * In version 2, a node's latency, jitter and loss come from its links, nodes with warnings are avoided, and free
  * bandwidth counts only if it is requested. Version 1 (earlier-releases.ts) differs only in the values that it records,
  * so the same code replays both. A change that computes differently from the same values must raise this number and
  * keep the old computation.
  */
-export const DECISION_RULES_VERSION = 4;
+export const DECISION_RULES_VERSION = 5;
+const SUBSTITUTE_PRICE_RULES_VERSION = 4;
 const RATIO_PRICES_RULES_VERSION = 3;
 export const LINEAR_PRICES_RULES_VERSION = 2;
 
@@ -230,7 +231,9 @@ export function buildDecisionRecord(decision: Decision, decider: Decider): Decis
 }
 
 function oldestRulesVersion(table: CandidateTable, usesRatio: boolean): number {
-  if (table.inputs.substitutePriceMicroUsdPerGb !== undefined || hasDependability(table)) return DECISION_RULES_VERSION;
+  if (table.candidates.some((one) => one.internetPriceMicroUsdPerGb !== undefined)) return DECISION_RULES_VERSION;
+  if (table.inputs.substitutePriceMicroUsdPerGb !== undefined || hasDependability(table))
+    return SUBSTITUTE_PRICE_RULES_VERSION;
   return usesRatio ? RATIO_PRICES_RULES_VERSION : LINEAR_PRICES_RULES_VERSION;
 }
 

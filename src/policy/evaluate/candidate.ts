@@ -65,6 +65,8 @@ const candidateFields = {
   lossPpm: optionalInt,
   queueDepth: optionalInt,
   priceMicroUsdPerGb: { ...optionalInt, wire: "price_microusd_per_gb" },
+  /** Scores use this price, but rules do not. It is known only if the node lists it and the scoring policy asks for it. */
+  internetPriceMicroUsdPerGb: { ...optionalInt, wire: "internet_price_microusd_per_gb" },
   /** Other nodes observe `reputationPpm`, while `declaredReputationPpm` is self-reported. */
   reputationPpm: optionalInt,
   declaredReputationPpm: optionalInt,
@@ -119,9 +121,19 @@ type DecodedFields<F extends Record<string, Field<unknown>>> = { [K in keyof F]:
 export interface Candidate extends DecodedFields<typeof candidateFields> {}
 export const CANDIDATE_CODEC = message(candidateFields) as unknown as Field<Candidate>;
 
-/** Returns the price unless it comes from the default. Traffic that stays on the node is free at any price. */
-export function configuredPrice({ priceMicroUsdPerGb: price, isDefaultPrice }: Candidate): number | undefined {
-  return isDefaultPrice === true && price !== 0 ? undefined : price;
+/** Returns the price that scores compare, which can be the default. */
+export function scoredPrice(candidate: Candidate): number | undefined {
+  return candidate.internetPriceMicroUsdPerGb ?? candidate.priceMicroUsdPerGb;
+}
+
+export function isScoredPriceUnset({ internetPriceMicroUsdPerGb, isDefaultPrice }: Candidate): boolean {
+  return isDefaultPrice === true && internetPriceMicroUsdPerGb === undefined;
+}
+
+/** Returns the scored price unless it comes from the default. Traffic that stays on the node is free at any price. */
+export function configuredPrice(candidate: Candidate): number | undefined {
+  const price = scoredPrice(candidate);
+  return isScoredPriceUnset(candidate) && price !== 0 ? undefined : price;
 }
 
 export function isVerified({ trust, publicKey }: Candidate): boolean {

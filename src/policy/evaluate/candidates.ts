@@ -71,6 +71,8 @@ export function buildCandidates(
       freeMemoryPpm: load?.freeMemoryPpm,
       disputedLinks: view.state === undefined ? undefined : disputed?.get(view.name),
       dependabilityPpm: inputs.uptime && view.uptime && ppm(dependabilityOf(view.uptime)),
+      internetPriceMicroUsdPerGb:
+        inputs.internetPrice && isTrusted(view.trust) ? view.state?.record.prices?.internet : undefined,
       links: links.map((of) => of(view.name)),
       copies: copies.map((of) => of(view)),
       ...policyIndependentValues(view),

@@ -11,6 +11,10 @@ export interface PolicyInputs {
   disputedLinks: boolean;
   /** This is set if a policy scores the nodes' uptime. */
   uptime?: true;
+  /** This is true if the score compares the nodes' prices for the internet. */
+  internetPrice?: boolean;
+  /** Some node lists a price for the internet. Only a warning depends on this. */
+  hasInternetPrices?: boolean;
   /** A node's price is computed for this traffic mix. If it is undefined, the node's general price is used. */
   traffic?: readonly TrafficPart[] | undefined;
   /**

@@ -4,7 +4,7 @@
  * and the result is rounded once, so that every machine gets the same score.
  */
 import { indicesWithBestStatus, boundsOf } from "./apply-rules.js";
-import { configuredPrice } from "./candidate.js";
+import { configuredPrice, scoredPrice } from "./candidate.js";
 import { type CandidateTable, type Column, UNKNOWN } from "./candidate-table.js";
 import type { EvaluationInput, SortCriterion, ScoreTermDescription } from "./evaluator.js";
 import type { Policy, ScoreRange } from "../file/policy.js";
@@ -37,6 +37,7 @@ export interface ScoreTerm {
 function scoreTermColumn(term: TermName, policy: Policy): Rule["column"] | undefined {
   const { of } = SCORE_TERMS[term];
   if (of === "reputationPpm") return comparableReputation(policy);
+  if (term === "price" && policy.scoring.internetPrice) return (table) => table.column("scored price", scoredPrice);
   if (of === "copies") return policy.spread && copiesColumn(policy.spread);
   return of === "link" ? farthestLink(policy) : standardColumn(of);
 }

@@ -13,6 +13,8 @@ import { LIMIT_NAMES } from "./values.js";
  */
 export const PRICE_BY_RATIO_TAG = "ibrl:price-by-ratio";
 export const UNSET_PRICE_AS_HIGHEST_TAG = "ibrl:unset-price-as-highest";
+/** Unlike the field `traffic`, this tag changes only the score, and so not what a cluster policy's cap refuses. */
+export const INTERNET_PRICE_TAG = "ibrl:internet-price";
 export const PREFER_UPTIME_TAG = "ibrl:prefer-uptime";
 
 const millisecondsField = (help: string) => number("milliseconds", help);
@@ -116,6 +118,7 @@ export const VERSION_2_FIELDS = {
   tags: list(
     `Labels that are shown with the cluster policy. With "${PRICE_BY_RATIO_TAG}", the score compares prices by ratio. ` +
       `If you add "${UNSET_PRICE_AS_HIGHEST_TAG}" to that, an unset price ties with the highest one that is set. ` +
+      `With "${INTERNET_PRICE_TAG}" and no "traffic", the score uses the internet's price. ` +
       `With "${PREFER_UPTIME_TAG}", a long and good uptime adds up to 1 to the score.`,
     16,
     text("A tag.", { max: 64 }),

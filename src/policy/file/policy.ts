@@ -5,6 +5,7 @@
 import {
   type FileV1,
   type FileV2,
+  INTERNET_PRICE_TAG,
   type MissingValueKind,
   PREFER_UPTIME_TAG,
   PRICE_BY_RATIO_TAG,
@@ -162,6 +163,7 @@ export function policyOfV2(file: FileV2) {
     scoring: {
       priceByRatio: file.tags?.includes(PRICE_BY_RATIO_TAG) === true,
       unsetPriceAsHighest: file.tags?.includes(UNSET_PRICE_AS_HIGHEST_TAG) === true,
+      internetPrice: file.tags?.includes(INTERNET_PRICE_TAG) === true,
       prefersUptime: file.tags?.includes(PREFER_UPTIME_TAG) === true,
       ...toScoringSettings(file.scoring ?? {}),
     },

@@ -16,7 +16,7 @@ import {
   type DependencyOutage,
 } from "../../beacon/trust/node-view.js";
 import type { Evidence } from "../../beacon/trust/evidence.js";
-import { knownPrice } from "../../beacon/records/prices.js";
+import { internetPriceByTariff, knownPrice } from "../../beacon/records/prices.js";
 import { bandwidthKbit, freeBandwidthKbit } from "../../beacon/records/record.js";
 import { workloadName } from "../../beacon/records/workload-name.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
@@ -164,6 +164,7 @@ function toPageNode(view: NodeView, evidence: readonly Evidence[]) {
     lossRatio: network.lossRatio,
     queueDepth: record?.queueDepth,
     priceMicroUsdPerGb: knownPrice(record),
+    internetPriceMicroUsdPerGb: state && internetPriceByTariff(view),
     reputation: beacon === undefined ? undefined : reputation,
     uptime: beacon === undefined ? undefined : view.uptime,
     bandwidth: omitUndefined({

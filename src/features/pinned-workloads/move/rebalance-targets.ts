@@ -4,7 +4,7 @@
  * that much. It stays the target for as long as it is better, even if a third node is better still. An unknown value is
  * never a reason to move. move-rules.ts decides whether a workload moves.
  */
-import { type Candidate, isVerifiedAndUp } from "../../../policy/evaluate/candidate.js";
+import { type Candidate, isVerifiedAndUp, scoredPrice } from "../../../policy/evaluate/candidate.js";
 import type { Decision } from "../../../policy/decide.js";
 import { STATUS_CODES } from "../../../policy/evaluate/evaluator.js";
 import type { Rebalance } from "../../../policy/file/policy.js";
@@ -102,8 +102,9 @@ function computeMoveImprovement(
   const terms = [from, to].flatMap((index) => applied.at(-1)?.evaluation.reasonsFor(index).terms ?? []);
   if (terms.some(({ value }) => value === undefined)) return undefined;
   if (minSaving === undefined) return { gain: gainPpm / 1_000_000 };
-  if (a.priceMicroUsdPerGb === undefined || b.priceMicroUsdPerGb === undefined) return undefined;
-  const savingMicroUsd = (a.priceMicroUsdPerGb - b.priceMicroUsdPerGb) * minSaving.expectedGb;
+  const [fromPrice, toPrice] = [a, b].map(scoredPrice);
+  if (fromPrice === undefined || toPrice === undefined) return undefined;
+  const savingMicroUsd = (fromPrice - toPrice) * minSaving.expectedGb;
   return savingMicroUsd < minSaving.microUsd
     ? undefined
     : { gain: gainPpm / 1_000_000, savingUsd: savingMicroUsd / 1_000_000 };

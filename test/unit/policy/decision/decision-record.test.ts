@@ -49,6 +49,7 @@ const facts = (): fc.Arbitrary<Candidate> =>
       priceMicroUsdPerGb: unknownOr(1e12),
       reputationPpm: unknownOr(1_000_000),
       declaredReputationPpm: unknownOr(1_000_000),
+      internetPriceMicroUsdPerGb: unknownOr(1_000_000),
       dependabilityPpm: unknownOr(1_000_000),
       workloads: unknownOr(10),
       workloadCount: unknownOr(4),
