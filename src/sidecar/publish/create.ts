@@ -163,6 +163,7 @@ export function createPublishing(
     ? new NodeMetadataWriter({
         clock,
         random,
+        get: async (nodeId, signal) => (await nomad.node(nodeId, { signal, stale: true })).meta,
         set: nomad.setNodeMeta,
         self,
         diagnosis,

@@ -4,6 +4,9 @@
  *
  * The keys begin with `unique.`, or else each value would create a computed node class in Nomad's schedulers. The units
  * are milliseconds, percent and US dollars per 10^9 bytes. An unknown value has no key.
+ *
+ * Each write makes Nomad evaluate jobs, which can carry a system job's failed update to another node. So at the publish
+ * interval the writer only compares, and repairs what is lost or has drifted.
  */
 import { knownPrice } from "../../beacon/records/prices.js";
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
@@ -14,12 +17,20 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 import type { OwnDiagnosis } from "../view/own-diagnosis.js";
 import type { NodeMeta, NomadCallOptions } from "../../agents/nomad/api.js";
-import { beaconChangeDetector } from "./significance.js";
+import { beaconChangeDetector, type Deadband, sideOutsideDeadband } from "./significance.js";
 import { TokenBucket } from "../../runtime/limits/token-bucket.js";
 import { ThrottledWriter, type WriteOutcome } from "./throttled-writer.js";
 
 /** The timeout is short, so that a hanging write does not delay the shutdown. */
 const WRITE_TIMEOUT_MS = 2_000;
+
+/** These values are noisy, and count as unchanged within their band. All others must be equal. */
+const TOLERANCES: Readonly<Record<string, Deadband>> = {
+  "unique.ibrl.latency_ms": { absolute: 0.5, relative: 0.2 },
+  "unique.ibrl.jitter_ms": { absolute: 0.5, relative: 0.5 },
+  "unique.ibrl.packet_loss": { absolute: 0.25, relative: 0.25 },
+  "unique.ibrl.bandwidth_free_mbit": { absolute: 1, relative: 0.1 },
+};
 
 class NoNomadNodeError extends Error {
   override readonly name = "NoNomadNodeError";
@@ -27,6 +38,8 @@ class NoNomadNodeError extends Error {
 }
 
 export interface NodeMetadataWriterDeps {
+  /** Reads a client's metadata from Nomad's servers. Rejects with NomadError. */
+  get: (nodeId: string, signal: AbortSignal) => Promise<ReadonlyMap<string, string>>;
   /** Rejects with NomadError. */
   set: (nodeId: string, meta: NodeMeta, options: NomadCallOptions) => Promise<void>;
   self: Pick<Self, "records" | "nomadNode"> & {
@@ -36,7 +49,7 @@ export interface NodeMetadataWriterDeps {
   clock: Pick<Clock, "monoMs">;
   random: () => number;
   backoff: Backoff;
-  observer: (outcome: WriteOutcome | "removed", error?: unknown) => void;
+  observer: (outcome: WriteOutcome | "unchanged" | "removed", error?: unknown) => void;
 }
 
 export class NodeMetadataWriter {
@@ -73,28 +86,38 @@ export class NodeMetadataWriter {
 
   /** Writes the newest values if a write is due. Never rejects. */
   async offer(signal: AbortSignal): Promise<void> {
-    const { set, self, diagnosis, observer } = this.deps;
+    const { get, set, self, diagnosis, observer } = this.deps;
     const { records } = self;
     if (records === undefined) return;
     const beacon = withoutEstimatedLatency(records.beacon.record);
     const { publishIntervalMs, writesPerS, writeBurst } = self.cadence;
     this.#budget.setRate(writesPerS, writeBurst);
     try {
-      observer(
-        await this.#writer.offer(beacon, publishIntervalMs, async () => {
-          const nodeId = self.nomadNode;
-          if (nodeId === undefined) throw new NoNomadNodeError(`no Nomad client of ${beacon.node} answers`);
-          this.#nodeId = nodeId;
-          const state = diagnosis.current?.state;
-          // The signal does not abort this write, because an aborted write could still arrive after the removal.
-          await set(nodeId, toNodeMeta(beacon, state), { timeoutMs: WRITE_TIMEOUT_MS });
-          this.#writtenState = state;
-        }),
-      );
+      let isUnchanged = false;
+      const outcome = await this.#writer.offer(beacon, publishIntervalMs, async (reason) => {
+        const nodeId = self.nomadNode;
+        if (nodeId === undefined) throw new NoNomadNodeError(`no Nomad client of ${beacon.node} answers`);
+        this.#nodeId = nodeId;
+        const state = diagnosis.current?.state;
+        const meta = toNodeMeta(beacon, state);
+        isUnchanged = reason === "interval" && isShown(meta, await get(nodeId, signal));
+        // The signal does not abort this write, because an aborted write could still arrive after the removal.
+        if (!isUnchanged) await set(nodeId, meta, { timeoutMs: WRITE_TIMEOUT_MS });
+        this.#writtenState = state;
+      });
+      observer(isUnchanged ? "unchanged" : outcome);
     } catch (error) {
       if (!signal.aborted) observer("failed", error);
     }
   }
+}
+
+function isShown(wanted: NodeMeta, shown: ReadonlyMap<string, string>): boolean {
+  return Object.entries(wanted).every(([key, value]) => {
+    const [before, tolerance] = [Number(shown.get(key)), TOLERANCES[key]];
+    if (value === null || tolerance === undefined || Number.isNaN(before)) return value === (shown.get(key) ?? null);
+    return sideOutsideDeadband(before, Number(value), tolerance) === undefined;
+  });
 }
 
 /** Drops an estimated latency, because workloads must not be placed by estimates. */

@@ -119,7 +119,7 @@ export class PublishTelemetry {
       );
   };
 
-  nodeMetadata = (outcome: WriteOutcome | "removed", error?: unknown): void => {
+  nodeMetadata = (outcome: WriteOutcome | "unchanged" | "removed", error?: unknown): void => {
     const { metrics } = this.runtime;
     if (outcome === "deferred") metrics.writeDeferred.inc();
     else if (error !== undefined) {
@@ -128,6 +128,6 @@ export class PublishTelemetry {
     } else if (outcome === "written" || outcome === "removed") {
       metrics.nodeMetadataWrites.inc();
       this.#nodeMetadataHealth.up();
-    }
+    } else if (outcome === "unchanged") this.#nodeMetadataHealth.up();
   };
 }

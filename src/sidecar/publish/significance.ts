@@ -29,7 +29,7 @@ const NEW_LINK_DELAY_MS = 60_000;
  * A change is ignored while it stays within `absolute` or `relative`, whichever is larger, of the value that was
  * written last.
  */
-interface Deadband {
+export interface Deadband {
   /** This half-width of the band is in the unit of the value. */
   absolute: number;
   /** This half-width of the band is a share of the written value, from 0 to 1. */
@@ -81,7 +81,7 @@ export function deadbandDetector(deadband: Deadband): ChangeDetector<number | un
 
 type DeadbandSide = "above" | "below" | "appeared" | "vanished";
 
-function sideOutsideDeadband(
+export function sideOutsideDeadband(
   before: number | undefined,
   now: number | undefined,
   deadband: Deadband,

@@ -39,13 +39,18 @@ const ALL_GONE = Object.fromEntries(
 /** Offers one beacon per period, and returns what was written after each. */
 async function offerEach(
   beacons: readonly (Beacon | undefined)[],
-  { absent = false, broken = false, everyMs = 1_000, states = [] as (NetworkState | undefined)[] } = {},
+  { absent = false, broken = false, everyMs = 1_000, lostAt = -1, states = [] as (NetworkState | undefined)[] } = {},
 ) {
   const written: [number, string, NodeMeta][] = [];
   const told: string[] = [];
   const ending = new AbortController();
   let at = 0;
   const metadata = new NodeMetadataWriter({
+    get: async () => {
+      const [writtenAt = 0, , meta = {}] = written.at(-1) ?? [];
+      const kept = writtenAt < lostAt && lostAt <= at ? [] : Object.entries(meta);
+      return new Map(kept.flatMap(([key, value]) => (value === null ? [] : [[key, value]])));
+    },
     set: (id, meta) => {
       if (broken) return Promise.reject(new Error("no"));
       written.push([at, id, meta]);
@@ -94,7 +99,7 @@ describe("NodeMetadataWriter", () => {
     expect(toNodeMeta(undefined)).toEqual(ALL_GONE);
   });
 
-  test("writes after 10 s outside the deadband, at the publish interval, and at once for a new price", async () => {
+  test("writes after 10 s outside the deadband, and at once for a new price", async () => {
     const at = (second: number): Beacon => ({
       ...BEACON,
       latency: { us: 1_234 + (second % 2) * 400, source: "measured" },
@@ -102,7 +107,21 @@ describe("NodeMetadataWriter", () => {
       ...(second >= 40 ? { priceMicroUsdPerGb: 1 } : {}),
     });
     const { written } = await offerEach(Array.from({ length: 145 }, (_, second) => at(second)));
-    expect(written.map(([second]) => second)).toEqual([0, 30, 40, 140]);
+    expect(written.map(([second]) => second)).toEqual([0, 30, 40]);
+  });
+
+  test("only compares at rest, and restores keys that Nomad has lost", async () => {
+    const noisy = Array.from({ length: 6 }, (_, i) => ({ ...BEACON, jitterUs: 100 + 70 * i, bandwidthUsedKbit: i }));
+    const { told } = await offerEach(noisy, { everyMs: 100_000, lostAt: 3 });
+    expect(told).toEqual(["written", "unchanged", "unchanged", "written", "unchanged", "unchanged"]);
+  });
+
+  test.each<[string, (step: number) => Partial<Beacon>]>([
+    ["a latency that creeps up", (step) => ({ latency: { us: 1_000 + 200 * step, source: "measured" } })],
+    ["the end of a small loss", (step) => ({ lossRatio: step < 3 ? 0.015 : 0 })],
+  ])("writes %s, although no single step leaves the deadband", async (_, valuesAt) => {
+    const beacons = Array.from({ length: 5 }, (__, step) => ({ ...BEACON, ...valuesAt(step) }));
+    expect((await offerEach(beacons, { everyMs: 100_000 })).written.map(([step]) => step)).toEqual([0, 3]);
   });
 
   test("stays within the write budget if a value changes constantly", async () => {
