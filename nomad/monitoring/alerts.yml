@@ -145,7 +145,7 @@ groups:
         annotations:
           summary: "No sidecar records incidents or sends messages: check Consul, the tokens and the clocks"
 
-      # This alert and the next two can fire only if sidecars place jobs.
+      # This alert and the following ones can fire only if sidecars place jobs.
       - alert: IbrlNoPlacementLeader
         expr: sum(hypercore_ibrl_placement_leader) == 0
         for: 1m
@@ -164,3 +164,11 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} workloads should move and cannot: the log of the placement leader says why"
+
+      # The wait outlasts a database's failover, and the range bridges a change of the leader.
+      - alert: IbrlRanksFrozen
+        expr: max by (policy) (max_over_time(hypercore_ibrl_ranks_current[2m])) == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The ranks of {{ $labels.policy }} are frozen: the log of the placement leader says why"

@@ -331,6 +331,23 @@ export const ALERT_CASES: AlertCase[] = [
     ],
   },
   {
+    title: "ranks that stay frozen under a new leader fire, and those that wait for a failover do not",
+    at: "15m",
+    input: [
+      ...running("a", "b"),
+      metric("ranks_current", "a", { policy: "near-typo" }, "0x14 stale"),
+      metric("ranks_current", "b", { policy: "near-typo" }, "_x17 0x200"),
+      metric("ranks_current", "b", { policy: "near-pg" }, "1x18 0x200"),
+    ],
+    fires: [
+      [
+        "IbrlRanksFrozen",
+        { policy: "near-typo" },
+        "The ranks of near-typo are frozen: the log of the placement leader says why",
+      ],
+    ],
+  },
+  {
     title: "no writer of incidents",
     input: HOSTS.flatMap((host) => [
       up(host),
