@@ -123,6 +123,8 @@ export interface ServiceInstance {
   nodeId: string;
   datacenter: string;
   nodeAddress: string;
+  /** This is the key `zone` of the node's metadata. */
+  nodeZone?: string;
   serviceId: string;
   address: string;
   port: number;

@@ -6,6 +6,7 @@ import {
   type JsonObject,
   asObject,
   asObjectArray,
+  optionalObject,
   ShapeError,
   readString,
   readStringMap,
@@ -150,6 +151,7 @@ function decodeInstance(raw: unknown): ServiceInstance {
   const { address: nodeAddress, ...node } = decodeCatalogNode(Node);
   const service = asObject(Service, "Service");
   const { Port = 0 } = service;
+  const nodeZone = optionalObject(asObject(Node, "node"), "Meta")["zone"];
   // The health endpoint omits a port of 0.
   if (!Number.isInteger(Port) || (Port as number) < 0 || (Port as number) > 65_535)
     throw new ShapeError("Service.Port is not a port");
@@ -163,6 +165,7 @@ function decodeInstance(raw: unknown): ServiceInstance {
     checks: asObjectArray(Checks, "Checks").map(decodeCheck),
     nodeAddress,
     ...node,
+    ...(typeof nodeZone === "string" && { nodeZone }),
   };
 }
 

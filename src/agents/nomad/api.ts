@@ -29,6 +29,6 @@ export type NomadApi = Pick<NomadConnection, "self" | "node" | "allocations" | "
 /** The scheduler that places workloads uses these calls to submit, read and stop Nomad jobs. */
 export type NomadJobs = Omit<
   NomadConnection,
-  Exclude<keyof NomadApi, "node"> | "clients" | "eligibility" | "volumes" | "permissionTests"
+  Exclude<keyof NomadApi, "node"> | "clients" | "eligibility" | "userJobs" | "volumes" | "permissionTests"
 >;
 export type NomadTokenCheck = NomadConnection["checkToken"];

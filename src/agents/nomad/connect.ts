@@ -51,6 +51,7 @@ import { BANDWIDTH_META_KEY } from "./job-meta.js";
 import { permissionTests } from "./permissions.js";
 import { planSender } from "./plan.js";
 import type { NomadSettings } from "./settings.js";
+import { userJobCalls } from "./user-jobs.js";
 import { volumeCalls } from "./volumes.js";
 
 /** Every call rejects only with NomadError. Code that uses the client declares the subset of calls that it needs. */
@@ -289,6 +290,7 @@ export function connectNomad(
     },
 
     eligibility: eligibilityCalls(get),
+    userJobs: userJobCalls(get),
     volumes: volumeCalls(get),
 
     document,
