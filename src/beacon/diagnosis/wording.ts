@@ -1,6 +1,6 @@
 /** Puts findings into words for all outputs: what is wrong, the figures that show it, and what to do. Pure. */
 import { agentWords } from "./causes/agent-causes.js";
-import { busyText, causesText, noCauseText } from "./causes/words.js";
+import { busyText, type CauseWords, causesText, noCauseText } from "./causes/words.js";
 import type { Finding } from "./findings.js";
 import { type FaultFigures, KINDS } from "./kinds.js";
 import type { BoundarySide } from "./boundaries.js";
@@ -39,8 +39,8 @@ export function busyNodeOf({ level, hint }: Finding): string | undefined {
   return hint?.type === "busy" && level !== "bad" ? hint.node : undefined;
 }
 
-/** Returns the words of a finding whose cause is a Consul agent. They replace those of its kind. */
-export function agentWordsOf({ hint, scope }: Finding): ReturnType<typeof agentWords> | undefined {
+/** Returns the words of a finding whose hint names its cause. They replace those of its kind. */
+export function causeWordsOf({ hint, scope }: Finding): CauseWords | undefined {
   return hint?.type === "agent" ? agentWords(hint, scope === "cluster" ? "several nodes" : hint.node) : undefined;
 }
 
@@ -50,7 +50,7 @@ export function findingText(finding: Finding): string {
   if (hint?.type === "busy" && level !== "bad") return busyText(hint.node, hint);
   if (kind === "probe-port" && scope === "cluster") return "No probe gets through.";
   if (kind === "nomad-servers" && scope === "cluster") return `Several nodes ${KINDS[kind].words.several}.`;
-  return agentWordsOf(finding)?.text ?? `${subjectText(finding)} ${KINDS[kind].words.one}.`;
+  return causeWordsOf(finding)?.text ?? `${subjectText(finding)} ${KINDS[kind].words.one}.`;
 }
 
 /** Returns the subject of a sentence about the finding. */
@@ -78,7 +78,7 @@ export function adviceText(finding: Finding, options: AdviceOptions = {}): strin
   // The route of one node does not explain a fault that is placed elsewhere.
   const bridge = finding.traces?.find((trace) => trace.bridge && finding.nodes.includes(trace.node))?.bridge;
   const sentences = bridge ? [...hops, bridgeAdvice(bridge)] : [adviceWithoutHops(finding, options), ...hops];
-  return agentWordsOf(finding)?.cure ?? sentences.join(" ");
+  return causeWordsOf(finding)?.cure ?? sentences.join(" ");
 }
 
 function adviceWithoutHops(finding: Finding, options: AdviceOptions): string {

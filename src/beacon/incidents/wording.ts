@@ -1,7 +1,7 @@
 /** Puts faults and incidents into words for all outputs. Pure. */
 import { type FindingKind, KINDS } from "../diagnosis/kinds.js";
 import { isInterruption, type NodeCondition, type Fault } from "../diagnosis/summary/faults.js";
-import { agentWordsOf, busyNodeOf, findingText, locationText, subjectText } from "../diagnosis/wording.js";
+import { causeWordsOf, busyNodeOf, findingText, locationText, subjectText } from "../diagnosis/wording.js";
 import { formatDuration, formatTimeSpan } from "../text/time-text.js";
 import type { Incident } from "./incident.js";
 
@@ -44,7 +44,7 @@ export function conditionWords(condition: NodeCondition, names: string, count = 
 
 /** Returns a sentence such as `node-3 loses packets.` or `node-3 is down.` */
 export function faultText({ finding, condition }: Fault): string {
-  return condition === undefined || finding.hint?.type === "agent"
+  return condition === undefined || causeWordsOf(finding) !== undefined
     ? findingText(finding)
     : `${conditionWords(condition, locationText(finding)).now}.`;
 }
@@ -76,8 +76,8 @@ export function returnsText(
 
 function pastClause({ finding, condition }: Fault): string {
   const subject = subjectText(finding);
-  const ofAgent = agentWordsOf(finding);
-  if (ofAgent !== undefined) return ofAgent.past;
+  const ofCause = causeWordsOf(finding);
+  if (ofCause !== undefined) return ofCause.past;
   if (condition !== undefined) return conditionWords(condition, subject).past;
   if (isInterruption({ finding })) return `${subject} was interrupted`;
   return `${subject} ${busyNodeOf(finding) === undefined ? KINDS[finding.kind].words.past : "was busy"}`;

@@ -10,6 +10,7 @@ import { mergeCounters } from "../../beacon/diagnosis/causes/counters.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { compareKinds, KINDS } from "../../beacon/diagnosis/kinds.js";
 import { NODE_CONDITIONS, type EndedFault, type Fault } from "../../beacon/diagnosis/summary/faults.js";
+import { causeWordsOf } from "../../beacon/diagnosis/wording.js";
 import { type Incident, type IncidentAction, isSettled, RETURN_WINDOW_MS } from "../../beacon/incidents/incident.js";
 import { accountsFor, relationOf, signedEndOf } from "../../beacon/incidents/relation.js";
 import { HISTORY_FINAL_AFTER_MS, LOCATING_MS } from "../../beacon/incidents/waits.js";
@@ -266,10 +267,10 @@ function withWorst(incident: Incident, fault: Fault): Incident {
   // A counter can rise after the fault has had its worst values.
   const counters = mergeCounters(incident.finding.counters, fault.finding.counters);
   // An agent's warnings name the cause a minute after the fault has begun.
-  const { hint } = fault.finding;
+  const hint = causeWordsOf(fault.finding) && fault.finding.hint;
   return {
     ...incident,
-    finding: { ...finding, links, ...(counters.length > 0 && { counters }), ...(hint?.type === "agent" && { hint }) },
+    finding: { ...finding, links, ...(counters.length > 0 && { counters }), ...(hint && { hint }) },
     ...omitUndefined({ condition }),
   };
 }

@@ -6,7 +6,7 @@ import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import { silenceText } from "../../beacon/diagnosis/silences/words.js";
 import {
   adviceText,
-  agentWordsOf,
+  causeWordsOf,
   busyNodeOf,
   findingText,
   linkIssueText,
@@ -65,7 +65,7 @@ function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRat
         scope,
         kind,
         note,
-        busyNodeOf(finding) ?? agentWordsOf(finding)?.text,
+        busyNodeOf(finding) ?? causeWordsOf(finding)?.text,
         countersSubject(finding.counters),
       ].join(),
       output: [findingText(finding), `Worst link at ${at}: ${linkText(worst)}.`, note ?? adviceText(finding)].join(" "),

@@ -8,6 +8,14 @@ export interface NodeCounters extends CounterReport {
   node: string;
 }
 
+/** A finding whose cause is known has these sentences. `past` is a clause. */
+export interface CauseWords {
+  text: string;
+  past: string;
+  proof: string;
+  cure: string;
+}
+
 /** The advice names at most this many causes. */
 const MAX_NAMED_CAUSES = 2;
 

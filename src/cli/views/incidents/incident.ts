@@ -1,7 +1,7 @@
 /** Formats one incident for `cluster faults --id`. */
 import { causesText } from "../../../beacon/diagnosis/causes/words.js";
 import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
-import { adviceText, linkIssueText, linkNameText } from "../../../beacon/diagnosis/wording.js";
+import { adviceText, causeWordsOf, linkIssueText, linkNameText } from "../../../beacon/diagnosis/wording.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
 import { incidentText, returnsText } from "../../../beacon/incidents/wording.js";
 import type { Signed } from "../../../beacon/records/envelope.js";
@@ -40,7 +40,7 @@ export function incidentLines(incident: Incident, signer: IncidentSigner, timeTe
     Silence: silence && silenceText(silence),
     "Part of": partOf,
     Advice:
-      condition === undefined || finding.hint?.type === "agent"
+      condition === undefined || causeWordsOf(finding) !== undefined
         ? adviceText(finding)
         : causesText(finding.counters ?? []),
     "Signed by": `${signer.node} (${signer.beaconId})${signer.isTrusted ? "" : ", which is not the key of a trusted node now"}`,

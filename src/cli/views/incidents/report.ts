@@ -9,7 +9,7 @@ import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
 import { endsEarly, lastHopText, traceLines } from "../../../beacon/diagnosis/summary/hops.js";
 import { endpointText, tcpFailureText } from "../../../beacon/diagnosis/summary/servers.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
-import { adviceText, agentWordsOf, linkIssueText } from "../../../beacon/diagnosis/wording.js";
+import { adviceText, causeWordsOf, linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import { bytesText, percentText } from "../../../beacon/text/figure-text.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
 import { faultText, incidentText } from "../../../beacon/incidents/wording.js";
@@ -126,7 +126,7 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
       ...directionLines(finding, named),
       incident && worst?.kind === "loss" && lossBasisText(incident),
       worst?.kind === "some-paths" && "The share is a rough estimate from a sample of flows.",
-      agentWordsOf(finding)?.proof,
+      causeWordsOf(finding)?.proof,
       hint?.type === "server" && `A TCP connection to ${endpointText(hint)} ${tcpFailureText(hint.failure)}.`,
     ],
     Counters: isOfAgent ? [] : counterLines(finding, named),
@@ -203,7 +203,7 @@ function counterLines({ counters = [], worst }: Finding, named: (node: string) =
 
 /** A cause says where to look better than the general advice does. */
 function nextStepLines({ finding, condition }: Fault): string[] {
-  if (finding.hint?.type === "agent" || finding.traces?.some(({ bridge }) => bridge)) return [adviceText(finding)];
+  if (causeWordsOf(finding) !== undefined || finding.traces?.some(({ bridge }) => bridge)) return [adviceText(finding)];
   const cures = (finding.counters ?? []).flatMap(({ node, causes }) =>
     causes.flatMap((cause) => {
       const { cure } = causeWords(node, cause);

@@ -17,7 +17,7 @@ import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import {
   adviceText,
-  agentWordsOf,
+  causeWordsOf,
   findingText,
   linkIssueText,
   linkNameText,
@@ -54,7 +54,7 @@ export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
   const { silent, refused } = verdict;
   const isConsulSilent = silent[0] !== undefined && silent[0].source !== "this-host" && !isOwnAgentFaulty(silent[0]);
   const unsilenced = verdict.faults.filter(({ silence }) => silence === undefined);
-  const loud = unsilenced.filter(({ finding }) => finding.hint?.type !== "agent");
+  const loud = unsilenced.filter(({ finding }) => causeWordsOf(finding) === undefined);
   // A node that flaps is down, silent and well by turns, and the line must not change with each turn.
   const steady = loud.filter(({ flapping }) => flapping === undefined);
   const unexplained = steady.flatMap(({ condition, lost }) => (condition && lost) ?? []);
@@ -65,15 +65,15 @@ export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
   const problems = [
     ...silent.slice(0, 1).map((outage) => outageProblem(outage, isConsulSilent ? unexplained : [], verdict, nowMs)),
     ...groupBy(isConsulSilent ? [] : unexplained, conditionOf).map((hosts) => lostHostsProblem(hosts, verdict, nowMs)),
-    ...unsilenced.flatMap((fault) => agentProblem(fault, verdict, nowMs) ?? []),
+    ...unsilenced.flatMap((fault) => causeProblem(fault, verdict, nowMs) ?? []),
     ...groupBy(found, cureOf).map((group) => findingsProblem(group, verdict, nowMs)),
     ...(refused.length === 0 ? [] : [refusedHostsProblem(verdict)]),
   ];
   return problems.sort((a, b) => Number(a.level !== "bad") - Number(b.level !== "bad"));
 }
 
-function agentProblem({ finding, lost }: PresentFault, verdict: ClusterHealth, nowMs: number): Problem | undefined {
-  const words = agentWordsOf(finding);
+function causeProblem({ finding, lost }: PresentFault, verdict: ClusterHealth, nowMs: number): Problem | undefined {
+  const words = causeWordsOf(finding);
   if (words === undefined) return undefined;
   const { level, sinceMs } = finding;
   const since = sinceMs === undefined ? undefined : `${capitalize(formatSinceUtc(sinceMs, nowMs))}.`;
@@ -168,7 +168,7 @@ export function lostHostsWords(condition: NodeCondition, hosts: readonly { node:
 export function presentFaultText({ finding, condition, silence }: Fault): string {
   const [node = ""] = finding.nodes;
   const text =
-    condition === undefined || finding.hint?.type === "agent"
+    condition === undefined || causeWordsOf(finding) !== undefined
       ? findingText(finding)
       : lostHostsWords(condition, [{ node }]).text;
   return silence === undefined ? text : `${text.slice(0, -1)} (${silenceText(silence)}).`;
