@@ -7,6 +7,7 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { Args, Flags } from "@oclif/core";
+import { repeatable } from "../cli/flags/flags.js";
 import { withoutSecrets } from "../cli/flags/secrets.js";
 import { BaseCommand } from "../cli/command/base-command.js";
 import { SHUTDOWN_SIGNALS, runUntilInterrupted } from "../cli/command/daemon.js";
@@ -38,9 +39,10 @@ import { checkJobNode, runSidecarJob, writeJobEnvironment } from "../dev/agents/
 import { MARKET_NODES, MARKET_NOTICE, marketEnvironment } from "../dev/agents/market.js";
 import { writeNomadCommand } from "../dev/agents/nomad-command.js";
 import { waitFor } from "../dev/agents/readiness.js";
-import { SETTINGS } from "../settings.js";
+import { OPTIONAL_DRIVERS } from "../dev/agents/nomad-agent.js";
+import { connectionVariables, OUTWARD_VARIABLES, sidecarSettings } from "../dev/user-environment.js";
 
-/** The start fails if the first node does not list all sidecars within this time. */
+/** The first node must list all sidecars within this time. */
 const ALL_NODES_LISTED_TIMEOUT_MS = 60_000;
 /** After this time, the table is printed even if some nodes have no measurements yet. */
 const MEASUREMENT_TIMEOUT_MS = 20_000;
@@ -81,6 +83,17 @@ export default class Dev extends BaseCommand {
     }),
     once: Flags.boolean({ summary: "Print the node list, stop the cluster and exit." }),
     nomad: Flags.boolean({ summary: "Also start Nomad.", default: true, allowNo: true }),
+    driver: Flags.option({
+      summary: "Task driver that Nomad may use besides exec and raw_exec. Repeatable.",
+      options: OPTIONAL_DRIVERS,
+      ...repeatable,
+    })(),
+    "pass-env": Flags.string({
+      summary: "Variable to pass to the sidecars although it acts outside the local cluster. Repeatable.",
+      options: OUTWARD_VARIABLES,
+      helpValue: "NAME",
+      ...repeatable,
+    }),
     job: Flags.boolean({
       summary: "Run the last node's sidecar as a Nomad job. Needs root.",
       exclusive: ["once", "try-job"],
@@ -137,6 +150,9 @@ export default class Dev extends BaseCommand {
     if (flags.lossy !== undefined) return this.#injectFault(flags.lossy, "lossy");
     const jobNode = flags.job || flags["try-job"];
     if (jobNode) checkJobNode(flags.job ? "--job" : "--try-job", flags);
+    if (flags.driver !== undefined && !flags.nomad)
+      throw new DevError("bad-option", "--driver needs Nomad. Leave out --no-nomad.");
+    const { settings, withheld } = sidecarSettings(process.env, flags["pass-env"] ?? []);
     const progress = createProgress();
     const shutdown = new AbortController();
     let cluster: LocalCluster | undefined;
@@ -150,7 +166,8 @@ export default class Dev extends BaseCommand {
     for (const signal of SHUTDOWN_SIGNALS) process.on(signal, onSignal);
 
     let canRunWorkloads = flags.nomad && !flags.once;
-    const settings = sidecarSettings(process.env);
+    for (const name of withheld)
+      progress.note(`Ignoring ${name}, which acts outside this cluster. To use it, add --pass-env ${name}`);
     if (Object.keys(settings).length > 0)
       progress.note(`The sidecars use ${Object.keys(settings).join(", ")} of your environment`);
     const startedAt = performance.now();
@@ -161,6 +178,7 @@ export default class Dev extends BaseCommand {
         // By default, Consul removes a dead server within seconds, and the table could not show it as down.
         consulConfig: () => ({ autopilot: { cleanup_dead_servers: false } }),
         jobNode,
+        drivers: flags.driver ?? [],
         nomad: canRunWorkloads && "later",
         addressing: flags.addressing ?? defaultAddressing(),
         // A reporting period of one minute lets the user see a traffic report soon after the start.
@@ -183,14 +201,19 @@ export default class Dev extends BaseCommand {
           canRunWorkloads = hasNomad;
           if (jobNode) await setUpJob(running, progress, flags.job, shutdown.signal);
         });
-      await waitForMeasurements(cluster, progress, shutdown.signal);
-      this.logToStderr(clusterStartedLine(cluster, performance.now() - startedAt));
-      // Scripts read the output of --once, so it keeps the default format, which in a pipe is the long listing.
-      await printNodes(cluster, flags.once ? [] : ["--format=table"], shutdown.signal);
+      try {
+        await waitForMeasurements(cluster, progress, shutdown.signal);
+        this.logToStderr(clusterStartedLine(cluster, performance.now() - startedAt));
+        // Scripts read the output of --once, so it keeps the default format, which in a pipe is the long listing.
+        await printNodes(cluster, flags.once ? [] : ["--format=table"], shutdown.signal);
+      } catch (error) {
+        if (flags.once || shutdown.signal.aborted) throw error;
+        progress.note(`✗ The cluster runs, but its first table is missing: ${reasonOf(error)}`);
+      }
       if (flags.market) this.logToStderr(MARKET_NOTICE);
       if (!flags.once) {
         writeFileSync(moreCommandsFile(cluster), moreCommandsText(cluster, this.#programName(), canRunWorkloads));
-        this.log(nextSteps(cluster, this.#programName(), flags.market));
+        this.log(nextSteps(cluster, this.#programName(), flags.market, connectionVariables(process.env)));
         await serveStartRequests(cluster, ({ name }) => this.logToStderr(`\n${name} runs again.`), shutdown.signal);
       }
     } catch (error) {
@@ -263,19 +286,6 @@ async function setUpJob(
 }
 
 /**
- * Returns the user's environment variables that are passed on to the sidecars. Node names, addresses and certificates
- * are left out, because the local cluster sets them itself.
- */
-function sidecarSettings(env: NodeJS.ProcessEnv): Record<string, string> {
-  const passedOn = SETTINGS.filter(
-    ({ group, name }) => name === "capability" || !["Consul", "Nomad", "Serving", "Node"].includes(group),
-  );
-  return Object.fromEntries(
-    passedOn.flatMap(({ env: variable }) => (env[variable] ? [[variable, env[variable]]] : [])),
-  );
-}
-
-/**
  * Waits until the first node lists the latency and jitter of every node, so that the first table is not empty. This
  * usually takes about 10 s.
  */
@@ -297,7 +307,7 @@ async function waitForMeasurements(cluster: LocalCluster, progress: Progress, si
       },
       { timeoutMs: ALL_NODES_LISTED_TIMEOUT_MS, signal },
     );
-    step.done(`${measured} of ${wanted} nodes measured`);
+    step.done(wanted === 1 ? "A single sidecar has no link to measure" : `${measured} of ${wanted} nodes measured`);
   } catch (error) {
     step.fail();
     throw error;

@@ -6,7 +6,7 @@ import type { ConsulRules, ConsulSecurity } from "./agents/consul-security.js";
 import type { HttpsAccess } from "./agents/https-access.js";
 import { prepareJobClient } from "./agents/job-node.js";
 import type { NodeHost } from "./agents/managed-service.js";
-import { NomadAgent } from "./agents/nomad-agent.js";
+import { NO_DOCKER_HOST, NomadAgent, type OptionalDriver } from "./agents/nomad-agent.js";
 import type { Program } from "./binaries/program.js";
 import type { NodeEndpoints } from "./ports.js";
 import type { RunFolder } from "./run-folder.js";
@@ -33,6 +33,8 @@ export interface NodeSettings {
    * with LocalCluster.addNomad(). The default is false.
    */
   nomad?: boolean | "later";
+  /** The task drivers that Nomad may use besides exec and raw_exec. */
+  drivers?: readonly OptionalDriver[];
   /** Turns on TLS and default-deny ACLs in Consul, with these rules for the tokens of the sidecars and the reader. */
   secured?: ConsulRules;
   /** The datacenter's name, "dc1" by default. */
@@ -96,7 +98,7 @@ const BANDWIDTH_LIMIT_ENV = { IBRL_BANDWIDTH_LIMIT: "1000" };
 
 /** Removes the variables that would point our programs at another cluster, or give them its tokens. */
 export function withoutClusterVariables(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
-  return Object.fromEntries(Object.entries(env).filter(([name]) => !/^(CONSUL|NOMAD|IBRL)_/.test(name)));
+  return Object.fromEntries(Object.entries(env).filter(([name]) => !/^(CONSUL|NOMAD|VAULT|HCP|IBRL)_/.test(name)));
 }
 
 export async function assembleNode(settings: NodeSettings, context: NodeContext, index: number): Promise<LocalNode> {
@@ -107,7 +109,11 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
   const folder = join(run.path, name);
   const host: NodeHost = {
     run,
-    env: { ...withoutClusterVariables(env), ...nodeEnvironment(folder) },
+    env: {
+      ...withoutClusterVariables(env),
+      ...nodeEnvironment(folder),
+      ...(!settings.drivers?.includes("docker") && { DOCKER_HOST: NO_DOCKER_HOST }),
+    },
     ...placement?.(index),
   };
   const serverNodes = endpoints.slice(0, servers);
@@ -139,6 +145,7 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
       serverRpc: serversAt("nomadRpc"),
       consul: { address: consul.httpAddr, ...security?.nomadConsul },
       chroot,
+      drivers: settings.drivers,
       extraConfig: isJobNode
         ? { client: prepareJobClient(folder, address, ports.sidecarProbe) }
         : (settings.nomadConfig?.(index) ?? {}),

@@ -8,6 +8,7 @@ export type DevErrorCode =
   | "process-exited"
   | "not-ready"
   | "no-free-ports"
+  | "cgroups-in-use"
   | "bad-option"
   | "command-failed";
 

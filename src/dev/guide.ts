@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { isVersionAtLeast } from "./binaries/program.js";
 import { type UnexpectedExit, isFullyStopped, isFullyRunning } from "./exit-watcher.js";
-import { DevError, reasonOf } from "./dev-error.js";
+import { reasonOf } from "./dev-error.js";
 import { formatElapsed } from "./progress.js";
 import { nomadCommandPath } from "./agents/nomad-command.js";
 import type { LocalCluster, LocalNode } from "./local-cluster.js";
@@ -10,23 +10,29 @@ import type { ProcessExit } from "./agents/managed-process.js";
 
 /**
  * Returns the lines below the node table. With three nodes and the default ports, the table and these lines fit on a
- * screen of 24 lines and 80 columns. `program` is the command that starts this program.
+ * screen of 24 lines and 80 columns. `program` is the command that starts this program. `foreignVariables` are those
+ * of the user's shell that are meant for another cluster.
  */
-export function nextSteps(cluster: LocalCluster, program: string, isMarket: boolean): string {
+export function nextSteps(
+  cluster: LocalCluster,
+  program: string,
+  isMarket: boolean,
+  foreignVariables: readonly string[],
+): string {
   const target = isMarket ? undefined : faultTarget(cluster);
+  const hasOtherPorts = cluster.shift !== 0;
+  const hasForeignShell = foreignVariables.length > 0;
   return joinLines([
     "",
     `Web UI:          http://${webUiAddress(cluster)}`,
     isMarket && `Consul's UI:     ${consulPageUrl(cluster)}`,
     `Logs and state:  ${cluster.folder}`,
     "",
-    ...(cluster.shift === 0
-      ? []
-      : [
-          `This cluster uses other ports, because ${cluster.busyAddresses.join(", ")} is in use.`,
-          "Run this in each new terminal first:",
-          ...shellExportLines(cluster, 0),
-        ]),
+    hasOtherPorts && `This cluster uses other ports, because ${cluster.busyAddresses.join(", ")} is in use.`,
+    hasForeignShell && "Your shell has variables for another cluster.",
+    (hasOtherPorts || hasForeignShell) && "Run this in each new terminal first:",
+    hasForeignShell && `  unset ${foreignVariables.join(" ")}`,
+    ...(hasOtherPorts ? shellExportLines(cluster, 0) : []),
     "In a second terminal, print the table again:",
     `  ${program} cluster metrics`,
     isMarket && "Ask a policy for the best node:",
@@ -53,10 +59,7 @@ export function moreCommandsText(cluster: LocalCluster, program: string, withNom
   const port = first.ports.sidecarHttp;
   const target = faultTarget(cluster);
   const victim = target ?? first.name;
-  const agents = [
-    `CONSUL_HTTP_ADDR=${first.consul.httpUrl}`,
-    ...(first.nomad ? [`NOMAD_ADDR=${first.nomad.httpUrl}`] : []),
-  ];
+  const agents = `CONSUL_HTTP_ADDR=${first.consul.httpUrl} NOMAD_ADDR=${nomadUrl(first)}`;
   const keyring = join(first.consul.dataFolder, "serf/local.keyring");
   return joinLines([
     "Watch the network in the terminal, and list the faults of the last day:",
@@ -64,7 +67,7 @@ export function moreCommandsText(cluster: LocalCluster, program: string, withNom
     `  ${program} cluster faults`,
     "",
     "Test the network without the sidecars, as you would on your own cluster:",
-    `  ${agents.join(" ")} ${program} doctor --gossip-key-file ${keyring}`,
+    `  ${agents} ${program} doctor --gossip-key-file ${keyring}`,
     "",
     ...(target === undefined ? [] : faultExampleLines(program, target)),
     `Kill ${victim}, and start it again:`,
@@ -96,7 +99,8 @@ export function consulPageUrl({ nodes, consulBinary }: LocalCluster): string {
 
 export function clusterStartedLine(cluster: LocalCluster, elapsedMs: number): string {
   const nomad = cluster.nomadBinary === null ? "" : ` and Nomad ${cluster.nomadBinary.version}`;
-  return `✓ ${cluster.nodes.length} nodes with Consul ${cluster.consulBinary.version}${nomad}, up in ${formatElapsed(elapsedMs)}`;
+  const nodes = cluster.nodes.length === 1 ? "1 node" : `${cluster.nodes.length} nodes`;
+  return `✓ ${nodes} with Consul ${cluster.consulBinary.version}${nomad}, up in ${formatElapsed(elapsedMs)}`;
 }
 
 /** Announces that Nomad is ready. A Nomad that was built from source has no web UI, so the URL is optional. */
@@ -123,11 +127,7 @@ export function runningJobNotice({ name }: LocalNode, file: string): string {
 }
 
 export function noNomadNotice(error: unknown): string {
-  const why =
-    error instanceof DevError && error.code === "binary-missing"
-      ? "install Nomad (https://developer.hashicorp.com/nomad/install) and start again"
-      : `Nomad has to start: ${reasonOf(error).split("\n")[0]}`;
-  return `✗ This cluster has no Nomad. To run workloads, ${why}`;
+  return `✗ This cluster has no Nomad, so it cannot run workloads. ${reasonOf(error)}`;
 }
 
 /** Reports which processes of a node exited unexpectedly, and tells the user how to reach a node that still runs. */
@@ -205,8 +205,14 @@ function workloadExampleLines(cluster: LocalCluster, program: string): string[] 
   ];
 }
 
+/** Commands get this address even before Nomad runs, because their default could be that of a real agent. */
+function nomadUrl({ address, ports }: LocalNode): string {
+  return `http://${address}:${ports.nomadHttp}`;
+}
+
 function shellExportLines(cluster: LocalCluster, nodeIndex: number): string[] {
-  return Object.entries(cluster.environment(nodeIndex)).map(([name, value]) => `  export ${name}=${value}`);
+  const variables = { ...cluster.environment(nodeIndex), NOMAD_ADDR: nomadUrl(cluster.nodes[nodeIndex] as LocalNode) };
+  return Object.entries(variables).map(([name, value]) => `  export ${name}=${value}`);
 }
 
 function joinLines(lines: readonly (string | false | undefined)[]): string {

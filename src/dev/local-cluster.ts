@@ -10,6 +10,9 @@ import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { childController } from "../runtime/child-signal.js";
 import { type Binary, findBinary } from "./binaries/binaries.js";
+import { isVersionAtLeast } from "./binaries/program.js";
+import { areSharedCgroupsInUse } from "./agents/nomad-leftovers.js";
+import { DevError } from "./dev-error.js";
 import { ConsulSecurity } from "./agents/consul-security.js";
 import { assembleNode, type LocalNode, type NodeSettings } from "./cluster-nodes.js";
 export { type LocalNode, withoutClusterVariables } from "./cluster-nodes.js";
@@ -166,6 +169,11 @@ export class LocalCluster {
 
   async #addNomad(progress: Progress, signal: AbortSignal): Promise<Binary> {
     const binary = await findBinary("nomad", { env: this.env, progress, signal });
+    if (process.geteuid?.() === 0 && isVersionAtLeast(binary.version, "1.7") && areSharedCgroupsInUse())
+      throw new DevError(
+        "cgroups-in-use",
+        `As root, Nomad ${binary.version} would change the CPU sets of another Nomad's tasks on this machine. Start again without root.`,
+      );
     const nodes = this.nodes.filter(({ consul }) => consul.running); // The user may have killed a node meanwhile.
     createNomadAgents(nodes, binary);
     const nomads = nodes.flatMap(({ nomad }) => nomad ?? []);

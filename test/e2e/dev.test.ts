@@ -184,6 +184,8 @@ test(
 test.each([
   ["--fault large-packets", "--fault needs a node"],
   ["--fault cables node-1", "one of: large-packets, some-paths"],
+  ["--driver docker --no-nomad", "--driver needs Nomad"],
+  ["--pass-env IBRL_NOTIFY_URL", "is not set"],
   ["node-1", 'Unexpected argument "node-1"'],
 ])("dev %s is refused, and starts no cluster", async (words, message) => {
   const { code, stdout, stderr } = await runCli(["dev", ...words.split(" ")]);

@@ -312,8 +312,6 @@ describe("Nomad system job", () => {
         client: {
           node_pool: index === 0 ? "default" : "other",
           meta: { address: `127.0.0.${String(index + 1)}` },
-          // The machine may have Docker, and a test expects that driver to be missing.
-          options: { "driver.denylist": "mock_driver,docker" },
           // Nomad's JSON configuration needs labelled blocks as lists.
           host_volume: [
             { "hypercore-ibrl-state": [{ path: volume("state", index) }] },

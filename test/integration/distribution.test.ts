@@ -28,7 +28,6 @@ beforeAll(async () => {
   cluster = await startTestCluster({
     nodes: 5,
     nomad: true,
-    nomadConfig: () => ({ client: { options: { "driver.denylist": "mock_driver,docker" } } }),
   });
   clients = cluster.nodes.slice(0, 3).map(
     ({ sidecar }) =>

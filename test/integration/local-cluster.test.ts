@@ -9,6 +9,7 @@ import { killNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { defaultAddressing, nodeEndpoints } from "../../src/dev/ports.js";
 import { RunFolder } from "../../src/dev/run-folder.js";
+import { plainEnvironment } from "../harness/built-cli.js";
 import {
   eventually,
   quiet,
@@ -78,6 +79,31 @@ it("local cluster: shifts all ports if one is taken, and leaves its listener alo
   expect(cluster.busyAddresses).toContain(`127.0.0.1:${node?.ports.consulHttp}`);
   expect(other.listening).toBe(true);
   other.close();
+});
+
+it.each([false, true])("local cluster: offers no bridge, and calls Docker only if asked (%s)", async (isAsked) => {
+  const folder = testRunFolder();
+  const socket = join(folder.path, "docker.sock");
+  let calls = 0;
+  const engine = createServer((connection) => {
+    calls += 1;
+    connection.destroy();
+  }).listen(socket);
+  try {
+    const env = plainEnvironment({ DOCKER_HOST: `unix://${socket}` });
+    cluster = await startTestCluster({ nodes: 1, nomad: true, env, drivers: isAsked ? ["docker"] : [] });
+    const nomad = cluster.nodes[0]!.nomad!;
+    const [{ Drivers, NodeResources }] =
+      await nomad.getJson<[{ Drivers: object; NodeResources: { Networks: { Mode: string }[] } }]>(
+        "/v1/nodes?resources=true",
+      );
+    expect(Object.keys(Drivers).sort()).toEqual([...(isAsked ? ["docker"] : []), "exec", "raw_exec"]);
+    expect(new Set(NodeResources.Networks.map(({ Mode }) => Mode))).toEqual(new Set(["host"]));
+    expect(calls > 0).toBe(isAsked);
+  } finally {
+    engine.close();
+    await folder.remove();
+  }
 });
 
 it("local cluster: two clusters at once do not see each other", async () => {

@@ -23,7 +23,6 @@ beforeAll(async () => {
   );
   cluster = await startTestCluster({
     nomad: true,
-    nomadConfig: () => ({ client: { options: { "driver.denylist": "mock_driver,docker" } } }),
     sidecarArgs: (index) => [
       "--measure-interval=500ms",
       "--publish-interval-min=2s",

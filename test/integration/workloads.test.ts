@@ -62,11 +62,7 @@ beforeAll(async () => {
   writeFileSync(join(folder, "cheapest.json"), policy);
   cluster = await startTestCluster({
     nomad: true,
-    // The machine may have Docker, and a test expects that driver to be missing.
-    nomadConfig: (index) =>
-      Object.assign(index === 2 ? node3NomadConfig : {}, {
-        client: { options: { "driver.denylist": "mock_driver,docker" } },
-      }),
+    nomadConfig: (index) => (index === 2 ? node3NomadConfig : {}),
     // node-3 has placement disabled, so it serves only reads.
     sidecarArgs: (index) => [
       "--measure-interval=1s",

@@ -152,6 +152,7 @@ beforeAll(async () => {
   cluster = await startTestCluster({
     nodes: 2,
     nomad: true,
+    drivers: ["docker"],
     placement: (index) => ({ ...host(index).placement, prefix: engines[index]!.prefix }),
     consulConfig: (index) => ({ node_meta: { zone: `zone-${index}` } }),
     nomadConfig: (index) => ({

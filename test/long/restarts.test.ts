@@ -31,7 +31,6 @@ beforeAll(async () => {
     nodes: 5,
     servers: 3,
     nomad: true,
-    nomadConfig: () => ({ client: { options: { "driver.denylist": "mock_driver,docker" } } }),
   });
   const { grpcAddr, apiTokenFile } = sidecarOf(node(0));
   client = new WorkloadClient(grpcAddr, { apiToken: readFileSync(apiTokenFile, "utf8").trim() });

@@ -12,6 +12,7 @@ import type { NodeEndpoints } from "../ports.js";
 import { projectRoot } from "../project-root.js";
 import { execChroot, nodeJsLibraries } from "./exec-chroot.js";
 import { packTarball, serveTarball } from "./job-tarball.js";
+import { UNSET_NOMAD_ACCESS } from "./nomad-command.js";
 import { waitFor } from "./readiness.js";
 
 /** The node on which the sidecar's Nomad job is to run. */
@@ -74,7 +75,7 @@ export function writeJobEnvironment(
     ...Object.entries(variables).map(([name, value]) => `NOMAD_VAR_${name}=${value}`),
   ];
   const file = join(runFolder, "job.env");
-  writeFileSync(file, lines.map((line) => `export ${line}\n`).join(""));
+  writeFileSync(file, [UNSET_NOMAD_ACCESS, ...lines.map((line) => `export ${line}`), ""].join("\n"));
   return file;
 }
 

@@ -1,6 +1,6 @@
 /**
  * Runs a real Nomad agent as server, client or both. Its unusual settings let several agents share one machine without
- * root.
+ * root, and keep them away from the machine's containers and firewall.
  */
 import { cpus } from "node:os";
 import { join } from "node:path";
@@ -21,9 +21,37 @@ export interface NomadAgentSpec extends AgentSpec {
   binary: string;
   /** The chroot of the exec driver's tasks (exec-chroot.ts). If it is undefined, Nomad uses its default. */
   chroot?: Readonly<Record<string, string>> | undefined;
+  /** The task drivers to allow besides exec and raw_exec. */
+  drivers?: readonly OptionalDriver[] | undefined;
   /** The credentials to use if `extraConfig` enables TLS for HTTP. */
   access?: HttpsAccess | undefined;
 }
+
+export const OPTIONAL_DRIVERS = ["docker", "java", "qemu"] as const;
+export type OptionalDriver = (typeof OPTIONAL_DRIVERS)[number];
+
+/** No engine can listen at this address. */
+export const NO_DOCKER_HOST = "unix:///dev/null";
+/** By default, the driver removes the running containers of every other Nomad client, and images that a task has used. */
+const DOCKER_WITHOUT_GC = { gc: [{ image: false, dangling_containers: [{ enabled: false }] }] };
+
+/** These wait for metadata services, and the one for AWS stops the agent if AWS_CA_BUNDLE is set. */
+const CLOUD_FINGERPRINTERS = ["env_aws", "env_gce", "env_azure", "env_digitalocean"];
+/** Without these, Nomad places no job that would add a bridge and firewall rules, or share those of a real client. */
+const NETWORK_FINGERPRINTERS = ["bridge", "cni"];
+
+/** A task in a chroot cannot reach the agent's TMPDIR. The list replaces Nomad's own, so it repeats the secrets. */
+const HIDDEN_FROM_TASKS = [
+  "TMPDIR",
+  "AWS_ACCESS_KEY_ID",
+  "AWS_SECRET_ACCESS_KEY",
+  "AWS_SESSION_TOKEN",
+  "AWS_METADATA_URL",
+  "GOOGLE_APPLICATION_CREDENTIALS",
+  "GOOGLE_OAUTH_ACCESS_TOKEN",
+];
+/** A socket's path has at most 103 bytes on macOS, of which Nomad needs 17 for the name. */
+const MAX_TMPDIR_BYTES = 86;
 
 const MIN_CORE_MHZ = 2_000;
 
@@ -37,7 +65,10 @@ export class NomadAgent extends ManagedService {
 
   constructor(private readonly spec: NomadAgentSpec) {
     const files = ["config.json", "extra.json"].flatMap((file) => ["-config", join(spec.folder, file)]);
-    super({ ...spec, name: `nomad ${spec.nodeName}`, command: () => [spec.binary, "agent", ...files] });
+    // Each task has two sockets in TMPDIR, which a killed agent leaves behind.
+    const { path } = spec.host.run;
+    const env = Buffer.byteLength(path) <= MAX_TMPDIR_BYTES ? { TMPDIR: path } : {};
+    super({ ...spec, env, name: `nomad ${spec.nodeName}`, command: () => [spec.binary, "agent", ...files] });
     this.httpAddr = `${spec.address}:${spec.ports.nomadHttp}`;
   }
 
@@ -65,6 +96,10 @@ export class NomadAgent extends ManagedService {
 
   #config(): Record<string, unknown> {
     const { nodeName, datacenter, address, ports, bootstrapExpect, client, serverSerf, serverRpc, chroot } = this.spec;
+    const { drivers = [], host } = this.spec;
+    const hasOwnNetwork = host.prefix !== undefined;
+    // Nomad lists the engine's containers at its start, even if the driver is not allowed.
+    const docker = drivers.includes("docker") ? DOCKER_WITHOUT_GC : { endpoint: NO_DOCKER_HOST };
     return {
       name: nodeName,
       datacenter,
@@ -94,17 +129,16 @@ export class NomadAgent extends ManagedService {
         cpu_total_compute: totalComputeMhz(),
         min_dynamic_port: ports.nomadDynamic.from,
         max_dynamic_port: ports.nomadDynamic.to,
-        // With cgroup v2, each agent gets its own parent group, which is deleted at the end.
-        cgroup_parent: cgroupParent(this.spec.host.run.path, nodeName),
+        // Before Nomad 1.7, each agent gets its own parent group, which is deleted at the end.
+        cgroup_parent: cgroupParent(host.run.path, nodeName),
         ...(chroot && { chroot_env: chroot }),
-        // The cloud fingerprinters wait for metadata services, and the one for AWS stops the agent if AWS_CA_BUNDLE is
-        // set. A Nomad built from source also includes a mock driver for its own tests.
         options: {
-          "fingerprint.denylist": "env_aws,env_gce,env_azure,env_digitalocean",
-          "driver.denylist": "mock_driver",
+          "fingerprint.denylist": [...CLOUD_FINGERPRINTERS, ...(hasOwnNetwork ? [] : NETWORK_FINGERPRINTERS)].join(","),
+          "driver.allowlist": ["exec", "raw_exec", ...drivers].join(","),
+          "env.denylist": HIDDEN_FROM_TASKS.join(","),
         },
       },
-      plugin: { raw_exec: { config: { enabled: true } } },
+      plugin: [{ raw_exec: [{ config: [{ enabled: true }] }] }, { docker: [{ config: [docker] }] }],
     };
   }
 }

@@ -2,6 +2,10 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 
+/** This line of shell drops what the `nomad` command would send of a real cluster. It also puts tokens into jobs. */
+export const UNSET_NOMAD_ACCESS =
+  "unset NOMAD_TOKEN NOMAD_HTTP_AUTH NOMAD_NAMESPACE NOMAD_REGION CONSUL_HTTP_TOKEN VAULT_TOKEN";
+
 export function nomadCommandPath(runFolder: string): string {
   return join(runFolder, "nomad");
 }
@@ -9,10 +13,6 @@ export function nomadCommandPath(runFolder: string): string {
 /** The script sets the address itself, so that it cannot reach a real cluster that the user's shell points to. */
 export function writeNomadCommand(runFolder: string, binary: string, url: string): void {
   const quoted = `'${binary.replaceAll("'", "'\\''")}'`;
-  const lines = [
-    "#!/bin/sh",
-    "unset NOMAD_TOKEN NOMAD_NAMESPACE NOMAD_REGION",
-    `NOMAD_ADDR=${url} exec ${quoted} "$@"`,
-  ];
+  const lines = ["#!/bin/sh", UNSET_NOMAD_ACCESS, `NOMAD_ADDR=${url} exec ${quoted} "$@"`];
   writeFileSync(nomadCommandPath(runFolder), `${lines.join("\n")}\n`, { mode: 0o755 });
 }

@@ -10,9 +10,11 @@ import { pidsInCgroups } from "./process-identity.js";
 export const CGROUP_ROOT = "/sys/fs/cgroup";
 /** This directory has the network namespaces of bridge-mode allocations, named by allocation ID. */
 const NETNS_DIRECTORY = "/var/run/netns";
+/** Since Nomad 1.7, all clients of a machine put their tasks here. These groups stay, because an idle client needs them. */
+const SHARED_CGROUPS = ["nomad.slice/share.slice", "nomad.slice/reserve.slice", "cpuset/nomad/reserve"];
 
 /** Call this after the processes have ended, and before the directory with the clients' data is deleted. */
-export function removeNomadLeftovers(folder: string): void {
+export function removeNomadLeftovers(folder: string, cgroupRoot = CGROUP_ROOT): void {
   if (process.platform !== "linux") return;
   for (const mount of mountsUnder(folder)) execFileSync("umount", ["-l", mount], { stdio: "ignore" });
   const allocations = allocationsUnder(folder);
@@ -24,11 +26,18 @@ export function removeNomadLeftovers(folder: string): void {
     for (const entry of listDirectoryOrEmpty(parent))
       if (prefixes.some((prefix) => entry.startsWith(prefix))) removeCgroup(join(parent, entry));
   };
+  const hierarchies = listDirectoryOrEmpty(cgroupRoot).map((controller) => join(cgroupRoot, controller));
   // These parent cgroups are named after the local cluster's directory. Nomad creates one under cgroup v2 (see
   // nomad-agent.ts), and a test's containers create one in each cgroup v1 hierarchy too.
-  for (const path of [CGROUP_ROOT, ...cgroupV1Hierarchies()]) removeCgroups(path, [`${basename(folder)}-`]);
+  for (const path of [cgroupRoot, ...hierarchies]) removeCgroups(path, [`${basename(folder)}-`]);
   // Under cgroup v1, Nomad always puts its tasks below a group named `nomad` in each controller.
-  for (const path of cgroupV1Hierarchies()) removeCgroups(join(path, "nomad"), allocations);
+  for (const path of hierarchies) removeCgroups(join(path, "nomad"), allocations);
+  for (const path of SHARED_CGROUPS) removeCgroups(join(cgroupRoot, path), allocations);
+}
+
+/** Whether a task of any Nomad client runs below the cgroups whose CPU sets a root client rewrites since Nomad 1.7. */
+export function areSharedCgroupsInUse(): boolean {
+  return pidsInCgroups([":/nomad.slice/", ":cpuset:/nomad/"]).length > 0;
 }
 
 /**
@@ -60,10 +69,6 @@ function allocationsUnder(folder: string): string[] {
 
 function allocationsOfNode(folder: string): string[] {
   return listDirectoryOrEmpty(join(folder, "nomad", "data", "alloc"));
-}
-
-function cgroupV1Hierarchies(): string[] {
-  return listDirectoryOrEmpty(CGROUP_ROOT).map((controller) => join(CGROUP_ROOT, controller));
 }
 
 /** Returns an empty list if the path is not a readable directory. */

@@ -1,5 +1,5 @@
 /** Describes the `consul` and `nomad` programs, and checks whether a file is a working one. */
-import { execFile } from "node:child_process";
+import { execFile, type ExecFileException } from "node:child_process";
 import { delimiter, join, resolve } from "node:path";
 import { promisify } from "node:util";
 import type { Progress } from "../progress.js";
@@ -36,17 +36,24 @@ export const DISPLAY_NAMES = { consul: "Consul", nomad: "Nomad" } as const;
 /** Before 2.0, Nomad reads Apple's processors with a version of go-m1cpu that crashes on the M5 (hashicorp/nomad#27684). */
 export const CRASHES_ON_THIS_CPU = "it crashes on this processor, which needs Nomad 2.0 or newer";
 
+const VERSION_TIMEOUT_MS = 60_000;
+
 /** Asks the file for its version. Returns the program, or a string that says why it cannot be used. */
-export async function inspectProgram(name: BinaryName, path: string): Promise<Program | string> {
+export async function inspectProgram(
+  name: BinaryName,
+  path: string,
+  timeoutMs = VERSION_TIMEOUT_MS,
+): Promise<Program | string> {
   if (!isExecutable(path)) return "it is not an executable file";
   try {
-    const { stdout } = await execute(path, ["version"], { timeout: 20_000 });
+    const { stdout } = await execute(path, ["version"], { timeout: timeoutMs });
     const version = new RegExp(`^${DISPLAY_NAMES[name]} v(\\S+)`, "m").exec(stdout)?.[1];
     if (version === undefined)
       return `\`version\` does not answer as ${name}: ${stdout.slice(0, 80).trim() || "nothing"}`;
     return { name, path, version };
   } catch (error) {
-    const { message } = error as Error;
+    const { message, killed } = error as ExecFileException;
+    if (killed === true) return `\`version\` took over ${timeoutMs / 1000} s, so this machine may be overloaded`;
     return message.includes("go-m1cpu") ? CRASHES_ON_THIS_CPU : `\`version\` fails: ${message.trim()}`;
   }
 }

@@ -16,13 +16,15 @@ export interface HostRuntimes {
   containerEngine: boolean;
 }
 
-/** `runtimeDir` is XDG_RUNTIME_DIR, where a rootless engine listens. */
-export function defaultHostPaths(runtimeDir?: string): HostRuntimePaths {
+/**
+ * `runtimeDir` is XDG_RUNTIME_DIR, where a rootless engine listens. If `dockerHost` (DOCKER_HOST) names a socket, no other
+ * is tried, because a connection starts an engine that systemd activates on demand.
+ */
+export function defaultHostPaths(runtimeDir?: string, dockerHost = ""): HostRuntimePaths {
   const rootless = runtimeDir === undefined ? [] : [`${runtimeDir}/docker.sock`, `${runtimeDir}/podman/podman.sock`];
-  return {
-    kvm: "/dev/kvm",
-    engineSockets: ["/var/run/docker.sock", "/run/podman/podman.sock", "/run/containerd/containerd.sock", ...rootless],
-  };
+  const usual = ["/var/run/docker.sock", "/run/podman/podman.sock", "/run/containerd/containerd.sock", ...rootless];
+  const named = /^unix:\/\/(.+)/.exec(dockerHost)?.[1];
+  return { kvm: "/dev/kvm", engineSockets: named === undefined ? usual : [named] };
 }
 
 /**

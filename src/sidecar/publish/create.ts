@@ -76,7 +76,7 @@ export function createPublishing(
     price,
     nomad,
     hostname: hostname(),
-    hostPaths: defaultHostPaths(process.env["XDG_RUNTIME_DIR"]),
+    hostPaths: defaultHostPaths(process.env["XDG_RUNTIME_DIR"], process.env["DOCKER_HOST"]),
     get extraCapabilities() {
       return [...settings.capabilities, ...contributions.flatMap(({ capabilities }) => capabilities ?? [])];
     },

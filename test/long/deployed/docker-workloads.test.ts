@@ -60,6 +60,7 @@ withDocker(`docker driver${skipReason === null ? "" : ` (not run here: ${skipRea
     cluster = await startTestCluster({
       nodes: 2,
       nomad: true,
+      drivers: ["docker"],
       placement: (index) => ({ ...network.nodes[index]!.placement, prefix: engines[index]!.prefix }),
       nomadConfig: (index) => ({
         // Nomad binds host ports on this interface.

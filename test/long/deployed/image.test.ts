@@ -47,6 +47,7 @@ describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${
     cluster = await startTestCluster({
       nodes: NODES.length,
       nomad: true,
+      drivers: ["docker"],
       sidecars: false,
       // The prefix is short because the task's socket is below it, and a socket path has at most 107 bytes.
       folderPrefix: "ibrl",

@@ -110,4 +110,9 @@ describe("detectHostRuntimes", () => {
     expect(defaultHostPaths().engineSockets).not.toContainEqual(expect.stringContaining("undefined"));
     expect(defaultHostPaths("/run/user/7").engineSockets).toContain("/run/user/7/podman/podman.sock");
   });
+
+  test("checks only the socket that DOCKER_HOST names", () => {
+    expect(defaultHostPaths("/run/user/7", "unix:///srv/engine.sock").engineSockets).toEqual(["/srv/engine.sock"]);
+    expect(defaultHostPaths(undefined, "ssh://builder")).toEqual(defaultHostPaths());
+  });
 });

@@ -1,0 +1,20 @@
+import { existsSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { removeNomadLeftovers } from "../../../../src/dev/agents/nomad-leftovers.js";
+import { notLinux, testUnless } from "../../../harness/needs.js";
+
+const directory = mkdtempSync(join(tmpdir(), "leftovers-"));
+afterAll(() => rmSync(directory, { recursive: true }));
+
+testUnless(notLinux)("removeNomadLeftovers: removes the cgroups of its own tasks, and no others", () => {
+  const [run, root] = [join(directory, "run"), join(directory, "cgroup")];
+  const groupsOf = (allocation: string): string[] =>
+    ["nomad.slice/share.slice", "nomad.slice/reserve.slice", "cpuset/nomad/reserve", "memory/nomad"].map((parent) =>
+      join(root, parent, `${allocation}.main.scope`),
+    );
+  const groups = [...groupsOf("own"), ...groupsOf("other"), join(root, "run-node-1.slice")];
+  for (const path of [...groups, join(run, "node-1/nomad/data/alloc/own")]) mkdirSync(path, { recursive: true });
+  removeNomadLeftovers(run, root);
+  expect(groups.filter(existsSync)).toEqual(groupsOf("other"));
+});
