@@ -97,7 +97,7 @@ async function fromPath(wanted: BinaryRequest): Promise<Program | null> {
 function missingProgramMessage(name: BinaryName, variable: string, sources: readonly SourceName[]): string {
   const title = DISPLAY_NAMES[name];
   const remedies = [
-    ...(name === "nomad" ? ["add --no-nomad: everything but workloads works without it"] : []),
+    ...(name === "nomad" ? ["add --no-nomad to `hypercore dev`: everything but workloads works without Nomad"] : []),
     `install ${title} (https://developer.hashicorp.com/${name}/install), or set ${variable} to its path`,
     ...(sources.includes("release") ? ["if you are behind a proxy, set HTTPS_PROXY to http://HOST:PORT"] : []),
     ...(isCondaPlatform() && sources.includes("conda")

@@ -47,6 +47,8 @@ export const RELEASES: Releases = {
 };
 
 const DOWNLOAD_TIMEOUT_MS = 20 * 60_000;
+/** Behind a firewall that drops packets, the kernel would try to connect for minutes. */
+const RESPONSE_TIMEOUT_MS = 10_000;
 const MAX_REDIRECTS = 5;
 
 export async function fromRelease(wanted: BinaryRequest, { url, archives }: Releases): Promise<Program | null> {
@@ -84,15 +86,23 @@ async function download(url: URL, step: ProgressStep, wanted: BinaryRequest, red
   const proxy = proxyFromEnv(env, { secure, host: url.hostname, port }, (problem) => progress.note(problem));
   const agent = connectionPool({ secure, proxy });
   const create = () => request(routeThrough(proxy, url.origin, { ...urlToHttpOptions(url), agent, headers: {} }));
+  const silence = new AbortController();
+  const silenceError = new Error(`${url.host} did not respond within ${RESPONSE_TIMEOUT_MS / 1000} s`);
+  const timer = setTimeout(() => silence.abort(), RESPONSE_TIMEOUT_MS);
+  const either = AbortSignal.any(signal === undefined ? [silence.signal] : [silence.signal, signal]);
   try {
-    return await sendRequest(create, { timeoutMs: DOWNLOAD_TIMEOUT_MS, signal }, (response) => {
+    return await sendRequest(create, { timeoutMs: DOWNLOAD_TIMEOUT_MS, signal: either }, (response) => {
+      clearTimeout(timer);
       const { statusCode, headers } = response;
       if (statusCode === 200) return readWithProgress(response, step);
       if (headers.location === undefined || redirects === MAX_REDIRECTS)
         throw new Error(`${url.href} answers ${statusCode}`);
       return download(new URL(headers.location, url), step, wanted, redirects + 1);
     });
+  } catch (error) {
+    throw silence.signal.aborted ? silenceError : error;
   } finally {
+    clearTimeout(timer);
     agent.destroy();
   }
 }

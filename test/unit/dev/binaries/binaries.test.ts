@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import {
   chmodSync,
@@ -14,6 +15,7 @@ import { createServer, type RequestListener, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { jest } from "@jest/globals";
 import { zipSync } from "fflate";
 import { type Binary, findBinary, pinnedVersion } from "../../../../src/dev/binaries/binaries.js";
 import { cacheDirectory } from "../../../../src/dev/binaries/cache.js";
@@ -243,6 +245,30 @@ describe("findBinary with a release archive", () => {
     answer = (_, response) => response.end(crashing);
     await expect(find({}, releases(crashing))).rejects.toThrow("Install Nomad 2.0 or newer");
     expect(existsSync(join(base, "go-calls"))).toBe(false);
+  });
+
+  it("gives up on a server that does not respond, but waits for a slow archive", async () => {
+    jest.useFakeTimers({ doNotFake: ["nextTick", "setImmediate", "Date", "performance"] });
+    try {
+      answer = () => jest.advanceTimersByTime(10_000);
+      await expect(find({ IBRL_AGENTS: "release" }, releases())).rejects.toMatchObject({ code: "binary-missing" });
+      expect(lines[0]).toMatch(/127\.0\.0\.1:\d+ did not respond within 10 s/);
+
+      answer = (_, response) => {
+        response.write(archive.subarray(0, 50));
+        const onHeaders = () => {
+          unsubscribe("http.client.response.finish", onHeaders);
+          setImmediate(() => {
+            jest.advanceTimersByTime(60_000);
+            response.end(archive.subarray(50));
+          });
+        };
+        subscribe("http.client.response.finish", onHeaders);
+      };
+      expect(await find({ IBRL_AGENTS: "release" }, releases())).toMatchObject({ source: "release" });
+    } finally {
+      jest.useRealTimers();
+    }
   });
 
   it("downloads nothing if only the pinned version is acceptable", async () => {
