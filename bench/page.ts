@@ -6,8 +6,9 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Browser, chromium } from "playwright-core";
+import type { Browser } from "playwright-core";
 import { projectRoot } from "../src/dev/project-root.js";
+import { launchBrowser } from "../test/harness/browser.js";
 import { servePage } from "../test/harness/shown-cluster.js";
 import { median, type Report, runBench } from "./report.js";
 
@@ -17,7 +18,7 @@ const MEASURED_UPDATES = 12;
 const PAGE_DIRECTORY = join(projectRoot(), "dist/page");
 
 await runBench({ rounds: 5 }, async ({ rounds }, signal): Promise<Report> => {
-  const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--no-sandbox"] });
+  const browser = await launchBrowser();
   const rows: Report["rows"][number][] = [];
   try {
     const files = readdirSync(PAGE_DIRECTORY, { recursive: true, withFileTypes: true }).filter((entry) =>

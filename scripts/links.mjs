@@ -3,8 +3,12 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import { root } from "./children.mjs";
+import { NOT_RUN, root } from "./children.mjs";
 
+if (!existsSync(join(root, ".git"))) {
+  console.log("needs a Git checkout");
+  process.exit(NOT_RUN);
+}
 const files = execFileSync("git", ["ls-files", "--cached", "--others", "--exclude-standard"], {
   cwd: root,
   encoding: "utf8",

@@ -1,41 +1,46 @@
-// Installs the Debian packages that the tests need (test/harness/needs.ts). It never asks for a password, so it works
-// only as root or with `sudo -n`.
+// `npm run test:setup` installs the Debian packages that some tests need (test/harness/needs.ts). It is the only script
+// that changes the system, and it calls sudo unless it runs as root.
+import "./node-version.mjs";
+import { spawnSync } from "node:child_process";
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { capture, root } from "./children.mjs";
+import { root } from "./children.mjs";
+import { setup } from "./setup.mjs";
 
-/** Call this after a build. A package that cannot be installed is reported, and the tests that need it are skipped. */
-export async function installNeeds(progress) {
-  const { missingPackages } = await import(join(root, "build/test/harness/needs.js"));
-  const packages = missingPackages();
-  if (packages.length === 0) return;
-  const step = progress.step("Installing Debian packages for tests");
-  const asRoot = process.geteuid?.() === 0 ? [] : ["sudo", "-n"];
-  /** Returns the last line of apt-get's output if it fails, and otherwise null. */
-  const aptGet = async (...args) => {
-    const command = [...asRoot, "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "-qq", ...args];
-    const { code, output } = await capture(command).catch(({ path }) => ({ code: 1, output: `there is no ${path}` }));
-    return code === 0 ? null : output.split("\n").at(-1);
-  };
-  const why = await aptGet("update");
-  if (why !== null)
-    return step.fail(`Not installed: ${packages.join(", ")} (${why}). Tests that need them are skipped`);
-  const install = async (...names) => (await aptGet("install", "--yes", "--no-install-recommends", ...names)) === null;
-  const failed = [];
+if (!(await setup({ tests: true }))) process.exit(1);
+const { missingPackages, UNPACKED } = await import(join(root, "build/test/harness/needs.js"));
+
+const run = ([command, ...args], cwd) => spawnSync(command, args, { cwd, stdio: "inherit" }).status === 0;
+const asRoot = (...command) => run(process.geteuid?.() === 0 ? command : ["sudo", ...command]);
+const aptGet = (...args) => asRoot("env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "-qq", ...args);
+
+const wanted = missingPackages();
+if (wanted.length > 0 && existsSync("/usr/bin/apt-get")) {
+  console.error(`Installing ${wanted.join(", ")}`);
+  if (aptGet("update")) install(wanted.filter((name) => name !== "prometheus"));
+  if (wanted.includes("prometheus")) unpack("prometheus");
+}
+const left = missingPackages();
+if (left.length === 0) console.error("The tests have all the packages that they need.");
+else console.error(`Could not install these Debian packages. Install them or their equivalents: ${left.join(", ")}`);
+process.exitCode = left.length === 0 ? 0 : 1;
+
+function install(packages) {
+  const installAll = (...names) => aptGet("install", "--yes", "--no-install-recommends", ...names);
   // One call is much faster, but it installs nothing on a system that lacks one of the packages.
-  if (!(await install(...packages))) {
-    for (const name of packages) {
-      step.update(name);
-      if (!(await install(name))) failed.push(name);
-    }
-  }
-  if (packages.includes("haproxy") && !failed.includes("haproxy")) await disableService("haproxy", asRoot);
-  if (failed.length > 0) step.fail(`apt-get could not install ${failed.join(", ")}. Tests that need them are skipped`);
-  else step.done(`Installed ${packages.join(", ")}`);
+  if (!installAll(...packages)) for (const name of packages) installAll(name);
+  if (!packages.includes("haproxy")) return;
+  // Debian starts and enables the service, but the tests run their own HAProxy. This works with and without systemd.
+  asRoot("/usr/sbin/service", "haproxy", "stop");
+  asRoot("/usr/sbin/update-rc.d", "haproxy", "disable");
 }
 
-/** Debian starts and enables a service when it installs one, but the tests run their own copy of the program. */
-async function disableService(name, asRoot) {
-  // These two commands work with and without systemd.
-  await capture([...asRoot, "/usr/sbin/service", name, "stop"]);
-  await capture([...asRoot, "/usr/sbin/update-rc.d", name, "disable"]);
+/** Unpacks a package into the user's cache, because installing it would start a server. */
+function unpack(name) {
+  const directory = mkdtempSync(join(tmpdir(), "hypercore-package-"));
+  mkdirSync(UNPACKED, { recursive: true });
+  if (run(["apt-get", "-qq", "download", name], directory))
+    run(["dpkg-deb", "--extract", ...readdirSync(directory), UNPACKED], directory);
+  rmSync(directory, { recursive: true });
 }

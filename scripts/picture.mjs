@@ -4,8 +4,7 @@
 import "./node-version.mjs";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync } from "node:fs";
-import { delimiter, join, relative } from "node:path";
+import { join, relative } from "node:path";
 import { createInterface } from "node:readline";
 import { root } from "./children.mjs";
 import { setup } from "./setup.mjs";
@@ -21,13 +20,12 @@ const CLIP = { x: 0, y: 0, width: VIEWPORT.width, height: 524 };
 /** The first scan after the fault can be two minutes away, and all four peers must confirm it. */
 const STATUS_TIMEOUT_MS = 300_000;
 
-const executablePath = findChromium();
-if (!(await setup())) process.exit(1);
-const { chromium } = await import("playwright-core"); // This import is late because setup() may have just installed it.
+if (!(await setup({ tests: true }))) process.exit(1);
+const { launchBrowser } = await import(join(root, "build/test/harness/browser.js"));
 
 const children = [];
 // Subpixel antialiasing would give the text coloured edges and make the file larger.
-const browser = await chromium.launch({ executablePath, args: ["--disable-lcd-text"] });
+const browser = await launchBrowser("--disable-lcd-text");
 try {
   const { url, directory } = await startCluster();
   const page = await browser.newPage({ viewport: VIEWPORT });
@@ -42,14 +40,6 @@ try {
 } finally {
   await browser.close();
   for (const child of children.toReversed()) if (child.kill("SIGINT")) await once(child, "exit");
-}
-
-function findChromium() {
-  const candidates = (process.env.PATH ?? "").split(delimiter).map((directory) => join(directory, "chromium"));
-  const found = candidates.find((path) => existsSync(path));
-  if (found !== undefined) return found;
-  console.error("Cannot find chromium in PATH. On Debian, install the package chromium.");
-  process.exit(1);
 }
 
 function startDev(...args) {

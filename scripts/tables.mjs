@@ -1,10 +1,10 @@
 // Generates the tables in docs/ that mirror the code, between `<!-- scripts/tables.mjs: NAME -->` and `<!-- end -->`.
 // It also writes schemas/policy.schema.json. `--check` fails if a file is out of date.
-import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { pathToFileURL } from "node:url";
 import { root } from "./children.mjs";
+import { filesUnder } from "./sources.mjs";
 
 const load = (file) => import(pathToFileURL(join(root, "dist", file)));
 const [
@@ -117,19 +117,9 @@ async function filled(text) {
   return parts.join("");
 }
 
-const pages = execFileSync("git", ["ls-files", "--cached", "--others", "--exclude-standard", "docs/**/*.md"], {
-  cwd: root,
-  encoding: "utf8",
-});
+const pages = filesUnder(join(root, "docs")).filter((file) => file.endsWith(".md"));
 const wanted = new Map([[join(root, "schemas/policy.schema.json"), `${JSON.stringify(policySchema(), null, 2)}\n`]]);
-for (const page of new Set(
-  pages
-    .trim()
-    .split("\n")
-    .map((path) => join(root, path))
-    .filter(existsSync),
-))
-  wanted.set(page, await filled(readFileSync(page, "utf8")));
+for (const page of pages) wanted.set(page, await filled(readFileSync(page, "utf8")));
 
 for (const [path, text] of wanted) {
   if (existsSync(path) && readFileSync(path, "utf8") === text) continue;

@@ -12,7 +12,7 @@ import { capture, JEST_NODE_FLAGS, passThrough, root } from "./children.mjs";
 import { isMainScenario, isUnit, stagesOnAgents } from "./jest/lanes.mjs";
 import { startSampling } from "./jest/sampling.mjs";
 import { findAgents } from "./jest/setup-agents.mjs";
-import { failuresOf, LACKS_AGENTS, Summary } from "./jest/summary.mjs";
+import { failuresOf, Summary } from "./jest/summary.mjs";
 import { setup } from "./setup.mjs";
 
 const OPTIONS = {
@@ -99,7 +99,7 @@ async function provideAgents(files) {
   } catch (error) {
     // Whoever asks for all tests wants those on agents.
     if (error.code !== "binary-missing" || options.all) throw error;
-    for (const file of files) summary.skip(file, LACKS_AGENTS);
+    for (const file of files) summary.skip(file, "needs Consul and Nomad");
     summary.notes.push(error.message);
     return [];
   }

@@ -10,7 +10,7 @@ permissions:
 
 jobs:
   list:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     outputs:
       suites: ${{ steps.list.outputs.suites }}
     steps:
@@ -21,7 +21,7 @@ jobs:
   suite:
     name: ${{ matrix.suite }}
     needs: list
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 150
     strategy:
       fail-fast: false
@@ -34,12 +34,14 @@ jobs:
       - uses: ./.github/actions/lab
       - run: sudo apt-get update && sudo apt-get install --yes debootstrap systemd-container busybox-static
       - run: npm ci
+      - run: sudo env "PATH=$PATH" npm run test:setup
+      # A long suite retries no test, so a flake fails this run.
       - run: sudo env "PATH=$PATH" CI=true npm run test:long -- "$SUITE"
         env:
           SUITE: ${{ matrix.suite }}
 
   audit:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
       # The bundled libraries are devDependencies.

@@ -9,7 +9,7 @@ permissions:
 
 jobs:
   packages:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     env:
       IBRL_AGENTS: cache,release,go
@@ -31,7 +31,8 @@ jobs:
       - name: Point the links of the release notes at the tag
         run: sed -i "s|](docs/|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/docs/|g" "$RUNNER_TEMP/notes.md"
       - run: npm ci
-      - run: npm test
+      - run: npm run test:setup
+      - run: npm test -- --no-skips
       - run: npm run package
         env:
           DEBEMAIL: ${{ vars.DEBEMAIL }}

@@ -11,13 +11,13 @@ permissions:
 jobs:
   test:
     name: Node.js ${{ matrix.node }}
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
         # The oldest version that package.json allows, and each later LTS line.
-        node: ["20.19", "22", "24"]
+        node: ["20.19", "22", "24", "26"]
     env:
       # Download HashiCorp's release archives of Consul and Nomad, because building them with Go takes minutes.
       IBRL_AGENTS: cache,release,go
@@ -28,11 +28,12 @@ jobs:
           node-version: ${{ matrix.node }}
           cache: npm
       - run: npm ci
-      - run: npm test
+      - run: npm run test:setup
+      - run: npm test -- --no-skips
 
   full:
     name: All tests on real agents
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5

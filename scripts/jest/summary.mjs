@@ -7,7 +7,8 @@ import { root } from "../children.mjs";
 /** test/harness/needs.ts wraps skipped tests in a `describe` whose title is this prefix followed by the reason. */
 const SKIP_TITLE_PREFIX = "not run: ";
 const LACKS_PACKAGE = /Debian package/;
-export const LACKS_AGENTS = "needs Consul and Nomad";
+/** Only micromamba provides the newer Nomad. */
+const LACKS_AGENT = /^needs (Consul|micromamba)/;
 
 /** Names the failed tests in jest's result for one file. */
 export function failuresOf({ name, status, assertionResults }) {
@@ -41,7 +42,7 @@ export class Summary {
   }
 
   skip(file, reason) {
-    const isAvoidable = reason === LACKS_AGENTS || LACKS_PACKAGE.test(reason);
+    const isAvoidable = LACKS_AGENT.test(reason) || LACKS_PACKAGE.test(reason);
     (this.noSkips && isAvoidable ? this.#failed : this.#skipped).push(`${relative(root, file)}: ${reason}`);
   }
 

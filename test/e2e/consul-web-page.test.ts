@@ -1,21 +1,21 @@
 /**
  * Tests the link from Consul's UI to the sidecar's web UI in Chromium. Consul supports such dashboard links since 1.9.
  */
-import { type Browser, chromium } from "playwright-core";
+import type { Browser } from "playwright-core";
 import { consulPageUrl } from "../../src/dev/guide.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
+import { launchBrowser } from "../harness/browser.js";
 import { runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 
-const CHROMIUM = "/usr/bin/chromium";
 let cluster: LocalCluster;
 let browser: Browser;
 
-const test = testUnless(runsSecured ? "the browser has no client certificate for Consul" : missing(CHROMIUM));
+const test = testUnless(runsSecured ? "the browser has no client certificate for Consul" : missing("chromium"));
 
 beforeAll(async () => {
   cluster = await startTestCluster({ nodes: 1 });
-  browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox"] });
+  browser = await launchBrowser();
 }, 180_000);
 afterAll(async () => {
   await browser?.close();

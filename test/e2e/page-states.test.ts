@@ -6,24 +6,17 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import axe from "axe-core";
-import {
-  type Browser,
-  type BrowserContext,
-  type BrowserContextOptions,
-  type CDPSession,
-  chromium,
-  type Page,
-} from "playwright-core";
+import type { Browser, BrowserContext, BrowserContextOptions, CDPSession, Page } from "playwright-core";
 import type { Incident } from "../../src/beacon/incidents/incident.js";
 import type { LinkFault } from "../../src/beacon/records/record.js";
+import { launchBrowser } from "../harness/browser.js";
 import { eventually } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { NOW_MS, workload } from "../harness/records.js";
 import { servePage, type ShownCluster } from "../harness/shown-cluster.js";
 
-const CHROMIUM = "/usr/bin/chromium";
 const PAGE_SOURCE_DIR = join(import.meta.dirname, "../../src/page");
-const test = testUnless(missing(CHROMIUM));
+const test = testUnless(missing("chromium"));
 
 const SINCE_MS = NOW_MS - 1_900_000;
 const SLOW: LinkFault = { what: "slow", sinceMs: SINCE_MS, rttUs: 41_000, usualUs: 500 };
@@ -114,7 +107,7 @@ let browser: Browser;
  */
 let desktop: BrowserContext;
 beforeAll(async () => {
-  browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox", "--disable-gpu"] });
+  browser = await launchBrowser("--disable-gpu");
   desktop = await browser.newContext({ viewport: { width: 1_280, height: 800 } });
   await desktop.newPage(); // The window would close with its last tab.
 }, 120_000);

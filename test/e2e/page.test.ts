@@ -1,14 +1,14 @@
 /** Tests the web UI in Chromium on a real cluster. Set HYPERCORE_PICTURES to a directory to save screenshots there. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { type Browser, chromium, type Page } from "playwright-core";
+import type { Browser, Page } from "playwright-core";
 import { disturbNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
+import { launchBrowser } from "../harness/browser.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 
-const CHROMIUM = "/usr/bin/chromium";
 const pictures = process.env["HYPERCORE_PICTURES"];
 let cluster: LocalCluster;
 let browser: Browser;
@@ -16,11 +16,11 @@ let page: Page;
 const browserErrors: string[] = [];
 const hosts = new Set<string>();
 
-const test = testUnless(missing(CHROMIUM));
+const test = testUnless(missing("chromium"));
 
 beforeAll(async () => {
   cluster = await startTestCluster({ nomad: true, packetFaults: true });
-  browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox"] });
+  browser = await launchBrowser();
   page = await browser.newPage({ viewport: { width: 1_280, height: 800 } });
   page.on("console", (message) => message.type() === "error" && browserErrors.push(message.text()));
   page.on("pageerror", (error) => browserErrors.push(String(error)));

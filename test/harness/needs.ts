@@ -1,9 +1,15 @@
 /**
- * Lists the tools that tests need besides Node.js, Consul and Nomad, with their Debian packages. `npm test` installs
- * missing packages (scripts/needs.mjs). If it cannot, the affected tests are skipped, and their title gives the reason.
+ * Lists the tools that tests need besides Node.js, Consul and Nomad, with their Debian packages. A test that lacks
+ * one is skipped, and its title gives the reason. `npm run test:setup` installs them (scripts/needs.mjs).
  */
+import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
-import { delimiter, isAbsolute, join } from "node:path";
+import { delimiter, dirname, isAbsolute, join } from "node:path";
+import { cacheDirectory } from "../../src/dev/binaries/cache.js";
+
+export const TEST_CACHE = join(dirname(cacheDirectory(process.env)), "tests");
+/** scripts/needs.mjs unpacks the packages that it must not install into this directory. */
+export const UNPACKED = join(TEST_CACHE, "debian");
 
 /** Maps each program name or required file to the Debian package that provides it. */
 const PACKAGES = {
@@ -18,7 +24,9 @@ const PACKAGES = {
   jq: "jq",
   haproxy: "haproxy",
   openssl: "openssl",
-  "/usr/bin/chromium": "chromium",
+  chromium: "chromium",
+  prometheus: "prometheus",
+  promtool: "prometheus",
   tmux: "tmux",
   cc: "gcc",
   "/usr/include/stdio.h": "libc6-dev",
@@ -33,18 +41,43 @@ const PACKAGES = {
 };
 type Need = keyof typeof PACKAGES;
 
-/** scripts/test.mjs finds the reasons for skipped tests by this title prefix. */
+const BROWSERS = [
+  "chromium",
+  "google-chrome",
+  "google-chrome-stable",
+  "chrome",
+  "chromium-browser",
+  "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome",
+];
+
+/** scripts/jest/summary.mjs finds the reasons for skipped tests by this title prefix. */
 const SKIPPED_TITLE_PREFIX = "not run: ";
 
 /** Returns PATH with the sbin directories added, because ordinary users often lack them. */
 export const toolPath = (): string => [process.env["PATH"], "/usr/sbin", "/sbin"].filter(Boolean).join(delimiter);
 
+function findTool(need: Need): string | undefined {
+  const directories = [...toolPath().split(delimiter), join(UNPACKED, "usr/bin")];
+  const path = (need === "chromium" ? BROWSERS : [need])
+    .flatMap((name) => (isAbsolute(name) ? [name] : directories.map((directory) => join(directory, name))))
+    .find((candidate) => existsSync(candidate));
+  return need === "openssl" && path !== undefined && !isOpenSsl3(path) ? undefined : path;
+}
+
+/** The `openssl` of macOS is LibreSSL, which has no Ed25519. */
+function isOpenSsl3(path: string): boolean {
+  return Number(/^OpenSSL (\d+)/.exec(spawnSync(path, ["version"], { encoding: "utf8" }).stdout)?.[1]) >= 3;
+}
+
+/** Throws if the tool is missing. */
+export function pathOfTool(need: Need): string {
+  const path = findTool(need);
+  if (path === undefined) throw new Error(`Cannot find ${need}. \`npm run test:setup\` installs it.`);
+  return path;
+}
+
 export function missingPackages(needs = Object.keys(PACKAGES) as Need[]): string[] {
-  const folders = toolPath().split(delimiter);
-  const placesOf = (need: string): string[] =>
-    isAbsolute(need) ? [need] : folders.map((folder) => join(folder, need));
-  const isMissing = (need: string): boolean => !placesOf(need).some((path) => existsSync(path));
-  return [...new Set(needs.filter(isMissing).map((need) => PACKAGES[need]))];
+  return [...new Set(needs.filter((need) => findTool(need) === undefined).map((need) => PACKAGES[need]))];
 }
 
 /** Returns a skip reason for `testUnless` that names the missing packages, or null if all are installed. */

@@ -1,13 +1,11 @@
 /** Runs Debian's Prometheus with the shipped alerts in a network namespace, and reads the shipped dashboard. */
-import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { promisify } from "node:util";
 import { projectRoot } from "../../src/dev/project-root.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
+import { pathOfTool } from "./needs.js";
 import type { Namespace } from "./netns.js";
 
-const run = promisify(execFile);
 export const MONITORING = join(projectRoot(), "nomad/monitoring");
 
 export function dashboardQueries(): string[] {
@@ -15,16 +13,6 @@ export function dashboardQueries(): string[] {
     panels: { targets: { expr: string }[] }[];
   };
   return panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
-}
-
-/** Returns the directory with `prometheus` and `promtool`. Installing the package would start a system-wide server. */
-export async function unpackPrometheus({ path: cwd }: RunFolder): Promise<string> {
-  await run("apt-get", ["download", "prometheus"], { cwd }).catch(async () => {
-    await run("apt-get", ["update"]);
-    await run("apt-get", ["download", "prometheus"], { cwd });
-  });
-  await run("sh", ["-c", "dpkg-deb -x prometheus_*.deb prometheus"], { cwd });
-  return join(cwd, "prometheus/usr/bin");
 }
 
 /** Scrapes the targets. Resolves with a function that returns the response to a query, as JSON text. */
@@ -37,7 +25,7 @@ export async function startPrometheus(space: Namespace, folder: RunFolder, targe
   const configFile = join(folder.path, "prometheus.yml");
   writeFileSync(configFile, JSON.stringify(config));
   const flags = [`--config.file=${configFile}`, `--storage.tsdb.path=${join(folder.path, "tsdb")}`];
-  await space.start("prometheus", join(await unpackPrometheus(folder), "prometheus"), ...flags);
+  await space.start("prometheus", pathOfTool("prometheus"), ...flags);
   const url = "http://127.0.0.1:9090/api/v1/query";
   return (query: string) => space.exec("curl", "-s", "--noproxy", "*", "--data-urlencode", `query=${query}`, url);
 }

@@ -18,6 +18,7 @@ import {
   TEST_FIRST_SHIFT,
   testRunFolder,
 } from "../harness/cluster.js";
+import { testUnless } from "../harness/needs.js";
 import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
 
 interface Check {
@@ -264,9 +265,8 @@ it("RunFolder.cleanStale: removes the cluster of a run that was killed with SIGK
   expect(existsSync(folder)).toBe(false);
 });
 
-const skipReason = await whyNoNamespaces("iptables", "tc");
-(skipReason === null ? it : it.skip)(
-  `NamespaceNetwork: cuts a node off, heals it, and applies a rate limit and loss${skipReason === null ? "" : ` (${skipReason})`}`,
+testUnless(await whyNoNamespaces("iptables", "tc"))(
+  "NamespaceNetwork: cuts a node off, heals it, and applies a rate limit and loss",
   async () => {
     const network = await NamespaceNetwork.create(2, testRunFolder());
     try {

@@ -2,8 +2,8 @@
  * Tests that a real Prometheus scrapes the sidecars from Consul's catalog, and that every query in nomad/monitoring
  * works.
  */
-import { execFile, spawnSync } from "node:child_process";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { execFile } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
@@ -11,15 +11,14 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { ALERT_CASES, promtoolTest } from "../harness/alert-cases.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
-import { notRoot, testUnless } from "../harness/needs.js";
-import { dashboardQueries, MONITORING, unpackPrometheus } from "../harness/prometheus.js";
+import { missing, pathOfTool, testUnless } from "../harness/needs.js";
+import { dashboardQueries, MONITORING } from "../harness/prometheus.js";
 
 type Output = { stdout: string; stderr: string };
 const run = promisify(execFile);
 const ADDRESS = "127.0.0.1:29999";
 let folder: RunFolder;
 let cluster: LocalCluster;
-let bin: string;
 
 async function query(expr: string): Promise<{ metric: Record<string, string>; value: [number, string] }[]> {
   const answer = (await (
@@ -29,16 +28,12 @@ async function query(expr: string): Promise<{ metric: Record<string, string>; va
   return answer.data.result;
 }
 
-/** Only root can update apt-get's lists. */
-const canDownload =
-  spawnSync("apt-cache", ["show", "prometheus"]).status === 0 || (notRoot === null && existsSync("/usr/bin/apt-get"));
-const test = testUnless(canDownload ? null : "needs the Debian package prometheus");
+const test = testUnless(missing("prometheus", "promtool"));
 
 beforeAll(async () => {
   folder = testRunFolder();
   cluster = await startTestCluster();
-  bin = await unpackPrometheus(folder);
-  await run(join(bin, "promtool"), ["check", "rules", join(MONITORING, "alerts.yml")]);
+  await run(pathOfTool("promtool"), ["check", "rules", join(MONITORING, "alerts.yml")]);
   const { consul, ports } = cluster.nodes[0] as LocalNode;
   // Debian's Prometheus has no Consul discovery, so the targets come from a file, as in docs/how-to/monitor.md.
   const listed = await consul.getJson<{ Node: string; Address: string }[]>("/v1/catalog/service/ibrl-beacon");
@@ -66,7 +61,7 @@ beforeAll(async () => {
   ];
   await new ManagedProcess({
     name: "prometheus",
-    command: join(bin, "prometheus"),
+    command: pathOfTool("prometheus"),
     args,
     env: process.env,
     cwd: folder.path,
@@ -129,6 +124,6 @@ test.each(ALERT_CASES.map((each) => [each.title, each] as const))("alerts: %s", 
   const file = join(folder.path, "alerts-test.json");
   writeFileSync(file, JSON.stringify(promtoolTest(each)));
   // promtool prints what it expected and what it got.
-  const printed = await run(join(bin, "promtool"), ["test", "rules", file]).catch((error: Output) => error);
+  const printed = await run(pathOfTool("promtool"), ["test", "rules", file]).catch((error: Output) => error);
   expect(printed.stdout + printed.stderr).toMatch(/^\s*SUCCESS$/m);
 });

@@ -48,7 +48,7 @@ const PROGRAM = `const http = require("http"), [port, first] = process.argv.slic
     reply.end();
   }).listen(port));`;
 
-const skipReason = missing("nft", "curl", "faketime", "/usr/lib/cni/bridge") ?? (await whyNoDocker());
+const skipReason = missing("nft", "curl", "faketime", "prometheus", "/usr/lib/cni/bridge") ?? (await whyNoDocker());
 const test = testUnless(skipReason);
 let folder: RunFolder;
 let network: NamespaceNetwork;

@@ -5,10 +5,10 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { chromium } from "playwright-core";
 import { HOUR_MS, startOfMonth } from "../../src/beacon/text/time-text.js";
 import type { UsageDocument } from "../../src/cli/views/work/usage.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
+import { launchBrowser } from "../harness/browser.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
@@ -17,7 +17,6 @@ import { tariffFlags } from "../harness/tariffs.js";
 
 const WAIT = { timeoutMs: 180_000, everyMs: 3_000 };
 const TIMEOUT_MS = 600_000;
-const CHROMIUM = "/usr/bin/chromium";
 const PUBLIC_ADDRESS = "203.0.113.4";
 const PORT = 28_090;
 const PERIOD_MS = 8_000;
@@ -29,7 +28,7 @@ const TARIFFS = [tariffFlags("AWS"), tariffFlags("Google Cloud"), ["--beacon-pri
 const MONTH_END_MS = startOfMonth(Date.now(), 2);
 const LAST_MONTH = ["--since=last-month", "--until=this-month"];
 
-const test = testUnless(whyNoLab ?? missing("nft", "curl", CHROMIUM) ?? whyNoRelease(RELEASE_0_5));
+const test = testUnless(whyNoLab ?? missing("nft", "curl", "chromium") ?? whyNoRelease(RELEASE_0_5));
 let folder: RunFolder;
 let lab: Lab;
 let aws: Host;
@@ -208,7 +207,7 @@ test(
 test(
   "web UI: shows this month's jobs, the dearest first",
   async () => {
-    const browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox"] });
+    const browser = await launchBrowser();
     try {
       const page = await browser.newPage({ viewport: { width: 1_280, height: 800 } });
       page.setDefaultTimeout(WAIT.timeoutMs);

@@ -11,7 +11,7 @@ import { startPrometheus } from "../harness/prometheus.js";
 import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
 
 const TIMEOUT_MS = 1_200_000;
-const test = testUnless(missing("nft", "curl") ?? whyNoRelease(RELEASE_0_4) ?? (await whyNoNamespaces()));
+const test = testUnless(missing("nft", "curl", "prometheus") ?? whyNoRelease(RELEASE_0_4) ?? (await whyNoNamespaces()));
 let lab: NotifiedCluster;
 
 const soon = <T>(attempt: () => T | Promise<T>) => eventually(attempt, { timeoutMs: 300_000, everyMs: 3_000 });

@@ -8,18 +8,17 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { chromium } from "playwright-core";
 import type { SpawnDocument } from "../../src/cli/views/work/spawn-view.js";
 import { pidsWithVariable } from "../../src/dev/agents/process-identity.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import { killNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
+import { launchBrowser } from "../harness/browser.js";
 import { builtProject, runCli } from "../harness/built-cli.js";
 import { eventually, quiet, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 
-const CHROMIUM = "/usr/bin/chromium";
-const test = testUnless(missing(CHROMIUM));
+const test = testUnless(missing("chromium"));
 const TIMEOUT_MS = 420_000;
 const WITHIN = { timeoutMs: 180_000, everyMs: 2_000 };
 const PRICES = ["0.09", "0.01", "0.001"];
@@ -193,7 +192,7 @@ test(
     );
     expect(await placer.sidecar?.getText("/metrics")).toMatch(reason);
 
-    const browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox"] });
+    const browser = await launchBrowser();
     try {
       const page = await browser.newPage();
       await page.goto(`http://${cluster.nodes[2]?.sidecar?.httpAddr ?? ""}`);

@@ -10,7 +10,7 @@ runs:
         package-manager-cache: false
     - uses: actions/setup-go@v6
       with:
-        go-version: stable
+        go-version: "1.26"
         cache: false
     - uses: mamba-org/setup-micromamba@v2
     - name: Let root read the history, from which the tests build earlier releases

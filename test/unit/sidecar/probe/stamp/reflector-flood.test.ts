@@ -12,6 +12,7 @@ import type { ProbeEndpoint } from "../../../../../src/sidecar/probe/probe-setti
 import { CLOCK_ERROR_ESTIMATE, encodeSenderPacket } from "../../../../../src/sidecar/probe/stamp/stamp-packet.js";
 import type { Flood, FloodResult } from "../../../../harness/flooding-worker.js";
 import { retainedHeapBytes } from "../../../../harness/heap.js";
+import { notLinux, testUnless } from "../../../../harness/needs.js";
 import { FAST_PROBING, ProberBench } from "../../../../harness/prober-bench.js";
 
 jest.setTimeout(60_000);
@@ -39,7 +40,8 @@ interface Case {
 }
 
 describe("Reflector", () => {
-  test.each<Case>([
+  // macOS has no loopback address besides 127.0.0.1.
+  testUnless(notLinux).each<Case>([
     { from: STRANGER, packets, reasons: ["unknown-peer"] },
     // From the peer's address, the flood has no valid packet. Packets beyond the HMAC budget are dropped unchecked.
     { from: KNOWN, packets: packets.slice(1), reasons: ["short", "long", "bad-hmac", "rate"] },
