@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { projectRoot } from "../../src/dev/project-root.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
+import { packagesFor } from "./release-packages.js";
 
 const FIRST_RELEASE = "bab812383d03e9df1f17e569261726a07360758a";
 /** Release 0.2 is the last release whose sidecars do not scan links. */
@@ -40,9 +41,10 @@ export async function builtRelease(folder: RunFolder, commit = FIRST_RELEASE): P
   const archive = `${project}.tar`;
   await run("git", ["archive", `--output=${archive}`, commit], { cwd: root });
   await run("tar", ["-x", "-f", archive, "-C", project]);
+  const installed = await packagesFor(project);
   // Packages are linked one by one to leave out `.cache`, which holds the build state of the current checkout.
-  for (const name of readdirSync(join(root, "node_modules")))
-    if (name !== ".cache") symlinkSync(join(root, "node_modules", name), join(packages, name));
+  for (const name of readdirSync(installed))
+    if (name !== ".cache") symlinkSync(join(installed, name), join(packages, name));
   // The types of a release were checked when it was made, and checking them takes most of the build's time.
   const config = join(project, "tsconfig.json");
   writeFileSync(config, readFileSync(config, "utf8").replace('"compilerOptions": {', '$& "noCheck": true,'));
