@@ -51,18 +51,20 @@ export interface CandidateContext {
    * signed records.
    */
   loads?: NodeLoads | undefined;
+  /** If this is true, traffic to a target on the same node is not free, but costs as much as to a neighbour. */
+  pricesSameNodeAsZone?: boolean;
 }
 
 export function buildCandidates(
   nodes: readonly NodeView[],
   inputs: PolicyInputs,
-  { nowMs, services = new Map(), loads }: CandidateContext,
+  { nowMs, services = new Map(), loads, pricesSameNodeAsZone = false }: CandidateContext,
 ): Candidate[] {
   const links = inputs.targets.map((target) => createNearestLinkLookup(target, nodes, nowMs, services));
   const jobs = new Map(nodes.map((view) => [view.name, loads?.get(view.name)?.jobs ?? signedJobs(view)]));
   const copies = inputs.copies.map((asked) => createCopyCounter(asked, nodes, jobs, nowMs));
   const disputed = inputs.disputedLinks ? disputedLinks(nodes, nowMs) : undefined;
-  const priceOf = inputs.traffic && priceForTraffic(inputs.traffic, nodes, services);
+  const priceOf = inputs.traffic && priceForTraffic(inputs.traffic, nodes, services, pricesSameNodeAsZone);
   return nodes.map((view) => {
     const load = loads?.get(view.name);
     return {
@@ -165,6 +167,7 @@ function priceForTraffic(
   traffic: readonly TrafficPart[],
   nodes: readonly NodeView[],
   services: ServiceNodes,
+  pricesSameNodeAsZone = false,
 ): (view: NodeView) => Pick<Candidate, "priceMicroUsdPerGb" | "isDefaultPrice"> {
   const parts = traffic.map(({ to, ...part }) => {
     const names = typeof to === "string" ? [] : "node" in to ? [to.node] : (services.get(to.service) ?? []);
@@ -182,7 +185,9 @@ function priceForTraffic(
     const shares = { set: 0, unset: 0 };
     for (const { share, zone, range, direction = "out", destination, ends } of parts) {
       const classify = (end: Pick<NodeView, "datacenter" | "state">) =>
-        end === view ? ("same-node" as const) : classifyDestination(locationOf(view), locationOf(end, zone));
+        end === view && !pricesSameNodeAsZone
+          ? ("same-node" as const)
+          : classifyDestination(locationOf(view), locationOf(end, zone));
       const each = ends.length > 0 ? ends.map(classify) : [classify({ datacenter: view.datacenter }) ?? destination];
       if (each.includes("same-node")) continue;
       const cheapest = each

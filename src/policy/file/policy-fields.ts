@@ -11,6 +11,7 @@ import { LIMIT_NAMES } from "./values.js";
  * This tag switches the price to a logarithmic scale. It is a tag because release 0.4 refuses a policy with an unknown
  * field, and its placement leader could then not move the workload off a failed node.
  */
+export const RANK_BY_DATACENTER_TAG = "ibrl:rank-by-datacenter";
 export const PRICE_BY_RATIO_TAG = "ibrl:price-by-ratio";
 export const UNSET_PRICE_AS_HIGHEST_TAG = "ibrl:unset-price-as-highest";
 /** Unlike the field `traffic`, this tag changes only the score, and so not what a cluster policy's cap refuses. */

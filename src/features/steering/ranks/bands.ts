@@ -1,4 +1,4 @@
-/** Divides the clients of one node pool and Nomad datacenter into bands of score, and ranks the bands. It is pure. */
+/** Divides the clients of one node pool into bands of score, and ranks the bands. It is pure. */
 import { RANK, type Rank } from "./rank.js";
 import type { Standing } from "./standings.js";
 
@@ -11,6 +11,8 @@ const LEAVE_BAND_WIDTHS = 2;
 /** The noise of a latency grows with it, so a band is as wide as this share of its distance from the best band. */
 const WIDTH_PER_DISTANCE = 0.1;
 const MAX_WIDTH_TOLERANCES = 4;
+/** A band gets rank 2 within this share of the way from the best score to the worst, and keeps it a little further. */
+const NEAR_BEST_SHARE = { enter: 0.5, leave: 0.6 };
 
 export interface Contender extends Standing {
   id: string;
@@ -29,11 +31,14 @@ export function rankByBands(clients: readonly Contender[], tolerancePpm: number)
     .sort((a, b) => b.scorePpm - a.scorePpm);
   const wanted = nodesNeededForSample(countSchedulable(clients));
   const bestPpm = remaining.find(({ isSchedulable }) => isSchedulable)?.scorePpm ?? 0;
+  const rangePpm = bestPpm - (remaining.at(-1)?.scorePpm ?? 0);
+  const isNearBest = ({ scorePpm, rank }: Contender) =>
+    bestPpm - scorePpm < rangePpm * NEAR_BEST_SHARE[rank === RANK.runnerUp ? "leave" : "enter"];
   let better = 0;
   while (remaining.length > 0) {
     const band = remaining.splice(0, firstBandLength(remaining, bestPpm, tolerancePpm));
     const size = countSchedulable(band);
-    const rank = rankOfBand(better, size, wanted);
+    const rank = rankOfBand(better, size, wanted, remaining.length > 0 && band.some(isNearBest));
     for (const { id } of band) ranks.set(id, rank);
     if (rank === RANK.next) break;
     better += size;
@@ -47,9 +52,9 @@ export function nodesNeededForSample(total: number): number {
 }
 
 /** `better` counts the nodes in the bands above. */
-function rankOfBand(better: number, size: number, wanted: number): Rank {
+function rankOfBand(better: number, size: number, wanted: number, isNearBest: boolean): Rank {
   if (better === 0) return RANK.best;
-  return better === 1 || better + size <= wanted ? RANK.runnerUp : RANK.next;
+  return isNearBest || better === 1 || better + size <= wanted ? RANK.runnerUp : RANK.next;
 }
 
 /** A drained client does not set the top of a band, because the best band would then have no place for work. */
@@ -59,7 +64,7 @@ function firstBandLength(sorted: readonly Contender[], bestPpm: number, toleranc
   const noisePpm = Math.min(WIDTH_PER_DISTANCE * (bestPpm - top.scorePpm), MAX_WIDTH_TOLERANCES * tolerancePpm);
   const widthPpm = Math.max(tolerancePpm, noisePpm);
   const isMember = ({ scorePpm, rank }: Contender) => {
-    const wasMember = rank !== undefined && rank <= RANK.next && rank <= (top.rank ?? rank);
+    const wasMember = rank !== undefined && rank <= RANK.next && rank === (top.rank ?? rank);
     return top.scorePpm - scorePpm < widthPpm * (wasMember ? LEAVE_BAND_WIDTHS : 1);
   };
   // Every client that scores as high as a member is a member too, whatever its past.

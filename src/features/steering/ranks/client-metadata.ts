@@ -70,6 +70,15 @@ export class ClientMetadata {
       .map(({ client }) => client);
   }
 
+  /** Returns true if a pool of these clients also has ready clients that read() has left to another leader. */
+  isPoolShared(clients: readonly RankedClient[]): boolean {
+    const ids = new Set(clients.map(({ id }) => id));
+    const pools = new Set(clients.map(({ pool }) => pool));
+    return [...this.#known.values()].some(
+      ({ client, isReady }) => isReady && pools.has(client.pool) && !ids.has(client.id),
+    );
+  }
+
   /** Makes as many of the changes as the rate limit allows, and returns those that a client accepted. */
   async write(changes: readonly MetadataChange[], signal: AbortSignal): Promise<MetadataChange[]> {
     const { nomad, clock } = this.deps;

@@ -16,8 +16,13 @@ interface HeldRank {
 
 export class HeldRanks {
   #byClient = new Map<string, HeldRank>();
+  #standings: Standings | undefined;
 
   constructor(private readonly policy: string) {}
+
+  get isByDatacenter(): boolean {
+    return this.#standings?.isByDatacenter === true;
+  }
 
   /** Returns the rank that the client's metadata should have. */
   rankOf(clientId: string): Rank | undefined {
@@ -31,9 +36,11 @@ export class HeldRanks {
   }
 
   /** The first update starts from the ranks that Nomad shows, so that a new leader changes nothing. */
-  update(clients: readonly RankedClient[], { byNode, tolerancePpm }: Standings, monoMs: number): void {
+  update(clients: readonly RankedClient[], standings: Standings, monoMs: number): void {
+    const { byNode, tolerancePpm } = standings;
+    this.#standings = standings;
     const updated = new Map<string, HeldRank>();
-    for (const scope of groupByScope(clients)) {
+    for (const scope of this.#groupByScope(clients)) {
       const contenders = scope.map(({ id, node, isSchedulable, ranks }) => ({
         id,
         isSchedulable,
@@ -55,26 +62,36 @@ export class HeldRanks {
 
   /** Returns the reasons why jobs would gain less from these ranks than their owners expect. */
   warnings(clients: readonly RankedClient[]): string[] {
-    const scopes = groupByScope(clients.filter(({ isSchedulable }) => isSchedulable));
+    const scopes = this.#groupByScope(clients.filter(({ isSchedulable }) => isSchedulable));
     const countBest = (scope: RankedClient[]) => scope.filter(({ id }) => this.rankOf(id) === RANK.best).length;
     const warnings: string[] = [];
     if (scopes.every((scope) => countBest(scope) === 0))
       warnings.push("No node has a good rank, because each is refused or lacks data.");
     else if (scopes.some((scope) => countBest(scope) < nodesNeededForSample(scope.length)))
       warnings.push("Fewer than 5 % of the nodes have the best rank. Nomad scores only 100 nodes, and can miss them.");
+    else if (scopes.some((scope) => countBest(scope) > 1) && !scopes.flat().some(({ id }) => this.#breaksTie(id)))
+      warnings.push(
+        `All healthy nodes tie${this.isByDatacenter ? " within each datacenter" : ""}. ${this.#standings?.reasonForTie}`,
+      );
     if (scopes.flat().some(({ ranks }) => !ranks.has(this.policy)))
       warnings.push("Nomad does not show a rank for every client yet, and treats such a client like the best.");
     if (new Set(scopes.map(([client]) => client?.pool)).size < scopes.length)
       warnings.push("Each Nomad datacenter has its own best nodes, so the ranks do not choose between datacenters.");
     return warnings;
   }
+
+  /** Returns true if the client is outscored or refused, or its rank is about to change. */
+  #breaksTie(clientId: string): boolean {
+    const { rank = RANK.noData, wrongSinceMs } = this.#byClient.get(clientId) ?? {};
+    return wrongSinceMs !== undefined || (rank !== RANK.best && rank !== RANK.noData && rank !== RANK.poor);
+  }
+
+  /** A job reaches only one node pool, so each needs best nodes of its own. */
+  #groupByScope(clients: readonly RankedClient[]): RankedClient[][] {
+    return groupBy(clients, ({ pool, datacenter }) => JSON.stringify([pool, this.isByDatacenter && datacenter]));
+  }
 }
 
 function isRanked(rank: Rank | undefined): rank is Rank {
   return rank !== undefined && rank !== RANK.noData;
-}
-
-/** A job reaches only one node pool, and often one datacenter, so each needs best nodes of its own. */
-function groupByScope(clients: readonly RankedClient[]): RankedClient[][] {
-  return groupBy(clients, ({ pool, datacenter }) => JSON.stringify([pool, datacenter]));
 }

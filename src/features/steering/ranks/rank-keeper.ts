@@ -20,12 +20,14 @@ import { HeldRanks } from "./held-ranks.js";
 import type { NamedPolicies } from "./named-policies.js";
 import { type RankedClient, rankKey } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
-import { decideForRanks, standingsOf } from "./standings.js";
+import type { Sites } from "./site-latencies.js";
+import { decideForRanks, sitesOf, standingsOf } from "./standings.js";
 import { readWrittenPolicies, storeWrittenPolicies } from "./written-policies.js";
 
 const ROUND_INTERVAL_MS = 10_000;
 /** Nothing is written or moved by a view that is older than this, as after a pause of the process. */
 const MAX_VIEW_AGE_MS = 45_000;
+const SHARED_POOL_WARNING = "Each Consul datacenter has its own best nodes, so the ranks do not choose between them.";
 
 export interface RankKeeperDeps {
   /** These are the names in --nomad-policies. */
@@ -54,6 +56,7 @@ interface RoundView {
   nodes: readonly NodeView[];
   warned: ReadonlyMap<string, string>;
   clients: readonly RankedClient[];
+  sites: Sites;
 }
 
 /** A term is this sidecar's time as the leader. It is idle if there is nothing to write or to remove. */
@@ -66,7 +69,7 @@ export class RankKeeper {
   #term: Term | undefined;
   /** The map has the policies that the last round could apply to `#view`. */
   readonly #held = new Map<string, HeldRanks>();
-  #view: Pick<RoundView, "atMs" | "clients"> | undefined;
+  #view: Pick<RoundView, "atMs" | "clients" | "sites"> | undefined;
   #status: readonly RankStatus[] | undefined;
 
   constructor(private readonly deps: RankKeeperDeps) {}
@@ -88,6 +91,10 @@ export class RankKeeper {
       ...client,
       ranks: new Map([...client.ranks].filter(([policy]) => this.#held.get(policy)?.confirms(client))),
     }));
+  }
+
+  isRankedByDatacenter(policy: string): boolean {
+    return this.#held.get(policy)?.isByDatacenter === true;
   }
 
   status(): readonly RankStatus[] {
@@ -120,7 +127,7 @@ export class RankKeeper {
     const view = await this.#readView(datacenter, signal);
     const status: RankStatus[] = [];
     for (const name of names) status.push(await this.#rank(name, view, signal));
-    this.#view = { atMs: view.atMs, clients: view.clients };
+    this.#view = { atMs: view.atMs, clients: view.clients, sites: view.sites };
 
     // The servers might not show the last writes of the previous leader yet.
     const isEarly = clock.monoMs() - term.sinceMs < WRITE_VISIBLE_AFTER_MS;
@@ -154,12 +161,17 @@ export class RankKeeper {
     const checked = clients.map((one) =>
       signedIds.get(one.node ?? "") === one.id ? one : { ...one, node: undefined },
     );
-    return { atMs, nodes, warned, clients: checked };
+    const sites = sitesOf({ nodes, clients, nowMs: clock.nowMs() }, cache, this.#view?.sites);
+    return { atMs, nodes, warned, clients: checked, sites };
   }
 
   /** A policy that fails keeps its ranks in Nomad, and does not stop the other policies. */
-  async #rank(policy: string, { atMs, nodes, warned, clients }: RoundView, signal: AbortSignal): Promise<RankStatus> {
-    const { consul, clusterPolicy, clock, cache } = this.deps;
+  async #rank(
+    policy: string,
+    { atMs, nodes, warned, clients, sites }: RoundView,
+    signal: AbortSignal,
+  ): Promise<RankStatus> {
+    const { consul, clusterPolicy, clock, metadata } = this.deps;
     try {
       if (clusterPolicy?.fault !== undefined) throw new PlacementError("invalid", clusterPolicy.fault);
       const policies = { cluster: clusterPolicy?.evaluator, spawn: await this.deps.policies.open(policy, { signal }) };
@@ -167,11 +179,12 @@ export class RankKeeper {
       const missing = serviceWarnings(services, nodes);
       // Without the service, the other terms alone would rank the nodes, and jobs would follow them away from it.
       const ranked = missing.length > 0 ? [] : nodes;
-      const decision = await decideForRanks({ nodes: ranked, policies, services, nowMs: clock.nowMs() }, cache);
+      const decision = await decideForRanks({ nodes: ranked, policies, services, sites, nowMs: clock.nowMs() });
       const held = this.#held.get(policy) ?? new HeldRanks(policy);
       held.update(clients, standingsOf(decision, warned), atMs);
       this.#held.set(policy, held);
-      return { policy, warnings: missing.length > 0 ? missing : held.warnings(clients) };
+      const shared = metadata.isPoolShared(clients) ? [SHARED_POOL_WARNING] : [];
+      return { policy, warnings: missing.length > 0 ? missing : [...held.warnings(clients), ...shared] };
     } catch (error) {
       if (signal.aborted) throw error;
       this.#held.delete(policy);

@@ -1,12 +1,12 @@
 /**
  * Defines the ranks that the placement leader writes into the metadata of Nomad's clients, and their keys. Users' job
- * files contain both, so neither can change. A rank compares a client with those of its node pool and Nomad datacenter.
+ * files contain both, so neither can change. A rank compares a client with those of its node pool.
  */
 
 /** A lower rank is better. Each has one digit, so that it does not matter whether Nomad compares numbers or text. */
 export const RANK = {
   best: 1,
-  /** This is the second band of scores, but only if the best band is too small to take a job's copies alone. */
+  /** The band is nearer to the best score than to the worst, or the best band is too small for a job's copies. */
   runnerUp: 2,
   /** This is the best of the remaining bands. */
   next: 3,

@@ -1,12 +1,19 @@
 /**
- * Estimates latencies that do not depend on which peers a node happens to probe. With two zones, the median of a node's
- * probed links jumps between near and far whenever its peers are resampled. So nodes are grouped into sites by
- * single-linkage clustering, and a pair that is not probed gets the median of the probed links between its two sites.
+ * Estimates latencies that depend neither on which peers a node happens to probe, nor on the noise of single links.
+ * Nodes are grouped by single-linkage clustering, and each group is divided by zone into sites. A zone never joins
+ * nodes, so a slow node stays a site of its own. A pair gets the median of the probed links between its two sites.
  */
+import { groupBy } from "../../../beacon/group-by.js";
 import { median } from "../../../beacon/quality/statistics.js";
 
-/** A link that is faster than this joins its ends into one site. */
-const SAME_SITE_RTT_US = 2_000;
+/** A link that is faster than this joins its ends into one group. */
+const JOIN_RTT_US = 2_000;
+/** Nodes that were in one group stay so up to this round-trip time, which is the hysteresis. */
+const LEAVE_RTT_US = 3_000;
+/** A link that takes this much longer than twice its sites' median is slow itself, and keeps its own value. */
+const OUTLIER_MARGIN_US = 5_000;
+/** A site weighs as much as the largest if it has this share of its nodes, or only one node fewer. */
+const EQUAL_SIZE_SHARE = 0.75;
 
 export interface TimedLink {
   a: string;
@@ -14,75 +21,117 @@ export interface TimedLink {
   rttUs: number;
 }
 
-export interface SiteLatencies {
-  /** Returns undefined if no link between the nodes' sites is probed. */
+interface Site {
+  zone: string | undefined;
+  nodes: readonly string[];
+  /** Sites that only their zones divide share this set. */
+  group: ReadonlySet<string>;
+  rttUsTo: Map<Site, number>;
+}
+
+export interface Sites {
+  /** Returns undefined if none of the node's links is probed. */
+  of(node: string): Site | undefined;
+  /** Returns the nodes of the zone's largest site. */
+  largestIn(zone: string): readonly string[];
+  /** Returns undefined if no link between the nodes' two sites is probed. */
   betweenUs(a: string, b: string): number | undefined;
-  /** Returns the median over all other nodes. If all pairs are probed, that is the node's usual latency. */
+  /** Returns the median latency from the node's site to the cluster's nodes. */
   medianUs(node: string): number | undefined;
 }
 
-interface Site {
-  nodes: Set<string>;
-  rttUsTo: Map<Site, number>;
-}
 /** Maps a node and one of its peers to their round-trip time in microseconds. */
 type ProbedPairs = ReadonlyMap<string, ReadonlyMap<string, number>>;
 
-export function siteLatencies(links: readonly TimedLink[]): SiteLatencies {
+/** `zones` is keyed by node. `before` is the result of the previous call. */
+export function findSites(
+  links: readonly TimedLink[],
+  zones: ReadonlyMap<string, string | undefined>,
+  before?: Sites,
+): Sites {
   const probed = new Map<string, Map<string, number>>();
   for (const { a, b, rttUs } of links) {
     probed.set(a, (probed.get(a) ?? new Map<string, number>()).set(b, rttUs));
     probed.set(b, (probed.get(b) ?? new Map<string, number>()).set(a, rttUs));
   }
-  const sites = findSites(probed);
-  for (const site of new Set(sites.values())) measureSite(site, sites, probed);
+  const sites = linkedGroups(probed, before).flatMap((group) => {
+    // A database's host often has neither a zone nor a Nomad client. It gets the zone of its nearest peer.
+    const zoneOf = (node: string) =>
+      zones.get(node) ??
+      [...(probed.get(node) ?? [])]
+        .filter(([peer]) => group.has(peer))
+        .sort(([, aUs], [, bUs]) => aUs - bUs)
+        .map(([peer]) => zones.get(peer))
+        .find(Boolean);
+    const parts = groupBy([...group], (node) => zoneOf(node) ?? "");
+    return parts.map((nodes): Site => ({ zone: zoneOf(nodes[0] as string), nodes, group, rttUsTo: new Map() }));
+  });
+  sites.sort((a, b) => b.nodes.length - a.nodes.length);
+  const byNode = new Map(sites.flatMap((site) => site.nodes.map((node) => [node, site])));
+  for (const site of sites) measureSite(site, byNode, probed);
+  const weights = weightsOf(sites);
   return {
+    of: (node) => byNode.get(node),
+    largestIn: (zone) => sites.find((site) => site.zone === zone)?.nodes ?? [],
     betweenUs: (a, b) => {
-      const other = sites.get(b);
-      return probed.get(a)?.get(b) ?? (other && sites.get(a)?.rttUsTo.get(other));
+      const other = byNode.get(b);
+      const usualUs = other && byNode.get(a)?.rttUsTo.get(other);
+      const ownUs = probed.get(a)?.get(b) ?? 0;
+      return usualUs !== undefined && ownUs > 2 * usualUs + OUTLIER_MARGIN_US ? ownUs : usualUs;
     },
     medianUs: (node) => {
-      const own = probed.get(node) ?? new Map<string, number>();
-      const counted = [node, ...own.keys()];
-      const estimates = [...(sites.get(node)?.rttUsTo ?? [])].map(([{ nodes }, rttUs]) => ({
-        rttUs,
-        weight: nodes.size - counted.filter((name) => nodes.has(name)).length,
-      }));
-      return weightedMedianUs([...estimates, ...[...own.values()].map((rttUs) => ({ rttUs, weight: 1 }))]);
+      const site = byNode.get(node);
+      return site && weightedMedianUs(site, weights);
     },
   };
 }
 
-/** Returns the site of each node. */
-function findSites(probed: ProbedPairs): Map<string, Site> {
-  const sites = new Map<string, Site>();
-  for (const first of probed.keys()) {
-    if (sites.has(first)) continue;
-    const site: Site = { nodes: new Set([first]), rttUsTo: new Map() };
+function linkedGroups(probed: ProbedPairs, before: Sites | undefined): Set<string>[] {
+  const groups: Set<string>[] = [];
+  const ungrouped = new Set(probed.keys());
+  for (const first of ungrouped) {
+    const group = new Set([first]);
     // The loop also visits the nodes that it adds, which makes it a breadth-first search.
-    for (const node of site.nodes) {
-      sites.set(node, site);
-      for (const [peer, rttUs] of probed.get(node) ?? []) if (rttUs < SAME_SITE_RTT_US) site.nodes.add(peer);
+    for (const node of group) {
+      ungrouped.delete(node);
+      const former = before?.of(node)?.group;
+      for (const [peer, rttUs] of probed.get(node) ?? [])
+        if (rttUs < (former?.has(peer) === true ? LEAVE_RTT_US : JOIN_RTT_US)) group.add(peer);
     }
+    groups.push(group);
   }
-  return sites;
+  return groups;
 }
 
-function measureSite(site: Site, sites: ReadonlyMap<string, Site>, probed: ProbedPairs): void {
-  const samples = new Map<Site, number[]>();
+function measureSite(site: Site, byNode: ReadonlyMap<string, Site>, probed: ProbedPairs): void {
+  const samples = new Map<Site, number[]>([[site, []]]);
   for (const node of site.nodes) {
     for (const [peer, rttUs] of probed.get(node) ?? []) {
-      const other = sites.get(peer) as Site;
+      const other = byNode.get(peer) as Site;
       if (!samples.has(other)) samples.set(other, []);
       samples.get(other)?.push(rttUs);
     }
   }
-  for (const [other, rttsUs] of samples) site.rttUsTo.set(other, median(rttsUs) as number);
+  for (const [other, rttsUs] of samples) site.rttUsTo.set(other, median(rttsUs) ?? 0);
 }
 
-function weightedMedianUs(values: readonly { rttUs: number; weight: number }[]): number | undefined {
+/** Sites of nearly equal size weigh the same, so that a node that comes or goes makes none of them the majority. */
+function weightsOf(sites: readonly Site[]): Map<Site, number> {
+  const largest = Math.max(...sites.map(({ nodes }) => nodes.length));
+  const isNearlyLargest = ({ nodes }: Site) => nodes.length >= Math.min(largest - 1, EQUAL_SIZE_SHARE * largest);
+  const isSlowNode = (site: Site) =>
+    site.nodes.length === 1 &&
+    (site.zone === undefined || sites.some((other) => other !== site && other.zone === site.zone));
+  return new Map(sites.map((site) => [site, isNearlyLargest(site) && !isSlowNode(site) ? largest : site.nodes.length]));
+}
+
+function weightedMedianUs(site: Site, weights: ReadonlyMap<Site, number>): number | undefined {
+  const values = [...site.rttUsTo]
+    .map(([other, rttUs]) => ({ other, rttUs, weight: weights.get(other) as number }))
+    // A single node's distance from itself says nothing.
+    .filter(({ other, weight }) => other !== site || weight > 1);
   let remaining = values.reduce((sum, { weight }) => sum + weight, 0) / 2;
-  for (const { rttUs, weight } of values.toSorted((a, b) => a.rttUs - b.rttUs)) {
+  for (const { rttUs, weight } of values.sort((a, b) => a.rttUs - b.rttUs)) {
     remaining -= weight;
     if (remaining <= 0) return rttUs;
   }

@@ -3,11 +3,18 @@ import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
 import { measuredLinks } from "../../../beacon/quality/links.js";
 import { PPM } from "../../../beacon/records/fields.js";
 import { type AppliedPolicy, decide, type DecideInput, type Decision } from "../../../policy/decide.js";
-import { type Candidate, type CandidateLink, isVerifiedAndUp } from "../../../policy/evaluate/candidate.js";
+import {
+  type Candidate,
+  type CandidateLink,
+  configuredPrice,
+  isVerifiedAndUp,
+} from "../../../policy/evaluate/candidate.js";
 import { buildCandidates } from "../../../policy/evaluate/candidates.js";
 import type { RuleOutcome, ScoreTermResult } from "../../../policy/evaluate/evaluator.js";
 import type { LinkTarget } from "../../../policy/file/policy.js";
-import { siteLatencies } from "./site-latencies.js";
+import { RANK_BY_DATACENTER_TAG } from "../../../policy/file/policy-fields.js";
+import type { RankedClient } from "./rank.js";
+import { findSites, type Sites } from "./site-latencies.js";
 
 export interface Standing {
   /** `RANK` defines the states other than `good`. */
@@ -19,26 +26,42 @@ export interface Standings {
   byNode: ReadonlyMap<string, Standing>;
   /** The policy counts scores that are closer than this as equal. */
   tolerancePpm: number;
+  isByDatacenter: boolean;
+  /** If all good nodes tie, these sentences say why. */
+  reasonForTie: string;
+}
+
+interface SitesInput extends Pick<DecideInput, "nodes" | "nowMs"> {
+  /** A node that signs no zone has the Nomad datacenter of its client as its zone. */
+  clients?: readonly Pick<RankedClient, "id" | "datacenter">[];
+}
+
+/** `before` is the result of the previous call. */
+export function sitesOf({ nodes, clients = [], nowMs }: SitesInput, cache?: ClusterCache, before?: Sites): Sites {
+  const links = cache?.links(nodes, nowMs) ?? measuredLinks(nodes, nowMs);
+  const datacenters = new Map(clients.map(({ id, datacenter }) => [id, datacenter]));
+  return findSites(
+    links.flatMap(({ a, b, rtt }) => (rtt === undefined ? [] : { a: a.name, b: b.name, rttUs: rtt.p50Us })),
+    new Map(
+      nodes.map(({ name, state }) => [name, state?.record.zone ?? datacenters.get(state?.record.nomadNodeId ?? "")]),
+    ),
+    before,
+  );
 }
 
 /**
- * Decides as a spawn does, with three differences. Latencies do not depend on the sampling of peers, no job's copies
- * count, and nodes with a fault stay among the candidates. Rejects with WasmPolicyError.
+ * Decides as a spawn does, with three differences. A node counts like the others of its site, even if it runs the
+ * target. No job's copies count. Nodes with a fault stay among the candidates. Rejects with WasmPolicyError.
  */
 export function decideForRanks(
-  input: Pick<DecideInput, "nodes" | "policies" | "services" | "nowMs">,
-  cache?: ClusterCache,
+  input: Pick<DecideInput, "nodes" | "policies" | "services" | "nowMs"> & { sites?: Sites },
 ): Promise<Decision> {
-  const { nodes, services, nowMs } = input;
-  const links = cache?.links(nodes, nowMs) ?? measuredLinks(nodes, nowMs);
-  const latencies = siteLatencies(
-    links.flatMap(({ a, b, rtt }) => (rtt === undefined ? [] : { a: a.name, b: b.name, rttUs: rtt.p50Us })),
-  );
+  const { nodes, services, sites = sitesOf(input) } = input;
   const steadyLink = (node: string, link: CandidateLink, target: LinkTarget): CandidateLink => {
     // A probed link that gets no reply must not look as good as its neighbours.
-    if (link.state === "here" || link.lossPpm === PPM) return link;
+    if (link.lossPpm === PPM) return link;
     const ends = "node" in target ? [target.node] : (services?.get(target.service) ?? []);
-    const rttsUs = ends.flatMap((end) => latencies.betweenUs(node, end) ?? []);
+    const rttsUs = ends.flatMap((end) => sites.betweenUs(node, end) ?? []);
     if (rttsUs.length === 0) return link;
     return { ...link, state: link.state === "unknown" ? "estimated" : link.state, latencyUs: Math.min(...rttsUs) };
   };
@@ -46,13 +69,18 @@ export function decideForRanks(
     ...input,
     warned: new Map(),
     candidatesFor: (needed) =>
-      buildCandidates(nodes, needed, input).map((candidate) => ({
+      buildCandidates(nodes, needed, { ...input, pricesSameNodeAsZone: true }).map((candidate) => ({
         ...candidate,
-        latencyUs: latencies.medianUs(candidate.node) ?? candidate.latencyUs,
+        latencyUs: sites.medianUs(candidate.node) ?? candidate.latencyUs,
         links: candidate.links.map((link, i) => steadyLink(candidate.node, link, needed.targets[i] as LinkTarget)),
         copies: candidate.copies.map(() => 0),
       })),
   });
+}
+
+/** Returns true if each Nomad datacenter has its own best nodes. Otherwise ranks compare within a whole node pool. */
+export function isRankedByDatacenter({ applied }: Decision): boolean {
+  return applied.some(({ evaluator }) => evaluator.policy?.tags.includes(RANK_BY_DATACENTER_TAG));
 }
 
 /** `warned` has the nodes with a network fault, by name. */
@@ -83,5 +111,17 @@ export function standingsOf(decision: Decision, warned: ReadonlyMap<string, stri
       ]),
     ),
     tolerancePpm: Math.max(1, scoring.equalWithinPpm),
+    isByDatacenter: isRankedByDatacenter(decision),
+    reasonForTie: reasonForTie(termsByIndex[0] ?? [], table.candidates),
   };
+}
+
+/** Names the term with the largest weight. A WebAssembly policy has no terms. */
+function reasonForTie(terms: readonly ScoreTermResult[], candidates: readonly Candidate[]): string {
+  const main = terms.toSorted((a, b) => b.term.weight - a.term.weight)[0]?.term.name;
+  if (main === "link")
+    return 'They are about equally near the target. Zones less than 2 ms apart need the node meta "zone" to differ.';
+  if (main === "price" && candidates.every((candidate) => configuredPrice(candidate) === undefined))
+    return "None has a price. Set --beacon-price.";
+  return `Their ${main ?? "score"} is about the same.`;
 }

@@ -17,6 +17,9 @@ describe("rankByBands", () => {
   test.each<[string, (number | Partial<Contender>)[], number[]]>([
     ["ties the nodes of a zone", [100, 95, 50, 45, 20], [1, 1, 3, 3, 4]],
     ["gives a lone best node a runner-up", [100, 80, 60, 40, 20], [1, 2, 3, 4, 4]],
+    ["gives rank 2 to each band nearer to the best than to the worst", [100, 100, 85, 70, 45, 0], [1, 1, 2, 2, 3, 4]],
+    ["keeps rank 2 a little beyond half of the way", [100, 100, { scorePpm: 45, rank: 2 }, 0], [1, 1, 2, 3]],
+    ["takes rank 1 from nodes that are overtaken", [{ rank: 3 }, { rank: 3 }, { scorePpm: 85, rank: 1 }], [1, 1, 3]],
     ["ties far nodes despite more noise", [1_000, 1_000, 300, 270, 250], [1, 1, 3, 3, 4]],
     ["does not chain small differences", [100, 93, 86, 79], [1, 1, 3, 3]],
     ["keeps a node in its band within the hysteresis", [100, { scorePpm: 85, rank: 1 }, 84], [1, 1, 3]],
@@ -31,8 +34,8 @@ describe("rankByBands", () => {
     expect(ranksOf(nodes)).toEqual(expected);
   });
 
-  test("prefers 5 % of 300 nodes that all differ, so that Nomad's sample has some", () => {
-    const ranks = ranksOf(Array.from({ length: 300 }, (_, i) => -i * 4 * TOLERANCE));
+  test("prefers 5 % of 300 nodes although only two score well, so that Nomad's sample has some", () => {
+    const ranks = ranksOf(Array.from({ length: 300 }, (_, i) => (i < 2 ? 100_000 : 0) - i * 4 * TOLERANCE));
     expect(ranks.slice(0, 17).join("")).toBe("12222222222222234");
   });
 

@@ -23,9 +23,9 @@ describe("RankKeeper", () => {
       "195",
     ],
     [
-      "ranks each pool and datacenter by itself",
+      "ranks each pool by itself, across its datacenters",
       [CHEAP, DEAR, { pool: "gpu", ...DEAR }, { datacenter: "b", ...DEAR }],
-      "1211",
+      "1212",
     ],
     ["leaves the clients of another Consul datacenter alone", [CHEAP, DEAR, { consulDatacenter: "dc2" }], "12-"],
     ["gives a client no rank of a node that does not name it", [CHEAP, DEAR, { claims: "node-1" }], "125"],
@@ -51,7 +51,9 @@ describe("RankKeeper", () => {
   });
 
   test.each<[string, HostSpec[]]>([
-    ["do not choose between datacenters", [CHEAP, { datacenter: "b" }]],
+    ["Each Consul datacenter has its own best nodes", [CHEAP, DEAR, { consulDatacenter: "dc2" }]],
+    ["All healthy nodes tie. Their price is about the same", [DEAR, DEAR, { lacksSidecar: true }]],
+    ["All healthy nodes tie. None has a price", [{}, {}]],
     ["No node has a good rank", [{ usdPerGb: 2 }, { lacksSidecar: true }]],
   ])("warns: %s", async (warning, hosts) => {
     expect((await ranked(hosts, COST)).keeper.status()[0]?.warnings).toEqual([expect.stringContaining(warning)]);
@@ -98,6 +100,7 @@ describe("RankKeeper", () => {
     expect(cluster.writes).toBe(20 + 2 * 30);
     expect(cluster.ranks(COST)).toMatch(/^-{45}1{15}$/);
     expect(keeper.status()[0]?.warnings).toEqual([
+      expect.stringContaining("All healthy nodes tie"),
       expect.stringContaining("does not show a rank for every client"),
       "A client's rank could not be written: no answer",
     ]);
