@@ -96,6 +96,14 @@ async function startDuplicate(node: LocalNode): Promise<SidecarProcess> {
   return twin;
 }
 
+/** Returns the Raft index at which the node's service was created. It changes if the service is ever deregistered. */
+async function registrationIndex({ name }: LocalNode): Promise<number | undefined> {
+  const listed = await reader.consul.getJson<{ Node: string; CreateIndex: number }[]>(
+    "/v1/catalog/service/ibrl-beacon",
+  );
+  return listed.find(({ Node }) => Node === name)?.CreateIndex;
+}
+
 async function freePort(host: string): Promise<number> {
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(0, host, resolve));
@@ -121,6 +129,8 @@ test("duplicate process: both processes detect the shared key, the older one sto
 
   const epoch = await metric(twin, "hypercore_ibrl_epoch");
   const yieldedAtSequence = await metric(sidecarOf(duplicatedNode), "hypercore_ibrl_sequence");
+  const registeredAt = await registrationIndex(duplicatedNode);
+  expect(registeredAt).toBeGreaterThan(0);
   await sidecarOf(duplicatedNode).stop(); // This must not deregister the other process's service.
   for (let last = 0, seen = 0; seen < 4;) {
     const { trust, verified } = await listedBeacon(duplicatedNode);
@@ -129,10 +139,9 @@ test("duplicate process: both processes detect the shared key, the older one sto
       [last, seen] = [verified.record.sequence, seen + 1];
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
-  expect({ gaps, check: await sidecarCheck(reader.consul, duplicatedNode.name) }).toEqual({
-    gaps: [],
-    check: "passing",
-  });
+  expect({ gaps, registeredAt: await registrationIndex(duplicatedNode) }).toEqual({ gaps: [], registeredAt });
+  // A stall of 3 s lets the check's TTL lapse. The next beacon can then reach the reader before the next pass does.
+  await eventually(async () => expect(await sidecarCheck(reader.consul, duplicatedNode.name)).toBe("passing"));
   expect(yieldedAtSequence).toBeGreaterThan(0);
   // The proof is the older process's last beacon, which the twin can read up to 15 s after an earlier one warned it.
   await eventually(
