@@ -90,6 +90,12 @@ export function missing(...needs: Need[]): string | null {
 export const notLinux = process.platform === "linux" ? null : "needs Linux";
 export const notRoot = process.platform === "linux" && process.geteuid?.() === 0 ? null : "needs root on Linux";
 
+/** Defines the tests if `why` is null. Otherwise `define` does not run, so it may use the missing tool itself. */
+export function defineUnless(why: string | null, title: string, define: () => void): void {
+  if (why === null) define();
+  else testUnless(why)(title, define);
+}
+
 /**
  * Returns `test` if `why` is null, and otherwise a variant that skips the test under a title with that reason. If all
  * tests of a file are skipped, its `beforeAll` does not run either.
