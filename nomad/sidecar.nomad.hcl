@@ -19,9 +19,15 @@ variable "state" {
 }
 
 variable "create_volumes" {
-  description = "With dynamic volumes: one task in the cluster creates the missing ones. If Nomad has ACLs, see nomad/acl/nomad-volumes.hcl."
+  description = "With dynamic volumes: one task in the cluster creates the missing ones, and restores sidecars. If Nomad has ACLs, see nomad/acl/nomad-volumes.hcl."
   type        = bool
   default     = true
+}
+
+variable "restore_sidecars" {
+  description = "With dynamic volumes but without create_volumes: one task gives rebooted clients their sidecar back. If Nomad has ACLs, see nomad/acl/nomad-restore.hcl."
+  type        = bool
+  default     = false
 }
 
 variable "settings" {
@@ -541,9 +547,10 @@ job "hypercore-ibrl" {
   }
 
   # Nomad places a sidecar as soon as its client has the volume. The task that creates the volumes has its own group, so
-  # that a sidecar never has its permissions (SECURITY.md).
+  # that a sidecar never has its permissions (SECURITY.md). It also evaluates the job when a client that was down has its
+  # volume again, which Nomad omits. It has no volume itself, so it returns even if all clients were down.
   dynamic "group" {
-    for_each = [for group in local.groups : group if var.state == "dynamic" && var.create_volumes]
+    for_each = [for group in local.groups : group if var.state == "dynamic" && (var.create_volumes || var.restore_sidecars)]
     labels   = [replace(group.value.group, "sidecar", "volumes")]
     content {
       dynamic "constraint" {
@@ -598,6 +605,7 @@ job "hypercore-ibrl" {
             slice(local.program, 1, length(local.program)),
             ["volume", "create", "--watch", "--user-id=${var.user_id}", "--node-pool=${var.node_pool}"],
             [for name in var.datacenters : "--nomad-datacenter=${name}"],
+            var.create_volumes ? [] : ["--restore-only"],
           )
         }
 

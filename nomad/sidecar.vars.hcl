@@ -18,6 +18,9 @@ state = "host"
 # 2.0.1, and run `hypercore volume create` yourself.
 create_volumes = true
 
+# That task also gives a rebooted client its sidecar back. If create_volumes is false, set this to true to keep that part.
+restore_sidecars = false
+
 # Give settings by their environment variables (docs/reference/settings.md), such as { IBRL_BEACON_PRICE = "0.02" }.
 # Tokens and the webhook's URL belong in the Nomad variable nomad/jobs/hypercore-ibrl.
 settings = {}

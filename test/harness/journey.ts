@@ -1,8 +1,10 @@
 /** Has the steps that both forms of the journey share. They follow the manual on Nomad 1.11.3. */
+import { join } from "node:path";
 import { packTarball } from "../../src/dev/agents/job-tarball.js";
+import { killNode } from "../../src/dev/disturb-node.js";
 import { builtProject } from "./built-cli.js";
 import { eventually } from "./cluster.js";
-import { JobLab, printedCommands } from "./job-lab.js";
+import { FOLDER_PREFIX, JobLab, printedCommands } from "./job-lab.js";
 
 export const WAIT = { timeoutMs: 300_000, everyMs: 1_000 };
 /** Each node is cheaper than the one before it. */
@@ -42,6 +44,20 @@ export class Journey extends JobLab {
     await this.run(...fromJobPage("placer_settings"));
     expect(await this.keysWith("placer", 2)).toEqual(keys.slice(0, 2));
     expect(await this.keysWith("exec", keys.length)).toEqual(keys);
+  }
+
+  /** Kills these nodes, starts them when Nomad has marked them down, and waits until each has a new sidecar that is ready. */
+  async reboot(names: readonly string[]): Promise<void> {
+    const nodes = this.cluster.nodes.filter(({ name }) => names.includes(name));
+    for (const name of names) killNode(join(this.cluster.folder, name), FOLDER_PREFIX);
+    await eventually(async () => !(await this.running("")).some(({ NodeName }) => names.includes(NodeName)), WAIT);
+    await Promise.all(nodes.map((node) => this.cluster.startNode(node)));
+    await eventually(async () => {
+      const sidecars = (await this.running()).map(({ NodeName }) => NodeName);
+      expect(sidecars).toEqual(expect.arrayContaining([...names]));
+      for (const { index } of nodes)
+        await this.space(index).exec("curl", "-fsS", "http://127.0.0.1:8001/readyz?joined");
+    }, WAIT);
   }
 
   /** Waits until the running allocations of the jobs whose ID starts with `job` are on exactly these nodes. */

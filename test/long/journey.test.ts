@@ -52,7 +52,8 @@ afterAll(async () => {
   await scratch?.remove();
 }, TIMEOUT_MS);
 
-const sidecars = async () => (await lab.running("")).filter(({ JobID }) => JobID === "hypercore-ibrl");
+const sidecars = async () =>
+  (await lab.running("")).filter(({ JobID, TaskGroup }) => JobID === "hypercore-ibrl" && TaskGroup !== "volumes");
 const expectPrints = (text: string | RegExp, ...commands: string[]) =>
   eventually(async () => expect(await lab.run(...commands)).toMatch(text), { ...WAIT, everyMs: 5_000 });
 
@@ -70,6 +71,15 @@ step("the install places every sidecar at once", async () => {
   expect(output).not.toContain("failed to place");
   expect(await sidecars()).toHaveLength(3);
   keys = await lab.keysWith("exec", 3);
+});
+
+step("a rebooted node gets its sidecar back, through a permission that no sidecar has", async () => {
+  await lab.run(...fromJobPage("nomad-restore.hcl"));
+  await lab.reboot(["node-3"]);
+  expect(await lab.keysWith("exec", 3)).toEqual(keys);
+  const [{ ID }] = (await sidecars()) as [Allocation];
+  const identity = await lab.run(`nomad alloc exec ${ID} /bin/sh -c 'printf %s $NOMAD_TOKEN'`);
+  expect((await lab.attempt(`NOMAD_TOKEN=${identity} nomad job eval -detach hypercore-ibrl`)).stderr).toContain("403");
 });
 
 step("an update without Consul's address waits at the first node, until the next run repairs it", async () => {
@@ -225,8 +235,7 @@ step("a workload without any node is reported with the reason, and runs again wh
 step("removing one node leaves the other sidecars, and every volume", async () => {
   const [kept] = await sidecars();
   await lab.run("ID=$ID3", ...printedCommands("upgrade.md", "excluded_nodes"));
-  await lab.expectRunsOn("hypercore-ibrl", "node-1");
-  expect((await sidecars())[0]?.ID).toBe(kept?.ID);
+  await eventually(async () => expect(await sidecars()).toMatchObject([{ ID: kept?.ID, NodeName: "node-1" }]), WAIT);
   expect(await lab.readNomad("/v1/volumes?type=host")).toHaveLength(3);
 });
 

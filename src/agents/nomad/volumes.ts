@@ -1,6 +1,6 @@
 /** Implements the calls for dynamic host volumes, which Nomad has since 1.10. They use the client's namespace. */
-import { asObjectArray, type JsonObject, optionalObject, readText } from "../json.js";
-import { type SendNomadCall, NODE_LIST } from "./call.js";
+import { asObjectArray, type JsonObject, optionalObject, readCount, readText } from "../json.js";
+import { type SendNomadCall, jobPath, jobRead, NODE_LIST } from "./call.js";
 import { decodeListedClient } from "./eligibility.js";
 
 export type NomadVolumes = ReturnType<typeof volumeCalls>;
@@ -23,8 +23,24 @@ export function volumeCalls(send: SendNomadCall) {
       const decode = (value: unknown) =>
         asObjectArray(value ?? [], "volumes")
           .filter((volume) => volume["Name"] === name)
-          .map((volume) => ({ id: readText(volume, "ID"), clientId: readText(volume, "NodeID") }));
+          .map((volume) => ({
+            id: readText(volume, "ID"),
+            clientId: readText(volume, "NodeID"),
+            state: readText(volume, "State"),
+            modifyIndex: readCount(volume, "ModifyIndex"),
+          }));
       return send({ ...call, query: { type: "host", prefix: name } }, decode);
+    },
+    /** Lists the allocations of the job that mounts the volumes, including ended ones that Nomad still keeps. */
+    jobAllocations: (jobId: string) => {
+      const query = { filter: `JobID == ${JSON.stringify(jobId)}`, task_states: "false" };
+      const decode = (value: unknown) => asObjectArray(value, "allocations").map(decodeGroupAllocation);
+      return send(jobRead("allocations", "/v1/allocations", query), decode);
+    },
+    /** Makes Nomad place the job's missing allocations. Before Nomad 1.11.2, this needs submit-job. */
+    evaluateJob: (jobId: string): Promise<void> => {
+      const call = { operation: "evaluate job", needs: "namespace:evaluate-job", method: "PUT" } as const;
+      return send({ ...call, path: `${jobPath(jobId)}/evaluate`, body: { JobID: jobId } }, () => {});
     },
     /** Creates a directory that only this user can open. */
     create: (name: string, clientId: string, userId: number): Promise<void> => {
@@ -44,6 +60,15 @@ export function volumeCalls(send: SendNomadCall) {
       const path = `/v1/volume/host/${encodeURIComponent(id)}`;
       return send({ ...call, path, query: { force: String(force) } }, () => {}, CHANGE_OPTIONS);
     },
+  };
+}
+
+function decodeGroupAllocation(allocation: JsonObject) {
+  return {
+    clientId: readText(allocation, "NodeID"),
+    group: readText(allocation, "TaskGroup"),
+    isLive:
+      allocation["DesiredStatus"] === "run" && ["pending", "running"].includes(readText(allocation, "ClientStatus")),
   };
 }
 

@@ -2,7 +2,7 @@
 import type { NomadConnection } from "../../agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
 import { warnIfTokenLeavesHost } from "../flags/other-host.js";
-import type { VolumeChanges } from "../sources/state-volumes.js";
+import type { VolumeChanges } from "../sources/volumes/state-volumes.js";
 import { pluralize } from "../terminal/format-values.js";
 import { printable } from "../terminal/printable.js";
 import { PlainCommand } from "./plain-command.js";

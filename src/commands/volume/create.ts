@@ -3,7 +3,9 @@ import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
 import { describeFailure } from "../../cli/command/failure.js";
 import { VolumeCommand } from "../../cli/command/volume-command.js";
 import { repeatable } from "../../cli/flags/flags.js";
-import { createStateVolumes, type VolumeChanges, waitUntilReady } from "../../cli/sources/state-volumes.js";
+import { createStateVolumes, type VolumeChanges, waitUntilReady } from "../../cli/sources/volumes/state-volumes.js";
+import { SidecarRestorer } from "../../cli/sources/volumes/sidecar-restorer.js";
+import { pluralize } from "../../cli/terminal/format-values.js";
 import { systemClock } from "../../runtime/clock.js";
 
 const WATCH_INTERVAL_MS = 10_000;
@@ -12,7 +14,8 @@ export default class VolumeCreate extends VolumeCommand {
   static override summary = "Create the sidecar's volume on each Nomad client that has none.";
   static override description =
     "The sidecar's Nomad job needs these dynamic host volumes with state=dynamic. Existing volumes are not changed. " +
-    "The command reads NOMAD_ADDR, NOMAD_TOKEN and NOMAD_NAMESPACE, and needs the permissions of nomad/acl/nomad-volumes.hcl.";
+    "The command reads NOMAD_ADDR, NOMAD_TOKEN and NOMAD_NAMESPACE, and needs the permissions of nomad/acl/nomad-volumes.hcl. " +
+    "Restoring sidecars needs those of nomad-restore.hcl.";
   static override examples = this.examplesWith("", "--node-pool edge");
   static override flags = {
     "nomad-datacenter": Flags.string({
@@ -23,16 +26,38 @@ export default class VolumeCreate extends VolumeCommand {
     }),
     "node-pool": Flags.string({ summary: "Node pool of the clients.", default: "all", helpValue: "NAME" }),
     "user-id": Flags.integer({ summary: "ID of the user that the sidecar runs as.", default: 65_534, min: 1 }),
-    watch: Flags.boolean({ summary: "Keep running, and look for new clients every 10 s.", exclusive: ["json"] }),
+    watch: Flags.boolean({
+      summary: "Keep running: look for new clients every 10 s, and give rebooted clients their sidecar back.",
+      exclusive: ["json"],
+    }),
+    "restore-only": Flags.boolean({ summary: "With --watch, create no volume.", dependsOn: ["watch"] }),
   };
+
+  #lastRestoreFailure = "";
 
   async run() {
     const { flags } = await this.parse(VolumeCreate);
     const request = { datacenters: flags["nomad-datacenter"], pool: flags["node-pool"], userId: flags["user-id"] };
     const { volumes } = await this.connect();
     const create = () => createStateVolumes(volumes, request);
-    if (flags.watch) return this.#repeat(create);
-    return this.report("Created", await waitUntilReady(volumes, await create(), systemClock));
+    if (!flags.watch) return this.report("Created", await waitUntilReady(volumes, await create(), systemClock));
+    const restorer = new SidecarRestorer({ volumes, clock: systemClock });
+    return this.#repeat(async () => {
+      await this.#restore(restorer);
+      return flags["restore-only"] ? { done: [], failed: [] } : create();
+    });
+  }
+
+  /** A failure is only printed, because a token may be meant just for creating volumes. */
+  async #restore(restorer: SidecarRestorer): Promise<void> {
+    try {
+      const { length } = await restorer.restore();
+      if (length > 0) this.log(`Evaluated the job for ${pluralize(length, "client")} without a sidecar`);
+    } catch (error) {
+      const { message } = describeFailure(error, this.ctor);
+      if (message !== this.#lastRestoreFailure) this.logToStderr(`Cannot restore sidecars: ${message}`);
+      this.#lastRestoreFailure = message;
+    }
   }
 
   /** A client that keeps failing is reported once. */

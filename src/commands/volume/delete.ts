@@ -1,7 +1,7 @@
 import { Flags } from "@oclif/core";
 import { CommandError } from "../../cli/command/command-error.js";
 import { VolumeCommand } from "../../cli/command/volume-command.js";
-import { deleteStateVolumes } from "../../cli/sources/state-volumes.js";
+import { deleteStateVolumes } from "../../cli/sources/volumes/state-volumes.js";
 import { systemClock } from "../../runtime/clock.js";
 
 const JOB_ID = "hypercore-ibrl";

@@ -1,11 +1,11 @@
 /** Creates and deletes the dynamic host volumes in which the sidecars of nomad/sidecar.nomad.hcl store their keys. */
-import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
-import { NomadError } from "../../agents/nomad/api.js";
-import type { NomadVolumes, VolumeClient } from "../../agents/nomad/volumes.js";
-import { isVersionAtLeast } from "../../dev/binaries/program.js";
-import type { Clock } from "../../runtime/clock.js";
+import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { NomadError } from "../../../agents/nomad/api.js";
+import type { NomadVolumes, VolumeClient } from "../../../agents/nomad/volumes.js";
+import { isVersionAtLeast } from "../../../dev/binaries/program.js";
+import type { Clock } from "../../../runtime/clock.js";
 
-const VOLUME_NAME = "hypercore-ibrl-state";
+export const VOLUME_NAME = "hypercore-ibrl-state";
 const MAX_CONCURRENT_CHANGES = 4;
 /** `nomad job stop` returns before the sidecars have exited, and they use their volumes until then. */
 const RELEASE_TIMEOUT_MS = 60_000;

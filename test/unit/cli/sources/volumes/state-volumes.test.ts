@@ -1,7 +1,11 @@
 /** Tests the choice of clients and the handling of failures. test/long/nomad-job.test.ts runs on a real Nomad. */
-import { NomadError } from "../../../../src/agents/nomad/api.js";
-import type { NomadVolumes, VolumeClient } from "../../../../src/agents/nomad/volumes.js";
-import { createStateVolumes, deleteStateVolumes, waitUntilReady } from "../../../../src/cli/sources/state-volumes.js";
+import { NomadError } from "../../../../../src/agents/nomad/api.js";
+import type { NomadVolumes, VolumeClient } from "../../../../../src/agents/nomad/volumes.js";
+import {
+  createStateVolumes,
+  deleteStateVolumes,
+  waitUntilReady,
+} from "../../../../../src/cli/sources/volumes/state-volumes.js";
 
 const EVERYWHERE = { datacenters: ["*"], pool: "all", userId: 65_534 };
 const READY = { version: "1.10.0", hasExecDriver: true, isReady: true, isEligible: true };
@@ -17,7 +21,9 @@ const client = (id: string, more: Partial<VolumeClient> = {}): VolumeClient => (
 function nomadWith(clients: VolumeClient[], withVolume: string[], change = (_id: string): void => {}): NomadVolumes {
   return {
     clientsWithout: () => Promise.resolve(clients),
-    named: () => Promise.resolve(withVolume.map((id) => ({ id, clientId: id }))),
+    named: () => Promise.resolve(withVolume.map((id) => ({ id, clientId: id, state: "ready", modifyIndex: 1 }))),
+    jobAllocations: () => Promise.resolve([]),
+    evaluateJob: () => Promise.resolve(),
     create: (_, id) => Promise.resolve(id).then(change),
     delete: (id) => Promise.resolve(id).then(change),
   };
