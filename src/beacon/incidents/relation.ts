@@ -33,8 +33,8 @@ export function relationOf(
 }
 
 /**
- * Returns whether the incident accounts for a fault of the nodes' signed history. That history is diagnosed anew at
- * each look, so it can name another place or kind for what the incident has recorded.
+ * Returns whether the incident accounts for a fault of the nodes' signed history. That history is diagnosed anew in
+ * each round, so it can name another place or kind for what the incident has recorded.
  */
 export function accountsFor(incident: Incident, ended: EndedFault): boolean {
   const { finding, sinceMs, untilMs = Infinity } = incident;

@@ -72,7 +72,7 @@ function nextTold(incident: IncidentState, nowMs: number): Told | undefined {
     const isQuiet = nowMs - untilMs >= QUIET_TIME_MS;
     if (told !== undefined)
       return told.status === "firing" && (!told.hasReturned || isQuiet) ? append(told, "resolved") : told;
-    // The fault came and went while no sender looked, as during an outage of Consul.
+    // The fault came and went while no sender ran, as during an outage of Consul.
     const isMissed = finding.level === "bad" && untilMs - sinceMs >= MIN_MISSED_FAULT_MS && !isQuiet;
     return isMissed && !isSilenced && !partOf
       ? { status: "resolved", sent: 0, due: ["firing", "resolved"] }

@@ -6,7 +6,7 @@
  *    blames a node only with enough witnesses (diagnosis/faulty-nodes.ts).
  */
 
-// 2. A sidecar must be the writer (lease.ts), and two of its looks in a row must agree (tracker.ts).
+// 2. A sidecar must be the writer (lease.ts), and two of its rounds in a row must agree (tracker.ts).
 
 /** A lease that has not changed for this long is free. The time is just under three ticks, at which it is read. */
 export const LEASE_TTL_MS = 14_000;

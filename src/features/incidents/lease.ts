@@ -27,8 +27,8 @@ export interface LeaseDeps {
 }
 
 const RENEW_INTERVAL_MS = 5_000;
-/** Each waiting sidecar looks twice in this time multiplied by their number, which is ten reads a second in all. */
-const LOOK_INTERVAL_PER_NODE_MS = 200;
+/** Each waiting sidecar polls twice in this time multiplied by their number, which is ten reads a second in all. */
+const POLL_INTERVAL_PER_NODE_MS = 200;
 const RETRY_AFTER_REFUSAL_MS = 300_000;
 
 export class Lease {
@@ -95,7 +95,7 @@ export class Lease {
       return isWritten ? this.#untilTickAfter(0) : RENEW_INTERVAL_MS * (0.1 + 0.8 * random());
     }
     onResult(undefined);
-    const restMs = sidecars() * LOOK_INTERVAL_PER_NODE_MS - LEASE_TTL_MS;
+    const restMs = sidecars() * POLL_INTERVAL_PER_NODE_MS - LEASE_TTL_MS;
     if (restMs > LEASE_TTL_MS && this.#seen !== undefined && this.#seen.index !== entry.modifyIndex) {
       this.#seen = undefined;
       return this.#untilTickAfter(restMs * 2 * random());

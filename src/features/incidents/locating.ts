@@ -57,8 +57,11 @@ export function waitForNodeMs(finding: Finding, { links, findings, undecided }: 
   return undecided > 0 || others.length > 0 || KINDS[finding.kind].test === "scan" ? LINK_WAIT_MS.short : 0;
 }
 
-/** Returns whether the links at the incident's place have a fault of its family, level and size, if it has links. */
-export function lastsOnLinks(incident: Incident, links: readonly LinkView[]): boolean | undefined {
+/** The status is `unknown` if no link can show the fault. */
+export type FaultStatus = "ongoing" | "ended" | "unknown";
+
+/** A fault is ongoing while the links at the incident's place have a fault of its family, level and size. */
+export function statusOnLinks(incident: Incident, links: readonly LinkView[]): FaultStatus {
   const { finding, level } = incident;
   const isAlike = (issue: LinkIssue): boolean =>
     (issue.level === "bad" || level !== "bad") &&
@@ -66,7 +69,8 @@ export function lastsOnLinks(incident: Incident, links: readonly LinkView[]): bo
     (issue.kind !== finding.worst?.kind || sizeOf(issue) * FAR_WORSE_FACTOR > sizeOf(finding.worst));
   const own = links.filter((link) => isAt(finding, link));
   const recovered = own.filter((link) => !linkIssuesOf(link, {}).some(isAlike));
-  return own.length === 0 ? undefined : recovered.length < own.length * RECOVERED_LINKS_RATIO;
+  if (own.length === 0) return "unknown";
+  return recovered.length < own.length * RECOVERED_LINKS_RATIO ? "ongoing" : "ended";
 }
 
 export function isAt({ scope, nodes, sides }: Finding, { a, b }: LinkView): boolean {

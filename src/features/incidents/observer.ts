@@ -9,66 +9,88 @@ import { isNotInFuture } from "../../beacon/records/record.js";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { actionsOf, type LedgerAction, readLedger } from "../steering/ledger.js";
 import type { Core } from "../../feature.js";
-import { lastsOnLinks, waitForNodeMs } from "./locating.js";
+import { type FaultStatus, type LinkEvidence, statusOnLinks, waitForNodeMs } from "./locating.js";
 import { Restarts } from "./restarts.js";
 import { SustainedLoss } from "./sustained-loss.js";
 import type { WriterDeps } from "./writer.js";
 
-/** The ledger of --nomad-eligibility is read at this interval, and only after a node has had a bad fault that day. */
+/** The actions of --nomad-eligibility only annotate an incident, so every third round is soon enough to read them. */
 const LEDGER_INTERVAL_MS = 15_000;
 
-export function clusterObserver(
-  { view, watch, self, runtime: { clock }, agents }: Core,
-  diagnose = clusterHealthOf,
-): WriterDeps["observe"] {
-  let actions: readonly LedgerAction[] = [];
-  let ledgerAtMs = Number.NEGATIVE_INFINITY;
-  /** A link that has been degraded for long waits for its node again when it first turns bad. */
-  let firstSeenMs = new Map<string, Partial<Record<Fault["finding"]["level"], number>>>();
+export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterDeps["observe"] {
+  const { view, watch, self } = core;
+  const { clock } = core.runtime;
+  const readActions = actionReader(core);
+  const linkWaits = new LinkWaits();
   const loss = new SustainedLoss();
   const restarts = new Restarts();
   return async (signal) => {
     watch.demand.keepAlive();
     // Until the first read of the catalog has ended, list() has only this node's peers, and peek() has nothing.
     const nodes = (await view.peek()) ?? (await view.list().then(() => view.peek()));
-    if (nodes === undefined) return undefined;
     const nowMs = clock.nowMs();
-    // If all others seem out of date, this node's clock is wrong, or they have not yet written after Consul's outage.
-    const others = nodes.filter(
-      ({ name, alive, fault }) => name !== self.nodeRef?.node && alive && fault?.what !== "sidecar-down",
-    );
-    const isOutvoted = others.length > 1 || self.problems.has("clock");
-    if (isOutvoted && !others.some((node) => hasFreshState(node, nowMs))) return undefined;
+    if (nodes === undefined || isViewOutOfDate(nodes, self, nowMs)) return undefined;
     const links = view.cache.links(nodes, nowMs);
     const verdict = diagnose({ nodes, silent: view.outages(), nowMs, links });
-    if (verdict.silent.some(({ source }) => source !== "this-host")) return undefined;
+    const isConsulDown = verdict.silent.some(({ source }) => source !== "this-host");
+    if (isConsulDown) return undefined;
     const present = loss.update(verdict.faults, links, nowMs);
     const ended = checkedAgainst(nodes, endedFaultsOf(verdict));
-    const isAnyNodeBad = [...present, ...ended].some(
-      ({ finding }) => finding.scope === "host" && finding.level === "bad",
-    );
-    if (isAnyNodeBad && clock.monoMs() - ledgerAtMs >= LEDGER_INTERVAL_MS) {
-      ledgerAtMs = clock.monoMs();
-      // The placement leader reports a broken ledger. It must not keep an incident from being stored.
-      const read = await readLedger(agents.consul, self.nodeRef?.datacenter ?? "", { signal }).catch(() => undefined);
-      if (read !== undefined) actions = actionsOf(read.ledger);
-    }
-    const measured = new Set(
-      nodes
-        .filter(({ trust, alive, fault }) => isTrusted(trust) && alive !== false && fault?.isMaintenance !== true)
-        .map(({ name }) => name),
-    );
-    const ofLinks = present.filter(({ finding }) => finding.scope === "link");
-    firstSeenMs = new Map(ofLinks.map(linkOf).map((link) => [link, firstSeenMs.get(link) ?? {}]));
-    for (const fault of ofLinks)
-      firstSeenMs.set(linkOf(fault), { [fault.finding.level]: clock.monoMs(), ...firstSeenMs.get(linkOf(fault)) });
-    const evidence = { links, findings: ofLinks.map(({ finding }) => finding), undecided: verdict.undecided };
-    const isBeingLocated = (fault: Fault): boolean =>
-      clock.monoMs() - (firstSeenMs.get(linkOf(fault))?.[fault.finding.level] ?? 0) <
-      waitForNodeMs(fault.finding, evidence);
-    const lasts = lastingTest(nodes, links, restarts.update(nodes, clock.monoMs()), nowMs);
-    return { present, ended, actions, lasts, isBeingLocated, isMeasured: (node) => measured.has(node) };
+    const measured = namesOf(nodes.filter(isMeasured));
+    return {
+      present,
+      ended,
+      actions: await readActions([...present, ...ended], signal),
+      statusOf: faultStatusLookup(nodes, links, restarts.update(nodes, clock.monoMs()), nowMs),
+      isBeingLocated: linkWaits.update(present, { links, undecided: verdict.undecided }, clock.monoMs()),
+      isMeasured: (node) => measured.has(node),
+    };
   };
+}
+
+/** If all others seem out of date, this node's clock is wrong, or they have not yet written after Consul's outage. */
+function isViewOutOfDate(nodes: readonly NodeView[], self: Core["self"], nowMs: number): boolean {
+  const others = nodes.filter(
+    ({ name, alive, fault }) => name !== self.nodeRef?.node && alive && fault?.what !== "sidecar-down",
+  );
+  // A single peer without a fresh record is as likely to be at fault as this node.
+  const isThisNodeSuspect = others.length > 1 || self.problems.has("clock");
+  return isThisNodeSuspect && !others.some((node) => hasFreshState(node, nowMs));
+}
+
+/** Returns a reader of the actions in Nomad. It asks Consul only while one of the faults is that of a bad node. */
+function actionReader({ agents, self, runtime: { clock } }: Core) {
+  let actions: readonly LedgerAction[] = [];
+  let readAtMs = Number.NEGATIVE_INFINITY;
+  return async (faults: readonly Fault[], signal: AbortSignal): Promise<readonly LedgerAction[]> => {
+    const isAnyNodeBad = faults.some(({ finding }) => finding.scope === "host" && finding.level === "bad");
+    if (!isAnyNodeBad || clock.monoMs() - readAtMs < LEDGER_INTERVAL_MS) return actions;
+    readAtMs = clock.monoMs();
+    // The placement leader reports a broken ledger. It must not keep an incident from being stored.
+    const read = await readLedger(agents.consul, self.nodeRef?.datacenter ?? "", { signal }).catch(() => undefined);
+    if (read !== undefined) actions = actionsOf(read.ledger);
+    return actions;
+  };
+}
+
+/** Times how long the fault of each link has waited for a finding on one of its nodes. */
+class LinkWaits {
+  /** Each level has its own time, so a link that has been degraded for long waits again when it first turns bad. */
+  #firstSeenMs = new Map<string, Partial<Record<Fault["finding"]["level"], number>>>();
+
+  /** Takes the faults of one round. The returned function says whether a fault must still wait. */
+  update(present: readonly Fault[], evidence: Omit<LinkEvidence, "findings">, monoMs: number) {
+    const ofLinks = present.filter(({ finding }) => finding.scope === "link");
+    const firstSeenMs = new Map(ofLinks.map(linkOf).map((link) => [link, this.#firstSeenMs.get(link) ?? {}]));
+    for (const fault of ofLinks)
+      firstSeenMs.set(linkOf(fault), { [fault.finding.level]: monoMs, ...firstSeenMs.get(linkOf(fault)) });
+    this.#firstSeenMs = firstSeenMs;
+    const findings = ofLinks.map(({ finding }) => finding);
+    return (fault: Fault): boolean => {
+      const waitedMs = monoMs - (firstSeenMs.get(linkOf(fault))?.[fault.finding.level] ?? 0);
+      return waitedMs < waitForNodeMs(fault.finding, { findings, ...evidence });
+    };
+  }
 }
 
 function hasFreshState({ state }: NodeView, nowMs: number): boolean {
@@ -89,27 +111,45 @@ function checkedAgainst(nodes: readonly NodeView[], ended: readonly EndedFault[]
 }
 
 /** A fault does not end because the sidecars that would report it are restarting, or late with their records. */
-function lastingTest(nodes: readonly NodeView[], links: readonly LinkView[], restarting: Set<string>, nowMs: number) {
-  const alive = nodes.filter((node) => node.alive && node.fault?.isMaintenance !== true);
-  const isPaused = ({ trust, fault }: NodeView): boolean => trust === "expired" || fault?.what === "sidecar-down";
-  const paused = new Set(alive.filter(isPaused).map(({ name }) => name));
-  const reporting = new Set(
-    alive.filter((node) => !isPaused(node) && hasFreshState(node, nowMs)).map(({ name }) => name),
-  );
-  const down = new Set(nodes.filter(({ fault }) => fault?.what === "node-down").map(({ name }) => name));
-  const reported = links.filter(({ a, b }) => reporting.has(a.name) && reporting.has(b.name));
-  return (incident: Incident): boolean | undefined => {
+function faultStatusLookup(
+  nodes: readonly NodeView[],
+  links: readonly LinkView[],
+  restarting: Set<string>,
+  nowMs: number,
+) {
+  const inService = nodes.filter((node) => node.alive && node.fault?.isMaintenance !== true);
+  const paused = namesOf(inService.filter(isPaused));
+  const reporting = namesOf(inService.filter((node) => !isPaused(node) && hasFreshState(node, nowMs)));
+  const down = namesOf(nodes.filter(({ fault }) => fault?.what === "node-down"));
+  const reportedLinks = links.filter(({ a, b }) => reporting.has(a.name) && reporting.has(b.name));
+  const areMostPaused = paused.size > reporting.size;
+  return (incident: Incident): FaultStatus => {
     const { scope, nodes: place, worst } = incident.finding;
-    const onLinks = lastsOnLinks(incident, reported);
-    if (incident.condition !== undefined) return onLinks ?? false;
-    // No link can show these faults, so they last as long as a wider one, such as the outage of that node.
-    if (worst === undefined || (scope === "link" && place.some((node) => down.has(node)))) return undefined;
-    const areMostPaused = paused.size > reporting.size;
-    // The few links that remain cannot show the end of a wide fault.
-    if (scope === "boundary" || scope === "cluster") return areMostPaused || onLinks === true;
-    if (place.some((node) => restarting.has(node))) return true;
-    return onLinks ?? (areMostPaused || place.some((node) => paused.has(node)));
+    const involves = (names: ReadonlySet<string>): boolean => place.some((node) => names.has(node));
+    const onLinks = statusOnLinks(incident, reportedLinks);
+    const isOfUnresponsiveNode = incident.condition !== undefined;
+    if (isOfUnresponsiveNode) return onLinks === "ongoing" ? "ongoing" : "ended";
+    const canLinksShowIt = worst !== undefined && !(scope === "link" && involves(down));
+    if (!canLinksShowIt) return "unknown";
+    // The few links that remain while most sidecars are paused cannot show the end of a wide fault.
+    if (scope === "boundary" || scope === "cluster")
+      return areMostPaused || onLinks === "ongoing" ? "ongoing" : "ended";
+    if (involves(restarting)) return "ongoing";
+    if (onLinks !== "unknown") return onLinks;
+    return areMostPaused || involves(paused) ? "ongoing" : "ended";
   };
+}
+
+function isPaused({ trust, fault }: NodeView): boolean {
+  return trust === "expired" || fault?.what === "sidecar-down";
+}
+
+function isMeasured({ trust, alive, fault }: NodeView): boolean {
+  return isTrusted(trust) && alive !== false && fault?.isMaintenance !== true;
+}
+
+function namesOf(nodes: readonly NodeView[]): Set<string> {
+  return new Set(nodes.map(({ name }) => name));
 }
 
 function linkOf({ finding }: Fault): string {

@@ -13,10 +13,10 @@ import { median } from "../../beacon/quality/statistics.js";
 import type { SignedLinkReport } from "../../beacon/records/record.js";
 import { isAt } from "./locating.js";
 
-/** These looks take two minutes, so a loss sets the figure once it has lasted for one. */
-const WINDOW_LOOKS = 24;
+/** These samples take two minutes, so a loss sets the figure once it has lasted for one. */
+const WINDOW_SAMPLES = 24;
 /** A node publishes its first estimate for up to 110 s, so a figure is early until later ones fill most of the window. */
-const EARLY_LOOKS = 40;
+const EARLY_SAMPLES = 40;
 /** An estimate that is off by this factor is published again at once. If it has lasted, the loss really was as high. */
 const REAL_FALL_FACTOR = 2;
 
@@ -24,7 +24,7 @@ const REAL_FALL_FACTOR = 2;
  * The first ends to name a loss overestimate it, so all ends count in the long run. At first the others are left out,
  * because their estimates still include the time before the fault.
  */
-interface Look {
+interface Sample {
   atMs: number;
   ofNamingEnds: number | undefined;
   ofAllEnds: number | undefined;
@@ -32,12 +32,12 @@ interface Look {
 
 export class SustainedLoss {
   /** The window of a place outlasts its fault, so that a return does not begin with an early figure again. */
-  readonly #looksByPlace = new Map<string, readonly Look[]>();
+  readonly #samplesByPlace = new Map<string, readonly Sample[]>();
 
-  /** Takes one look, and returns the faults with their sustained loss. */
+  /** Takes one sample, and returns the faults with their sustained loss. */
   update(faults: readonly Fault[], links: readonly LinkView[], nowMs: number): Fault[] {
-    for (const [place, looks] of this.#looksByPlace)
-      if (looks.every(({ atMs }) => nowMs - atMs > RETURN_WINDOW_MS)) this.#looksByPlace.delete(place);
+    for (const [place, samples] of this.#samplesByPlace)
+      if (samples.every(({ atMs }) => nowMs - atMs > RETURN_WINDOW_MS)) this.#samplesByPlace.delete(place);
     const lossy = links.filter((link) => reportsOf(link).some(namesLoss));
     return faults.map((fault) => {
       const { finding } = fault;
@@ -45,23 +45,23 @@ export class SustainedLoss {
       if (worst?.kind !== "loss") return fault;
       const reports = lossy.filter((link) => isAt(finding, link)).flatMap(reportsOf);
       const place = JSON.stringify([scope, level, sides === undefined ? nodes.toSorted() : sides[0].label]);
-      const look = { atMs: nowMs, ofNamingEnds: lossOf(reports.filter(namesLoss)), ofAllEnds: lossOf(reports) };
-      const looks = [...(this.#looksByPlace.get(place) ?? []), look].slice(-EARLY_LOOKS);
-      this.#looksByPlace.set(place, looks);
-      const { lossRatio, isEarly } = figureOf(looks);
+      const sample = { atMs: nowMs, ofNamingEnds: lossOf(reports.filter(namesLoss)), ofAllEnds: lossOf(reports) };
+      const samples = [...(this.#samplesByPlace.get(place) ?? []), sample].slice(-EARLY_SAMPLES);
+      this.#samplesByPlace.set(place, samples);
+      const { lossRatio, isEarly } = figureOf(samples);
       if (lossRatio === 0) return fault;
       return { ...fault, finding: { ...finding, worst: { ...withLoss(worst, lossRatio), isEarly } } };
     });
   }
 }
 
-function figureOf(looks: readonly Look[]): { lossRatio: number; isEarly: boolean } {
-  const ends = looks.length < WINDOW_LOOKS ? "ofNamingEnds" : "ofAllEnds";
-  const lossIn = (window: readonly Look[]): number => median(window.map((look) => look[ends])) ?? 0;
-  const [first, last] = [lossIn(looks.slice(0, WINDOW_LOOKS)), lossIn(looks.slice(-WINDOW_LOOKS))];
+function figureOf(samples: readonly Sample[]): { lossRatio: number; isEarly: boolean } {
+  const ends = samples.length < WINDOW_SAMPLES ? "ofNamingEnds" : "ofAllEnds";
+  const lossIn = (window: readonly Sample[]): number => median(window.map((sample) => sample[ends])) ?? 0;
+  const [first, last] = [lossIn(samples.slice(0, WINDOW_SAMPLES)), lossIn(samples.slice(-WINDOW_SAMPLES))];
   return first > REAL_FALL_FACTOR * last
     ? { lossRatio: first, isEarly: false }
-    : { lossRatio: last, isEarly: looks.length < EARLY_LOOKS };
+    : { lossRatio: last, isEarly: samples.length < EARLY_SAMPLES };
 }
 
 function reportsOf({ fromA, fromB }: LinkView): SignedLinkReport[] {

@@ -17,9 +17,10 @@ import { HISTORY_FINAL_AFTER_MS, LOCATING_MS } from "../../beacon/incidents/wait
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { DAY_MS } from "../../beacon/text/time-text.js";
 import { hasRoomFor, hasRoomForEnded, keptOf } from "./limits.js";
+import type { FaultStatus } from "./locating.js";
 
 export interface Observation {
-  /** An incident begins or ends only if this look and the one before it agree. The worst fault comes first. */
+  /** An incident begins or ends only if this observation and the one before it agree. The worst fault comes first. */
   present: readonly Fault[];
   previous: readonly Fault[];
   /** These faults are from the nodes' signed history, oldest first. */
@@ -28,8 +29,8 @@ export interface Observation {
   isMeasured: (node: string) => boolean;
   /** Returns true for the new fault of a link while other links suggest that the diagnosis will soon name a node. */
   isBeingLocated: (fault: Fault) => boolean;
-  /** Returns whether the links at the incident's place still have its fault, or undefined if they cannot tell. */
-  lasts?: (incident: Incident) => boolean | undefined;
+  /** Returns whether the links at the incident's place still have its fault. */
+  statusOf?: (incident: Incident) => FaultStatus;
   /** This callback gets each fault for which the limits leave no room. */
   onLeftOut?: (fault: Fault | EndedFault) => void;
   actions: readonly IncidentAction[];
@@ -111,20 +112,21 @@ class Round {
    * incident's own links decide. If they cannot, it lasts as long as a wider fault does.
    */
   endTheRest(): void {
-    const { present, previous, lasts } = this.observation;
-    const looks = [...present, ...previous];
+    const { present, previous, statusOf } = this.observation;
+    const observed = [...present, ...previous];
     const rest = [...this.#open.values()].filter((one) => isOngoing(one) && !this.#continued.has(one.id));
     for (const incident of rest) {
-      const isShown = (relation: "same" | "wider") => looks.some((one) => relationOf(one, incident) === relation);
+      const isShown = (relation: "same" | "wider") => observed.some((one) => relationOf(one, incident) === relation);
       const whole = this.#related(incident, "narrower").find(({ id }) => this.#continued.has(id));
-      if (!(lasts?.(incident) ?? isShown("wider"))) {
+      const status = statusOf?.(incident) ?? "unknown";
+      if (status === "ended" || (status === "unknown" && !isShown("wider"))) {
         if (!isShown("same")) this.#put(this.#ended(incident));
       } else if (whole !== undefined && Math.abs(whole.lastSinceMs - incident.sinceMs) < locatingMsOf(whole))
         this.#put({ ...incident, partOf: whole.id });
     }
   }
 
-  /** Records a fault that came and went while no writer looked, as during an outage of Consul. */
+  /** Records a fault that came and went while no writer ran, as during an outage of Consul. */
   addIfMissed(fault: EndedFault): void {
     const { sinceMs, untilMs } = fault;
     const isAccounted = (incident: Incident): boolean => accountsFor(incident, fault);
@@ -275,7 +277,7 @@ function withWorst(incident: Incident, fault: Fault): Incident {
   };
 }
 
-/** The ends of a flapping link count each interruption, also one that was too short or too late for two looks. */
+/** The ends of a flapping link count each interruption, also one that was too short or too late for two rounds. */
 function withInterruptions(incident: Incident, fault: Fault | undefined): Incident {
   const count = fault?.finding.worst?.interruptions;
   if (fault === undefined || count === undefined) return incident;
