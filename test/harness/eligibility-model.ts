@@ -31,6 +31,8 @@ interface ModelJob {
   version: number;
   /** These fields are added to the task group, in the format of Nomad's JSON API. */
   group?: object;
+  /** These fields are added to the job, or replace its own. */
+  fields?: object;
   allocations: GroupAllocation[];
 }
 
@@ -43,6 +45,7 @@ export class EligibilityModel {
   readonly jobs = new Map<string, ModelJob>();
   /** Node `n` has the rank at index `n - 1` by the policy "near". The list is undefined while the view is stale. */
   ranks: Rank[] | undefined;
+  isRankedByDatacenter = false;
   /** Each plan for a move to a better rank adds the clients that it asked about. */
   readonly plannedOn: (readonly string[])[] = [];
   /** The model logs each call that changed something in Nomad here. */
@@ -63,7 +66,13 @@ export class EligibilityModel {
       this.set(n, "good");
       const client = { id: `client-${n}`, consulNode: `node-${n}`, consulDatacenter: "dc1", lastDrain: "", index: 1 };
       const state = { isReady: true, isEligible: true, isDraining: false, changes: [] };
-      this.clients.set(client.id, { ...client, ...state, pool: "default", datacenter: "dc1" });
+      this.clients.set(client.id, {
+        ...client,
+        ...state,
+        properties: new Map(),
+        pool: "default",
+        datacenter: "dc1",
+      });
     }
   }
 
@@ -152,7 +161,14 @@ export class EligibilityModel {
         return { id, node, pool, datacenter, isSchedulable: isEligible, ranks: new Map([["near", rank]]) };
       });
     const logger = { warn: (_: unknown, message?: string) => void this.log.push(String(message)) };
-    const follower = new RankFollower({ nomad: this.nomad(), ranks, followAfterMs, clock: this.time, logger });
+    const follower = new RankFollower({
+      nomad: this.nomad(),
+      ranks,
+      isRankedByDatacenter: () => this.isRankedByDatacenter,
+      followAfterMs,
+      clock: this.time,
+      logger,
+    });
     this.startLeader(mode, { follower });
   }
 
@@ -190,7 +206,9 @@ export class EligibilityModel {
           [...this.jobs].flatMap(([jobId, job]) => (job.followsRanks ? { namespace: "default", jobId } : [])),
         ),
       job: async (name) => {
-        const { count, version, group, followsRanks } = await read(`read ${name.jobId}`, () => jobOf(name.jobId));
+        const { count, version, group, fields, followsRanks } = await read(`read ${name.jobId}`, () =>
+          jobOf(name.jobId),
+        );
         const TaskGroups = [{ Name: "web", Count: count, ...group }];
         const Meta = { ibrl_follow_ranks: String(followsRanks) };
         const document = {
@@ -200,6 +218,7 @@ export class EligibilityModel {
           ID: name.jobId,
           Version: version,
           TaskGroups,
+          ...fields,
         };
         return eligibilityCalls(async (_, decode) => decode(document)).job(name);
       },
@@ -212,11 +231,16 @@ export class EligibilityModel {
         }),
       stopAllocation: (_, id) =>
         change(`stop ${id}`, () => {
-          for (const { allocations, replacesOn = 1 } of this.jobs.values()) {
+          for (const { allocations, version, replacesOn = 1 } of this.jobs.values()) {
             const stopped = allocations.find((allocation) => allocation.id === id);
             if (stopped === undefined) continue;
             Object.assign(stopped, { isLive: false, isHealthy: false });
-            allocations.push({ ...allocationOn(`${id}-next`, replacesOn), name: stopped.name, isHealthy: false });
+            allocations.push({
+              ...allocationOn(`${id}-next`, replacesOn),
+              name: stopped.name,
+              jobVersion: version,
+              isHealthy: false,
+            });
           }
         }),
     };

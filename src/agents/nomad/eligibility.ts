@@ -11,6 +11,7 @@ import {
   asObjectArray,
   optionalObject,
   readString,
+  readStrings,
   readText,
 } from "../json.js";
 import {
@@ -24,12 +25,18 @@ import {
   nodePath,
 } from "./call.js";
 import { decodePlan, decodeMeta } from "./decode.js";
+import { writableMountsOf } from "./driver-mounts.js";
+import { decodeClientProperties, decodePlacementRules, isDistinctProperty } from "./placement-rules.js";
 import { planSender } from "./plan.js";
 
 /** A job sets this key in its `meta` to "true" to have its allocations moved off nodes with a bad network. */
 const MOVE_OPT_IN_META_KEY = "ibrl_leave_bad_hosts";
 /** A job sets this key in its `meta` to "true" to have its allocations moved to nodes with a better rank. */
 export const FOLLOW_META_KEY = "ibrl_follow_ranks";
+/** With this key too, a healthy allocation is also stopped for a better node in another Nomad datacenter. */
+export const CROSS_DATACENTERS_META_KEY = "ibrl_cross_datacenters";
+/** With this key, a job or a group follows the ranks although data stays behind on the old node. */
+export const LEAVE_DATA_META_KEY = "ibrl_leave_data";
 
 export type NomadEligibility = ReturnType<typeof eligibilityCalls>;
 export type NomadClient = ReturnType<typeof decodeClient>;
@@ -98,7 +105,8 @@ export function eligibilityCalls(send: SendNomadCall) {
     },
     /**
      * Works like planExtraCopy(), but the allocation must fit on one of the given clients. A plan does not say where it
-     * would place an allocation, so this one has an extra group that is constrained to those clients.
+     * would place an allocation, so this one has an extra group that is constrained to those clients. The caller must
+     * check `distinct_property`, for which the plan would count the wrong allocations.
      */
     planCopyOn: (job: PlannedJob, group: string, clientIds: readonly string[], options?: NomadCallOptions) => {
       const groups = readObjects(job.document, "TaskGroups");
@@ -106,7 +114,8 @@ export function eligibilityCalls(send: SendNomadCall) {
       const onClients = { LTarget: "${node.unique.id}", Operand: "set_contains_any", RTarget: clientIds.join(",") };
       const Constraints = [onClients, ...readObjects(original, "Constraints")];
       const extra = { ...original, Name: `${group}-ibrl-plan`, Count: 1, Scaling: null, Constraints };
-      return planWith(job, [...groups, extra], options);
+      const ofJob = readObjects(job.document, "Constraints").filter((one) => !isDistinctProperty(one));
+      return planWith({ ...job, document: { ...job.document, Constraints: ofJob } }, [...groups, extra], options);
     },
     /** Stops an allocation, for which Nomad then places a replacement. */
     stopAllocation: (namespace: string, id: string, options?: NomadCallOptions): Promise<void> => {
@@ -151,6 +160,7 @@ function decodeClient(value: unknown) {
     /** The client reports this node name for its local Consul agent. */
     consulNode: attributes.get("unique.consul.name"),
     consulDatacenter: attributes.get("consul.datacenter"),
+    properties: decodeClientProperties(node),
     isDraining: node["Drain"] === true || (node["DrainStrategy"] ?? null) !== null,
     /**
      * This is the start time of the client's last drain, which serves as that drain's ID. It is empty if the client was
@@ -178,6 +188,8 @@ function decodeMovableJob(value: unknown) {
     /** A periodic or parameterized job has no allocations of its own, but launches other jobs. */
     isParent: Boolean(document["Periodic"] ?? document["ParameterizedJob"]) && !document["ParentID"],
     followsRanks: hasOptedIn(document, FOLLOW_META_KEY),
+    crossesDatacenters: hasOptedIn(document, CROSS_DATACENTERS_META_KEY),
+    datacenters: document["Datacenters"] ? readStrings(document, "Datacenters") : ["*"],
     /** The map has the task groups by name. */
     groups: new Map(
       readObjects(document, "TaskGroups").map((group) => [readText(group, "Name"), decodeGroup(group, document)]),
@@ -187,22 +199,14 @@ function decodeMovableJob(value: unknown) {
 }
 
 function decodeGroup(group: JsonObject, job: JsonObject) {
-  const levels = [job, group, ...readObjects(group, "Tasks")];
   const disk = optionalObject(group, "EphemeralDisk");
   return {
     count: readCount(group, "Count"),
-    /** The list includes the affinities of the job, and those of the group's tasks. */
-    affinities: levels
-      .flatMap((level) => readObjects(level, "Affinities"))
-      .map((affinity) => ({
-        attribute: readString(affinity, "LTarget"),
-        operator: readString(affinity, "Operand"),
-        value: readString(affinity, "RTarget"),
-        weight: Number(affinity["Weight"]),
-      })),
-    hasDistinctHosts: levels
-      .flatMap((level) => readObjects(level, "Constraints"))
-      .some(({ Operand, RTarget }) => Operand === "distinct_hosts" && RTarget !== "false"),
+    ...decodePlacementRules(group, job),
+    writableMounts: readObjects(group, "Tasks").flatMap((task) => writableMountsOf(optionalObject(task, "Config"))),
+    mayLeaveData:
+      (optionalObject(group, "Meta")[LEAVE_DATA_META_KEY] ?? optionalObject(job, "Meta")[LEAVE_DATA_META_KEY]) ===
+      "true",
     hasStickyDisk: disk["Sticky"] === true || disk["Migrate"] === true,
     volumes: Object.entries(optionalObject(group, "Volumes")).map(([name, value]) => {
       const volume = asObject(value, "volume");

@@ -36,6 +36,7 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
   const follower = new RankFollower({
     nomad: agents.nomad.eligibility,
     ranks: () => ranks.current(),
+    isRankedByDatacenter: (policy) => ranks.isRankedByDatacenter(policy),
     followAfterMs: settings.followAfterMs,
     clock,
     logger,

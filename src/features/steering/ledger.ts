@@ -49,7 +49,7 @@ const moveFields = {
   rankReason: optional(string),
 };
 
-/** Describes a move toward a better rank that has not shown a gain yet. */
+/** Describes a copy's last move toward a better rank, until that has shown a lasting gain. */
 export type FollowAttempt = RecordOf<typeof attemptFields>;
 const attemptFields = {
   namespace: text,
@@ -60,6 +60,20 @@ const attemptFields = {
   allocationName: text,
   /** This is the rank of the node that the allocation left. */
   rank: count,
+  /** A leader of release 0.6 drops this part. */
+  streak: optional(
+    object({
+      atMs: count,
+      rulesHash: text,
+      /** This is the ID of one of the better clients. */
+      target: text,
+      /** Before the move, this many copies of the group had `rank` or a worse one. */
+      worseCopies: count,
+      /** `moves` counts since the last gain that lasted, and `misses` since the last gain. */
+      moves: count,
+      misses: count,
+    }),
+  ),
 };
 
 /** Holds the state of the jobs that follow their ranks. A leader of release 0.5 drops it when it writes the ledger. */

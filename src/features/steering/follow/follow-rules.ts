@@ -2,11 +2,12 @@
 import {
   FOLLOW_META_KEY,
   type GroupAllocation,
+  LEAVE_DATA_META_KEY,
   type MovableGroup,
   type MovableJob,
 } from "../../../agents/nomad/eligibility.js";
+import { allowsDatacenter } from "../../../agents/nomad/placement-rules.js";
 import { MIN_OTHER_HEALTHY_COPIES, tieToNode } from "../moves/allocation-rules.js";
-import type { FollowAttempt } from "../ledger.js";
 import { isClearlyWorse, policyOfAttribute, RANK, type Rank, type RankedClient } from "../ranks/rank.js";
 
 /** A copy is a live allocation whose client has a rank by the policy of the allocation's group. */
@@ -16,6 +17,8 @@ export interface RankedCopy {
   client: RankedClient;
   policy: string;
   rank: Rank;
+  /** The node's network is bad. A node that only breaks a rule, such as a price limit, is not faulty. */
+  isOnFaultyNode: boolean;
 }
 
 /** Returns the policies whose ranks the group's affinities name. */
@@ -29,18 +32,23 @@ export function reasonNotToFollow(job: MovableJob, group: MovableGroup): string 
   if (policiesOf(group).length !== 1) return "Its affinities must name the ranks of exactly one policy.";
   if (group.count <= MIN_OTHER_HEALTHY_COPIES)
     return "Only groups of three or more follow, because two healthy copies must remain during a move.";
-  const hostVolume = group.volumes.find(({ isCsi }) => !isCsi);
-  if (hostVolume !== undefined) return `The data of its host volume "${hostVolume.name}" would stay behind.`;
   const tie = tieToNode(group);
   if (tie !== undefined) return tie;
+  const [data] = [
+    ...group.volumes.flatMap(({ name, isCsi }) => (isCsi ? [] : `host volume "${name}"`)),
+    ...group.writableMounts.map((source) => `mount "${source}"`),
+  ];
+  if (data !== undefined && !group.mayLeaveData)
+    return `The data of its ${data} would stay behind. To accept that, add ${LEAVE_DATA_META_KEY} = "true" to its meta.`;
   return job.followsRanks ? undefined : `The job lacks the line meta { ${FOLLOW_META_KEY} = "true" }.`;
 }
 
-/** Returns the copies of the groups that follow, the worst rank first. */
+/** Returns the copies of the groups that follow, the worst rank first. The `avoided` clients are bad or unresponsive. */
 export function followingCopies(
   job: MovableJob,
   allocations: readonly GroupAllocation[],
   clients: readonly RankedClient[],
+  avoided: ReadonlySet<string>,
 ): RankedCopy[] {
   const clientsById = new Map(clients.map((client) => [client.id, client]));
   const copies = allocations.flatMap((allocation) => {
@@ -49,19 +57,26 @@ export function followingCopies(
     const [policy = ""] = policiesOf(group);
     const client = clientsById.get(allocation.clientId);
     const rank = client?.ranks.get(policy);
-    return client === undefined || rank === undefined ? [] : [{ allocation, group, client, policy, rank }];
+    if (client === undefined || rank === undefined) return [];
+    return { allocation, group, client, policy, rank, isOnFaultyNode: rank >= RANK.poor && avoided.has(client.id) };
   });
   return copies.sort((a, b) => b.rank - a.rank);
 }
 
-/** Returns the clients that take work and are clearly better. Ranks compare only within a pool and datacenter. */
-export function betterClients(own: RankedClient, policy: string, clients: readonly RankedClient[]): RankedClient[] {
+/** Returns the clients that take work, are clearly better, and are a reason to stop the copy. */
+export function betterClients(
+  { client: own, policy, rank, isOnFaultyNode }: RankedCopy,
+  job: MovableJob,
+  clients: readonly RankedClient[],
+  isRankedByDatacenter: boolean,
+): RankedClient[] {
+  const mayCross = isOnFaultyNode || (job.crossesDatacenters && !isRankedByDatacenter);
   return clients.filter(
     ({ pool, datacenter, isSchedulable, ranks }) =>
       isSchedulable &&
       pool === own.pool &&
-      datacenter === own.datacenter &&
-      isClearlyWorse(own.ranks.get(policy), ranks.get(policy)),
+      isClearlyWorse(rank, ranks.get(policy)) &&
+      (mayCross ? allowsDatacenter(job.datacenters, datacenter) : datacenter === own.datacenter),
   );
 }
 
@@ -90,29 +105,4 @@ function prefers({ group, policy, rank }: RankedCopy, other: Rank): boolean {
       ({ attribute, operator, weight }) => policyOfAttribute(attribute) === policy && operator === ">" && weight < 0,
     )
     .some(({ value }) => other <= Number(value) && rank > Number(value));
-}
-
-/**
- * Returns true if the attempt says nothing against another move: its replacement has a better rank, the allocation was
- * never stopped, or the job has changed.
- */
-export function isResolved(attempt: FollowAttempt, job: MovableJob, copies: readonly RankedCopy[]): boolean {
-  if (attempt.jobVersion !== job.version) return true;
-  const now = copies.find(({ allocation }) => allocation.name === attempt.allocationName);
-  return now !== undefined && (now.allocation.id === attempt.allocationId || now.rank < attempt.rank);
-}
-
-/**
- * Returns a reason if one of the job's unresolved attempts holds the copy back. What made Nomad pass over the better
- * nodes, such as a `spread`, applies to the whole group. A copy with a still worse rank gets its own attempt.
- */
-export function reasonNotToRepeat(
-  { allocation, rank }: RankedCopy,
-  attempts: readonly FollowAttempt[],
-): string | undefined {
-  const futile = attempts.find((attempt) => attempt.group === allocation.group && attempt.rank >= rank);
-  return (
-    futile &&
-    `The move of ${futile.allocationId.slice(0, 8)} gained nothing, so the group waits for the job's next version.`
-  );
 }

@@ -3,27 +3,24 @@
  * Nomad. eligibility-keeper.ts records the move in the ledger and stops the allocation, and Nomad places the new one.
  */
 import type { Logger } from "pino";
-import type { GroupAllocation, JobName, MovableJob, NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { errorMessage } from "../../../runtime/error-message.js";
 import type { MoveStep } from "../moves/allocation-moves.js";
 import { reasonToStay } from "../moves/allocation-rules.js";
 import { JOB_RECHECK_INTERVAL_MS, jobKey, JobTurns, retainJobs } from "../moves/job-turns.js";
 import type { AllocationMove, FollowAttempt, Following } from "../ledger.js";
-import { RANK, type RankedClient } from "../ranks/rank.js";
-import {
-  betterClients,
-  followingCopies,
-  isResolved,
-  type RankedCopy,
-  reasonNotToRepeat,
-  targetsOf,
-} from "./follow-rules.js";
+import type { RankedClient } from "../ranks/rank.js";
+import { type FollowedJob, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
+import { ClientProperties } from "./client-properties.js";
+import { betterClients, followingCopies, type RankedCopy, targetsOf } from "./follow-rules.js";
+import { createRuleCheck, ownRulesOf } from "./own-rules.js";
 
 export interface RankFollowerDeps {
-  nomad: Pick<NomadEligibility, "followingJobs" | "job" | "allocations" | "planCopyOn">;
+  nomad: Pick<NomadEligibility, "followingJobs" | "job" | "allocations" | "client" | "planCopyOn">;
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
   ranks: () => readonly RankedClient[] | undefined;
+  isRankedByDatacenter: (policy: string) => boolean;
   /** An allocation moves after a better node has existed for this long. */
   followAfterMs: number;
   clock: Pick<Clock, "nowMs" | "monoMs">;
@@ -46,10 +43,7 @@ interface Search {
 }
 
 /** Holds what one check has read about a job. */
-interface JobCheck {
-  job: MovableJob;
-  allocations: readonly GroupAllocation[];
-  copies: readonly RankedCopy[];
+interface JobCheck extends FollowedJob {
   attempts: readonly FollowAttempt[];
   /** Copies of one group with the same targets share a plan. */
   plans: Map<string, readonly string[]>;
@@ -64,11 +58,13 @@ const WAITING_REASON = "It moves once its node has been worse for the time of --
 
 export class RankFollower {
   readonly #turns: JobTurns;
+  readonly #properties: ClientProperties;
   /** The inner maps are keyed by allocation ID. */
   readonly #waitingByJob = new Map<string, Map<string, Waiting>>();
   #listed: { jobs: readonly JobName[]; atMonoMs: number } | undefined;
 
   constructor(private readonly deps: RankFollowerDeps) {
+    this.#properties = new ClientProperties(deps);
     this.#turns = new JobTurns({ clock: deps.clock, onRefusal: (name, error) => this.#noteFailure(name, error) });
   }
 
@@ -119,69 +115,87 @@ export class RankFollower {
   }
 
   async #nextMoveInJob(name: JobName, search: Search): Promise<AllocationMove | undefined> {
-    const { clock, followAfterMs } = this.deps;
+    const { clock, isRankedByDatacenter } = this.deps;
     const check = await this.#readJob(name, search);
     const usable = search.clients.filter(({ id }) => !search.avoided.has(id));
     const before = this.#waitingByJob.get(jobKey(name));
     const worse = check.copies.flatMap((copy) => {
-      const better = betterClients(copy.client, copy.policy, usable);
+      const better = betterClients(copy, check.job, usable, isRankedByDatacenter(copy.policy));
       const waiting = before?.get(copy.allocation.id) ?? { sinceMonoMs: clock.monoMs(), reason: WAITING_REASON };
       return better.length === 0 ? [] : [{ copy, better, waiting }];
     });
     this.#waitingByJob.set(jobKey(name), new Map(worse.map(({ copy, waiting }) => [copy.allocation.id, waiting])));
     for (const { copy, better, waiting } of worse) {
-      const isOnBadNode = copy.rank >= RANK.poor && search.avoided.has(copy.client.id);
-      const waitMs = isOnBadNode ? Math.min(followAfterMs, MAX_WAIT_ON_BAD_NODE_MS) : followAfterMs;
-      const isDue = clock.monoMs() - waiting.sinceMonoMs >= waitMs;
-      const reason = await this.#reasonToStay(copy, better, isDue, check, search);
-      waiting.reason = reason ?? "It is being moved.";
-      if (reason === undefined) return this.#beginMove(copy, check.job, search);
+      const targets = await this.#targetsNow(copy, better, clock.monoMs() - waiting.sinceMonoMs, check, search);
+      waiting.reason = typeof targets === "string" ? targets : "It is being moved.";
+      if (typeof targets !== "string") return this.#beginMove(copy, targets, check, search);
     }
     return undefined;
   }
 
-  /** Reads the job, and drops its resolved attempts from the search. */
+  /** Reads the job, and updates its attempts in the search. */
   async #readJob(name: JobName, search: Search): Promise<JobCheck> {
-    const { nomad } = this.deps;
-    const { clients, signal } = search;
-    const allocations = await nomad.allocations(name, { signal });
+    const { nomad, clock } = this.deps;
+    const { clients, avoided, signal } = search;
+    const live = (await nomad.allocations(name, { signal })).filter(({ isLive }) => isLive);
     const job = await nomad.job(name, { signal });
-    const copies = followingCopies(job, allocations, clients);
+    const followed = { job, live, copies: followingCopies(job, live, clients, avoided), clients, nowMs: clock.nowMs() };
     const isOwn = (attempt: FollowAttempt) => jobKey(attempt) === jobKey(name);
-    search.attempts = search.attempts.filter((attempt) => !isOwn(attempt) || !isResolved(attempt, job, copies));
-    return { job, allocations, copies, attempts: search.attempts.filter(isOwn), plans: new Map() };
+    search.attempts = search.attempts.flatMap((one) => (isOwn(one) ? (reviewAttempt(one, followed) ?? []) : one));
+    return { ...followed, attempts: search.attempts.filter(isOwn), plans: new Map() };
   }
 
-  async #reasonToStay(
+  /** Returns the IDs of the clients for which the copy is stopped now, or why it stays. */
+  async #targetsNow(
     copy: RankedCopy,
     better: readonly RankedClient[],
-    isDue: boolean,
-    { job, allocations, copies, attempts, plans }: JobCheck,
+    worseForMs: number,
+    check: JobCheck,
     { avoided, signal }: Search,
-  ): Promise<string | undefined> {
+  ): Promise<string[] | string> {
+    const { nomad, followAfterMs } = this.deps;
+    const { job, live, attempts, plans, nowMs } = check;
     const { allocation } = copy;
-    const targets = targetsOf(copy, better, copies);
+    const targets = await this.#allowedTargets(copy, better, check, signal);
     if (typeof targets === "string") return targets;
+    const waitMs = copy.isOnFaultyNode ? Math.min(followAfterMs, MAX_WAIT_ON_BAD_NODE_MS) : followAfterMs;
     // Ranks gather copies on few nodes. Two of three on one node could never leave it if they did not count each other.
     const otherAvoided = new Set([...avoided].filter((id) => id !== allocation.clientId));
-    const reason = reasonToStay(allocation, allocations, job, otherAvoided) ?? reasonNotToRepeat(copy, attempts);
+    const reason =
+      reasonToStay(allocation, live, job, otherAvoided) ?? reasonNotToRepeat(copy, attempts, waitMs, nowMs);
     if (reason !== undefined) return reason;
-    if (!isDue) return WAITING_REASON;
+    if (worseForMs < waitMs) return WAITING_REASON;
     const key = JSON.stringify([allocation.group, targets]);
-    const obstacles = plans.get(key) ?? (await this.deps.nomad.planCopyOn(job, allocation.group, targets, { signal }));
+    const obstacles = plans.get(key) ?? (await nomad.planCopyOn(job, allocation.group, targets, { signal }));
     plans.set(key, obstacles);
-    return obstacles.length === 0 ? undefined : `No better node has room for it: ${obstacles.join(", ")}.`;
+    return obstacles.length === 0 ? targets : `No better node has room for it: ${obstacles.join(", ")}.`;
   }
 
-  #beginMove({ allocation, client, policy, rank }: RankedCopy, job: MovableJob, search: Search): AllocationMove {
-    const moved = { namespace: job.namespace, jobId: job.jobId, group: allocation.group, allocationId: allocation.id };
-    search.attempts = [
-      ...search.attempts,
-      { ...moved, jobVersion: job.version, allocationName: allocation.name, rank },
-    ];
+  /** Works like targetsOf(), and also applies the job's own blocks. */
+  async #allowedTargets(
+    copy: RankedCopy,
+    better: readonly RankedClient[],
+    { live, copies }: JobCheck,
+    signal: AbortSignal,
+  ): Promise<string[] | string> {
+    const targets = targetsOf(copy, better, copies);
+    if (typeof targets === "string" || ownRulesOf(copy.group).length === 0) return targets;
+    const propertyOf = await this.#properties.read([...targets, ...live.map(({ clientId }) => clientId)], signal);
+    const rules = targets.map(createRuleCheck(copy, { live, propertyOf }));
+    const allowed = targets.filter((_, i) => rules[i] === undefined);
+    return allowed.length > 0 ? allowed : `A move would go against the job's ${[...new Set(rules)].join(" or ")}.`;
+  }
+
+  #beginMove(copy: RankedCopy, [target = ""]: readonly string[], check: JobCheck, search: Search): AllocationMove {
+    const { allocation, client, policy, rank } = copy;
+    const last = check.attempts.find(({ allocationName }) => allocationName === allocation.name);
+    search.attempts = [...search.attempts.filter((one) => one !== last), newAttempt(copy, target, check, last)];
     return {
       node: client.node ?? client.id,
-      ...moved,
+      namespace: check.job.namespace,
+      jobId: check.job.jobId,
+      group: allocation.group,
+      allocationId: allocation.id,
       atMs: this.deps.clock.nowMs(),
       isStopped: false,
       rankReason: `Its node had rank ${rank} by policy ${policy}.`,

@@ -69,9 +69,9 @@ export function ranksInMeta(meta: ReadonlyMap<string, string>): Map<string, Rank
 
 /**
  * Returns true if work gains by moving from a node with `rank` to one with `other`. Missing data is never a reason to
- * move, and the job's affinities must prefer the other node, which they do up to `RANK.next`.
+ * move, and only a good node is a target.
  */
 export function isClearlyWorse(rank: Rank | undefined, other: Rank | undefined): boolean {
   if (rank === undefined || other === undefined || rank === RANK.noData) return false;
-  return other <= RANK.next && other < rank;
+  return other <= RANK.rest && other < rank;
 }

@@ -30,6 +30,7 @@ describe("isClearlyWorse", () => {
   test.each([
     ["next", "best", true],
     ["refused", "next", true],
+    ["poor", "rest", true],
     ["best", "best", false],
     ["noData", "best", false],
     ["refused", "noData", false],

@@ -1,0 +1,78 @@
+/**
+ * Says whether a job's own `distinct_property`, `spread` or `affinity` is against a move. A plan cannot show that,
+ * because it counts none of the running copies and ignores scores. It does no I/O.
+ */
+import type { GroupAllocation, MovableGroup } from "../../../agents/nomad/eligibility.js";
+import { policyOfAttribute } from "../ranks/rank.js";
+import type { RankedCopy } from "./follow-rules.js";
+
+export interface JobLayout {
+  /** The list has the live allocations of all groups. */
+  live: readonly GroupAllocation[];
+  propertyOf: (clientId: string, attribute: string) => string | undefined;
+}
+
+/** For each operator that is evaluated here, the map says whether it matches an equal value. */
+const MATCHES_IF_EQUAL = new Map(Object.entries({ "=": true, "==": true, is: true, "!=": false, not: false }));
+
+const nameOf = (kind: string, { attribute }: { attribute: string }) => `${kind} on ${attribute}`;
+
+/** Names the blocks that Nomad applies beside the ranks, as in `spread on ${meta.zone}`. */
+export function ownRulesOf({ distinctProperties, spreads, affinities }: MovableGroup): string[] {
+  const names = [
+    ...distinctProperties.map((one) => nameOf("distinct_property", one)),
+    ...spreads.map((one) => nameOf("spread", one)),
+    ...affinities
+      .filter(({ attribute }) => policyOfAttribute(attribute) === undefined)
+      .map((one) => nameOf("affinity", one)),
+  ];
+  return [...new Set(names)];
+}
+
+/**
+ * Returns a function that names a block which is against the copy's move to a client. Only a constraint keeps a copy on
+ * a faulty node.
+ */
+export function createRuleCheck(
+  { allocation, group, isOnFaultyNode }: RankedCopy,
+  { live, propertyOf }: JobLayout,
+): (target: string) => string | undefined {
+  /** Returns a function that counts the other copies with a client's value. Nomad avoids a client without one. */
+  const counter = (attribute: string, countsAllGroups = false) => {
+    const counts = new Map<string | undefined, number>([[undefined, Infinity]]);
+    const countAt = (id: string) => counts.get(propertyOf(id, attribute)) ?? 0;
+    for (const other of live)
+      if (other !== allocation && (countsAllGroups || other.group === allocation.group))
+        counts.set(propertyOf(other.clientId, attribute), countAt(other.clientId) + 1);
+    return countAt;
+  };
+  const constraints = group.distinctProperties.map((one) => {
+    const countAt = counter(one.attribute, one.countsAllGroups);
+    return { name: nameOf("distinct_property", one), isAgainst: (id: string) => countAt(id) >= one.limit };
+  });
+  const spreads = group.spreads.map((one) => {
+    const countAt = counter(one.attribute);
+    const surplusAt = (id: string) => countAt(id) - group.count * wantedShare(one, propertyOf(id, one.attribute));
+    return { name: nameOf("spread", one), isAgainst: (id: string) => surplusAt(id) > surplusAt(allocation.clientId) };
+  });
+  const scoreAt = (id: string, blocks: MovableGroup["affinities"]) =>
+    blocks
+      .filter(
+        ({ attribute, operator, value }) => (propertyOf(id, attribute) === value) === MATCHES_IF_EQUAL.get(operator),
+      )
+      .reduce((sum, { weight }) => sum + weight, 0);
+  const loses = (id: string, blocks: MovableGroup["affinities"]) =>
+    scoreAt(id, blocks) < scoreAt(allocation.clientId, blocks);
+  const affinities = group.affinities.map((one) => ({
+    name: nameOf("affinity", one),
+    isAgainst: (id: string) => loses(id, [one]) && loses(id, group.affinities),
+  }));
+  const rules = isOnFaultyNode ? constraints : [...constraints, ...spreads, ...affinities];
+  return (target) => rules.find(({ isAgainst }) => isAgainst(target))?.name;
+}
+
+/** As in Nomad, each value without a target gets the share that the targets leave over. */
+function wantedShare({ percentByValue }: MovableGroup["spreads"][number], value = ""): number {
+  const leftOver = [...percentByValue.values()].reduce((rest, percent) => rest - percent, 100);
+  return (percentByValue.get(value) ?? percentByValue.get("*") ?? leftOver) / 100;
+}
