@@ -31,7 +31,12 @@ describe("eligibilityCalls", () => {
         event("Node marked as eligible for scheduling", 3),
       ],
     });
-    expect(await nomad.client("n1")).toEqual({
+    const { properties, ...client } = await nomad.client("n1");
+    expect(Object.fromEntries(properties)).toMatchObject({
+      "${node.datacenter}": "west",
+      "${attr.unique.consul.name}": "node-1",
+    });
+    expect(client).toEqual({
       id: "n1",
       isReady: true,
       isEligible: true,
