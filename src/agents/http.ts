@@ -6,7 +6,7 @@
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { type Agent, request } from "./node-http.js";
 import { AgentError, type AgentErrorCode } from "./agent-error.js";
-import { excerpt, ShapeError } from "./json.js";
+import { excerpt, malformedReason } from "./json.js";
 import { statFingerprint } from "./pem.js";
 import { connectionPool, routeThrough } from "./proxy.js";
 import { type AgentAddress, type AgentTls, displayAddress } from "./settings.js";
@@ -124,14 +124,13 @@ export class AgentHttp {
     this.#connectionPool.destroy();
   }
 
-  /** Sends the request and decodes the response. Rejects with an AgentError, also if `decode` throws ShapeError. */
+  /** Sends the request and decodes the response. Rejects with an AgentError, also if the response is malformed. */
   async call<T>(call: HttpCall, decode: (result: HttpResponse) => T): Promise<T> {
     const result = await this.#sendWithTimeout(call, (response) => this.#readBody(call, response));
     try {
       return decode(result);
     } catch (error) {
-      if (!(error instanceof ShapeError)) throw error;
-      throw this.#createError(call, "protocol", `not an answer of ${this.options.agent}: ${error.message}`);
+      throw this.#createError(call, "protocol", `not an answer of ${this.options.agent}: ${malformedReason(error)}`);
     }
   }
 

@@ -1,10 +1,16 @@
-/**
- * Validates the JSON that an agent sends. Every field that is used is read with one of these functions. Other fields
- * are ignored, so a newer agent can add some. The functions throw ShapeError, which names the field.
- */
+/** Has what the clients of Consul and Nomad need besides field tables (beacon/json/json-fields.ts) to read a response. */
+import * as json from "../beacon/json/json-fields.js";
+import { type Field, RecordError } from "../beacon/records/fields.js";
+
+/** The response as a whole is not what the agent sends. */
 export class ShapeError extends Error {}
 
-export type JsonObject = Readonly<Record<string, unknown>>;
+/** Says what is wrong with a malformed response, or with the entry `whole`. Throws any other error again. */
+export function malformedReason(error: unknown, whole = "the answer"): string {
+  if (error instanceof RecordError) return `${error.field || whole} ${error.reason}`;
+  if (error instanceof ShapeError) return error.message;
+  throw error;
+}
 
 /** Parses a response body as JSON, and throws ShapeError with an excerpt if that fails. */
 export function parseJsonBody({
@@ -32,26 +38,6 @@ export function excerpt(text: string): string {
   return line.length > 200 ? `${line.slice(0, 200)}…` : line;
 }
 
-export function asObject(value: unknown, path: string): JsonObject {
-  if (typeof value !== "object" || value === null || Array.isArray(value))
-    throw new ShapeError(`${path} is not an object`);
-  return value as JsonObject;
-}
-
-export function asArray(value: unknown, path: string): readonly unknown[] {
-  if (!Array.isArray(value)) throw new ShapeError(`${path} is not a list`);
-  return value as readonly unknown[];
-}
-
-/** Reads a nested object. An absent or null value, which is how Go writes an empty map, becomes an empty object. */
-export function optionalObject(from: JsonObject, name: string): JsonObject {
-  return asObject(from[name] ?? {}, name);
-}
-
-export function asObjectArray(value: unknown, path: string): JsonObject[] {
-  return asArray(value, path).map((item) => asObject(item, `an entry of ${path}`));
-}
-
 /** Describes a list entry that was skipped because it is malformed. */
 export interface SkippedEntry {
   /** This is the entry's ID or name, if it has one. */
@@ -69,84 +55,46 @@ export type OnSkipped = (operation: string, skipped: SkippedEntry) => void;
  * Decodes each entry of a list. A malformed entry is skipped and reported, so that it does not hide the others. If all
  * entries are malformed, the response is not the expected list, and the function throws.
  */
-export function decodeEntries<T>(
-  value: unknown,
-  path: string,
-  decode: (entry: unknown) => T,
-  skip: (skipped: SkippedEntry) => void,
-): T[] {
-  let problem: ShapeError | undefined;
-  const decoded = asArray(value, path).flatMap((entry) => {
+export function decodeEntries<T>(value: unknown, entryField: Field<T>, skip: (skipped: SkippedEntry) => void): T[] {
+  let reason: string | undefined;
+  const decoded = json.anyArray.read(value).flatMap((entry) => {
     try {
-      return [decode(entry)];
+      return [entryField.read(entry)];
     } catch (error) {
-      if (!(error instanceof ShapeError)) throw error;
-      problem = error;
-      skip({ item: nameForErrorMessage(entry), reason: error.message });
+      reason = malformedReason(error, "an entry");
+      skip({ item: nameForErrorMessage(entry), reason });
       return [];
     }
   });
-  if (problem !== undefined && decoded.length === 0) throw problem;
+  if (reason !== undefined && decoded.length === 0) throw new ShapeError(reason);
   return decoded;
 }
 
 function nameForErrorMessage(entry: unknown): string {
-  const { Node, Key, ID, Name } = (entry ?? {}) as JsonObject;
-  const names = [Node, (Node as JsonObject | null | undefined)?.["Node"], Key, ID, Name];
+  const { Node, Key, ID, Name } = (entry ?? {}) as json.JsonObject;
+  const names = [Node, (Node as json.JsonObject | null | undefined)?.["Node"], Key, ID, Name];
   return excerpt(names.find((name): name is string => typeof name === "string" && name !== "") ?? "an unnamed entry");
 }
 
-/** Reads an array of objects. An absent or null value becomes an empty array. */
-export function readObjects(from: JsonObject, name: string): JsonObject[] {
-  return asObjectArray(from[name] ?? [], name);
-}
+/** The agents write the numbers in their statistics as strings. */
+export const countInText = json.mapped(
+  json.checked("a count", (value) => /^\d{1,15}$/.test(json.text.read(value))),
+  Number,
+);
 
-/** Reads a string that must not be empty. */
-export function readText(from: JsonObject, name: string): string {
-  const value = readString(from, name);
-  if (value === "") throw new ShapeError(`${name} is empty`);
-  return value;
-}
+/** Consul's metadata. Go writes an empty map as null. */
+export const stringRecord = json.field((value) => {
+  const record = value === null ? {} : json.anyObject.read(value);
+  for (const entry of Object.values(record)) json.string.read(entry);
+  return record as Record<string, string>;
+});
 
-/** Reads a string that can be empty. */
-export function readString(from: JsonObject, name: string): string {
-  const value = from[name];
-  if (typeof value !== "string") throw new ShapeError(`${name} is not a text`);
-  return value;
-}
-
-export function readNumber(from: JsonObject, name: string): number {
-  const value = from[name];
-  if (typeof value !== "number" || !Number.isFinite(value)) throw new ShapeError(`${name} is not a number`);
-  return value;
-}
-
-/** Reads a non-negative integer. */
-export function readCount(from: JsonObject, name: string): number {
-  const value = readNumber(from, name);
-  if (!Number.isSafeInteger(value) || value < 0) throw new ShapeError(`${name} is not a count`);
-  return value;
-}
-
-/** Reads an array of strings. Null is accepted, because Go writes an empty slice as null. */
-export function readStrings(from: JsonObject, name: string): string[] {
-  const all = from[name] === null ? [] : asArray(from[name], name);
-  return all.map((item) => readString({ [name]: item }, name));
-}
-
-export function readStringMap(from: JsonObject, name: string): Record<string, string> {
-  const all = from[name] === null ? {} : asObject(from[name], name);
-  // fromEntries defines properties, so a key such as __proto__ stays a plain key.
-  return Object.fromEntries(Object.keys(all).map((key) => [key, readString(all, key)]));
-}
-
-/** Decodes standard, padded base64. Null is accepted, because Go writes an empty byte slice as null. */
-export function readBase64(from: JsonObject, name: string): Uint8Array {
-  const value = from[name];
+/** Standard, padded base64. Go writes an empty byte slice as null. */
+export const base64 = json.field((value): Uint8Array => {
   if (value === null) return new Uint8Array(0);
   const bytes = Buffer.from(typeof value === "string" ? value : "", "base64");
   // Buffer.from() ignores invalid base64 characters. Encoding the bytes again and comparing detects them faster than a
   // check of each character.
-  if (bytes.toString("base64") !== value) throw new ShapeError(`${name} is not base64`);
+  if (bytes.toString("base64") !== value) throw new RecordError("", "is not base64");
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
-}
+});

@@ -3,18 +3,10 @@
  * events and sessions.
  */
 import { isIP } from "node:net";
-import { sanitizeText } from "../../beacon/records/fields.js";
+import * as json from "../../beacon/json/json-fields.js";
+import { sanitizeText, numericEnum, trueOrAbsent } from "../../beacon/records/fields.js";
 import { undefinedOnError } from "../agent-error.js";
-import {
-  asArray,
-  readBase64,
-  readNumber,
-  asObject,
-  optionalObject,
-  ShapeError,
-  readStringMap,
-  readText,
-} from "../json.js";
+import { ShapeError, base64, countInText, stringRecord } from "../json.js";
 import {
   type AgentSelf,
   type ConsulApi,
@@ -54,7 +46,7 @@ export function agentCalls(transport: Transport): AgentCalls {
         operation: "agent.self",
         needs: "agent:read",
         request: requests.agent.self(),
-        decode: (response) => decodeAgentSelf(response.json()),
+        decode: (response) => agentSelf.read(response.json()),
       }),
     members: (options) =>
       transport.call(options, {
@@ -64,14 +56,14 @@ export function agentCalls(transport: Transport): AgentCalls {
         // A Consul Enterprise client in a named network segment refuses the request without this parameter.
         query: { segment: "_all" },
         maxBytes: MAX_LIST_RESPONSE_BYTES,
-        decode: (response) => response.decodeList(decodeMember),
+        decode: (response) => response.decodeList(member),
       }),
     wanMembers: (options) =>
       transport.call(options, {
         operation: "agent.members",
         needs: "node:read",
         request: requests.agent.members({ wan: true }),
-        decode: (response) => response.decodeList(decodeMember),
+        decode: (response) => response.decodeList(member),
       }),
     hasLeader: (options) =>
       transport.call(options, {
@@ -124,8 +116,7 @@ export function agentCalls(transport: Transport): AgentCalls {
         needs: `service:read of service ID "${id}"`,
         mayBeAbsent: true,
         request: { method: "GET", path: "/agent/service/{id}", params: { id } },
-        decode: (response) =>
-          response.status === 404 ? null : readStringMap(asObject(response.json(), "the answer"), "Meta"),
+        decode: (response) => (response.status === 404 ? null : serviceMeta.read(response.json())),
       }),
     passTtl: (id, options) =>
       transport.call(options, {
@@ -147,7 +138,7 @@ export function agentCalls(transport: Transport): AgentCalls {
         operation: "event.fire",
         needs: `event:write on "${name}"`,
         request: requests.event.fire(name, Buffer.from(payload)),
-        decode: (response) => void decodeId(response.json()),
+        decode: (response) => void objectId.read(response.json()),
       }),
     events: (name, options) => {
       const needs = `event:read on "${name}"`;
@@ -156,7 +147,7 @@ export function agentCalls(transport: Transport): AgentCalls {
         // The agent sends its last 256 events in every response, so events that the previous response also had are
         // reused instead of decoded again.
         const events = response.decodeList(
-          (raw) => previousEvents.get(asObject(raw, "event")["ID"]) ?? decodeUserEvent(raw),
+          json.mapped(json.anyObject, (raw) => previousEvents.get(raw["ID"]) ?? userEvent.read(raw)),
         );
         previousEvents = new Map(events.map((event) => [event.id, event]));
         // Consul omits events that the token may not read. ACLs apply per event name, so a filtered response for one
@@ -180,7 +171,7 @@ export function agentCalls(transport: Transport): AgentCalls {
           lockdelay: `${lockDelayMs}ms`,
           behavior: "delete",
         }),
-        decode: (response) => decodeId(response.json()),
+        decode: (response) => objectId.read(response.json()),
       }),
     renewSession: (id, options) =>
       transport.call(options, {
@@ -188,7 +179,7 @@ export function agentCalls(transport: Transport): AgentCalls {
         needs: SESSION_PERMISSION,
         request: requests.session.renew(id),
         mayBeAbsent: true,
-        decode: (response) => response.status !== 404 && decodeId(asArray(response.json(), "the answer")[0]) !== "",
+        decode: (response) => response.status !== 404 && objectId.read(json.anyArray.read(response.json())[0]) !== "",
       }),
     destroySession: (id, options) =>
       transport.call(options, {
@@ -212,68 +203,76 @@ export function expectTrue(response: ConsulResponse): void {
   if (response.json() !== true) throw new ShapeError("not true");
 }
 
-function decodeId(raw: unknown): string {
-  return readText(asObject(raw, "the answer"), "ID");
-}
+const objectId = json.property("ID", json.text);
+const serviceMeta = json.property("Meta", stringRecord);
+const label = json.mapped(json.textOrAbsent, (text) => text && sanitizeText(text));
+const trueInText = json.field((value) => value === "true" || undefined);
+/** An address that stands for all interfaces counts as absent. */
+const bindAddress = json.mapped(json.stringOrEmpty, (text) =>
+  isIP(text) !== 0 && /[^0.:]/.test(text) ? text : undefined,
+);
 
-function decodeAgentSelf(raw: unknown): AgentSelf {
-  const self = asObject(raw, "the answer");
-  const debug = optionalObject(self, "DebugConfig");
-  const { DNSDomain, ACLsEnabled, BindAddr } = debug;
-  const zone = optionalObject(debug, "Locality")["Zone"] || optionalObject(self, "Meta")["zone"];
-  const { rack } = optionalObject(self, "Meta");
-  const config = asObject(self["Config"], "Config");
-  const { Server } = config;
-  const { Port } = asObject(self["Member"], "Member");
-  const lan = asObject(asObject(self["Stats"], "Stats")["serf_lan"], "serf_lan");
-  if (typeof Server !== "boolean") throw new ShapeError("Server is not a boolean");
-  /** Consul writes the numbers in its statistics as strings. */
-  const count = (name: string): number => {
-    const value = readText(lan, name);
-    if (!/^\d{1,15}$/.test(value)) throw new ShapeError(`${name} is not a count`);
-    return Number(value);
-  };
-  return {
-    nodeName: readText(config, "NodeName"),
-    nodeId: readText(config, "NodeID"),
-    datacenter: readText(config, "Datacenter"),
-    address: readText(asObject(self["Member"], "Member"), "Addr"),
-    ...(typeof Port === "number" && { gossipPort: Port }),
-    version: readText(config, "Version"),
-    isServer: Server,
-    ...(optionalObject(optionalObject(self, "Stats"), "consul")["leader"] === "true" && { isLeader: true }),
-    ...(typeof BindAddr === "string" && isIP(BindAddr) !== 0 && /[^0.:]/.test(BindAddr) && { bindAddress: BindAddr }),
-    ...(lan["encrypted"] === "true" && { isGossipEncrypted: true }),
-    ...(ACLsEnabled === true && { hasAcls: true }),
-    ...(typeof zone === "string" && zone !== "" && { zone: sanitizeText(zone) }),
-    ...(typeof rack === "string" && rack !== "" && { rack: sanitizeText(rack) }),
-    ...(typeof DNSDomain === "string" && { dnsDomain: DNSDomain.replace(/\.$/, "") }),
-    serfQueues: { intent: count("intent_queue"), event: count("event_queue"), query: count("query_queue") },
+const agentSelf = json.mapped(
+  json.object({
+    nodeName: json.at("Config.NodeName", json.text),
+    nodeId: json.at("Config.NodeID", json.text),
+    datacenter: json.at("Config.Datacenter", json.text),
+    version: json.at("Config.Version", json.text),
+    isServer: json.at("Config.Server", json.boolean),
+    address: json.at("Member.Addr", json.text),
+    gossipPort: json.at("Member.Port", json.lenient(json.number)),
+    bindAddress: json.at("DebugConfig.BindAddr", bindAddress),
+    hasAcls: json.at("DebugConfig.ACLsEnabled", trueOrAbsent),
+    dnsDomain: json.at(
+      "DebugConfig.DNSDomain",
+      json.lenient(json.mapped(json.string, (name) => name.replace(/\.$/, ""))),
+    ),
+    localityZone: json.at("DebugConfig.Locality.Zone", label),
+    zone: json.at("Meta.zone", label),
+    rack: json.at("Meta.rack", label),
+    isLeader: json.at("Stats.consul.leader", trueInText),
+    isGossipEncrypted: json.at("Stats.serf_lan.encrypted", trueInText),
+    intent: json.at("Stats.serf_lan.intent_queue", countInText),
+    event: json.at("Stats.serf_lan.event_queue", countInText),
+    query: json.at("Stats.serf_lan.query_queue", countInText),
+    members: json.at("Stats.serf_lan.members", countInText),
+    left: json.at("Stats.serf_lan.left", countInText),
+  }),
+  ({ localityZone, intent, event, query, members, left, ...self }): AgentSelf => ({
+    serfQueues: { intent, event, query },
     // Members that left stay in Serf's count for a day, so they are subtracted. Failed members count, because Serf
     // still contacts them.
-    lanMembers: Math.max(1, count("members") - count("left")),
-  };
-}
+    lanMembers: Math.max(1, members - left),
+    ...self,
+    ...(localityZone !== undefined && { zone: localityZone }),
+  }),
+);
 
 /** The array index is Serf's status number (serf.go, MemberStatus). */
 const MEMBER_STATUS_BY_NUMBER: readonly MemberStatus[] = ["none", "alive", "leaving", "left", "failed"];
+const memberStatus = numericEnum(MEMBER_STATUS_BY_NUMBER, 0);
 
-function decodeMember(raw: unknown): Member {
-  const entry = asObject(raw, "member");
-  const { role, id, port } = optionalObject(entry, "Tags");
-  const status = MEMBER_STATUS_BY_NUMBER[readNumber(entry, "Status")];
-  if (status === undefined) throw new ShapeError("Status is not a member's status");
-  return {
-    name: readText(entry, "Name"),
-    address: readText(entry, "Addr"),
-    port: readNumber(entry, "Port"),
-    status,
-    ...(role === "consul" && typeof id === "string" ? { serverId: id } : {}),
-    ...(role === "consul" && Number(port) >= 1 && Number(port) <= 65_535 ? { rpcPort: Math.trunc(Number(port)) } : {}),
-  };
-}
+const member = json.mapped(
+  json.object({
+    name: json.at("Name", json.text),
+    address: json.at("Addr", json.text),
+    port: json.at("Port", json.number),
+    status: json.at(
+      "Status",
+      json.mapped(json.number, (status) => memberStatus.read(status)),
+    ),
+    tags: json.at("Tags", json.withDefault(json.anyObject, {})),
+  }),
+  ({ tags, ...agent }): Member => (tags["role"] === "consul" ? { ...agent, ...serverTags.read(tags) } : agent),
+);
 
-function decodeUserEvent(raw: unknown): UserEvent {
-  const event = asObject(raw, "event");
-  return { id: readText(event, "ID"), name: readText(event, "Name"), payload: readBase64(event, "Payload") };
-}
+const serverTags = json.object({
+  serverId: json.at("id", json.lenient(json.string)),
+  rpcPort: json.at("port", json.lenient(json.jsonString(json.integer(1, 65_535)))),
+});
+
+const userEvent = json.object({
+  id: json.at("ID", json.text),
+  name: json.at("Name", json.text),
+  payload: json.at("Payload", base64),
+});

@@ -179,7 +179,7 @@ export interface ServerCoordinates {
   datacenter: string;
   /** The network area is the gossip pool in which the coordinates were computed, such as `wan`. */
   area: string;
-  servers: NodeCoordinate[];
+  servers: readonly NodeCoordinate[];
 }
 
 /** A local server answers these calls from the WAN gossip, without a token or a leader. */

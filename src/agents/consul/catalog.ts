@@ -1,18 +1,6 @@
 /** Implements the reads of Consul's catalog: service instances with their checks, nodes and network coordinates. */
-import {
-  asArray,
-  readCount,
-  readNumber,
-  type JsonObject,
-  asObject,
-  asObjectArray,
-  optionalObject,
-  ShapeError,
-  readString,
-  readStringMap,
-  readStrings,
-  readText,
-} from "../json.js";
+import * as json from "../../beacon/json/json-fields.js";
+import { stringRecord } from "../json.js";
 import type {
   BlockingOptions,
   CatalogNode,
@@ -25,6 +13,7 @@ import type {
   ServiceInstance,
 } from "./api.js";
 import { type CallSpec, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
+import type { Field } from "../../beacon/records/fields.js";
 
 type CatalogCalls = Pick<ConsulApi, "serviceInstances" | "nodes" | "nodeEntry" | "failedNodes" | "coordinate">;
 
@@ -32,7 +21,7 @@ export function catalogCalls(transport: Transport): CatalogCalls & ConsulWan {
   const requests = transport.requestBuilder;
   const list = <T>(
     spec: Pick<CallSpec<T>, "operation" | "needs" | "request">,
-    entry: (raw: unknown) => T,
+    entry: Field<T>,
     options: BlockingOptions & { maxAnswerBytes?: number } = {},
     filter = "",
   ): Promise<ReadResult<T[]>> =>
@@ -53,14 +42,14 @@ export function catalogCalls(transport: Transport): CatalogCalls & ConsulWan {
           needs: `service:read on "${service}"`,
           request: requests.health.service(service),
         },
-        decodeInstance,
+        instance,
         options,
         filterExpression({ "Service.ID": options.serviceId, "Node.Node": options.node }),
       ),
     nodes: (options) =>
       list(
         { operation: "catalog.nodes", needs: "node:read", request: requests.catalog.node.list() },
-        decodeNodeWithMeta,
+        nodeWithMeta,
         options,
       ),
     nodeEntry: (node, options) =>
@@ -69,16 +58,14 @@ export function catalogCalls(transport: Transport): CatalogCalls & ConsulWan {
         needs: `node:read on "${node}"`,
         request: requests.catalog.node.services(node),
         decode: (response) => {
-          const { Node } = asObject(response.json() ?? {}, "the answer");
-          return Node
-            ? { ...decodeNodeWithMeta(Node), modifyIndex: readCount(asObject(Node, "Node"), "ModifyIndex") }
-            : null;
+          const { Node } = json.anyObject.read(response.json() ?? {});
+          return Node ? { ...nodeWithMeta.read(Node), modifyIndex: modifyIndex.read(Node) } : null;
         },
       }),
     failedNodes: (options) =>
       list(
         { operation: "health.state", needs: "node:read", request: requests.health.state("critical") },
-        (raw) => readText(asObject(raw, "check"), "Node"),
+        nodeName,
         options,
         filterExpression({ CheckID: "serfHealth" }),
       ),
@@ -93,21 +80,21 @@ export function catalogCalls(transport: Transport): CatalogCalls & ConsulWan {
         decode: (response) =>
           response.status === 404
             ? null
-            : (response.decodeList(decodeCoordinate).find(({ segment }) => segment === "")?.coordinate ?? null),
+            : (response.decodeList(segmentCoordinate).find(({ segment }) => segment === "")?.coordinate ?? null),
       }),
     datacenters: (options) =>
       transport.call(options, {
         operation: "catalog.datacenters",
         needs: "a valid token",
         request: requests.catalog.datacenters(),
-        decode: (response) => response.decodeList((Datacenter) => readText({ Datacenter }, "Datacenter")),
+        decode: (response) => response.decodeList(json.text),
       }),
     serverCoordinates: (options) =>
       transport.call(options, {
         operation: "coordinate.datacenters",
         needs: "a valid token",
         request: { method: "GET", path: "/coordinate/datacenters" },
-        decode: (response) => response.decodeList(decodeServerCoordinates),
+        decode: (response) => response.decodeList(serverCoordinates),
       }),
   };
 }
@@ -126,80 +113,84 @@ function filterExpression(equal: Readonly<Record<string, string | undefined>>): 
     .join(" and ");
 }
 
-function decodeCatalogNode(raw: unknown): CatalogNode {
-  const node = asObject(raw, "node");
-  // The ID is empty for a node that was registered in the catalog without an agent.
-  return {
-    node: readText(node, "Node"),
-    nodeId: readString(node, "ID"),
-    datacenter: readText(node, "Datacenter"),
-    address: readString(node, "Address"),
-  };
-}
+const nodeName = json.property("Node", json.text);
 
-function decodeNodeWithMeta(raw: unknown): CatalogNode {
-  const node = decodeCatalogNode(raw);
-  // Consul reserves the keys that begin with `consul-` for its own use.
-  const pairs = Object.entries(readStringMap({ Meta: null, ...asObject(raw, "node") }, "Meta")).filter(
-    ([key]) => !key.startsWith("consul-"),
-  );
-  return pairs.length === 0 ? node : { nodeMeta: Object.fromEntries(pairs), ...node };
-}
+const catalogNode = json.object({
+  node: json.at("Node", json.text),
+  /** The ID is empty for a node that was registered in the catalog without an agent. */
+  nodeId: json.at("ID", json.string),
+  datacenter: json.at("Datacenter", json.text),
+  address: json.at("Address", json.string),
+});
 
-function decodeInstance(raw: unknown): ServiceInstance {
-  const { Node, Service, Checks } = asObject(raw, "instance");
-  const { address: nodeAddress, ...node } = decodeCatalogNode(Node);
-  const service = asObject(Service, "Service");
-  const { Port = 0 } = service;
-  const nodeZone = optionalObject(asObject(Node, "node"), "Meta")["zone"];
-  // The health endpoint omits a port of 0.
-  if (!Number.isInteger(Port) || (Port as number) < 0 || (Port as number) > 65_535)
-    throw new ShapeError("Service.Port is not a port");
-  return {
-    serviceId: readText(service, "ID"),
-    address: readString(service, "Address"),
-    port: Port as number,
-    tags: readStrings(service, "Tags"),
-    meta: readStringMap(service, "Meta"),
-    // A malformed check invalidates the whole instance, because the node could look healthy without that check.
-    checks: asObjectArray(Checks, "Checks").map(decodeCheck),
-    nodeAddress,
-    ...node,
-    ...(typeof nodeZone === "string" && { nodeZone }),
-  };
-}
+const nodeWithMeta = json.mapped(
+  json.object({ node: json.at("", catalogNode), meta: json.at("Meta", json.mapOf(json.string)) }),
+  ({ node, meta }): CatalogNode => {
+    // Consul reserves the keys that begin with `consul-` for its own use.
+    const pairs = [...meta].filter(([key]) => !key.startsWith("consul-"));
+    return pairs.length === 0 ? node : { nodeMeta: Object.fromEntries(pairs), ...node };
+  },
+);
+const modifyIndex = json.property("ModifyIndex", json.count);
 
 const CHECK_STATUSES: readonly unknown[] = ["passing", "warning", "critical"] satisfies CheckStatus[];
+const checkStatus = json.checked<CheckStatus>("a check's status", (status) => CHECK_STATUSES.includes(status));
 
 /** Consul reports maintenance mode as a critical check with a reserved ID (consul api/health.go, AggregatedStatus). */
-function decodeCheck(check: JsonObject): { id: string; status: CheckStatus } {
-  const { Status } = check;
-  const id = readText(check, "CheckID");
-  if (!CHECK_STATUSES.includes(Status)) throw new ShapeError("Status is not a check's status");
-  const isMaintenance = id === "_node_maintenance" || id.startsWith("_service_maintenance:");
-  return { id, status: isMaintenance ? "maintenance" : (Status as CheckStatus) };
-}
+const check = json.mapped(
+  json.object({ id: json.at("CheckID", json.text), status: json.at("Status", checkStatus) }),
+  ({ id, status }): { id: string; status: CheckStatus } => {
+    const isMaintenance = id === "_node_maintenance" || id.startsWith("_service_maintenance:");
+    return { id, status: isMaintenance ? "maintenance" : status };
+  },
+);
 
-function decodeServerCoordinates(raw: unknown): ServerCoordinates {
-  const entry = asObject(raw, "datacenter");
-  return {
-    datacenter: readText(entry, "Datacenter"),
-    area: readString(entry, "AreaID"),
-    servers: asArray(entry["Coordinates"] ?? [], "Coordinates").map((one) => decodeCoordinate(one).coordinate),
-  };
-}
+const instance = json.mapped(
+  json.object({
+    Node: catalogNode,
+    nodeZone: json.at("Node.Meta.zone", json.lenient(json.string)),
+    Service: json.object({
+      serviceId: json.at("ID", json.text),
+      address: json.at("Address", json.string),
+      /** The health endpoint omits a port of 0. */
+      port: json.at("Port", json.withDefault(json.integer(0, 65_535), 0)),
+      tags: json.at(
+        "Tags",
+        json.mapped(json.arrayOrEmpty(json.string), (tags) => [...tags]),
+      ),
+      meta: json.at("Meta", stringRecord),
+    }),
+    /** A malformed check invalidates the whole instance, because the node could look healthy without that check. */
+    Checks: json.array(check),
+  }),
+  ({ Node, Service, Checks, ...zone }): ServiceInstance => ({
+    nodeAddress: Node.address,
+    checks: [...Checks],
+    ...zone,
+    ...Node,
+    ...Service,
+  }),
+);
 
-function decodeCoordinate(raw: unknown): { segment: string; coordinate: NodeCoordinate } {
-  const entry: JsonObject = { Segment: "", ...asObject(raw, "coordinate") };
-  const at = asObject(entry["Coord"], "Coord");
-  const vector = asArray(at["Vec"], "Vec").map((Vec) => readNumber({ Vec }, "Vec"));
-  if (vector.length === 0) throw new ShapeError("Vec is empty");
-  const coordinate = {
-    node: readText(entry, "Node"),
-    vector,
-    error: readNumber(at, "Error"),
-    adjustment: readNumber(at, "Adjustment"),
-    height: readNumber(at, "Height"),
-  };
-  return { segment: readString(entry, "Segment"), coordinate };
-}
+const numbers = json.array(json.signedNumber);
+const nodeCoordinate: Field<NodeCoordinate> = json.object({
+  node: json.at("Node", json.text),
+  vector: json.at(
+    "Coord.Vec",
+    json.checked<number[]>("a vector", (value) => numbers.read(value).length > 0),
+  ),
+  error: json.at("Coord.Error", json.signedNumber),
+  adjustment: json.at("Coord.Adjustment", json.signedNumber),
+  height: json.at("Coord.Height", json.signedNumber),
+});
+
+const segmentCoordinate = json.object({
+  segment: json.at("Segment", json.withDefault(json.string, "")),
+  coordinate: json.at("", nodeCoordinate),
+});
+
+const serverCoordinates: Field<ServerCoordinates> = json.object({
+  datacenter: json.at("Datacenter", json.text),
+  area: json.at("AreaID", json.string),
+  servers: json.at("Coordinates", json.arrayOrEmpty(nodeCoordinate)),
+});

@@ -1,5 +1,6 @@
 /** Implements the calls to Consul's key/value store. Indexes are decimal strings, so they stay exact above 2^53. */
-import { asArray, readBase64, asObject, type JsonObject, ShapeError, readText } from "../json.js";
+import * as json from "../../beacon/json/json-fields.js";
+import { ShapeError, base64 } from "../json.js";
 import { expectTrue } from "./agent.js";
 import type { ConsulApi, ConsulSessions, KvEntry, KvOperation } from "./api.js";
 import { type ConsulResponse, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
@@ -18,7 +19,7 @@ export function kvCalls(transport: Transport): KvCalls {
         mayBeAbsent: true,
         decode: (response) => {
           if (response.status === 404) return response.toReadResult(null);
-          const [entry] = asArray(parseWithExactIndexes(response), "the answer").map((raw) => decodeKvEntry(raw).entry);
+          const [entry] = parseWithExactIndexes(response).map((raw) => decodeKvEntry(raw).entry);
           if (entry?.key !== key) throw new ShapeError("another key than the one asked for");
           return response.toReadResult(entry);
         },
@@ -34,8 +35,11 @@ export function kvCalls(transport: Transport): KvCalls {
           const raw =
             response.status === 404
               ? []
-              : asArray(parseWithExactIndexes(response), "the answer").filter((entry) => only(readEntryKey(entry)));
-          const found = response.decodeList((entry) => decodeKvEntry(entry, maxValueBytes), raw);
+              : parseWithExactIndexes(response).filter((entry) => only(entryKey.read(entry) ?? ""));
+          const found = response.decodeList(
+            json.field((entry) => decodeKvEntry(entry, maxValueBytes)),
+            raw,
+          );
           return {
             ...response.toReadResult(found.map(({ entry }) => entry)),
             oversized: found.flatMap(({ entry, isOversized }) => (isOversized ? [entry.key] : [])),
@@ -51,9 +55,7 @@ export function kvCalls(transport: Transport): KvCalls {
         mayBeAbsent: true,
         decode: (response) =>
           response.toReadResult(
-            response.status === 404
-              ? []
-              : response.decodeList((key) => readText({ key }, "key")).filter((key) => key.startsWith(prefix)),
+            response.status === 404 ? [] : response.decodeList(json.text).filter((key) => key.startsWith(prefix)),
           ),
       }),
     kvPut: (key, value, { cas, ...options } = {}) =>
@@ -81,7 +83,7 @@ export function kvCalls(transport: Transport): KvCalls {
       const request = { method: "PUT", path: "/txn", body: operations.map(encodeTxnOperation) };
       const decode = (response: ConsulResponse) => {
         // A transaction that was rolled back has status 409, so a successful response must have no errors.
-        if (asObject(response.json(), "the answer")["Errors"] !== null)
+        if (json.anyObject.read(response.json())["Errors"] !== null)
           throw new ShapeError("errors in an answer of success");
       };
       await transport.call(options, { operation: "kv.txn", needs: "key:write", request, decode });
@@ -111,23 +113,26 @@ function encodeTxnOperation(operation: KvOperation): unknown {
  * Parses the KV entries with each ModifyIndex turned into a string, because JSON.parse would round numbers above 2^53.
  * The regular expression cannot match inside a key or value, where every quote is escaped.
  */
-function parseWithExactIndexes(response: ConsulResponse): unknown {
-  return response.json(response.text.replace(/"ModifyIndex":(\s*)(\d{1,20})(?=\s*[,}])/g, '"ModifyIndex":$1"$2"'));
+function parseWithExactIndexes(response: ConsulResponse): readonly unknown[] {
+  const exact = response.text.replace(/"ModifyIndex":(\s*)(\d{1,20})(?=\s*[,}])/g, '"ModifyIndex":$1"$2"');
+  return json.anyArray.read(response.json(exact));
 }
 
-function readEntryKey(entry: unknown): string {
-  const key = (entry as JsonObject | null)?.["Key"];
-  return typeof key === "string" ? key : "";
-}
+const entryKey = json.lenient(json.property("Key", json.string));
+const entryValue = json.property("Value", base64);
+const kvEntry = json.object({
+  key: json.at("Key", json.text),
+  modifyIndex: json.at(
+    "ModifyIndex",
+    json.checked<string>("an index", (index) => /^\d+$/.test(json.text.read(index))),
+  ),
+  session: json.at("Session", json.textOrAbsent),
+  encoded: json.at("Value", json.stringOrEmpty),
+});
 
 /** Decodes a KV entry. An entry over `maxValueBytes` keeps its key and index, but gets an empty value. */
 function decodeKvEntry(raw: unknown, maxValueBytes = Infinity): { entry: KvEntry; isOversized: boolean } {
-  const stored = asObject(raw, "entry");
-  const { Value, Session } = stored;
-  const [key, modifyIndex] = [readText(stored, "Key"), readText(stored, "ModifyIndex")];
-  if (!/^\d+$/.test(modifyIndex)) throw new ShapeError("ModifyIndex is not an index");
-  const isOversized = typeof Value === "string" && Buffer.byteLength(Value, "base64") > maxValueBytes;
-  const value = isOversized ? new Uint8Array(0) : readBase64(stored, "Value");
-  const isLocked = typeof Session === "string" && Session !== "";
-  return { entry: { key, value, modifyIndex, ...(isLocked && { session: Session }) }, isOversized };
+  const { encoded, ...entry } = kvEntry.read(raw);
+  const isOversized = Buffer.byteLength(encoded, "base64") > maxValueBytes;
+  return { entry: { value: isOversized ? new Uint8Array(0) : entryValue.read(raw), ...entry }, isOversized };
 }

@@ -1,5 +1,5 @@
 /** Asks Consul what the token may write, without writing. Consul's UI uses the same endpoint, which 1.7 introduced. */
-import { asObjectArray } from "../json.js";
+import * as json from "../../beacon/json/json-fields.js";
 import { type CallOptions, ConsulError } from "./api.js";
 import type { Transport } from "./transport.js";
 
@@ -18,8 +18,8 @@ export async function deniedWrites(transport: Transport, targets: readonly Write
       needs: "a known token",
       request: { method: "POST", path: "/internal/acl/authorize", body },
       decode: (response) => {
-        const decisions = asObjectArray(response.json(), "the answer");
-        return targets.filter((_, index) => decisions[index]?.["Allow"] === false);
+        const isDenied = json.array(json.property("Allow", json.equals(false))).read(response.json());
+        return targets.filter((_, index) => isDenied[index]);
       },
     });
   } catch (error) {

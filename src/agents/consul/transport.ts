@@ -10,6 +10,7 @@ import { decodeEntries, type OnSkipped, parseJsonBody, ShapeError, type SkippedE
 import { type BlockingOptions, ConsulError, type ReadResult } from "./api.js";
 import type { ConsulSettings } from "./settings.js";
 import { TokenSource } from "./token.js";
+import type { Field } from "../../beacon/records/fields.js";
 
 /** This timeout is longer than the 7 s for which Consul holds a call while it has no leader. */
 const DEFAULT_TIMEOUT_MS = 10_000;
@@ -247,8 +248,8 @@ export class ConsulResponse {
   }
 
   /** Decodes a JSON array, and skips and reports malformed entries. Throws ShapeError if all entries are malformed. */
-  decodeList<T>(decode: (entry: unknown) => T, raw = this.json()): T[] {
-    return decodeEntries(raw, "the answer", decode, this.onSkipped);
+  decodeList<T>(entry: Field<T>, raw = this.json()): T[] {
+    return decodeEntries(raw, entry, this.onSkipped);
   }
 
   /**

@@ -10,12 +10,12 @@ export type NomadAgentSelf = ReturnType<typeof decode.decodeSelf>;
 export type NomadNode = ReturnType<typeof decode.decodeNode>;
 export type NomadJob = ReturnType<typeof decode.decodeJob>;
 /** A job as it appears in Nomad's job list, without task groups and metadata. */
-export type ListedJob = ReturnType<typeof decode.decodeListedJob>;
-export type JobAllocation = ReturnType<typeof decode.decodeJobAllocation>;
+export type ListedJob = ReturnType<typeof decode.decodeJobs>[number];
+export type JobAllocation = ReturnType<typeof decode.decodeJobAllocations>[number];
 /** An allocation from a node's allocation list, which includes the whole job and the addresses. */
 export type NodeAllocation = ReturnType<typeof decode.decodeNodeAllocation>;
-export type TaskState = ReturnType<typeof decode.decodeTask>;
-export type TaskEvent = ReturnType<typeof decode.decodeEvent>;
+export type TaskState = ReturnType<typeof decode.taskState.read>;
+export type TaskEvent = ReturnType<typeof decode.taskEvent.read>;
 export type AllocationUsage = ReturnType<typeof decode.decodeUsage>;
 /**
  * Describes a blocked or pending Nomad evaluation for the local node, which means that work is waiting to be placed

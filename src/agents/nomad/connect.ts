@@ -2,10 +2,11 @@
  * Implements the client for the parts of Nomad's HTTP API that this project uses. It is tested with Nomad 1.6.1 and
  * 1.10.5.
  */
+import * as json from "../../beacon/json/json-fields.js";
 import { undefinedOnError } from "../agent-error.js";
 import { AgentHttp } from "../http.js";
 import { forEachConcurrently } from "../for-each-concurrently.js";
-import { asObject, asObjectArray, type OnSkipped, parseJsonBody, readCount } from "../json.js";
+import { type OnSkipped, parseJsonBody } from "../json.js";
 import {
   type BlockingCallOptions,
   type Indexed,
@@ -46,7 +47,7 @@ import {
   decodeWaitingEvaluations,
   type SkipHandler,
 } from "./decode.js";
-import { decodeListedClient, eligibilityCalls } from "./eligibility.js";
+import { listedClientFields, eligibilityCalls } from "./eligibility.js";
 import { BANDWIDTH_META_KEY } from "./job-meta.js";
 import { permissionTests } from "./permissions.js";
 import { planSender } from "./plan.js";
@@ -162,11 +163,10 @@ export function connectNomad(
     const read = withBlockingIndex((value) => decodeAllocations(value, skip));
     const { value: listed, index } = await get({ ...allocationList(query), stale: true }, read, options);
     const maxBytes = Math.floor(limits.maxBytes * Math.max(MIN_SIZE_LIMIT_SHARE_PER_ALLOCATION, 1 / listed.length));
-    const decode = (value: unknown) => decodeNodeAllocation(asObject(value, "allocation"));
     const found = new Map<string, NodeAllocation>();
     await forEachConcurrently(listed, MAX_CONCURRENT_READS, async ({ id }) => {
       try {
-        found.set(id, await get({ ...allocationCall(id), stale: true, maxBytes }, decode, options));
+        found.set(id, await get({ ...allocationCall(id), stale: true, maxBytes }, decodeNodeAllocation, options));
       } catch (error) {
         if (!isSingleItemError(error)) throw error;
         skip({ item: id, reason: error.message });
@@ -272,10 +272,7 @@ export function connectNomad(
     ),
     /** Lists all clients. A client's `modifyIndex` changes with its metadata, but not with a heartbeat. */
     clients: fixedCall(NODE_LIST, (value) =>
-      asObjectArray(value, "nodes").map((node) => ({
-        modifyIndex: readCount(node, "ModifyIndex"),
-        ...decodeListedClient(node),
-      })),
+      json.array(json.object({ modifyIndex: json.at("ModifyIndex", json.count), ...listedClientFields })).read(value),
     ),
     /** Sets dynamic metadata of a Nomad client. Null removes a key, and keys that are not listed stay unchanged. */
     setNodeMeta: async (nodeId: string, meta: NodeMeta, options?: NomadCallOptions): Promise<void> => {
@@ -286,7 +283,7 @@ export function connectNomad(
         path: "/v1/client/metadata",
         body: { NodeID: nodeId, Meta: meta },
       } as const;
-      await get(call, (value) => asObject(asObject(value, "answer")["Meta"], "Meta"), options);
+      await get(call, (value) => json.property("Meta", json.anyObject).read(value), options);
     },
 
     eligibility: eligibilityCalls(get),

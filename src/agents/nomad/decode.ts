@@ -1,171 +1,138 @@
 /**
- * Decodes Nomad's JSON responses, and throws ShapeError for malformed ones. api.ts names the result types. Times are in
+ * Decodes Nomad's JSON responses, and throws RecordError for malformed ones. api.ts names the result types. Times are in
  * milliseconds.
  *
  * Nomad accepts names and numbers that the sidecar's signed records cannot contain. decodeNodeAllocation(),
  * decodeUsage() and decodeNode() are the only places that sanitize and limit them.
  */
-import { MAX_U32, sanitizeText } from "../../beacon/records/fields.js";
+import * as json from "../../beacon/json/json-fields.js";
+import { MAX_U32, sanitizeText, flag, RecordError } from "../../beacon/records/fields.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import {
-  asArray,
-  readCount,
-  decodeEntries,
-  readNumber,
-  type JsonObject,
-  readObjects,
-  asObject,
-  asObjectArray,
-  optionalObject,
-  ShapeError,
-  type SkippedEntry,
-  readString,
-  readText,
-} from "../json.js";
+import { decodeEntries, ShapeError, type SkippedEntry, countInText } from "../json.js";
 import { reservedBandwidthKbit } from "./job-meta.js";
 import { serverContactOf } from "./server-contact.js";
 
 /** A list decoder calls this for each malformed entry that it skips. */
 export type SkipHandler = (skipped: SkippedEntry) => void;
 
-/** Decodes a list of objects and skips the malformed ones. */
-function decodeObjectList<T>(value: unknown, path: string, decode: (entry: JsonObject) => T, skip: SkipHandler): T[] {
-  return decodeEntries(value, path, (entry) => decode(asObject(entry, `an entry of ${path}`)), skip);
-}
+/** Nomad stores times as signed 64-bit integers. */
+const MAX_TIME_NS = 2 ** 63;
+const nanos = json.checked<number>(
+  "a time",
+  (value) => typeof value === "number" && value >= 0 && value <= MAX_TIME_NS,
+);
+/** JSON.parse rounds Unix nanoseconds, but by less than a microsecond. */
+const nanosAsMs = json.mapped(nanos, (ns) => Math.floor(ns / 1e6));
+
+/** An RFC 3339 time. Null and Go's zero time, the year 1, count as absent. */
+const dateAsMs = json.field((value) => {
+  if (value === null || value === undefined) return undefined;
+  const ms = Date.parse(json.text.read(value));
+  if (Number.isNaN(ms) || ms > MAX_TIME_NS / 1e6) throw new RecordError("", "is not a time");
+  return ms > 0 ? ms : undefined;
+});
+
+/** Metadata or attributes. Values that are not strings are dropped. */
+export const stringMap = json.mapped(
+  json.mapOf(json.anyValue),
+  (all): ReadonlyMap<string, string> =>
+    new Map([...all].filter((entry): entry is [string, string] => typeof entry[1] === "string")),
+);
+
+const objectOrEmpty = json.withDefault(json.anyObject, {});
+export const taskGroups = json.property("TaskGroups", json.arrayOrEmpty(json.anyObject));
+
+const isSchedulable = json.mapped(
+  json.anyObject,
+  ({ Status, SchedulingEligibility, Drain }) =>
+    Status === "ready" && SchedulingEligibility === "eligible" && Drain !== true,
+);
+
+const agentSelf = json.object({
+  aclEnabled: json.at("config", json.property("ACL.Enabled", flag)),
+  clientConfig: json.at("config.Client", objectOrEmpty),
+  stats: json.property("client", json.optional(json.anyObject)),
+});
+const clientStats = json.object({
+  nodeId: json.at("node_id", json.text),
+  /** The client's allocations in all namespaces, including dead ones that await garbage collection. */
+  heldAllocations: json.at("num_allocations", countInText),
+});
 
 /**
  * Decodes `GET /v1/agent/self`, whose statistics are strings. An agent that is only a Nomad server has no
  * `stats.client`, and so no node ID.
  */
 export function decodeSelf(value: unknown) {
-  const self = asObject(value, "self");
-  const aclEnabled = optionalObject(asObject(self["config"], "config"), "ACL")["Enabled"] === true;
-  const { client } = asObject(self["stats"], "stats");
-  if (client === undefined) return { aclEnabled, isClient: false as const };
-  const stats = asObject(client, "stats.client");
-  const held = readText(stats, "num_allocations");
-  if (!/^\d{1,9}$/.test(held)) throw new ShapeError("num_allocations is not a count");
-  return {
-    aclEnabled,
-    isClient: true as const,
-    /** The node ID is a UUID. */
-    nodeId: readText(stats, "node_id"),
-    /** This counts the client's allocations in all namespaces, including dead ones that await garbage collection. */
-    heldAllocations: Number(held),
-    ...serverContactOf(stats, optionalObject(asObject(self["config"], "config"), "Client")),
-  };
+  const { aclEnabled, clientConfig, stats } = agentSelf.read(value);
+  if (stats === undefined) return { aclEnabled, isClient: false as const };
+  return { aclEnabled, isClient: true as const, ...clientStats.read(stats), ...serverContactOf(stats, clientConfig) };
 }
+
+const token = json.object({
+  accessor: json.at("AccessorID", json.lenient(json.string)),
+  secret: json.at("SecretID", json.anyValue),
+  expiresAtMs: json.at(
+    "ExpirationTime",
+    json.field((time) => (typeof time === "string" ? Date.parse(time) : Infinity)),
+  ),
+});
 
 /** Decodes `GET /v1/acl/token/self`. A token without an expiry gets Infinity as `expiresAtMs`. */
 export function decodeToken(value: unknown) {
-  const { AccessorID, SecretID, ExpirationTime } = asObject(value, "token");
-  const expiresAtMs = typeof ExpirationTime === "string" ? Date.parse(ExpirationTime) : Number.POSITIVE_INFINITY;
-  return { accessor: typeof AccessorID === "string" ? AccessorID : undefined, secret: SecretID, expiresAtMs };
+  return token.read(value);
 }
 
 /** Nomad fills these attributes from the metadata services of the cloud providers. */
 const ZONE_ATTRIBUTES = ["platform.aws.placement.availability-zone", "platform.gce.zone", "platform.azure.zone"];
 
+const driverState = json.object({ detected: json.at("Detected", flag), healthy: json.at("Healthy", flag) });
+const nomadNode = json.object({
+  id: json.at("ID", json.text),
+  name: json.at("Name", json.text),
+  /** The status is `ready`, `down`, `initializing` or `disconnected`. */
+  status: json.at("Status", json.text),
+  drivers: json.at("Drivers", json.mapOf(driverState)),
+  /** Nomad's fingerprinting sets these attributes, such as `unique.consul.name` and `unique.hostname`. */
+  attributes: json.at("Attributes", stringMap),
+  /** The node's operator sets this metadata. */
+  meta: json.at("Meta", stringMap),
+  eligible: json.at("", isSchedulable),
+  /** The node's status last changed at this time, by the Nomad servers' clock and with a resolution of one second. */
+  statusChangedAtMs: json.at(
+    "StatusUpdatedAt",
+    json.mapped(json.count, (seconds) => seconds * 1_000),
+  ),
+});
+
 /** Decodes `GET /v1/node/ID`. */
 export function decodeNode(value: unknown, index: string | undefined) {
-  const node = asObject(value, "node");
-  const [attributes, meta] = [decodeMeta(node["Attributes"]), decodeMeta(node["Meta"])];
-  const zone = meta.get("zone") ?? ZONE_ATTRIBUTES.map((name) => attributes.get(name)).find(Boolean);
-  return {
-    id: readText(node, "ID"),
-    name: readText(node, "Name"),
-    /** The status is `ready`, `down`, `initializing` or `disconnected`. */
-    status: readText(node, "Status"),
-    drivers: new Map(
-      Object.entries(optionalObject(node, "Drivers")).map(([name, entry]) => {
-        const { Detected, Healthy } = asObject(entry, "Drivers entry");
-        return [name, { detected: Detected === true, healthy: Healthy === true }];
-      }),
-    ),
-    /** Nomad's fingerprinting sets these attributes, such as `unique.consul.name` and `unique.hostname`. */
-    attributes,
-    /** The node's operator sets this metadata. */
-    meta,
-    ...(zone !== undefined && { zone: sanitizeText(zone) }),
-    eligible: isSchedulable(node),
-    /** The node's status last changed at this time, by the Nomad servers' clock and with a resolution of one second. */
-    statusChangedAtMs: readCount(node, "StatusUpdatedAt") * 1_000,
-    /** A blocking query uses this index to wait for the node's next change. */
-    index: decodeIndexHeader(index),
-  };
+  const node = nomadNode.read(value);
+  const zone = node.meta.get("zone") ?? ZONE_ATTRIBUTES.map((name) => node.attributes.get(name)).find(Boolean);
+  return { index: decodeIndexHeader(index), ...node, ...(zone !== undefined && { zone: sanitizeText(zone) }) };
 }
+
+const waitingStatus = json.checked<string>(
+  "of an evaluation that waits",
+  (one) => one === "blocked" || one === "pending",
+);
+const waitingEvaluation = json.object({
+  id: json.at("ID", json.text),
+  jobId: json.at("JobID", json.text),
+  status: json.at("Status", waitingStatus),
+});
 
 /**
  * Decodes `GET /v1/evaluations`, filtered to two statuses. A `blocked` evaluation waits for free capacity, and a
  * `pending` one for a scheduler. Any other status means that Nomad ignored the filter.
  */
 export function decodeWaitingEvaluations(value: unknown) {
-  return asObjectArray(value, "evaluations").map((entry) => {
-    const status = readText(entry, "Status");
-    if (status !== "blocked" && status !== "pending") throw new ShapeError("Status is not of an evaluation that waits");
-    return { id: readText(entry, "ID"), jobId: readText(entry, "JobID"), status };
-  });
+  return [...json.array(waitingEvaluation).read(value)];
 }
 
 /** Decodes `GET /v1/job/ID/evaluations`, and returns true if an evaluation is pending. */
 export function decodeHasPendingEvaluation(value: unknown): boolean {
-  return asObjectArray(value, "evaluations").some((entry) => readText(entry, "Status") === "pending");
-}
-
-/** Decodes a map of strings. Null becomes an empty map, and values that are not strings are dropped. */
-export function decodeMeta(value: unknown): ReadonlyMap<string, string> {
-  return new Map(
-    Object.entries(asObject(value ?? {}, "Meta")).flatMap(([key, entry]) =>
-      typeof entry === "string" ? [[key, entry] as const] : [],
-    ),
-  );
-}
-
-/**
- * Decodes `GET /v1/nodes?resources=true` into a map from node ID to the total resources that allocations can reserve.
- */
-export function decodeCapacities(value: unknown, skip: SkipHandler) {
-  const decode = (node: JsonObject): [string, Resources][] => {
-    if (!isSchedulable(node)) return [];
-    const all = decodeResources(node["NodeResources"], "NodeResources");
-    const reserved = decodeResources(node["ReservedResources"] ?? {}, "ReservedResources");
-    return [
-      [readText(node, "ID"), { cpuMhz: all.cpuMhz - reserved.cpuMhz, memoryMb: all.memoryMb - reserved.memoryMb }],
-    ];
-  };
-  return new Map(decodeObjectList(value, "nodes", decode, skip).flat());
-}
-
-/** Decodes `GET /v1/jobs?meta=true` into the bandwidth that each job reserves, in kbit/s. */
-export function decodeBandwidthReservations(value: unknown, skip: SkipHandler) {
-  const decode = (job: JsonObject) => ({
-    namespace: readText(job, "Namespace"),
-    jobId: readText(job, "ID"),
-    kbit: reservedBandwidthKbit(decodeMeta(job["Meta"])),
-  });
-  return decodeObjectList(value, "jobs", decode, skip);
-}
-
-/** Decodes `GET /v1/allocations?resources=true` into the resources that each allocation reserves. */
-export function decodeAllocationReservations(value: unknown, skip: SkipHandler) {
-  const decode = (entry: JsonObject) => {
-    const resources = asObject(entry["AllocatedResources"], "AllocatedResources");
-    const ports = readObjects(optionalObject(resources, "Shared"), "Ports");
-    const tasks = Object.values(optionalObject(resources, "Tasks")).map((task) => decodeResources(task, "Tasks entry"));
-    const sum = (key: keyof Resources): number => tasks.reduce((total, task) => total + task[key], 0);
-    return {
-      nodeId: readText(entry, "NodeID"),
-      namespace: readText(entry, "Namespace"),
-      jobId: readText(entry, "JobID"),
-      cpuMhz: sum("cpuMhz"),
-      memoryMb: sum("memoryMb"),
-      /** These host ports are bound to a loopback address, which happens only in a local development cluster. */
-      loopbackPorts: ports.flatMap((port) =>
-        typeof port["HostIP"] === "string" && port["HostIP"].startsWith("127.") ? [readCount(port, "Value")] : [],
-      ),
-    };
-  };
-  return decodeObjectList(value, "allocations", decode, skip);
+  return json.array(json.property("Status", json.text)).read(value).includes("pending");
 }
 
 export interface Resources {
@@ -173,27 +140,79 @@ export interface Resources {
   memoryMb: number;
 }
 
-function decodeResources(value: unknown, path: string): Resources {
-  const resources = asObject(value, path);
-  return {
-    cpuMhz: readCount({ CpuShares: 0, ...optionalObject(resources, "Cpu") }, "CpuShares"),
-    memoryMb: readCount({ MemoryMB: 0, ...optionalObject(resources, "Memory") }, "MemoryMB"),
-  };
+const resources = json.object({
+  cpuMhz: json.at("Cpu.CpuShares", json.withDefault(json.count, 0)),
+  memoryMb: json.at("Memory.MemoryMB", json.withDefault(json.count, 0)),
+});
+const nodeResources = json.object({
+  id: json.at("ID", json.text),
+  all: json.at("NodeResources", resources),
+  reserved: json.at("ReservedResources", json.withDefault(resources, {})),
+});
+
+/**
+ * Decodes `GET /v1/nodes?resources=true` into a map from node ID to the total resources that allocations can reserve.
+ */
+export function decodeCapacities(value: unknown, skip: SkipHandler) {
+  const capacity = json.field((node): [string, Resources][] => {
+    if (!isSchedulable.read(node)) return [];
+    const { id, all, reserved } = nodeResources.read(node);
+    return [[id, { cpuMhz: all.cpuMhz - reserved.cpuMhz, memoryMb: all.memoryMb - reserved.memoryMb }]];
+  });
+  return new Map(decodeEntries(value, capacity, skip).flat());
 }
+
+const bandwidthReservation = json.object({
+  namespace: json.at("Namespace", json.text),
+  jobId: json.at("ID", json.text),
+  kbit: json.at("Meta", json.mapped(stringMap, reservedBandwidthKbit)),
+});
+
+/** Decodes `GET /v1/jobs?meta=true` into the bandwidth that each job reserves, in kbit/s. */
+export function decodeBandwidthReservations(value: unknown, skip: SkipHandler) {
+  return decodeEntries(value, bandwidthReservation, skip);
+}
+
+const reservedPort = json.object({ HostIP: json.stringOrEmpty, Value: json.lenient(json.count) });
+const allocationReservation = json.object({
+  nodeId: json.at("NodeID", json.text),
+  namespace: json.at("Namespace", json.text),
+  jobId: json.at("JobID", json.text),
+  tasks: json.at("AllocatedResources", json.property("Tasks", json.mapOf(resources))),
+  ports: json.at("AllocatedResources.Shared.Ports", json.arrayOrEmpty(reservedPort)),
+});
+
+/** Decodes `GET /v1/allocations?resources=true` into the resources that each allocation reserves. */
+export function decodeAllocationReservations(value: unknown, skip: SkipHandler) {
+  return decodeEntries(value, allocationReservation, skip).map(({ tasks, ports, ...allocation }) => {
+    const sum = (key: keyof Resources): number => [...tasks.values()].reduce((total, task) => total + task[key], 0);
+    /** Host ports are bound to a loopback address only in a local development cluster. */
+    const loopbackPorts = ports.flatMap(({ HostIP, Value }) => (HostIP.startsWith("127.") ? (Value ?? []) : []));
+    return { cpuMhz: sum("cpuMhz"), memoryMb: sum("memoryMb"), loopbackPorts, ...allocation };
+  });
+}
+
+const createTime = json.property("CreateTime", nanosAsMs);
+const stopDelay = json.field((ns) => (typeof ns === "number" ? nanosAsMs.read(ns) : undefined));
+/** Nomad 1.8 renamed the setting. */
+const stopDelays = json.object({
+  before18: json.at("StopAfterClientDisconnect", stopDelay),
+  since18: json.at("Disconnect.StopOnClientAfter", stopDelay),
+});
 
 /**
  * Decodes `GET /v1/node/ID/allocations` into the delays after which a disconnected Nomad client stops its allocations.
  * Allocations without such a delay are ignored.
  */
 export function decodeStopOnDisconnectDelays(value: unknown) {
-  const stops = asObjectArray(value, "allocations").flatMap((entry) => {
-    const group = findTaskGroup(optionalObject(entry, "Job"), entry["TaskGroup"]);
-    // Before Nomad 1.8, the setting was called StopAfterClientDisconnect.
-    const stopNs = group["StopAfterClientDisconnect"] ?? optionalObject(group, "Disconnect")["StopOnClientAfter"];
-    return typeof stopNs === "number"
-      ? [{ atMs: readNanosAsMs(entry, "CreateTime"), stopMs: readNanosAsMs({ stopNs }, "stopNs") }]
-      : [];
-  });
+  const stops = json
+    .array(json.anyObject)
+    .read(value)
+    .flatMap((entry) => {
+      const { before18, since18 } = stopDelays.read(findTaskGroup(entry["Job"] ?? {}, entry["TaskGroup"]));
+      const stopMs = before18 ?? since18;
+      return stopMs === undefined ? [] : [{ atMs: createTime.read(entry), stopMs }];
+    });
   return omitUndefined({
     /**
      * This is the creation time, by the Nomad servers' clock, of the newest allocation that stops on a disconnect. The
@@ -205,138 +224,175 @@ export function decodeStopOnDisconnectDelays(value: unknown) {
   });
 }
 
+const serverList = json.object({
+  ServerRegion: json.anyValue,
+  Members: json.array(json.object({ Status: json.anyValue, Tags: json.anyObject })),
+});
+
 /**
  * Decodes `GET /v1/agent/members`. That list also has servers of other regions and servers that left, which are
  * dropped.
  */
 export function decodeServerVersions(value: unknown): string[] {
-  const { ServerRegion, Members } = asObject(value, "members");
-  return asObjectArray(Members, "Members")
-    .map(({ Status, Tags }) => ({ status: Status, tags: asObject(Tags, "Tags") }))
-    .filter(({ status, tags }) => status !== "left" && tags["region"] === ServerRegion)
-    .map(({ tags }) => readText(tags, "build"));
+  const { ServerRegion, Members } = serverList.read(value);
+  const own = Members.filter(({ Status, Tags }) => Status !== "left" && Tags["region"] === ServerRegion);
+  return own.map(({ Tags }) => json.property("build", json.text).read(Tags));
 }
 
-function isSchedulable(node: JsonObject): boolean {
-  return node["Status"] === "ready" && node["SchedulingEligibility"] === "eligible" && node["Drain"] !== true;
-}
+export const constraintFields = {
+  attribute: json.at("LTarget", json.stringOrEmpty),
+  operator: json.at("Operand", json.stringOrEmpty),
+  value: json.at("RTarget", json.stringOrEmpty),
+};
+const listedJobFields = {
+  id: json.at("ID", json.text),
+  name: json.at("Name", json.string),
+  /** This is true if the job was stopped, and false if it runs or ended by itself. */
+  stopped: json.at("Stop", flag),
+  /** The job's modify index must be passed to register(), which uses it for a check-and-set. */
+  modifyIndex: json.at("JobModifyIndex", json.count),
+};
+const groupSummary = json.object({
+  Count: json.lenient(json.number),
+  Tasks: json.arrayOrEmpty(json.property("Name", json.string)),
+});
+const wholeJob = json.object({
+  ...listedJobFields,
+  meta: json.at("Meta", stringMap),
+  groups: json.at("TaskGroups", json.arrayOrEmpty(groupSummary)),
+  constraints: json.at("Constraints", json.arrayOrEmpty(json.object(constraintFields))),
+});
 
 /** Decodes `GET /v1/job/ID`. */
 export function decodeJob(value: unknown) {
-  const job = asObject(value, "job");
-  const [{ Count } = {}] = readObjects(job, "TaskGroups");
-  const pin = readObjects(job, "Constraints").findLast(
-    ({ LTarget, Operand }) => LTarget === "${node.unique.id}" && Operand === "=",
-  );
+  const { groups, constraints, ...job } = wholeJob.read(value);
+  const pin = constraints.findLast(({ attribute, operator }) => attribute === "${node.unique.id}" && operator === "=");
   return {
-    ...decodeListedJob(job),
+    ...job,
     ...omitUndefined({
       /** The job's first task group should have this many allocations. */
-      count: typeof Count === "number" ? Count : undefined,
+      count: groups[0]?.Count,
       /** A constraint allows only the client with this ID. */
-      pinnedNodeId: pin && readString(pin, "RTarget"),
+      pinnedNodeId: pin?.value,
     }),
-    meta: decodeMeta(job["Meta"]),
     /** The list has the task names in the order of the job specification. */
-    tasks: readObjects(job, "TaskGroups").flatMap((group) =>
-      readObjects(group, "Tasks").map((task) => readString(task, "Name")),
-    ),
+    tasks: groups.flatMap(({ Tasks }) => Tasks),
   };
 }
 
 /** Decodes `GET /v1/job/ID` and keeps the whole JSON, so that the job can be registered again. */
 export function decodeJobDocument(value: unknown) {
-  const document = asObject(value, "job");
-  return {
-    job: decodeJob(document),
-    version: readCount(document, "Version"),
-    document: { ...document, ID: readText(document, "ID") },
-  };
+  const job = decodeJob(value);
+  const version = json.property("Version", json.count).read(value);
+  return { job, version, document: { ...json.anyObject.read(value), ID: job.id } };
 }
 
 /** Decodes `GET /v1/jobs`. */
 export function decodeJobs(value: unknown, skip: SkipHandler) {
-  return decodeObjectList(value, "jobs", decodeListedJob, skip);
+  return decodeEntries(value, json.object(listedJobFields), skip);
 }
 
-export function decodeListedJob(job: JsonObject) {
-  return {
-    id: readText(job, "ID"),
-    name: readString(job, "Name"),
-    /** This is true if the job was stopped, and false if it runs or ended by itself. */
-    stopped: job["Stop"] === true,
-    /** The job's modify index must be passed to register(), which uses it for a check-and-set. */
-    modifyIndex: readCount(job, "JobModifyIndex"),
-  };
-}
+const keys = json.mapped(objectOrEmpty, (counts) => Object.keys(counts));
+const placementMetrics = json.object({ ConstraintFiltered: keys, DimensionExhausted: keys });
+const plan = json.object({
+  failedGroups: json.at("FailedTGAllocs", json.mapOf(placementMetrics)),
+  answer: json.at("", json.anyObject),
+});
 
 /** Decodes `PUT /v1/job/ID/plan`. `answer` is Nomad's complete response. */
 export function decodePlan(value: unknown) {
-  const answer = asObject(value, "plan");
+  const { failedGroups, answer } = plan.read(value);
   /** These texts say why a new allocation cannot be placed. The list is empty if the job would run. */
-  const problems = asObjectArray(Object.values(optionalObject(answer, "FailedTGAllocs")), "FailedTGAllocs").flatMap(
-    placementProblems,
-  );
-  return { problems, answer };
-}
-
-/**
- * Lists the constraints that excluded nodes and the resources that were exhausted, from a task group's placement
- * metrics.
- */
-function placementProblems(metric: JsonObject): string[] {
-  const filtered = Object.keys(optionalObject(metric, "ConstraintFiltered"))
+  const problems = [...failedGroups.values()].flatMap(({ ConstraintFiltered, DimensionExhausted }) => {
     // Our own constraint always excludes all other nodes.
-    .filter((constraint) => !constraint.startsWith("${node.unique.id} "));
-  const exhausted = Object.keys(optionalObject(metric, "DimensionExhausted")).map(
-    (dimension) => `${dimension} exhausted`,
-  );
-  const found = [...filtered, ...exhausted];
-  return found.length > 0 ? found : ["no node takes it"];
+    const filtered = ConstraintFiltered.filter((constraint) => !constraint.startsWith("${node.unique.id} "));
+    const found = [...filtered, ...DimensionExhausted.map((dimension) => `${dimension} exhausted`)];
+    return found.length > 0 ? found : ["no node takes it"];
+  });
+  return { problems, answer };
 }
 
 /** Decodes `PUT /v1/jobs` into the job's new modify index. */
 export function decodeRegisteredJobIndex(value: unknown): number {
-  return readCount(asObject(value, "registration"), "JobModifyIndex");
+  return json.property("JobModifyIndex", json.count).read(value);
 }
+
+const MAX_SIGNAL_NUMBER = 255;
+
+const anyEvent = json.object({
+  /** Examples of types are `Received`, `Driver Failure` and `Started`. */
+  type: json.at("Type", json.mapped(json.string, sanitizeText)),
+  message: json.at("DisplayMessage", json.stringOrEmpty),
+  /** The time stays in nanoseconds because it is used to order a task's events. */
+  atNs: json.at("Time", nanos),
+  /** The code is normalized to a signed 32-bit integer, because Windows reports the same bits as unsigned. */
+  exitCode: json.at(
+    "ExitCode",
+    json.field((code) => (Number.isSafeInteger(code) ? Number(code) | 0 : undefined)),
+  ),
+  signal: json.at(
+    "Signal",
+    json.field((signal) => (isIntegerInRange(signal, 1, MAX_SIGNAL_NUMBER) ? signal : undefined)),
+  ),
+});
+
+/** Nomad gives every event an exit code and a signal, but they are valid only for `Terminated`. */
+export const taskEvent = json.mapped(anyEvent, (event) => {
+  if (event.type === "Terminated") return event;
+  const { exitCode: _, signal: __, ...withoutExit } = event;
+  return withoutExit as typeof event;
+});
+
+export const taskState = json.object({
+  /** The state is `pending`, `running` or `dead`. */
+  state: json.at("State", json.text),
+  failed: json.at("Failed", flag),
+  restarts: json.at(
+    "Restarts",
+    json.mapped(json.count, (restarts) => Math.min(MAX_U32, restarts)),
+  ),
+  /** This is the time of the task's last start. The field is absent if the task never started. */
+  startedAtMs: json.at("StartedAt", dateAsMs),
+  /** The field is absent while the task runs. */
+  finishedAtMs: json.at("FinishedAt", dateAsMs),
+  /** Nomad keeps the task's last ten events, oldest first. */
+  events: json.at("Events", json.arrayOrEmpty(taskEvent)),
+});
+
+const allocationFields = {
+  id: json.at("ID", json.text),
+  jobId: json.at("JobID", json.text),
+  namespace: json.at("Namespace", json.text),
+  nodeId: json.at("NodeID", json.text),
+  nodeName: json.at("NodeName", json.string),
+  taskGroup: json.at("TaskGroup", json.text),
+  /** The allocation runs this version of its job. */
+  jobVersion: json.at("JobVersion", json.count),
+  clientStatus: json.at("ClientStatus", json.text),
+  desiredStatus: json.at("DesiredStatus", json.text),
+  createdAtMs: json.at("CreateTime", nanosAsMs),
+  /** The allocation was last changed at this time, by its Nomad client or by a server. */
+  modifiedAtMs: json.at("ModifyTime", nanosAsMs),
+  /** The map is keyed by task name. It is empty until the client has reported the tasks' states. */
+  tasks: json.at("TaskStates", json.mapOf(taskState)),
+};
+const jobAllocation = json.object(allocationFields);
 
 /**
  * Decodes `GET /v1/job/ID/allocations`, newest first. A malformed entry fails the whole list, because a missing
  * allocation could cause the job to be started twice.
  */
 export function decodeJobAllocations(value: unknown) {
-  return asObjectArray(value, "allocations").map(decodeJobAllocation).sort(newestFirst);
+  return json.array(jobAllocation).read(value).toSorted(newestFirst);
 }
 
 /** Decodes `GET /v1/allocations`, newest first. The list covers many jobs, so malformed entries are skipped. */
 export function decodeAllocations(value: unknown, skip: SkipHandler) {
-  return decodeObjectList(value, "allocations", decodeJobAllocation, skip).sort(newestFirst);
+  return decodeEntries(value, jobAllocation, skip).sort(newestFirst);
 }
 
 function newestFirst(a: { createdAtMs: number }, b: { createdAtMs: number }): number {
   return b.createdAtMs - a.createdAtMs;
-}
-
-export function decodeJobAllocation(entry: JsonObject) {
-  return {
-    id: readText(entry, "ID"),
-    jobId: readText(entry, "JobID"),
-    namespace: readText(entry, "Namespace"),
-    nodeId: readText(entry, "NodeID"),
-    nodeName: readString(entry, "NodeName"),
-    taskGroup: readText(entry, "TaskGroup"),
-    /** The allocation runs this version of its job. */
-    jobVersion: readCount(entry, "JobVersion"),
-    clientStatus: readText(entry, "ClientStatus"),
-    desiredStatus: readText(entry, "DesiredStatus"),
-    createdAtMs: readNanosAsMs(entry, "CreateTime"),
-    /** The allocation was last changed at this time, by its Nomad client or by a server. */
-    modifiedAtMs: readNanosAsMs(entry, "ModifyTime"),
-    /** The map is keyed by task name. It is empty until the client has reported the tasks' states. */
-    tasks: new Map(
-      Object.entries(optionalObject(entry, "TaskStates")).map(([name, state]) => [name, decodeTask(state)]),
-    ),
-  };
 }
 
 /**
@@ -348,59 +404,64 @@ const MAX_DRIVERS = 16;
 
 /** Decodes `GET /v1/node/ID/allocations`, in which each allocation contains its whole job. */
 export function decodeNodeAllocations(value: unknown, skip: SkipHandler) {
-  return decodeObjectList(value, "allocations", decodeNodeAllocation, skip);
+  return decodeEntries(value, json.field(decodeNodeAllocation), skip);
 }
+
+const groupDrivers = json.property("Tasks", json.arrayOrEmpty(json.property("Driver", json.string)));
+const nodeAllocation = json.object({
+  /** This is the job's unmodified JSON. */
+  job: json.at("Job", json.anyObject),
+  ...allocationFields,
+  jobVersion: json.at("Job.Version", json.count),
+  meta: json.at("Job.Meta", stringMap),
+  /** The allocation has an address of its own only in bridge mode, once its network is set up. */
+  ownAddress: json.at("NetworkStatus.Address", json.textOrAbsent),
+  /** Nomad 1.9 and newer report the second address of a dual-stack network. */
+  ownAddress6: json.at("NetworkStatus.AddressIPv6", json.textOrAbsent),
+});
 
 /**
  * Decodes an allocation and sanitizes its names so that signed records can contain them. Sanitizing can change every
  * name except the ID, so use only the ID in further requests to Nomad.
  */
-export function decodeNodeAllocation(entry: JsonObject) {
-  const job = asObject(entry["Job"], "Job");
-  const { Address: own, AddressIPv6: own6 } = optionalObject(entry, "NetworkStatus");
-  const given = decodeJobAllocation({ ...entry, JobVersion: job["Version"] });
-  if (sanitizeText(given.id) !== given.id) throw new ShapeError("ID is not an allocation ID");
-  const drivers = readObjects(findTaskGroup(job, given.taskGroup), "Tasks").map((task) =>
-    sanitizeText(readString(task, "Driver"), MAX_DRIVER_NAME_LENGTH),
-  );
+export function decodeNodeAllocation(entry: unknown) {
+  const given = nodeAllocation.read(entry);
+  if (sanitizeText(given.id) !== given.id) throw new RecordError("ID", "is not an allocation ID");
+  const drivers = groupDrivers
+    .read(findTaskGroup(given.job, given.taskGroup))
+    .map((name) => sanitizeText(name, MAX_DRIVER_NAME_LENGTH));
   return {
+    /** The list has the drivers of the allocation's tasks, sorted and without duplicates. */
+    drivers: [...new Set(drivers)].sort().slice(0, MAX_DRIVERS),
+    /** The endpoints are the allocation's host ports. */
+    endpoints: decodePorts(entry).map(({ address, port }) => ({ address, port })),
     ...given,
     jobId: sanitizeText(given.jobId),
     namespace: sanitizeText(given.namespace),
     taskGroup: sanitizeText(given.taskGroup),
     tasks: sanitizeTaskNames(given.tasks),
-    /** This is the job's unmodified JSON. */
-    job,
-    /** The list has the drivers of the allocation's tasks, sorted and without duplicates. */
-    drivers: [...new Set(drivers)].sort().slice(0, MAX_DRIVERS),
-    /** This is the job's metadata. */
-    meta: decodeMeta(job["Meta"]),
-    /** The endpoints are the allocation's host ports. */
-    endpoints: decodePorts(entry).map(({ address, port }) => ({ address, port })),
-    /** The allocation has an address of its own only in bridge mode, once its network is set up. */
-    ...(typeof own === "string" && own !== "" && { ownAddress: own }),
-    /** Nomad 1.9 and newer report the second address of a dual-stack network. */
-    ...(typeof own6 === "string" && own6 !== "" && { ownAddress6: own6 }),
   };
 }
+
+const taskNetwork = json.object({
+  driver: json.at("Driver", json.stringOrEmpty),
+  networkMode: json.at("Config.network_mode", json.stringOrEmpty),
+});
+const groupNetwork = json.object({
+  modes: json.at("Networks", json.arrayOrEmpty(json.property("Mode", json.textOrAbsent))),
+  tasks: json.at("Tasks", json.arrayOrEmpty(taskNetwork)),
+});
 
 /** Decodes what only the traffic meter needs from an allocation's job. */
-export function decodeJobNetwork(job: JsonObject, taskGroup: string) {
-  const group = findTaskGroup(job, taskGroup);
+export function decodeJobNetwork(job: json.JsonObject, taskGroup: string) {
+  const { modes, tasks } = groupNetwork.read(findTaskGroup(job, taskGroup));
   return {
     /** The job is a run of this periodic or parameterized job. */
-    parentJob: sanitizeText(textOrEmpty(job["ParentID"])) || undefined,
+    parentJob: sanitizeText(json.stringOrEmpty.read(job["ParentID"])) || undefined,
     /** The mode is `host`, `bridge`, `none` or `cni/NAME`. */
-    mode: textOrEmpty(readObjects(group, "Networks")[0]?.["Mode"]) || "host",
-    tasks: readObjects(group, "Tasks").map((task) => ({
-      driver: textOrEmpty(task["Driver"]),
-      networkMode: textOrEmpty(optionalObject(task, "Config")["network_mode"]),
-    })),
+    mode: modes[0] ?? "host",
+    tasks,
   };
-}
-
-function textOrEmpty(value: unknown): string {
-  return typeof value === "string" ? value : "";
 }
 
 /**
@@ -418,64 +479,27 @@ function sanitizeTaskNames<T>(tasks: ReadonlyMap<string, T>): Map<string, T> {
   return named;
 }
 
-function findTaskGroup(job: JsonObject, name: unknown): JsonObject {
-  return readObjects(job, "TaskGroups").find(({ Name }) => Name === name) ?? {};
-}
-
-export function decodeTask(value: unknown) {
-  const task = asObject(value, "task state");
-  return omitUndefined({
-    /** The state is `pending`, `running` or `dead`. */
-    state: readText(task, "State"),
-    failed: task["Failed"] === true,
-    restarts: Math.min(MAX_U32, readCount(task, "Restarts")),
-    /** This is the time of the task's last start. The field is absent if the task never started. */
-    startedAtMs: readDateAsMs(task, "StartedAt"),
-    /** The field is absent while the task runs. */
-    finishedAtMs: readDateAsMs(task, "FinishedAt"),
-    /** Nomad keeps the task's last ten events, oldest first. */
-    events: readObjects(task, "Events").map(decodeEvent),
-  });
-}
-
-const MAX_SIGNAL_NUMBER = 255;
-
-/**
- * Decodes a task event. Nomad gives every event an exit code and a signal, but they are valid only for `Terminated`.
- */
-export function decodeEvent(entry: JsonObject) {
-  const { DisplayMessage, ExitCode, Signal } = entry;
-  /** Examples of types are `Received`, `Driver Failure` and `Started`. */
-  const type = sanitizeText(readString(entry, "Type"));
-  const hasEnded = type === "Terminated";
-  return omitUndefined({
-    type,
-    message: typeof DisplayMessage === "string" ? DisplayMessage : "",
-    /** The time stays in nanoseconds because it is used to order a task's events. */
-    atNs: readNanos(entry, "Time"),
-    /** The code is normalized to a signed 32-bit integer, because Windows reports the same bits as unsigned. */
-    exitCode: hasEnded && Number.isSafeInteger(ExitCode) ? (ExitCode as number) | 0 : undefined,
-    signal: hasEnded && isIntegerInRange(Signal, 1, MAX_SIGNAL_NUMBER) ? Signal : undefined,
-  });
+function findTaskGroup(job: unknown, name: unknown): json.JsonObject {
+  return taskGroups.read(job).find(({ Name }) => Name === name) ?? {};
 }
 
 /** This length fits the longest IPv6 address with an interface name. */
 const MAX_ADDRESS_LENGTH = 64;
 
+const sharedPorts = json.property("AllocatedResources.Shared.Ports", json.arrayOrEmpty(json.anyObject));
+const hostAddress = json.mapped(json.text, (address) => sanitizeText(address, MAX_ADDRESS_LENGTH));
+const hostPort = json.object({
+  label: json.at("Label", json.string),
+  address: json.at("HostIP", hostAddress),
+  port: json.at("Value", json.count),
+});
+
 /** Decodes the host ports of `GET /v1/allocation/ID`. A port without an IP address or a valid number is skipped. */
 export function decodePorts(value: unknown) {
-  const shared = optionalObject(optionalObject(asObject(value, "allocation"), "AllocatedResources"), "Shared");
-  return readObjects(shared, "Ports").flatMap((port) =>
-    port["HostIP"] === "" || !isIntegerInRange(port["Value"], 1, 65_535)
-      ? []
-      : [
-          {
-            label: readString(port, "Label"),
-            address: sanitizeText(readText(port, "HostIP"), MAX_ADDRESS_LENGTH),
-            port: port["Value"],
-          },
-        ],
-  );
+  return sharedPorts
+    .read(value)
+    .filter(({ HostIP, Value }) => HostIP !== "" && isIntegerInRange(Value, 1, 65_535))
+    .map((port) => hostPort.read(port));
 }
 
 /**
@@ -487,42 +511,23 @@ export function decodeIndexHeader(header: string | undefined): string {
   return header === "0" ? "1" : header;
 }
 
-/** Converts Unix nanoseconds to milliseconds. JSON.parse rounds such large numbers, but by less than a microsecond. */
-function readNanosAsMs(from: JsonObject, name: string): number {
-  return Math.floor(readNanos(from, name) / 1e6);
-}
-
-/** Nomad stores times as signed 64-bit integers. */
-const MAX_TIME_NS = 2 ** 63;
-
-function readNanos(from: JsonObject, name: string): number {
-  const value = readNumber(from, name);
-  if (value < 0 || value > MAX_TIME_NS) throw new ShapeError(`${name} is not a time`);
-  return value;
-}
-
 function isIntegerInRange(value: unknown, min: number, max: number): value is number {
   return typeof value === "number" && Number.isInteger(value) && value >= min && value <= max;
 }
 
-/** Parses an RFC 3339 time. Returns undefined for null and for Go's zero time, the year 1. */
-function readDateAsMs(from: JsonObject, name: string): number | undefined {
-  if (from[name] === null || from[name] === undefined) return undefined;
-  const ms = Date.parse(readText(from, name));
-  if (Number.isNaN(ms) || ms > MAX_TIME_NS / 1e6) throw new ShapeError(`${name} is not a time`);
-  return ms > 0 ? ms : undefined;
-}
+const measuredNames = json.property("Measured", json.arrayOrEmpty(json.anyValue));
+const measuredStats = json.mapped(objectOrEmpty, measuredStatReader);
+const resourceUsage = json.object({
+  cpu: json.at("ResourceUsage.CpuStats", measuredStats),
+  memory: json.at("ResourceUsage.MemoryStats", measuredStats),
+});
 
 /**
  * Decodes `GET /v1/client/allocation/ID/stats`, which sums up the allocation's tasks. A value is absent if Nomad does
  * not list it as measured by the driver.
  */
 export function decodeUsage(value: unknown) {
-  const usage = optionalObject(asObject(value, "stats"), "ResourceUsage");
-  const [cpu, memory] = [
-    measuredStatReader(optionalObject(usage, "CpuStats")),
-    measuredStatReader(optionalObject(usage, "MemoryStats")),
-  ];
+  const { cpu, memory } = resourceUsage.read(value);
   // A value near 2^64 is dropped, because it comes from a kernel counter that wrapped around.
   const toSafeInteger = (figure: number | undefined, factor = 1) =>
     figure === undefined || figure * factor > Number.MAX_SAFE_INTEGER ? undefined : Math.round(figure * factor);
@@ -533,8 +538,8 @@ export function decodeUsage(value: unknown) {
   });
 }
 
-function measuredStatReader(stats: JsonObject): (name: string) => number | undefined {
-  const names = asArray(stats["Measured"] ?? [], "Measured");
+function measuredStatReader(stats: json.JsonObject): (name: string) => number | undefined {
+  const names = measuredNames.read(stats);
   return (name) => {
     const figure = stats[name];
     return names.includes(name) && typeof figure === "number" && figure >= 0 ? figure : undefined;

@@ -3,17 +3,7 @@
  * allocations. They need the ACL policy nomad/acl/nomad-eligibility.hcl. Times are Unix milliseconds by the clock of
  * Nomad's servers.
  */
-import {
-  readCount,
-  type JsonObject,
-  readObjects,
-  asObject,
-  asObjectArray,
-  optionalObject,
-  readString,
-  readStrings,
-  readText,
-} from "../json.js";
+import * as json from "../../beacon/json/json-fields.js";
 import {
   type NomadCallOptions,
   type SendNomadCall,
@@ -24,10 +14,11 @@ import {
   NODE_LIST,
   nodePath,
 } from "./call.js";
-import { decodePlan, decodeMeta } from "./decode.js";
+import { decodePlan, stringMap, taskGroups } from "./decode.js";
 import { writableMountsOf } from "./driver-mounts.js";
 import { decodeClientProperties, decodePlacementRules, isDistinctProperty } from "./placement-rules.js";
 import { planSender } from "./plan.js";
+import { flag, type RecordOf } from "../../beacon/records/fields.js";
 
 /** A job sets this key in its `meta` to "true" to have its allocations moved off nodes with a bad network. */
 const MOVE_OPT_IN_META_KEY = "ibrl_leave_bad_hosts";
@@ -40,7 +31,7 @@ export const LEAVE_DATA_META_KEY = "ibrl_leave_data";
 
 export type NomadEligibility = ReturnType<typeof eligibilityCalls>;
 export type NomadClient = ReturnType<typeof decodeClient>;
-export type ListedClient = ReturnType<typeof decodeListedClient>;
+export type ListedClient = RecordOf<typeof listedClientFields>;
 export type GroupAllocation = ReturnType<typeof decodeGroupAllocation>;
 export type MovableGroup = ReturnType<typeof decodeGroup>;
 export type MovableJob = ReturnType<typeof decodeMovableJob>;
@@ -57,12 +48,10 @@ export function eligibilityCalls(send: SendNomadCall) {
   const jobsWith = (key: string, options?: NomadCallOptions): Promise<JobName[]> => {
     const query = { meta: "true", namespace: "*", filter: `"${key}" in Meta` };
     const decode = (value: unknown) =>
-      asObjectArray(value, "jobs")
-        .filter((job) => job["Type"] === "service" && job["Stop"] !== true && hasOptedIn(job, key))
-        .map((job) => ({ namespace: readText(job, "Namespace"), jobId: readText(job, "ID") }));
+      jobNames(value, (job) => job["Type"] === "service" && job["Stop"] !== true && optIn(key).read(job));
     return send({ ...JOB_LIST, query }, decode, options);
   };
-  const planWith = (job: PlannedJob, TaskGroups: readonly JsonObject[], options?: NomadCallOptions) => {
+  const planWith = (job: PlannedJob, TaskGroups: readonly json.JsonObject[], options?: NomadCallOptions) => {
     const call = jobWrite("plan", `${jobPath(job.jobId)}/plan`, { Job: { ...job.document, TaskGroups } });
     return planSender(send)({ ...call, query: { namespace: job.namespace } }, decodePlacementObstacles, options);
   };
@@ -89,7 +78,7 @@ export function eligibilityCalls(send: SendNomadCall) {
     allocations: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
       send(
         jobRead("job allocations", `${jobPath(jobId)}/allocations`, { namespace }),
-        (value) => asObjectArray(value, "allocations").map(decodeGroupAllocation),
+        (value) => json.anyArray.read(value).map(decodeGroupAllocation),
         options,
       ),
     /**
@@ -98,9 +87,9 @@ export function eligibilityCalls(send: SendNomadCall) {
      */
     planExtraCopy: (job: PlannedJob, group: string, options?: NomadCallOptions): Promise<string[]> => {
       // A scaling policy's maximum would make Nomad refuse the higher count.
-      const TaskGroups = readObjects(job.document, "TaskGroups").map((one) =>
-        one["Name"] === group ? { ...one, Count: readCount(one, "Count") + 1, Scaling: null } : one,
-      );
+      const TaskGroups = taskGroups
+        .read(job.document)
+        .map((one) => (one["Name"] === group ? { ...one, Count: taskGroup.read(one).count + 1, Scaling: null } : one));
       return planWith(job, TaskGroups, options);
     },
     /**
@@ -109,12 +98,12 @@ export function eligibilityCalls(send: SendNomadCall) {
      * check `distinct_property`, for which the plan would count the wrong allocations.
      */
     planCopyOn: (job: PlannedJob, group: string, clientIds: readonly string[], options?: NomadCallOptions) => {
-      const groups = readObjects(job.document, "TaskGroups");
+      const groups = taskGroups.read(job.document);
       const original = groups.find(({ Name }) => Name === group) ?? {};
       const onClients = { LTarget: "${node.unique.id}", Operand: "set_contains_any", RTarget: clientIds.join(",") };
-      const Constraints = [onClients, ...readObjects(original, "Constraints")];
+      const Constraints = [onClients, ...constraints.read(original)];
       const extra = { ...original, Name: `${group}-ibrl-plan`, Count: 1, Scaling: null, Constraints };
-      const ofJob = readObjects(job.document, "Constraints").filter((one) => !isDistinctProperty(one));
+      const ofJob = constraints.read(job.document).filter((one) => !isDistinctProperty(one));
       return planWith({ ...job, document: { ...job.document, Constraints: ofJob } }, [...groups, extra], options);
     },
     /** Stops an allocation, for which Nomad then places a replacement. */
@@ -126,23 +115,38 @@ export function eligibilityCalls(send: SendNomadCall) {
   };
 }
 
-function hasOptedIn(job: JsonObject, key: string): boolean {
-  return optionalObject(job, "Meta")[key] === "true";
+const jobNameFields = { namespace: json.at("Namespace", json.text), jobId: json.at("ID", json.text) };
+
+/** Decodes `GET /v1/jobs` into the names of the wanted jobs. */
+export function jobNames(value: unknown, isWanted: (job: json.JsonObject) => boolean): JobName[] {
+  const name = json.object(jobNameFields);
+  return json
+    .array(json.anyObject)
+    .read(value)
+    .filter(isWanted)
+    .map((job) => name.read(job));
 }
 
-function decodeClientList(value: unknown) {
-  return asObjectArray(value, "nodes").map(decodeListedClient);
-}
+export const listedClientFields = {
+  id: json.at("ID", json.text),
+  isReady: json.at(
+    "Status",
+    json.mapped(json.text, (status) => status === "ready"),
+  ),
+  isEligible: json.at(
+    "SchedulingEligibility",
+    json.mapped(json.text, (eligibility) => eligibility === "eligible"),
+  ),
+  datacenter: json.at("Datacenter", json.string),
+  /** Nomad has node pools since 1.6. Before that, all clients are in one pool. */
+  pool: json.at(
+    "NodePool",
+    json.field((pool) => json.text.read(pool || "default")),
+  ),
+};
 
-export function decodeListedClient(node: JsonObject) {
-  return {
-    id: readText(node, "ID"),
-    isReady: readText(node, "Status") === "ready",
-    isEligible: readText(node, "SchedulingEligibility") === "eligible",
-    datacenter: readString(node, "Datacenter"),
-    /** Nomad has node pools since 1.6. Before that, all clients are in one pool. */
-    pool: node["NodePool"] ? readText(node, "NodePool") : "default",
-  };
+function decodeClientList(value: unknown): ListedClient[] {
+  return [...json.array(json.object(listedClientFields)).read(value)];
 }
 
 /** Nomad's node events have no type, so changes of eligibility are recognized by their messages. */
@@ -151,98 +155,123 @@ const ELIGIBILITY_BY_EVENT_MESSAGE: ReadonlyMap<unknown, boolean> = new Map([
   ["Node marked as ineligible for scheduling", false],
 ]);
 
+const eventTime = json.object({
+  index: json.at("CreateIndex", json.count),
+  atMs: json.at("Timestamp", json.mapped(json.text, Date.parse)),
+});
+const eligibilityChanges = json.mapped(json.arrayOrEmpty(json.anyObject), (events) =>
+  events.flatMap((event) => {
+    const isEligible = ELIGIBILITY_BY_EVENT_MESSAGE.get(event["Message"]);
+    return isEligible === undefined ? [] : [{ isEligible, ...eventTime.read(event) }];
+  }),
+);
+const isDraining = json.mapped(json.anyObject, (node) => node["Drain"] === true || Boolean(node["DrainStrategy"]));
+
+const client = json.object({
+  ...listedClientFields,
+  attributes: json.at("Attributes", stringMap),
+  properties: json.at("", json.mapped(json.anyObject, decodeClientProperties)),
+  isDraining: json.at("", isDraining),
+  /** The start time of the client's last drain, which serves as that drain's ID. It is empty if there was none. */
+  lastDrain: json.at("LastDrain.StartedAt", json.stringOrEmpty),
+  /** This is the Raft index of the client's last change. */
+  index: json.at("ModifyIndex", json.count),
+  /** The list has the changes of eligibility among the client's last ten events, oldest first. */
+  changes: json.at("Events", eligibilityChanges),
+});
+
 function decodeClient(value: unknown) {
-  const node = asObject(value, "node");
-  const attributes = decodeMeta(optionalObject(node, "Attributes"));
-  const { StartedAt } = optionalObject(node, "LastDrain");
+  const { attributes, ...node } = client.read(value);
   return {
-    ...decodeListedClient(node),
     /** The client reports this node name for its local Consul agent. */
     consulNode: attributes.get("unique.consul.name"),
     consulDatacenter: attributes.get("consul.datacenter"),
-    properties: decodeClientProperties(node),
-    isDraining: node["Drain"] === true || (node["DrainStrategy"] ?? null) !== null,
-    /**
-     * This is the start time of the client's last drain, which serves as that drain's ID. It is empty if the client was
-     * never drained.
-     */
-    lastDrain: typeof StartedAt === "string" ? StartedAt : "",
-    /** This is the Raft index of the client's last change. */
-    index: readCount(node, "ModifyIndex"),
-    /** The list has the changes of eligibility among the client's last ten events, oldest first. */
-    changes: readObjects(node, "Events").flatMap((event) => {
-      const isEligible = ELIGIBILITY_BY_EVENT_MESSAGE.get(event["Message"]);
-      if (isEligible === undefined) return [];
-      return [{ isEligible, index: readCount(event, "CreateIndex"), atMs: Date.parse(readText(event, "Timestamp")) }];
-    }),
+    ...node,
   };
 }
+
+const optIn = (key: string) => json.property(`Meta.${key}`, json.equals("true"));
+const leaveData = json.property(`Meta.${LEAVE_DATA_META_KEY}`, json.anyValue);
+const constraints = json.property("Constraints", json.arrayOrEmpty(json.anyObject));
+const groupName = json.property("Name", json.text);
+
+const movableJob = json.object({
+  ...jobNameFields,
+  version: json.at("Version", json.count),
+  isService: json.at("Type", json.equals("service")),
+  followsRanks: json.at("", optIn(FOLLOW_META_KEY)),
+  crossesDatacenters: json.at("", optIn(CROSS_DATACENTERS_META_KEY)),
+  datacenters: json.at("Datacenters", json.withDefault(json.array(json.string), ["*"])),
+});
 
 function decodeMovableJob(value: unknown) {
-  const document = asObject(value, "job");
+  const document = json.anyObject.read(value);
   return {
-    namespace: readText(document, "Namespace"),
-    jobId: readText(document, "ID"),
-    version: readCount(document, "Version"),
-    isService: document["Type"] === "service",
+    document,
+    ...movableJob.read(document),
     /** A periodic or parameterized job has no allocations of its own, but launches other jobs. */
     isParent: Boolean(document["Periodic"] ?? document["ParameterizedJob"]) && !document["ParentID"],
-    followsRanks: hasOptedIn(document, FOLLOW_META_KEY),
-    crossesDatacenters: hasOptedIn(document, CROSS_DATACENTERS_META_KEY),
-    datacenters: document["Datacenters"] ? readStrings(document, "Datacenters") : ["*"],
     /** The map has the task groups by name. */
-    groups: new Map(
-      readObjects(document, "TaskGroups").map((group) => [readText(group, "Name"), decodeGroup(group, document)]),
-    ),
-    document,
+    groups: new Map(taskGroups.read(document).map((group) => [groupName.read(group), decodeGroup(group, document)])),
   };
 }
 
-function decodeGroup(group: JsonObject, job: JsonObject) {
-  const disk = optionalObject(group, "EphemeralDisk");
+const isMultiNode = json.field((mode) => mode === "multi-node-reader-only" || mode === "multi-node-multi-writer");
+const volume = json.object({
+  isCsi: json.at("Type", json.equals("csi")),
+  isSticky: json.at("Sticky", flag),
+  isPerAllocation: json.at("PerAlloc", flag),
+  /** Several nodes can have the volume attached at once, each with the same access. */
+  isMultiNode: json.at("AccessMode", isMultiNode),
+});
+
+const taskGroup = json.object({
+  count: json.at("Count", json.count),
+  configs: json.at("Tasks", json.arrayOrEmpty(json.property("Config", json.withDefault(json.anyObject, {})))),
+  disk: json.at("EphemeralDisk", json.withDefault(json.object({ Sticky: flag, Migrate: flag }), {})),
+  volumes: json.at("Volumes", json.mapOf(volume)),
+});
+
+function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
+  const { count, configs, disk, volumes } = taskGroup.read(group);
   return {
-    count: readCount(group, "Count"),
+    count,
     ...decodePlacementRules(group, job),
-    writableMounts: readObjects(group, "Tasks").flatMap((task) => writableMountsOf(optionalObject(task, "Config"))),
-    mayLeaveData:
-      (optionalObject(group, "Meta")[LEAVE_DATA_META_KEY] ?? optionalObject(job, "Meta")[LEAVE_DATA_META_KEY]) ===
-      "true",
-    hasStickyDisk: disk["Sticky"] === true || disk["Migrate"] === true,
-    volumes: Object.entries(optionalObject(group, "Volumes")).map(([name, value]) => {
-      const volume = asObject(value, "volume");
-      return {
-        name,
-        isCsi: volume["Type"] === "csi",
-        isSticky: volume["Sticky"] === true,
-        isPerAllocation: volume["PerAlloc"] === true,
-        /** Several nodes can have the volume attached at once, each with the same access. */
-        isMultiNode: ["multi-node-reader-only", "multi-node-multi-writer"].includes(String(volume["AccessMode"])),
-      };
-    }),
+    writableMounts: configs.flatMap(writableMountsOf),
+    mayLeaveData: (leaveData.read(group) ?? leaveData.read(job)) === "true",
+    hasStickyDisk: disk.Sticky || disk.Migrate,
+    volumes: [...volumes].map(([name, one]) => ({ name, ...one })),
   };
 }
 
-function decodeGroupAllocation(entry: JsonObject) {
-  const status = readText(entry, "ClientStatus");
-  const isWanted = entry["DesiredStatus"] === "run" && optionalObject(entry, "DesiredTransition")["Migrate"] !== true;
+const groupAllocation = json.object({
+  id: json.at("ID", json.text),
+  /** A replacement has the same name, such as `api.web[2]`. */
+  name: json.at("Name", json.text),
+  clientId: json.at("NodeID", json.text),
+  group: json.at("TaskGroup", json.text),
+  jobVersion: json.at("JobVersion", json.count),
+  status: json.at("ClientStatus", json.text),
+  shouldRun: json.at("DesiredStatus", json.equals("run")),
+  shouldMigrate: json.at("DesiredTransition.Migrate", flag),
+  hasPassedChecks: json.at("DeploymentStatus.Healthy", flag),
+});
+
+function decodeGroupAllocation(entry: unknown) {
+  const { status, shouldRun, shouldMigrate, hasPassedChecks, ...allocation } = groupAllocation.read(entry);
+  const isWanted = shouldRun && !shouldMigrate;
   return {
-    id: readText(entry, "ID"),
-    /** A replacement has the same name, such as `api.web[2]`. */
-    name: readText(entry, "Name"),
-    clientId: readText(entry, "NodeID"),
-    group: readText(entry, "TaskGroup"),
-    jobVersion: readCount(entry, "JobVersion"),
     /** This is true if the allocation is running or pending, and is not marked to stop or migrate. */
     isLive: isWanted && (status === "running" || status === "pending"),
-    /**
-     * This is true if the allocation is running and has passed the health checks of its `update` or `migrate` block.
-     */
-    isHealthy: isWanted && status === "running" && optionalObject(entry, "DeploymentStatus")["Healthy"] === true,
+    /** This is true if the allocation runs, and has passed the health checks of its `update` or `migrate` block. */
+    isHealthy: isWanted && status === "running" && hasPassedChecks,
+    ...allocation,
   };
 }
 
+const preemptedAllocations = json.property("Annotations.PreemptedAllocs", json.arrayOrEmpty(json.anyObject));
+
 function decodePlacementObstacles(value: unknown): string[] {
-  const { problems, answer } = decodePlan(value);
-  const preempts = readObjects(optionalObject(answer, "Annotations"), "PreemptedAllocs").length > 0;
-  return preempts ? [...problems, "it would preempt other allocations"] : problems;
+  const { problems } = decodePlan(value);
+  return preemptedAllocations.read(value).length > 0 ? [...problems, "it would preempt other allocations"] : problems;
 }

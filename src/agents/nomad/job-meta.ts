@@ -9,8 +9,6 @@
 import {
   converted,
   type Field,
-  int,
-  list,
   matching,
   MAX_U32,
   message,
@@ -18,10 +16,18 @@ import {
   type RecordOf,
   optional,
 } from "../../beacon/records/fields.js";
-import { NAME_RULE } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import { jsonString, jsonObject } from "../json-fields.js";
-import { lenient } from "../../beacon/json/json-fields.js";
+import {
+  array,
+  count,
+  integer,
+  jsonString,
+  lenient,
+  mapped,
+  object,
+  string,
+  validItems,
+} from "../../beacon/json/json-fields.js";
 
 /**
  * The ID of every Nomad job that the sidecar places starts with this prefix. The rest is derived from the ID of the
@@ -70,21 +76,23 @@ export interface PassedOverNode {
   reason: string;
 }
 
-const uint32Field = int(MAX_U32);
-const portField = int(65_535, 1);
+const uint32Field = integer(0, MAX_U32);
+const portField = integer(1, 65_535);
+const shortReason = mapped(string, (reason) => reason.slice(0, MAX_PASSED_OVER_REASON_LENGTH));
+const passedOverNodes = lenient(validItems(object({ node: name, reason: shortReason })));
 
 const PLACEMENT_META_FIELDS = {
   /** This is the node's name in Consul. */
   node: name,
   /** The job was placed at this time, in Unix milliseconds by the clock of the placing sidecar. */
-  atMs: int(),
+  atMs: count,
   /**
    * This is 0 for the first placement and at least 1 after a move to another node. It grows with each consecutive move
    * that the job's own failure caused.
    */
   moves: uint32Field,
   /** The job failed on these nodes in its current series of failures. */
-  tried: list(name, MAX_FAILED_NODES),
+  tried: array(name, MAX_FAILED_NODES),
   /**
    * A Nomad client that is disconnected from the servers stops the job after this time. The value is 0 if the job may
    * run twice at once, and so is never stopped.
@@ -96,7 +104,7 @@ const PLACEMENT_META_FIELDS = {
    * The field is set if the job was restarted on the same node. It has the job version of that restart, and the delay
    * after which a disconnected client stops that version.
    */
-  again: lenient(jsonObject({ version: uint32Field, stopAfterMs: uint32Field })),
+  again: lenient(object({ version: uint32Field, stopAfterMs: uint32Field })),
   /**
    * These nodes ranked higher than the chosen node but could not run the job. The field is absent if there were none.
    */
@@ -108,11 +116,11 @@ const PLACEMENT_META_FIELDS = {
 /** Records the node on which a job is placed, and the moves that led there. */
 export interface PlacementMeta extends RecordOf<typeof PLACEMENT_META_FIELDS> {}
 
-const WORKLOAD_SPEC_CODEC = jsonObject({
+const WORKLOAD_SPEC_CODEC = object({
   imageRef: matching(IMAGE_REF),
   cores: uint32Field,
   memoryMb: uint32Field,
-  ports: list(jsonObject({ host: portField, workload: portField }), MAX_PORTS),
+  ports: array(object({ host: portField, workload: portField }), MAX_PORTS),
 });
 /**
  * Converts between the keys of a job's `meta` and the Spawn request, in the form (WorkloadSource) that signed records
@@ -124,7 +132,7 @@ const WORKLOAD_SOURCE_CODEC = converted(
       requestId: matching(REQUEST_ID),
       name: lenient(matching(WORKLOAD_NAME)),
       decisionId: matching(DECISION_ID_PATTERN),
-      generation: jsonString(int(MAX_U32, 1)),
+      generation: jsonString(integer(1, MAX_U32)),
       order: jsonString(WORKLOAD_SPEC_CODEC),
       allowOverlap: { read: (text: unknown) => text === "true", write: String } as Field<boolean>,
     },
@@ -156,7 +164,7 @@ const JOB_META_FIELDS = {
     write: (bytes) => Buffer.from(bytes).toString("base64"),
   }),
   /** The field is absent in jobs that other programs wrote. The sidecar does not move those jobs. */
-  placed: lenient(jsonString(jsonObject(PLACEMENT_META_FIELDS))),
+  placed: lenient(jsonString(object(PLACEMENT_META_FIELDS))),
 };
 export interface JobMeta extends RecordOf<typeof JOB_META_FIELDS> {}
 const META_CODEC = message(JOB_META_FIELDS, undefined, META_PREFIX);
@@ -178,11 +186,6 @@ export function decodeJobMeta(meta: ReadonlyMap<string, string>): JobMeta | unde
  * Nomad passes it to the task in an environment variable.
  */
 export function parsePassedOver(value: unknown): { passedOver?: readonly PassedOverNode[] } {
-  const all = (Array.isArray(value) ? value : []).flatMap((each: unknown) => {
-    const { node, reason } = (each ?? {}) as Record<string, unknown>;
-    return typeof node === "string" && NAME_RULE.test(node) && typeof reason === "string"
-      ? [{ node, reason: reason.slice(0, MAX_PASSED_OVER_REASON_LENGTH) }]
-      : [];
-  });
+  const all = passedOverNodes.read(value) ?? [];
   return all.length === 0 ? {} : { passedOver: all.slice(-MAX_PASSED_OVER_NODES) };
 }

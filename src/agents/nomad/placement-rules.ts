@@ -1,48 +1,48 @@
 /** Decodes the blocks with which a job says where its allocations go, and the values of a client that they refer to. */
 import { createHash } from "node:crypto";
-import { type JsonObject, optionalObject, readCount, readObjects, readString } from "../json.js";
-import { decodeMeta } from "./decode.js";
+import * as json from "../../beacon/json/json-fields.js";
+import { constraintFields, stringMap } from "./decode.js";
 
-export const isDistinctProperty = ({ Operand }: JsonObject): boolean => Operand === "distinct_property";
+export const isDistinctProperty = ({ Operand }: json.JsonObject): boolean => Operand === "distinct_property";
+
+const blocksOf = (level: json.JsonObject, name: string) =>
+  json.property(name, json.arrayOrEmpty(json.anyObject)).read(level);
+const constraint = json.object(constraintFields);
+const affinity = json.object({ ...constraintFields, weight: json.at("Weight", json.field(Number)) });
+const spreadTargets = json.mapped(
+  json.arrayOrEmpty(json.object({ Value: json.string, Percent: json.count })),
+  (targets) => new Map(targets.map(({ Value, Percent }) => [Value, Percent])),
+);
+const spread = json.object({
+  attribute: json.at("Attribute", json.string),
+  /** The map is empty for an even spread. */
+  percentByValue: json.at("SpreadTarget", spreadTargets),
+});
 
 /** The result includes the blocks of the job, and those of the group's tasks. */
-export function decodePlacementRules(group: JsonObject, job: JsonObject) {
-  const levels = [job, group, ...readObjects(group, "Tasks")];
-  const blocks = (name: string) => levels.flatMap((level) => readObjects(level, name));
+export function decodePlacementRules(group: json.JsonObject, job: json.JsonObject) {
+  const levels = [job, group, ...blocksOf(group, "Tasks")];
+  const blocks = (name: string) => levels.flatMap((level) => blocksOf(level, name));
   const all = [job["Datacenters"], job["NodePool"], ...["Affinities", "Spreads", "Constraints"].map(blocks)];
   return {
     /** Versions of a job that differ only in other things, such as an image or a count, have the same hash. */
     rulesHash: createHash("sha256").update(JSON.stringify(all)).digest("hex").slice(0, 16),
-    affinities: blocks("Affinities").map((affinity) => ({
-      attribute: readString(affinity, "LTarget"),
-      operator: readString(affinity, "Operand"),
-      value: readString(affinity, "RTarget"),
-      weight: Number(affinity["Weight"]),
-    })),
-    spreads: blocks("Spreads").map((spread) => ({
-      attribute: readString(spread, "Attribute"),
-      /** The map is empty for an even spread. */
-      percentByValue: new Map(
-        readObjects(spread, "SpreadTarget").map((one) => [readString(one, "Value"), readCount(one, "Percent")]),
-      ),
-    })),
+    affinities: blocks("Affinities").map((one) => affinity.read(one)),
+    spreads: blocks("Spreads").map((one) => spread.read(one)),
     hasDistinctHosts: blocks("Constraints").some(
       ({ Operand, RTarget }) => Operand === "distinct_hosts" && RTarget !== "false",
     ),
     distinctProperties: levels.flatMap((level) =>
-      readObjects(level, "Constraints")
+      blocksOf(level, "Constraints")
         .filter(isDistinctProperty)
-        .map((constraint) => ({
-          attribute: readString(constraint, "LTarget"),
-          limit: Number(constraint["RTarget"] || 1),
-          countsAllGroups: level === job,
-        })),
+        .map((one) => constraint.read(one))
+        .map(({ attribute, value }) => ({ attribute, limit: Number(value || 1), countsAllGroups: level === job })),
     ),
   };
 }
 
 /** Returns a client's values by the names that job files use, such as `${meta.zone}`. */
-export function decodeClientProperties(node: JsonObject): ReadonlyMap<string, string> {
+export function decodeClientProperties(node: json.JsonObject): ReadonlyMap<string, string> {
   const { ID, Name, Datacenter, NodeClass, NodePool } = node;
   const sources = {
     node: {
@@ -52,12 +52,12 @@ export function decodeClientProperties(node: JsonObject): ReadonlyMap<string, st
       class: NodeClass ?? "",
       pool: NodePool ?? "",
     },
-    attr: optionalObject(node, "Attributes"),
-    meta: optionalObject(node, "Meta"),
+    attr: node["Attributes"],
+    meta: node["Meta"],
   };
   return new Map(
     Object.entries(sources).flatMap(([prefix, values]) =>
-      [...decodeMeta(values)].map(([key, value]) => [`\${${prefix}.${key}}`, value] as const),
+      [...stringMap.read(values)].map(([key, value]) => [`\${${prefix}.${key}}`, value] as const),
     ),
   );
 }

@@ -1,6 +1,6 @@
 /** Decodes what a Nomad client says about its servers in `GET /v1/agent/self`. What is malformed counts as unknown. */
 import { isIP } from "node:net";
-import type { JsonObject } from "../json.js";
+import type { JsonObject } from "../../beacon/json/json-fields.js";
 
 export interface ServerContact {
   /** These are the RPC addresses of the client's servers. Those given by name are left out. */

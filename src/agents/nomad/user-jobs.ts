@@ -1,9 +1,9 @@
 /** Implements the reads that cover users' jobs in all namespaces. Nomad omits those that the token may not read. */
+import * as json from "../../beacon/json/json-fields.js";
 import { undefinedOnError } from "../agent-error.js";
 import { forEachConcurrently } from "../for-each-concurrently.js";
-import { asObject, asObjectArray, type JsonObject, optionalObject, readCount, readStrings, readText } from "../json.js";
 import { JOB_LIST, jobPath, jobRead, type NomadCallOptions, type SendNomadCall } from "./call.js";
-import type { JobName } from "./eligibility.js";
+import { type JobName, jobNames } from "./eligibility.js";
 
 const MAX_CONCURRENT_READS = 4;
 
@@ -12,16 +12,13 @@ export type NomadUserJobs = ReturnType<typeof userJobCalls>;
 export interface FailedUpdate extends JobName {
   pool: string;
   /** A name can contain the wildcard `*`. */
-  datacenters: string[];
+  datacenters: readonly string[];
 }
 
 export function userJobCalls(send: SendNomadCall) {
   /** Calls `visit` for each job that is neither stopped nor finished. A job that is purged meanwhile is skipped. */
   const forEachJob = async (filter: string, options: NomadCallOptions, visit: (name: JobName) => Promise<void>) => {
-    const decode = (value: unknown) =>
-      asObjectArray(value, "jobs")
-        .filter(({ Stop, Status }) => Stop !== true && Status !== "dead")
-        .map((job) => ({ namespace: readText(job, "Namespace"), jobId: readText(job, "ID") }));
+    const decode = (value: unknown) => jobNames(value, ({ Stop, Status }) => Stop !== true && Status !== "dead");
     const names = await send({ ...JOB_LIST, query: { namespace: "*", filter } }, decode, options);
     await forEachConcurrently(names, MAX_CONCURRENT_READS, (name) => undefinedOnError("not-found", visit(name)));
   };
@@ -37,7 +34,7 @@ export function userJobCalls(send: SendNomadCall) {
         const failedVersion = await send(callFor(name, "/deployment"), decodeFailedVersion, options);
         if (failedVersion === undefined) return;
         // After a revert or a correction, the latest deployment can still be the failed one.
-        const { version, ...reach } = await send(callFor(name), decodeSystemJob, options);
+        const { version, ...reach } = await send(callFor(name), (job) => systemJob.read(job), options);
         if (version !== failedVersion) return;
         const good = await send(callFor(name, "/allocations"), decodeGoodVersions, options);
         if (good.some((one) => one < version)) found.push({ ...name, ...reach });
@@ -56,37 +53,38 @@ export function userJobCalls(send: SendNomadCall) {
     serviceInstances: (service: string, namespace: string, options: NomadCallOptions) =>
       send(
         jobRead("service", `/v1/service/${encodeURIComponent(service)}`, { namespace }),
-        (value) => asObjectArray(value ?? [], "services").map(decodeRegistration),
+        (value) => json.arrayOrEmpty(registration).read(value),
         options,
       ),
   };
 }
 
+const jobVersion = json.property("JobVersion", json.count);
+
 function decodeFailedVersion(value: unknown): number | undefined {
-  const deployment = asObject(value ?? {}, "deployment");
-  return deployment["Status"] === "failed" ? readCount(deployment, "JobVersion") : undefined;
+  return json.anyObject.read(value ?? {})["Status"] === "failed" ? jobVersion.read(value) : undefined;
 }
 
-function decodeSystemJob(value: unknown) {
-  const job = asObject(value, "job");
-  return {
-    version: readCount(job, "Version"),
-    pool: readText(job, "NodePool"),
-    datacenters: readStrings(job, "Datacenters"),
-  };
-}
+const systemJob = json.object({
+  version: json.at("Version", json.count),
+  pool: json.at("NodePool", json.text),
+  datacenters: json.at("Datacenters", json.arrayOrEmpty(json.string)),
+});
+
+const allocationHealth = json.object({
+  version: json.at("JobVersion", json.count),
+  isWanted: json.at("DesiredStatus", json.equals("run")),
+  isRunning: json.at("ClientStatus", json.equals("running")),
+  isUnhealthy: json.at("DeploymentStatus.Healthy", json.equals(false)),
+});
 
 function decodeGoodVersions(value: unknown): number[] {
-  return asObjectArray(value, "allocations")
-    .filter(({ DesiredStatus, ClientStatus }) => DesiredStatus === "run" && ClientStatus === "running")
-    .filter((allocation) => optionalObject(allocation, "DeploymentStatus")["Healthy"] !== false)
-    .map((allocation) => readCount(allocation, "JobVersion"));
+  const all = json.array(allocationHealth).read(value);
+  return all.filter((one) => one.isWanted && one.isRunning && !one.isUnhealthy).map(({ version }) => version);
 }
 
-function decodeRegistration(entry: JsonObject) {
-  return {
-    clientId: readText(entry, "NodeID"),
-    datacenter: readText(entry, "Datacenter"),
-    tags: readStrings(entry, "Tags"),
-  };
-}
+const registration = json.object({
+  clientId: json.at("NodeID", json.text),
+  datacenter: json.at("Datacenter", json.text),
+  tags: json.at("Tags", json.arrayOrEmpty(json.string)),
+});

@@ -1,10 +1,10 @@
 /** Implements the calls for dynamic host volumes, which Nomad has since 1.10. They use the client's namespace. */
-import { asObjectArray, type JsonObject, optionalObject, readCount, readText } from "../json.js";
+import * as json from "../../beacon/json/json-fields.js";
 import { type SendNomadCall, jobPath, jobRead, NODE_LIST } from "./call.js";
-import { decodeListedClient } from "./eligibility.js";
+import { listedClientFields } from "./eligibility.js";
 
 export type NomadVolumes = ReturnType<typeof volumeCalls>;
-export type VolumeClient = ReturnType<typeof decodeVolumeClient>;
+export type VolumeClient = ReturnType<typeof volumeClient.read>;
 
 /** Nomad responds only after the client has created or deleted the directory. */
 const CHANGE_OPTIONS = { timeoutMs: 30_000 };
@@ -14,27 +14,24 @@ export function volumeCalls(send: SendNomadCall) {
     /** Lists the clients that report no host volume of this name, neither a static nor a dynamic one. */
     clientsWithout: (name: string) => {
       const query = { filter: `${JSON.stringify(name)} not in HostVolumes` };
-      const decode = (value: unknown) => asObjectArray(value, "nodes").map(decodeVolumeClient);
+      const decode = (value: unknown) => json.array(volumeClient).read(value);
       return send({ ...NODE_LIST, query }, decode);
     },
     /** The list is empty if the token lacks host-volume-read. */
     named: (name: string) => {
       const call = { operation: "volumes", needs: "namespace:host-volume-read", path: "/v1/volumes" };
       const decode = (value: unknown) =>
-        asObjectArray(value ?? [], "volumes")
+        json
+          .arrayOrEmpty(json.anyObject)
+          .read(value)
           .filter((volume) => volume["Name"] === name)
-          .map((volume) => ({
-            id: readText(volume, "ID"),
-            clientId: readText(volume, "NodeID"),
-            state: readText(volume, "State"),
-            modifyIndex: readCount(volume, "ModifyIndex"),
-          }));
+          .map((volume) => hostVolume.read(volume));
       return send({ ...call, query: { type: "host", prefix: name } }, decode);
     },
     /** Lists the allocations of the job that mounts the volumes, including ended ones that Nomad still keeps. */
     jobAllocations: (jobId: string) => {
       const query = { filter: `JobID == ${JSON.stringify(jobId)}`, task_states: "false" };
-      const decode = (value: unknown) => asObjectArray(value, "allocations").map(decodeGroupAllocation);
+      const decode = (value: unknown) => json.array(allocation).read(value);
       return send(jobRead("allocations", "/v1/allocations", query), decode);
     },
     /** Makes Nomad place the job's missing allocations. Before Nomad 1.11.2, this needs submit-job. */
@@ -63,20 +60,25 @@ export function volumeCalls(send: SendNomadCall) {
   };
 }
 
-function decodeGroupAllocation(allocation: JsonObject) {
-  return {
-    clientId: readText(allocation, "NodeID"),
-    group: readText(allocation, "TaskGroup"),
-    isLive:
-      allocation["DesiredStatus"] === "run" && ["pending", "running"].includes(readText(allocation, "ClientStatus")),
-  };
-}
+const hostVolume = json.object({
+  id: json.at("ID", json.text),
+  clientId: json.at("NodeID", json.text),
+  state: json.at("State", json.text),
+  modifyIndex: json.at("ModifyIndex", json.count),
+});
 
-function decodeVolumeClient(node: JsonObject) {
-  return {
-    name: readText(node, "Name"),
-    version: readText(node, "Version"),
-    hasExecDriver: optionalObject(optionalObject(node, "Drivers"), "exec")["Detected"] === true,
-    ...decodeListedClient(node),
-  };
-}
+const allocation = json.mapped(
+  json.object({ NodeID: json.text, TaskGroup: json.text, DesiredStatus: json.stringOrEmpty, ClientStatus: json.text }),
+  ({ NodeID, TaskGroup, DesiredStatus, ClientStatus }) => ({
+    clientId: NodeID,
+    group: TaskGroup,
+    isLive: DesiredStatus === "run" && ["pending", "running"].includes(ClientStatus),
+  }),
+);
+
+const volumeClient = json.object({
+  name: json.at("Name", json.text),
+  version: json.at("Version", json.text),
+  hasExecDriver: json.at("Drivers.exec.Detected", json.equals(true)),
+  ...listedClientFields,
+});

@@ -1,8 +1,12 @@
 /**
- * Lets the tables of records/fields.ts read stored JSON. Unlike a protobuf value, a JSON value can have any type, and
- * has no default. Unknown fields are ignored, so a later release can add some. Pure.
+ * Lets the tables of records/fields.ts read JSON: the agents' responses, KV values and state files. Unlike a protobuf
+ * value, a JSON value can have any type, and has no default. Unknown fields are ignored, so a later release can add
+ * some. Reading throws RecordError, which names the field. Pure.
  */
 import { type Field, type Fields, list, message, RecordError, type RecordOf } from "../records/fields.js";
+import { isObject } from "./read-json.js";
+
+export type JsonObject = Readonly<Record<string, unknown>>;
 
 /** Declares a field by its reader alone, because JSON.stringify() does the writing. */
 export function field<T>(read: (value: unknown) => T): Field<T> {
@@ -16,23 +20,86 @@ export function checked<T>(what: string, isValid: (value: unknown) => boolean): 
   });
 }
 
-export const string = checked<string>("a text", (value) => typeof value === "string");
-export const text = checked<string>("a text that is not empty", (value) => string.read(value) !== "");
-export const number = checked<number>("a number from 0", (value) => typeof value === "number" && value >= 0);
-export const count = checked<number>("a count", (value) => Number.isSafeInteger(number.read(value)));
-const anyArray = checked("a list", Array.isArray);
-const anyObject = checked("an object", (value) => typeof value === "object" && value !== null);
-
-export function array<T>(item: Field<T>): Field<readonly T[]> {
-  return field((value) => list(item).read(anyArray.read(value)));
+/** Converts the value after it has been validated. */
+export function mapped<From, To>(valid: Field<From>, convert: (value: From) => To): Field<To> {
+  return field((value) => convert(valid.read(value)));
 }
 
-/** A list that is absent or null counts as empty. */
-export const arrayOrEmpty = <T>(item: Field<T>) => field((items) => array(item).read(items ?? []));
+export const string = checked<string>("a text", (value) => typeof value === "string");
+export const text = checked<string>("a text that is not empty", (value) => string.read(value) !== "");
+export const signedNumber = checked<number>("a number", Number.isFinite);
+export const number = checked<number>("a number from 0", (value) => typeof value === "number" && value >= 0);
+export const count = checked<number>("a count", (value) => Number.isSafeInteger(number.read(value)));
+export const boolean = checked<boolean>("a boolean", (value) => typeof value === "boolean");
+export const anyArray = checked<readonly unknown[]>("a list", Array.isArray);
+export const anyObject = checked<JsonObject>("an object", isObject);
 
+// These fields accept every value.
+export const anyValue = field((value) => value);
+export const stringOrEmpty = field((value) => (typeof value === "string" ? value : ""));
+export const textOrAbsent = mapped(stringOrEmpty, (value) => value || undefined);
+export const equals = (wanted: string | boolean) => field((value) => value === wanted);
+
+export function integer(min: number, max: number): Field<number> {
+  const isInRange = (value: unknown) => Number.isInteger(value) && Number(value) >= min && Number(value) <= max;
+  return checked(`an integer from ${min} to ${max}`, isInRange);
+}
+
+export function array<T>(item: Field<T>, maxLength?: number): Field<readonly T[]> {
+  const items = list(item, maxLength);
+  return { ...items, read: (value) => items.read(anyArray.read(value)) };
+}
+
+/** Reads `fallback` in place of an absent value or null. Go writes an empty list or map as null. */
+export function withDefault<T>(present: Field<T>, fallback: unknown): Field<T> {
+  return field((value) => present.read(value ?? fallback));
+}
+
+export const arrayOrEmpty = <T>(item: Field<T>) => withDefault(array(item), []);
+
+/** Declares a list whose invalid items are left out. */
+export function validItems<T>(item: Field<T>): Field<T[]> {
+  return mapped(array(lenient(item)), (items) => items.filter((one) => one !== undefined));
+}
+
+/** Declares an object with arbitrary keys. An absent value or null counts as empty. */
+export function mapOf<T>(item: Field<T>): Field<Map<string, T>> {
+  return field((value) => {
+    const entries = Object.entries(anyObject.read(value ?? {}));
+    return new Map(entries.map(([key, one]) => [key, item.read(one)]));
+  });
+}
+
+/** Declares an object. A field has the same name in JSON as in the table, unless it is declared with at(). */
 export function object<F extends Fields>(fields: F): Field<RecordOf<F>> {
-  const table = message(Object.fromEntries(Object.entries(fields).map(([wire, one]) => [wire, { ...one, wire }])));
-  return field((value) => table.read(anyObject.read(value)) as RecordOf<F>);
+  const named = Object.entries(fields).map(([key, one]) => [
+    key,
+    { ...one, wire: "jsonName" in one ? one.jsonName : key },
+  ]);
+  const table = message(Object.fromEntries(named) as F);
+  return { ...table, read: (value) => table.read(anyObject.read(value)) };
+}
+
+/**
+ * Gives a field of a table its place in JSON, such as `NodeID` or `Config.ACL.Enabled`. An object on the way that is
+ * absent or null counts as empty. The empty path is the table's own object.
+ */
+export function at<T>(path: string, inner: Field<T>): Field<T> & { jsonName: string } {
+  const [jsonName = "", ...rest] = path.split(".");
+  return { jsonName, ...(rest.length === 0 ? inner : withDefault(property(rest.join("."), inner), {})) };
+}
+
+/** Declares an object of which only one value is wanted. */
+export function property<T>(path: string, inner: Field<T>): Field<T> {
+  return mapped(object<Fields>({ value: at(path, inner) }), ({ value }) => value as T);
+}
+
+/** Declares a string that holds a value as JSON. Reading also throws SyntaxError. */
+export function jsonString<T>(inner: Field<T>): Field<T> {
+  return {
+    read: (value) => inner.read(JSON.parse(string.read(value))),
+    write: (value) => JSON.stringify(inner.write(value)),
+  };
 }
 
 export function optional<T>(present: Field<T>): Field<T | undefined> {

@@ -13,7 +13,7 @@ export class RecordError extends Error {
   override readonly name = "RecordError";
   constructor(
     readonly field: string,
-    private readonly reason: string,
+    readonly reason: string,
   ) {
     super(`${field}: ${reason}`);
   }

@@ -3,6 +3,7 @@
  * sequence), so an epoch must never be reused.
  */
 import { join } from "node:path";
+import * as json from "../../beacon/json/json-fields.js";
 import { type FileSystem, readDocument, writeDocument } from "./atomic-file.js";
 
 export const EPOCH_FILE = "epoch.json";
@@ -56,8 +57,13 @@ export class EpochCounter {
 
 /** Returns the epoch of the last start, or 0 if there was none. Throws StateError. */
 export function readEpoch(stateDir: string, fs?: FileSystem): number {
-  const read = ({ epoch }: Record<string, unknown>) =>
-    Number.isSafeInteger(epoch) && (epoch as number) >= 0 ? (epoch as number) : undefined;
   const fix = "Delete it: the sidecar then uses the counter of its last record in Consul.";
-  return readDocument(join(stateDir, EPOCH_FILE), read, ["is not an epoch file", fix], fs) ?? 0;
+  return (
+    readDocument(
+      join(stateDir, EPOCH_FILE),
+      ({ epoch }) => json.count.read(epoch),
+      ["is not an epoch file", fix],
+      fs,
+    ) ?? 0
+  );
 }

@@ -6,27 +6,26 @@
  */
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
-import { int, list, type RecordOf, optional, text } from "../../../beacon/records/fields.js";
+import type { RecordOf } from "../../../beacon/records/fields.js";
 import { isNotInFuture } from "../../../beacon/records/record.js";
-import { jsonString, jsonObject } from "../../../agents/json-fields.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
 import type { Self } from "../../../sidecar/self/self.js";
-import { lenient } from "../../../beacon/json/json-fields.js";
+import { array, count, jsonString, lenient, object, optional, string } from "../../../beacon/json/json-fields.js";
 
 const reservationFields = {
-  job: text,
+  job: string,
   /** The job was placed on the node with this name in Consul. */
-  node: text,
-  cpuMhz: int(),
-  memoryMb: int(),
+  node: string,
+  cpuMhz: count,
+  memoryMb: count,
   /** The job reserves this much outgoing bandwidth, in kbit/s. An absent value counts as 0. */
-  promisedKbit: optional(int()),
-  atMs: int(),
+  promisedKbit: optional(count),
+  atMs: count,
 };
 export interface Reservation extends RecordOf<typeof reservationFields> {}
 /** The codec reads the KV document, and yields undefined for each malformed row. */
-const RESERVATIONS_CODEC = lenient(jsonString(list(lenient(jsonObject(reservationFields)))));
+const RESERVATIONS_CODEC = lenient(jsonString(array(lenient(object(reservationFields)))));
 
 /**
  * A snapshot holds the reservations as they were read from KV. `add` and `remove` succeed only if nobody has written

@@ -4,18 +4,17 @@
  * with check-and-set.
  */
 import type { ConsulApi } from "../../../agents/consul/api.js";
-import { jsonObject, jsonString } from "../../../agents/json-fields.js";
-import { lenient } from "../../../beacon/json/json-fields.js";
+import { array, count, jsonString, lenient, object, string } from "../../../beacon/json/json-fields.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
-import { int, list, type RecordOf, text } from "../../../beacon/records/fields.js";
+import type { RecordOf } from "../../../beacon/records/fields.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import { uniqueStopTimeoutMs } from "./client-stops.js";
 
-const claimFields = { job: text, nomadNodeId: text, afterMs: int(), atMs: int() };
+const claimFields = { job: string, nomadNodeId: string, afterMs: count, atMs: count };
 type Claim = RecordOf<typeof claimFields>;
-const CLAIMS_CODEC = lenient(jsonString(list(jsonObject(claimFields))));
+const CLAIMS_CODEC = lenient(jsonString(array(object(claimFields))));
 
 /** A claim outlasts a move, and a spawn with the default timeout. */
 const CLAIM_TTL_MS = 60_000;

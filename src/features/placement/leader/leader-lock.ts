@@ -4,11 +4,13 @@
  * it at once. The next sidecar gets the lock 1 s later. A process that was paused may have lost the lock, so the leader
  * checks it again before each change. The other sidecars wait with a blocking query and need no session.
  */
+import * as json from "../../../beacon/json/json-fields.js";
 import type { ConsulConnection } from "../../../agents/consul/connect.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import { parseObject } from "../../../beacon/json/read-json.js";
+import { stringEnum } from "../../../beacon/records/fields.js";
 
 /** Consul allows no shorter session TTL. */
 const SESSION_TTL_MS = 10_000;
@@ -29,11 +31,15 @@ export function isLeaderLockKey(key: string): boolean {
   return key === leaderLockKey(key.split("/").at(-2) ?? "");
 }
 
+const lockHolder = json.object({
+  node: json.string,
+  mode: json.at("eligibility", json.lenient(stringEnum(["on", "dry-run"]))),
+});
+const blockedMoves = json.property("withoutNode", json.arrayOrEmpty(json.array(json.string)));
+
 /** Reads the leader's node and its --nomad-eligibility from the value of a lock that is held. */
 export function parseLeaderLock(value: Uint8Array): { node: string; mode?: "on" | "dry-run" } | undefined {
-  const { node, eligibility: mode } = parseObject(value) ?? {};
-  if (typeof node !== "string") return undefined;
-  return mode === "on" || mode === "dry-run" ? { node, mode } : { node };
+  return json.lenient(lockHolder).read(parseObject(value));
 }
 
 /**
@@ -47,8 +53,7 @@ export async function readBlockedMoves(
 ): Promise<ReadonlyMap<string, string>> {
   try {
     const { value } = await consul.kvGet(leaderLockKey(datacenter), options);
-    const withoutNode = (parseObject(value?.value ?? "")?.["withoutNode"] ?? []) as [string, string][];
-    return new Map(withoutNode.map(([job, reason]) => [String(job), String(reason)]));
+    return new Map(blockedMoves.read(parseObject(value?.value ?? "")).map(([job = "", reason = ""]) => [job, reason]));
   } catch {
     return new Map();
   }

@@ -1,6 +1,7 @@
 /** Lists on disk the decisions that this node has stored in Consul KV, oldest first, so that it can delete old ones. */
 import { join } from "node:path";
-import { hasFields, matching, type RecordOf, optional, text } from "../../../beacon/records/fields.js";
+import * as json from "../../../beacon/json/json-fields.js";
+import { matching, type RecordOf } from "../../../beacon/records/fields.js";
 import { readDocument, writeDocument } from "../../../sidecar/disk/atomic-file.js";
 
 export const DECISION_LIST_FILE = "decisions.json";
@@ -8,7 +9,7 @@ export const DECISION_LIST_FILE = "decisions.json";
 const listedDecisionFields = {
   id: matching(/^[0-9a-f]{32}$/),
   /** The decision placed this Nomad job. The field is absent if it placed nothing. */
-  job: optional(text),
+  job: json.optional(json.string),
 };
 export interface ListedDecision extends RecordOf<typeof listedDecisionFields> {}
 
@@ -18,7 +19,7 @@ export interface ListedDecision extends RecordOf<typeof listedDecisionFields> {}
  */
 export function readDecisionList(stateDir: string): ListedDecision[] {
   const read = ({ decisions }: Record<string, unknown>) =>
-    (decisions as unknown[]).filter((row) => hasFields(listedDecisionFields, row));
+    json.validItems(json.object(listedDecisionFields)).read(decisions);
   return readDocument(join(stateDir, DECISION_LIST_FILE), read) ?? [];
 }
 

@@ -3,26 +3,25 @@
  * per link and five-minute step.
  */
 import { join } from "node:path";
+import * as json from "../../../beacon/json/json-fields.js";
 import type { SavedHistory } from "./link-history.js";
 import { readPrivateFile, writeAtomically } from "../../disk/atomic-file.js";
 import { convertVersion1History } from "../../earlier-releases.js";
 
 export const HISTORY_FILE = "link-history.json";
 
+const historyFile = json.object({
+  v: json.count,
+  steps: json.optional(json.array(json.count)),
+  endStep: json.optional(json.count),
+  links: json.mapOf(json.mapped(json.stringOrEmpty, (text) => Buffer.from(text, "base64"))),
+});
+
 /** Returns an empty history if the file is missing or malformed. Throws StateError if it cannot be read. */
 export function readHistory(stateDir: string): SavedHistory {
-  const content = readPrivateFile(join(stateDir, HISTORY_FILE));
-  try {
-    const { v, steps, endStep, links } = JSON.parse(content ?? "{}") as Record<string, unknown>;
-    if (typeof links === "object" && links !== null) {
-      const values = Object.entries(links).map(([key, text]) => [key, Buffer.from(String(text), "base64")] as const);
-      if (v === 2 && Array.isArray(steps) && steps.every(Number.isSafeInteger))
-        return { steps: steps as number[], links: new Map(values) };
-      if (v === 1 && Number.isSafeInteger(endStep)) return convertVersion1History(endStep as number, values);
-    }
-  } catch {
-    // A file that is not JSON counts as an empty history.
-  }
+  const file = json.lenient(json.jsonString(historyFile)).read(readPrivateFile(join(stateDir, HISTORY_FILE)));
+  if (file?.v === 2 && file.steps !== undefined) return { steps: [...file.steps], links: file.links };
+  if (file?.v === 1 && file.endStep !== undefined) return convertVersion1History(file.endStep, [...file.links]);
   return { steps: [], links: new Map() };
 }
 

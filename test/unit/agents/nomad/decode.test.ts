@@ -6,7 +6,7 @@ import {
   decodeIndexHeader,
   decodeNode,
   decodePlan,
-  decodeTask,
+  taskState,
 } from "../../../../src/agents/nomad/decode.js";
 
 const NODE = { ID: "n1", Name: "n1", Status: "ready", SchedulingEligibility: "eligible", StatusUpdatedAt: 1 };
@@ -57,9 +57,9 @@ describe("decodeHasPendingEvaluation", () => {
   });
 });
 
-describe("decodeTask", () => {
+describe("taskState", () => {
   test.each(["yesterday", "9999-01-01T00:00:00Z"])("rejects the start time %j", (StartedAt) => {
-    expect(() => decodeTask({ State: "running", Restarts: 0, StartedAt })).toThrow("StartedAt is not a time");
+    expect(() => taskState.read({ State: "running", Restarts: 0, StartedAt })).toThrow("StartedAt: is not a time");
   });
 });
 

@@ -53,7 +53,7 @@ describe("decodeServerVersions", () => {
     );
     expect(decodeServerVersions(all)).toEqual(["1.6.1", "1.7.7"]);
     expect(() => decodeServerVersions(members({ Status: "alive", Tags: { region: "global" } }))).toThrow(
-      "build is not a text",
+      "build: is not a text",
     );
   });
 });

@@ -158,6 +158,6 @@ describe("decodeStopOnDisconnectDelays", () => {
       allocation(1_000, { StopAfterClientDisconnect: 25e9 }),
     ];
     expect(decodeStopOnDisconnectDelays(stops)).toEqual({ newestAtMs: 2_000, timesMs: [30_000, 25_000] });
-    expect(() => decodeStopOnDisconnectDelays({})).toThrow("allocations is not a list");
+    expect(() => decodeStopOnDisconnectDelays({})).toThrow("is not a list");
   });
 });
