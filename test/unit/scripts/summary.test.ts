@@ -1,0 +1,55 @@
+/** Tests the last lines of `npm test`, from which CI and people learn what did not run. */
+import { join } from "node:path";
+import { projectRoot } from "../../../src/dev/project-root.js";
+
+const { Summary } = await import(join(projectRoot(), "scripts/jest/summary.mjs"));
+const name = join(projectRoot(), "test/a.test.ts");
+const passed = { status: "passed", ancestorTitles: [], fullName: "works" };
+
+function summaryOfSkip(reason: string, noSkips: boolean) {
+  const summary = new Summary({ noSkips });
+  const skipped = { status: "pending", ancestorTitles: [`not run: ${reason}`], fullName: "needs more" };
+  summary.add([{ name, status: "focused", assertionResults: [passed, skipped, skipped] }]);
+  return summary;
+}
+
+describe("Summary", () => {
+  test("names a missing package and its remedy, and passes", () => {
+    const summary = summaryOfSkip("needs the Debian package jq", false);
+    expect(summary.lines()).toEqual([
+      "skipped: 2 of test/a.test.ts: needs the Debian package jq",
+      "`npm run test:setup` installs these packages.",
+      expect.stringMatching(/^Took/),
+      "1 passed, 0 failed, 2 skipped",
+    ]);
+    expect(summary.hasFailed).toBe(false);
+  });
+
+  test.each([
+    ["needs the Debian package nftables and curl", true],
+    ["needs Consul and Nomad", true],
+    ["needs micromamba on x64", true],
+    ["needs root on Linux", false],
+  ])("with --no-skips, a test that %s fails: %s", (reason, hasFailed) => {
+    expect(summaryOfSkip(reason, true).hasFailed).toBe(hasFailed);
+  });
+
+  test("counts a file that could not run as a failed test", () => {
+    const summary = new Summary({});
+    summary.add([{ name, status: "failed", assertionResults: [] }]);
+    expect([summary.hasFailed, summary.lines().at(-1)]).toEqual([true, "0 passed, 1 failed, 0 skipped"]);
+  });
+
+  test("fails for a static check, but does not count it as a test", () => {
+    const summary = new Summary({});
+    summary.checks = { passed: ["lint"], failed: ["format"], notRun: ["links (needs a Git checkout)"] };
+    expect(summary.lines()).toEqual([
+      "check not run: links (needs a Git checkout)",
+      "check failed: format",
+      "Static checks: 1 passed, 1 failed, 1 not run",
+      expect.stringMatching(/^Took/),
+      "0 passed, 0 failed, 0 skipped",
+    ]);
+    expect(summary.hasFailed).toBe(true);
+  });
+});
