@@ -185,9 +185,9 @@ test(
         host,
         printed(page, "hypercore trust").map((line) => line.replaceAll("dc1", `dc${host.number}`)),
       );
-    const [ca = "", ...leaf] = printed("secure-consul.md", "openssl|printf 'subjectAltName");
+    const leaf = printed("secure-consul.md", "[$]new ");
     await shell(one, [
-      ca,
+      ...printed("secure-consul.md", "new=|\\[ -e "),
       ...["server", "member"].flatMap((name) => leaf.map((line) => line.replaceAll("node-1", name))),
     ]);
     const [serve = ""] = printed(page, "hypercore beacon serve");
