@@ -37,17 +37,7 @@ const summary = (help, wanted) =>
 
 const TABLES = {
   settings: () =>
-    [...new Set(SETTINGS.map(({ group }) => group))]
-      .map((group) => {
-        const rows = SETTINGS.filter((spec) => spec.group === group).map((spec) => [
-          spec.secret ? `(file: \`${spec.name}\`)` : `\`--${spec.name}\`${spec.kind === "list" ? " (repeatable)" : ""}`,
-          `\`${spec.env}\``,
-          (spec.default ?? "") === "" ? "" : `\`${spec.default}\``,
-          summary(spec.help, /^Default|must/),
-        ]);
-        return `## ${group}\n\n${table(["flag", "environment", "default", ""], rows)}`;
-      })
-      .join("\n\n"),
+    [...new Set(SETTINGS.map(({ group }) => group))].map((group) => `## ${group}\n\n${settingsOf(group)}`).join("\n\n"),
   "policy fields, version 2": () => table(["field", "takes", ""], fieldRows(VERSION_2_FIELDS)),
   "trust states": () =>
     table(
@@ -55,7 +45,48 @@ const TABLES = {
       Object.entries(TRUST_MEANING).map(([state, { means, todo }]) => [`\`${state}\``, means, todo]),
     ),
   metrics: metricTables,
+  permissions: permissionTable,
 };
+
+const CALLERS = {
+  public: "Anyone who can reach the port, which on loopback means every user of the host",
+  local: "Local users of the host, and clients with a certificate from the client CA. Others need a credential",
+  authenticated: "Only callers with a credential, even on loopback",
+};
+
+async function permissionTable() {
+  // The federation server is not a sidecar.
+  const { BeaconNetworkDefinition: _, ...exported } = await load("api/messages/service-definition.js");
+  const methods = Object.entries(exported).flatMap(([name, service]) =>
+    name.endsWith("Definition") ? Object.values(service) : [],
+  );
+  const callsOf = (level) =>
+    methods.filter(({ access }) => access === level).map(({ path }) => `\`${path.split(".").at(-1)}\``);
+  return table(
+    ["gRPC calls", "allowed for"],
+    Object.entries(CALLERS).map(([level, callers]) => [callsOf(level).join(", "), callers]),
+  );
+}
+
+/** These groups have the settings that the `consul` and `nomad` commands have too. */
+const AGENT_GROUPS = new Set(["Consul", "Nomad"]);
+
+function settingsOf(group) {
+  const specs = SETTINGS.filter((spec) => spec.group === group);
+  const nameOf = ({ secret, name, kind }) =>
+    secret ? `(file: \`${name}\`)` : `\`--${name}\`${kind === "list" ? " (repeatable)" : ""}`;
+  if (AGENT_GROUPS.has(group)) {
+    const rows = specs.map((spec) => [nameOf(spec), `\`${spec.env}\``]);
+    return `These mean the same as for the \`${group.toLowerCase()}\` command.\n\n${table(["flag", "environment"], rows)}`;
+  }
+  const rows = specs.map((spec) => [
+    nameOf(spec),
+    `\`${spec.env}\``,
+    (spec.default ?? "") === "" ? "" : `\`${spec.default}\``,
+    summary(spec.help, /^Default|must/) + (spec.choices ? ` Values: \`${spec.choices.join("`, `")}\`.` : ""),
+  ]);
+  return table(["flag", "environment", "default", ""], rows);
+}
 
 /** The fields of these objects differ only in the value that they are about, so only the first is described. */
 const UNIFORM_OBJECTS = new Set(["unknown", "scoring.ranges"]);
@@ -80,7 +111,10 @@ function fieldRows(fields, at = "") {
   });
 }
 
-/** Updates the metrics' rows and keeps the page's headings and order. To add a metric, add a row with only its name. */
+/**
+ * Updates the metrics' rows and keeps the page's headings and order. To add a metric, add a row with only its name, or
+ * add the name to the list of internals.
+ */
 async function metricTables(before) {
   const { registry } = createMetrics({ defaults: false });
   const features = readdirSync(join(root, "src/features"), { withFileTypes: true }).filter((entry) =>
@@ -97,11 +131,11 @@ async function metricTables(before) {
     }),
   );
   const lines = before.split("\n").flatMap((line) => {
-    const name = /^\| `(\w+)/.exec(line)?.[1];
+    const name = /^[|-] `(\w+)/.exec(line)?.[1];
     if (name === undefined) return [line];
     const row = rows.get(name);
     rows.delete(name);
-    return row === undefined ? [] : [row];
+    return row === undefined ? [] : [line.startsWith("-") ? `- ${row.split(" ")[1]}` : row];
   });
   if (rows.size > 0)
     throw new Error(`docs/reference/metrics.md needs a line with each of ${[...rows.keys()].join(", ")}`);

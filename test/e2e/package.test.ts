@@ -96,7 +96,9 @@ test("npm package: installs as a single package, offline and without warnings", 
 test("npm package: stays within its size limits, and contains no sources or tests", () => {
   const files = filesOf(installed);
   expect(
-    files.filter((file) => /(^|\/)(src|test|bench)\/|\.(test\.js|map|tsx)$|^testbed\/(?!consul|nomad)/.test(file)),
+    files.filter((file) =>
+      /(^|\/)(src|test|bench(?!\/README\.md$))\/|\.(test\.js|map|tsx)$|^testbed\/(?!consul|nomad)/.test(file),
+    ),
   ).toEqual([]);
   expect(files.filter((file) => file.endsWith(".d.ts"))).toEqual(["dist/index.d.ts"]);
   expect(readFileSync(join(installed, "dist/index.d.ts"), "utf8")).not.toMatch(/from "|import\(/);

@@ -48,7 +48,7 @@ export const TRUST_MEANING: Readonly<Record<TrustState, { means: string; todo: s
   },
   federated: {
     means: "the node belongs to another cluster, and only the federation server confirms that the key is this node's",
-    todo: 'nothing; a policy considers the node only if the policy contains `"federated": "use"`',
+    todo: 'nothing; a policy considers the node only if the policy contains `"federated": "use"`, or with `policy rank --federated`',
   },
   "no-sidecar": {
     means: "the node is a member of the Consul cluster, but runs no sidecar",
