@@ -30,6 +30,7 @@ import { PlainCommand } from "./plain-command.js";
 import type { Overview } from "../datacenters/overview.js";
 import type { DeniedPart } from "../sources/consul-reader.js";
 import { type ClusterSource, type WanSource, withSource } from "../sources/source.js";
+import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 
 interface OutputRenderers<D> {
   /**
@@ -44,9 +45,14 @@ interface OutputRenderers<D> {
   /** Throws if these nodes cannot be shown as requested. That counts as a failed read. */
   check?: (nodes: readonly NodeView[]) => void;
   /** Returns the text output, without a final newline. */
-  text: (nodes: readonly NodeView[], options: TableOptions & { verdict: ClusterHealth }) => string;
+  text: (nodes: readonly NodeView[], options: TableOptions & { verdict: ClusterHealth }, cache: ClusterCache) => string;
   /** Returns the JSON output. `outages` lists the dependencies, such as Consul, that do not respond to the sidecar. */
-  document: (nodes: readonly NodeView[], outages: readonly DependencyOutage[], verdict: ClusterHealth) => D;
+  document: (
+    nodes: readonly NodeView[],
+    outages: readonly DependencyOutage[],
+    verdict: ClusterHealth,
+    cache: ClusterCache,
+  ) => D;
 }
 
 /** Holds the result of reading the cluster once. */
@@ -76,7 +82,7 @@ export abstract class ReadingCommand extends PlainCommand {
    * Reads and prints the nodes. Returns the document that oclif prints under --json, or undefined under --watch, which
    * prints its own.
    */
-  protected readAndPrint<D>(flags: ReadingFlags, renderers: OutputRenderers<D>) {
+  protected readAndPrint<D extends object>(flags: ReadingFlags, renderers: OutputRenderers<D>) {
     const { text, document, check, readAlongside: also, needsOnlyCatalog, acceptsDatacenters } = renderers;
     // An exit code of 0 under these flags must not rest on checks that were skipped.
     const mayLackKv = needsOnlyCatalog === true && !flags.strict && flags["fail-on"] === undefined;
@@ -94,15 +100,16 @@ export abstract class ReadingCommand extends PlainCommand {
         check?.(nodes);
         return { nodes, ...cluster };
       };
-      const documentOf = ({ nodes, silent, verdict, warnings, overview }: ClusterReadResult) => ({
-        ...document(nodes, silent, verdict),
-        ...(warnings && { warnings }),
-        ...(overview?.json(Date.now()) ?? { verdict: verdictJson(verdict, Date.now()) }),
-      });
+      // A spread would evaluate the document's getters.
+      const documentOf = ({ nodes, silent, verdict, warnings, overview }: ClusterReadResult) =>
+        Object.assign(document(nodes, silent, verdict, source.cache), {
+          ...(warnings && { warnings }),
+          ...(overview?.json(Date.now()) ?? { verdict: verdictJson(verdict, Date.now()) }),
+        });
       const textOf = (snapshot: ClusterReadResult): string => {
         const { nodes, verdict, overview } = snapshot;
         const options = { ...stdoutTableOptions(), verdict, states: overview?.statesOf(nodes) };
-        return [...headerLines(snapshot, options), text(nodes, options)].join("\n");
+        return [...headerLines(snapshot, options), text(nodes, options, source.cache)].join("\n");
       };
       const print = (snapshot: ClusterReadResult): void => {
         const { nodes, verdict, overview } = snapshot;

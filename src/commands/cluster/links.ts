@@ -1,13 +1,14 @@
 import { Args, Flags } from "@oclif/core";
 import { linksIncludingDownNodes, markUnresponsiveNodeLinks } from "../../beacon/diagnosis/summary/unanswered.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
-import { countPairs, linksOf, linksOfNode, type LinkView } from "../../beacon/quality/links.js";
+import { countPairs, linksOf, linksOfNode, type LinkView, measuredLinks } from "../../beacon/quality/links.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ReadingCommand } from "../../cli/command/reading-command.js";
 import { selectNodes } from "../../cli/flags/choose-nodes.js";
 import { linksDocument } from "../../cli/views/nodes/link-document.js";
 import { linkTable, sortLinksWorstFirst } from "../../cli/views/nodes/link-list.js";
 import { linkMatrix } from "../../cli/views/nodes/link-matrix.js";
+import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 
 /** In a larger cluster, unprobed pairs are counted instead of listed, unless the user asks for them. */
 const MAX_NODES_FOR_ALL_PAIRS = 100;
@@ -47,7 +48,19 @@ export default class ClusterLinks extends ReadingCommand {
     const isSorted = metadata.flags["sort"]?.setFromDefault !== true;
     const named = (nodes: readonly NodeView[]): NodeView | undefined =>
       args.node === undefined ? undefined : selectNodes(nodes, [args.node])[0];
-    const linksAmong = (nodes: readonly NodeView[], verdict: ClusterHealth, withUnprobed: boolean) => {
+    const probedLinks = (nodes: readonly NodeView[], cache: ClusterCache, nowMs: number) => {
+      // After a failed read, --watch draws the same nodes again, and their links must go on ageing.
+      if (flags.watch) return measuredLinks(nodes, nowMs);
+      const links = cache.links(nodes, nowMs);
+      cache.storeLinks(nodes, links);
+      return links;
+    };
+    const linksAmong = (
+      nodes: readonly NodeView[],
+      verdict: ClusterHealth,
+      cache: ClusterCache,
+      withUnprobed: boolean,
+    ) => {
       const [node, nowMs, isAll] = [named(nodes), Date.now(), withUnprobed || flags.all];
       const links: readonly LinkView[] =
         node !== undefined
@@ -56,24 +69,26 @@ export default class ClusterLinks extends ReadingCommand {
             )
           : isAll
             ? markUnresponsiveNodeLinks(linksOf(nodes, nowMs), nodes, verdict)
-            : linksIncludingDownNodes(nodes, verdict, nowMs);
+            : linksIncludingDownNodes(nodes, verdict, nowMs, probedLinks(nodes, cache, nowMs));
       return { links, unprobed: isAll ? 0 : countPairs(nodes, node) - links.length };
     };
     return this.readAndPrint(flags, {
       check: (nodes) => void named(nodes),
-      text: (nodes, options) => {
-        if (flags.matrix) return linkMatrix(linksAmong(nodes, options.verdict, true).links, options, named(nodes));
+      text: (nodes, options, cache) => {
+        if (flags.matrix)
+          return linkMatrix(linksAmong(nodes, options.verdict, cache, true).links, options, named(nodes));
         const isTerminal = options.columns !== Infinity;
         const { links, unprobed } = linksAmong(
           nodes,
           options.verdict,
+          cache,
           !isTerminal && nodes.length <= MAX_NODES_FOR_ALL_PAIRS,
         );
         const shown = isTerminal && !isSorted ? sortLinksWorstFirst(links, options.verdict) : links;
         return linkTable(shown, { ...options, unprobed }, named(nodes));
       },
-      document: (nodes, silent, verdict) => {
-        const { links, unprobed } = linksAmong(nodes, verdict, nodes.length <= MAX_NODES_FOR_ALL_PAIRS);
+      document: (nodes, silent, verdict, cache) => {
+        const { links, unprobed } = linksAmong(nodes, verdict, cache, nodes.length <= MAX_NODES_FOR_ALL_PAIRS);
         return linksDocument(links, silent, unprobed);
       },
     });

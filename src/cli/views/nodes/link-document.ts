@@ -8,9 +8,16 @@ import { hasNoAnswer, linkLatency } from "./link-list.js";
 import { documentHeader } from "./outages.js";
 
 export function linksDocument(links: readonly LinkView[], silent: readonly DependencyOutage[] = [], unprobed = 0) {
+  let entries: ReturnType<typeof linkJson>[] | undefined;
   return {
     ...documentHeader(silent),
-    links: links.map(linkJson),
+    /** The entries are built on first use, because without --json only a host CLI reads them. */
+    get links() {
+      return (entries ??= links.map(linkJson));
+    },
+    set links(replaced) {
+      entries = replaced;
+    },
     /** Counts the node pairs that are omitted because neither node probes the other. It is absent if there are none. */
     ...(unprobed > 0 && { unprobedPairs: unprobed }),
   };

@@ -40,7 +40,11 @@ const KINDS_SHOWN_IN_OTHER_COLUMNS: ReadonlySet<string | undefined> = new Set([
 ]);
 const microsecondsCell = (us: number | undefined): string => formatOrDash(us, (known) => formatMs(known / 1_000));
 
-type LinkRow = LinkView & { trouble: LinkIssue["kind"] | undefined; isSilenced: boolean };
+type LinkRow = LinkView & {
+  trouble: LinkIssue["kind"] | undefined;
+  isSilenced: boolean;
+  shown: Pick<LinkView, "state" | "reason">;
+};
 
 const markColor = (cell: string, { isSilenced }: LinkRow) => warningMarkColor(cell, isSilenced);
 
@@ -48,7 +52,8 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
   node: { cell: ({ a }) => a.name, isLeftAligned: true, shrinkOrder: 1 },
   peer: { cell: ({ b }) => b.name, isLeftAligned: true, shrinkOrder: 2 },
   p50: {
-    cell: ({ trouble, ...link }) => {
+    cell: (link) => {
+      const { trouble } = link;
       const latency = linkLatency(link);
       if (latency === undefined) return hasNoAnswer(link) ? KINDS["no-answer"].words.short : "unmeasured";
       return `${trouble === "slow" ? "!" : ""}${latency.source === "estimated" ? "~" : ""}${formatMs(latency.ms)}`;
@@ -74,10 +79,10 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
     dropOrder: 4,
   },
   state: {
-    cell: ({ state, reason }) => (reason === undefined ? state : `${state}: ${reason}`),
+    cell: ({ shown: { state, reason } }) => (reason === undefined ? state : `${state}: ${reason}`),
     isLeftAligned: true,
     shrinkOrder: 3,
-    color: (_, { state }) => STATE_COLORS[state],
+    color: (_, { shown }) => STATE_COLORS[shown.state],
   },
   fault: {
     cell: ({ trouble }) => (trouble === undefined ? "" : KINDS[trouble].words.short),
@@ -139,12 +144,11 @@ export function linkTable(
   const laidOut = layOutTable(
     options.columns === Infinity ? LINK_COLUMNS : TERMINAL_LINK_COLUMNS,
     links.map((link): LinkRow => {
-      const { reason: _, ...rest } = link;
       const trouble = troubleOf(link);
       const isSilenced = link.isUnanswered
         ? silencedDown.has(link.a.name) || silencedDown.has(link.b.name)
         : silencedLinks.has(trouble);
-      return { trouble: trouble?.kind, isSilenced, ...rest, ...linkStateIgnoringRttDispute(link) };
+      return { trouble: trouble?.kind, isSilenced, shown: linkStateIgnoringRttDispute(link), ...link };
     }),
     options,
     [...(isTested ? [] : ["bandwidth"]), ...(needsFaultColumn ? [] : ["fault"])],
