@@ -2,6 +2,7 @@
  * Finds a fault between two groups of nodes, such as a rack's uplink. It tries each zone and rack against all other
  * nodes, and the two groups into which the faulty links themselves split the nodes. Pure.
  */
+import type { LinkState } from "./evidence/link-state.js";
 import type { HostLabels, ReportedLink } from "./evidence/network.js";
 import type { Round } from "./evidence/round.js";
 import type { LinkIssue } from "./link-issue.js";
@@ -26,17 +27,36 @@ interface Cut {
 }
 
 const LABEL_TYPES = ["zone", "rack"] as const;
+/** A side with one node is a faulty node, which faulty-nodes.ts finds. */
 const MIN_NODES_PER_SIDE = 2;
+/** Fewer links cannot connect the nodes of two such sides, and are separate faults. */
+const MIN_FAULTY_LINKS = 2 * MIN_NODES_PER_SIDE - 1;
 /** If one node has a larger share of the faulty links, it is faulty or lying, and there is no boundary. */
 const MAX_SHARE_OF_ONE_NODE = 3 / 4;
+/** The first nodes vote before most of their peers have a side. Later sweeps correct them, and the limit ends a cycle. */
 const VOTING_SWEEPS = 3;
-/**
- * A link votes for or against its ends being on one side. An unclear link decides only if there is no other. A faulty
- * link wins a tie, because a good one may not have noticed the fault yet.
- */
-const VOTE_BY_STATE = { good: 1, later: 0.01, unclear: 0.01, untested: 0, excused: 0, faulty: -1.01 };
-/** The links within a side must add up to more than 0 by these weights. */
-const BALANCE_BY_STATE = { good: 1, later: 1, unclear: -0.25, untested: 0, excused: 0, faulty: -1 };
+/** This weight only breaks ties, because it takes a hundred such links to outweigh a good or a faulty one. */
+const TIE_BREAKER = 0.01;
+/** A link votes for its ends being on the same side, or with a negative weight for different sides. */
+const VOTE_BY_STATE: Record<LinkState, number> = {
+  good: 1,
+  // A faulty link wins against a good one, which may not have noticed the fault yet.
+  faulty: -(1 + TIE_BREAKER),
+  later: TIE_BREAKER,
+  unclear: TIE_BREAKER,
+  untested: 0,
+  excused: 0,
+};
+/** A side is healthy in itself if the weights of its inner links add up to more than 0. */
+const HEALTH_BY_STATE: Record<LinkState, number> = {
+  good: 1,
+  later: 1,
+  faulty: -1,
+  // A few unclear links must not hide a boundary. Four for each good one suggest that the fault is inside the side too.
+  unclear: -1 / 4,
+  untested: 0,
+  excused: 0,
+};
 
 /** Returns the boundary that best explains the faulty links. On a tie, a zone or rack wins over an unnamed group. */
 export function findBoundary(round: Round): Boundary | undefined {
@@ -65,9 +85,11 @@ function cutsByLabel({ faultyLinksByNode, linksByNode, labelsOf }: Round): Cut[]
     return groups;
   };
   return LABEL_TYPES.flatMap((type) => {
-    const hit = [...groupsOf(faultyLinksByNode.keys(), type)].filter(([, nodes]) => nodes.size >= MIN_NODES_PER_SIDE);
-    const whole = groupsOf(hit.length === 0 ? [] : linksByNode.keys(), type);
-    return hit.map(([name, nodes]) => ({ group: whole.get(name) ?? nodes }));
+    const affected = [...groupsOf(faultyLinksByNode.keys(), type)].filter(
+      ([, nodes]) => nodes.size >= MIN_NODES_PER_SIDE,
+    );
+    const whole = groupsOf(affected.length === 0 ? [] : linksByNode.keys(), type);
+    return affected.map(([name, nodes]) => ({ group: whole.get(name) ?? nodes }));
   });
 }
 
@@ -80,12 +102,12 @@ function cutByVotes({ faultyLinksByNode, linksOf }: Round): Cut {
   const [seed] = [...faultyLinksByNode].reduce((most, next) => (next[1] > most[1] ? next : most));
   const order = new Set([seed]);
   for (const node of order) for (const { peer, state } of linksOf(node)) if (state === "faulty") order.add(peer);
-  const sides = new Map<string, number>();
+  const sides = new Map<string, 0 | 1>();
   const votesOf = (node: string): [forFirst: number, forSecond: number] => {
     const votes: [number, number] = [0, 0];
     for (const { peer, state } of linksOf(node)) {
       const side = sides.get(peer);
-      if (side === 0 || side === 1) votes[side] += VOTE_BY_STATE[state];
+      if (side !== undefined) votes[side] += VOTE_BY_STATE[state];
     }
     return votes;
   };
@@ -97,26 +119,19 @@ function cutByVotes({ faultyLinksByNode, linksOf }: Round): Cut {
   const [group, others] = [new Set<string>(), new Set<string>()];
   for (const node of order) {
     const [forFirst, forSecond] = votesOf(node);
-    if (forFirst * forSecond < 0) (forFirst > 0 ? group : others).add(node);
+    const fitsOnlyOneSide = Math.min(forFirst, forSecond) < 0 && Math.max(forFirst, forSecond) > 0;
+    if (fitsOnlyOneSide) (forFirst > 0 ? group : others).add(node);
   }
   return { group, others };
 }
 
 /** Returns undefined if the cut is no boundary. The score is its faulty links minus its good ones. */
-function scoreCut(
-  cut: Cut,
-  { faulty, linksOf }: Round,
-): (Pick<Boundary, "links"> & { cut: Cut; score: number }) | undefined {
+function scoreCut(cut: Cut, round: Round): (Pick<Boundary, "links"> & { cut: Cut; score: number }) | undefined {
+  const { faulty, linksOf } = round;
   const { group, others } = cut;
   const isOther = (node: string): boolean => others?.has(node) ?? !group.has(node);
-  const balanceWithin = (nodes: Iterable<string>, isSameSide: (node: string) => boolean): number => {
-    let balance = 0;
-    for (const node of nodes)
-      for (const { peer, state } of linksOf(node)) if (isSameSide(peer)) balance += BALANCE_BY_STATE[state];
-    return balance;
-  };
-  // In a large cluster, the few nodes of a rack may have no link with each other.
-  if (balanceWithin(group, (node) => group.has(node)) < 0) return undefined;
+  // In a large cluster, the few nodes of a rack may have no link with each other, so a sum of 0 passes here.
+  if (innerHealth(group, (node) => group.has(node), round) < 0) return undefined;
 
   const links = new Map<ReportedLink, LinkIssue>();
   const linksByEnd = new Map<string, number>();
@@ -129,9 +144,19 @@ function scoreCut(
       links.set(link, fault);
       for (const end of [node, peer]) linksByEnd.set(end, (linksByEnd.get(end) ?? 0) + 1);
     }
-  const isSpread = [...linksByEnd.values()].every((count) => count <= links.size * MAX_SHARE_OF_ONE_NODE);
-  if (score <= 0 || !isSpread || links.size < 2 * MIN_NODES_PER_SIDE - 1) return undefined;
-  return balanceWithin([...linksByEnd.keys()].filter(isOther), isOther) > 0 ? { cut, links, score } : undefined;
+  const isMostlyFaulty = score > 0;
+  const hasDominantNode = [...linksByEnd.values()].some((count) => count > links.size * MAX_SHARE_OF_ONE_NODE);
+  if (!isMostlyFaulty || hasDominantNode || links.size < MIN_FAULTY_LINKS) return undefined;
+  const isOtherSideHealthy = innerHealth([...linksByEnd.keys()].filter(isOther), isOther, round) > 0;
+  return isOtherSideHealthy ? { cut, links, score } : undefined;
+}
+
+/** Adds up the weights of the links that these nodes have within their own side. */
+function innerHealth(nodes: Iterable<string>, isSameSide: (node: string) => boolean, { linksOf }: Round): number {
+  let sum = 0;
+  for (const node of nodes)
+    for (const { peer, state } of linksOf(node)) if (isSameSide(peer)) sum += HEALTH_BY_STATE[state];
+  return sum;
 }
 
 function describeSide(group: ReadonlySet<string>, others: ReadonlySet<string>, { labelsOf }: Round): BoundarySide {

@@ -48,7 +48,7 @@ export const NODE_COLUMNS: Columns<Row> = {
       );
     },
     dropOrder: 11,
-    color: (cell, { state }) => warningMarkColor(cell, state?.look === "silenced"),
+    color: (cell, { state }) => warningMarkColor(cell, state?.tone === "silenced"),
   },
   queue: { cell: (row) => formatCurrentOrLastKnown(row, row.queueDepth, String), dropOrder: 6 },
   bandwidth: { cell: bandwidthText, dropOrder: 1 },

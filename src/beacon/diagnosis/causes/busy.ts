@@ -1,6 +1,7 @@
 /**
- * Tells a busy node from a broken one. A node signs the jumps in its own traffic, and can lie about them. So a jump
- * excuses only delay, and its limits are counted from the starts that the ends of each link signed. Pure.
+ * Tells a busy node from a broken one. A delay that begins with a jump in a node's own traffic gets a grace period, in
+ * which it counts as degraded and not as bad. A node can lie about its traffic, so only delay gets a grace period, and
+ * the period is counted from the start that an end of the link signed. Pure.
  */
 import type { BusyPeriod, LinkFault, NodeState } from "../../records/record.js";
 import { FAULT_CLASSIFICATION } from "../kinds.js";
@@ -12,10 +13,13 @@ export interface SignedLink {
   peerState: NodeState | undefined;
 }
 
-export const MAX_EXCUSE_MS = 600_000;
-const EXCUSE_INTERVAL_MS = 3_600_000;
-/** A delay begins with a jump if it starts at most this long before it, as clocks differ, or this long after it. */
+/** A download or an image pull is over by then. Longer congestion is a fault for the node's other jobs. */
+export const GRACE_PERIOD_MS = 600_000;
+/** A node gets one grace period in this time, so that it cannot chain them. */
+const GRACE_INTERVAL_MS = 3_600_000;
+/** A delay can seem to begin this long before the traffic, because different nodes' clocks date the two. */
 const CLOCK_TOLERANCE_MS = 15_000;
+/** A delay can begin this long after the traffic, which must first fill a queue. */
 export const QUEUE_FILL_MS = 60_000;
 /** After the traffic has ended, the links need up to this long to end their faults. */
 const RECOVERY_MS = 90_000;
@@ -26,36 +30,45 @@ export function busyPeriodOf(
   { sinceMs, untilMs }: { sinceMs: number; untilMs: number },
   canBeginLater = false,
 ): BusyPeriod | undefined {
-  return state?.busyPeriods?.findLast(
-    (period) =>
-      (beganWith(period, sinceMs) || (canBeginLater && sinceMs > period.sinceMs)) &&
-      untilMs <= (period.untilMs ?? Infinity) + RECOVERY_MS,
-  );
+  return state?.busyPeriods?.findLast((period) => {
+    const fitsStart = beganWith(period, sinceMs) || (canBeginLater && sinceMs > period.sinceMs);
+    const isOutlasted = untilMs > (period.untilMs ?? Infinity) + RECOVERY_MS;
+    return fitsStart && !isOutlasted;
+  });
 }
 
 /** Returns whether the fault is only degraded, because an end of its link is busy. */
 export function isExcused(fault: LinkFault, { signer, peer, peerState }: SignedLink, nowMs: number): boolean {
-  if (fault.what !== "slow" || (signer?.busyPeriods ?? peerState?.busyPeriods) === undefined) return false;
+  const wasAnEndBusy = signer?.busyPeriods !== undefined || peerState?.busyPeriods !== undefined;
+  if (fault.what !== "slow" || !wasAnEndBusy) return false;
   const { untilMs = nowMs } = fault;
-  const earlier = [
+  const isWithinGrace = ({ sinceMs }: LinkFault): boolean => untilMs - sinceMs <= GRACE_PERIOD_MS;
+  if (!isWithinGrace(fault)) return false;
+  // A delay can change its level or pause while the traffic goes on.
+  const delays = [fault, ...delaysBefore(fault, signer, peer)];
+  const hasGrace = (node: NodeState | undefined, otherEnd: NodeState | undefined): boolean => {
+    const isStillBusy = delays.some(({ sinceMs }) => busyPeriodOf(node, { sinceMs, untilMs }) !== undefined);
+    // Any bad delay starts the node's grace period of the hour, unless only the other end's traffic caused it.
+    const isOtherEndsAlone = (delay: LinkFault) => wasBusyAtStart(otherEnd, delay) && !wasBusyAtStart(node, delay);
+    const counted = delays.filter((delay) => delay.what === "slow" && !isOtherEndsAlone(delay));
+    return isStillBusy && counted.every(isWithinGrace);
+  };
+  return hasGrace(signer, peerState) || hasGrace(peerState, signer);
+}
+
+/** Returns the link's delays of any level that began in the hour up to the fault's start. */
+function delaysBefore(fault: LinkFault, signer: NodeState | undefined, peer: string): LinkFault[] {
+  const ofLink = [
     ...(signer?.links?.find((report) => report.peer === peer)?.faults ?? []),
     ...(signer?.otherFaults ?? []).flatMap((other) => (other.peer === peer ? other.fault : [])),
-  ].filter(({ sinceMs }) => sinceMs <= fault.sinceMs && sinceMs > fault.sinceMs - EXCUSE_INTERVAL_MS);
-  // A delay can change its level or pause while the traffic goes on.
-  const delays = [
-    fault,
-    ...earlier.filter(({ what }) => FAULT_CLASSIFICATION[what].kind === "slow" || what === "late-tail"),
   ];
-  const claims = (state: NodeState | undefined, { sinceMs }: LinkFault): boolean =>
-    state?.busyPeriods?.some((period) => beganWith(period, sinceMs)) === true;
-  const excuses = (node: NodeState | undefined, other: NodeState | undefined): boolean =>
-    delays.some(({ sinceMs }) => busyPeriodOf(node, { sinceMs, untilMs }) !== undefined) &&
-    // Each delay of the last hour has used up the excuse, unless it was the other end's alone.
-    delays
-      .filter((one) => one.what === "slow" && (claims(node, one) || !claims(other, one)))
-      .every(({ sinceMs }) => untilMs - sinceMs <= MAX_EXCUSE_MS) &&
-    untilMs - fault.sinceMs <= MAX_EXCUSE_MS;
-  return excuses(signer, peerState) || excuses(peerState, signer);
+  return ofLink
+    .filter(({ what }) => FAULT_CLASSIFICATION[what].kind === "slow" || what === "late-tail")
+    .filter(({ sinceMs }) => sinceMs <= fault.sinceMs && sinceMs > fault.sinceMs - GRACE_INTERVAL_MS);
+}
+
+function wasBusyAtStart(node: NodeState | undefined, delay: LinkFault): boolean {
+  return node?.busyPeriods?.some((period) => beganWith(period, delay.sinceMs)) === true;
 }
 
 function beganWith(period: BusyPeriod, delaySinceMs: number): boolean {

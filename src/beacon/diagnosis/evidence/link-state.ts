@@ -83,10 +83,10 @@ export class SoughtFault {
       similar !== undefined || ended.some((fault) => this.#isSimilar(fault)) || this.#losesAsMuch(link);
     const hides = (fault: KindAndLevel): boolean =>
       kind !== undefined && fault.level === "bad" && KINDS[kind].explainedBy.includes(fault.kind);
-    if (isExplained || faults.some(hides) || ended.some(hides)) return { state: "excused", isAffected, isRecent };
+    const isHidden = faults.some(hides) || ended.some(hides);
     // A scan that passed before the link fell silent says nothing about its paths now.
-    if (kind === "some-paths" && !isAffected && faults.some(({ what }) => what === "no-answer"))
-      return { state: "excused", isAffected, isRecent };
+    const isScanOutdated = kind === "some-paths" && !isAffected && faults.some(({ what }) => what === "no-answer");
+    if (isExplained || isHidden || isScanOutdated) return { state: "excused", isAffected, isRecent };
     return { state: isAffected ? "unclear" : this.#stateWithoutFault(link, node), isAffected, isRecent };
   }
 

@@ -1,5 +1,5 @@
 /** Computes the STATE column of node tables: "good", or what is wrong. It agrees with the verdict above the table. */
-import { endsOf } from "../../../beacon/diagnosis/link-issue.js";
+import { endsOf, type LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import type { PresentFault } from "../../../beacon/diagnosis/summary/faults.js";
 import { type ClusterHealth, type CurrentHealth, currentHealthOf } from "../../../beacon/diagnosis/verdict.js";
 import { isCurrent, isRejected, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
@@ -18,16 +18,16 @@ export interface NodeTableOptions extends TableOptions {
 
 export interface StateText {
   text: string;
-  look: "good" | "wait" | "degraded" | "bad" | "silenced";
+  tone: "good" | "wait" | "degraded" | "bad" | "silenced";
 }
 
-const COLORS: Record<StateText["look"], number> = { good: 32, wait: 33, degraded: 33, bad: 31, silenced: GREY };
+const COLORS: Record<StateText["tone"], number> = { good: 32, wait: 33, degraded: 33, bad: 31, silenced: GREY };
 
 export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
   cell: ({ state }) => state?.text,
   isLeftAligned: true,
   shrinkOrder: 2,
-  color: (_, { state }) => state && COLORS[state.look],
+  color: (_, { state }) => state && COLORS[state.tone],
 };
 
 /** Returns one state per node, in the order of `nodes`. */
@@ -36,41 +36,91 @@ export function nodeStates(
   nowMs: number,
   verdict: CurrentHealth = currentHealthOf({ nodes, silent: [], nowMs }),
 ): StateText[] {
-  const { faults, bad, degraded, silencedLinks, waiting, areLinksDenied } = verdict;
-  const worstByNode = (applies: (fault: PresentFault) => unknown) =>
-    new Map(faults.toReversed().flatMap((fault) => (applies(fault) ? [[fault.node, fault]] : [])));
-  const blamed = worstByNode(({ silence, finding }) => !silence && finding.worst);
+  const { faults, bad, degraded, silencedLinks } = verdict;
+  const active = faults.filter(({ silence }) => silence === undefined);
+  const blamed = worstByNode(active.filter(({ finding }) => finding.worst !== undefined));
   // These findings are about a node itself, and explain none of its links.
-  const notes = worstByNode(({ silence, finding, condition }) => !silence && !condition && !finding.worst);
-  const quietNodes = worstByNode(({ silence }) => silence);
-  const others = [...bad, ...degraded].filter((trouble) => !endsOf(trouble).some((end) => blamed.has(end)));
+  const ownFaults = worstByNode(active.filter(({ finding, condition }) => !condition && finding.worst === undefined));
+  const silenced = worstByNode(faults.filter(({ silence }) => silence !== undefined));
+  const unexplainedLinks = [...bad, ...degraded].filter((link) => !endsOf(link).some((end) => blamed.has(end)));
+  const unexplainedSilencedLinks = silencedLinks.filter((link) => !endsOf(link).some((end) => silenced.has(end)));
   return nodes.map((view) => {
-    const fault = shortFaultText(view, nowMs);
-    const { finding } = blamed.get(view.name) ?? notes.get(view.name) ?? {};
-    if (!isTrusted(view.trust) && (view.trust !== "expired" || (finding === undefined && !quietNodes.has(view.name))))
-      return { text: trustText(view, nowMs), look: isRejected(view.trust) ? "bad" : "wait" };
-    if (view.fault?.isMaintenance === true) return { text: "maintenance", look: "wait" };
-    const covered = quietNodes.get(view.name);
-    const links = others.filter((trouble) => endsOf(trouble).includes(view.name));
-    if (covered?.silence && finding === undefined && (covered.lost !== undefined || links.length === 0))
-      return {
-        text: `${(covered.lost && fault) ?? KINDS[covered.finding.kind].words.short}, ${covered.silence.mode}`,
-        look: "silenced",
-      };
-    if (fault !== undefined && (finding === undefined || finding.kind === "no-answer"))
-      return { text: fault, look: isCurrent(view) ? "wait" : "bad" };
-    if (finding !== undefined) {
-      const since = finding.sinceMs === undefined ? "" : ` ${formatDuration(nowMs - finding.sinceMs)}`;
-      return { text: `${KINDS[finding.kind].words.short}${since}`, look: finding.level };
-    }
-    const worst = links.filter(({ level }) => level === links[0]?.level);
-    if (worst[0] !== undefined) return { text: pluralize(worst.length, `${worst[0].level} link`), look: "wait" };
-    const quiet = silencedLinks.filter(
-      (one) => endsOf(one).includes(view.name) && !endsOf(one).some((end) => quietNodes.has(end)),
+    const isOwn = (link: LinkIssue): boolean => endsOf(link).includes(view.name);
+    const node: NodeFacts = {
+      view,
+      finding: (blamed.get(view.name) ?? ownFaults.get(view.name))?.finding,
+      silenced: silenced.get(view.name),
+      faultyLinks: unexplainedLinks.filter(isOwn),
+      silencedLinks: unexplainedSilencedLinks.filter(isOwn),
+    };
+    return (
+      untrustedState(node, nowMs) ??
+      maintenanceState(node) ??
+      silencedState(node, nowMs) ??
+      faultState(node, nowMs) ??
+      linksState(node) ??
+      stateWithoutFault(node, verdict)
     );
-    if (quiet.length > 0) return { text: pluralize(quiet.length, "silenced link"), look: "silenced" };
-    if (nodeDisplayValues(view).measuredBy === "others") return { text: "good", look: "good" };
-    if (areLinksDenied) return { text: "up", look: "wait" };
-    return { text: waiting > 0 ? "measuring" : "not measured", look: "wait" };
   });
+}
+
+/** What the verdict says about one node. */
+interface NodeFacts {
+  view: NodeView;
+  /** The worst finding that is not silenced. */
+  finding: PresentFault["finding"] | undefined;
+  /** The worst fault that is silenced. */
+  silenced: PresentFault | undefined;
+  /** The links for which neither end is blamed, worst first. */
+  faultyLinks: readonly LinkIssue[];
+  silencedLinks: readonly LinkIssue[];
+}
+
+/** The faults must be sorted worst first. */
+function worstByNode(faults: readonly PresentFault[]) {
+  return new Map(faults.toReversed().map((fault) => [fault.node, fault]));
+}
+
+function untrustedState({ view, finding, silenced }: NodeFacts, nowMs: number): StateText | undefined {
+  // The fault through which a record has expired says more than the expiry.
+  const isExpiredByFault = view.trust === "expired" && (finding !== undefined || silenced !== undefined);
+  if (isTrusted(view.trust) || isExpiredByFault) return undefined;
+  return { text: trustText(view, nowMs), tone: isRejected(view.trust) ? "bad" : "wait" };
+}
+
+function maintenanceState({ view }: NodeFacts): StateText | undefined {
+  return view.fault?.isMaintenance === true ? { text: "maintenance", tone: "wait" } : undefined;
+}
+
+/** A silenced fault must not hide one that is not silenced. The links of a node that is down are no further fault. */
+function silencedState({ view, finding, silenced, faultyLinks }: NodeFacts, nowMs: number): StateText | undefined {
+  if (silenced?.silence === undefined || finding !== undefined) return undefined;
+  const isDown = silenced.lost !== undefined;
+  if (!isDown && faultyLinks.length > 0) return undefined;
+  const outage = isDown ? shortFaultText(view, nowMs) : undefined;
+  return { text: `${outage ?? KINDS[silenced.finding.kind].words.short}, ${silenced.silence.mode}`, tone: "silenced" };
+}
+
+function faultState({ view, finding }: NodeFacts, nowMs: number): StateText | undefined {
+  const outage = shortFaultText(view, nowMs);
+  // An outage's text, such as "sidecar down", is more exact than "no answer".
+  const findingSaysMore = finding !== undefined && finding.kind !== "no-answer";
+  if (outage !== undefined && !findingSaysMore) return { text: outage, tone: isCurrent(view) ? "wait" : "bad" };
+  if (finding === undefined) return undefined;
+  const since = finding.sinceMs === undefined ? "" : ` ${formatDuration(nowMs - finding.sinceMs)}`;
+  return { text: `${KINDS[finding.kind].words.short}${since}`, tone: finding.level };
+}
+
+function linksState({ faultyLinks, silencedLinks }: NodeFacts): StateText | undefined {
+  const worstLevel = faultyLinks[0]?.level;
+  const worst = faultyLinks.filter(({ level }) => level === worstLevel);
+  if (worstLevel !== undefined) return { text: pluralize(worst.length, `${worstLevel} link`), tone: "wait" };
+  if (silencedLinks.length > 0) return { text: pluralize(silencedLinks.length, "silenced link"), tone: "silenced" };
+  return undefined;
+}
+
+function stateWithoutFault({ view }: NodeFacts, { waiting, areLinksDenied }: CurrentHealth): StateText {
+  if (nodeDisplayValues(view).measuredBy === "others") return { text: "good", tone: "good" };
+  if (areLinksDenied) return { text: "up", tone: "wait" };
+  return { text: waiting > 0 ? "measuring" : "not measured", tone: "wait" };
 }

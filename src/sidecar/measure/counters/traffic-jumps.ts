@@ -1,5 +1,5 @@
 /** Finds the jumps in this node's own traffic, and keeps those that came with a delay. It does no I/O. */
-import { MAX_EXCUSE_MS, QUEUE_FILL_MS } from "../../../beacon/diagnosis/causes/busy.js";
+import { GRACE_PERIOD_MS, QUEUE_FILL_MS } from "../../../beacon/diagnosis/causes/busy.js";
 import { isDelay } from "../../../beacon/diagnosis/detect/delay.js";
 import { type CountedProbe, hasRtt } from "../../../beacon/diagnosis/detect/probes.js";
 import { median } from "../../../beacon/quality/statistics.js";
@@ -48,7 +48,7 @@ export function delayOf(
   nowMs: number,
 ): Delay {
   const delays = links.flatMap(({ faults = [] }) => faults).filter((one) => isDelay(one) && one.untilMs === undefined);
-  if (delays.some(({ sinceMs }) => nowMs - sinceMs < MAX_EXCUSE_MS)) return "fault";
+  if (delays.some(({ sinceMs }) => nowMs - sinceMs < GRACE_PERIOD_MS)) return "fault";
   const isQueueing = probesByLink.filter(endsInQueue).length * 2 > probesByLink.length;
   if (isQueueing && links.some(({ isUndecided }) => isUndecided)) return "fault";
   return isQueueing || delays.length > 0 ? "signs" : "none";

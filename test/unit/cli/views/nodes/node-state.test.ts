@@ -48,7 +48,7 @@ describe("nodeStates", () => {
   test("uses the whole cluster's verdict for a subset of the nodes", () => {
     const nodes = cluster(["1-3", "2-3", "3-4", "3-5"], { what: "slow", rttUs: 90_000, usualUs: 500, ...SINCE });
     const verdict = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
-    expect(nodeStates(nodes.slice(2, 3), NOW_MS, verdict)).toEqual([{ text: "slow 1 min", look: "bad" }]);
+    expect(nodeStates(nodes.slice(2, 3), NOW_MS, verdict)).toEqual([{ text: "slow 1 min", tone: "bad" }]);
   });
 
   test("labels a fault that the operator marked as known and does not show it as bad", () => {
@@ -57,9 +57,9 @@ describe("nodeStates", () => {
     const [first, second, third, ...others] = nodes as [NodeView, NodeView, NodeView, ...NodeView[]];
     const down = { ...second, ...until, alive: false, fault: { what: "node-down", ...SINCE } } as const;
     expect(nodeStates([first, down, { ...third, ...until }, ...others], NOW_MS).slice(0, 3)).toEqual([
-      { text: "good", look: "good" },
-      { text: "down 1 min, known", look: "silenced" },
-      { text: "loses packets, known", look: "silenced" },
+      { text: "good", tone: "good" },
+      { text: "down 1 min, known", tone: "silenced" },
+      { text: "loses packets, known", tone: "silenced" },
     ]);
   });
 
@@ -99,11 +99,11 @@ describe("nodeStates", () => {
         NOW_MS,
       ),
     ).toEqual([
-      { text: "sidecar down 1 min", look: "bad" },
-      { text: "unhealthy 1 min", look: "wait" },
-      { text: "maintenance", look: "wait" },
-      { text: "no-sidecar", look: "wait" },
-      { text: "pin-conflict, sidecar down 1 min", look: "bad" },
+      { text: "sidecar down 1 min", tone: "bad" },
+      { text: "unhealthy 1 min", tone: "wait" },
+      { text: "maintenance", tone: "wait" },
+      { text: "no-sidecar", tone: "wait" },
+      { text: "pin-conflict, sidecar down 1 min", tone: "bad" },
     ]);
   });
 });
