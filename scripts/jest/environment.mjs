@@ -3,6 +3,7 @@
  * as `Math` calls an interceptor, which takes most of the time of a simulation. A context with an ordinary
  * global object has no interceptors.
  */
+import { rmSync } from "node:fs";
 import vm from "node:vm";
 import { TestEnvironment } from "jest-environment-node";
 
@@ -15,12 +16,15 @@ export default class FastEnvironment extends TestEnvironment {
     vm.createContext = () => createContext(vm.constants.DONT_CONTEXTIFY);
     super(...args);
     vm.createContext = createContext;
+    // test/harness/temp-dir.ts fills this list. Its own afterAll would run before the hooks that stop the processes.
+    this.global.temporaryDirectories = [];
   }
 
   /** oclif adds a listener to the worker's stdout whenever a test file loads it, and never removes the listener. */
   async teardown() {
     for (const listener of process.stdout.listeners("error"))
       if (!this.#stdoutListeners.includes(listener)) process.stdout.off("error", listener);
+    for (const path of this.global.temporaryDirectories) rmSync(path, { recursive: true, force: true, maxRetries: 3 });
     await super.teardown();
   }
 }

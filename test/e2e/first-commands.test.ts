@@ -1,11 +1,11 @@
 /** Tests what a new user sees first: the short help, the full help, and the suggestions for a mistyped command. */
 import { spawn } from "node:child_process";
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { withProgramName } from "../../src/cli/command/program-name.js";
 import { projectRoot } from "../../src/dev/project-root.js";
 import { finished, plainEnvironment, runCli } from "../harness/built-cli.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 interface Manifest {
   commands: Record<string, { summary: string; flags: Record<string, { hidden?: boolean }> }>;
@@ -123,29 +123,25 @@ function makeHost(folder: string, topicSeparator: string): void {
 }
 
 test("plugin: errors and hints use the host CLI's name and topic separator", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "ibrl-host-"));
+  const folder = tempDir("ibrl-host-");
   const outputOf = async (...args: string[]): Promise<string> => {
     const options = { cwd: folder, env: plainEnvironment({ XDG_CACHE_HOME: folder }) };
     const { stdout, stderr } = await finished(spawn(process.execPath, [join(folder, "run.js"), ...args], options));
     return oneLine(stdout + stderr);
   };
-  try {
-    makeHost(folder, " ");
-    expect(await outputOf("cluster", "metric")).toContain(
-      "`host cluster metric` is not a command. Did you mean `host cluster metrics`?",
-    );
-    expect(await outputOf("cluster:metric")).toContain(
-      "`host cluster:metric` is not a command. Did you mean `host cluster:metrics`?",
-    );
-    expect(await outputOf("cluster", "metrics", UNREACHABLE_SIDECAR)).toContain("Start one with `host sidecar`");
-    expect(await outputOf("cluster", "metrics", "-token=hunter2")).toMatch(/Nonexistent flag: -token\. (?!.*hunter2)/);
-    expect(await outputOf("cluster", "metrics", "-grpc-addr", ":1")).toContain("no sidecar answers at 127.0.0.1:1");
-    expect(await outputOf("cluster", "metrics", "-h")).toContain("$ host cluster metrics");
-    makeHost(folder, ":");
-    expect(await outputOf("cluster:metric")).toContain("Did you mean `host cluster:metrics`?");
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+  makeHost(folder, " ");
+  expect(await outputOf("cluster", "metric")).toContain(
+    "`host cluster metric` is not a command. Did you mean `host cluster metrics`?",
+  );
+  expect(await outputOf("cluster:metric")).toContain(
+    "`host cluster:metric` is not a command. Did you mean `host cluster:metrics`?",
+  );
+  expect(await outputOf("cluster", "metrics", UNREACHABLE_SIDECAR)).toContain("Start one with `host sidecar`");
+  expect(await outputOf("cluster", "metrics", "-token=hunter2")).toMatch(/Nonexistent flag: -token\. (?!.*hunter2)/);
+  expect(await outputOf("cluster", "metrics", "-grpc-addr", ":1")).toContain("no sidecar answers at 127.0.0.1:1");
+  expect(await outputOf("cluster", "metrics", "-h")).toContain("$ host cluster metrics");
+  makeHost(folder, ":");
+  expect(await outputOf("cluster:metric")).toContain("Did you mean `host cluster:metrics`?");
 });
 
 test("plugin: loading a command changes neither the environment nor the streams of the host CLI", async () => {

@@ -4,10 +4,10 @@
 import { spawn, spawnSync } from "node:child_process";
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import module from "node:module";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { builtProject, finished, type Finished, plainEnvironment } from "../harness/built-cli.js";
 import { testUnless } from "../harness/needs.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 /** These commands need no server. The first fails to reach a sidecar, and the second prints a file from the package. */
 const COMMANDS = [["cluster", "metrics", "--grpc-addr=127.0.0.1:1"], ["acl", "render", "--node=node-1"], ["--help"]];
@@ -16,7 +16,7 @@ const AS_NAMELESS_USER = ["unshare", "--map-user=54321", "--map-group=54321"];
 const IN_MOUNT_NAMESPACE = ["unshare", "--map-root-user", "--mount"];
 const TIMEOUT_MS = 60_000;
 
-const folder = mkdtempSync(join(tmpdir(), "ibrl-home-"));
+const folder = tempDir("ibrl-home-");
 const home = (name: string): string => join(folder, name);
 mkdirSync(home("usual"));
 mkdirSync(home("mounted"));
@@ -24,7 +24,6 @@ mkdirSync(home("closed"), { mode: 0o500 });
 writeFileSync(home("file"), "");
 afterAll(() => {
   chmodSync(home("closed"), 0o700);
-  rmSync(folder, { recursive: true, force: true });
 });
 
 async function runCommands(HOME: string | undefined, prefix: readonly string[] = []): Promise<Finished[]> {

@@ -4,10 +4,8 @@
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { type ClientHttp2Session, connect } from "node:http2";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { gzipSync } from "node:zlib";
 import * as grpc from "@grpc/grpc-js";
@@ -16,6 +14,7 @@ import { callSidecar } from "../../src/api/client/client.js";
 import { ClusterServiceDefinition } from "../../src/api/messages/service-definition.js";
 import { builtProject, startCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const LIST = "/cluster.services.api.ClusterService/List";
 /** This limit is less than 10,000 connections would use, or a 1 MB message on each of their streams. */
@@ -29,7 +28,7 @@ const cleanups: (() => unknown)[] = [];
 
 beforeAll(async () => {
   builtProject();
-  folder = mkdtempSync(join(tmpdir(), "ibrl-hostile-"));
+  folder = tempDir("ibrl-hostile-");
   sidecar = startCli(["sidecar"], {
     CONSUL_HTTP_ADDR: "127.0.0.1:1",
     NOMAD_ADDR: "http://127.0.0.1:1",
@@ -49,7 +48,6 @@ afterAll(async () => {
   const exited = once(sidecar, "exit");
   sidecar.kill("SIGKILL");
   await exited;
-  rmSync(folder, { recursive: true });
 });
 afterEach(async () => {
   for (const end of cleanups.splice(0)) await end();

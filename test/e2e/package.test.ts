@@ -4,19 +4,8 @@
  */
 import { execFile } from "node:child_process";
 import { once } from "node:events";
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from "node:fs";
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { Client, credentials, type MethodDefinition } from "@grpc/grpc-js";
@@ -25,6 +14,7 @@ import { service as healthService } from "grpc-health-check";
 import type { ClusterNode } from "../../src/index.js";
 import { builtProject, finished, plainEnvironment, runCli, startCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const run = promisify(execFile);
 const MAX_PACKED_BYTES = 2_000_000;
@@ -58,7 +48,7 @@ async function closedPort(): Promise<number> {
 }
 
 beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), "ibrl-package-"));
+  folder = tempDir("ibrl-package-");
   await run("npm", ["pack", "--ignore-scripts", "--pack-destination", folder], {
     cwd: builtProject(),
     env: plainEnvironment(),
@@ -81,7 +71,6 @@ beforeAll(async () => {
   npmOutput = await run("npm", ["install", ...offline, archive], { cwd: user, env: plainEnvironment() });
   installed = join(user, "node_modules/hypercore-ibrl");
 }, 240_000);
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 function filesOf(folder: string): string[] {
   return (readdirSync(folder, { recursive: true }) as string[]).filter((name) => statSync(join(folder, name)).isFile());

@@ -3,8 +3,7 @@
  * CLI, and run against a real cluster.
  */
 import { execFile, spawn } from "node:child_process";
-import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
@@ -17,6 +16,7 @@ import {
   runCli,
 } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const INSTALL_WITHIN_MS = 240_000;
 const CLUSTER_WITHIN_MS = 180_000;
@@ -27,7 +27,7 @@ let cluster: LocalCluster | undefined;
 
 beforeAll(async () => {
   const project = builtProject();
-  host = mkdtempSync(join(tmpdir(), "ibrl-host-"));
+  host = tempDir("ibrl-host-");
   await npm(project, "pack", "--pack-destination", host);
   makeHost(project, " ");
   await npm(host, "install", "--prefer-offline", "--no-audit", "--no-fund", "--omit=dev");
@@ -42,7 +42,6 @@ beforeAll(async () => {
 }, CLUSTER_WITHIN_MS);
 afterAll(async () => {
   await stopTestCluster(cluster);
-  if (host !== undefined) rmSync(host, { recursive: true, force: true });
 }, CLUSTER_WITHIN_MS);
 
 function verifiedIn(json: string): number {

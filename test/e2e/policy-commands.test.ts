@@ -3,8 +3,7 @@
  * records.
  */
 import { spawn } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pino } from "pino";
 import { projectRoot } from "../../src/dev/project-root.js";
@@ -15,6 +14,7 @@ import { someGuard } from "../harness/some-guard.js";
 import { someWorkloads } from "../harness/some-workloads.js";
 import { builtProject, finished, runCli } from "../harness/built-cli.js";
 import { bareView, fullView, unobserved } from "../harness/node-views.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 let api: GrpcApi;
 let address: string;
@@ -37,11 +37,10 @@ beforeAll(async () => {
     logger: pino({ level: "silent" }),
   });
   address = formatHostPort(await api.start());
-  folder = mkdtempSync(join(tmpdir(), "ibrl-policy-"));
+  folder = tempDir("ibrl-policy-");
 });
 afterAll(async () => {
   await api.close(100);
-  rmSync(folder, { recursive: true, force: true });
 });
 
 function file(content: object): string {

@@ -1,16 +1,15 @@
 /** Runs `policy check` as a process on valid and invalid WebAssembly policies. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { projectRoot } from "../../src/dev/project-root.js";
 import { runCli } from "../harness/built-cli.js";
 import { LOOP_FOREVER, type ModuleParts, wasmModule } from "../harness/wasm-bytes.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 let folder: string;
 beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), "ibrl-policy-modules-"));
+  folder = tempDir("ibrl-policy-modules-");
 });
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 const check = (path: string, ...flags: string[]) => runCli(["policy", "check", path, ...flags], {});
 function module(parts: ModuleParts): string {

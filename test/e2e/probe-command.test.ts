@@ -1,19 +1,20 @@
 /** Runs `hypercore probe` as a process against a real reflector on loopback. */
 import { once } from "node:events";
 import { createSocket, type Socket } from "node:dgram";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { networkInterfaces, tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
+import { networkInterfaces } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import { ProbeEngine } from "../../src/sidecar/probe/thread/probe-engine.js";
-import { type KnownSender } from "../../src/sidecar/probe/probe-settings.js";
+import type { KnownSender } from "../../src/sidecar/probe/probe-settings.js";
 import { builtProject, runCli, startCli } from "../harness/built-cli.js";
 import { testUnless } from "../harness/needs.js";
 import { FAST_PROBING } from "../harness/prober-bench.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const KEY = "0123456789abcdef";
-const folder = mkdtempSync(join(tmpdir(), "probe-"));
+const folder = tempDir("probe-");
 const keyFile = (name: string, content: string): string => {
   const path = join(folder, name);
   writeFileSync(path, content, { mode: 0o600 });
@@ -57,7 +58,6 @@ beforeAll(() => void builtProject());
 afterAll(async () => {
   await Promise.all(running.map((engine) => engine.stop()));
   for (const socket of sockets) socket.close();
-  rmSync(folder, { recursive: true });
 });
 
 /** Nothing listens at this address. */

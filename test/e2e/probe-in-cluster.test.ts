@@ -12,24 +12,16 @@ import type { summaryDocument } from "../../src/cli/views/probe/probe-output.js"
 import type { ScanDocument } from "../../src/cli/views/probe/scan-output.js";
 import { disturbNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject, type Finished, finished, plainEnvironment } from "../harness/built-cli.js";
 import { TestCa } from "../harness/certificates.js";
-import {
-  eventually,
-  runsSecured,
-  startTestCluster,
-  stopTestCluster,
-  TEST_FOLDER_PREFIX,
-  testRunFolder,
-} from "../harness/cluster.js";
+import { eventually, runsSecured, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
+import { type Namespace, whyNoNamespaces } from "../harness/netns.js";
+import { ClusterLab } from "../harness/cluster-lab.js";
 
 /** The timeout exceeds the scheduling delays of a busy machine, so a probe that times out is really lost. */
 const LONG_TIMEOUT_FLAGS = ["-W", "10s", "-i", "100ms"];
-let folder: RunFolder;
-let network: NamespaceNetwork;
+const lab = new ClusterLab();
 let cluster: LocalCluster;
 /** The command needs these flags if the sidecars require a client certificate. */
 let tlsFlags: string[] = [];
@@ -37,20 +29,19 @@ let tlsFlags: string[] = [];
 const test = testUnless((runsSecured ? missing("openssl") : undefined) ?? (await whyNoNamespaces("iptables")));
 
 beforeAll(async () => {
-  folder = testRunFolder();
-  network = await NamespaceNetwork.create(4, folder);
   const sidecarArgs = ["--insecure-bind"];
-  if (runsSecured) {
-    const ca = new TestCa(folder.path, "hosts");
-    const { certFile, keyFile } = ca.issue(...network.nodes.map(({ address }) => `IP:${address}`));
-    sidecarArgs.push(`--tls-cert-file=${certFile}`, `--tls-key-file=${keyFile}`);
-    sidecarArgs.push(`--tls-client-ca-file=${ca.caFile}`, "--tls-ports=grpc");
-    tlsFlags = [`--tls-ca=${ca.caFile}`, `--tls-cert=${certFile}`, `--tls-key=${keyFile}`];
-  }
-  cluster = await startTestCluster({
+  cluster = await lab.start({
+    before: () => {
+      if (runsSecured) {
+        const ca = new TestCa(lab.folder.path, "hosts");
+        const { certFile, keyFile } = ca.issue(...lab.network.nodes.map(({ address }) => `IP:${address}`));
+        sidecarArgs.push(`--tls-cert-file=${certFile}`, `--tls-key-file=${keyFile}`);
+        sidecarArgs.push(`--tls-client-ca-file=${ca.caFile}`, "--tls-ports=grpc");
+        tlsFlags = [`--tls-ca=${ca.caFile}`, `--tls-cert=${certFile}`, `--tls-key=${keyFile}`];
+      }
+    },
     nodes: 4,
     packetFaults: true,
-    placement: (index) => network.nodes[index]!.placement,
     sidecarArgs: () => sidecarArgs,
   });
   await eventually(
@@ -62,10 +53,7 @@ beforeAll(async () => {
     { timeoutMs: 120_000 },
   );
 }, 240_000);
-afterAll(async () => {
-  await stopTestCluster(cluster);
-  await network?.remove();
-}, 60_000);
+afterAll(() => lab.end(), 60_000);
 
 const probe = (...args: string[]): Promise<Finished> => finished(startProbe(args));
 const ownSidecar = (): string => `${node(0).address}:${String(node(0).ports.sidecarGrpc)}`;
@@ -73,7 +61,7 @@ const ownSidecar = (): string => `${node(0).address}:${String(node(0).ports.side
 /** Starts the command in the first node's namespace. */
 function startProbe(args: string[], sidecar = ownSidecar()): ChildProcessByStdio<null, Readable, Readable> {
   const [program = "", ...rest] = [
-    ...network.nodes[0]!.prefix,
+    ...lab.network.nodes[0]!.prefix,
     process.execPath,
     join(builtProject(), "bin/run.js"),
     "probe",
@@ -141,7 +129,7 @@ test.each([
 ] as const)(
   "probe: reports the loss ratio and direction if the way %s drops one packet in %i",
   async (_, every, endOf, side, direction) => {
-    const end = endOf(network.nodes) as Namespace;
+    const end = endOf(lab.network.nodes) as Namespace;
     // The rule matches only probes of this size, so that every dropped packet belongs to this command.
     const rule = [
       "INPUT",

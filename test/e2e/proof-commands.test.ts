@@ -2,13 +2,13 @@
  * Runs `proof merge`, `proof extract` and `proof verify` as processes, on files in the format of `proof export`.
  * test/unit/beacon/proofs/proof-merge.test.ts tests the merging itself.
  */
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { serializeProofFile } from "../../src/beacon/proofs/proof-file.js";
 import { builtProject, runCli } from "../harness/built-cli.js";
 import { fileOf, segmentAfter } from "../harness/proofs.js";
 import { identity } from "../harness/records.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const NODES = [1, 2, 3];
 const hex = (which: number): string => Buffer.from(identity(which).publicKey).toString("hex");
@@ -22,7 +22,7 @@ const proof = async (...args: string[]) => {
 
 beforeAll(() => {
   builtProject();
-  folder = mkdtempSync(join(tmpdir(), "ibrl-proofs-"));
+  folder = tempDir("ibrl-proofs-");
   for (const which of NODES) {
     const subject = { node: `node-${String(which)}`, allocation: allocation(which) };
     const first = segmentAfter(undefined, subject, identity(which));
@@ -33,7 +33,6 @@ beforeAll(() => {
   }
   writeFileSync(at("keys.txt"), NODES.map((which) => `${hex(which)}\n`).join(""));
 });
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 test("proof merge and extract: merge three files in any order, extract one allocation, and verify both against the root", async () => {
   const merged = await proof(

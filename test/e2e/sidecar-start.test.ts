@@ -1,10 +1,9 @@
 /** Runs `hypercore sidecar` as a process, to test its startup errors and the state that survives a restart. */
-import { type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import {
   chmodSync,
   mkdirSync,
-  mkdtempSync,
   readFileSync,
   renameSync,
   rmSync,
@@ -14,21 +13,20 @@ import {
   writeFileSync,
 } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { builtProject, finished, type Finished, runCli, startCli } from "../harness/built-cli.js";
 import { notLinux, testUnless } from "../harness/needs.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 let folder: string;
 let stateDir: string;
 
 beforeAll(() => void builtProject());
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), "ibrl-start-"));
+  folder = tempDir("ibrl-start-");
   stateDir = join(folder, "state");
 });
-afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
 /** Starts a sidecar on free ports, without Consul or Nomad, and with line wrapping turned off. */
 function start(args: readonly string[] = [], env: Readonly<Record<string, string>> = {}): ChildProcess {

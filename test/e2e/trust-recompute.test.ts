@@ -3,8 +3,7 @@
  * test reputation scores.
  */
 import { createHash } from "node:crypto";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import { pino } from "pino";
@@ -18,6 +17,7 @@ import { fullView, unobserved } from "../harness/node-views.js";
 import { mesh } from "../harness/observers.js";
 import { someWorkloads } from "../harness/some-workloads.js";
 import { someGuard } from "../harness/some-guard.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 let api: GrpcApi;
 let address: string;
@@ -35,7 +35,7 @@ function views(): NodeView[] {
 
 beforeAll(async () => {
   builtProject();
-  folder = mkdtempSync(join(tmpdir(), "ibrl-recompute-"));
+  folder = tempDir("ibrl-recompute-");
   file = join(folder, "records.json");
   api = new GrpcApi({
     bind: { host: "127.0.0.1", port: 0 },
@@ -50,7 +50,6 @@ beforeAll(async () => {
 });
 afterAll(async () => {
   await api.close(1_000);
-  rmSync(folder, { recursive: true, force: true });
 });
 
 const run = (...args: string[]): Promise<Finished> => runCli(args, { IBRL_GRPC_ADDR: address });

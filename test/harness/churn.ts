@@ -10,6 +10,7 @@ import type { LocalNode } from "../../src/dev/local-cluster.js";
 import { seededRandom } from "./seeded-random.js";
 import { eventually, TEST_FOLDER_PREFIX } from "./cluster.js";
 import type { Namespace } from "./netns.js";
+import { nomadJob } from "./nomad-job.js";
 
 const KINDS = ["dies", "is cut off", "stands still", "restarts its sidecar", "restarts Nomad", "is full"] as const;
 
@@ -125,27 +126,10 @@ async function exhaustCpu({ node: { name }, servers }: ChurnedNode): Promise<() 
     .flatMap(({ AllocatedResources }) => Object.values(AllocatedResources.Tasks))
     .reduce((sum, { Cpu }) => sum + Cpu.CpuShares, 0);
   const CPU = NodeResources.Cpu.CpuShares - taken - 20;
-  const Job = {
-    ID,
-    Name: ID,
-    Type: "service",
-    Datacenters: ["*"],
-    Constraints: [{ LTarget: "${node.unique.id}", RTarget: nodeId, Operand: "=" }],
-    TaskGroups: [
-      {
-        Name: "all",
-        Count: 1,
-        Tasks: [
-          {
-            Name: "main",
-            Driver: "raw_exec",
-            Config: { command: "/bin/sleep", args: ["3600"] },
-            Resources: { CPU, MemoryMB: 10 },
-          },
-        ],
-      },
-    ],
-  };
+  const Job = nomadJob(ID, ["/bin/sleep", "3600"], {
+    job: { Constraints: [{ LTarget: "${node.unique.id}", RTarget: nodeId, Operand: "=" }] },
+    task: { Resources: { CPU, MemoryMB: 10 } },
+  });
   const send = async (path: string, method: string, body?: object) =>
     eventually(async () => {
       const { ok, status } = await nomad.request(path, {

@@ -2,18 +2,7 @@
  * Tests a node where the sidecar was run by hand and then installed as a service. With its new state directory the node
  * is in pin-conflict, until `identity adopt` moves the key of the manual run there.
  */
-import {
-  chmodSync,
-  chownSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, chownSync, existsSync, mkdirSync, readdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { loadOrCreateIdentity } from "../../src/sidecar/disk/identity.js";
@@ -21,6 +10,7 @@ import { builtProject, type Finished, runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { notLinux, testUnless } from "../harness/needs.js";
 import { listed, sidecarOf } from "../harness/observe.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const WITHIN = { timeoutMs: 60_000 };
 /** This user ID owns the files of the manual run. Files need no account for it. */
@@ -48,7 +38,7 @@ async function keyOf(folder: string): Promise<string> {
 
 beforeAll(async () => {
   builtProject();
-  home = mkdtempSync(join(tmpdir(), "ibrl-home-"));
+  home = tempDir("ibrl-home-");
   chmodSync(home, 0o755);
   const sidecarArgs = () => ["--measure-interval=2s", "--publish-interval-min=6s", "--validity-min=30s"];
   cluster = await startTestCluster({ nodes: 2, sidecarArgs });
@@ -63,7 +53,6 @@ beforeAll(async () => {
 }, 240_000);
 afterAll(async () => {
   await stopTestCluster(cluster);
-  rmSync(home, { recursive: true, force: true });
 }, 60_000);
 
 const onLinux = testUnless(notLinux);

@@ -1,14 +1,13 @@
 /** Tests measured use and reservations of bandwidth, on three nodes in network namespaces with a real Nomad. */
-import { readFileSync } from "node:fs";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
 import { metricsTable } from "../../src/cli/terminal/metrics-table.js";
 import { listCluster } from "../../src/api/client/client.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
-import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
-import { sidecarOf } from "../harness/observe.js";
+import { whyNoNamespaces } from "../harness/netns.js";
+import { ClusterLab } from "../harness/cluster-lab.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 const SPAWN_TIMEOUT_MS = 120_000;
 /** Only node-3 has a bandwidth limit, so reservations are possible only there. */
@@ -20,8 +19,7 @@ const SENDER_SCRIPT = `
   setInterval(() => { for (const due = (performance.now() - began) * 40e3 / 8 / 1442; sent < due; sent++) socket.send(bytes, 9, process.argv[1]); }, 5);
 `;
 
-let folder: RunFolder;
-let network: NamespaceNetwork;
+const lab = new ClusterLab();
 let cluster: LocalCluster;
 let clients: WorkloadClient[] = [];
 let addresses: string[] = [];
@@ -30,11 +28,8 @@ const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
 const test = testUnless(await whyNoNamespaces());
 
 beforeAll(async () => {
-  folder = testRunFolder();
-  network = await NamespaceNetwork.create(3, folder);
-  cluster = await startTestCluster({
+  cluster = await lab.start({
     nomad: true,
-    placement: (index) => network.nodes[index]!.placement,
     sidecarArgs: (index) => [
       "--measure-interval=1s",
       "--publish-interval-min=5s",
@@ -42,20 +37,12 @@ beforeAll(async () => {
       `--bandwidth-limit=${String(LIMITS_MBIT[index])}`,
     ],
   });
-  addresses = await Promise.all(
-    [0, 1].map((index) => network.nodes[index]!.forward(Number(sidecarOf(node(index)).grpcAddr.split(":")[1]))),
-  );
-  clients = addresses.map(
-    (at, index) =>
-      new WorkloadClient(at, { apiToken: readFileSync(sidecarOf(node(index)).apiTokenFile, "utf8").trim() }),
-  );
+  const connections = await Promise.all([lab.connect(0), lab.connect(1)]);
+  addresses = connections.map(({ address }) => address);
+  clients = connections.map(({ client }) => client);
 }, 300_000);
 
-afterAll(async () => {
-  for (const client of clients) client.close();
-  await stopTestCluster(cluster);
-  await network?.remove();
-}, 60_000);
+afterAll(() => lab.end(), 60_000);
 
 const spawn = (mbit: number, at = 0) =>
   (clients[at] as WorkloadClient).spawn(
@@ -69,12 +56,12 @@ const rowOf = async (name: string, at = 0) =>
     .find((line) => line.startsWith(name));
 
 test("bandwidth in use: counts traffic on the node that sends it, and on no other", async () => {
-  const sender = await network.nodes[1]!.start(
+  const sender = await lab.network.nodes[1]!.start(
     "sender",
     process.execPath,
     "-e",
     SENDER_SCRIPT,
-    network.nodes[0]!.address,
+    lab.network.nodes[0]!.address,
   );
   await eventually(
     async () => {
@@ -107,28 +94,11 @@ test(
     ]);
     expect((await spawn(0)).node).not.toBe("");
 
-    const Job = {
-      ID: "others",
-      Name: "others",
-      Type: "service",
-      Datacenters: ["*"],
-      Meta: { ibrl_bandwidth_mbit: "50" },
-      Constraints: [{ LTarget: "${node.unique.name}", RTarget: "node-3", Operand: "=" }],
-      TaskGroups: [
-        {
-          Name: "all",
-          Count: 1,
-          Tasks: [
-            {
-              Name: "main",
-              Driver: "raw_exec",
-              Config: { command: "/bin/sleep", args: ["600"] },
-              Resources: { CPU: 50, MemoryMB: 16 },
-            },
-          ],
-        },
-      ],
-    };
+    const Job = nomadJob("others", ["/bin/sleep", "600"], {
+      node: "node-3",
+      job: { Meta: { ibrl_bandwidth_mbit: "50" } },
+      task: { Resources: { CPU: 50, MemoryMB: 16 } },
+    });
     expect(await node(0).nomad?.request("/v1/jobs", { method: "POST", body: JSON.stringify({ Job }) })).toMatchObject({
       ok: true,
     });

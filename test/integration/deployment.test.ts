@@ -14,7 +14,6 @@ import {
   cpSync,
   existsSync,
   mkdirSync,
-  mkdtempSync,
   readdirSync,
   readFileSync,
   renameSync,
@@ -23,7 +22,6 @@ import {
 } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
@@ -44,6 +42,7 @@ import { missing, notRoot, testUnless } from "../harness/needs.js";
 import { nomadTls, type NomadTls } from "../harness/nomad-tls.js";
 import { beaconIn, instances, type ListedState } from "../harness/observe.js";
 import { builtRelease, whyNoRelease } from "../harness/released.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const JOB = "hypercore-ibrl";
 const INSTALLED = "/usr/lib/node_modules";
@@ -255,7 +254,7 @@ describe("Nomad system job", () => {
   const test = testUnless(notRoot ?? missing("nft"));
 
   beforeAll(async () => {
-    scratch = mkdtempSync(join(tmpdir(), "ibrl-deployment-"));
+    scratch = tempDir("ibrl-deployment-");
     chmodSync(scratch, 0o711); // `identity adopt` writes to a volume as the volume's owner.
     writeFileSync(join(scratch, "package.json"), "{}");
     await install();
@@ -340,7 +339,6 @@ describe("Nomad system job", () => {
   }, 400_000);
   afterAll(async () => {
     await stopTestCluster(cluster);
-    if (scratch !== undefined) rmSync(scratch, { recursive: true, force: true });
   }, 120_000);
 
   test("does not evict a lowest-priority job that holds its port, unless its own priority is raised", async () => {
@@ -652,21 +650,17 @@ test(".dockerignore: lets everything that the package needs into the image's bui
 });
 
 testUnless(missing("systemd-analyze"))("systemd unit: passes systemd-analyze verify", () => {
-  const folder = mkdtempSync(join(tmpdir(), "ibrl-unit-"));
-  try {
-    // The program is not installed on this machine.
-    const unit = readFileSync(join(project, "nomad/hypercore-ibrl.service"), "utf8").replace(
-      "/usr/bin/hypercore",
-      process.execPath,
-    );
-    writeFileSync(join(folder, "hypercore-ibrl.service"), unit);
-    expect(
-      execFileSync("systemd-analyze", ["verify", "--man=no", join(folder, "hypercore-ibrl.service")], {
-        encoding: "utf8",
-        stdio: "pipe",
-      }),
-    ).toBe("");
-  } finally {
-    rmSync(folder, { recursive: true });
-  }
+  const folder = tempDir("ibrl-unit-");
+  // The program is not installed on this machine.
+  const unit = readFileSync(join(project, "nomad/hypercore-ibrl.service"), "utf8").replace(
+    "/usr/bin/hypercore",
+    process.execPath,
+  );
+  writeFileSync(join(folder, "hypercore-ibrl.service"), unit);
+  expect(
+    execFileSync("systemd-analyze", ["verify", "--man=no", join(folder, "hypercore-ibrl.service")], {
+      encoding: "utf8",
+      stdio: "pipe",
+    }),
+  ).toBe("");
 });

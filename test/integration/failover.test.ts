@@ -1,8 +1,7 @@
 /**
  * Tests failover with the default timings of Consul and Nomad: which sidecar moves a workload, where to, and how often.
  */
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { killNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
@@ -15,12 +14,13 @@ import {
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { listedNode, sidecarOf } from "../harness/observe.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
 const TEST_TIMEOUT_MS = 180_000;
 /** These are the prices of node-1 and node-2, and node-3 is cheaper. node-1 runs the servers and does not place. */
 const PRICES = ["0.003", "0.002"];
-const folder = mkdtempSync(join(tmpdir(), "ibrl-failover-"));
+const folder = tempDir("ibrl-failover-");
 /** Writes node-3's price script. A sidecar runs the script at its start and once a minute. */
 const setPriceOfNode3 = (dollars: string): void =>
   writeFileSync(join(folder, "price"), `#!/bin/sh\necho ${dollars}\n`, { mode: 0o755 });
@@ -75,7 +75,6 @@ beforeAll(async () => {
 afterAll(async () => {
   for (const client of clients) client.close();
   await stopTestCluster(cluster);
-  rmSync(folder, { recursive: true });
 }, TEST_TIMEOUT_MS);
 
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;

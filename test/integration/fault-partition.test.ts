@@ -1,25 +1,21 @@
 /** Tests partitions in network namespaces. Peers trust a cut-off node's last record until it expires, and no longer. */
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
-import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
+import { whyNoNamespaces } from "../harness/netns.js";
 import { isTooBusy, listedNode, metric, sidecarOf } from "../harness/observe.js";
+import { ClusterLab } from "../harness/cluster-lab.js";
 
 const VALIDITY_MS = 30_000;
-let folder: RunFolder;
-let network: NamespaceNetwork;
+const lab = new ClusterLab();
 let cluster: LocalCluster;
 
 const test = testUnless(await whyNoNamespaces());
 
 beforeAll(async () => {
-  folder = testRunFolder();
-  network = await NamespaceNetwork.create(4, folder);
-  cluster = await startTestCluster({
+  cluster = await lab.start({
     nodes: 4,
     servers: 3,
-    placement: (index) => network.nodes[index]!.placement,
     sidecarArgs: () => [
       "--measure-interval=2s",
       "--publish-interval-min=10s",
@@ -28,15 +24,12 @@ beforeAll(async () => {
     ],
   });
 }, 180_000);
-afterAll(async () => {
-  await stopTestCluster(cluster);
-  await network?.remove();
-}, 60_000);
+afterAll(() => lab.end(), 60_000);
 
 test("partitioned node: its record expires at the end of its validity, and a new record is trusted after the partition heals", async () => {
   // The cut-off node is a client, because Consul removes a dead server from the catalog.
   const [observer, , , cutOff] = cluster.nodes as [LocalNode, LocalNode, LocalNode, LocalNode];
-  const namespace = network.nodes[3]!;
+  const namespace = lab.network.nodes[3]!;
   const losses: (number | undefined)[] = [];
   const poll = async () => {
     losses.push(await metric(sidecarOf(observer), "hypercore_ibrl_loss_ratio"));
@@ -83,7 +76,7 @@ test("partitioned node: its record expires at the end of its validity, and a new
 
 test("partitioned Consul server: its own sidecar reports no-leader, and the sidecar on another server does not", async () => {
   const [watching, , lagging] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
-  await network.nodes[2]!.cut();
+  await lab.network.nodes[2]!.cut();
   try {
     await eventually(
       async () => {
@@ -105,7 +98,7 @@ test("partitioned Consul server: its own sidecar reports no-leader, and the side
       { timeoutMs: 40_000 },
     );
   } finally {
-    await network.nodes[2]!.heal();
+    await lab.network.nodes[2]!.heal();
   }
   await eventually(
     async () =>

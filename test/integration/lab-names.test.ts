@@ -1,6 +1,5 @@
 /** Tests the name and key of a node that is rebuilt, cloned from a machine image, renamed or removed. */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { pinKey, stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import { eventually } from "../harness/cluster.js";
@@ -8,6 +7,7 @@ import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { testUnless } from "../harness/needs.js";
 import { identity, verifiedState } from "../harness/records.js";
 import { copyStateDirectory } from "../harness/state-copy.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const test = testUnless(whyNoLab);
 const WITHIN = { timeoutMs: 150_000, everyMs: 2_000 };
@@ -20,7 +20,7 @@ let folder: string;
 
 beforeAll(async () => {
   if (whyNoLab !== null) return;
-  folder = mkdtempSync(join(tmpdir(), "ibrl-operator-"));
+  folder = tempDir("ibrl-operator-");
   lab = await Lab.start(0, { spare: 4 });
   const [one, two, three, four] = lab.hosts as [Host, Host, Host, Host];
   [hosts, clone] = [[one, two, three], four];
@@ -36,7 +36,6 @@ beforeAll(async () => {
 }, 120_000);
 afterAll(async () => {
   await lab?.end();
-  if (folder !== undefined) rmSync(folder, { recursive: true });
 }, 60_000);
 
 const json = async <T>(host: Host, ...args: string[]): Promise<T> =>

@@ -1,37 +1,35 @@
 /** Tests bandwidth tests between three sidecars behind rate-limited links, with production timings. */
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { ipKbit } from "../harness/limited-link.js";
 import { testUnless } from "../harness/needs.js";
-import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
+import { whyNoNamespaces } from "../harness/netns.js";
 import { metric, sidecarOf } from "../harness/observe.js";
 import { listCluster } from "../../src/api/client/client.js";
 import { linksOf } from "../../src/beacon/quality/links.js";
+import { ClusterLab } from "../harness/cluster-lab.js";
 
 const LIMITS_MBIT = [200, 200, 50];
-let network: NamespaceNetwork;
+const lab = new ClusterLab();
 let cluster: LocalCluster;
 
 const test = testUnless(await whyNoNamespaces("tc"));
 
 beforeAll(async () => {
-  network = await NamespaceNetwork.create(LIMITS_MBIT.length, testRunFolder());
-  for (const [i, mbit] of LIMITS_MBIT.entries()) await network.nodes[i]!.limitOutgoing(mbit * 1_000_000);
-  cluster = await startTestCluster({
+  cluster = await lab.start({
+    before: async () => {
+      for (const [i, mbit] of LIMITS_MBIT.entries()) await lab.network.nodes[i]!.limitOutgoing(mbit * 1_000_000);
+    },
     nodes: LIMITS_MBIT.length,
-    placement: (index) => network.nodes[index]!.placement,
     sidecarArgs: () => ["--insecure-bind", "--bandwidth-test-mb=2000"],
     sidecarEnv: () => ({ IBRL_BANDWIDTH_LIMIT: "0" }),
   });
 }, 120_000);
-afterAll(async () => {
-  await stopTestCluster(cluster);
-  await network?.remove();
-}, 60_000);
+afterAll(() => lab.end(), 60_000);
 
 test("measured bandwidth: both peers measure each node's limit within minutes, and the ends of each link agree", async () => {
   const node = cluster.nodes[0] as LocalNode;
-  const address = await network.nodes[0]!.forward(Number(node.sidecar?.grpcAddr.split(":")[1]));
+  const address = await lab.network.nodes[0]!.forward(Number(node.sidecar?.grpcAddr.split(":")[1]));
   await eventually(
     async () => {
       const { views } = await listCluster({ address });

@@ -8,16 +8,16 @@
 import { decodeState } from "../../src/beacon/records/codecs/state-codec.js";
 import type { NodeState, SignedLinkReport } from "../../src/beacon/records/record.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
 import { ibrl } from "../../src/proto/messages.js";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { projectRoot } from "../../src/dev/project-root.js";
-import { eventually, runsSecured, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { eventually, runsSecured } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
-import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
+import { type Namespace, whyNoNamespaces } from "../harness/netns.js";
 import { listedNode, metric, sidecarOf } from "../harness/observe.js";
 import { RoutedService } from "../harness/routed-service.js";
+import { ClusterLab } from "../harness/cluster-lab.js";
 
 const PUBLISH_INTERVAL_MS = 6_000;
 const TICK_MS = 1_000;
@@ -32,8 +32,7 @@ const INJECTED_LOSS_RATIO = 0.3;
 const ENOUGH_PROBES = 300;
 /** The timeout is long because a sidecar that stalled publishes no network values for a minute. */
 const WITHIN = { timeoutMs: 150_000, everyMs: 250 };
-let folder: RunFolder;
-let network: NamespaceNetwork;
+const lab = new ClusterLab();
 let cluster: LocalCluster;
 let nodes: [LocalNode, LocalNode, LocalNode];
 let thirdNamespace: Namespace;
@@ -42,10 +41,7 @@ let web: RoutedService;
 const test = testUnless(await whyNoNamespaces("iptables", "tc"));
 
 async function startLab(): Promise<void> {
-  folder = testRunFolder();
-  network = await NamespaceNetwork.create(3, folder);
-  cluster = await startTestCluster({
-    placement: (index) => network.nodes[index]!.placement,
+  cluster = await lab.start({
     // Probes are as frequent as allowed, because more probes narrow the bounds on the measured loss.
     sidecarArgs: () => [
       `--measure-interval=${String(TICK_MS)}ms`,
@@ -57,14 +53,13 @@ async function startLab(): Promise<void> {
     ],
   });
   nodes = cluster.nodes as typeof nodes;
-  thirdNamespace = network.nodes[2]!;
-  web = new RoutedService(cluster, network.nodes, folder);
+  thirdNamespace = lab.network.nodes[2]!;
+  web = new RoutedService(cluster, lab.network.nodes, lab.folder);
 }
 
 async function stopLab(): Promise<void> {
   await web?.stop();
-  await stopTestCluster(cluster);
-  await network?.remove();
+  await lab.end();
 }
 
 beforeAll(startLab, 180_000);
@@ -228,7 +223,7 @@ test("shipped prepared query: resolves to the nearest instance, and to the next 
   // Resolves the name by DNS at the node's own agent, as a program would.
   const resolved = async (from: LocalNode) => {
     const script = `const resolver = new (require("dns").promises.Resolver)(); resolver.setServers(["${from.address}:${String(from.consul.dnsPort)}"]); resolver.resolve4("nearest-web.query.consul").then((all) => console.log(all.join(" ")))`;
-    return (await network.nodes[from.index]!.exec(process.execPath, "-e", script)).trim().split(" ");
+    return (await lab.network.nodes[from.index]!.exec(process.execPath, "-e", script)).trim().split(" ");
   };
   for (const [from, other] of [
     [nodes[0], nodes[2]],

@@ -22,6 +22,7 @@ import { NomadError } from "../../src/agents/nomad/api.js";
 import { stopTimeoutFields } from "../../src/features/pinned-workloads/job/client-stops.js";
 import { type LocalNomadReadings, readLocalNomad } from "../../src/sidecar/measure/local-nomad.js";
 import { workloadsOf } from "../../src/sidecar/measure/workloads.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 const START_TIMEOUT_MS = 600_000; // The program may have to be built first.
 const WAIT_TIMEOUT_MS = 60_000;
@@ -248,22 +249,10 @@ test(
     );
     const clause = stopTimeoutFields((await apps?.serverVersions()) ?? [], 30_000);
     expect(clause).toBeDefined();
-    const job = {
-      ID: "ibrl-secured",
-      Name: "ibrl-secured",
-      Type: "service",
-      Datacenters: ["*"],
-      TaskGroups: [
-        {
-          Name: "work",
-          Count: 1,
-          ...clause,
-          Tasks: [
-            { Name: "main", Driver: "raw_exec", Config: { command: "/bin/sh", args: ["-c", "echo said; sleep 600"] } },
-          ],
-        },
-      ],
-    };
+    const job = nomadJob("ibrl-secured", ["/bin/sh", "-c", "echo said; sleep 600"], {
+      group: { Name: "work", ...clause },
+      task: { Name: "main" },
+    });
     await expect(elsewhere?.register(job, 0)).rejects.toMatchObject({
       code: "permission",
       fields: { permission: "namespace:submit-job" },

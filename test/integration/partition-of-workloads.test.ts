@@ -9,13 +9,13 @@ import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { listNodes } from "../../src/api/client/client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { runCli } from "../harness/built-cli.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
+import { whyNoNamespaces } from "../harness/netns.js";
 import { listed, listedNode, metric, sidecarOf } from "../harness/observe.js";
+import { ClusterLab } from "../harness/cluster-lab.js";
 
 const TEST_TIMEOUT_MS = 300_000;
 /** node-3 is the cheapest and node-2 the next. node-1 runs the servers and does not place. */
@@ -31,8 +31,7 @@ interface Workload {
   node: string;
 }
 
-let folder: RunFolder;
-let network: NamespaceNetwork;
+const lab = new ClusterLab();
 let cluster: LocalCluster;
 /** The test reaches the gRPC API of node-2 at this address. */
 let address: string;
@@ -41,11 +40,8 @@ let client: WorkloadClient | undefined;
 const test = testUnless(await whyNoNamespaces());
 
 beforeAll(async () => {
-  folder = testRunFolder();
-  network = await NamespaceNetwork.create(3, folder);
-  cluster = await startTestCluster({
+  cluster = await lab.start({
     nomad: true,
-    placement: (index) => network.nodes[index]!.placement,
     sidecarArgs: (index) => [
       "--measure-interval=1s",
       "--publish-interval-min=2s",
@@ -58,17 +54,11 @@ beforeAll(async () => {
       ...(index === 0 ? ["--no-enable-placement"] : []),
     ],
   });
-  const { grpcAddr, apiTokenFile } = sidecarOf(node(1));
-  address = await network.nodes[1]!.forward(Number(grpcAddr.split(":")[1]));
-  client = new WorkloadClient(address, { apiToken: readFileSync(apiTokenFile, "utf8").trim() });
+  ({ address, client } = await lab.connect(1));
   mkdirSync(timestampDir());
 }, 600_000);
 
-afterAll(async () => {
-  client?.close();
-  await stopTestCluster(cluster);
-  await network?.remove();
-}, 60_000);
+afterAll(() => lab.end(), 60_000);
 
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
 const nomad = <T>(path: string): Promise<T> => node(0).nomad?.getJson<T>(path) as Promise<T>;
@@ -133,7 +123,7 @@ test(
     for (const { first } of exclusive)
       await eventually(() => expect(livedAtMs(first).length).toBeGreaterThan(1), { everyMs: 50 });
 
-    const namespace = network.nodes[2]!;
+    const namespace = lab.network.nodes[2]!;
     await namespace.cut();
     const cutAtMs = Date.now();
     const nextOf = async (workload: Workload): Promise<string> => {
@@ -209,7 +199,7 @@ const testWithWire = testUnless(whyNoWire ?? (await whyNoNamespaces()));
 testWithWire(
   "failover over a path with 30% loss and 500 ms jitter: each workload moves at most once, and no exclusive one runs twice",
   async () => {
-    const wire = await network.nodes[2]!.lossyWire({ lossRatio: 0.3, jitterMs: 500 });
+    const wire = await lab.network.nodes[2]!.lossyWire({ lossRatio: 0.3, jitterMs: 500 });
     // Time is counted in the ticks of a node with a good path. The ticks of node-3 wait for its servers' responses.
     const tickCount = async () => (await metric(sidecarOf(node(0)), "hypercore_ibrl_sequence")) ?? 0;
     const waitTicks = async (count: number) => {

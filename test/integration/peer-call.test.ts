@@ -5,18 +5,17 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
 import { runCli } from "../harness/built-cli.js";
 import { type Certificate, TestCa } from "../harness/certificates.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
+import { whyNoNamespaces } from "../harness/netns.js";
 import { instances, sidecarCheck, sidecarOf } from "../harness/observe.js";
+import { ClusterLab } from "../harness/cluster-lab.js";
 
 /** node-2 is the cheapest, and node-3 the next. */
 const PRICES = ["0.003", "0.001", "0.002"];
-let folder: RunFolder;
-let network: NamespaceNetwork;
+const lab = new ClusterLab();
 let cluster: LocalCluster;
 let caFile: string;
 let certificate: Certificate;
@@ -25,14 +24,13 @@ let grpc: string;
 const test = testUnless(missing("openssl") ?? (await whyNoNamespaces()));
 
 beforeAll(async () => {
-  folder = testRunFolder();
-  network = await NamespaceNetwork.create(3, folder);
-  const ca = new TestCa(folder.path, "peers");
-  ({ caFile } = ca);
-  certificate = ca.issue(...network.nodes.map(({ address }) => `IP:${address}`));
-  cluster = await startTestCluster({
+  cluster = await lab.start({
+    before: () => {
+      const ca = new TestCa(lab.folder.path, "peers");
+      ({ caFile } = ca);
+      certificate = ca.issue(...lab.network.nodes.map(({ address }) => `IP:${address}`));
+    },
     nomad: true,
-    placement: (index) => network.nodes[index]!.placement,
     sidecarArgs: (index) => [
       "--publish-interval-min=2s",
       "--insecure-bind",
@@ -43,17 +41,16 @@ beforeAll(async () => {
       "--tls-ports=grpc",
     ],
   });
-  grpc = await network.nodes[0]!.forward(Number(sidecarOf(cluster.nodes[0]).grpcAddr.split(":")[1]));
+  grpc = await lab.network.nodes[0]!.forward(Number(sidecarOf(cluster.nodes[0]).grpcAddr.split(":")[1]));
 }, 600_000);
 
 afterAll(async () => {
   if (cluster !== undefined) sidecarOf(cluster.nodes[1]).kill("SIGCONT");
-  await stopTestCluster(cluster);
-  await network?.remove();
+  await lab.end();
 }, 60_000);
 
 async function dryRun(): Promise<{ node: string; passedOver: { node: string; reason: string }[] }> {
-  const policy = join(folder.path, "cheapest.json");
+  const policy = join(lab.folder.path, "cheapest.json");
   writeFileSync(
     policy,
     JSON.stringify({ version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } }),
@@ -66,7 +63,7 @@ async function dryRun(): Promise<{ node: string; passedOver: { node: string; rea
     "--tls-key",
     certificate.keyFile,
     "--tls-server-name",
-    network.nodes[0]!.address,
+    lab.network.nodes[0]!.address,
   ];
   const { code, stdout, stderr } = await runCli(
     [

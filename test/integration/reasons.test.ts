@@ -2,13 +2,13 @@
  * Tests what an operator sees of placement on a real Nomad: the reasons for a placement or a failure, programs that
  * exit, and failover.
  */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { killNode } from "../../src/dev/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { type Finished, runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const START_TIMEOUT_MS = 600_000;
 const TEST_TIMEOUT_MS = 180_000;
@@ -16,7 +16,7 @@ let cluster: LocalCluster;
 let folder: string;
 
 beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), "ibrl-reasons-"));
+  folder = tempDir("ibrl-reasons-");
   writeFileSync(
     join(folder, "cheapest.json"),
     JSON.stringify({ version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } }),
@@ -41,7 +41,6 @@ beforeAll(async () => {
 
 afterAll(async () => {
   await stopTestCluster(cluster);
-  rmSync(folder, { recursive: true, force: true });
 }, TEST_TIMEOUT_MS);
 
 const cli = (...args: string[]) => runCli(args, cluster.environment(0));

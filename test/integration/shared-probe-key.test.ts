@@ -1,11 +1,11 @@
 /** Tests `--probe-key-file` on real sidecars, one of which has a different secret. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { listedNode, metric, sidecarOf } from "../harness/observe.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const WITHIN = { timeoutMs: 60_000 };
 let folder: string;
@@ -14,7 +14,7 @@ let nodes: [LocalNode, LocalNode, LocalNode];
 
 beforeAll(async () => {
   builtProject();
-  folder = mkdtempSync(join(tmpdir(), "ibrl-shared-key-"));
+  folder = tempDir("ibrl-shared-key-");
   const secretOf = (index: number): string => {
     const path = join(folder, `node-${String(index + 1)}.key`);
     writeFileSync(path, index === 2 ? "another secret, of thirty-two bytes or so\n" : `hex:${"5a".repeat(32)}\n`, {
@@ -35,7 +35,6 @@ beforeAll(async () => {
 }, 240_000);
 afterAll(async () => {
   await stopTestCluster(cluster);
-  rmSync(folder, { recursive: true, force: true });
 }, 60_000);
 
 const answering = (node: LocalNode) => metric(sidecarOf(node), "hypercore_ibrl_probe_peers_answering");

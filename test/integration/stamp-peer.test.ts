@@ -5,13 +5,12 @@
  */
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { jest } from "@jest/globals";
 import { missing, testUnless } from "../harness/needs.js";
 import { ProberBench } from "../harness/prober-bench.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 jest.setTimeout(60_000);
 
@@ -27,7 +26,7 @@ interface Peer {
   packetBytes: number;
 }
 
-const folder = mkdtempSync(join(tmpdir(), "stamp-peer-"));
+const folder = tempDir("stamp-peer-");
 const program = join(folder, "stamp-peer");
 const keyHex = "00112233445566778899aabbccddeeff0123456789abcdef0123456789abcdef";
 const key = Buffer.from(keyHex, "hex");
@@ -37,7 +36,6 @@ beforeAll(() => {
   if (withoutCompiler === null)
     execFileSync("cc", ["-O2", "-Wall", "-Werror", "-o", program, join(process.cwd(), "test/harness/stamp-peer.c")]);
 });
-afterAll(() => rmSync(folder, { recursive: true }));
 
 const unauthenticatedModes: Peer["modes"] = [
   ["unauthenticated over IPv4", "127.0.0.1", false],

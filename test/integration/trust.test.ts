@@ -2,8 +2,6 @@
  * Tests the three trust modes on one real cluster: node-1 uses an allow-list, node-2 pins keys, and node-3 is open.
  * Operators act through the commands, and attackers write to KV directly. pins.test.ts tests a rewritten pinned key.
  */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { allowListKey, pinKey } from "../../src/beacon/records/consul-documents.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
@@ -18,6 +16,7 @@ import {
 } from "../harness/cluster.js";
 import { listed, listedNode, metric, sidecarOf } from "../harness/observe.js";
 import { deleteByHand, kvText, putByHand } from "../harness/tampering.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 /** Pinned keys are read once per publish interval, about 6 s here. The allow-list is read when it changes. */
 const WITHIN = { timeoutMs: 60_000 };
@@ -58,7 +57,7 @@ const strictFromConsul = () =>
 
 beforeAll(async () => {
   builtProject();
-  folder = mkdtempSync(join(tmpdir(), "ibrl-operator-"));
+  folder = tempDir("ibrl-operator-");
   keyFile = join(folder, "operator.pem");
   const made = await runCli(["trust", "allow", "--new-key", "--key-file", keyFile, "--json"]);
   ({ operatorKey } = JSON.parse(made.stdout) as { operatorKey: string });
@@ -76,7 +75,6 @@ beforeAll(async () => {
 }, 240_000);
 afterAll(async () => {
   await stopTestCluster(cluster);
-  rmSync(folder, { recursive: true, force: true });
 }, 60_000);
 
 test("trust modes: allow-list mode trusts no node without a list, and open mode shows all nodes as unverified", async () => {

@@ -1,8 +1,7 @@
 /** Tests Spawn, Stop, List and Logs on a real Nomad, through the CLI, gRPC and HTTP. */
 import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
-import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -42,6 +41,8 @@ import { eventually, startTestCluster, stopTestCluster } from "../harness/cluste
 import { notRoot, testUnless } from "../harness/needs.js";
 import { listedNode, metric, sidecarOf } from "../harness/observe.js";
 import { putByHand } from "../harness/tampering.js";
+import { tempDir } from "../harness/temp-dir.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
 const TEST_TIMEOUT_MS = 120_000;
@@ -58,7 +59,7 @@ let folder: string;
 let clients: WorkloadClient[] = [];
 
 beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), "ibrl-workloads-"));
+  folder = tempDir("ibrl-workloads-");
   writeFileSync(join(folder, "cheapest.json"), policy);
   cluster = await startTestCluster({
     nomad: true,
@@ -95,7 +96,6 @@ beforeAll(async () => {
 afterAll(async () => {
   for (const client of clients) client.close();
   await stopTestCluster(cluster);
-  rmSync(folder, { recursive: true, force: true });
 }, TEST_TIMEOUT_MS);
 
 const environment = (index = 0): Record<string, string> => cluster.environment(index);
@@ -434,28 +434,12 @@ test(
 test(
   "cluster list: shows each of 23 workloads stored in three batches once, with and without --consul, and rejects an edited batch",
   async () => {
-    const job = (count: number) => ({
-      ID: "many",
-      Name: "many",
-      Type: "service",
-      Datacenters: ["*"],
-      Constraints: [{ LTarget: "${node.unique.name}", RTarget: "node-2", Operand: "=" }],
-      TaskGroups: [
-        {
-          Name: "g",
-          Count: count,
-          Update: null,
-          Tasks: [
-            {
-              Name: "t",
-              Driver: "raw_exec",
-              Config: { command: "/bin/sleep", args: ["600"] },
-              Resources: { CPU: 20, MemoryMB: 10 },
-            },
-          ],
-        },
-      ],
-    });
+    const job = (count: number) =>
+      nomadJob("many", ["/bin/sleep", "600"], {
+        node: "node-2",
+        group: { Count: count, Update: null },
+        task: { Resources: { CPU: 20, MemoryMB: 10 } },
+      });
     const register = async (count: number) =>
       expect(
         (
@@ -744,13 +728,7 @@ test(
 test(
   "Stop and Logs: return NOT_FOUND at once for an unknown workload and for a foreign job",
   async () => {
-    const job = {
-      ID: "foreign",
-      Name: "foreign",
-      Type: "batch",
-      Datacenters: ["*"],
-      TaskGroups: [{ Name: "g", Tasks: [{ Name: "t", Driver: "raw_exec", Config: { command: "/bin/true" } }] }],
-    };
+    const job = nomadJob("foreign", ["/bin/true"], { job: { Type: "batch" } });
     await fetch(`${node(0).nomad?.httpUrl ?? ""}/v1/jobs`, { method: "POST", body: JSON.stringify({ Job: job }) });
     for (const id of ["ibrl-0123456789abcdef0123", "0123abcd", "foreign"]) {
       await expect(client(0).stop(id, 5_000)).rejects.toMatchObject({ code: "not-found" });
@@ -1090,21 +1068,14 @@ test(
   async () => {
     const sidecar = node(0).sidecar;
     const state = { IBRL_STATE_DIR: sidecar?.stateFolder ?? "" };
-    const crashing = {
-      ID: "crashing",
-      Name: "crashing",
-      Type: "batch",
-      Datacenters: ["*"],
-      Constraints: [{ LTarget: "${node.unique.name}", RTarget: "node-1", Operand: "=" }],
-      TaskGroups: [
-        {
-          Name: "g",
-          RestartPolicy: { Attempts: 1, Interval: 600e9, Delay: 1e9, Mode: "fail" },
-          ReschedulePolicy: { Attempts: 0, Unlimited: false },
-          Tasks: [{ Name: "t", Driver: "raw_exec", Config: { command: "/bin/sh", args: ["-c", "sleep 3; exit 7"] } }],
-        },
-      ],
-    };
+    const crashing = nomadJob("crashing", ["/bin/sh", "-c", "sleep 3; exit 7"], {
+      node: "node-1",
+      job: { Type: "batch" },
+      group: {
+        RestartPolicy: { Attempts: 1, Interval: 600e9, Delay: 1e9, Mode: "fail" },
+        ReschedulePolicy: { Attempts: 0, Unlimited: false },
+      },
+    });
     expect(
       (
         await fetch(`${node(0).nomad?.httpUrl ?? ""}/v1/jobs`, {

@@ -12,12 +12,12 @@ import { storedRecordsViaSidecar } from "../../src/features/placement/api/policy
 import { WorkloadClient, fetchWorkloadStatuses } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { findDecision } from "../../src/cli/sources/stored-decision.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
 import { killChurnedNode, applyDisruptions, disruptionsOf } from "../harness/churn.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
-import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
+import { whyNoNamespaces } from "../harness/netns.js";
 import { isTooBusy, listed, sidecarOf } from "../harness/observe.js";
+import { ClusterLab } from "../harness/cluster-lab.js";
 
 const MINUTE_MS = 60_000;
 const durationMs = MINUTE_MS * Number(process.env["HYPERCORE_TEST_CHURN_MINUTES"] ?? 1);
@@ -33,8 +33,7 @@ interface Workload {
   isExclusive: boolean;
 }
 
-let folder: RunFolder;
-let network: NamespaceNetwork;
+const lab = new ClusterLab();
 let cluster: LocalCluster;
 let client: WorkloadClient | undefined;
 let address: string;
@@ -42,12 +41,9 @@ let address: string;
 const test = testUnless(await whyNoNamespaces());
 
 beforeAll(async () => {
-  folder = testRunFolder();
-  network = await NamespaceNetwork.create(5, folder);
-  cluster = await startTestCluster({
+  cluster = await lab.start({
     nodes: 5,
     nomad: true,
-    placement: (index) => network.nodes[index]!.placement,
     sidecarArgs: (index) => [
       "--measure-interval=1s",
       "--publish-interval-min=5s",
@@ -59,17 +55,11 @@ beforeAll(async () => {
       ...(index === doomed ? ["--capability=only-here"] : []),
     ],
   });
-  const { grpcAddr, apiTokenFile } = sidecarOf(node(1));
-  address = await network.nodes[1]!.forward(Number(grpcAddr.split(":")[1]));
-  client = new WorkloadClient(address, { apiToken: readFileSync(apiTokenFile, "utf8").trim() });
+  ({ address, client } = await lab.connect(1));
   mkdirSync(timestampDir());
 }, 600_000);
 
-afterAll(async () => {
-  client?.close();
-  await stopTestCluster(cluster);
-  await network?.remove();
-}, 60_000);
+afterAll(() => lab.end(), 60_000);
 
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
 const nomad = <T>(path: string): Promise<T> => node(0).nomad?.getJson<T>(path) as Promise<T>;
@@ -246,7 +236,7 @@ test(
       CHURNED_NODES.map(async (index) => {
         const churned = {
           node: node(index),
-          namespace: network.nodes[index]!,
+          namespace: lab.network.nodes[index]!,
           servers: node(0),
           folder: cluster.folder,
         };

@@ -2,8 +2,7 @@
  * Tests the faults of Consul's own settings in labs with three servers, ACLs, TLS and encrypted gossip. Each fault must be
  * named by the doctor and by the sidecars, on the faulty node and on another one.
  */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { doctorDocument } from "../../src/cli/views/doctor/output.js";
@@ -15,6 +14,7 @@ import { drop } from "../harness/lab-faults.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const test = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_4));
 const TEST_TIMEOUT_MS = 900_000;
@@ -50,7 +50,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
 
   /** Each host has a bridge with the same address, as Docker makes it, and a token with only the sidecar's policy. */
   async function start(hosts: number, prepare?: () => Promise<void>): Promise<void> {
-    folder = mkdtempSync(join(tmpdir(), "consul-faults-"));
+    folder = tempDir("consul-faults-");
     ca = new TestCa(folder, "ca");
     const { certFile, keyFile } = ca.issue("DNS:server.dc1.consul");
     const tls = {
@@ -101,7 +101,6 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
   }
   afterEach(async () => {
     await lab.end();
-    rmSync(folder, { recursive: true });
   }, 60_000);
 
   async function reconfigure(one: Host, settings: object): Promise<void> {

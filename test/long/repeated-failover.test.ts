@@ -3,8 +3,7 @@
  * The tests build on each other. node-1 runs the servers and places, and node-3 is the cheapest.
  */
 import { execFile } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -17,12 +16,13 @@ import { launchBrowser } from "../harness/browser.js";
 import { builtProject, runCli } from "../harness/built-cli.js";
 import { eventually, quiet, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const test = testUnless(missing("chromium"));
 const TIMEOUT_MS = 420_000;
 const WITHIN = { timeoutMs: 180_000, everyMs: 2_000 };
 const PRICES = ["0.09", "0.01", "0.001"];
-const templates = mkdtempSync(join(tmpdir(), "ibrl-templates-"));
+const templates = tempDir("ibrl-templates-");
 const jobs = { web: "", api: "", cache: "" };
 let cluster: LocalCluster;
 let placer: LocalNode;
@@ -100,7 +100,6 @@ beforeAll(async () => {
 
 afterAll(async () => {
   await stopTestCluster(cluster);
-  rmSync(templates, { recursive: true });
 }, TIMEOUT_MS);
 
 test(

@@ -1,18 +1,17 @@
 import { once } from "node:events";
-import { copyFileSync, mkdtempSync, rmSync } from "node:fs";
+import { copyFileSync, rmSync } from "node:fs";
 import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import type { TLSSocket } from "node:tls";
 import { ConsulError } from "../../../src/agents/consul/api.js";
 import { consulSettingsFrom } from "../../../src/agents/consul/settings.js";
 import { AgentHttp } from "../../../src/agents/http.js";
 import { TestCa } from "../../harness/certificates.js";
 import { missing, testUnless } from "../../harness/needs.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
 testUnless(missing("openssl"))("AgentHttp.reloadTls: uses a new certificate once its key is there too", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "ibrl-reload-"));
+  const folder = tempDir("ibrl-reload-");
   const authority = new TestCa(folder, "ca");
   const used = authority.issue("DNS:old");
   const next = authority.issue("DNS:new");

@@ -1,11 +1,10 @@
 import { generateKeyPairSync } from "node:crypto";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readPemFile } from "../../../src/agents/pem.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
-const directory = mkdtempSync(join(tmpdir(), "ibrl-pem-"));
-afterAll(() => rmSync(directory, { recursive: true }));
+const directory = tempDir("ibrl-pem-");
 
 describe("readPemFile", () => {
   test("says that a private key has a passphrase", () => {

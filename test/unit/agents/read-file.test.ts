@@ -1,15 +1,14 @@
 /** Tests that files and pipes are read up to a size limit, and that errors name the file. */
 import { execFileSync, spawn } from "node:child_process";
-import { mkdtempSync, rmSync, truncateSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readPemFile } from "../../../src/agents/pem.js";
 import { readJsonFile, readFileUpTo, readTokenFile } from "../../../src/agents/read-file.js";
 import { readPublicKeys } from "../../../src/runtime/settings/key-files.js";
 import { readConfigFile } from "../../../src/runtime/settings/setting-values.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
-const folder = mkdtempSync(join(tmpdir(), "ibrl-read-file-"));
-afterAll(() => rmSync(folder, { recursive: true }));
+const folder = tempDir("ibrl-read-file-");
 const file = (content: string | Uint8Array): string => {
   const path = join(folder, "a.json");
   writeFileSync(path, content);

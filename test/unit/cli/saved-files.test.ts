@@ -3,7 +3,6 @@
  * the same result, or an error that names the file, the line and the cause. harness/saved-forms.ts makes the forms.
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Config } from "@oclif/core";
 import fc from "fast-check";
@@ -34,9 +33,9 @@ import { chainOf, fileOf } from "../../harness/proofs.js";
 import { identity, NOW_MS } from "../../harness/records.js";
 import { MISTAKES, EQUIVALENT_FORMS } from "../../harness/saved-forms.js";
 import { statement } from "../../harness/usage.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
-const folder = mkdtempSync(join(tmpdir(), "ibrl-saved-"));
-afterAll(() => rmSync(folder, { recursive: true }));
+const folder = tempDir("ibrl-saved-");
 const root = projectRoot();
 const config = await Config.load(root);
 const key = Buffer.from(identity(1).publicKey).toString("hex");

@@ -1,8 +1,7 @@
 /** Tests the packet faults of the local cluster: their rules, and their effect on real sockets in a worker thread. */
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
 import { preparePacketHook } from "../../../src/dev/cluster-nodes.js";
@@ -17,6 +16,7 @@ import { ping, type PingResult } from "../../../src/sidecar/probe/ping.js";
 import type { ProbeEndpoint } from "../../../src/sidecar/probe/probe-settings.js";
 import { UdpSocket } from "../../../src/sidecar/probe/stamp/udp-socket.js";
 import { eventually } from "../../harness/cluster.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
 const DATAGRAM = { payloadBytes: 112, localPort: 8862, remotePort: 40_000, remoteAddress: "127.0.0.1" };
 const fate = (fault: PacketFault, fields: Partial<typeof DATAGRAM>, random = 0.5) =>
@@ -27,12 +27,11 @@ let hook: ReturnType<typeof preparePacketHook>;
 const closers: (() => Promise<unknown>)[] = [];
 
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), "ibrl-packet-hook-"));
+  folder = tempDir("ibrl-packet-hook-");
   hook = preparePacketHook(folder);
 });
 afterEach(async () => {
   await Promise.all(closers.splice(0).map((close) => close()));
-  rmSync(folder, { recursive: true });
 });
 
 async function startThread(options: Partial<typeof hook> = hook) {

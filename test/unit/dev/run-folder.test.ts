@@ -1,22 +1,21 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { identifyProcess, isStillRunning, descendantsOf } from "../../../src/dev/agents/process-identity.js";
 import { RunFolder } from "../../../src/dev/run-folder.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
 let parent: string;
 const children: ChildProcess[] = [];
 
 beforeEach(() => {
-  parent = mkdtempSync(join(tmpdir(), "run-folder-test-"));
+  parent = tempDir("run-folder-test-");
 });
 
 afterEach(() => {
   for (const child of children.splice(0)) child.kill("SIGKILL");
-  rmSync(parent, { recursive: true });
 });
 
 async function sleeper(env: NodeJS.ProcessEnv = {}): Promise<{ pid: number; exited: Promise<unknown[]> }> {

@@ -1,17 +1,16 @@
 /** Checks which defaults a host keeps after an update. The fixtures are files as release 0.1 (bab8123) wrote them. */
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { RawSettings } from "../../../src/runtime/settings/settings.js";
 import { resolveSettings } from "../../../src/settings.js";
 import { readBandwidthTests } from "../../../src/features/bandwidth/bandwidth-file.js";
 import { withEarlierDefaults } from "../../../src/features/earlier-releases.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
 const TEST = { id: 7, peer: "host-2", endedAtMs: 1_766_532_451_436, kbit: 99_046, isSteady: true, hasSent: false };
 
 let dir: string;
-beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "ibrl-earlier-"))));
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
+beforeEach(() => (dir = tempDir("ibrl-earlier-")));
 
 function writeBandwidthFile(...more: object[]): void {
   const tests = [TEST, ...more];

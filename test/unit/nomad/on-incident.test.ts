@@ -1,14 +1,13 @@
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { projectRoot } from "../../../src/dev/project-root.js";
 import { missing, testUnless } from "../../harness/needs.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
 testUnless(missing("jq"))(
   "on-incident.sh: runs the program once for an incident's beginning and once for its end",
   () => {
-    const directory = mkdtempSync(join(tmpdir(), "on-incident-"));
+    const directory = tempDir("on-incident-");
     const entry = (value: string) => ({ Value: Buffer.from(value).toString("base64") });
     const handle = (incidents: object[] | null, program = "cat") => {
       const entries = incidents?.map((one) =>
@@ -21,21 +20,15 @@ testUnless(missing("jq"))(
       }).toString();
     };
     const ended = { until: "2026-01-02T03:04:05Z" };
-    try {
-      expect(handle(null)).toBe("");
-      expect(handle([{ level: "degraded" }, { silenced: true }, { partOf: "0000000b" }, { id: "x\ny" }, ended])).toBe(
-        "",
-      );
-      expect(handle([{}], "false")).toBe("");
-      expect([[{}], [{ text: "worse" }], [ended], [{}], [ended]].map((incidents) => handle(incidents))).toEqual([
-        "firing 0000000a: a b.\n",
-        "",
-        "resolved 0000000a: a b.\n",
-        "",
-        "",
-      ]);
-    } finally {
-      rmSync(directory, { recursive: true });
-    }
+    expect(handle(null)).toBe("");
+    expect(handle([{ level: "degraded" }, { silenced: true }, { partOf: "0000000b" }, { id: "x\ny" }, ended])).toBe("");
+    expect(handle([{}], "false")).toBe("");
+    expect([[{}], [{ text: "worse" }], [ended], [{}], [ended]].map((incidents) => handle(incidents))).toEqual([
+      "firing 0000000a: a b.\n",
+      "",
+      "resolved 0000000a: a b.\n",
+      "",
+      "",
+    ]);
   },
 );

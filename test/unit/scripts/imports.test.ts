@@ -1,23 +1,19 @@
 import { spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { projectRoot } from "../../../src/dev/project-root.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
 /** Runs the check on a source tree that has these files, and returns its exit code and its complaints. */
 function check(files: Record<string, string>): [number | null, string] {
-  const source = mkdtempSync(join(tmpdir(), "ibrl-imports-"));
-  try {
-    for (const [file, text] of Object.entries(files)) {
-      mkdirSync(dirname(join(source, file)), { recursive: true });
-      writeFileSync(join(source, file), text);
-    }
-    const script = join(projectRoot(), "scripts/imports.mjs");
-    const { status, stderr } = spawnSync(process.execPath, [script, source], { encoding: "utf8" });
-    return [status, stderr.trim()];
-  } finally {
-    rmSync(source, { recursive: true });
+  const source = tempDir("ibrl-imports-");
+  for (const [file, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(source, file)), { recursive: true });
+    writeFileSync(join(source, file), text);
   }
+  const script = join(projectRoot(), "scripts/imports.mjs");
+  const { status, stderr } = spawnSync(process.execPath, [script, source], { encoding: "utf8" });
+  return [status, stderr.trim()];
 }
 
 describe("scripts/imports.mjs", () => {

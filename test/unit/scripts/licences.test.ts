@@ -1,8 +1,8 @@
 /** Tests the check that the packages built in testbed/ have open-source licences. */
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { projectRoot } from "../../../src/dev/project-root.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
 const { licenceProblem } = (await import(join(projectRoot(), "scripts/licences.mjs"))) as {
   licenceProblem: (folder: string, top: string) => string | undefined;
@@ -16,10 +16,9 @@ const MIT =
 let top: string;
 
 beforeEach(() => {
-  top = mkdtempSync(join(tmpdir(), "ibrl-licences-"));
+  top = tempDir("ibrl-licences-");
   mkdirSync(join(top, "api", "watch"), { recursive: true });
 });
-afterEach(() => rmSync(top, { recursive: true }));
 
 const given = (files: Record<string, string>): void => {
   for (const [name, text] of Object.entries(files)) writeFileSync(join(top, name), text);

@@ -1,6 +1,5 @@
 /** After a clock has been wrong, each reader must ignore times in the future without deleting them. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Signed } from "../../../src/beacon/records/envelope.js";
 import { type BandwidthTest, isNotInFuture, type LinkFault } from "../../../src/beacon/records/record.js";
@@ -21,6 +20,7 @@ import {
 import { KvStore } from "../../harness/kv-store.js";
 import { identity, NOW_MS } from "../../harness/records.js";
 import { reservationsIn } from "../../harness/selection.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -40,8 +40,7 @@ describe("LinkHistory with a wrong clock", () => {
   const known = (history: LinkHistory, atMs: number) =>
     history.daySeries("a", "b", atMs).filter((moment) => moment !== undefined).length;
   let folder: string;
-  beforeEach(() => (folder = mkdtempSync(join(tmpdir(), "ibrl-history-"))));
-  afterEach(() => rmSync(folder, { recursive: true }));
+  beforeEach(() => (folder = tempDir("ibrl-history-")));
 
   test.each([DAY_MS, 400 * DAY_MS, 3 * HOUR_MS])(
     "keeps recording after a sample that was %d ms in the future",

@@ -1,12 +1,11 @@
-import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { resolveSettings } from "../../../src/settings.js";
 import { readKeysAndPrices } from "../../../src/sidecar/inputs.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
 let stateDir: string;
-beforeEach(() => (stateDir = mkdtempSync(join(tmpdir(), "ibrl-inputs-"))));
-afterEach(() => rmSync(stateDir, { recursive: true }));
+beforeEach(() => (stateDir = tempDir("ibrl-inputs-")));
 
 function read(flags: Record<string, string | string[]>) {
   const lines: object[] = [];

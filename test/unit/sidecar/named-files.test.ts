@@ -1,6 +1,5 @@
 /** An unusable file in the settings must stop the sidecar before it writes anything. */
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pino } from "pino";
 import { signRecord, verifyStatement } from "../../../src/beacon/records/envelope.js";
@@ -13,10 +12,10 @@ import { TestCa } from "../../harness/certificates.js";
 import { identity, NOW_MS } from "../../harness/records.js";
 import { keyHex } from "../../harness/rotations.js";
 import { defineUnless, missing } from "../../harness/needs.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
 defineUnless(missing("openssl"), "checkNamedFiles", () => {
-  const folder = mkdtempSync(join(tmpdir(), "ibrl-named-files-"));
-  afterAll(() => rmSync(folder, { recursive: true }));
+  const folder = tempDir("ibrl-named-files-");
   const stateDir = join(folder, "state");
   const ca = new TestCa(folder, "ca");
   const { certFile, keyFile } = ca.issue("IP:127.0.0.1");

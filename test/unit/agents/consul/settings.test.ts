@@ -1,10 +1,10 @@
-import { mkdtempSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { statSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type ConsulSettings, consulSettingsFrom } from "../../../../src/agents/consul/settings.js";
 import { displayAddress } from "../../../../src/agents/settings.js";
 import { SettingsError } from "../../../../src/agents/setting-text.js";
 import { TokenSource } from "../../../../src/agents/consul/token.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const DEFAULTS: ConsulSettings = {
   address: { secure: false, host: "127.0.0.1", port: 8500, pathPrefix: "", socketPath: null },
@@ -121,22 +121,18 @@ describe("consulSettingsFrom", () => {
 
 describe("TokenSource", () => {
   it("reads the file again after a refusal, even if its size and timestamp are unchanged", async () => {
-    const folder = mkdtempSync(join(tmpdir(), "ibrl-token-"));
+    const folder = tempDir("ibrl-token-");
     const file = join(folder, "token");
-    try {
-      writeFileSync(file, "token-a");
-      const { atime, mtime } = statSync(file);
-      utimesSync(file, atime, mtime);
-      const source = new TokenSource(null, file);
-      expect(await source.current()).toBe("token-a");
-      expect(await source.reloadAndCheckChanged("token-a")).toBe(false);
-      writeFileSync(file, "token-b");
-      utimesSync(file, atime, mtime);
-      expect(await source.current()).toBe("token-a");
-      expect(await source.reloadAndCheckChanged("token-a")).toBe(true);
-      expect(await source.current()).toBe("token-b");
-    } finally {
-      rmSync(folder, { recursive: true });
-    }
+    writeFileSync(file, "token-a");
+    const { atime, mtime } = statSync(file);
+    utimesSync(file, atime, mtime);
+    const source = new TokenSource(null, file);
+    expect(await source.current()).toBe("token-a");
+    expect(await source.reloadAndCheckChanged("token-a")).toBe(false);
+    writeFileSync(file, "token-b");
+    utimesSync(file, atime, mtime);
+    expect(await source.current()).toBe("token-a");
+    expect(await source.reloadAndCheckChanged("token-a")).toBe(true);
+    expect(await source.current()).toBe("token-b");
   });
 });

@@ -1,17 +1,16 @@
 /** Tests which ACL token the Consul client sends while the token file changes. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { TokenSource } from "../../../../src/agents/consul/token.js";
 import { MisbehavingServer, respondWithJson, respondWithText } from "../../../harness/misbehaving-server.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 let directory: string;
 let file: string;
 beforeEach(() => {
-  directory = mkdtempSync(join(tmpdir(), "ibrl-token-"));
+  directory = tempDir("ibrl-token-");
   file = join(directory, "token");
 });
-afterEach(() => rmSync(directory, { recursive: true }));
 
 describe("TokenSource", () => {
   test("keeps the last token while the file is missing, and then reads the new file", async () => {

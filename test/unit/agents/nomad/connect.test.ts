@@ -1,6 +1,6 @@
 /** Tests the Nomad client against a local server that misbehaves in many ways, over TCP and over a Unix socket. */
 import { getEventListeners } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { createServer, type RequestListener } from "node:http";
 import { type AddressInfo, createServer as createTcpServer, type Server, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
@@ -10,6 +10,7 @@ import { connectNomad, type NomadConnection, type NomadLimits } from "../../../.
 import { nomadSettingsFrom } from "../../../../src/agents/nomad/settings.js";
 import type { AgentErrorCode } from "../../../../src/agents/agent-error.js";
 import { NomadError } from "../../../../src/agents/nomad/api.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 type Options = Parameters<typeof connectNomad>[1];
 
@@ -99,7 +100,7 @@ describe("connectNomad", () => {
   });
 
   test("connects over a Unix socket", async () => {
-    const folder = await mkdtemp(join(tmpdir(), "ibrl-nomad-"));
+    const folder = tempDir("ibrl-nomad-");
     closing.push(() => rm(folder, { recursive: true, force: true }));
     const nomad = client(await listen(createServer(json(SELF)), join(folder, "nomad.sock")));
     expect(await nomad.self()).toMatchObject({ nodeId: "n1" });

@@ -2,14 +2,14 @@
  * Tests that Nomad's variables are read as the `nomad` command reads them, and that errors name the variable but not
  * its value.
  */
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import fc from "fast-check";
 import { connectNomad } from "../../../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../../../src/agents/nomad/settings.js";
 import { displayAddress } from "../../../../src/agents/settings.js";
 import { SettingsError } from "../../../../src/agents/setting-text.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 describe("nomadSettingsFrom", () => {
   test("defaults to the local agent for unset and empty variables", () => {
@@ -102,11 +102,10 @@ describe("nomadSettingsFrom", () => {
 describe("connectNomad with unusable certificate files", () => {
   let folder: string;
   beforeEach(async () => {
-    folder = await mkdtemp(join(tmpdir(), "ibrl-nomad-tls-"));
+    folder = tempDir("ibrl-nomad-tls-");
     await writeFile(join(folder, "text"), "no certificate");
     await writeFile(join(folder, "broken.pem"), "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n");
   });
-  afterEach(() => rm(folder, { recursive: true }));
 
   test.each([
     ["NOMAD_CACERT", { NOMAD_CACERT: "absent" }, "FOLDER/absent: does not exist"],

@@ -1,15 +1,15 @@
 /** Tests how callers are authenticated, that no secret is logged, and how the API token is stored. */
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pino } from "pino";
-import { type Credentials } from "../../../../src/api/guard/caller.js";
+import type { Credentials } from "../../../../src/api/guard/caller.js";
 import { certificateIdentities } from "../../../../src/api/guard/certificate-identity.js";
 import { connectNomad } from "../../../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../../../src/agents/nomad/settings.js";
 import { API_TOKEN_FILE, loadOrCreateApiToken } from "../../../../src/sidecar/disk/api-token.js";
 import { API_TOKEN, BEARER, NOMAD_ACCESSOR, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
 import { MisbehavingServer } from "../../../harness/misbehaving-server.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const credentialsWith = (more: Partial<Credentials> = {}): Credentials => ({ identities: [], ...more });
 const authorization = BEARER.Authorization;
@@ -204,8 +204,7 @@ describe("connectNomad: checkToken", () => {
 
 describe("loadOrCreateApiToken", () => {
   let directory: string;
-  beforeEach(() => (directory = mkdtempSync(join(tmpdir(), "ibrl-token-"))));
-  afterEach(() => rmSync(directory, { recursive: true }));
+  beforeEach(() => (directory = tempDir("ibrl-token-")));
 
   test("creates the token once with mode 0600, and reuses it", () => {
     const token = loadOrCreateApiToken(directory);

@@ -1,11 +1,10 @@
 /**
  * Tests mTLS on both ports over real sockets: which clients are admitted, certificate reloading, and error messages.
  */
-import { copyFileSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { copyFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { once } from "node:events";
 import { Agent, request } from "node:https";
 import { type AddressInfo, createServer, type Socket } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect as connectTls } from "node:tls";
 import { jest } from "@jest/globals";
@@ -27,6 +26,8 @@ import { missing, testUnless } from "../../../harness/needs.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
 import { type Certificate, TestCa } from "../../../harness/certificates.js";
 import { BEARER, someGuard } from "../../../harness/some-guard.js";
+import { tempDir } from "../../../harness/temp-dir.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 const OPS = "spiffe://11111111-2222.consul/ns/default/dc/dc1/svc/ops";
 const silent = pino({ level: "silent" });
@@ -45,7 +46,7 @@ const paths = () => ({
 const test = testUnless(missing("openssl"));
 
 beforeAll(() => {
-  directory = mkdtempSync(join(tmpdir(), "ibrl-mtls-"));
+  directory = tempDir("ibrl-mtls-");
   ca = new TestCa(directory, "ours");
   otherCa = new TestCa(directory, "theirs");
   server = ca.issue(
@@ -56,7 +57,6 @@ beforeAll(() => {
   ops = ca.issue(`URI:${OPS}`, "DNS:ops.example");
   foreignCertificate = otherCa.issue("DNS:ops.example");
 });
-afterAll(() => rmSync(directory, { recursive: true }));
 
 function install(certificate: Certificate, clients: TestCa): void {
   rmSync(paths().certFile, { force: true }); // The file may be a symlink from an earlier test.
@@ -128,13 +128,13 @@ describe("createPeerCheck", () => {
         },
         identity: identity(by),
       },
-      clock: { nowMs: () => NOW_MS, monoMs: () => 0 },
+      clock: manualClock(NOW_MS),
       onSigned: () => {},
     });
   const peerCheckWith = (certificate: Certificate, authority = ca) =>
     createPeerCheck({
       tls: () => ({ ca: authority.ca, cert: certificate.cert, key: certificate.key }),
-      clock: { nowMs: () => NOW_MS },
+      clock: manualClock(NOW_MS),
     });
   async function peer(by: number): Promise<{ host: string; port: number }> {
     install(server, ca);

@@ -23,6 +23,7 @@ import { context, identity, NOW_MS, verifiedBeacon, verifiedState, workload } fr
 import { someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
 import { partialDeps } from "../../../harness/selection.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 const { BeaconAttestation, ClusterEvent, PolicyContext, PolicyQuery, ProofVerification } = cluster.services.api;
 const logger = pino({ level: "silent" });
@@ -88,7 +89,7 @@ beforeAll(async () => {
   const views = await nodes();
   const attestor = new Attestor({
     self: { records: { beacon: verifiedBeacon({ node: "node-1" }), state: attested }, identity: identity(1) },
-    clock: { nowMs: () => NOW_MS, monoMs: () => 0 },
+    clock: manualClock(NOW_MS),
     onSigned: () => {},
   });
   const queries = new PolicyQueries(
@@ -111,7 +112,7 @@ beforeAll(async () => {
       runRecordCalls(
         new RunRecordChecker(
           async () => views,
-          { monoMs: () => 0 },
+          manualClock(),
           () => {},
         ),
       ),

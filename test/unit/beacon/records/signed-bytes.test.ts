@@ -1,7 +1,6 @@
 /** Holds docs/reference/signed-bytes.md against the code. e2e/manual runs its recipe on a real catalog. */
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { getPublicKeyAsync, signAsync, verifyAsync } from "@noble/ed25519";
 import { BEACON, signRecord, verifyStatement } from "../../../../src/beacon/records/envelope.js";
@@ -9,6 +8,7 @@ import { projectRoot } from "../../../../src/dev/project-root.js";
 import { ibrl } from "../../../../src/proto/messages.js";
 import { missing, testUnless } from "../../../harness/needs.js";
 import { beacon, identity } from "../../../harness/records.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const page = readFileSync(join(projectRoot(), "docs/reference/signed-bytes.md"), "utf8");
 const vector = (name: string, encoding: BufferEncoding = "hex") =>
@@ -54,7 +54,7 @@ describe("the specification of the signed bytes", () => {
     "the recipe accepts a payload of %i bytes, and refuses a changed byte",
     (sizeBytes) => {
       const afterDownload = /```console\n([^]*?)Signature Verified/.exec(page)![1]!.split(/^\$ /m).slice(2).join("");
-      const cwd = mkdtempSync(join(tmpdir(), "signed-bytes-"));
+      const cwd = tempDir("signed-bytes-");
       const run = (bytes: Uint8Array) => {
         writeFileSync(join(cwd, "beacon"), bytes);
         return spawnSync("sh", ["-c", afterDownload], { cwd }).status;

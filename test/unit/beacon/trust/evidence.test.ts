@@ -1,5 +1,4 @@
-import { mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import {
   type Contradiction,
@@ -18,6 +17,8 @@ import { readEvidence, writeEvidence } from "../../../../src/sidecar/disk/eviden
 import { firstUsePins, identity, NOW_MS, verifiedBeacon, verifiedState } from "../../../harness/records.js";
 import { keyHex } from "../../../harness/rotations.js";
 import { flipped } from "../../../harness/tampering.js";
+import { tempDir } from "../../../harness/temp-dir.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 const signedBeacon = (sequence: number, more: Parameters<typeof verifiedBeacon>[0] = {}, by = 1) =>
   verifiedBeacon({ node: "n1", sequence, ...more }, identity(by));
@@ -127,13 +128,12 @@ describe("EvidenceStore", () => {
   const logger = { error: (fields: object) => void logged.push(Object.values(fields).join(" ")) };
   const metrics = createMetrics({ defaults: false });
   const newStore = (write: (all: readonly Evidence[]) => void, kept: readonly Evidence[] = []) =>
-    new EvidenceStore({ kept, write, clock: { nowMs: () => NOW_MS }, metrics, logger });
+    new EvidenceStore({ kept, write, clock: manualClock(NOW_MS), metrics, logger });
   let dir: string;
   beforeEach(() => {
     logged.length = 0;
-    dir = mkdtempSync(join(tmpdir(), "ibrl-evidence-"));
+    dir = tempDir("ibrl-evidence-");
   });
-  afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
   test("stores evidence once per kind, node and key in a private file, also across a restart", () => {
     const first = newStore((all) => writeEvidence(dir, all), readEvidence(dir));

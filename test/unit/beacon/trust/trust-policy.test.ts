@@ -14,6 +14,7 @@ import { buildNodeViews } from "../../../../src/sidecar/view/cluster-view.js";
 import { BEACON } from "../../../../src/beacon/records/envelope.js";
 import { beacon, firstUsePins, identity, NOW_MS, trustedNodes, verifiedBeacon } from "../../../harness/records.js";
 import { rotation } from "../../../harness/rotations.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 const a = identity(1);
 const b = identity(2);
@@ -142,7 +143,7 @@ describe("TrustPolicy: open mode", () => {
       registry,
       pins: pinStore,
       states: new Map(),
-      clock: { nowMs: () => NOW_MS, monoMs: () => 0 },
+      clock: manualClock(NOW_MS),
     });
     expect(view).toMatchObject({ trust: "unverified", beacon: { record: { sequence: 1 } } });
     expect(pinStore.all()).toEqual([pinOf("n1", b)]);
@@ -210,7 +211,7 @@ describe("RecordIntake", () => {
   test("checks a rejected record again only after the pins or the allow-list change", () => {
     const { registry, allow, pinStore } = reader("first-use", [pinOf("n1", b)]);
     const counted: string[] = [];
-    const clock = { nowMs: () => NOW_MS, monoMs: () => 0, sleep: () => Promise.resolve() };
+    const clock = manualClock(NOW_MS);
     const intake = new RecordIntake(registry, clock, {
       accepted: () => counted.push("accepted"),
       rejected: (_c, _n, { reason }) => counted.push(reason),

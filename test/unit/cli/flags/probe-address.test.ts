@@ -1,10 +1,10 @@
 /** Tests how `hypercore probe` reads its target address and its key file. */
-import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readProbeSecretFile } from "../../../../src/runtime/settings/key-files.js";
 import { CommandError } from "../../../../src/cli/command/command-error.js";
 import { parseProbeAddress, resolveProbeAddress } from "../../../../src/cli/flags/probe-address.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 describe("parseProbeAddress", () => {
   test.each<[string, string, number]>([
@@ -64,8 +64,7 @@ describe("resolveProbeAddress", () => {
 });
 
 describe("readProbeSecretFile", () => {
-  const folder = mkdtempSync(join(tmpdir(), "key-"));
-  afterAll(() => rmSync(folder, { recursive: true }));
+  const folder = tempDir("key-");
   const keyOf = (content: string | Buffer, mode = 0o600) => {
     const path = join(folder, "key");
     writeFileSync(path, content);

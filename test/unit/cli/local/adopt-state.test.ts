@@ -9,7 +9,6 @@ import {
   existsSync,
   lstatSync,
   mkdirSync,
-  mkdtempSync,
   readdirSync,
   readFileSync,
   rmSync,
@@ -18,7 +17,6 @@ import {
   utimesSync,
   writeFileSync,
 } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { moveState, chownState, copyFormerKey } from "../../../../src/cli/local/adopt-state.js";
 import { prepareHandover, handOver, runWithHandover } from "../../../../src/cli/local/key-handover.js";
@@ -26,6 +24,7 @@ import { StateDirLock } from "../../../../src/sidecar/disk/state-dir-lock.js";
 import { EpochCounter, EPOCH_FILE, readEpoch } from "../../../../src/sidecar/disk/epoch.js";
 import { IDENTITY_FILE, loadOrCreateIdentity, readIdentity } from "../../../../src/sidecar/disk/identity.js";
 import { PIN_FILE, readPins, writePins } from "../../../../src/sidecar/disk/pin-file.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const isRoot = process.geteuid?.() === 0;
 /** These are the user IDs of the manual run and of the service. They need no account to own files. */
@@ -58,7 +57,7 @@ const filesOf = (folder: string): Record<string, string> =>
 const move = (replace = false) => moveState({ from, to, owner, replace });
 
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), "ibrl-adopt-"));
+  dir = tempDir("ibrl-adopt-");
   chmodSync(dir, 0o755);
   [from, to] = [join(dir, "trial"), join(dir, "service")];
   makeState(from, 3);
@@ -68,7 +67,6 @@ beforeEach(() => {
   utimesSync(join(from, RUN_RECORD), 1_000, 2_000);
   chownTree(from, MANUAL_RUN_UID);
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 describe("moveState", () => {
   test("moves all state files, gives them to the service's user and keeps their modification times", () => {

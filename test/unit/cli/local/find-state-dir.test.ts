@@ -1,6 +1,5 @@
 /** Tests which state directory the commands choose, and how root accesses one that belongs to another user. */
-import { chmodSync, chownSync, mkdirSync, mkdtempSync, realpathSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, chownSync, mkdirSync, realpathSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { findStateDir } from "../../../../src/cli/local/find-state-dir.js";
 import { runAsDirectoryOwner } from "../../../../src/cli/local/host-users.js";
@@ -9,6 +8,7 @@ import { changeLocalPin, stateDirForPins } from "../../../../src/cli/local/local
 import { NEXT_KEY_FILE, prepareNextKey } from "../../../../src/sidecar/disk/rotation-files.js";
 import { IDENTITY_FILE, loadOrCreateIdentity } from "../../../../src/sidecar/disk/identity.js";
 import { PIN_FILE } from "../../../../src/sidecar/disk/pin-file.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 /** This user ID needs no account to own files. */
 const SERVICE = 54_321;
@@ -18,11 +18,10 @@ let dir: string;
 let own: string;
 let service: string;
 beforeEach(() => {
-  dir = realpathSync(mkdtempSync(join(tmpdir(), "ibrl-host-")));
+  dir = realpathSync(tempDir("ibrl-host-"));
   [own, service] = [join(dir, "own"), join(dir, "service")];
   for (const folder of [own, service]) mkdirSync(folder, { mode: 0o700 });
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 describe("findStateDir", () => {
   test("prefers this user's directory to the service's, and adds a note if both have state", () => {

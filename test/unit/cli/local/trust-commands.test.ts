@@ -1,6 +1,5 @@
 /** Tests the logic and output of the trust commands. test/integration/trust.test.ts runs them as processes. */
-import { chmodSync, mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync } from "node:fs";
 import { join } from "node:path";
 import { AllowListStore } from "../../../../src/beacon/trust/allow-list.js";
 import { pinKey } from "../../../../src/beacon/records/consul-documents.js";
@@ -26,6 +25,7 @@ import { CommandError } from "../../../../src/cli/command/command-error.js";
 import { deletePin, putAllowListDocument, putPin } from "../../../../src/cli/sources/trust-records.js";
 import { bareView, fullView } from "../../../harness/node-views.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const hex = (key: Uint8Array) => Buffer.from(key).toString("hex");
 const keyOf = (seed: number) => hex(identity(seed).publicKey);
@@ -264,29 +264,25 @@ describe("the output of the trust commands", () => {
   });
 
   test("changeLocalPin reports a disk error if KV was changed, and throws it otherwise", () => {
-    const path = mkdtempSync(join(tmpdir(), "ibrl-pins-"));
-    try {
-      writePins(path, []);
-      chmodSync(join(path, PIN_FILE), 0o644); // The wrong mode makes the change fail for any user, root included.
-      const folder = stateDirForPins(path);
-      const added = pin("n1", 1);
-      expect(() => changeLocalPin(folder, added, added, false)).toThrow("has mode 0644");
-      const host = changeLocalPin(folder, added, added, true);
-      const text = pinChangeText(
-        {
-          schemaVersion: 1,
-          node: "n1",
-          datacenter: "dc1",
-          publicKey: keyOf(1),
-          kv: { change: "added", before: null },
-          host,
-        },
-        folder,
-      );
-      expect(text).toMatch(/\n {2}KV: added\n {2}This node: not changed\. .*has mode 0644.*--only-here/);
-    } finally {
-      rmSync(path, { recursive: true });
-    }
+    const path = tempDir("ibrl-pins-");
+    writePins(path, []);
+    chmodSync(join(path, PIN_FILE), 0o644); // The wrong mode makes the change fail for any user, root included.
+    const folder = stateDirForPins(path);
+    const added = pin("n1", 1);
+    expect(() => changeLocalPin(folder, added, added, false)).toThrow("has mode 0644");
+    const host = changeLocalPin(folder, added, added, true);
+    const text = pinChangeText(
+      {
+        schemaVersion: 1,
+        node: "n1",
+        datacenter: "dc1",
+        publicKey: keyOf(1),
+        kv: { change: "added", before: null },
+        host,
+      },
+      folder,
+    );
+    expect(text).toMatch(/\n {2}KV: added\n {2}This node: not changed\. .*has mode 0644.*--only-here/);
     expect(() => stateDirForPins(path)).toThrow(`--state-dir: ${path} does not exist`);
   });
 });

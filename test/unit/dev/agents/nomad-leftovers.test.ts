@@ -1,11 +1,10 @@
-import { existsSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { removeNomadLeftovers } from "../../../../src/dev/agents/nomad-leftovers.js";
 import { notLinux, testUnless } from "../../../harness/needs.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
-const directory = mkdtempSync(join(tmpdir(), "leftovers-"));
-afterAll(() => rmSync(directory, { recursive: true }));
+const directory = tempDir("leftovers-");
 
 testUnless(notLinux)("removeNomadLeftovers: removes the cgroups of its own tasks, and no others", () => {
   const [run, root] = [join(directory, "run"), join(directory, "cgroup")];

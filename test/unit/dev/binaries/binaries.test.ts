@@ -1,19 +1,9 @@
 import { createHash } from "node:crypto";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
-import {
-  chmodSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
+import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type RequestListener, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { jest } from "@jest/globals";
 import { zipSync } from "fflate";
@@ -22,6 +12,7 @@ import { cacheDirectory } from "../../../../src/dev/binaries/cache.js";
 import { RELEASES, type Releases } from "../../../../src/dev/binaries/release.js";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 import type { Progress } from "../../../../src/dev/progress.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 let base: string;
 /** The lines that a user would see: notes, and the results of steps. */
@@ -29,7 +20,7 @@ let lines: string[];
 let progress: Progress;
 
 beforeEach(() => {
-  base = mkdtempSync(join(tmpdir(), "binaries-test-"));
+  base = tempDir("binaries-test-");
   mkdirSync(join(base, "root", "testbed", "consul"), { recursive: true });
   writeFileSync(
     join(base, "root", "testbed", "consul", "go.mod"),
@@ -39,8 +30,6 @@ beforeEach(() => {
   const tell = (text = ""): void => void lines.push(text);
   progress = { note: tell, step: () => ({ update: () => {}, done: tell, fail: tell }) };
 });
-
-afterEach(() => rmSync(base, { recursive: true }));
 
 /** Writes an executable shell script, and returns its path. */
 function program(path: string, script: string, mode = 0o755): string {

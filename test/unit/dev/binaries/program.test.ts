@@ -1,10 +1,9 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { inspectProgram } from "../../../../src/dev/binaries/program.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
-const directory = mkdtempSync(join(tmpdir(), "program-"));
-afterAll(() => rmSync(directory, { recursive: true }));
+const directory = tempDir("program-");
 
 test("inspectProgram: reports a slow program as slow", async () => {
   const path = join(directory, "nomad");

@@ -29,6 +29,7 @@ import { someGuard } from "../../../harness/some-guard.js";
 import { chainOf, fileOf } from "../../../harness/proofs.js";
 import { serializeProofFile } from "../../../../src/beacon/proofs/proof-file.js";
 import { registryHash } from "../../../../src/beacon/trust/node-view.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 const { signal } = new AbortController();
 const outcomeOf = (result: ReturnType<MemberStore["accept"]>) => (result.ok ? "taken" : result.reason);
@@ -211,7 +212,7 @@ describe("FederationMember", () => {
     const metrics = allMetrics({ defaults: false });
     const federation = new FederationMember({
       serverKeys: new Set(serverKeys),
-      clock: { nowMs: () => NOW_MS },
+      clock: manualClock(NOW_MS),
       metrics,
       logger: { info: () => {} },
       onListed: metrics.setFederatedNodes,

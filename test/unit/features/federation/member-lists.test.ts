@@ -1,22 +1,21 @@
 /** Checks how a federation server reloads its allow-lists when a file is newer, unusable or expired. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type AllowList, ALLOW_LIST, allowListDocument } from "../../../../src/beacon/trust/allow-list.js";
 import { verifyStatement, signRecord } from "../../../../src/beacon/records/envelope.js";
 import { MemberLists } from "../../../../src/features/federation/member-lists.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
 import { keyOf } from "../../../harness/usage.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const operator = identity(77);
 let dir: string;
 let nowMs: number;
 let logged: string[];
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), "member-lists-"));
+  dir = tempDir("member-lists-");
   [nowMs, logged] = [NOW_MS, []];
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 const path = () => join(dir, "dc1.list");
 function writeList(fields: Partial<AllowList> = {}, by = operator): void {

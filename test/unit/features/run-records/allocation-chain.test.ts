@@ -1,7 +1,6 @@
 /** Checks that a run log stays one valid chain, with its gaps and no duplicate event, across crashes and restarts. */
 import { createHash } from "node:crypto";
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { BEACON, verifyStatement, signRecord } from "../../../../src/beacon/records/envelope.js";
@@ -16,6 +15,7 @@ import {
 import { RUN_LOGS, type RunLog, SeriesDirectory } from "../../../../src/features/signed-series.js";
 import { STARTED_MS, SUBJECT } from "../../../harness/proofs.js";
 import { beacon, identity } from "../../../harness/records.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const SAMPLE_MS = 1_000;
 const own = Buffer.from(identity(1).publicKey).toString("hex");
@@ -23,10 +23,9 @@ const trust = { isOwnKey: (key: string) => key === own };
 let dir: string;
 let folder: SeriesDirectory<RunLog>;
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), "ibrl-proofs-"));
+  dir = tempDir("ibrl-proofs-");
   folder = new SeriesDirectory(dir, RUN_LOGS);
 });
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 const signing = (epoch = 1): SignerWithBeacon => ({
   node: "node-1",

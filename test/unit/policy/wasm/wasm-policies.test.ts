@@ -1,13 +1,13 @@
 /** Tests the committed example policies in nomad/policies/wasm, and the encoding of their input and output. */
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 import { decodeVerdicts, encodeBatch, type WasmCandidate } from "../../../../src/policy/wasm/wasm-abi.js";
 import { WasmHost } from "../../../../src/policy/wasm/wasm-host.js";
 import { missing, testUnless } from "../../../harness/needs.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const NAMES = ["low-latency", "low-price", "high-trust", "short-queue"];
 const KNOWN: WasmCandidate = {
@@ -55,7 +55,7 @@ describe("WasmHost with the example policies", () => {
   testUnless(missing("clang", "wasm-ld"))(
     "high-trust.c, compiled with clang and lld, gives the verdicts of the committed module",
     async () => {
-      const scratch = mkdtempSync(join(tmpdir(), "hypercore-wasm-"));
+      const scratch = tempDir("hypercore-wasm-");
       const module = join(scratch, "high-trust.wasm");
       const source = join(projectRoot(), "nomad/policies/wasm/high-trust.c");
       // The source file documents these flags.

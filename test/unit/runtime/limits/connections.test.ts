@@ -3,9 +3,10 @@
  * check the limits over real sockets.
  */
 import { CALL_BUDGET, CallLimits } from "../../../../src/api/guard/call-limits.js";
-import { type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { EventEmitter } from "node:events";
 import { clientLimitKey, Connections } from "../../../../src/runtime/limits/connections.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 describe("clientLimitKey", () => {
   test.each([
@@ -27,8 +28,8 @@ describe("clientLimitKey", () => {
 });
 
 describe("CallLimits", () => {
-  const limits = (more: object) => new CallLimits({ ...CALL_BUDGET, ...more }, { monoMs: () => nowMs });
-  let nowMs = 0;
+  const limits = (more: object) => new CallLimits({ ...CALL_BUDGET, ...more }, clock);
+  const clock = manualClock();
 
   test("limits open calls per client and in total, and frees one slot for each ended call", () => {
     const calls = limits({ open: 3, openPerClient: 2 });
@@ -52,7 +53,7 @@ describe("CallLimits", () => {
       return call !== undefined;
     };
     expect([begin("a"), begin("a"), begin("a"), begin("b")]).toEqual([true, true, false, true]);
-    nowMs += 100;
+    clock.ms += 100;
     expect([begin("a"), begin("a")]).toEqual([true, false]);
   });
 

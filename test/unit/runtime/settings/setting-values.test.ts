@@ -1,7 +1,6 @@
 /** Tests the ways in which users write paths, tokens, keys and other values: what each means, or why it is rejected. */
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, realpathSync, writeFileSync } from "node:fs";
 import { generateKeyPairSync } from "node:crypto";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { TokenSource } from "../../../../src/agents/consul/token.js";
 import { consulSettingsFrom } from "../../../../src/agents/consul/settings.js";
@@ -15,6 +14,7 @@ import { type RawSettings, SettingsError } from "../../../../src/runtime/setting
 import { mistypedVariables, resolveSettings } from "../../../../src/settings.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
 import { runCli } from "../../../harness/built-cli.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const resolve = (flags: RawSettings, env: Record<string, string> = {}, content: RawSettings = {}) =>
   resolveSettings({ flags, env, hostname: "h", isRoot: true, file: { path: "s.json", content } });
@@ -22,12 +22,11 @@ const resolve = (flags: RawSettings, env: Record<string, string> = {}, content: 
 let directory: string;
 const originalCwd = process.cwd();
 beforeEach(() => {
-  directory = realpathSync(mkdtempSync(join(tmpdir(), "spellings-")));
+  directory = realpathSync(tempDir("spellings-"));
   process.chdir(directory);
 });
 afterEach(() => {
   process.chdir(originalCwd);
-  rmSync(directory, { recursive: true });
 });
 
 describe("resolveSettings: paths", () => {

@@ -1,9 +1,10 @@
 import { ConsulError, type ConsulErrorCode } from "../../../../src/agents/consul/api.js";
 import { HealthLog } from "../../../../src/runtime/telemetry/health-log.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 function fixture() {
   const lines: [string, object][] = [];
-  const clock = { now: 0, monoMs: () => clock.now };
+  const clock = manualClock();
   const at = (level: string) => (fields: object) => void lines.push([level, fields]);
   const log = new HealthLog({
     dependency: "consul",
@@ -22,7 +23,7 @@ describe("HealthLog", () => {
     log.up();
     expect(lines).toEqual([]); // The first success is not logged.
     for (let i = 0; i < 100; i += 1) log.down(failure(i % 2 === 0 ? "timeout" : "unreachable"));
-    clock.now = 42_000;
+    clock.ms = 42_000;
     log.up();
     log.up();
     expect(lines).toEqual([

@@ -1,13 +1,12 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { StateDirLock } from "../../../../src/sidecar/disk/state-dir-lock.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 let folder: string;
-beforeEach(() => (folder = mkdtempSync(join(tmpdir(), "ibrl-lock-"))));
-afterEach(() => rmSync(folder, { recursive: true, force: true }));
+beforeEach(() => (folder = tempDir("ibrl-lock-")));
 
 describe("StateDirLock", () => {
   test("refuses a second sidecar until the first releases the lock", async () => {

@@ -13,7 +13,6 @@ import {
   utimesSync,
   writeFileSync,
 } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import {
   type FileSystem,
@@ -41,10 +40,10 @@ import {
   ROTATIONS_FILE,
 } from "../../../../src/sidecar/disk/rotation-files.js";
 import { keyHex } from "../../../harness/rotations.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 let dir: string;
-beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "ibrl-state-"))));
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
+beforeEach(() => (dir = tempDir("ibrl-state-")));
 const keyFile = () => join(dir, IDENTITY_FILE);
 
 function startEpoch(folder: string, fs?: FileSystem): EpochCounter {

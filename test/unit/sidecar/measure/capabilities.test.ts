@@ -1,12 +1,12 @@
 /** Host detection is tested with real sockets and files. */
 import { execFileSync } from "node:child_process";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { writeFile } from "node:fs/promises";
 import { createServer, type Server } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { detectCapabilities, capabilityNameError } from "../../../../src/sidecar/measure/capabilities.js";
 import { defaultHostPaths, type HostRuntimes, detectHostRuntimes } from "../../../../src/sidecar/measure/host.js";
 import { measured, unmeasured } from "../../../../src/sidecar/measure/reading.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const BARE: HostRuntimes = { kvm: false, containerEngine: false };
 const NO_NOMAD = unmeasured("nomad-unreachable");
@@ -65,11 +65,10 @@ describe("detectHostRuntimes", () => {
   const servers: Server[] = [];
 
   beforeEach(async () => {
-    folder = await mkdtemp(join(tmpdir(), "ibrl-host-"));
+    folder = tempDir("ibrl-host-");
   });
   afterEach(async () => {
     await Promise.all(servers.splice(0).map((server) => new Promise((resolve) => server.close(resolve))));
-    await rm(folder, { recursive: true });
   });
 
   async function listen(name: string): Promise<string> {

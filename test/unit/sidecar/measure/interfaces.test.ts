@@ -1,8 +1,8 @@
-import { writeFileSync, mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { parseNetDev, readInterfaces } from "../../../../src/sidecar/measure/interfaces.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const HEAD = `Inter-|   Receive                                                |  Transmit
  face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo colls carrier compressed
@@ -40,7 +40,7 @@ describe("parseNetDev", () => {
 
 describe("readInterfaces", () => {
   test("reads an existing file, and reports a missing one as unmeasured", async () => {
-    const folder = mkdtempSync(join(tmpdir(), "net-"));
+    const folder = tempDir("net-");
     expect(await readInterfaces(join(folder, "dev"))).toMatchObject({
       value: undefined,
       reason: "interfaces-unreadable",

@@ -1,12 +1,11 @@
 /** runProgram is tested with real programs, and PriceScript with a fake clock. */
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { PriceScript, type ProgramError, runProgram } from "../../../../src/sidecar/measure/price-script.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
-const folder = mkdtempSync(join(tmpdir(), "price-"));
-afterAll(() => rmSync(folder, { recursive: true }));
+const folder = tempDir("price-");
 
 let programs = 0;
 function program(body: string, interpreter = "/bin/sh"): string {

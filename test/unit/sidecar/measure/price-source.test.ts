@@ -1,11 +1,11 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { HealthLog } from "../../../../src/runtime/telemetry/health-log.js";
 import { PriceScript } from "../../../../src/sidecar/measure/price-script.js";
 import { createPriceSource } from "../../../../src/sidecar/measure/price-source.js";
 import { type RawSettings, SettingsError } from "../../../../src/runtime/settings/settings.js";
 import { resolveSettings } from "../../../../src/settings.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const MIDNIGHT = Date.parse("2026-11-23T00:00:00Z");
 const stopped = AbortSignal.abort();
@@ -66,7 +66,7 @@ describe("createPriceSource", () => {
   });
 
   test("removes tokens from the script's environment", async () => {
-    const folder = mkdtempSync(join(tmpdir(), "price-"));
+    const folder = tempDir("price-");
     const path = join(folder, "price");
     writeFileSync(path, '#!/bin/sh\n[ "$(env | grep -c -e TOKEN -e AUTH)" = 0 ] && echo "$PRICE"\n', { mode: 0o700 });
     const stop = new AbortController();

@@ -1,5 +1,4 @@
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdtempSync } from "node:fs";
 import { join as joinPath } from "node:path";
 import { pinKey, stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
 import { formatPin, PinStore } from "../../../../src/beacon/trust/pins.js";
@@ -11,11 +10,11 @@ import { KvStore } from "../../../harness/kv-store.js";
 import { keyHex } from "../../../harness/rotations.js";
 import { type AgentSelf, ConsulError } from "../../../../src/agents/consul/api.js";
 import { identity, verifiedState } from "../../../harness/records.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const HERE = { nodeName: "web-1", nodeId: "a", datacenter: "dc1", address: "10.0.0.1" } as AgentSelf;
 const ELSEWHERE = { nodeName: "server-1", nodeId: "b", datacenter: "dc1", address: "10.0.0.2" } as AgentSelf;
-const folder = mkdtempSync(joinPath(tmpdir(), "ibrl-joining-"));
-afterAll(() => rmSync(folder, { recursive: true }));
+const folder = tempDir("ibrl-joining-");
 
 function sidecar(advertiseAddr?: string) {
   const stateDir = mkdtempSync(joinPath(folder, "state-"));

@@ -1,7 +1,5 @@
 /** These tests run a sidecar's loops on a virtual clock, against a model of Consul, and count its writes to KV. */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { rmSync } from "node:fs";
 import { type ConsulApi, ConsulError } from "../../../../src/agents/consul/api.js";
 import type { SignedLinkReport } from "../../../../src/beacon/records/record.js";
 import { PinStore } from "../../../../src/beacon/trust/pins.js";
@@ -20,6 +18,7 @@ import { ConsulHealth } from "../../../../src/sidecar/self/consul-health.js";
 import { observation } from "../../../harness/observers.js";
 import { ModelConsul } from "../../../harness/model-consul.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const nothing = () => {};
 const logger = { info: nothing, warn: nothing, error: nothing };
@@ -46,7 +45,7 @@ class WritingNode {
     const { time: clock } = this;
     const model = new ModelConsul(clock, 3);
     const consul = this.#withOutages(model.api(model.agents[0] as ModelConsul["agents"][number]));
-    const stateDir = mkdtempSync(join(tmpdir(), "hypercore-outage-"));
+    const stateDir = tempDir("hypercore-outage-");
     folders.push(stateDir);
     const { signal } = ending;
     const random = () => 0.5;

@@ -1,10 +1,7 @@
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { type AgentSelf, ConsulError } from "../../../../src/agents/consul/api.js";
 import { PinStore } from "../../../../src/beacon/trust/pins.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
-import { type Readings } from "../../../../src/sidecar/measure/reading.js";
+import type { Readings } from "../../../../src/sidecar/measure/reading.js";
 import { Publisher } from "../../../../src/sidecar/publish/publisher.js";
 import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
 import { DEFAULT_LIMITS } from "../../../../src/sidecar/self/cadence.js";
@@ -12,10 +9,10 @@ import { loadSelf } from "../../../../src/sidecar/self/self.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { NOW_MS, state } from "../../../harness/records.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 let stateDir: string;
-beforeEach(() => (stateDir = mkdtempSync(join(tmpdir(), "ibrl-publisher-"))));
-afterEach(() => rmSync(stateDir, { recursive: true }));
+beforeEach(() => (stateDir = tempDir("ibrl-publisher-")));
 
 const AGENT = {
   nodeName: "n1",

@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { NODES_PREFIX, pinKey, SERVICE_NAME, stateKey } from "../../../../src/beacon/records/consul-documents.js";
 import { PinStore } from "../../../../src/beacon/trust/pins.js";
@@ -13,10 +10,10 @@ import { loadSelf } from "../../../../src/sidecar/self/self.js";
 import { ModelConsul } from "../../../harness/model-consul.js";
 import { NOW_MS, state } from "../../../harness/records.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 let stateDir: string;
-beforeEach(() => (stateDir = mkdtempSync(join(tmpdir(), "ibrl-writes-"))));
-afterEach(() => rmSync(stateDir, { recursive: true }));
+beforeEach(() => (stateDir = tempDir("ibrl-writes-")));
 
 const { signal } = new AbortController();
 const NODE = { node: "node-1", nodeId: state().nodeId, datacenter: "dc1", address: "192.0.2.1" };

@@ -16,6 +16,7 @@ import { RotationReader } from "../../../../src/sidecar/watch/trust/rotation-rea
 import { StateStore } from "../../../../src/sidecar/watch/records/state-store.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { identity, NOW_MS, placedWorkloads, verifiedState } from "../../../harness/records.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 const probe = { address: "192.0.2.1", port: 8862, publicKey: "11".repeat(32) };
 const signal = new AbortController().signal;
@@ -25,7 +26,7 @@ function cluster() {
   const store = new KvStore();
   const members = new Map<string, Member["status"]>();
   const addresses = new Map<string, string>();
-  const clock = { ms: 0, monoMs: () => clock.ms, nowMs: () => NOW_MS + clock.ms, sleep: async () => {} };
+  const clock = manualClock(NOW_MS);
   const pins = new PinStore([]);
   const reads: string[] = [];
   const consul = {
@@ -301,7 +302,7 @@ describe("PeerRecords", () => {
     const refused = () => Promise.reject(new ConsulError("permission", "agent.members", "lacks node:read"));
     const records = new PeerRecords({
       consul: { kvKeys: store.kvKeys.bind(store), members: refused },
-      clock: { monoMs: () => 0 },
+      clock: manualClock(),
       self: { nodeRef: undefined },
       states: undefined as never,
       trust: undefined as never,

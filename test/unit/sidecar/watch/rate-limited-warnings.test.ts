@@ -1,8 +1,9 @@
 import { RateLimitedWarnings } from "../../../../src/sidecar/watch/watch-telemetry.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 describe("RateLimitedWarnings", () => {
   test("logs each kind at once, then once a minute with a count, until it stops", () => {
-    const clock = { elapsedMs: 0, monoMs: () => clock.elapsedMs };
+    const clock = manualClock();
     const lines: [object, string][] = [];
     const log = new RateLimitedWarnings({
       clock,
@@ -16,11 +17,11 @@ describe("RateLimitedWarnings", () => {
     expect(lines.splice(0)).toEqual([[{ detail: "0" }, "record rejected"]]);
     log.warn("meta wrong-node n2", { node: "n2" }, "record rejected");
     expect(lines.splice(0)).toHaveLength(1);
-    clock.elapsedMs = 60_000;
+    clock.ms = 60_000;
     flood(10);
     expect(lines.splice(0)).toEqual([[{ detail: "9", count: 265, seconds: 60 }, "record rejected"]]);
     for (let minute = 2; minute < 5; minute += 1) {
-      clock.elapsedMs = minute * 60_000;
+      clock.ms = minute * 60_000;
       log.flush();
     }
     expect(lines).toEqual([]);
@@ -31,7 +32,7 @@ describe("RateLimitedWarnings", () => {
   test("limits the number of kinds that it distinguishes", () => {
     const lines: string[] = [];
     const log = new RateLimitedWarnings({
-      clock: { monoMs: () => 0 },
+      clock: manualClock(),
       logger: { warn: (_: object, message: string) => void lines.push(message) } as never,
     });
     for (let i = 0; i < 10_000; i += 1) log.warn(`kind ${String(i)}`, {}, "record rejected");

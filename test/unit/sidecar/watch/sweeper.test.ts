@@ -3,6 +3,7 @@ import { Registry } from "../../../../src/beacon/trust/registry.js";
 import { Sweeper } from "../../../../src/sidecar/watch/sweeper.js";
 import { verifiedBeacon } from "../../../harness/records.js";
 import { keyHex } from "../../../harness/rotations.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 /** Sweeps once, with one pinned node in the registry and one probe peer whose key conflicts with its pin. */
 function sweep({ isWatching = false, arePinsEdited = false }) {
@@ -13,7 +14,7 @@ function sweep({ isWatching = false, arePinsEdited = false }) {
   const calls: string[] = [];
   let counts = {};
   new Sweeper({
-    clock: { monoMs: () => 0 },
+    clock: manualClock(),
     metrics: { registrySweeps: { inc: () => {} } as never, setNodes: (byTrust) => void (counts = byTrust) },
     trust: { correctPins: () => {} },
     savedPins: { reloadIfEdited: () => arePinsEdited },

@@ -1,7 +1,5 @@
 /** Tests the list of the last day's faults: how nodes sign and store them, and how a reader locates them. */
 import { readFileSync, writeFileSync } from "node:fs";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import { verifyNodeMessage } from "../../../../../src/api/client/view-of.js";
@@ -21,6 +19,7 @@ import { FaultTelemetry } from "../../../../../src/sidecar/probe/links/fault-tel
 import { FormerStates } from "../../../../../src/sidecar/view/former-states.js";
 import { fullView } from "../../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../../../../harness/records.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
 
 /** Returns the time that is `s` seconds after a point two hours ago. */
 const at = (s: number): number => NOW_MS - 7_200_000 + s * 1_000;
@@ -368,7 +367,7 @@ describe("FaultTelemetry", () => {
 
 describe("readObservations and writeObservations", () => {
   test("keep faults, stay compatible with the file of release 0.2, and skip invalid entries", async () => {
-    const directory = await mkdtemp(join(tmpdir(), "observations-"));
+    const directory = tempDir("observations-");
     const path = join(directory, "observations.json");
     const row = { peer: "node-a", scorePpm: 990_000, atMs: NOW_MS };
     const faults: PeerFault[] = [
@@ -376,18 +375,14 @@ describe("readObservations and writeObservations", () => {
       { peer: "node-a", fault: { what: "interruption", ...during(100, 104) } },
       { peer: "gone", fault: loss(0, 60) },
     ];
-    try {
-      writeObservations(directory, { observations: [row], faults });
-      expect(readObservations(directory)).toEqual({ observations: [row], faults });
-      const { v, observations } = JSON.parse(readFileSync(path, "utf8")) as Record<string, unknown>;
-      expect(observations).toEqual([{ ...row, faults: [slow(0, 60)] }]);
-      writeFileSync(path, JSON.stringify({ v, observations }));
-      expect(readObservations(directory)).toEqual({ observations: [row], faults: faults.slice(0, 1) });
-      const broken = [null, { peer: "a" }, { peer: "no name", fault: slow(0, 1) }, { peer: "a", fault: loss(0, 1, 7) }];
-      writeFileSync(path, JSON.stringify({ v, observations, faults: [...broken, ...faults] }));
-      expect(readObservations(directory).faults).toEqual(faults);
-    } finally {
-      await rm(directory, { recursive: true });
-    }
+    writeObservations(directory, { observations: [row], faults });
+    expect(readObservations(directory)).toEqual({ observations: [row], faults });
+    const { v, observations } = JSON.parse(readFileSync(path, "utf8")) as Record<string, unknown>;
+    expect(observations).toEqual([{ ...row, faults: [slow(0, 60)] }]);
+    writeFileSync(path, JSON.stringify({ v, observations }));
+    expect(readObservations(directory)).toEqual({ observations: [row], faults: faults.slice(0, 1) });
+    const broken = [null, { peer: "a" }, { peer: "no name", fault: slow(0, 1) }, { peer: "a", fault: loss(0, 1, 7) }];
+    writeFileSync(path, JSON.stringify({ v, observations, faults: [...broken, ...faults] }));
+    expect(readObservations(directory).faults).toEqual(faults);
   });
 });

@@ -17,6 +17,7 @@ import { RecordSigner } from "../../../../../src/sidecar/publish/record-signer.j
 import { StateStore } from "../../../../../src/sidecar/watch/records/state-store.js";
 import { listing } from "../../../../harness/kv-store.js";
 import { context, identity, NOW_MS, placedWorkloads, state, verifiedState } from "../../../../harness/records.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 const wire = ibrl.v1;
 const NODE = state().node;
@@ -97,7 +98,7 @@ describe("state codec: workload batches", () => {
   test("lets RecordSigner sign 600 workloads with a proof each", () => {
     const workloads = placedWorkloads(600);
     const proofs = new Map(workloads.map(({ id, proof }) => [id, proof]));
-    const clock = { nowMs: () => NOW_MS, monoMs: () => 0, sleep: () => Promise.resolve() };
+    const clock = manualClock(NOW_MS);
     const signer = new RecordSigner(
       { identity: identity(1), epoch: { next: () => ({ epoch: 1, sequence: 1 }) } } as never,
       clock,

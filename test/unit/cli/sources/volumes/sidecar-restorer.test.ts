@@ -1,6 +1,7 @@
 /** Tests when the job is evaluated. test/long/reboot.test.ts runs on a real Nomad. */
 import { jest } from "@jest/globals";
 import { SidecarRestorer } from "../../../../../src/cli/sources/volumes/sidecar-restorer.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 function clusterOf(size: number) {
   const clients = Array.from({ length: size }, (_, i) => ({
@@ -16,12 +17,12 @@ function clusterOf(size: number) {
     jobAllocations: jest.fn(() => Promise.resolve(clients)),
     evaluateJob: jest.fn(() => Promise.resolve()),
   };
-  let nowMs = 0;
-  const restorer = new SidecarRestorer({ volumes, clock: { monoMs: () => nowMs } });
+  const clock = manualClock();
+  const restorer = new SidecarRestorer({ volumes, clock });
   /** Calls the restorer every 10 s, and returns the clients of all evaluations. */
   const run = async (seconds: number): Promise<string[]> => {
     const restored = [];
-    for (const untilMs = nowMs + seconds * 1_000; nowMs < untilMs; nowMs += 10_000)
+    for (const untilMs = clock.ms + seconds * 1_000; clock.ms < untilMs; clock.ms += 10_000)
       restored.push(...(await restorer.restore()));
     return restored;
   };

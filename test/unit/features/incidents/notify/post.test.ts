@@ -1,8 +1,7 @@
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { createServer, type RequestListener, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { inspect } from "node:util";
@@ -10,14 +9,14 @@ import { testMessage } from "../../../../../src/features/incidents/notify/messag
 import { postMessage } from "../../../../../src/features/incidents/notify/post.js";
 import { NOTIFY_SETTINGS, readWebhook, type Webhook } from "../../../../../src/features/incidents/settings.js";
 import { readSettingValues } from "../../../../../src/runtime/settings/setting-table.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
 
 const MESSAGE = testMessage({ node: "node-1" });
-const directory = mkdtempSync(join(tmpdir(), "notify-"));
+const directory = tempDir("notify-");
 const servers: Server[] = [];
 
 afterAll(() => {
   for (const server of servers) server.close().closeAllConnections();
-  rmSync(directory, { recursive: true });
 });
 
 async function listen(listener: RequestListener): Promise<string> {

@@ -1,8 +1,7 @@
 /**
  * Tests the steps from a spawn request to a Nomad job: image references, templates, the node constraint and the meta.
  */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { decodeState, encodeState } from "../../../../../src/beacon/records/codecs/state-codec.js";
@@ -30,6 +29,7 @@ import { DRIVERS, parseImageReference } from "../../../../../src/features/pinned
 import { SettingsError } from "../../../../../src/runtime/settings/setting-values.js";
 import { parseSpawnRequest } from "../../../../../src/features/pinned-workloads/spawn-order.js";
 import { state, workload } from "../../../../harness/records.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
 
 const NOMAD_NODE = "0a1b2c3d-0000-4000-8000-000000000001";
 const PACKAGED = join(projectRoot(), "nomad/templates");
@@ -210,8 +210,7 @@ describe("fillTemplate", () => {
 
 describe("loadTemplates with an operator's directory", () => {
   let directory: string;
-  beforeEach(() => (directory = mkdtempSync(join(tmpdir(), "ibrl-templates-"))));
-  afterEach(() => rmSync(directory, { recursive: true }));
+  beforeEach(() => (directory = tempDir("ibrl-templates-")));
   const put = (text: string) => writeFileSync(join(directory, "docker.json"), text);
 
   test("overrides only the drivers that have a file in the directory", () => {

@@ -1,6 +1,5 @@
 /** Tests how the cluster's policy is read at start-up, published in the signed node record, and shown. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdtempSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { decodeState, encodeState } from "../../../../../src/beacon/records/codecs/state-codec.js";
 import { metricsDocument, listDocument } from "../../../../../src/cli/views/nodes/documents.js";
@@ -19,6 +18,7 @@ import { SettingsError } from "../../../../../src/runtime/settings/settings.js";
 import { projectRoot } from "../../../../../src/dev/project-root.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";
 import { identity, NOW_MS, state, verifiedState } from "../../../../harness/records.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
 
 const noObserver = { evaluated: () => {}, killed: () => {} };
 const POLICY = { id: "base@0123456789abcdef", tags: ["eu", "gdpr"], enforcement: "enforce" } as const;
@@ -28,8 +28,7 @@ const node = fullView({
   view: { state: verifiedState({ node: "node-1", policy: POLICY }, identity(1)) },
 });
 let directory: string;
-beforeAll(() => (directory = mkdtempSync(join(tmpdir(), "ibrl-cluster-policy-"))));
-afterAll(() => rmSync(directory, { recursive: true }));
+beforeAll(() => (directory = tempDir("ibrl-cluster-policy-")));
 
 function file(name: string, content: object): string {
   const path = join(directory, name);

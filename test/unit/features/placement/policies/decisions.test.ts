@@ -1,7 +1,4 @@
 /** Tests how a sidecar signs its decisions, stores them under their IDs, and prunes old ones. */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { verifyDecision } from "../../../../../src/policy/decision/decision-document.js";
 import { verifyStoredPolicy } from "../../../../../src/policy/stored-policy.js";
 import { createPolicyComponents } from "../../../../../src/features/placement/policies/create.js";
@@ -15,10 +12,11 @@ import { identity, NOW_MS } from "../../../../harness/records.js";
 import { partialDeps } from "../../../../harness/selection.js";
 import { encodeJobMeta } from "../../../../../src/agents/nomad/job-meta.js";
 import type { NomadJob } from "../../../../../src/agents/nomad/api.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 let directory: string;
-beforeEach(() => (directory = mkdtempSync(join(tmpdir(), "ibrl-kept-"))));
-afterEach(() => rmSync(directory, { recursive: true }));
+beforeEach(() => (directory = tempDir("ibrl-kept-")));
 
 /** Builds Decisions on an in-memory KV store, which refuses deletions while `state.refuses` is true. */
 function someDecisions({ joined = true } = {}) {
@@ -96,7 +94,7 @@ describe("Decisions", () => {
     const policies = createPolicyComponents(
       {
         settings: { stateDir: directory },
-        runtime: { clock: { monoMs: () => 0, nowMs: () => NOW_MS } },
+        runtime: { clock: manualClock(NOW_MS) },
         agents: { consul: { kvPut: async (key: string, value: string) => store.set(key, value) }, nomad: {} },
         self,
         view: {},

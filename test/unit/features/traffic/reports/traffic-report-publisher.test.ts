@@ -4,13 +4,14 @@ import { statementName, usageDocument } from "../../../../../src/beacon/proofs/u
 import { TrafficReportPublisher } from "../../../../../src/features/traffic/reports/traffic-report-publisher.js";
 import { KvStore } from "../../../../harness/kv-store.js";
 import { PERIOD_MS, START_MS, statement } from "../../../../harness/usage.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 describe("TrafficReportPublisher", () => {
   test("writes the report that a killed sidecar left open before the report that follows it", async () => {
     const consul = new KvStore();
     const publisher = new TrafficReportPublisher({
       consul,
-      clock: { monoMs: () => 0 },
+      clock: manualClock(),
       publishIntervalMs: () => 2_000,
       mayWrite: () => true,
       periodsInKv: () => 24,

@@ -1,5 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { withSerialReads } from "../../../../../src/sidecar/measure/counters/counter-reader.js";
@@ -8,6 +7,7 @@ import type { LinkFault, SignedLinkReport } from "../../../../../src/beacon/reco
 import { type CauseFields, OwnCauses } from "../../../../../src/sidecar/measure/counters/own-causes.js";
 import { PortSpeeds } from "../../../../../src/sidecar/measure/counters/port-speeds.js";
 import { kernelWith, OWN_ADDRESS } from "../../../../harness/kernel-files.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
 
 const START_MS = Date.UTC(2026, 0, 5, 3);
 const CRC = "eth0/statistics/rx_crc_errors";
@@ -242,8 +242,7 @@ describe("OwnCauses: traffic", () => {
 
 describe("PortSpeeds", () => {
   let directory: string;
-  beforeEach(() => void (directory = mkdtempSync(join(tmpdir(), "speeds-"))));
-  afterEach(() => rmSync(directory, { recursive: true }));
+  beforeEach(() => void (directory = tempDir("speeds-")));
   const afterRestart = (mbit: number, days: number) =>
     new PortSpeeds(directory, console).slowPortsOf([{ device: "eth0", mbit }], START_MS + days * 86_400_000);
 

@@ -1,6 +1,5 @@
 /** Tests the day of link history, in memory and on disk. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readHistory, writeHistory } from "../../../../../src/sidecar/probe/links/history-file.js";
 import {
@@ -14,6 +13,7 @@ import {
 import { linkReportAbout, linkedView } from "../../../../harness/links.js";
 import { NOW_MS } from "../../../../harness/records.js";
 import { VirtualTime } from "../../../../harness/virtual-time.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
 
 const AT_MS = Math.floor(NOW_MS / HISTORY_STEP_MS) * HISTORY_STEP_MS;
 const good: LinkStepStats = { p50Us: 400, p95Us: 900, toLossRatio: 0, fromLossRatio: 0 };
@@ -101,41 +101,37 @@ describe("LinkHistory", () => {
 
 describe("recordHistory", () => {
   test("saves the node's own links and the cluster's every five minutes, so that a restart can continue", async () => {
-    const folder = mkdtempSync(join(tmpdir(), "history-"));
-    try {
-      const time = new VirtualTime(AT_MS);
-      const stop = new AbortController();
-      const errors: unknown[] = [];
-      const nodes = async () => [
-        linkedView(1, [linkReportAbout(2, { endMs: time.nowMs() })], { issuedAtMs: time.nowMs() }),
-        linkedView(2, [], { issuedAtMs: time.nowMs() }),
-      ];
-      const running = recordHistory(
-        {
-          history: new LinkHistory(readHistory(folder)),
-          clock: time,
-          own: () => ({ node: "node-3", halves: [linkReportAbout(1)] }),
-          nodes,
-          keep: (all) => writeHistory(folder, all),
-          onKept: (error) => errors.push(error),
-        },
-        stop.signal,
-      );
-      await time.pass(3 * HISTORY_STEP_MS);
-      const again = new LinkHistory(readHistory(folder));
-      for (const [a, b] of [
-        ["node-1", "node-2"],
-        ["node-3", "node-1"],
-      ] as const) {
-        expect(again.daySeries(a, b, time.nowMs()).filter((moment) => moment !== undefined)).toHaveLength(3);
-      }
-      expect(errors).toStrictEqual([undefined, undefined, undefined]);
-      stop.abort();
-      await time.pass(HISTORY_STEP_MS);
-      await running;
-    } finally {
-      rmSync(folder, { recursive: true });
+    const folder = tempDir("history-");
+    const time = new VirtualTime(AT_MS);
+    const stop = new AbortController();
+    const errors: unknown[] = [];
+    const nodes = async () => [
+      linkedView(1, [linkReportAbout(2, { endMs: time.nowMs() })], { issuedAtMs: time.nowMs() }),
+      linkedView(2, [], { issuedAtMs: time.nowMs() }),
+    ];
+    const running = recordHistory(
+      {
+        history: new LinkHistory(readHistory(folder)),
+        clock: time,
+        own: () => ({ node: "node-3", halves: [linkReportAbout(1)] }),
+        nodes,
+        keep: (all) => writeHistory(folder, all),
+        onKept: (error) => errors.push(error),
+      },
+      stop.signal,
+    );
+    await time.pass(3 * HISTORY_STEP_MS);
+    const again = new LinkHistory(readHistory(folder));
+    for (const [a, b] of [
+      ["node-1", "node-2"],
+      ["node-3", "node-1"],
+    ] as const) {
+      expect(again.daySeries(a, b, time.nowMs()).filter((moment) => moment !== undefined)).toHaveLength(3);
     }
+    expect(errors).toStrictEqual([undefined, undefined, undefined]);
+    stop.abort();
+    await time.pass(HISTORY_STEP_MS);
+    await running;
   });
 
   test("records the node's own links while the cluster cannot be read", async () => {
@@ -163,14 +159,10 @@ describe("recordHistory", () => {
 
 describe("readHistory", () => {
   test("returns an empty history for a malformed file", () => {
-    const folder = mkdtempSync(join(tmpdir(), "history-"));
-    try {
-      for (const content of ["", "[]", '{"v":1,"endStep":"x"}', '{"v":1,"endStep":1,"links":{"a b":"AA=="}}']) {
-        writeFileSync(join(folder, "link-history.json"), content, { mode: 0o600 });
-        expect(new LinkHistory(readHistory(folder)).all().links.size).toBe(0);
-      }
-    } finally {
-      rmSync(folder, { recursive: true });
+    const folder = tempDir("history-");
+    for (const content of ["", "[]", '{"v":1,"endStep":"x"}', '{"v":1,"endStep":1,"links":{"a b":"AA=="}}']) {
+      writeFileSync(join(folder, "link-history.json"), content, { mode: 0o600 });
+      expect(new LinkHistory(readHistory(folder)).all().links.size).toBe(0);
     }
   });
 });

@@ -1,11 +1,11 @@
 /** Tests the rotation in which a node observes others, and which nodes observe which. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { isSampledObserver, OBSERVERS_PER_NODE, observerSeeds } from "../../../../../src/beacon/quality/draw.js";
 import { readObservations, writeObservations } from "../../../../../src/sidecar/disk/observation-file.js";
 import { Observations } from "../../../../../src/sidecar/probe/links/observations.js";
 import { NOW_MS } from "../../../../harness/records.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
 
 const names = Array.from({ length: 14 }, (_, i) => `node-${String.fromCharCode(97 + i)}`);
 const others = names.filter((name) => name !== "node-e");
@@ -60,37 +60,33 @@ describe("Observations", () => {
 
 describe("readObservations", () => {
   test("reads what was written, skips invalid entries, and treats a broken file as empty", () => {
-    const folder = mkdtempSync(join(tmpdir(), "observations-"));
+    const folder = tempDir("observations-");
     const write = (content: string) => writeFileSync(join(folder, "observations.json"), content, { mode: 0o600 });
     const kept = [{ peer: "node-a", scorePpm: 990_000, atMs: NOW_MS }];
-    try {
+    expect(readObservations(folder).observations).toEqual([]);
+    writeObservations(folder, { observations: kept, faults: [] });
+    expect(readObservations(folder).observations).toEqual(kept);
+    write(
+      JSON.stringify({
+        v: 1,
+        observations: [
+          ...kept,
+          null,
+          { ...kept[0], scorePpm: 1_000_001 },
+          { ...kept[0], peer: "no name" },
+          { ...kept[0], atMs: "now" },
+        ],
+      }),
+    );
+    expect(readObservations(folder).observations).toEqual(kept);
+    for (const broken of ["", "{", "null", '{"v":2,"observations":[]}']) {
+      write(broken);
       expect(readObservations(folder).observations).toEqual([]);
-      writeObservations(folder, { observations: kept, faults: [] });
-      expect(readObservations(folder).observations).toEqual(kept);
-      write(
-        JSON.stringify({
-          v: 1,
-          observations: [
-            ...kept,
-            null,
-            { ...kept[0], scorePpm: 1_000_001 },
-            { ...kept[0], peer: "no name" },
-            { ...kept[0], atMs: "now" },
-          ],
-        }),
-      );
-      expect(readObservations(folder).observations).toEqual(kept);
-      for (const broken of ["", "{", "null", '{"v":2,"observations":[]}']) {
-        write(broken);
-        expect(readObservations(folder).observations).toEqual([]);
-      }
-    } finally {
-      rmSync(folder, { recursive: true });
     }
   });
 
   test("reads what the detectors remember of each link, and skips a link with an invalid value", () => {
-    const folder = mkdtempSync(join(tmpdir(), "observations-"));
+    const folder = tempDir("observations-");
     const times = { sinceMs: NOW_MS, lastSinceMs: NOW_MS, untilMs: NOW_MS + 5_000, lastPeriodMs: 0, downMs: 5_000 };
     const series = { cause: "own", count: 1, ...times } as const;
     const link = { peer: "node-a", watchedSinceMs: NOW_MS, fastest: { usualUs: 300, spreadUs: 40 }, series: [series] };
@@ -101,12 +97,8 @@ describe("readObservations", () => {
       { ...link, series: [{ ...series, sinceMs: 0.5 }] },
       { ...link, counts: { sent: -1, lost: 0, atMs: NOW_MS } },
     ];
-    try {
-      writeObservations(folder, { observations: [], faults: [], links: [...invalid, link, counted] });
-      expect(readObservations(folder).links).toEqual([link, counted]);
-    } finally {
-      rmSync(folder, { recursive: true });
-    }
+    writeObservations(folder, { observations: [], faults: [], links: [...invalid, link, counted] });
+    expect(readObservations(folder).links).toEqual([link, counted]);
   });
 });
 

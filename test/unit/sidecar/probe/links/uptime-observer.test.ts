@@ -1,5 +1,4 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { keyIdOf } from "../../../../../src/beacon/quality/uptime.js";
 import { DAY_MS, HOUR_MS } from "../../../../../src/beacon/text/time-text.js";
@@ -8,6 +7,7 @@ import { addTime, UptimeLog } from "../../../../../src/sidecar/probe/links/uptim
 import { keyOf } from "../../../../harness/links.js";
 import { NOW_MS } from "../../../../harness/records.js";
 import { DEAD, SimulatedObserver, type Situation } from "../../../../harness/uptime-observer.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
 
 const MINUTE_MS = 60_000;
 const afterNineMinutes = () => new SimulatedObserver().pass(9 * MINUTE_MS);
@@ -91,8 +91,7 @@ describe("UptimeLog", () => {
 
 describe("readUptimeLog", () => {
   let directory: string;
-  beforeEach(() => void (directory = mkdtempSync(join(tmpdir(), "uptime-"))));
-  afterEach(() => rmSync(directory, { recursive: true }));
+  beforeEach(() => void (directory = tempDir("uptime-")));
 
   test("reads what was written, and skips invalid rows", () => {
     const { log } = afterNineMinutes().pass(MINUTE_MS, DEAD);

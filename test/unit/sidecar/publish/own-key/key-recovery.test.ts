@@ -1,5 +1,4 @@
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { ConsulError } from "../../../../../src/agents/consul/api.js";
 import { IDENTITY_FILE, loadOrCreateIdentity } from "../../../../../src/sidecar/disk/identity.js";
@@ -8,10 +7,10 @@ import { KeyRecovery, type KeyRecoveryDeps } from "../../../../../src/sidecar/pu
 import { DEFAULT_LIMITS } from "../../../../../src/sidecar/self/cadence.js";
 import { loadSelf } from "../../../../../src/sidecar/self/self.js";
 import { keyHex, rotation } from "../../../../harness/rotations.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
 
 let stateDir: string;
-beforeEach(() => (stateDir = mkdtempSync(join(tmpdir(), "ibrl-recovery-"))));
-afterEach(() => rmSync(stateDir, { recursive: true }));
+beforeEach(() => (stateDir = tempDir("ibrl-recovery-")));
 
 const { signal } = new AbortController();
 const NODE = { node: "n1", nodeId: "id-1", datacenter: "dc1", address: "192.0.2.1" };

@@ -1,5 +1,4 @@
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pino } from "pino";
 import { pinKey, rotationKey } from "../../../../../src/beacon/records/consul-documents.js";
@@ -17,12 +16,12 @@ import {
   readOwnRotations,
   ROTATIONS_FILE,
 } from "../../../../../src/sidecar/disk/rotation-files.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
 
 const place = { node: "n1", datacenter: "dc1" };
 const hex = ({ publicKey }: { publicKey: Uint8Array }) => Buffer.from(publicKey).toString("hex");
 let dir: string;
-beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "ibrl-rotation-"))));
-afterEach(() => rmSync(dir, { recursive: true, force: true }));
+beforeEach(() => (dir = tempDir("ibrl-rotation-")));
 
 class Crash extends Error {}
 

@@ -1,5 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { OnDemandWatch } from "../../../../../src/sidecar/watch/cluster/on-demand-watch.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 describe("OnDemandWatch", () => {
   test("starts the watch on demand, keeps it running, and stops it after the idle timeout", async () => {
@@ -49,10 +50,7 @@ describe("OnDemandWatch", () => {
   test("never starts the watch without demand, and resolves on abort", async () => {
     const ending = new AbortController();
     let begun = 0;
-    const serving = new OnDemandWatch({ monoMs: () => 0, sleep: async () => {} }).serve(
-      async () => void (begun += 1),
-      ending.signal,
-    );
+    const serving = new OnDemandWatch(manualClock()).serve(async () => void (begun += 1), ending.signal);
     await nextTurn();
     ending.abort();
     await serving;

@@ -11,6 +11,7 @@ import { KvStore } from "../../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../../../../harness/records.js";
 import { rotation } from "../../../../harness/rotations.js";
 import { ConsulError } from "../../../../../src/agents/consul/api.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 const { signal } = new AbortController();
 const HERE = "11111111-0000-4000-8000-000000000001";
@@ -30,7 +31,7 @@ async function findOriginal(
   const own = { node: "node-2", datacenter: "dc1" };
   const folder = new CopiedStateDirCheck({
     consul: kv,
-    clock: { nowMs: () => NOW_MS },
+    clock: manualClock(NOW_MS),
     self: {
       nodeRef: own,
       problems,
@@ -80,7 +81,7 @@ describe("CopiedStateDirCheck", () => {
     };
     const check = new CopiedStateDirCheck({
       consul: new KvStore(),
-      clock: { nowMs: () => NOW_MS },
+      clock: manualClock(NOW_MS),
       self: {
         nodeRef: { node: "n1", datacenter: "dc1" },
         node: undefined,

@@ -16,6 +16,7 @@ import { KvStore } from "../../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../../../../harness/records.js";
 import { type AgentSelf, ConsulError } from "../../../../../src/agents/consul/api.js";
 import { OwnProblems } from "../../../../../src/sidecar/self/own-problems.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 const DAY_MS = 86_400_000;
 const catalog = (...nodes: string[]) => ({
@@ -104,7 +105,7 @@ describe("removeDeadRecordsIfLeader", () => {
     await removeDeadRecordsIfLeader(
       {
         consul: Object.assign(kv, catalog(), { self }),
-        clock: { nowMs: () => NOW_MS },
+        clock: manualClock(NOW_MS),
         self: { nodeRef: { node: "n1", datacenter: "dc1" }, problems },
         leader: { isLeading },
         logger: { info: (fields) => logged.push(fields), debug: () => {} },

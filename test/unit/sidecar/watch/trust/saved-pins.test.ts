@@ -1,14 +1,13 @@
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { type Pin } from "../../../../../src/beacon/trust/pins.js";
+import type { Pin } from "../../../../../src/beacon/trust/pins.js";
 import { PIN_FILE, PinFile, readPins, writePins } from "../../../../../src/sidecar/disk/pin-file.js";
 import { SavedPins } from "../../../../../src/sidecar/watch/trust/saved-pins.js";
 import { keyHex } from "../../../../harness/rotations.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
 
 let stateDir: string;
-beforeEach(() => (stateDir = mkdtempSync(join(tmpdir(), "ibrl-pins-"))));
-afterEach(() => rmSync(stateDir, { recursive: true }));
+beforeEach(() => (stateDir = tempDir("ibrl-pins-")));
 
 const pin = (seed: number): Pin => ({
   node: `n${String(seed)}`,

@@ -1,6 +1,5 @@
 /** These tests cover how pins, allow-lists and operator keys are read from KV and from files. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import {
   ALLOW_LIST,
@@ -24,6 +23,8 @@ import { makeStateDir } from "../../../../../src/sidecar/disk/atomic-file.js";
 import { PinFile, writePins } from "../../../../../src/sidecar/disk/pin-file.js";
 import { listing } from "../../../../harness/kv-store.js";
 import { identity, NOW_MS } from "../../../../harness/records.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 const hex = (key: Uint8Array) => Buffer.from(key).toString("hex");
 const operator = identity(200);
@@ -36,10 +37,9 @@ const pin = (node: string, seed: number): Pin => ({
 
 let folder: string;
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), "ibrl-trust-"));
+  folder = tempDir("ibrl-trust-");
   makeStateDir(join(folder, "state"));
 });
-afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
 describe("syncPins", () => {
   const entry = (p: Pin, value = formatPin(p)): KvEntry => ({
@@ -147,7 +147,7 @@ describe("AllowListWatch", () => {
     };
     await new AllowListWatch({
       consul: { kvGet },
-      clock: { nowMs: () => NOW_MS, monoMs: () => 0, sleep: () => Promise.resolve() },
+      clock: manualClock(NOW_MS),
       backoff: new Backoff(() => 0),
       lists,
       disk: {
