@@ -35,6 +35,10 @@ const SUITES = [
   { name: "uptime", command: long("uptime") },
   // This suite takes the ranks of --nomad-policies through a leader of release 0.5 and through outages.
   { name: "ranks", command: long("ranks") },
+  // This suite tests that metadata writes spare a failed system job. It needs micromamba.
+  { name: "rank-writes", command: long("rank-writes") },
+  // This suite lets a job follow Patroni's primary. It needs root, micromamba and Patroni.
+  { name: "database", command: long("database") },
   // This suite tests three datacenters with delays and ACLs, and the manual's federation. It needs root.
   { name: "datacenters", command: long("datacenters") },
   // This suite takes 90 minutes, or HYPERCORE_TEST_SOAK_MINUTES. It needs root and nftables.

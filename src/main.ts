@@ -41,6 +41,7 @@ export async function runSidecar(
   const placement = createPlacement(core, placementConfig, {
     rankStatus: () => steering.rankStatus(),
     rankedJob: (...query) => steering.rankedJob(...query),
+    removePolicy: (...request) => steering.removePolicy(...request),
   });
   const pinnedWorkloads = createPinnedWorkloads(core, placement);
   const steering: Steering = createSteering(core, placement, pinnedWorkloads.isLeading);

@@ -8,5 +8,4 @@ key_prefix "ibrl/v1/placement/{{datacenter}}/" { policy = "write" }
 key_prefix "ibrl/v1/decisions/" { policy = "write" }
 key_prefix "ibrl/v1/policies/" { policy = "write" }
 
-# If a policy places jobs near a Consul service, add a line for that service:
-# service "postgres" { policy = "read" }
+# If a policy places jobs near a Consul service, also give the token the policy of the role "services".

@@ -37,6 +37,7 @@ import PolicyGet from "./policy/get.js";
 import PolicyList from "./policy/list.js";
 import PolicyPut from "./policy/put.js";
 import PolicyRank from "./policy/rank.js";
+import PolicyRemove from "./policy/remove.js";
 import PolicyRender from "./policy/render.js";
 import PolicyReplay from "./policy/replay.js";
 import Probe from "./probe.js";
@@ -95,6 +96,7 @@ export const COMMANDS: Record<string, Command.Class> = {
   "policy:list": PolicyList,
   "policy:put": PolicyPut,
   "policy:rank": PolicyRank,
+  "policy:remove": PolicyRemove,
   "policy:render": PolicyRender,
   "policy:replay": PolicyReplay,
   probe: Probe,

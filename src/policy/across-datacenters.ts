@@ -5,8 +5,9 @@
 import { federatedName, type NodeView } from "../beacon/trust/node-view.js";
 import { decide, type DecideInput, type Decision } from "./decide.js";
 import type { Candidate, CandidateLink } from "./evaluate/candidate.js";
-import { areReputationsPending, buildCandidates, type ServiceNodes } from "./evaluate/candidates.js";
+import { areReputationsPending, buildCandidates } from "./evaluate/candidates.js";
 import type { PolicyInputs } from "./evaluate/policy-inputs.js";
+import { selectedInstances, type ServiceNodes } from "./evaluate/target-ends.js";
 import type { LinkTarget, TrafficPart } from "./file/policy.js";
 import { nodesWithWarnings } from "./node-warnings.js";
 
@@ -64,7 +65,7 @@ function findTarget(
   target: LinkTarget,
   { name: datacenter, nodes, services }: DatacenterNodes,
 ): LinkTarget | undefined {
-  if ("service" in target) return services.get(target.service)?.length ? target : undefined;
+  if ("service" in target) return selectedInstances(target.service, services).length > 0 ? target : undefined;
   const found = nodes.find(({ name: node }) => [node, federatedName({ node, datacenter })].includes(target.node));
   return found && { node: found.name };
 }

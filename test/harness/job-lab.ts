@@ -39,6 +39,8 @@ interface Layout {
   servers: 1 | 3;
   rules: ConsulRules;
   nomadHasTls?: boolean;
+  /** Each node has this zone in Consul's node meta, and as its Nomad datacenter. */
+  zones?: readonly string[];
   /** This is added to the configuration of each Nomad agent. */
   nomadConfig?: Record<string, unknown>;
 }
@@ -92,7 +94,7 @@ export class JobLab {
   }
 
   async start(): Promise<void> {
-    const { nodes, servers, rules, nomadHasTls = false, nomadConfig } = this.layout;
+    const { nodes, servers, rules, zones, nomadHasTls = false, nomadConfig } = this.layout;
     this.#network = await NamespaceNetwork.create(nodes + 1, this.folder);
     const addresses = this.#network.nodes.map(({ address }) => address);
     const tls = nomadHasTls ? await nomadTls(this.nomad.path, this.folder.path, addresses) : undefined;
@@ -105,10 +107,15 @@ export class JobLab {
       folderPrefix: FOLDER_PREFIX,
       placement: (index) => this.space(index).placement,
       ...(this.secured && { secured: rules }),
-      consulConfig: () => ({ client_addr: "0.0.0.0", connect: { enabled: true } }),
+      consulConfig: (index) => ({
+        ...(zones && { node_meta: { zone: zones[index] } }),
+        client_addr: "0.0.0.0",
+        connect: { enabled: true },
+      }),
       ...(tls && { nomadAccess: tls.access }),
       nomadConfig: (index) => ({
         client: this.clients[index],
+        ...(zones && { datacenter: zones[index] }),
         tls: tls?.config,
         ...nomadConfig,
         ...(this.secured && { acl: { enabled: true } }),

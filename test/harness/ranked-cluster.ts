@@ -1,5 +1,7 @@
 /** Runs a RankKeeper in virtual time, on nodes in zones and a model of Nomad's client metadata. */
 import { Registry } from "prom-client";
+import type { ConsulError, ServiceInstance } from "../../src/agents/consul/api.js";
+import type { FailedUpdate } from "../../src/agents/nomad/user-jobs.js";
 import type { NomadError, NomadNode } from "../../src/agents/nomad/api.js";
 import { withNetworkValues } from "../../src/beacon/quality/peer-measurements.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
@@ -32,6 +34,9 @@ export interface HostSpec {
   /** The Nomad client claims to run beside this Consul node. */
   claims?: string;
   runsDatabase?: boolean;
+  /** These are the tags of its database. */
+  tags?: string[];
+  isLossy?: boolean;
   lacksSidecar?: boolean;
   isDown?: boolean;
   writeError?: NomadError | undefined;
@@ -48,6 +53,10 @@ export class RankedCluster {
   readonly time = new VirtualTime(NOW_MS);
   readonly kv = new KvStore();
   readonly hosts: Host[];
+  /** These instances of the database are on nodes without agents. */
+  external: Partial<ServiceInstance>[] = [];
+  catalogError: ConsulError | undefined;
+  failedUpdates: FailedUpdate[] = [];
   isViewStale = false;
   holdsLock = true;
   writes = 0;
@@ -85,11 +94,14 @@ export class RankedCluster {
     const { time, kv } = this;
     // The wall clock stands still, so that the records stay valid.
     const clock = { nowMs: () => NOW_MS, monoMs: () => time.monoMs(), sleep: time.sleep.bind(time) };
+    const databases = () => this.hosts.filter(({ runsDatabase }) => runsDatabase);
     const catalog = {
       nodes: async () => ({ value: this.hosts }),
-      serviceInstances: async () => ({
-        value: this.hosts.filter(({ runsDatabase }) => runsDatabase).map(({ name }) => ({ node: name, checks: [] })),
-      }),
+      serviceInstances: async () => {
+        if (this.catalogError !== undefined) throw this.catalogError;
+        const instances = [...databases().map(({ name, tags = [] }) => ({ node: name, tags })), ...this.external];
+        return { value: instances.map((instance) => ({ checks: [], meta: {}, ...instance })) };
+      },
     } as unknown as Pick<RankKeeperDeps["consul"], "nodes" | "serviceInstances">;
     const keeper = new RankKeeper({
       names,
@@ -97,6 +109,11 @@ export class RankedCluster {
       clusterPolicy: undefined,
       metadata: new ClientMetadata({ nomad: this.#nomad(), clock }),
       consul: Object.assign(kv, catalog),
+      userJobs: {
+        failedUpdates: async () => this.failedUpdates,
+        serviceInstances: async () =>
+          databases().map(({ name, tags = [] }) => ({ clientId: name, datacenter: "dc1", tags })),
+      },
       nodes: async () => (this.isViewStale ? undefined : (this.#views ?? this.resample(0))),
       leads: () => "dc1",
       stillLeads: async () => this.holdsLock,
@@ -115,9 +132,13 @@ export class RankedCluster {
   resample(epoch: number): NodeView[] {
     const random = seededRandom(epoch);
     const report = linkReportAbout(1);
+    const lossy = linkReportAbout(1, {
+      received: 58,
+      faults: [{ what: "loss", sinceMs: NOW_MS - 600_000, lossRatio: 0.1 }],
+    });
     const measuring = this.hosts.filter(({ lacksSidecar }) => !lacksSidecar);
     const members = measuring.map(({ name }) => name);
-    const views = this.hosts.map(({ name, zone, usdPerGb, signed, lacksSidecar }): NodeView => {
+    const views = this.hosts.map(({ name, zone, usdPerGb, signed, lacksSidecar, isLossy }): NodeView => {
       if (lacksSidecar) return bareView(name);
       const rttUs = (peer: Host) =>
         (peer.zone === zone ? SAME_ZONE_RTT_US : OTHER_ZONE_RTT_US) + Math.round(400 * random());
@@ -128,7 +149,12 @@ export class RankedCluster {
         .map((peer) => {
           const us = rttUs(peer);
           const rtt = { minUs: us, p50Us: us, p95Us: us, p99Us: us };
-          return { ...report, peer: peer.name, peerKey: peer.signed.state.key.hex, rtt };
+          return {
+            ...(isLossy || peer.isLossy ? lossy : report),
+            peer: peer.name,
+            peerKey: peer.signed.state.key.hex,
+            rtt,
+          };
         });
       const { beacon, state } = signed;
       const price = usdPerGb === undefined ? { isDefaultPrice: true as const } : { priceMicroUsdPerGb: usdPerGb * 1e6 };

@@ -60,6 +60,7 @@ export const EventsDefinition = defineService("ibrl.v1.Events", cluster.services
 export const PoliciesDefinition = defineService("ibrl.v1.Policies", ibrl.v1, {
   Decide: ["DecideRequest", "StoredDocument", "authenticated"],
   PutPolicy: ["PutPolicyRequest", "StoredDocument", "authenticated"],
+  RemovePolicy: ["RemovePolicyRequest", "StoredDocument", "authenticated"],
   GetStored: ["StoredQuery", "StoredDocuments", "public"],
   FindServices: ["ServicesQuery", "ServicePlaces", "public"],
 });

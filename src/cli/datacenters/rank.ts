@@ -15,7 +15,7 @@ export async function rankDatacenters(
   const wan = await readWan(consul, wanted, async (datacenter, signal) => {
     const [nodes, services] = await Promise.all([
       readCluster(consul, { datacenter, trust, signal }),
-      findServiceNodes(consul, referencedServiceNames(policies), { datacenter, signal }),
+      findServiceNodes({ consul }, referencedServiceNames(policies), { datacenter, signal }),
     ]);
     return { nodes, services };
   });

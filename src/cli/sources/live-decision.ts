@@ -7,11 +7,12 @@ import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { decide, type Decision, type Policies } from "../../policy/decide.js";
 import type { Evaluator } from "../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../policy/open-policy.js";
-import { referencedServiceNames, serviceWarnings } from "../../features/placement/policies/service-nodes.js";
+import { referencedServiceNames } from "../../features/placement/policies/service-nodes.js";
+import { serviceWarnings, zoneHints } from "../../policy/target-warnings.js";
 import { type SourceFlags, sourceFlags } from "../flags/flags.js";
 import { printable } from "../terminal/printable.js";
 import { invalidPolicyError, loadPolicy } from "./policy-source.js";
-import type { ServiceNodes } from "../../policy/evaluate/candidates.js";
+import type { ServiceNodes } from "../../policy/evaluate/target-ends.js";
 import { type PlacementSource, withPlacementSource } from "./placement-source.js";
 import type { Wan } from "../datacenters/wan-reader.js";
 import { readNodes, type WanSource } from "./source.js";
@@ -72,7 +73,7 @@ export function withLiveDecisionSource<T>(
         read: async (signal) => {
           const [nodes, services] = await Promise.all([
             readNodes(source, signal),
-            names.length === 0 ? new Map<string, string[]>() : source.services(names),
+            names.length === 0 ? new Map<string, never>() : source.services(names),
           ]);
           warned ||= warnOfClusterPolicy(policies, nodes);
           return { nodes, services };
@@ -126,7 +127,8 @@ export async function withLiveDecision<T>(
 }
 
 export function warnOfMissingServices(services: ServiceNodes, nodes: readonly NodeView[]): void {
-  for (const warning of serviceWarnings(services, nodes)) process.stderr.write(`warning: ${printable(warning)}\n`);
+  for (const warning of [...serviceWarnings({ services, nodes }), ...zoneHints({ services, nodes })])
+    process.stderr.write(`warning: ${printable(warning)}\n`);
 }
 
 /** Prints the warning about a partly priced cluster to standard error, also with --json. */

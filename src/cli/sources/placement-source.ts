@@ -7,7 +7,8 @@ import type { ConsulApi } from "../../agents/consul/api.js";
 import type { CallOptions } from "../../api/client/grpc-call.js";
 import type { StoredDocument, StoredRecords } from "../../features/placement/stored-records.js";
 import type { WorkloadStatus } from "../../features/pinned-workloads/workload-status.js";
-import type { NodeAvailability, ServiceNodes } from "../../policy/evaluate/candidates.js";
+import type { NodeAvailability } from "../../policy/evaluate/candidates.js";
+import type { ServiceNodes } from "../../policy/evaluate/target-ends.js";
 import type { SourceFlags } from "../flags/flags.js";
 import { type ClusterSource, withSource } from "./source.js";
 
@@ -24,7 +25,7 @@ export interface PlacementReader {
   freeCapacity(): Promise<NodeAvailability[]>;
   /** Reads decisions, policies and traffic reports from Consul KV. The caller must verify them. */
   readonly stored: StoredRecords;
-  /** Returns the nodes that run each of these Consul services. Rejects with ApiError or ConsulError. */
+  /** Returns the instances of each of these services. Rejects with ApiError or ConsulError. */
   services(names: readonly string[]): Promise<ServiceNodes>;
   /** Returns the sidecar's cluster policy, unverified. It is undefined if there is none, and with --consul. */
   clusterPolicy(): Promise<StoredDocument | undefined>;
@@ -71,7 +72,7 @@ async function consulPlacementReader(consul: ConsulApi): Promise<PlacementReader
     workloads: async () => undefined,
     freeCapacity: async () => [],
     stored: storedIn(consul),
-    services: (names) => serviceNodes(consul, names),
+    services: (names) => serviceNodes({ consul }, names),
     clusterPolicy: async () => undefined,
   };
 }

@@ -9,6 +9,7 @@ import { projectRoot } from "../../dev/project-root.js";
 const TEMPLATES = {
   sidecar: ["consul-sidecar.hcl.tpl"],
   placer: ["consul-sidecar.hcl.tpl", "consul-placer.hcl.tpl"],
+  services: ["consul-services.hcl.tpl"],
   shared: ["consul-shared.hcl.tpl"],
   reader: ["consul-reader.hcl.tpl"],
   operator: ["consul-reader.hcl.tpl", "consul-operator.hcl.tpl"],
@@ -23,6 +24,7 @@ export default class AclRender extends BaseCommand {
     "Create one ACL policy and one token for each node. A node's token can write only that node's data. " +
     "SECURITY.md explains what a stolen token can do.\n\n" +
     "Use the role `sidecar` for each node, or `placer` if the node's sidecar has placement enabled. " +
+    "Add `services` to a placer's token if a policy names a Consul service. " +
     "Use `shared` for one token on all nodes, if the nodes trust each other. " +
     "Use `reader` for commands with --consul. " +
     "Use `operator` for `trust allow`, `trust pin`, `trust unpin`, `silence add` and `silence remove`. " +

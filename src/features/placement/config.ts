@@ -20,11 +20,14 @@ export function loadPlacementConfig(
   { placement: settings, stateDir }: { placement: PlacementSettings; stateDir: string },
   runtime: Runtime,
 ): PlacementConfig {
-  const notAName = settings.rankedPolicies.find((name) => !POLICY_NAME_RULE.test(name));
+  const notAName = settings.rankedPolicies.find(
+    (name) => name !== "*" && !POLICY_NAME_RULE.test(name.replace(/\*$/, "")),
+  );
   if (notAName !== undefined)
     throw new SettingsError(
       "--nomad-policies",
-      `${JSON.stringify(notAName)} is not a policy name. Store a file with \`hypercore policy put\`, and give its name`,
+      `${JSON.stringify(notAName)} is not a policy name. Store a file with \`hypercore policy put\`, and give its name, ` +
+        "or its beginning followed by *",
     );
   const metrics = createPlacementMetrics(runtime.metrics.registry);
   const clusterPolicy = readClusterPolicy(settings.clusterPolicy, wasmObserver(metrics), (hash) =>

@@ -10,7 +10,7 @@ import { isPlacer, PLACER_CAPABILITY } from "./leader/placers.js";
 import type { PolicyService } from "./api/policy-calls.js";
 
 /** Steering lies above this layer, but reports through the leader's lock and the gRPC service Policies. */
-export interface SteeringReports extends Pick<PolicyService, "rankedJob"> {
+export interface SteeringReports extends Pick<PolicyService, "rankedJob" | "removePolicy"> {
   rankStatus: () => readonly object[];
 }
 
@@ -44,7 +44,7 @@ export function createPlacement(core: Core, config: PlacementConfig, steering: S
   });
   const feature: Feature = {
     loops: settings.placer ? { "placer permissions": (signal) => permissions.run(signal) } : {},
-    calls: [policyApi({ ...service, rankedJob: steering.rankedJob }, queries)],
+    calls: [policyApi({ ...service, rankedJob: steering.rankedJob, removePolicy: steering.removePolicy }, queries)],
     publishes: {
       get capabilities() {
         return settings.placer && permissions.missing === undefined ? [PLACER_CAPABILITY] : [];

@@ -6,6 +6,7 @@ import { EligibilityKeeper } from "./eligibility/eligibility-keeper.js";
 import { RankFollower } from "./follow/rank-follower.js";
 import { classifyNodes } from "./eligibility/node-conditions.js";
 import { createRankKeeper } from "./ranks/create.js";
+import { removePolicy } from "./ranks/remove-policy.js";
 import type { Placement, SteeringReports } from "../placement/create.js";
 import { findServiceNodes } from "../placement/policies/service-nodes.js";
 import { SharedReadQueue } from "../placement/stored-records.js";
@@ -64,6 +65,8 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
     loops: settings.placer ? loops : {},
     calls: [{ routes: pageRoutes(core, placement) }],
     rankStatus: () => ranks.status(),
+    removePolicy: (name, signal) =>
+      removePolicy({ consul, userJobs: agents.nomad.userJobs, names: settings.rankedPolicies }, name, signal),
     rankedJob: async (name, signal) => {
       const job = await jobReads.read(jobKey(name), () => readRankedJob(agents.nomad.eligibility, name), signal);
       return job && { name: RANKED_JOB_DOCUMENT, value: Buffer.from(JSON.stringify(job)) };
@@ -75,7 +78,7 @@ function pageRoutes({ agents: { consul, nomad } }: Core, { stored, clusterPolicy
   return {
     ...rankingRoutes({
       stored,
-      services: (names, options) => findServiceNodes(consul, names, options),
+      services: (names, options) => findServiceNodes({ consul, userJobs: nomad.userJobs }, names, options),
       clientRanks: (policy, signal) => readClientRanks(nomad.eligibility, policy, { signal }),
       clusterEvaluator: clusterPolicy?.evaluator,
     }),

@@ -17,9 +17,7 @@ import { bandwidthKbit, type Beacon, freeBandwidthKbit } from "../../beacon/reco
 import type { Candidate, CandidateLink } from "./candidate.js";
 import type { PolicyInputs } from "./policy-inputs.js";
 import type { CopyGroup, LinkTarget, TrafficPart } from "../file/policy.js";
-
-/** Maps a Consul service name to the nodes that run the service. */
-export type ServiceNodes = ReadonlyMap<string, readonly string[]>;
+import { type TargetContext, type TargetEnds, targetEnds } from "./target-ends.js";
 
 /**
  * Describes a node's jobs and free capacity when a job is being placed. This can be newer than the node's signed
@@ -41,11 +39,9 @@ export interface NodeAvailability {
   load: NodeLoad;
 }
 
-export interface CandidateContext {
+export interface CandidateContext extends Omit<TargetContext, "nodes"> {
   /** The time is in Unix milliseconds. Link measurements that are stale at this time are ignored. */
   nowMs: number;
-  /** The map must contain the services that the policies' link rules name. */
-  services?: ServiceNodes | undefined;
   /**
    * Omit the nodes' loads if the ranking must not depend on them. A job's allocations are then counted from the nodes'
    * signed records.
@@ -58,13 +54,14 @@ export interface CandidateContext {
 export function buildCandidates(
   nodes: readonly NodeView[],
   inputs: PolicyInputs,
-  { nowMs, services = new Map(), loads, pricesSameNodeAsZone = false }: CandidateContext,
+  { nowMs, loads, pricesSameNodeAsZone = false, ...context }: CandidateContext,
 ): Candidate[] {
-  const links = inputs.targets.map((target) => createNearestLinkLookup(target, nodes, nowMs, services));
+  const endsOf = (target: LinkTarget) => targetEnds(target, { ...context, nodes });
+  const links = inputs.targets.map((target) => createNearestLinkLookup(endsOf(target), nodes, nowMs));
   const jobs = new Map(nodes.map((view) => [view.name, loads?.get(view.name)?.jobs ?? signedJobs(view)]));
   const copies = inputs.copies.map((asked) => createCopyCounter(asked, nodes, jobs, nowMs));
   const disputed = inputs.disputedLinks ? disputedLinks(nodes, nowMs) : undefined;
-  const priceOf = inputs.traffic && priceForTraffic(inputs.traffic, nodes, services, pricesSameNodeAsZone);
+  const priceOf = inputs.traffic && priceForTraffic(inputs.traffic, nodes, endsOf, pricesSameNodeAsZone);
   return nodes.map((view) => {
     const load = loads?.get(view.name);
     return {
@@ -166,15 +163,16 @@ export function freeBandwidthValues(
 function priceForTraffic(
   traffic: readonly TrafficPart[],
   nodes: readonly NodeView[],
-  services: ServiceNodes,
+  endsOf: (target: LinkTarget) => TargetEnds,
   pricesSameNodeAsZone = false,
 ): (view: NodeView) => Pick<Candidate, "priceMicroUsdPerGb" | "isDefaultPrice"> {
   const parts = traffic.map(({ to, ...part }) => {
-    const names = typeof to === "string" ? [] : "node" in to ? [to.node] : (services.get(to.service) ?? []);
+    const { hosts = [], standIns = [] }: Partial<TargetEnds> = typeof to === "string" ? {} : endsOf(to);
     return {
       ...part,
       destination: typeof to === "string" ? to : undefined,
-      ends: nodes.filter(({ name }) => names.includes(name)),
+      hosts,
+      ends: nodes.filter(({ name }) => hosts.includes(name) || standIns.includes(name)),
     };
   });
   const whole = parts.reduce((sum, { share }) => sum + share, 0);
@@ -183,9 +181,9 @@ function priceForTraffic(
     if (basePrice === undefined || !isTrusted(view.trust)) return { priceMicroUsdPerGb: undefined, isDefaultPrice };
     let amount = 0;
     const shares = { set: 0, unset: 0 };
-    for (const { share, zone, range, direction = "out", destination, ends } of parts) {
+    for (const { share, zone, range, direction = "out", destination, hosts, ends } of parts) {
       const classify = (end: Pick<NodeView, "datacenter" | "state">) =>
-        end === view && !pricesSameNodeAsZone
+        end === view && hosts.includes(view.name) && !pricesSameNodeAsZone
           ? ("same-node" as const)
           : classifyDestination(locationOf(view), locationOf(end, zone));
       const each = ends.length > 0 ? ends.map(classify) : [classify({ datacenter: view.datacenter }) ?? destination];
@@ -215,12 +213,11 @@ const LINK_TO_SELF: CandidateLink = { state: "here", latencyUs: 0, lossPpm: 0 };
  * farthest.
  */
 function createNearestLinkLookup(
-  target: LinkTarget,
+  { hosts, standIns }: TargetEnds,
   nodes: readonly NodeView[],
   nowMs: number,
-  services: ServiceNodes,
 ): (node: string) => CandidateLink {
-  const ends = "node" in target ? [target.node] : (services.get(target.service) ?? []);
+  const ends = [...hosts, ...standIns];
   const nearest = new Map<string, CandidateLink>();
   for (const end of nodes.filter(({ name }) => ends.includes(name))) {
     for (const link of linksOfNode(end, nodes, nowMs)) {
@@ -266,7 +263,7 @@ function createCopyCounter(
   const holders = nodes.filter(({ name }) => (own.get(name) ?? 0) > 0);
   const links = holders.map((holder) => ({
     holder,
-    to: createNearestLinkLookup({ node: holder.name }, nodes, nowMs, new Map()),
+    to: createNearestLinkLookup({ hosts: [holder.name], standIns: [] }, nodes, nowMs),
   }));
   return ({ name }) =>
     links.reduce<number | undefined>((sum, { holder, to }) => {

@@ -5,6 +5,7 @@
  */
 import { NAME_RULE } from "../../beacon/records/fields.js";
 import { choice, type ParsedFields, flag, list, number, object, required, text } from "./field-spec.js";
+import { NOMAD_NAMESPACE_RULE, SERVICE_TAG_RULE } from "./service-selector.js";
 import { LIMIT_NAMES } from "./values.js";
 
 /**
@@ -33,6 +34,19 @@ const scoreRangeField = (what: string, unit: string) =>
   });
 const consulName = (help: string) =>
   text(help, { max: 128, pattern: NAME_RULE, means: "a Consul name: letters, digits, . _ -" });
+const serviceFields = {
+  tag: text("Only instances with this tag count.", {
+    max: 128,
+    pattern: SERVICE_TAG_RULE,
+    means: "a tag: letters, digits, . _ - : = /",
+  }),
+  provider: choice("Registry of the service. Default: consul.", ["consul", "nomad"]),
+  namespace: text("Nomad namespace of the service. Default: default.", {
+    max: 128,
+    pattern: NOMAD_NAMESPACE_RULE,
+    means: "a name: letters, digits, -",
+  }),
+};
 
 type TextLimits = Parameters<typeof text>[1];
 const name = (limits: TextLimits) => required(text("Name of the policy.", limits));
@@ -164,7 +178,8 @@ export const VERSION_2_FIELDS = {
     {
       ...object("One destination and its share of the traffic.", {
         to: choice("A destination outside the datacenter.", ["internet", "other-datacenter"]),
-        service: consulName("A Consul service as the destination. Its cheapest node is used."),
+        service: consulName("A service as the destination. Its cheapest instance is used."),
+        ...serviceFields,
         node: consulName("A Consul node as the destination."),
         share: required(
           number("a share", "This destination's share of the traffic, relative to the other entries.", {
@@ -202,7 +217,8 @@ export const VERSION_2_FIELDS = {
     links: list("Limits for the node's links to other nodes or services, to keep the workload near them.", 8, {
       ...object("The link to a node, or to the nearest node of a service.", {
         node: consulName("The Consul node at the other end of the link."),
-        service: consulName("The Consul service at the other end of the link. Its nearest node is used."),
+        service: consulName("The service at the other end of the link. Its nearest instance is used."),
+        ...serviceFields,
         max_latency_ms: millisecondsField("Maximum median round-trip time of the link."),
         max_packet_loss: percentField("Maximum round-trip packet loss of the link."),
       }),

@@ -14,6 +14,7 @@ import {
   VERSION_2_FIELDS,
 } from "./policy-fields.js";
 import type { PolicyProblem } from "./read-fields.js";
+import { formatSelector } from "./service-selector.js";
 import {
   LIMIT_NAMES,
   type LimitName,
@@ -38,7 +39,7 @@ export interface ScoreRange {
   worst: number;
 }
 
-/** If the target is a service, the link goes to the nearest node that runs it. */
+/** `service` is a selector (service-selector.ts), and the link goes to its nearest instance. */
 export type LinkTarget = { node: string } | { service: string };
 
 /**
@@ -146,14 +147,14 @@ export function policyOfV2(file: FileV2) {
       LIMIT_NAMES.map((name) => [LIMITS[name], toRecordUnit(rules[name], CANDIDATE_VALUES[LIMITS[name]].unit)]),
     ) as Partial<Record<(typeof LIMITS)[LimitName], number | undefined>>,
     budget: budget && { expectedGb: budget.expected_gb, maxMicroUsd: toRecordUnit(budget.max_usd, "microusd") },
-    links: (rules.links ?? []).map(({ node, service = "", max_latency_ms, max_packet_loss }) => ({
-      target: (node === undefined ? { service } : { node }) as LinkTarget,
+    links: (rules.links ?? []).map(({ node, service = "", max_latency_ms, max_packet_loss, ...fields }) => ({
+      target: (node === undefined ? { service: formatSelector({ ...fields, service }) } : { node }) as LinkTarget,
       maxLatencyUs: toRecordUnit(max_latency_ms, "us"),
       maxLossPpm: toRecordUnit(max_packet_loss, "ppm"),
     })),
     /** If the list is empty, each node's general price is used. */
-    traffic: (file.traffic ?? []).map(({ to, service, node, share }): TrafficPart => ({
-      to: to ?? (service === undefined ? { node: node ?? "" } : { service }),
+    traffic: (file.traffic ?? []).map(({ to, service, node, share, ...fields }): TrafficPart => ({
+      to: to ?? (service === undefined ? { node: node ?? "" } : { service: formatSelector({ ...fields, service }) }),
       share,
     })),
     antiAffinity: antiAffinity && toCopyGroup(antiAffinity.by ?? "node", antiAffinity.jobs),
@@ -189,6 +190,16 @@ export function findFieldConflicts(file: FileV2): PolicyProblem[] {
     "rules.spread.nearer_than_ms",
     'can only be used with by: "link"',
   );
+  for (const [list, targets] of Object.entries({ "rules.links": links, traffic: file.traffic ?? [] })) {
+    for (const [i, { service, tag, provider, namespace }] of targets.entries()) {
+      check(
+        service === undefined && (tag ?? provider) !== undefined,
+        `${list}[${i}]`,
+        "tag and provider need a service",
+      );
+      check(namespace !== undefined && provider !== "nomad", `${list}[${i}].namespace`, 'needs provider: "nomad"');
+    }
+  }
   for (const [name, range] of Object.entries(ranges))
     check(range?.best === range?.worst, `scoring.ranges.${name}`, "best and worst must differ");
   check(linkWeight > 0 && links.length === 0, "scoring.link_weight", "has no effect without rules.links");

@@ -12,7 +12,11 @@ const distanceUs = (a: string, b: string) =>
 const datacenters = ["west", "middle", "east", "new"].map((name, i): DatacenterNodes => {
   const beacon = { latency: { us: 500, source: "measured" }, sequence: 9_000 } as const;
   const { reputation: _, ...view } = fullView({ name: "host", key: i + 1, beacon });
-  return { name, nodes: [{ ...view, datacenter: name }], services: new Map([["db", name === "east" ? ["host"] : []]]) };
+  return {
+    name,
+    nodes: [{ ...view, datacenter: name }],
+    services: new Map([["db", name === "east" ? [{ node: "host" }] : []]]),
+  };
 });
 
 const rank = (policy: object, origin = "west") =>

@@ -66,7 +66,7 @@ describe("decide", () => {
     const zoned = ["a", "a", "b"].map((zone, i) => pricedNode(`node-${i}`, i + 1, tariffFlags(provider), zone));
     const decision = await rank(
       { spawn: shipped("near-db") },
-      { nodes: zoned, services: new Map([["db", ["node-0"]]]) },
+      { nodes: zoned, services: new Map([["db", [{ node: "node-0" }]]]) },
     );
     expect([scoredOn(decision, "node-1"), scoredOn(decision, "node-2")]).toEqual([0, betweenZones]);
   });

@@ -1,5 +1,6 @@
 /** Finds out why the blocks of `policy render` might not do what the user expects. */
-import { referencedServiceNames, serviceWarnings } from "../../../features/placement/policies/service-nodes.js";
+import { referencedServiceNames } from "../../../features/placement/policies/service-nodes.js";
+import { serviceWarnings } from "../../../policy/target-warnings.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { isLeaderLockKey } from "../../../features/placement/leader/leader-lock.js";
 import { PlacementError } from "../../../features/placement/placement-error.js";
@@ -37,11 +38,11 @@ async function warningsOfCluster(name: string, source: PlacementSource): Promise
     const status = lock && parseRankStatus(lock.value, name);
     // A leader that ranks by the policy reports on its services, which this reader's token might not be able to see.
     const names = status === undefined ? referencedServiceNames(policies) : [];
-    const services = names.length === 0 ? new Map<string, string[]>() : await source.services(names);
+    const services = names.length === 0 ? new Map<string, never>() : await source.services(names);
     const { priceWarning } = await decideForRanks({ nodes, policies, services, nowMs: Date.now() });
     return [
       ...rankStatusWarnings(name, status),
-      ...serviceWarnings(services, nodes),
+      ...serviceWarnings({ services, nodes }),
       ...(priceWarning === undefined ? [] : [priceWarning]),
       ...unsharedRuleWarnings(policies.spawn.policy),
     ];

@@ -4,7 +4,6 @@
  * again.
  */
 import type { Logger } from "pino";
-import type { ConsulApi } from "../../../agents/consul/api.js";
 import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { decide, type Policies } from "../../../policy/decide.js";
@@ -14,7 +13,11 @@ import { nodesWithWarnings } from "../../../policy/node-warnings.js";
 import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { ClusterPolicy } from "../../placement/policies/cluster-policy.js";
-import { findServiceNodes, referencedServiceNames } from "../../placement/policies/service-nodes.js";
+import {
+  findServiceNodes,
+  referencedServiceNames,
+  type ServiceCatalogs,
+} from "../../placement/policies/service-nodes.js";
 import { PolicyViolations } from "./policy-violations.js";
 import { RebalanceTargets } from "./rebalance-targets.js";
 
@@ -30,8 +33,7 @@ interface WatchedPolicies {
   targets: RebalanceTargets;
 }
 
-export interface PolicyWatchDeps {
-  consul: Pick<ConsulApi, "serviceInstances" | "nodes">;
+export interface PolicyWatchDeps extends ServiceCatalogs {
   /** Lists the nodes of this cluster, without those of federated clusters. */
   nodes: () => Promise<NodeView[]>;
   cache?: ClusterCache;
@@ -51,7 +53,7 @@ export class PolicyWatch {
    * policy that fails.
    */
   async check(inUse: readonly (Uint8Array | undefined)[], signal: AbortSignal): Promise<void> {
-    const { consul, nodes, clock, logger } = this.deps;
+    const { nodes, clock, logger } = this.deps;
     const monoMs = clock.monoMs();
     const byKey = new Map(inUse.map((policy) => [policyKey(policy), policy]));
     for (const key of this.#watchedPolicies.keys()) if (!byKey.has(key)) this.#stopWatching(key);
@@ -65,7 +67,7 @@ export class PolicyWatch {
     const warned = nodesWithWarnings(views, clock.nowMs(), this.deps.cache);
     for (const { policies, violations, targets } of watched) {
       try {
-        const services = await findServiceNodes(consul, referencedServiceNames(policies), { signal });
+        const services = await findServiceNodes(this.deps, referencedServiceNames(policies), { signal });
         const decision = await decide({ nodes: views, policies, nowMs: clock.nowMs(), services, warned: new Map() });
         violations.update(decision, { monoMs, maxGapMs: MAX_CHECK_GAP_MS });
         targets.update(decision, { monoMs, maxGapMs: MAX_CHECK_GAP_MS, warned });

@@ -4,7 +4,9 @@
  */
 import { status } from "@grpc/grpc-js";
 import { NAME_RULE } from "../../../beacon/records/record.js";
-import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
+import type { Caller } from "../../../api/guard/caller.js";
+import { NOMAD_NAMESPACE_RULE, SELECTOR_RULE } from "../../../policy/file/service-selector.js";
+import { selectedInstances, type ServiceNodes } from "../../../policy/evaluate/target-ends.js";
 import { DECISION_ID_RULE } from "../../../policy/decision/decision-document.js";
 import { POLICY_HASH_RULE, POLICY_NAME_RULE } from "../../../policy/stored-policy.js";
 import { type ibrl, cluster } from "../../../proto/messages.js";
@@ -26,16 +28,15 @@ export interface PolicyService {
   clusterPolicy: () => StoredDocument | undefined;
   /** Resolves with true if the caller's Nomad token has the capability submit-job. Rejects with NomadError. */
   maySubmit: (nomadToken: string, signal: AbortSignal) => Promise<boolean>;
-  /** Looks up the nodes that run each of the Consul services. Rejects with ConsulError. */
+  /** Looks up the instances of each service. Rejects with ConsulError or NomadError. */
   services: (names: readonly string[], options: { signal: AbortSignal }) => Promise<ServiceNodes>;
   /** Resolves with undefined if Nomad has no such job. Rejects with NomadError. */
   rankedJob: (name: JobName, signal: AbortSignal) => Promise<StoredDocument | undefined>;
+  /** Rejects with PlacementError, ConsulError or NomadError. */
+  removePolicy: (name: string, signal: AbortSignal) => Promise<StoredDocument>;
 }
 
 const MAX_SERVICES = 64;
-/** The pattern matches the Consul service names that a policy file can contain. */
-const SERVICE_NAME_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
-const NOMAD_NAMESPACE_RULE = /^[A-Za-z0-9-]{1,128}$/;
 
 export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDefinition> {
   return {
@@ -46,26 +47,44 @@ export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDef
       );
       return { name: id, value: Buffer.from(document), policy_warnings: [...warnings] };
     },
-    PutPolicy: async ({ name, policy }, { signal, by, name: putBy = "", nomadToken = "" }) => {
-      // Policies decide where jobs run, so a token that can only read is not enough.
-      if (by === "nomad" && !(await service.maySubmit(nomadToken, signal)))
-        throw new CallError(
-          "to store a policy, your Nomad token needs submit-job in the sidecar's namespace",
-          status.PERMISSION_DENIED,
-        );
+    PutPolicy: async ({ name, policy }, caller) => {
+      await requireOperator(service, "store", caller);
+      const { signal, name: putBy = "" } = caller;
       const order = { name: name ?? "", bytes: policy ?? new Uint8Array(), putBy };
       const { warnings, ...stored } = await service.requests.put(order, { signal });
       return { ...stored, policy_warnings: [...warnings] };
     },
+    RemovePolicy: async ({ name }, caller) => {
+      await requireOperator(service, "remove", caller);
+      return service.removePolicy(requireValidKeyPart("name", name ?? "", POLICY_NAME_RULE), caller.signal);
+    },
     GetStored: async (query, { signal }) => ({ documents: await readStoredDocuments(service, query, signal) }),
     FindServices: async ({ names }, { signal }) => {
-      const serviceNames = (names ?? []).map((name) => requireValidKeyPart("names", name, SERVICE_NAME_RULE));
+      const serviceNames = (names ?? []).map((name) => requireValidKeyPart("names", name, SELECTOR_RULE));
       if (serviceNames.length > MAX_SERVICES)
         throw new CallError(`names: at most ${MAX_SERVICES} are allowed, not ${serviceNames.length}`);
       const found = await service.services(serviceNames, { signal });
-      return { services: [...found].map(([name, nodes]) => ({ name, nodes: [...nodes] })) };
+      const services = [...found].map(([name, instances]) => ({
+        name,
+        nodes: [...new Set(selectedInstances(name, found).map(({ node }) => node))].sort(),
+        instances: instances.map(({ node, zone = "", tags = [] }) => ({ node, zone, tags: [...tags] })),
+      }));
+      return { services };
     },
   };
+}
+
+/** Policies decide where jobs run, so a Nomad token that can only read is not enough. */
+async function requireOperator(
+  { maySubmit }: PolicyService,
+  verb: string,
+  { by, nomadToken = "", signal }: Partial<Caller> & { signal: AbortSignal },
+): Promise<void> {
+  if (by === "nomad" && !(await maySubmit(nomadToken, signal)))
+    throw new CallError(
+      `to ${verb} a policy, your Nomad token needs submit-job in the sidecar's namespace`,
+      status.PERMISSION_DENIED,
+    );
 }
 
 async function readStoredDocuments(

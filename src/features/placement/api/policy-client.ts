@@ -2,7 +2,7 @@
  * Calls the gRPC service Policies for the command line, which verifies the responses. Each call rejects with ApiError.
  */
 import type { JobName } from "../../../agents/nomad/eligibility.js";
-import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
+import type { ServiceNodes, TargetInstance } from "../../../policy/evaluate/target-ends.js";
 import type { ibrl } from "../../../proto/messages.js";
 import type { StoredDocument, StoredRecords } from "../stored-records.js";
 import { ApiError } from "../../../api/messages/api-error.js";
@@ -10,6 +10,9 @@ import { callSidecar } from "../../../api/client/client.js";
 import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { PoliciesDefinition } from "../../../api/messages/service-definition.js";
 import type { DecideRequest } from "../policies/policy-requests.js";
+
+/** Before it removes a policy, the sidecar reads every Nomad job. */
+const REMOVAL_TIMEOUT_MS = 120_000;
 
 /** Asks the sidecar to rank the nodes by the policy, and to sign and store the decision. */
 export async function requestDecision(order: DecideRequest, options: CallOptions): Promise<StoredDocument> {
@@ -21,9 +24,19 @@ export async function putPolicy(name: string, policy: Uint8Array, options: CallO
   return documentOf(await callSidecar(PoliciesDefinition.PutPolicy, { name, policy }, options));
 }
 
+export async function requestRemoval(name: string, options: CallOptions): Promise<void> {
+  await callSidecar(PoliciesDefinition.RemovePolicy, { name }, { timeoutMs: REMOVAL_TIMEOUT_MS, ...options });
+}
+
 export async function findServices(names: readonly string[], options: CallOptions): Promise<ServiceNodes> {
   const { services } = await callSidecar(PoliciesDefinition.FindServices, { names: [...names] }, options);
-  return new Map((services ?? []).map(({ name, nodes }) => [name ?? "", nodes ?? []]));
+  return new Map((services ?? []).map((place) => [place.name ?? "", instancesOf(place)]));
+}
+
+/** A sidecar of release 0.6 or earlier sends only the nodes. */
+function instancesOf({ nodes, instances }: ibrl.v1.ServicePlace.$Properties): TargetInstance[] {
+  if (!instances?.length) return (nodes ?? []).map((node) => ({ node }));
+  return instances.map(({ node, zone, tags }) => ({ node: node ?? "", zone: zone || undefined, tags: tags ?? [] }));
 }
 
 /** Returns the policy from the sidecar's --cluster-policy, or undefined if it has none. */

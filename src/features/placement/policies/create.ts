@@ -18,6 +18,7 @@ export function createPolicyComponents({ settings, runtime, agents, self, view }
   const { stateDir } = settings;
   const { clock, logger } = runtime;
   const { consul, nomad } = agents;
+  const { userJobs } = nomad;
   const { metrics, clusterPolicy } = inputs;
   storeClusterPolicyHash(stateDir, clusterPolicy);
   if (clusterPolicy !== undefined) {
@@ -29,7 +30,7 @@ export function createPolicyComponents({ settings, runtime, agents, self, view }
   const nodes = () => view.list();
   const wasm = { observer: wasmObserver(metrics) };
   const stored = storedRecordsInConsul(consul);
-  const decisions = new Decisions({ consul, nomad, self, stateDir, clusterPolicy, clock, metrics, logger });
+  const decisions = new Decisions({ consul, nomad, userJobs, self, stateDir, clusterPolicy, clock, metrics, logger });
   return {
     decisions,
     stored,
@@ -37,10 +38,10 @@ export function createPolicyComponents({ settings, runtime, agents, self, view }
     service: {
       requests: new PolicyRequestHandler({ consul, decisions, self, nodes, clock, wasm }),
       stored,
-      services: (names, options) => findServiceNodes(consul, names, options),
+      services: (names, options) => findServiceNodes({ consul, userJobs }, names, options),
       maySubmit: (token, signal) => nomad.maySubmit(token, inputs.settings.jobDrivers, signal),
       clusterPolicy: () => clusterPolicy?.document,
-    } satisfies Omit<PolicyService, "rankedJob">,
+    } satisfies Omit<PolicyService, "rankedJob" | "removePolicy">,
     queries: new PolicyQueries({ clusterPolicy, nodes, stored }),
   };
 }

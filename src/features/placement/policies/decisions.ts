@@ -19,7 +19,7 @@ import type { PlacementMetrics } from "../metrics.js";
 import type { ClusterPolicy } from "./cluster-policy.js";
 import { type ListedDecision, readDecisionList, writeDecisionList } from "./decision-list.js";
 import { PlacementError } from "../placement-error.js";
-import { findServiceNodes, referencedServiceNames } from "./service-nodes.js";
+import { findServiceNodes, referencedServiceNames, type ServiceCatalogs } from "./service-nodes.js";
 import { decodeJobMeta } from "../../../agents/nomad/job-meta.js";
 
 /**
@@ -32,7 +32,7 @@ export const MAX_RECENT_DECISIONS = 100;
  */
 const PRUNE_BATCH_SIZE = 2;
 
-export interface DecisionsDeps {
+export interface DecisionsDeps extends ServiceCatalogs {
   consul: Pick<ConsulApi, "kvPut" | "kvDelete" | "serviceInstances" | "nodes">;
   nomad: Pick<NomadJobs, "job">;
   /** The identity is read for each decision, because a key rotation replaces it. */
@@ -61,7 +61,7 @@ export class Decisions {
     },
     options: CallOptions = {},
   ): Promise<{ decision: Decision; sealed: SealedDecision }> {
-    const { clock, metrics, logger, clusterPolicy, consul } = this.deps;
+    const { clock, metrics, logger, clusterPolicy } = this.deps;
     const { identity, nodeRef } = this.deps.self;
     if (clusterPolicy?.fault !== undefined) throw new PlacementError("unavailable", clusterPolicy.fault);
     if (nodeRef === undefined)
@@ -70,7 +70,7 @@ export class Decisions {
         "this sidecar has not joined a cluster yet, so it cannot place workloads",
       );
     const policies = { cluster: clusterPolicy?.evaluator, spawn };
-    const services = await findServiceNodes(consul, referencedServiceNames(policies), options);
+    const services = await findServiceNodes(this.deps, referencedServiceNames(policies), options);
     const startedMs = clock.monoMs();
     let decision: Decision;
     try {

@@ -1,10 +1,19 @@
-/** Finds the nodes that run the Consul services named in a policy. Instances with a critical check do not count. */
-import type { NodeView } from "../../../beacon/trust/node-view.js";
-import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
+/** Finds the instances of the services that a policy names, in Consul's catalog or in Nomad's registry. */
+import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
+import type { ServiceNodes, TargetInstance } from "../../../policy/evaluate/target-ends.js";
+import { parseSelector } from "../../../policy/file/service-selector.js";
 import type { Policies } from "../../../policy/decide.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { readServiceInstances } from "../../../agents/consul/complete-read.js";
+import { PlacementError } from "../placement-error.js";
 
+export interface ServiceCatalogs {
+  consul: Pick<ConsulApi, "serviceInstances" | "nodes">;
+  /** A command with --consul has no connection to Nomad. */
+  userJobs?: Pick<NomadUserJobs, "serviceInstances">;
+}
+
+/** Returns the services as selectors, such as `postgres[tag=primary]`. */
 export function referencedServiceNames(policies: Policies): string[] {
   const named = [policies.cluster, policies.spawn].flatMap((evaluator) => evaluator?.policy ?? []);
   const targets = named.flatMap(({ links, traffic }) => [
@@ -15,33 +24,36 @@ export function referencedServiceNames(policies: Policies): string[] {
   return [...new Set(services.map(({ service }) => service))];
 }
 
-/** Returns a warning for each service that a policy cannot place work near. */
-export function serviceWarnings(services: ServiceNodes, nodes: readonly NodeView[]): string[] {
-  const measured = new Set(nodes.filter(({ state }) => state !== undefined).map(({ name }) => name));
-  return [...services].flatMap(([service, hosts]) => {
-    const named = `The policy names the service "${service}"`;
-    if (hosts.length === 0)
-      return `${named}, but Consul knows no healthy instance of it. Services with provider = "nomad" do not count.`;
-    return hosts.some((host) => measured.has(host)) ? [] : `${named}, but none of its nodes has a sidecar.`;
-  });
-}
-
 /**
- * Rejects with ConsulError, also if the token may not read a service, so that a hidden service is not taken as absent.
+ * Rejects with PlacementError, NomadError or ConsulError, also if the token may not read a service, so that a hidden
+ * service is not taken as absent.
  */
 export async function findServiceNodes(
-  consul: Pick<ConsulApi, "serviceInstances" | "nodes">,
-  names: readonly string[],
-  options?: ReadOptions,
+  catalogs: ServiceCatalogs,
+  selectors: readonly string[],
+  options: ReadOptions = {},
 ): Promise<ServiceNodes> {
-  const places = await Promise.all(
-    names.map(async (name) => {
-      const { value } = await readServiceInstances(consul, name, `service:read on "${name}"`, options);
-      const running = value.filter(
-        ({ checks, excessive }) => excessive !== true && !checks.some(({ status }) => status === "critical"),
-      );
-      return [name, [...new Set(running.map(({ node }) => node))].sort()] as const;
-    }),
-  );
-  return new Map(places);
+  const find = async (selector: string) => [selector, await findInstances(catalogs, selector, options)] as const;
+  return new Map(await Promise.all(selectors.map(find)));
+}
+
+/** One catalog is never a fallback for the other, in which any job could register the name and attract the work. */
+async function findInstances(
+  { consul, userJobs }: ServiceCatalogs,
+  selector: string,
+  options: ReadOptions,
+): Promise<TargetInstance[]> {
+  const { service, namespace } = parseSelector(selector);
+  if (namespace === undefined) {
+    const { value } = await readServiceInstances(consul, service, `service:read on "${service}"`, options);
+    return value
+      .filter(
+        ({ checks, excessive }) => !excessive && checks.every(({ status }) => ["passing", "warning"].includes(status)),
+      )
+      .map(({ node, tags, meta, nodeZone }) => ({ node, tags, zone: meta["zone"] || nodeZone || undefined }));
+  }
+  if (userJobs === undefined)
+    throw new PlacementError("invalid", `only a sidecar can find the Nomad service "${service}", so omit --consul`);
+  const registered = await userJobs.serviceInstances(service, namespace, { signal: options.signal });
+  return registered.map(({ clientId, datacenter, tags }) => ({ node: clientId, tags, zone: datacenter }));
 }

@@ -9,14 +9,15 @@ import {
   WEB_UI_NOT_FOUND,
 } from "../../../api/server/http-route.js";
 import { decide, type Decision, type Policies } from "../../../policy/decide.js";
-import type { ServiceNodes } from "../../../policy/evaluate/candidates.js";
+import type { ServiceNodes } from "../../../policy/evaluate/target-ends.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { JsonEvaluator } from "../../../policy/evaluate/json-evaluator.js";
 import { readPolicy } from "../../../policy/file/policy-file.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import { reasonsRankedLower } from "../../../policy/why.js";
 import { problemText } from "../../../policy/wording.js";
-import { referencedServiceNames, serviceWarnings } from "../../placement/policies/service-nodes.js";
+import { referencedServiceNames } from "../../placement/policies/service-nodes.js";
+import { serviceWarnings } from "../../../policy/target-warnings.js";
 import { SharedReadQueue, type StoredRecords } from "../../placement/stored-records.js";
 import { shippedPolicies } from "../../placement/packaged-files.js";
 import { isLeaderLockKey } from "../../placement/leader/leader-lock.js";
@@ -104,13 +105,13 @@ async function rankBy(
   const names = referencedServiceNames(policies);
   const [nodes, services] = await Promise.all([
     reader.list({ signal }),
-    names.length === 0 ? new Map<string, string[]>() : deps.services(names, { signal }),
+    names.length === 0 ? new Map<string, never>() : deps.services(names, { signal }),
   ]);
   const decision = await decide({ nodes, policies, services, nowMs });
   const ranksById = new Map(inNomad.map(({ id, rank }) => [id, rank]));
   const ranks = new Map(nodes.map(({ name, state }) => [name, ranksById.get(state?.record.nomadNodeId ?? "")]));
   return {
-    problems: [serviceWarnings(services, nodes), decision.priceWarning ?? []].flat(),
+    problems: [serviceWarnings({ services, nodes }), decision.priceWarning ?? []].flat(),
     nodes: rowsOf(decision).map((row) => ({ rank: ranks.get(row.node) ?? null, ...row })),
   };
 }

@@ -105,9 +105,13 @@ export class ClientMetadata {
     return accepted;
   }
 
-  /** Returns why the last write to a ready client failed, or undefined if it did not. */
+  /** Only a ready client can be written to. */
+  isReady(clientId: string): boolean {
+    return this.#known.get(clientId)?.isReady === true;
+  }
+
+  /** Returns why the last write to a client failed, or undefined if it did not. */
   writeErrorOf(clientId: string): NomadError | undefined {
-    const known = this.#known.get(clientId);
-    return known?.isReady === true ? known.lastWrite?.error : undefined;
+    return this.#known.get(clientId)?.lastWrite?.error;
   }
 }

@@ -20,6 +20,7 @@ export function createRankKeeper(
     clusterPolicy,
     metadata: new ClientMetadata({ nomad, clock }),
     consul,
+    userJobs: nomad.userJobs,
     nodes: async () => {
       const views = await nodes();
       const outages = view.outages();

@@ -60,6 +60,19 @@ export class HeldRanks {
     this.#byClient = updated;
   }
 
+  /** Takes the place of an update if there are no scores. Only new clients, faults and recoveries change a rank. */
+  keep(clients: readonly RankedClient[], warned: ReadonlyMap<string, string>, monoMs: number): void {
+    const kept = clients.map(({ id, node = "", ranks }): [string, HeldRank] => {
+      const rank = this.rankOf(id) ?? ranks.get(this.policy) ?? RANK.noData;
+      const ifHealthy = rank === RANK.poor ? RANK.noData : rank;
+      const next = warned.has(node) && rank !== RANK.refused ? RANK.poor : ifHealthy;
+      const wrongSinceMs = this.#byClient.get(id)?.wrongSinceMs ?? monoMs;
+      const isHeld = isRanked(rank) && rank !== next && monoMs - wrongSinceMs < HOLD_DOWN_MS;
+      return [id, isHeld ? { rank, wrongSinceMs } : { rank: next }];
+    });
+    this.#byClient = new Map(kept);
+  }
+
   /** Returns the reasons why jobs would gain less from these ranks than their owners expect. */
   warnings(clients: readonly RankedClient[]): string[] {
     const scopes = this.#groupByScope(clients.filter(({ isSchedulable }) => isSchedulable));

@@ -11,7 +11,7 @@ import { shippedPolicies } from "../../placement/packaged-files.js";
 import { PlacementError } from "../../placement/placement-error.js";
 
 export interface NamedPoliciesDeps {
-  stored: Pick<StoredRecords, "policy" | "policyBytes">;
+  stored: Pick<StoredRecords, "policy" | "policies" | "policyBytes">;
   wasm: WasmHostOptions;
 }
 
@@ -35,10 +35,20 @@ export class NamedPolicies {
     return opened.evaluator;
   }
 
-  async close(): Promise<void> {
-    const open = [...this.#open.values()];
-    this.#open.clear();
-    for (const { evaluator } of open) await evaluator.close?.();
+  /** Rejects with ConsulError. */
+  async storedNames(options?: ReadOptions): Promise<string[]> {
+    return (await this.deps.stored.policies(options))
+      .map(({ name }) => name)
+      .filter((name) => POLICY_NAME_RULE.test(name));
+  }
+
+  /** Closes all policies except the `kept` ones. */
+  async close(kept: readonly string[] = []): Promise<void> {
+    for (const [name, { evaluator }] of this.#open) {
+      if (kept.includes(name)) continue;
+      this.#open.delete(name);
+      await evaluator.close?.();
+    }
   }
 
   async #storedHash(name: string, options?: ReadOptions): Promise<string | undefined> {

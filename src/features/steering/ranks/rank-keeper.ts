@@ -5,6 +5,7 @@
  */
 import type { Logger } from "pino";
 import type { ConsulApi } from "../../../agents/consul/api.js";
+import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
 import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { nodesWithWarnings } from "../../../policy/node-warnings.js";
@@ -12,17 +13,17 @@ import type { Clock } from "../../../runtime/clock.js";
 import { errorMessage } from "../../../runtime/error-message.js";
 import { onTick } from "../../../runtime/loops.js";
 import type { ClusterPolicy } from "../../placement/policies/cluster-policy.js";
-import { findServiceNodes, referencedServiceNames, serviceWarnings } from "../../placement/policies/service-nodes.js";
 import type { SteeringMetrics } from "../metrics.js";
 import { PlacementError } from "../../placement/placement-error.js";
 import { type ClientMetadata, type MetadataChange, WRITE_VISIBLE_AFTER_MS } from "./client-metadata.js";
-import { HeldRanks } from "./held-ranks.js";
 import type { NamedPolicies } from "./named-policies.js";
+import { PolicyRanks, type RoundView } from "./policy-ranks.js";
 import { type RankedClient, rankKey } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
-import type { Sites } from "./site-latencies.js";
-import { decideForRanks, sitesOf, standingsOf } from "./standings.js";
-import { readWrittenPolicies, storeWrittenPolicies } from "./written-policies.js";
+import { expandNames, isPattern } from "./ranked-names.js";
+import { sitesOf } from "./standings.js";
+import { UpdateGuard } from "./update-guard.js";
+import { readWrittenPolicies } from "./written-policies.js";
 
 const ROUND_INTERVAL_MS = 10_000;
 /** Nothing is written or moved by a view that is older than this, as after a pause of the process. */
@@ -30,12 +31,13 @@ const MAX_VIEW_AGE_MS = 45_000;
 const SHARED_POOL_WARNING = "Each Consul datacenter has its own best nodes, so the ranks do not choose between them.";
 
 export interface RankKeeperDeps {
-  /** These are the names in --nomad-policies. */
+  /** These are the names and patterns in --nomad-policies. */
   names: readonly string[];
-  policies: Pick<NamedPolicies, "open" | "close">;
+  policies: Pick<NamedPolicies, "open" | "close" | "storedNames">;
   clusterPolicy: ClusterPolicy | undefined;
   metadata: ClientMetadata;
   consul: Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete" | "serviceInstances" | "nodes">;
+  userJobs: Pick<NomadUserJobs, "serviceInstances" | "failedUpdates">;
   /** Resolves with the nodes of this cluster, or with undefined during a Consul outage. */
   nodes: () => Promise<NodeView[] | undefined>;
   cache?: ClusterCache;
@@ -50,25 +52,19 @@ export interface RankKeeperDeps {
   logger: Pick<Logger, "info" | "warn">;
 }
 
-/** All policies of a round are applied to this view. `atMs` is monotonic time. */
-interface RoundView {
-  atMs: number;
-  nodes: readonly NodeView[];
-  warned: ReadonlyMap<string, string>;
-  clients: readonly RankedClient[];
-  sites: Sites;
-}
-
 /** A term is this sidecar's time as the leader. It is idle if there is nothing to write or to remove. */
 interface Term {
-  sinceMs: number;
+  /** The leader has ranked by these policies since the monotonic time `namesSinceMs`. */
+  names: readonly string[];
+  namesSinceMs: number;
+  guard: UpdateGuard;
   isIdle: boolean;
 }
 
 export class RankKeeper {
   #term: Term | undefined;
   /** The map has the policies that the last round could apply to `#view`. */
-  readonly #held = new Map<string, HeldRanks>();
+  readonly #ranks = new Map<string, PolicyRanks>();
   #view: Pick<RoundView, "atMs" | "clients" | "sites"> | undefined;
   #status: readonly RankStatus[] | undefined;
 
@@ -86,15 +82,15 @@ export class RankKeeper {
    * sidecar is not ranking, or its view is stale.
    */
   current(): RankedClient[] | undefined {
-    if (!this.#isViewFresh() || this.#held.size === 0 || this.deps.leads() === undefined) return undefined;
+    if (!this.#isViewFresh() || this.#ranks.size === 0 || this.deps.leads() === undefined) return undefined;
     return this.#view?.clients.map((client) => ({
       ...client,
-      ranks: new Map([...client.ranks].filter(([policy]) => this.#held.get(policy)?.confirms(client))),
+      ranks: new Map([...client.ranks].filter(([policy]) => this.#ranks.get(policy)?.confirms(client))),
     }));
   }
 
   isRankedByDatacenter(policy: string): boolean {
-    return this.#held.get(policy)?.isByDatacenter === true;
+    return this.#ranks.get(policy)?.held.isByDatacenter === true;
   }
 
   status(): readonly RankStatus[] {
@@ -105,10 +101,10 @@ export class RankKeeper {
     const { leads, clock } = this.deps;
     const datacenter = leads();
     if (datacenter === undefined) return this.#endTerm();
-    this.#term ??= { sinceMs: clock.monoMs(), isIdle: false };
+    this.#term ??= { names: [], namesSinceMs: clock.monoMs(), guard: new UpdateGuard(this.deps), isIdle: false };
     if (this.#term.isIdle) return;
     // A time without a view does not count towards the hold-down.
-    if (!this.#isViewFresh()) this.#held.clear();
+    if (!this.#isViewFresh()) this.#ranks.clear();
     try {
       this.#report(await this.#reconcile(datacenter, this.#term, signal));
     } catch (error) {
@@ -119,34 +115,51 @@ export class RankKeeper {
   }
 
   async #reconcile(datacenter: string, term: Term, signal: AbortSignal) {
-    const { names, consul, metadata, clock } = this.deps;
-    const recorded = await readWrittenPolicies(consul, datacenter, signal);
-    term.isIdle = names.length === 0 && recorded.length === 0;
+    const { names: entries, consul, policies, clock } = this.deps;
+    const written = await readWrittenPolicies(consul, datacenter, signal);
+    term.isIdle = entries.length === 0 && written.names.length === 0;
     if (term.isIdle) return [];
 
+    const stored = entries.some(isPattern) ? await policies.storedNames({ signal }) : [];
+    const { names, patterns } = expandNames(entries, stored, written.names);
+    if (names.join() !== term.names.join()) {
+      Object.assign(term, { names, namesSinceMs: clock.monoMs() });
+      for (const name of this.#ranks.keys()) if (!names.includes(name)) this.#ranks.delete(name);
+      await policies.close(names);
+    }
     const view = await this.#readView(datacenter, signal);
     const status: RankStatus[] = [];
     for (const name of names) status.push(await this.#rank(name, view, signal));
     this.#view = { atMs: view.atMs, clients: view.clients, sites: view.sites };
 
-    // The servers might not show the last writes of the previous leader yet.
-    const isEarly = clock.monoMs() - term.sinceMs < WRITE_VISIBLE_AFTER_MS;
-    const retired = recorded.filter(
+    // The servers might not show the last writes for a removed policy yet, or those of the previous leader.
+    const isEarly = clock.monoMs() - term.namesSinceMs < WRITE_VISIBLE_AFTER_MS;
+    const retired = written.names.filter(
       (name) => !names.includes(name) && (isEarly || view.clients.some(({ ranks }) => ranks.has(name))),
     );
-    const written = [...names, ...retired].sort();
-    if (written.join() !== recorded.join()) await storeWrittenPolicies(consul, datacenter, written, signal);
+    await written.store([...names, ...retired], entries);
 
-    const changes = view.clients.flatMap((client) => this.#changeFor(client, retired) ?? []);
-    await this.#write(changes, signal);
-    const error = changes.map(({ client }) => metadata.writeErrorOf(client.id)).find(Boolean);
-    if (error === undefined) return status;
+    const { warnings, ...failure } = await this.#apply(term, view.clients, retired, signal);
+    const ranked = status.map((one) => ({ ...one, warnings: [...one.warnings, ...warnings] }));
+    return [...ranked, ...patterns].map((one) => ({ ...one, ...failure }));
+  }
+
+  /** Writes the ranks that differ, and returns the part of the status that all policies share. */
+  async #apply({ guard }: Term, clients: readonly RankedClient[], retired: readonly string[], signal: AbortSignal) {
+    const { names, metadata } = this.deps;
+    const changes = clients
+      .filter(({ id }) => metadata.isReady(id))
+      .flatMap((client) => this.#changeFor(client, retired) ?? []);
+    const { admitted, warnings } = await guard.admit(changes, signal);
+    await this.#write(admitted, signal);
+    if (metadata.isPoolShared(clients)) warnings.push(SHARED_POOL_WARNING);
+    const error = admitted.map(({ client }) => metadata.writeErrorOf(client.id)).find(Boolean);
+    if (error === undefined) return { warnings };
     // A leader that only removes keys has no policy's status to report the error in.
     if (names.length === 0) throw error;
     // One unreachable client must not hold up the ranks of the others, but a missing permission concerns all.
-    if (error.code === "permission") return this.#failedStatus(error.message);
-    const warning = `A client's rank could not be written: ${error.message}`;
-    return status.map((one) => ({ ...one, warnings: [...one.warnings, warning] }));
+    if (error.code === "permission") return { problem: error.message, warnings };
+    return { warnings: [...warnings, `A client's rank could not be written: ${error.message}`] };
   }
 
   async #readView(datacenter: string, signal: AbortSignal): Promise<RoundView> {
@@ -162,32 +175,22 @@ export class RankKeeper {
       signedIds.get(one.node ?? "") === one.id ? one : { ...one, node: undefined },
     );
     const sites = sitesOf({ nodes, clients, nowMs: clock.nowMs() }, cache, this.#view?.sites);
-    return { atMs, nodes, warned, clients: checked, sites };
+    return { atMs, nowMs: clock.nowMs(), nodes, warned, clients: checked, sites };
   }
 
   /** A policy that fails keeps its ranks in Nomad, and does not stop the other policies. */
-  async #rank(
-    policy: string,
-    { atMs, nodes, warned, clients, sites }: RoundView,
-    signal: AbortSignal,
-  ): Promise<RankStatus> {
-    const { consul, clusterPolicy, clock, metadata } = this.deps;
+  async #rank(policy: string, view: RoundView, signal: AbortSignal): Promise<RankStatus> {
+    const { clusterPolicy } = this.deps;
     try {
       if (clusterPolicy?.fault !== undefined) throw new PlacementError("invalid", clusterPolicy.fault);
       const policies = { cluster: clusterPolicy?.evaluator, spawn: await this.deps.policies.open(policy, { signal }) };
-      const services = await findServiceNodes(consul, referencedServiceNames(policies), { signal });
-      const missing = serviceWarnings(services, nodes);
-      // Without the service, the other terms alone would rank the nodes, and jobs would follow them away from it.
-      const ranked = missing.length > 0 ? [] : nodes;
-      const decision = await decideForRanks({ nodes: ranked, policies, services, sites, nowMs: clock.nowMs() });
-      const held = this.#held.get(policy) ?? new HeldRanks(policy);
-      held.update(clients, standingsOf(decision, warned), atMs);
-      this.#held.set(policy, held);
-      const shared = metadata.isPoolShared(clients) ? [SHARED_POOL_WARNING] : [];
-      return { policy, warnings: missing.length > 0 ? missing : [...held.warnings(clients), ...shared] };
+      const ranks = this.#ranks.get(policy) ?? new PolicyRanks(policy, this.deps);
+      const status = await ranks.update(policies, view, signal);
+      this.#ranks.set(policy, ranks);
+      return status;
     } catch (error) {
       if (signal.aborted) throw error;
-      this.#held.delete(policy);
+      this.#ranks.delete(policy);
       return { policy, problem: errorMessage(error), warnings: [] };
     }
   }
@@ -195,7 +198,7 @@ export class RankKeeper {
   #changeFor(client: RankedClient, retired: readonly string[]): MetadataChange | undefined {
     const meta: Record<string, string | null> = {};
     for (const policy of retired) if (client.ranks.has(policy)) meta[rankKey(policy)] = null;
-    for (const [policy, held] of this.#held) {
+    for (const [policy, { held }] of this.#ranks) {
       const rank = held.rankOf(client.id);
       if (rank !== client.ranks.get(policy)) meta[rankKey(policy)] = String(rank);
     }
@@ -213,9 +216,10 @@ export class RankKeeper {
 
   #report(status: readonly RankStatus[]): void {
     const { logger, metrics } = this.deps;
-    const logged = new Set(this.#status?.map((one) => JSON.stringify(one)));
+    const keyOf = ({ policy, problem, warnings }: RankStatus) => JSON.stringify([policy, problem, warnings]);
+    const logged = new Set(this.#status?.map(keyOf));
     for (const one of status) {
-      if (logged.has(JSON.stringify(one))) continue;
+      if (logged.has(keyOf(one))) continue;
       if (one.problem !== undefined) logger.warn(one, "cannot update the ranks of a policy");
       else if (one.warnings.length > 0) logger.warn(one, "the ranks of a policy have a limited effect");
     }
@@ -233,7 +237,8 @@ export class RankKeeper {
   }
 
   #failedStatus(problem: string): RankStatus[] {
-    return this.deps.names.map((policy) => ({ policy, problem, warnings: [] }));
+    const names = new Set([...(this.#term?.names ?? []), ...this.deps.names]);
+    return [...names].map((policy) => ({ policy, problem, warnings: [] }));
   }
 
   #isViewFresh(): boolean {

@@ -1,25 +1,40 @@
 /** The leader publishes in its lock how each policy's ranks fare, so the status ends with its leadership. */
-import { parseObject } from "../../../beacon/json/read-json.js";
+import { isObject, parseObject } from "../../../beacon/json/read-json.js";
+import { matchesPattern } from "./ranked-names.js";
 
 export interface RankStatus {
+  /** This is a policy's name, or a pattern of --nomad-policies. */
   policy: string;
+  /** The status is about the policy with this SHA-256. Release 0.6 does not report it. */
+  hash?: string | undefined;
+  /** Nomad has yet to show this many clients' first rank by that version of the policy. */
+  pendingClients?: number;
   /** The leader cannot keep the ranks up to date, for this reason. */
   problem?: string;
   /** Each sentence names something that makes the ranks less useful. */
   warnings: readonly string[];
 }
 
-/** Returns undefined if the leader does not rank by the policy. The lock is not signed, and can hold anything. */
-export function parseRankStatus(lockValue: Uint8Array, policy: string): RankStatus | undefined {
-  const entries = asList(parseObject(lockValue)?.["ranks"]) as (Record<string, unknown> | null)[];
-  const entry = entries.find((one) => one?.["policy"] === policy);
-  if (!entry) return undefined;
-  const { problem, warnings } = entry;
-  return {
-    policy,
-    ...(typeof problem === "string" && { problem }),
-    warnings: asList(warnings).filter((warning) => typeof warning === "string"),
-  };
+/** Returns undefined if the leader does not rank by the policy, and reports no problem with a pattern for it. */
+export function parseRankStatus(lockValue: Uint8Array, name: string): RankStatus | undefined {
+  const all = parseRankStatuses(lockValue);
+  return (
+    all.find(({ policy }) => policy === name) ??
+    all.find(({ policy, problem }) => problem !== undefined && matchesPattern(policy, name))
+  );
+}
+
+/** The lock is not signed, and can hold anything. */
+export function parseRankStatuses(lockValue: Uint8Array): RankStatus[] {
+  return asList(parseObject(lockValue)?.["ranks"])
+    .filter(isObject)
+    .map(({ policy, hash, pendingClients, problem, warnings }) => ({
+      policy: typeof policy === "string" ? policy : "",
+      ...(typeof hash === "string" && { hash }),
+      ...(typeof pendingClients === "number" && { pendingClients }),
+      ...(typeof problem === "string" && { problem }),
+      warnings: asList(warnings).filter((warning) => typeof warning === "string"),
+    }));
 }
 
 function asList(value: unknown): unknown[] {

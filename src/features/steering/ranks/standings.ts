@@ -11,7 +11,7 @@ import {
 } from "../../../policy/evaluate/candidate.js";
 import { buildCandidates } from "../../../policy/evaluate/candidates.js";
 import type { RuleOutcome, ScoreTermResult } from "../../../policy/evaluate/evaluator.js";
-import type { LinkTarget } from "../../../policy/file/policy.js";
+import { type TargetEnds, targetEnds } from "../../../policy/evaluate/target-ends.js";
 import { RANK_BY_DATACENTER_TAG } from "../../../policy/file/policy-fields.js";
 import type { RankedClient } from "./rank.js";
 import { findSites, type Sites } from "./site-latencies.js";
@@ -56,25 +56,27 @@ export function sitesOf({ nodes, clients = [], nowMs }: SitesInput, cache?: Clus
 export function decideForRanks(
   input: Pick<DecideInput, "nodes" | "policies" | "services" | "nowMs"> & { sites?: Sites },
 ): Promise<Decision> {
-  const { nodes, services, sites = sitesOf(input) } = input;
-  const steadyLink = (node: string, link: CandidateLink, target: LinkTarget): CandidateLink => {
+  const { nodes, sites = sitesOf(input) } = input;
+  const context = { ...input, sites, pricesSameNodeAsZone: true };
+  const steadyLink = (node: string, link: CandidateLink, { hosts, standIns }: TargetEnds): CandidateLink => {
     // A probed link that gets no reply must not look as good as its neighbours.
     if (link.lossPpm === PPM) return link;
-    const ends = "node" in target ? [target.node] : (services?.get(target.service) ?? []);
-    const rttsUs = ends.flatMap((end) => sites.betweenUs(node, end) ?? []);
+    const rttsUs = [...hosts, ...standIns].flatMap((end) => sites.betweenUs(node, end) ?? []);
     if (rttsUs.length === 0) return link;
     return { ...link, state: link.state === "unknown" ? "estimated" : link.state, latencyUs: Math.min(...rttsUs) };
   };
   return decide({
     ...input,
     warned: new Map(),
-    candidatesFor: (needed) =>
-      buildCandidates(nodes, needed, { ...input, pricesSameNodeAsZone: true }).map((candidate) => ({
+    candidatesFor: (needed) => {
+      const ends = needed.targets.map((target) => targetEnds(target, context));
+      return buildCandidates(nodes, needed, context).map((candidate) => ({
         ...candidate,
         latencyUs: sites.medianUs(candidate.node) ?? candidate.latencyUs,
-        links: candidate.links.map((link, i) => steadyLink(candidate.node, link, needed.targets[i] as LinkTarget)),
+        links: candidate.links.map((link, i) => steadyLink(candidate.node, link, ends[i] as TargetEnds)),
         copies: candidate.copies.map(() => 0),
-      })),
+      }));
+    },
   });
 }
 

@@ -5,30 +5,45 @@
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { parseObject } from "../../../beacon/json/read-json.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
+import { matchesPattern } from "./ranked-names.js";
 
-function writtenPoliciesKey(datacenter: string): string {
-  return `${placementPrefix(datacenter)}ranks`;
+/** A leader of release 0.6 knows no patterns, and would remove the ranks of matched policies if it saw their names. */
+const KEYS = { matched: "matched-ranks", named: "ranks" } as const;
+
+type Kv = Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete">;
+
+export interface WrittenPolicies {
+  names: string[];
+  /** Replaces the names. `entries` are those of --nomad-policies. Rejects with ConsulError. */
+  store(names: readonly string[], entries: readonly string[]): Promise<void>;
 }
 
 /** Rejects with ConsulError. */
 export async function readWrittenPolicies(
-  consul: Pick<ConsulApi, "kvGet">,
+  consul: Kv,
   datacenter: string,
   signal: AbortSignal,
-): Promise<string[]> {
-  const { value } = await consul.kvGet(writtenPoliciesKey(datacenter), { signal });
-  const policies = parseObject(value?.value ?? "")?.["policies"];
-  return Array.isArray(policies) ? policies.filter((name) => typeof name === "string") : [];
+): Promise<WrittenPolicies> {
+  const matched = await readList(consul, placementPrefix(datacenter) + KEYS.matched, signal);
+  const named = await readList(consul, placementPrefix(datacenter) + KEYS.named, signal);
+  return {
+    names: [...new Set([...matched.names, ...named.names])],
+    store: async (names, entries) => {
+      const isMatched = (name: string) => entries.some((entry) => matchesPattern(entry, name));
+      await matched.store(names.filter(isMatched).sort());
+      await named.store(names.filter((name) => !isMatched(name)).sort());
+    },
+  };
 }
 
-/** Rejects with ConsulError. */
-export async function storeWrittenPolicies(
-  consul: Pick<ConsulApi, "kvPut" | "kvDelete">,
-  datacenter: string,
-  policies: readonly string[],
-  signal: AbortSignal,
-): Promise<void> {
-  const key = writtenPoliciesKey(datacenter);
-  if (policies.length === 0) await consul.kvDelete(key, { signal });
-  else await consul.kvPut(key, JSON.stringify({ policies }), { signal });
+async function readList(consul: Kv, key: string, signal: AbortSignal) {
+  const { value } = await consul.kvGet(key, { signal });
+  const listed = parseObject(value?.value ?? "")?.["policies"];
+  const names = Array.isArray(listed) ? listed.filter((name) => typeof name === "string") : [];
+  const store = async (policies: readonly string[]) => {
+    if (policies.join() === names.join()) return;
+    if (policies.length === 0) await consul.kvDelete(key, { signal });
+    else await consul.kvPut(key, JSON.stringify({ policies }), { signal });
+  };
+  return { names, store };
 }

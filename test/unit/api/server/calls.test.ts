@@ -162,6 +162,7 @@ describe("GrpcApi: statuses and responses", () => {
     clusterPolicy: () => undefined,
     services: answer,
     rankedJob: answer,
+    removePolicy: answer,
     clientRanks: answer,
     maySubmit: async () => true,
   });

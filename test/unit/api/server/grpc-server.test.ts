@@ -228,7 +228,7 @@ describe("GrpcApi with a Vistara Hypercore client", () => {
   });
 });
 
-describe("Policies.PutPolicy", () => {
+describe("Policies.PutPolicy and RemovePolicy", () => {
   test("accepts the API token, but a Nomad token only if it may submit jobs", async () => {
     let may = false;
     const puts: string[] = [];
@@ -255,6 +255,7 @@ describe("Policies.PutPolicy", () => {
             },
             clusterPolicy: () => undefined,
             services: refuse,
+            removePolicy: refuse,
             rankedJob: async () => undefined,
             maySubmit: async () => may,
           },
@@ -268,6 +269,10 @@ describe("Policies.PutPolicy", () => {
       code: "denied",
       message: expect.stringContaining("submit-job") as string,
     });
+    const asReader = { address, headers: { "x-nomad-token": NOMAD_TOKEN } };
+    await expect(callSidecar(PoliciesDefinition.RemovePolicy, { name: "near" }, asReader)).rejects.toThrow(
+      "submit-job",
+    );
     await put({ authorization: BEARER.Authorization });
     may = true;
     expect(await put({ "x-nomad-token": NOMAD_TOKEN })).toMatchObject({ policy_warnings: ["rules.x"] });

@@ -110,7 +110,7 @@ describe("buildCandidates", () => {
     };
     const [first, , third, fourth] = buildCandidates(nodes, inputs, {
       ...at,
-      services: new Map([["db", ["node-1", "node-2"]]]),
+      services: new Map([["db", [{ node: "node-1" }, { node: "node-2" }]]]),
     });
     expect(first?.links[0]).toEqual({ state: "here", latencyUs: 0, lossPpm: 0 });
     expect(third?.links).toEqual([
@@ -177,7 +177,7 @@ describe("buildCandidates", () => {
       policies: { spawn },
       nowMs: NOW_MS,
       request: { job: "web" },
-      services: new Map([["postgres", ["node-1"]]]),
+      services: new Map([["postgres", [{ node: "node-1" }]]]),
     });
     expect(decision.all().map(({ candidate: { node }, place }) => [node, place])).toEqual(
       [
@@ -239,8 +239,15 @@ describe("buildCandidates", () => {
         {
           ...at,
           services: new Map([
-            ["db", ["node-1"]],
-            ["dbs", ["node-1", "node-3"]],
+            ["db", [{ node: "node-1" }]],
+            [
+              "pg[tag=rw]",
+              [
+                { node: "node-1", tags: ["ro"] },
+                { node: "managed", zone: "b", tags: ["rw"] },
+              ],
+            ],
+            ["dbs", [{ node: "node-1" }, { node: "node-3" }]],
           ]),
         },
       ).map(({ priceMicroUsdPerGb }) => priceMicroUsdPerGb);
@@ -258,6 +265,8 @@ describe("buildCandidates", () => {
         { to: "internet", share: 1 },
       ]),
     ).toEqual([22_500, 22_500, 30_000, 30_000, 10_000]);
+    // A stand-in does not get the free traffic of a host: node-5 has only its base price.
+    expect(priced([{ to: { service: "pg[tag=rw]" }, share: 1 }])).toEqual([10_000, 10_000, 0, 10_000, 10_000]);
     expect(priced([{ to: { service: "nowhere" }, share: 1 }])).toEqual([10_000, 10_000, 10_000, 10_000, 10_000]);
   });
 });

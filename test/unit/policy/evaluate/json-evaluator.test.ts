@@ -424,7 +424,7 @@ describe("decide while the cluster is too small or too young for reputations", (
   });
   test("accepts three new nodes under every packaged policy", async () => {
     const folder = join(projectRoot(), "nomad/policies");
-    const services = new Map([["db", ["node-1", "node-2", "node-3"]]]);
+    const services = new Map([["db", [{ node: "node-1" }, { node: "node-2" }, { node: "node-3" }]]]);
     for (const name of readdirSync(folder).filter((file) => file.endsWith(".json"))) {
       const spawn = new JsonEvaluator(policyFile(JSON.parse(readFileSync(join(folder, name), "utf8")) as object));
       expect({

@@ -46,8 +46,8 @@ describe("RankKeeper", () => {
     expect(cluster.ranks("near-db")).toBe("3311");
     cluster.change(3, { runsDatabase: false });
     await time.pass(SETTLE_MS);
-    expect(cluster.ranks("near-db")).toBe("5555");
-    expect(keeper.status()[0]?.warnings).toEqual([expect.stringContaining('"db", but Consul knows no healthy')]);
+    expect(cluster.ranks("near-db")).toBe("3311");
+    expect(keeper.status()[0]?.problem).toContain('"db", but Consul knows no healthy');
   });
 
   test.each<[string, HostSpec[]]>([

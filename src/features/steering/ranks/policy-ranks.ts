@@ -1,0 +1,82 @@
+/** Applies one policy to the clients in each round, and says how its ranks fare. */
+import { AgentError } from "../../../agents/agent-error.js";
+import type { NodeView } from "../../../beacon/trust/node-view.js";
+import type { Policies } from "../../../policy/decide.js";
+import { serviceWarnings, zoneHints } from "../../../policy/target-warnings.js";
+import {
+  findServiceNodes,
+  referencedServiceNames,
+  type ServiceCatalogs,
+} from "../../placement/policies/service-nodes.js";
+import { HeldRanks } from "./held-ranks.js";
+import { RANK, type RankedClient } from "./rank.js";
+import type { RankStatus } from "./rank-status.js";
+import type { Sites } from "./site-latencies.js";
+import { decideForRanks, standingsOf } from "./standings.js";
+
+/** All policies of a round are applied to this view. `atMs` is monotonic time, and `nowMs` is Unix time. */
+export interface RoundView {
+  atMs: number;
+  nowMs: number;
+  nodes: readonly NodeView[];
+  warned: ReadonlyMap<string, string>;
+  clients: readonly RankedClient[];
+  sites: Sites;
+}
+
+export class PolicyRanks {
+  readonly held: HeldRanks;
+  #isTargetMissing = false;
+  /** Nomad has not yet shown these clients' ranks by the policy with this hash. */
+  #pending: { hash: string | undefined; ids: ReadonlySet<string> } | undefined;
+
+  constructor(
+    private readonly policy: string,
+    private readonly catalogs: ServiceCatalogs,
+  ) {
+    this.held = new HeldRanks(policy);
+  }
+
+  /** Returns true if a move may rely on the client's rank. Without the target, no healthy client counts as worse. */
+  confirms(client: RankedClient): boolean {
+    const rank = client.ranks.get(this.policy);
+    return this.held.confirms(client) && (!this.#isTargetMissing || rank === RANK.best || rank === RANK.poor);
+  }
+
+  /** Rejects with WasmPolicyError. */
+  async update(policies: Policies, view: RoundView, signal: AbortSignal): Promise<RankStatus> {
+    const { policy, held } = this;
+    const { atMs, nowMs, nodes, warned, clients, sites } = view;
+    const hash = policies.spawn?.identity.hash;
+    const { services, missing } = await this.#findTargets(policies, view, signal);
+    this.#isTargetMissing = missing.length > 0;
+    if (this.#isTargetMissing) {
+      // The other terms alone would rank the nodes, and jobs would follow them away from the target.
+      held.keep(clients, warned, atMs);
+      return { policy, hash, problem: `${missing.join(" ")} Healthy nodes keep their ranks.`, warnings: [] };
+    }
+    held.update(clients, standingsOf(await decideForRanks({ nodes, policies, services, sites, nowMs }), warned), atMs);
+    const warnings = [...zoneHints({ nodes, services, sites }), ...held.warnings(clients)];
+    return { policy, hash, pendingClients: this.#countPending(hash, clients), warnings };
+  }
+
+  async #findTargets(policies: Policies, { nodes, sites }: RoundView, signal: AbortSignal) {
+    try {
+      const services = await findServiceNodes(this.catalogs, referencedServiceNames(policies), { signal });
+      return { services, missing: serviceWarnings({ nodes, services, sites }) };
+    } catch (error) {
+      if (!(error instanceof AgentError) || signal.aborted) throw error;
+      const lacksRule = error.name === "ConsulError" && error.code === "permission";
+      const advice = lacksRule ? ["Give the placers the rule of `hypercore acl render --role services`."] : [];
+      return { missing: [`Cannot read the policy's service: ${error.message}.`, ...advice] };
+    }
+  }
+
+  /** The count only falls until the policy is replaced, so that later changes of rank cause no write of the status. */
+  #countPending(hash: string | undefined, clients: readonly RankedClient[]): number {
+    const before = this.#pending?.hash === hash ? this.#pending?.ids : undefined;
+    const pending = clients.filter((one) => one.isSchedulable && before?.has(one.id) !== false && !this.confirms(one));
+    this.#pending = { hash, ids: new Set(pending.map(({ id }) => id)) };
+    return pending.length;
+  }
+}

@@ -1,0 +1,152 @@
+/**
+ * Follows docs/how-to/run-near-a-database.md on Nomad 1.11.3 with ACLs, with a real Patroni. Three zones are Nomad
+ * datacenters, and traffic between them has a delay and a price. The tests continue from one another.
+ */
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { RunFolder } from "../../src/dev/run-folder.js";
+import { rankKey } from "../../src/features/steering/ranks/rank.js";
+import { builtProject } from "../harness/built-cli.js";
+import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { type Allocation, newerNomad, printedCommands, whyNoNewerNomad } from "../harness/job-lab.js";
+import { fromJobPage, Journey, WAIT } from "../harness/journey.js";
+import { whyNoLab } from "../harness/lab.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { Patroni, whyNoPatroni } from "../harness/patroni.js";
+
+const TIMEOUT_MS = 900_000;
+const PAGE = "run-near-a-database.md";
+const ZONES = ["a", "a", "b", "b", "c"].map((letter) => `us-east-1${letter}`);
+const BETWEEN_ZONES_MS = 30;
+const fromPage = (text: string) => printedCommands(PAGE, text);
+const ON_PLACER = fromPage("hypercore()");
+
+const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoPatroni ?? missing("/usr/bin/python3", "jq", "curl", "cc");
+const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+let scratch: RunFolder;
+let lab: Journey;
+let patroni: Patroni;
+let sidecarsBefore: string[];
+
+beforeAll(async () => {
+  scratch = testRunFolder();
+  lab = new Journey(await newerNomad(scratch), true, { nodes: 5, servers: 1, rules: SHIPPED_RULES, zones: ZONES });
+  patroni = new Patroni(lab);
+  await lab.start();
+  await delayBetweenZones();
+  const withoutRun = (text: string) => fromJobPage(text).filter((command) => !command.startsWith("nomad job run"));
+  await lab.run(
+    ...printedCommands("secure-consul.md", "ca/roots"),
+    ...["--new-key", "--role shared", "--role placer", "placer_settings"].flatMap(withoutRun),
+    `sed -i 's/"cost-optimized"/"near-*", IBRL_NOMAD_FOLLOW_AFTER = "10s"/' ibrl.vars.hcl`,
+    `sed -i 's/IBRL_BEACON_PRICE /IBRL_BEACON_PRICE_TO = "same-zone=0,other-zone=0.01", &/' ibrl.vars.hcl`,
+    "nomad job run -detach -var-file=ibrl.vars.hcl nomad/sidecar.nomad.hcl",
+    "printf 'cacert ca.pem\\ncert client.pem\\nkey client-key.pem\\n' > .curlrc",
+  );
+  for (const index of [0, 2]) await patroni.add(index);
+  await lab.keysWith("exec", ZONES.length);
+  await lab.keysWith("placer", 2);
+  sidecarsBefore = await sidecarIds();
+}, TIMEOUT_MS);
+afterAll(async () => {
+  await patroni?.end();
+  await lab?.end();
+  await scratch?.remove();
+}, TIMEOUT_MS);
+
+/** Packets to an earlier zone take a slow detour through the lab's spare namespace. */
+async function delayBetweenZones(): Promise<void> {
+  const router = lab.space(ZONES.length);
+  await router.exec("sysctl", "-qw", "net.ipv4.ip_forward=1");
+  for (const [index, zone] of ZONES.entries()) {
+    const from = lab.space(index);
+    const earlier = ZONES.flatMap((other, i) => (other < zone ? lab.space(i).address : []));
+    if (earlier.length > 0) await from.delay(router, BETWEEN_ZONES_MS);
+    for (const to of earlier) await from.exec("ip", "route", "add", to, "dev", from.lateDevice, "src", from.address);
+  }
+}
+
+const sidecarIds = async () =>
+  (await lab.running("")).filter(({ JobID }) => JobID === "hypercore-ibrl").map(({ ID }) => ID);
+const zoneOf = ({ NodeName }: Allocation) => ZONES[Number(NodeName.at(-1)) - 1]?.at(-1);
+
+async function shownRanks(policy: string): Promise<string> {
+  const clients = ZONES.map((_, i) => lab.readNomad<{ Meta: Record<string, string> }>(`/v1/node/$ID${i + 1}`));
+  return (await Promise.all(clients)).map(({ Meta }) => Meta[rankKey(policy)] ?? "-").join("");
+}
+
+async function failureOf(...commands: string[]): Promise<string> {
+  const { code, stderr } = await lab.attempt(...ON_PLACER, ...commands);
+  expect(code).toBe(1);
+  return stderr.replace(/[\s›]+/g, " ");
+}
+
+async function runJob(name: string, inJob: string, inGroup: string): Promise<void> {
+  const file = `job "${name}" {
+    ${inJob}
+    group "${name}" {
+      ${inGroup}
+      task "main" {
+        driver = "raw_exec"
+        config {
+          command = "/usr/bin/sleep"
+          args    = ["86400"]
+        }
+      }
+    }
+  }`;
+  writeFileSync(join(lab.folder.path, "job.nomad.hcl"), file);
+  await lab.run("nomad job run job.nomad.hcl");
+}
+
+/** Returns the zone of each healthy copy of the API. */
+async function healthyCopies(): Promise<string> {
+  type Copy = Allocation & { DesiredStatus: string; DeploymentStatus: { Healthy: boolean } | null };
+  const copies = (await lab.running("api")) as Copy[];
+  return copies
+    .filter((one) => one.DesiredStatus === "run" && one.DeploymentStatus?.Healthy)
+    .map(zoneOf)
+    .join("");
+}
+
+step("without the ACL rule the command names it, and with it Nomad prefers the primary's zone", async () => {
+  expect(await failureOf(...fromPage("put near-pg"))).toMatch(/is stored, but .*service:read/);
+  await lab.run(...fromPage("--role services"));
+  // A change of placers overwrites their policy.
+  await lab.run(fromJobPage("--role placer")[0]?.replace("policy create", "policy update") ?? "false");
+  expect(await lab.run(...ON_PLACER, ...fromPage("put near-pg"))).toContain("Nomad shows the ranks");
+  expect(await shownRanks("near-pg")).toMatch(/^11[2-4]{3}$/);
+});
+
+step("three copies start beside the primary and follow a switchover, with two healthy throughout", async () => {
+  const [, meta] = /```hcl\n([^`]+)/.exec(readFileSync(join(builtProject(), "docs/how-to", PAGE), "utf8")) ?? [];
+  await runJob("api", (await lab.run(...ON_PLACER, ...fromPage("policy render"))) + meta, "count = 3");
+  expect(await healthyCopies()).toBe("aaa");
+  await patroni.switchOver(0, 2);
+  const seen = new Set<string>();
+  await eventually(async () => expect(seen.add(await healthyCopies())).toContain("bbb"), WAIT);
+  expect([...seen].filter(({ length }) => length < 2)).toEqual([]);
+  expect(await lab.run(...ON_PLACER, "hypercore cluster explain api")).toContain("3 of 3 copies on the best nodes");
+});
+
+step("a managed database and a Nomad service are added without touching the sidecars", async () => {
+  await runJob("cache", `datacenters = ["${ZONES[4]}"]`, 'service {\n name = "cache"\n provider = "nomad"\n }');
+  await Promise.all(["catalog/register", "--provider nomad"].map((text) => lab.run(...ON_PLACER, ...fromPage(text))));
+  expect(await shownRanks("near-orders")).toMatch(/^[2-4]{2}11[2-4]$/);
+  expect(await shownRanks("near-cache")).toMatch(/^[2-4]{4}1$/);
+  expect(await sidecarIds()).toEqual(sidecarsBefore);
+});
+
+step("a policy in use is neither replaced nor removed, and an unused one goes with its keys", async () => {
+  expect(await failureOf("hypercore policy put near-pg --near replica.postgres")).toContain("--force");
+  expect(await failureOf("hypercore policy remove near-pg")).toContain("used by api");
+  await lab.run(...ON_PLACER, ...fromPage("policy remove"));
+  await eventually(async () => expect(await shownRanks("near-orders")).toBe("-----"), WAIT);
+});
+
+step("the manual's commands change one node's price", async () => {
+  await lab.run("ID=$ID4", ...fromJobPage("ibrl_price="));
+  const price = `curl -fsS http://127.0.0.1:8001/list | jq -c '[.response.states[].beacon.price_per_gb]'`;
+  await eventually(async () => expect(await lab.run(price)).toBe("[0.09,0.05,0.01,0.04,0.02]\n"), WAIT);
+  expect((await sidecarIds()).filter((id) => !sidecarsBefore.includes(id))).toHaveLength(1);
+});

@@ -1,0 +1,76 @@
+import { ConsulError } from "../../../../../src/agents/consul/api.js";
+import { nearPolicy } from "../../../../../src/cli/sources/ranks/near-policy.js";
+import type { ServiceFields } from "../../../../../src/policy/file/service-selector.js";
+import { type HostSpec, RankedCluster } from "../../../../harness/ranked-cluster.js";
+
+const NAME = "near-pg";
+const PRIMARY = { service: "postgres", tag: "primary" };
+const SETTLE_MS = 90_000;
+
+/** Each of three zones has two nodes. The first zone has the primary, and the others have a replica each. */
+async function rankedNear(target: ServiceFields, last: HostSpec = {}) {
+  const cluster = new RankedCluster(
+    ["a", "b", "c"].flatMap((zone) => [
+      { zone, datacenter: zone, runsDatabase: true, tags: [zone === "a" ? "Primary" : "replica"] },
+      { zone, datacenter: zone, ...(zone === "c" && last) },
+    ]),
+  );
+  await cluster.store(NAME, JSON.parse(Buffer.from(nearPolicy(NAME, target)).toString()) as object);
+  const keeper = cluster.lead("near-*");
+  const settled = async () => {
+    await cluster.time.pass(SETTLE_MS);
+    return cluster.ranks(NAME);
+  };
+  return { cluster, keeper, settled, status: () => keeper.status()[0] };
+}
+
+describe("PolicyRanks", () => {
+  test.each(["consul", "nomad"] as const)("follows a tag in %s through a slow failover", async (provider) => {
+    const { cluster, settled, status } = await rankedNear({ ...PRIMARY, provider });
+    expect(await settled()).toBe("113333");
+    expect(status()).toMatchObject({ pendingClients: 0, warnings: [] });
+    cluster.change(0, { tags: ["replica"] });
+    expect([await settled(), cluster.writes]).toEqual(["113333", 6]);
+    expect(status()?.problem).toContain('no healthy instance has the tag "primary". Its tags: replica.');
+    cluster.change(4, { tags: ["primary"] });
+    expect([await settled(), status()?.problem]).toEqual(["333311", undefined]);
+  });
+
+  test("names the tags of a service that runs in several zones", async () => {
+    const { settled, status } = await rankedNear({ service: "postgres" });
+    expect(await settled()).toBe("111111");
+    expect(status()?.warnings[0]).toMatch(/several zones \(a, b, c\).*TAG\.postgres\. Its tags: Primary, replica\./);
+  });
+
+  test.each([
+    [{ nodeZone: "b" }, "331133", /^$/],
+    [{ nodeZone: "b", meta: { zone: "a" } }, "113333", /^$/],
+    [{ nodeZone: "z" }, "555555", /no sidecar runs on its nodes or in its zone \(z\)/],
+    [{}, "555555", /Set "zone" in the meta/],
+    [{ nodeZone: "b", checks: [{ id: "_node_maintenance", status: "maintenance" as const }] }, "555555", /no healthy/],
+  ])("ranks by the zone of an external instance with %j", async (instance, ranks, problem) => {
+    const { cluster, settled, status } = await rankedNear({ service: "postgres", tag: "rds" });
+    cluster.external = [{ node: "managed", tags: ["rds"], ...instance }];
+    expect(await settled()).toBe(ranks);
+    expect(status()?.problem ?? "").toMatch(problem);
+  });
+
+  test("without the ACL rule, ranks only new clients, faults and recoveries, and moves no healthy copy", async () => {
+    const { cluster, keeper, settled, status } = await rankedNear(PRIMARY, { consulDatacenter: "dc2" });
+    expect(await settled()).toBe("11333-");
+    cluster.catalogError = new ConsulError("permission", "health.service", "the ACL token lacks service:read");
+    cluster.change(5, { consulDatacenter: "dc1" });
+    cluster.change(1, { isLossy: true });
+    expect(await settled()).toBe("163335");
+    expect(status()?.problem).toMatch(/lacks service:read.*--role services/);
+    expect(
+      keeper
+        .current()
+        ?.map(({ ranks }) => ranks.get(NAME) ?? "-")
+        .join(""),
+    ).toBe("16----");
+    cluster.change(1, { isLossy: false });
+    cluster.lead("near-*");
+    expect(await settled()).toBe("153335");
+  });
+});

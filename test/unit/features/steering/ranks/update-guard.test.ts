@@ -1,0 +1,49 @@
+import type { FailedUpdate } from "../../../../../src/agents/nomad/user-jobs.js";
+import { RankedCluster } from "../../../../harness/ranked-cluster.js";
+
+const COST = "cost-optimized";
+const SETTLE_MS = 90_000;
+
+/** The ranks are 11335 when the update fails. The third node then becomes as cheap as the first two. */
+async function changedDuring(update: Partial<FailedUpdate> = {}) {
+  const cluster = new RankedCluster(
+    [0.01, 0.01, 0.09, 0.09, 0.09].map((usdPerGb, i) => ({ usdPerGb, lacksSidecar: i === 4 })),
+  );
+  cluster.failedUpdates = [{ namespace: "ops", jobId: "logs", pool: "default", datacenters: ["*"], ...update }];
+  const keeper = cluster.lead(COST);
+  const ranksAfter = async (ms = SETTLE_MS) => {
+    await cluster.time.pass(ms);
+    return cluster.ranks(COST);
+  };
+  expect(await ranksAfter()).toBe("11335");
+  cluster.change(2, { usdPerGb: 0.01 });
+  return { cluster, keeper, ranksAfter };
+}
+
+describe("UpdateGuard", () => {
+  test("holds a routine change for an hour, and names the job", async () => {
+    const { keeper, ranksAfter } = await changedDuring();
+    expect(await ranksAfter(3_600_000)).toBe("11335");
+    expect(keeper.status()[0]?.warnings).toEqual([expect.stringContaining("system job logs (namespace ops)")]);
+    expect([await ranksAfter(), keeper.status()[0]?.warnings]).toEqual(["11135", []]);
+  });
+
+  test("writes first ranks, faults and recoveries meanwhile, and the rest once the job is corrected", async () => {
+    const { cluster, ranksAfter } = await changedDuring();
+    cluster.change(4, { lacksSidecar: false });
+    cluster.change(3, { isLossy: true });
+    expect(await ranksAfter()).toBe("11393");
+    cluster.change(3, { isLossy: false });
+    expect(await ranksAfter()).toBe("11333");
+    cluster.failedUpdates = [];
+    expect(await ranksAfter(20_000)).toBe("11133");
+  });
+
+  test.each([
+    [{ pool: "gpu" }, "11135"],
+    [{ datacenters: ["eu-*"] }, "11135"],
+    [{ pool: "all", datacenters: ["eu", "dc*"] }, "11335"],
+  ])("holds a change only if the job reaches the client: %j", async (update, expected) => {
+    expect(await (await changedDuring(update)).ranksAfter()).toBe(expected);
+  });
+});
