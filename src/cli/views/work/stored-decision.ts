@@ -61,7 +61,10 @@ export function explanationText(
     chosenNode !== undefined &&
       replayed.ok &&
       `Why ${chosenNode}: ${whyChosen(replayed.decision, chosenNode, record.counts.eligible + record.counts.violating)}.`,
-    record.move && `Moved ${moveReasonText(record.move)}.`,
+    record.move &&
+      (record.move.from === workload?.node
+        ? `Started again on ${workload.node}, after its Nomad client was replaced or had lost contact with the servers.`
+        : `Moved ${moveReasonText(record.move)}.`),
     passedOver.map(({ node, reason }) => `Could not run on ${node}: ${reason}`),
     others.length > 0 && ["Other nodes:", ...others.slice(0, MAX_OTHER_NODES_NAMED)],
     more > 0 && `  and ${more} more`,

@@ -11,7 +11,14 @@ import type { Deadline } from "../deadline.js";
 import { OWN_JOB_ADVICE } from "../job/template-limits.js";
 import { allocationsOfNewestVersion, lastTaskExit, runsOffPin } from "../workload-status.js";
 import type { ClientDisconnects } from "./client-disconnects.js";
-import { type NodeLiveness, type MoveDecision, decideMove, describeWait } from "./move-rules.js";
+import {
+  type NodeLiveness,
+  type MoveDecision,
+  type MoveTargets,
+  decideMove,
+  describeWait,
+  moveTargets,
+} from "./move-rules.js";
 import type { PolicyWatch } from "./policy-watch.js";
 
 /** Describes a job that IBRL has placed and that has not been stopped. */
@@ -26,8 +33,7 @@ export interface PlacedJob extends Pick<NomadJob, "id" | "modifyIndex" | "count"
 /** Describes a job that should leave its node, now or later. */
 export interface JobToMove extends PlacedJob {
   moveDecision: Exclude<MoveDecision, { state: "fine" }>;
-  /** The flag is true if the node has a new Nomad client, so the job may be placed on the same node again. */
-  isReplaced: boolean;
+  mayGoTo: MoveTargets;
   /** The text says why and until when the move waits, if that is known. */
   wait: string | undefined;
 }
@@ -115,7 +121,7 @@ export class JobChecks {
     const wait = describeWait(moveDecision, input);
     if (wait !== undefined && this.shouldLog(id, "wait", `${placed.atMs} ${moveDecision.cause}`))
       logger.info({ job: id, node: placed.node, cause: moveDecision.cause, reason: wait }, "a move waits");
-    return { ...job, moveDecision, isReplaced, wait };
+    return { ...job, moveDecision, mayGoTo: moveTargets(input), wait };
   }
 
   /** Returns true unless `text` is what was last logged for this job and kind of message, and remembers it. */

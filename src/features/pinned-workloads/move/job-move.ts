@@ -69,7 +69,7 @@ export class JobMoves {
         : job.allocations;
     const leaving = await this.deps.checks.check({ ...job, allocations }, deadline);
     if (leaving === undefined) return undefined;
-    const { meta, moveDecision, isReplaced } = leaving;
+    const { meta, moveDecision, mayGoTo } = leaving;
     const { placed, source, policy: file } = meta;
     const [newest] = allocations;
     if (needsNewStopTimeout(moveDecision))
@@ -112,7 +112,7 @@ export class JobMoves {
         rejected,
         mayTake: (node: string) =>
           !tried.includes(node) &&
-          (isReplaced || node !== placed.node) &&
+          mayGoTo !== (node === placed.node ? "other-nodes" : "same-node") &&
           (steady?.isStableTarget(node) ?? true) &&
           (better === undefined || better.to === node),
       };
@@ -149,6 +149,7 @@ export class JobMoves {
       noMatch = error.message;
     }
 
+    if (mayGoTo === "same-node") return `it waits for ${placed.node}, which had lost contact with Nomad's servers`;
     const hasFailedOnAll = noMatch === undefined && rejected.length === 0 && tried.length > 0;
     if (isFirstAttempt && hasFailedOnAll && cause === "failed")
       logger.error({ job: id, nodes: tried }, "workload is stuck: it failed on every node that can run it");

@@ -2,6 +2,7 @@
  * Decides from Nomad's and Consul's reports whether a workload must move, and when that is safe. It does no I/O.
  *
  *   Its allocation has ended (failed, drained)            → It moves now.
+ *   Its client stopped it during an outage of Nomad       → It starts again on the same node, if that can take it.
  *   Its node has a new Nomad client                       → It moves now, possibly to the same node.
  *   Its node left Consul, but the client is connected     → It moves now. Nomad stops the old allocation first.
  *   Its node failed in Consul, and overlap is allowed     → It moves now.
@@ -114,6 +115,8 @@ const SETTLE_DELAY_MS = 3_000;
 const SCHEDULING_TIMEOUT_MS = 10_000;
 /** A move that takes longer than this stops blocking the moves of other workloads. */
 const MOVE_IN_PROGRESS_TIMEOUT_MS = 60_000;
+/** After an outage of Nomad, the nodes' records name their clients again within this time, in no particular order. */
+const RECOVERY_MS = 30_000;
 const FIRST_MOVE_BACKOFF_MS = 1_000;
 /**
  * A failover waits this much longer than the disconnected Nomad client should need to stop the old allocation. The
@@ -195,12 +198,45 @@ function timeSincePlacedMs({ atMs }: PlacementMeta, nowMs: number): number {
 }
 
 /** Returns true if the workload itself caused the move, and not its node or an operator. */
-function isWorkloadAtFault(cause: MoveCause, { allocations: [newest], isReplaced, wasScheduled }: MoveInput): boolean {
+function isWorkloadAtFault(cause: MoveCause, input: MoveInput): boolean {
+  const {
+    allocations: [newest],
+    isReplaced,
+    wasScheduled,
+  } = input;
   return (
     cause === "failed" ||
     (cause === "unplaced" && !wasScheduled) ||
-    (cause === "stopped" && !isReplaced && newest?.desiredStatus === "run")
+    (cause === "stopped" && !isReplaced && newest?.desiredStatus === "run" && !wasStoppedByTimeout(input))
   );
+}
+
+/**
+ * Returns true if the client stopped the allocation because it could not reach Nomad's servers. If those were away
+ * themselves, they have not marked the allocation as lost, and still want it to run.
+ */
+function wasStoppedByTimeout(input: MoveInput): boolean {
+  const {
+    placed,
+    allowOverlap,
+    allocations: [newest],
+  } = input;
+  const hasEndedUnasked = newest?.clientStatus === "complete" && newest.desiredStatus === "run";
+  return hasEndedUnasked && !allowOverlap && allocationLifetimeMs(input) >= placed.stopAfterMs;
+}
+
+export type MoveTargets = "same-node" | "other-nodes" | "any-node";
+
+export function moveTargets(input: MoveInput): MoveTargets {
+  const {
+    allocations: [newest],
+    consul,
+    isReplaced,
+    nowMs,
+  } = input;
+  if (isReplaced) return "any-node";
+  if (newest === undefined || consul !== "alive" || !wasStoppedByTimeout(input)) return "other-nodes";
+  return Math.abs(nowMs - newest.modifiedAtMs) < RECOVERY_MS ? "same-node" : "any-node";
 }
 
 function disconnectTimeUntilStoppedMs(

@@ -8,6 +8,7 @@ import {
   type MoveInput,
   decideMove,
   describeWait,
+  moveTargets,
 } from "../../../../../src/features/pinned-workloads/move/move-rules.js";
 
 const NOW_MS = 1_000_000_000;
@@ -74,7 +75,12 @@ describe("decideMove", () => {
       "failed",
       ["node-1"],
     ],
-    ["it ended there by itself", { allocations: [allocation("complete")] }, "stopped", ["node-1"]],
+    [
+      "it ended there by itself",
+      { allocations: [{ ...allocation("complete"), createdAtMs: NOW_MS - 9_000 }] },
+      "stopped",
+      ["node-1"],
+    ],
     [
       "it was stopped there, as by a drain",
       { allocations: [{ ...allocation("complete"), desiredStatus: "stop" }] },
@@ -99,6 +105,18 @@ describe("decideMove", () => {
       moves: 1,
       tried,
     });
+  });
+
+  test("blames no node after an outage of Nomad's servers, and gives the old one time to report its client", () => {
+    const stopped = inputWith({
+      allocations: [allocation("complete")],
+      placed: { ...placed, moves: MAX_CONSECUTIVE_MOVES },
+    });
+    expect(decideMove(stopped)).toMatchObject({ state: "move", cause: "stopped", tried: [] });
+    expect(moveTargets(stopped)).toBe("same-node");
+    expect(moveTargets({ ...stopped, nowMs: NOW_MS + 45_000 })).toBe("any-node");
+    expect(moveTargets({ ...stopped, consul: "failed" })).toBe("other-nodes");
+    expect(moveTargets({ ...stopped, allowOverlap: true })).toBe("other-nodes");
   });
 
   test("moves a batch program only if it has not finished, and never because of a policy", () => {
