@@ -190,7 +190,9 @@ export class EligibilityModel {
       clients: () => read("list clients", () => [...this.clients.values()].map((client) => ({ ...client }))),
       clientsWithMeta: (key, value) =>
         read("list clients", () =>
-          [...this.clients.values()].filter((_, i) => key.endsWith(".near") && String(this.ranks?.[i]) === value),
+          [...this.clients.values()]
+            .filter((_, i) => key.endsWith(".near") && String(this.ranks?.[i]) === value)
+            .map((client) => ({ ...client, name: client.id.replace("client", "nomad") })),
         ),
       client: (id) => read(`read ${id}`, () => ({ ...(this.clients.get(id) as NomadClient) })),
       setEligible: (id, isEligible) =>

@@ -60,7 +60,7 @@ export function eligibilityCalls(send: SendNomadCall) {
     /** Lists the clients whose metadata has this value. Nomad's list omits the metadata, but can be filtered by it. */
     clientsWithMeta: (key: string, wanted: string, options?: NomadCallOptions) => {
       const filter = `${JSON.stringify(key)} in Meta and Meta[${JSON.stringify(key)}] == ${JSON.stringify(wanted)}`;
-      return send({ ...NODE_LIST, query: { filter } }, decodeClientList, options);
+      return send({ ...NODE_LIST, query: { filter } }, (value) => namedClients.read(value), options);
     },
     /** Rejects with `not-found` if the client was purged. */
     client: (id: string, options?: NomadCallOptions) =>
@@ -144,6 +144,8 @@ export const listedClientFields = {
     json.field((pool) => json.text.read(pool || "default")),
   ),
 };
+
+const namedClients = json.array(json.object({ ...listedClientFields, name: json.at("Name", json.string) }));
 
 function decodeClientList(value: unknown): ListedClient[] {
   return [...json.array(json.object(listedClientFields)).read(value)];

@@ -4,7 +4,7 @@ import { PlainCommand } from "../../cli/command/plain-command.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { readRankWarnings } from "../../cli/sources/ranks/rank-warnings.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { rankAffinities, rankBlocks, rankConstraint } from "../../features/steering/ranks/blocks.js";
+import { rankAffinities, rankBlocks, rankConstraint, zoneLimitComment } from "../../features/steering/ranks/blocks.js";
 import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 
 export default class PolicyRender extends PlainCommand {
@@ -39,6 +39,7 @@ export default class PolicyRender extends PlainCommand {
     const warnings = await readRankWarnings(name, flags);
     const hcl = rankBlocks(name, { count, hard });
     this.log(hcl);
+    if (count !== 1) this.log(zoneLimitComment(count));
     for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
     const constraints = hard ? [rankConstraint(name)] : [];
     return { schemaVersion: 1, policy: name, hcl, affinities: rankAffinities(name, count), constraints, warnings };

@@ -1,6 +1,8 @@
 /** Gathers what `cluster explain` says about a job that has the blocks of `policy render`. */
+import { AgentError } from "../../../agents/agent-error.js";
 import { connectNomad } from "../../../agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../../agents/nomad/settings.js";
+import { ApiError } from "../../../api/messages/api-error.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { fetchRankedJob } from "../../../features/placement/api/policy-client.js";
 import { referencedServiceNames } from "../../../features/placement/policies/service-nodes.js";
@@ -16,7 +18,7 @@ import {
 import { parseLedger } from "../../../features/steering/ledger.js";
 import { NamedPolicies } from "../../../features/steering/ranks/named-policies.js";
 import { parseRankStatus } from "../../../features/steering/ranks/rank-status.js";
-import { decideForRanks } from "../../../features/steering/ranks/standings.js";
+import { decideForRanks, sitesOf } from "../../../features/steering/ranks/standings.js";
 import type { Decision } from "../../../policy/decide.js";
 import { nodesWithWarnings } from "../../../policy/node-warnings.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
@@ -66,14 +68,26 @@ export async function readJobExplanation(
   // Only a leader that ranks keeps its reasons up to date.
   const isRanked = job.rankings.some(({ policy }) => statusOf(policy) !== undefined);
   const stays = ledger && isRanked ? (parseLedger(ledger.name, ledger.value).following?.stays ?? []) : [];
+  const currentPolicies = job.rankings.flatMap(({ policy }) =>
+    statusOf(policy) && !statusOf(policy)?.problem ? policy : [],
+  );
 
   const nowMs = Date.now();
   const named = new NamedPolicies({ stored: source.stored, wasm: {} });
   const cluster = await openClusterPolicy(undefined, source);
+  const own = nodes.filter(({ trust }) => trust !== "federated");
+  const sites = sitesOf({ nodes: own, clients: job.rankings.flatMap(({ clients }) => clients), nowMs });
+  const incomparable: string[] = [];
   const decideBy = async (policy: string) => {
     const policies = { cluster, spawn: await named.open(policy) };
-    const services = await source.services(referencedServiceNames(policies));
-    return decideForRanks({ nodes: nodes.filter(({ trust }) => trust !== "federated"), policies, services, nowMs });
+    const names = referencedServiceNames(policies);
+    // Often only the placers may read the service. Consul then refuses the request, or shows no instance.
+    const services = await source.services(names).catch((error: unknown) => {
+      if (error instanceof ApiError || error instanceof AgentError) return undefined;
+      throw error;
+    });
+    if (names.some((name) => !services?.get(name)?.length)) incomparable.push(policy);
+    return decideForRanks({ nodes: own, policies, services, sites, nowMs });
   };
   try {
     const decisions = new Map<string, Decision>();
@@ -85,7 +99,12 @@ export async function readJobExplanation(
         warnings.push(`Cannot compare the nodes: ${error.message}`);
       }
     }
-    return { ...explainJob(job, { nodes, decisions, warned: nodesWithWarnings(nodes, nowMs), stays }), warnings };
+    if (incomparable.some((policy) => currentPolicies.includes(policy)))
+      warnings.push(
+        "Cannot read the policy's service. To see why a node is worse, run this command on a placer's node.",
+      );
+    const warned = nodesWithWarnings(nodes, nowMs);
+    return { ...explainJob(job, { nodes, decisions, incomparable, warned, stays, currentPolicies }), warnings };
   } finally {
     await named.close();
     await cluster?.close?.();

@@ -10,7 +10,7 @@ import { printable } from "../../terminal/printable.js";
 import { rankText } from "./rank-text.js";
 
 const shortId = (id: string) => id.slice(0, 8);
-const nodeOf = ({ node, clientId }: CopyExplanation) => node ?? `client ${shortId(clientId)}`;
+const nodeOf = ({ node, clientName, clientId }: CopyExplanation) => node ?? clientName ?? `client ${shortId(clientId)}`;
 
 const COLUMNS: Columns<CopyExplanation> = {
   allocation: { isLeftAligned: true, cell: ({ allocationId }) => shortId(allocationId) },
@@ -29,18 +29,17 @@ export function jobExplanationText(job: JobExplanation, options: TableOptions): 
 }
 
 function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, options: TableOptions): string[][] {
-  const { policy, reasonNotToFollow } = group;
+  const { policy } = group;
   const title = `Job ${job}, group ${group.group}`;
   if (policy === null) return [[`${title}: it names no policy.`]];
   if (group.copies.length === 0) return [[`${title}: it names the policy ${policy}, and no copy runs.`]];
   const copies = group.copies.toSorted((a, b) => (a.rank ?? 0) - (b.rank ?? 0) || nodeOf(a).localeCompare(nodeOf(b)));
-  const best = copies.filter(({ rank }) => rank === RANK.best).length;
+  const best = copies.filter(({ rank, fault }) => rank === RANK.best && fault === null).length;
   return [
     [
       `${title}: ${best} of ${copies.length} ${copies.length === 1 ? "copy" : "copies"} on the best nodes by policy ${policy}.`,
-      reasonNotToFollow === null
-        ? "Running copies follow the ranks."
-        : `Running copies are not moved. ${reasonNotToFollow}`,
+      followingText(group),
+      ...group.notes,
     ],
     layOutTable(COLUMNS, copies, options).lines,
     [
@@ -52,8 +51,16 @@ function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, optio
   ];
 }
 
+function followingText({ reasonNotToFollow, areRanksCurrent }: GroupExplanation): string {
+  if (reasonNotToFollow !== null) return `Running copies are not moved. ${reasonNotToFollow}`;
+  return areRanksCurrent
+    ? "Running copies follow the ranks."
+    : "The job asks to follow the ranks, but those are frozen.";
+}
+
 /** Nodes that are better for the same reasons share a line. */
 function comparisonLines(copy: CopyExplanation): string[] {
+  if (copy.fault !== null && copy.betterNodes.length === 0) return [`${nodeOf(copy)} has a fault: ${copy.fault}`];
   const nodesByReason = new Map<string, string[]>();
   for (const { node, rank, why } of copy.betterNodes) {
     const reason = `(rank ${rank})${why.length === 0 ? "" : `: ${why.join("; ")}`}`;

@@ -4,6 +4,8 @@ import type { Decision } from "../../../policy/decide.js";
 import { reasonsRankedLower } from "../../../policy/why.js";
 import type { Following } from "../ledger.js";
 import { RANK, type Rank } from "../ranks/rank.js";
+import { isRankedByDatacenter } from "../ranks/standings.js";
+import { alternativesTo, groupNotes, type GroupRanking } from "./group-notes.js";
 import type { ClientRank, RankedJob } from "./ranked-job.js";
 
 /** This is the JSON of `cluster explain` for a job. A group has one entry for each policy that it names. */
@@ -19,6 +21,10 @@ export interface GroupExplanation {
   policy: string | null;
   follows: boolean;
   reasonNotToFollow: string | null;
+  /** This is false if no placement leader keeps the ranks up to date. */
+  areRanksCurrent: boolean;
+  /** These lines say what keeps the ranks from steering the group. */
+  notes: string[];
   copies: CopyExplanation[];
 }
 
@@ -27,6 +33,10 @@ export interface CopyExplanation {
   clientId: string;
   /** The name is null if no trusted sidecar runs beside the client. */
   node: string | null;
+  /** This is Nomad's name for the client. */
+  clientName: string | null;
+  /** A rank shows the node's network fault only after a minute, and only if a good node can take work. */
+  fault: string | null;
   rank: Rank | null;
   /** `why` has the values in which the copy's node is worse now. */
   betterNodes: { node: string; rank: Rank; why: string[] }[];
@@ -37,9 +47,13 @@ export interface ExplanationInputs {
   nodes: readonly NodeView[];
   /** The map is keyed by policy, and lacks those that could not be applied. */
   decisions: ReadonlyMap<string, Decision>;
+  /** This reader cannot see the services of these policies, so its values would not explain the leader's ranks. */
+  incomparable: readonly string[];
   /** The map has the network fault of each node that has one. */
   warned: ReadonlyMap<string, string>;
   stays: Following["stays"];
+  /** The leader keeps the ranks of these policies up to date. */
+  currentPolicies: readonly string[];
 }
 
 const MAX_BETTER_NODES = 5;
@@ -48,37 +62,55 @@ export function explainJob(job: RankedJob, inputs: ExplanationInputs): JobExplan
   const names = new Map(
     inputs.nodes.filter(({ trust }) => isTrusted(trust)).map(({ name, state }) => [state?.record.nomadNodeId, name]),
   );
-  const explainCopy = (allocationId: string, clientId: string, policy: string | null): CopyExplanation => {
+  const rankingBy = (policy: string): GroupRanking => {
+    const decision = inputs.decisions.get(policy);
     const clients = job.rankings.find((ranking) => ranking.policy === policy)?.clients ?? [];
-    const own = clients.find(({ id }) => id === clientId);
+    return { job, policy, clients, isByDatacenter: decision !== undefined && isRankedByDatacenter(decision) };
+  };
+  const explainCopy = (allocationId: string, clientId: string, ranking: GroupRanking): CopyExplanation => {
+    const own = ranking.clients.find(({ id }) => id === clientId);
     const node = names.get(clientId) ?? null;
-    const betterNodes = (own === undefined ? [] : bestAbove(own, clients)).map(({ id, rank }) => {
-      const other = names.get(id) ?? id;
-      return { node: other, rank, why: whyWorse(node, other, inputs.decisions.get(policy ?? ""), inputs.warned) };
+    const decision = inputs.incomparable.includes(ranking.policy) ? undefined : inputs.decisions.get(ranking.policy);
+    const betterNodes = (own === undefined ? [] : bestAbove(own, ranking)).map(({ id, name, rank }) => {
+      const other = names.get(id) ?? name ?? id;
+      return { node: other, rank, why: whyWorse(node, other, decision, inputs.warned) };
     });
+    const fault = inputs.warned.get(node ?? "") ?? null;
     const reasonToStay =
       own?.rank === RANK.noData
         ? "Nothing is moved off a node without data."
         : (inputs.stays.find((stay) => stay.allocationId === allocationId)?.reason ?? null);
-    return { allocationId, clientId, node, rank: own?.rank ?? null, betterNodes, reasonToStay };
+    return {
+      allocationId,
+      clientId,
+      node,
+      clientName: own?.name ?? null,
+      fault,
+      rank: own?.rank ?? null,
+      betterNodes,
+      reasonToStay,
+    };
   };
-  const groups = job.groups.flatMap(({ name, policies, reasonNotToFollow = null, copies }) =>
-    (policies.length === 0 ? [null] : policies).map((policy) => ({
-      group: name,
-      policy,
-      follows: reasonNotToFollow === null,
-      reasonNotToFollow,
-      copies: copies.map(({ id, clientId }) => explainCopy(id, clientId, policy)),
-    })),
+  const groups = job.groups.flatMap((group) =>
+    (group.policies.length === 0 ? [null] : group.policies).map((policy) => {
+      const ranking = rankingBy(policy ?? "");
+      return {
+        group: group.name,
+        policy,
+        follows: group.reasonNotToFollow === undefined,
+        reasonNotToFollow: group.reasonNotToFollow ?? null,
+        areRanksCurrent: inputs.currentPolicies.includes(ranking.policy),
+        notes: groupNotes(group, ranking),
+        copies: group.copies.map(({ id, clientId }) => explainCopy(id, clientId, ranking)),
+      };
+    }),
   );
   return { namespace: job.namespace, job: job.jobId, launchesJobs: job.isParent, groups };
 }
 
-/** `clients` has the best first. Ranks compare only within a node pool and datacenter. */
-function bestAbove(own: ClientRank, clients: readonly ClientRank[]): ClientRank[] {
-  return clients
-    .filter(({ pool, datacenter }) => pool === own.pool && datacenter === own.datacenter)
-    .filter(({ rank, isSchedulable }) => isSchedulable && rank < Math.min(own.rank, RANK.noData))
+function bestAbove(own: ClientRank, ranking: GroupRanking): ClientRank[] {
+  return alternativesTo(own, ranking)
+    .filter(({ rank }) => rank < Math.min(own.rank, RANK.noData))
     .slice(0, MAX_BETTER_NODES);
 }
 

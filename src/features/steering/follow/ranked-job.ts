@@ -5,12 +5,13 @@
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { NomadCallOptions } from "../../../agents/nomad/api.js";
 import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
-import { array, checked, object, optional, string, text } from "../../../beacon/json/json-fields.js";
+import { array, arrayOrEmpty, checked, object, optional, string, text } from "../../../beacon/json/json-fields.js";
 import { flag, type RecordOf } from "../../../beacon/records/fields.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { parseObject } from "../../../beacon/json/read-json.js";
 import { RANK, type Rank, rankKey } from "../ranks/rank.js";
 import { policiesOf, reasonNotToFollow } from "./follow-rules.js";
+import { ownRulesOf } from "./own-rules.js";
 
 /** No policy can have this name. That matters because a sidecar of release 0.5 responds with its policies. */
 export const RANKED_JOB_DOCUMENT = "nomad/job";
@@ -18,6 +19,7 @@ export const RANKED_JOB_DOCUMENT = "nomad/job";
 export type ClientRank = RecordOf<typeof clientFields>;
 const clientFields = {
   id: text,
+  name: optional(string),
   pool: string,
   datacenter: string,
   isSchedulable: flag,
@@ -29,6 +31,7 @@ const groupFields = {
   policies: array(text),
   /** The field is absent if the group's running copies follow the ranks. */
   reasonNotToFollow: optional(string),
+  ownRules: arrayOrEmpty(text),
   copies: array(object({ id: text, clientId: text })),
 };
 
@@ -37,6 +40,9 @@ const jobFields = {
   namespace: text,
   jobId: text,
   isParent: flag,
+  /** A sidecar of release 0.6 omits the datacenters. */
+  datacenters: optional(array(string)),
+  crossesDatacenters: flag,
   groups: array(object(groupFields)),
   rankings: array(object({ policy: text, clients: array(object(clientFields)) })),
 };
@@ -54,12 +60,14 @@ export async function readRankedJob(
     name: groupName,
     policies: policiesOf(group),
     ...omitUndefined({ reasonNotToFollow: reasonNotToFollow(job, group) }),
+    ownRules: ownRulesOf(group),
     copies: live.filter((one) => one.group === groupName).map(({ id, clientId }) => ({ id, clientId })),
   }));
   const rankings = [];
   for (const policy of new Set(groups.flatMap(({ policies }) => policies)))
     rankings.push({ policy, clients: await readClientRanks(nomad, policy, options) });
-  return { ...name, isParent: job.isParent, groups, rankings };
+  const { isParent, datacenters, crossesDatacenters } = job;
+  return { ...name, isParent, datacenters, crossesDatacenters, groups, rankings };
 }
 
 /** Lists the clients that have a rank, the best first. It takes one call for each rank, at any size of the cluster. */
@@ -71,8 +79,8 @@ export async function readClientRanks(
   const ranked: ClientRank[] = [];
   for (const rank of Object.values(RANK)) {
     const clients = await nomad.clientsWithMeta(rankKey(policy), String(rank), options);
-    for (const { id, pool, datacenter, isReady, isEligible } of clients)
-      ranked.push({ id, pool, datacenter, isSchedulable: isReady && isEligible, rank });
+    for (const { id, name, pool, datacenter, isReady, isEligible } of clients)
+      ranked.push({ id, name, pool, datacenter, isSchedulable: isReady && isEligible, rank });
   }
   return ranked;
 }

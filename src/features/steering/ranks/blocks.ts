@@ -39,6 +39,21 @@ export function rankBlocks(
   return blocks.join("\n");
 }
 
+/**
+ * Returns a comment with the constraint that keeps a copy in a second zone. It cannot be a default, because it also
+ * limits scaling, and Nomad places nothing on a client without the attribute.
+ */
+export function zoneLimitComment(count = 3): string {
+  const limit = { LTarget: "${node.datacenter}", Operand: "distinct_property", RTarget: String(count - 1) };
+  return [
+    `All copies can gather in one zone. To allow at most ${count - 1} of ${count} there, add this to the group.`,
+    "If your zones are not Nomad datacenters, name their attribute, such as ${meta.zone}.",
+    hclBlock("constraint", limit),
+  ]
+    .join("\n")
+    .replace(/^/gm, "# ");
+}
+
 function hclBlock(type: string, block: ReturnType<typeof rankConstraint> & { Weight?: number }): string {
   return [
     `${type} {`,

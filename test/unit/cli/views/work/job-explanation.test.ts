@@ -1,16 +1,29 @@
 import { jobExplanationText } from "../../../../../src/cli/views/work/job-explanation.js";
-import { explainJob } from "../../../../../src/features/steering/follow/job-explanation.js";
+import { explainJob, type ExplanationInputs } from "../../../../../src/features/steering/follow/job-explanation.js";
 import { parseRankedJob, readRankedJob } from "../../../../../src/features/steering/follow/ranked-job.js";
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
+import type { Rank } from "../../../../../src/features/steering/ranks/rank.js";
+import { decideOver, evaluator } from "../../../../harness/candidates.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 
-/** Node 3 is in another pool, node 4 loses packets, and node 5 has no sidecar. */
-async function explained(on: number[], group: object = {}, followsRanks = true): Promise<string> {
+interface Setting extends Partial<ExplanationInputs> {
+  ranks?: Rank[];
+  fields?: object;
+}
+
+/** Node 2 is in the datacenter "edge", node 3 in another pool, node 4 loses packets, and node 5 has no sidecar. */
+async function explained(
+  on: number[],
+  group: object = {},
+  followsRanks = true,
+  { ranks = [1, 1, 1, 6, 5], fields = {}, ...inputs }: Setting = {},
+): Promise<string> {
   const model = new EligibilityModel(5);
-  model.ranks = [1, 1, 1, 6, 5];
+  model.ranks = ranks;
+  model.client(2).datacenter = "edge";
   model.client(3).pool = "gpu";
-  model.addJob("api", on, { followsRanks, group: { Affinities: rankAffinities("near"), ...group } });
+  model.addJob("api", on, { followsRanks, fields, group: { Affinities: rankAffinities("near"), ...group } });
   const read = await readRankedJob(model.nomad(), { namespace: "default", jobId: "api" });
   const explanation = explainJob(parseRankedJob(Buffer.from(JSON.stringify(read))), {
     nodes: [1, 2, 3, 4].map(
@@ -19,6 +32,9 @@ async function explained(on: number[], group: object = {}, followsRanks = true):
     decisions: new Map(),
     warned: new Map([["node-4", "it loses packets"]]),
     stays: [{ allocationId: "api-1", reason: "No better node has room for it." }],
+    currentPolicies: ["near"],
+    incomparable: [],
+    ...inputs,
   });
   return jobExplanationText(explanation, { columns: Infinity, color: false });
 }
@@ -28,17 +44,58 @@ describe("jobExplanationText", () => {
     expect((await explained([1, 4, 5])).split("\n")).toEqual([
       "Job api, group web: 1 of 3 copies on the best nodes by policy near.",
       "Running copies follow the ranks.",
+      "All 2 good nodes in the job's datacenters tie, so the ranks do not choose between them.",
       "",
-      "ALLOCATION  NODE             RANK",
-      "api-0       node-1           1 (best)",
-      "api-2       client client-5  5 (no data)",
-      "api-1       node-4           6 (poor)",
+      "ALLOCATION  NODE     RANK",
+      "api-0       node-1   1 (best)",
+      "api-2       nomad-5  5 (no data)",
+      "api-1       node-4   6 (poor)",
       "",
-      "client client-5 is worse than node-1, node-2 (rank 1): it has no sidecar",
+      "nomad-5 is worse than node-1, node-2 (rank 1): it has no sidecar",
       "node-4 is worse than node-1, node-2 (rank 1): it loses packets",
       "api-2: Nothing is moved off a node without data.",
       "api-1: No better node has room for it.",
     ]);
+  });
+
+  const ranks: Rank[] = [3, 1, 1, 6, 5];
+
+  test("names the fault of a node that still has the best rank", async () => {
+    const text = await explained([1, 2, 4], {}, true, { ranks: [1, 1, 1, 1, 5] });
+    expect(text).toMatch(/2 of 3 copies on the best.*node-4 has a fault: it loses packets/s);
+  });
+
+  test("does not say that copies follow frozen ranks", async () => {
+    expect(await explained([1, 1, 2], {}, true, { currentPolicies: [] })).toContain("but those are frozen");
+  });
+
+  test("names the job's own blocks only if a better node exists", async () => {
+    const own = { LTarget: "${node.class}", Operand: "=", RTarget: "big", Weight: 70 };
+    const group = { Spreads: [{ Attribute: "${meta.rack}" }], Affinities: [...rankAffinities("near"), own] };
+    expect((await explained([1, 2], group, false, { ranks })).match(/own .* competes/g)).toEqual([
+      "own spread on ${meta.rack} competes",
+      "own affinity on ${node.class} competes",
+    ]);
+    expect(await explained([2, 2], group, false, { ranks })).not.toMatch(/competes|tie/);
+  });
+
+  test("names the second meta key only to a following job that lacks it", async () => {
+    const fields = { Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" } };
+    expect(await explained([1, 1, 2], {}, true, { ranks })).toContain('ibrl_cross_datacenters = "true"');
+    expect(await explained([1, 1, 2], {}, true, { ranks, fields })).not.toContain("ibrl_cross");
+  });
+
+  test("advises the tag to a job that is bound to a worse datacenter, and compares only within that", async () => {
+    const text = await explained([1, 1, 1], {}, true, { ranks, fields: { Datacenters: ["dc*"] } });
+    expect(text).toMatch(/leave out the best nodes, such as those in edge.*ibrl:rank-by-datacenter/s);
+    expect(text).not.toMatch(/worse than|ibrl_cross/);
+  });
+
+  test("compares no datacenters if the policy has that tag", async () => {
+    const decisions = new Map([
+      ["near", await decideOver([], { spawn: evaluator({ tags: ["ibrl:rank-by-datacenter"] }) })],
+    ]);
+    expect(await explained([1, 1, 1], {}, true, { ranks, decisions })).not.toMatch(/worse than|ibrl[_:]/);
   });
 
   test.each<[string, number[], object, boolean]>([

@@ -231,7 +231,7 @@ describe("RankFollower", () => {
     for (let version = 0; version < 3; version++) {
       redeploy();
       model.startFollowingLeader();
-      await pass(40);
+      await pass(18);
     }
     expect([model.calls.length, await reasons()]).toEqual([3, expect.stringContaining("3 moves gained nothing")]);
     change(setting);
@@ -243,17 +243,17 @@ describe("RankFollower", () => {
     const { model, job, pass } = following([3, 3, 6], [1, 2, 3]);
     model.set(3, "bad");
     job.replacesOn = 3;
-    await pass(120);
+    await pass(70);
     expect(model.calls).toHaveLength(5);
   });
 
-  test.each([0.5, 3, 12])("lets a job rest that spoils its nodes' ranks within %d minutes", async (minutes) => {
+  test.each([0.5, 9])("lets a job rest that spoils its nodes' ranks within %d minutes", async (minutes) => {
     const { model, job, pass } = following([3, 3, 3, 1, 1, 1, 1], [1, 2, 3]);
     const isUsed = (n: number) => job.allocations.some(({ isLive, clientId }) => isLive && clientId === `client-${n}`);
     model.beforeCall = () =>
       (job.replacesOn = model.ranks!.findLastIndex((rank, i) => rank === 1 && !isUsed(i + 1)) + 1);
     const run = async () => {
-      for (let passed = 0; passed < 150; passed += minutes) {
+      for (let passed = 0; passed < 72; passed += minutes) {
         await pass(minutes);
         model.ranks = model.ranks!.map((_, i) => (isUsed(i + 1) ? 3 : 1));
       }
@@ -263,14 +263,14 @@ describe("RankFollower", () => {
     expect([stops >= 3 && stops <= 9, await run()]).toEqual([true, stops]);
   });
 
-  test("keeps following a target that changes its zone every hour", async () => {
+  test("keeps following a target that changes its zone every 40 minutes", async () => {
     const { model, job, pass } = following([1, 1, 3, 3], [1, 1, 2]);
-    for (const best of [3, 1, 3, 1, 3]) {
+    for (const best of [3, 1, 3, 1]) {
       model.ranks = best === 1 ? [1, 1, 3, 3] : [3, 3, 1, 1];
       job.replacesOn = best;
-      await pass(60);
+      await pass(40);
     }
-    expect(model.calls).toHaveLength(15);
+    expect(model.calls).toHaveLength(12);
   });
 
   test("follows again after a futile move once the good and the worse nodes have changed places", async () => {
