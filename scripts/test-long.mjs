@@ -26,7 +26,7 @@ const SUITES = [
   // This suite tests placement under random faults. HYPERCORE_TEST_SEED repeats a run.
   { name: "churn", command: long("churn"), env: { HYPERCORE_TEST_CHURN_MINUTES: "10" } },
   // This suite tests failover after a drain, a revert and scaling.
-  { name: "failover", command: long("repeated-failover") },
+  { name: "failover", command: long("repeated-failover", "nomad-outage") },
   // This suite runs commands on a host without agents. It needs root.
   { name: "laptop", command: long("laptop") },
   // This suite tests placement by price beside a placer of release 0.4. It needs root.
