@@ -195,11 +195,12 @@ const FROM_TARBALL = /^local\/ibrl\/hypercore-ibrl-0\.0\.0/;
 
 /** Returns the PIDs of the tasks, found by a path that exists only in their chroot. */
 function processes(commands = [FROM_PACKAGE, FROM_TARBALL]): string[] {
+  const isTask = (pid = "") => commands.some((command) => command.test(readFileSync(`/proc/${pid}/cmdline`, "utf8")));
+  const parentOf = (pid: string) => /^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1];
   return readdirSync("/proc").filter((pid) => {
     try {
-      return (
-        /^\d+$/.test(pid) && commands.some((command) => command.test(readFileSync(`/proc/${pid}/cmdline`, "utf8")))
-      );
+      // Between fork and exec, a sidecar's call of nft has the sidecar's command line.
+      return /^\d+$/.test(pid) && isTask(pid) && !isTask(parentOf(pid));
     } catch {
       return false; // The process has exited.
     }
