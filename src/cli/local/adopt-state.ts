@@ -22,6 +22,7 @@ import { DECISION_LIST_FILE } from "../../features/placement/policies/decision-l
 import { EARLIER_DEFAULTS_FILE } from "../../features/earlier-releases.js";
 import { EPOCH_FILE, readEpoch } from "../../sidecar/disk/epoch.js";
 import { EVIDENCE_FILE } from "../../sidecar/disk/evidence-file.js";
+import { PORT_SPEEDS_FILE } from "../../sidecar/measure/counters/port-speeds.js";
 import { HISTORY_FILE } from "../../sidecar/probe/links/history-file.js";
 import { UPTIME_FILE } from "../../sidecar/probe/links/uptime-file.js";
 import { IDENTITY_FILE, readIdentity } from "../../sidecar/disk/identity.js";
@@ -53,6 +54,7 @@ const STATE_ENTRIES = [
   EARLIER_DEFAULTS_FILE,
   HISTORY_FILE,
   UPTIME_FILE,
+  PORT_SPEEDS_FILE,
   DECISION_LIST_FILE,
   LAST_POLICY_HASH_FILE,
   RUN_LOGS.directory,

@@ -9,7 +9,7 @@ import type { PortMode } from "./counter-reader.js";
 /** The port has been below `mbit` since `lowerSinceMs`. */
 type BestSpeeds = Record<string, { mbit: number; lowerSinceMs?: number }>;
 
-const FILE = "port-speeds.json";
+export const PORT_SPEEDS_FILE = "port-speeds.json";
 const speedFields = { mbit: int(2 ** 31), lowerSinceMs: optional(time) };
 /** A lower speed that has lasted this long was meant. */
 const ACCEPT_AFTER_MS = 7 * 86_400_000;
@@ -25,7 +25,7 @@ export class PortSpeeds {
   /** Returns the ports that are slower than they were, or have half duplex. */
   slowPortsOf(modes: readonly PortMode[], nowMs: number): SlowPort[] {
     if (modes.length === 0) return [];
-    const path = join(this.stateDir, FILE);
+    const path = join(this.stateDir, PORT_SPEEDS_FILE);
     const before = (this.#best ??= this.#try(() => readDocument(path, decodeSpeeds)) ?? {});
     const best = { ...before };
     const slow = modes.flatMap((mode): SlowPort[] => {

@@ -82,6 +82,12 @@ describe("moveState", () => {
     expect(statSync(join(to, RUN_RECORD)).mtimeMs).toBe(2_000_000);
   });
 
+  test("moves the ports' former speeds, which only a host with a physical port has", () => {
+    writeFileSync(join(from, "port-speeds.json"), "speeds", { mode: 0o600 });
+    move();
+    expect([filesOf(to)["port-speeds.json"], existsSync(from)]).toEqual(["speeds", false]);
+  });
+
   test("leaves unrelated files in the source directory", () => {
     writeFileSync(join(from, "notes.txt"), "mine");
     move();
