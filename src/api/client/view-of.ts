@@ -2,8 +2,8 @@
  * Converts one node of a List response to a NodeView in a client. All measured values come from signed records, which
  * are verified here. The response also has unsigned copies of them, and a copy that differs shows that it was altered.
  *
- * Some fields cannot be verified and are taken from the server: the node ID, the address, `alive`, the silences and the
- * expired node states. The server's trust state is taken if it is worse than the client's, because the server knows
+ * Some fields cannot be verified and are taken from the server: the node ID, the address, `alive`, the silences and what
+ * untimely states say. The server's trust state is taken if it is worse than the client's, because the server knows
  * the node's earlier keys. client.ts computes the reputation itself.
  */
 import {
@@ -101,6 +101,8 @@ export function verifyNodeMessage(message: NodeStateMessage, nowMs: number, stat
   if (knownUntilMs > 0 || knownUntilMs === INVALID_ACKNOWLEDGEMENT_DATE) view.knownUntilMs = knownUntilMs;
   const silences = (message.silences ?? []).flatMap((text) => decodeSilence(text) ?? []);
   if (silences.length > 0) view.silences = silences;
+  const offsets = Object.entries(message.untimely_claims ?? {}).filter(([, ms]) => Number.isSafeInteger(ms));
+  if (offsets.length > 0) view.untimelyClaims = offsets.map(([name, offsetMs]) => ({ node: name, offsetMs }));
   const detail = records.ok ? claim.detail : `${records.reason}: ${records.detail}`;
   if (detail !== undefined) view.detail = sanitizeServerText(detail);
   if (!isTrusted(trust)) {

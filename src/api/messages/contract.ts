@@ -121,6 +121,9 @@ export function buildNodeMessage(view: NodeView): NodeStateMessage {
     agent_cause: fault?.agentCause ?? null,
     known_until_ms: knownUntilMs ?? null,
     ...(view.silences && { silences: view.silences.map(encodeSilence) }),
+    ...(view.untimelyClaims && {
+      untimely_claims: Object.fromEntries(view.untimelyClaims.map(({ node, offsetMs }) => [node, offsetMs])),
+    }),
     values_are_last: (beacon !== undefined && !isCurrent(view)) || null,
     sealed_beacon: beacon?.sealed ?? null,
     sealed_state: state?.sealed ?? null,

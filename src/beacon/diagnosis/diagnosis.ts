@@ -2,6 +2,8 @@
 import { hasEnoughProbesToJudge } from "../quality/peer-measurements.js";
 import { type LinkView, measuredLinks, oneSidedLinks } from "../quality/links.js";
 import { isTrusted, type NodeView } from "../trust/node-view.js";
+import { clockFindings, wrongClocksOf } from "./causes/clocks.js";
+import { findClosedGroup } from "./causes/closed-group.js";
 import {
   compareFindings,
   type FaultsByLink,
@@ -9,6 +11,7 @@ import {
   type Finding,
   findingsOf,
   isFailedInConsul,
+  linksDespiteClocks,
   type SignedLinks,
 } from "./findings.js";
 import { compareIssues, endsOf, type LinkIssue } from "./link-issue.js";
@@ -53,20 +56,22 @@ export interface SuspectHost extends HostDetails, Omit<Finding, "scope" | "level
 }
 
 export function diagnoseCluster(inputs: DiagnosisInputs): Diagnosis {
-  const { nodes, nowMs, links: measured = measuredLinks(nodes, nowMs), badAfterMs } = inputs;
+  const closedGroup = findClosedGroup(inputs.nodes, inputs.nowMs);
+  const { nodes, nowMs, links: measured = measuredLinks(nodes, nowMs), badAfterMs } = withAlive(closedGroup, inputs);
   const byName = new Map(nodes.map((view) => [view.name, view]));
   const members = membersOf(nodes);
   const { present } = members;
-  const signed = { nodes: byName, nowMs, badAfterMs };
+  const signed = { nodes: byName, nowMs, badAfterMs, closedGroup };
+  const clocks = wrongClocksOf(present);
   // Consul can report a node as failed because of its network, so the links of such a node are judged too.
   const failed = new Set(members.missed.map(({ node }) => node).filter((node) => isFailedInConsul(byName.get(node))));
-  const all = [...measured, ...linksToExpiredNodes(nodes, nowMs)];
+  const all = linksDespiteClocks([...measured, ...linksToExpiredNodes(nodes, nowMs)], clocks);
   const counted = linksBetween(all, (node) => present.has(node) || failed.has(node));
   const allFaults = faultsByLink({ links: counted, ...signed });
   const links = linksBetween(counted, (node) => present.has(node));
   const faults = new Map([...allFaults].filter(([{ a, b }]) => present.has(a.name) && present.has(b.name)));
 
-  const findings = findingsOf({ links, ...signed }, faults);
+  const findings = [...findingsOf({ links, ...signed }, faults), ...clockFindings(clocks, [...present.keys()])];
   const missed = withNetworkCauses(members.missed, failed, { links: counted, ...signed }, allFaults);
   const issues = [...faults.values()].map(([worst]) => worst).sort(compareIssues);
   return {
@@ -80,6 +85,18 @@ export function diagnoseCluster(inputs: DiagnosisInputs): Diagnosis {
     links,
     judged: links.filter((link) => faults.has(link) || isDecided(link)),
   };
+}
+
+/** Overrules Consul, whose gossip cannot tell whether the nodes of a closed group are alive. */
+function withAlive(group: ReadonlySet<string>, inputs: DiagnosisInputs): DiagnosisInputs {
+  const isMisjudged = (view: NodeView): boolean =>
+    group.has(view.name) && isFailedInConsul(view) && view.fault?.isMaintenance !== true;
+  if (!inputs.nodes.some(isMisjudged)) return inputs;
+  const nodes = inputs.nodes.map((view) => {
+    const { fault: _, ...rest } = view;
+    return isMisjudged(view) ? { ...rest, alive: true } : view;
+  });
+  return { ...inputs, nodes, links: measuredLinks(nodes, inputs.nowMs) };
 }
 
 /** Returns the nodes that these findings on the links of present nodes name as bad. */

@@ -32,12 +32,20 @@ interface Inquiry extends Round {
   rackByNode: ReadonlyMap<string, readonly string[]>;
 }
 
+/** One witness could be lying, or be the faulty end itself. */
 const MIN_WITNESSES = 2;
 /** One lie and one faulty link give a healthy node two faulty links. */
 const MIN_FAULTY_LINKS = 3;
+/** Up to this size of the cluster, a node has no third link that could show its fault. */
+const MAX_NODES_WITH_TWO_LINKS = 3;
+/** Fewer peers have only one link among them, which can be faulty by itself. */
 const MIN_PEERS_TO_COMPARE = 3;
-/** Among a node's peers, this many links must be good for each one that is affected too. */
+/**
+ * Among a node's peers, this many links must be good for each one that is affected too. A settled fault may have a third
+ * of them, like one faulty link among three peers. A recent one can be the first of many that have not noticed yet.
+ */
 const GOOD_LINKS_PER_AFFECTED = { doubtful: 8, settled: 2 };
+/** Nodes fail independently, so a larger share of them at once points to a common cause. */
 const PLAUSIBLE_SHARE_OF_FAULTY_NODES = 1 / 4;
 
 export function findFaultyNodes(round: Round, level: FaultLevel): string[] {
@@ -58,9 +66,7 @@ export function findFaultyNodes(round: Round, level: FaultLevel): string[] {
   });
   return [...suspects].filter((node) => {
     const links = linksOf(node);
-    // Two faulty nodes have a faulty link between them. Suspects with a good one are on one side of a boundary.
-    const toSuspects = links.filter(({ peer }) => suspects.has(peer));
-    if (count(toSuspects, "faulty") < count(toSuspects, "good", "unclear")) return false;
+    if (reachesOtherSuspects(links, suspects)) return false;
     const shown = links.filter(({ peer, state }) => state === "faulty" && isSound(peer));
     const suspect = { node, links, shown, isEarly: shown.every(({ isRecent }) => isRecent) };
     return (
@@ -70,6 +76,12 @@ export function findFaultyNodes(round: Round, level: FaultLevel): string[] {
       !isFaultAmongPeers(suspect, inquiry)
     );
   });
+}
+
+/** Two faulty nodes have a faulty link between them. Suspects with a good one are on one side of a boundary. */
+function reachesOtherSuspects(links: readonly WeighedLink[], suspects: ReadonlySet<string>): boolean {
+  const toSuspects = links.filter(({ peer }) => suspects.has(peer));
+  return count(toSuspects, "faulty") < count(toSuspects, "good", "unclear");
 }
 
 function hasWitnesses({ node, shown }: Suspect, inquiry: Inquiry, level: FaultLevel): boolean {
@@ -85,7 +97,8 @@ function hasWitnesses({ node, shown }: Suspect, inquiry: Inquiry, level: FaultLe
   if (kind === undefined && new Set(shown.map(({ link }) => faulty.get(link)?.kind)).size < 2) return false;
   if (shown.length >= MIN_FAULTY_LINKS) return true;
   // In a small cluster, two links must do. The node must have no better one, and among four or more must agree.
-  const hasAgreed = linksByNode.size <= 3 || (!isCrowded && shown.every(({ link }) => hasSigned(node, link)));
+  const hasAgreed =
+    linksByNode.size <= MAX_NODES_WITH_TWO_LINKS || (!isCrowded && shown.every(({ link }) => hasSigned(node, link)));
   return hasAgreed && count(otherLinksOf(node), "good", "unclear", "untested") === 0;
 }
 
@@ -113,13 +126,15 @@ function isFaultOfSide({ node, links, shown, isEarly }: Suspect, inquiry: Inquir
     ...hiddenPeersOf(node),
     ...links.filter(({ isAffected }) => isAffected).map(({ peer }) => peer),
   ]);
-  const hidden = shown.flatMap(({ peer }) => hiddenPeersOf(peer));
-  if (hidden.some((other, i) => !affected.has(other) && hidden.indexOf(other) < i)) return true;
+  const hidden = shown.flatMap(({ peer }) => hiddenPeersOf(peer)).filter((other) => !affected.has(other));
+  const isHiddenFromSeveral = new Set(hidden).size < hidden.length;
+  if (isHiddenFromSeveral) return true;
 
   const spared = links.map(({ peer }) => peer).filter((peer) => !affected.has(peer));
   const isHit = (other: string): boolean =>
     !affected.has(other) && otherLinksOf(other).filter(({ isAffected }) => isAffected).length > 1;
-  return [rack, spared].some((side) => side.filter(isHit).length * 2 >= Math.max(1, side.length));
+  const isHalfHit = (side: readonly string[]): boolean => side.filter(isHit).length * 2 >= Math.max(1, side.length);
+  return isHalfHit(rack) || isHalfHit(spared);
 }
 
 /** Returns whether too many other links of the node's peers have its fault. */
@@ -127,31 +142,40 @@ function isFaultAmongPeers({ node }: Suspect, { kind, isCrowded, otherLinksOf }:
   const isHit = ({ isAffected, state }: WeighedLink): boolean => isAffected && state !== "excused";
   const peers = otherLinksOf(node)
     .map(({ peer }) => ({ peer, links: otherLinksOf(peer) }))
-    .map(({ peer, links }) => ({ peer, links, hits: links.filter(isHit).length }))
-    .sort((x, y) => y.hits - x.hits);
-  // One more node may be faulty or lying, so the peer with the most such links is left out, if enough others remain.
-  const skipped = peers.length > MIN_PEERS_TO_COMPARE && (peers[0]?.hits ?? 0) > 1 ? peers.shift()?.peer : undefined;
-  const links = peers.flatMap((one) => one.links).filter(({ peer }) => peer !== skipped);
+    .map(({ peer, links }) => ({ peer, links, hits: links.filter(isHit).length }));
   const isDoubtful = isCrowded || kind === undefined;
-  const needed = links
-    .filter(isHit)
-    .map(({ isRecent }) => GOOD_LINKS_PER_AFFECTED[isRecent || isDoubtful ? "doubtful" : "settled"]);
-  return count(links, "good", "later") < needed.reduce((sum, good) => sum + good, 0);
+  const isSharedWithout = (skipped?: string): boolean => {
+    const isKept = ({ peer }: { peer: string }): boolean => peer !== skipped;
+    const links = peers.filter(isKept).flatMap((one) => one.links.filter(isKept));
+    const needed = links
+      .filter(isHit)
+      .map(({ isRecent }) => GOOD_LINKS_PER_AFFECTED[isRecent || isDoubtful ? "doubtful" : "settled"]);
+    return count(links, "good", "later") < needed.reduce((sum, good) => sum + good, 0);
+  };
+  // One more node may be faulty or lying, so a peer with the most such links is left out, if enough others remain.
+  const mostHits = Math.max(...peers.map(({ hits }) => hits));
+  if (peers.length <= MIN_PEERS_TO_COMPARE || mostHits < MIN_WITNESSES) return isSharedWithout();
+  return peers.some(({ peer, hits }) => hits === mostHits && isSharedWithout(peer));
 }
 
-/** Returns the nodes with more faulty links than good ones. Those with the largest share of them are taken first. */
+/**
+ * Returns the nodes with more faulty links than good ones. Those with the largest share of them are taken first, and
+ * equals are taken together, because the first of them would otherwise clear the others.
+ */
 function findSuspects({ faultyLinksByNode, linksByNode, linksOf }: Round): Set<string> {
   const candidates = [...faultyLinksByNode]
     .filter(([, faulty]) => faulty >= MIN_WITNESSES)
     .map(([node, faulty]) => ({ node, faulty, share: faulty / (linksByNode.get(node)?.length ?? 1) }))
-    .sort((x, y) => y.share - x.share || y.faulty - x.faulty || (x.node < y.node ? -1 : 1));
+    .sort((x, y) => y.share - x.share || y.faulty - x.faulty);
   const suspects = new Set<string>();
-  for (const { node } of candidates) {
+  const isSuspect = (node: string): boolean => {
     const links = linksOf(node).filter(({ peer }) => !suspects.has(peer));
     // A good link speaks for a node only if the peer probes it, because the node's own reports could be false.
     const [faulty, good] = [count(links, "faulty"), count(links.filter(isProbedByPeer), "good")];
-    if (faulty >= MIN_WITNESSES && faulty > good) suspects.add(node);
-  }
+    return faulty >= MIN_WITNESSES && faulty > good;
+  };
+  for (const equals of groupBy(candidates, ({ share, faulty }) => `${share} ${faulty}`))
+    for (const node of equals.map((one) => one.node).filter(isSuspect)) suspects.add(node);
   return suspects;
 }
 

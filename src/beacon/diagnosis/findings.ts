@@ -11,12 +11,14 @@ import { omitUndefined } from "../omit-undefined.js";
 import type { BusyPeriod } from "../records/record.js";
 import type { AgentHint } from "./causes/agent-causes.js";
 import { busyPeriodOf, isExcused } from "./causes/busy.js";
+import { type ClockHint, isCausedByClock } from "./causes/clocks.js";
+import { type GroupHint, groupHintOf } from "./causes/closed-group.js";
 import { withCounters } from "./causes/counters.js";
 import type { NodeCounters } from "./causes/words.js";
 import { stallsExplainDelay } from "./detect/stalls.js";
-import { commonStartMs, type Network, networkOf } from "./evidence/network.js";
+import { commonStartMs, type Network, networkOf, type ReportedLink } from "./evidence/network.js";
 import { compareKinds, type FindingKind, type FaultLevel } from "./kinds.js";
-import { compareIssues, endsOf, type LinkIssue, type LinkIssueOptions, linkIssuesOf } from "./link-issue.js";
+import { compareIssues, endsOf, isOutage, type LinkIssue, type LinkIssueOptions, linkIssuesOf } from "./link-issue.js";
 import { FAULT_SCOPES, type Place, type PlacedFault, placeFaults } from "./places.js";
 
 export interface Finding extends Place {
@@ -49,6 +51,10 @@ export type ServerHint = Omit<UnreachedServer, "sinceMs"> & { type: "server"; na
 export type CauseHint =
   | ServerHint
   | AgentHint
+  | ClockHint
+  | GroupHint
+  /** The dead links have had no reply since they were first probed. */
+  | { type: "never-worked" }
   /** The node's own stalls explain the delay. */
   | { type: "stalled"; node: string }
   /** The delay began with a jump in the node's own traffic. */
@@ -67,6 +73,7 @@ export interface SignedLinks {
   badAfterMs?: number | undefined;
   /** A node's zone and rack default to those in its record. */
   labelsOf?: Network["labelsOf"];
+  closedGroup?: ReadonlySet<string>;
 }
 
 /** The map has the faults of each faulty link, worst first. */
@@ -82,6 +89,8 @@ const MIN_UPTIME_MS = 20_000;
  * began.
  */
 const MIN_REPORT_AFTER_OUTAGE_MS = 10_000;
+/** An outage that began this soon after its link was first judged began with the first probes that count. */
+const FIRST_PROBES_MS = 25_000;
 
 export function faultsByLink({ links, nodes, nowMs, badAfterMs }: SignedLinks): FaultsByLink {
   const hasRunSince = (node: string, sinceMs: number): boolean => hasSidecarRunSince(nodes.get(node), sinceMs, nowMs);
@@ -100,8 +109,18 @@ export function faultsByLink({ links, nodes, nowMs, badAfterMs }: SignedLinks): 
   return faults;
 }
 
+/** Leaves out the links that are silent because of a wrong clock. They say nothing about the network. */
+export function linksDespiteClocks(
+  links: readonly LinkView[],
+  wrong: ReadonlyMap<string, number>,
+): readonly LinkView[] {
+  if (wrong.size === 0) return links;
+  return links.filter((link) => !linkIssuesOf(link, {}).some((issue) => isCausedByClock(issue, wrong)));
+}
+
 /** Returns the findings, worst first. `allFaults` can also have the faults of other links, which are ignored. */
-export function findingsOf({ links, nodes, nowMs, labelsOf }: SignedLinks, allFaults: FaultsByLink): Finding[] {
+export function findingsOf(signed: SignedLinks, allFaults: FaultsByLink): Finding[] {
+  const { links, nodes, nowMs, labelsOf, closedGroup } = signed;
   const faults = new Map<LinkView, readonly LinkIssue[]>();
   for (const link of allFaults.size === 0 ? [] : links) {
     const ofLink = allFaults.get(link);
@@ -110,7 +129,7 @@ export function findingsOf({ links, nodes, nowMs, labelsOf }: SignedLinks, allFa
   if (faults.size === 0) return [];
   const stateOf = (node: string) => nodes.get(node)?.state?.record;
   const network = networkOf(links, labelsOf ?? ((node) => stateOf(node) ?? {}));
-  return placeFaults({ ...network, faults, atMs: nowMs, stateOf })
+  return placeFaults({ ...network, faults, atMs: nowMs, stateOf, closedGroup })
     .map((placed) => withCounters(buildFinding(placed, nodes, nowMs), (node) => nodes.get(node)))
     .sort(compareFindings);
 }
@@ -155,10 +174,9 @@ function buildFinding(placed: PlacedFault, nodes: SignedLinks["nodes"], nowMs: n
   const times = alike.flatMap(({ sinceMs }) => sinceMs ?? []);
   const sinceMs = times.length === 0 ? undefined : commonStartMs(times);
   const shareRatio = median(alike.map((issue) => issue.shareRatio));
-  const hint =
-    worst.kind === "probe-port"
-      ? findFirewallHint(placed, nodes)
-      : (findBusyHint(place, alike, nodes, nowMs) ?? findStallHint(place, alike, nodes));
+  const hint = isOutage(worst)
+    ? findOutageHint(placed, worst, nodes)
+    : (findBusyHint(place, alike, nodes, nowMs) ?? findStallHint(place, alike, nodes));
   let { kind } = worst;
   if (kind === "late-tail" && hint?.type === "stalled") kind = "host-stalled";
   if (kind === "tcp" && place.scope === "host" && isFailedInConsul(nodes.get(place.nodes[0] ?? "")))
@@ -191,6 +209,23 @@ function findStallHint(place: Place, issues: readonly LinkIssue[], nodes: Signed
       delays.filter((delay) => stallsExplainDelay(delay, nodes.get(name)?.state?.record)).length * 2 > delays.length,
   );
   return node === undefined ? undefined : { type: "stalled", node };
+}
+
+function findOutageHint(placed: PlacedFault, { kind }: LinkIssue, nodes: SignedLinks["nodes"]): CauseHint | undefined {
+  const { group, explained } = placed;
+  if (kind === "probe-port") {
+    const sparesOthers = [...nodes.values()].some(({ name, state }) => state !== undefined && !group?.has(name));
+    return findFirewallHint(placed, nodes) ?? (group && sparesOthers ? groupHintOf(group) : undefined);
+  }
+  if (group !== undefined) return groupHintOf(group);
+  return [...explained].every(([link, [issue]]) => hasNeverWorked(link, issue)) ? { type: "never-worked" } : undefined;
+}
+
+function hasNeverWorked({ fromA, fromB }: ReportedLink, { sinceMs = Infinity }: Partial<LinkIssue> = {}): boolean {
+  const reports = [fromA, fromB].flatMap((end) => (end !== undefined && end.half.sent > 0 ? end.half : []));
+  return reports.every(
+    ({ received, watchedSinceMs = 0 }) => received === 0 && sinceMs - watchedSinceMs < FIRST_PROBES_MS,
+  );
 }
 
 function findFirewallHint({ issues, explained }: PlacedFault, nodes: SignedLinks["nodes"]): CauseHint | undefined {

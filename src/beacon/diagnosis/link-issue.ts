@@ -204,6 +204,11 @@ function faultFromDispute({ reason }: LinkView): ReportedFault | undefined {
   return provesFalseReport(reason) ? { kind: "disputed", level: "bad" } : undefined;
 }
 
+/** Returns whether the link gets no reply to its probes. */
+export function isOutage({ kind }: Pick<LinkIssue, "kind">): boolean {
+  return kind === "no-answer" || kind === "probe-port";
+}
+
 /** Sorts the worst issue first. */
 export function compareIssues(a: LinkIssue, b: LinkIssue): number {
   return (

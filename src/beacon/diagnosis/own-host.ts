@@ -6,8 +6,10 @@ import { hasEnoughProbesToJudge } from "../quality/peer-measurements.js";
 import { measuredLinks, oneSidedLinks } from "../quality/links.js";
 import type { NetworkState } from "../records/consul-documents.js";
 import type { NodeView } from "../trust/node-view.js";
+import { wrongClocksOf } from "./causes/clocks.js";
+import { findClosedGroup } from "./causes/closed-group.js";
 import type { Network } from "./evidence/network.js";
-import { faultsByLink, type Finding, findingsOf } from "./findings.js";
+import { faultsByLink, type Finding, findingsOf, linksDespiteClocks } from "./findings.js";
 import { compareIssues, endsOf, type LinkIssue } from "./link-issue.js";
 import {
   applySilences,
@@ -52,9 +54,10 @@ export function diagnoseHost(input: OwnHostDiagnosisInput): HostDiagnosis {
   const read = [own, ...peers];
   const nodes = new Map(read.map((view) => [view.name, view]));
   const isUnread = (node: string): boolean => !nodes.has(node) && isMember(node);
-  const links = [...measuredLinks(read, nowMs), ...read.flatMap((view) => oneSidedLinks(view, isUnread, nowMs))];
+  const all = [...measuredLinks(read, nowMs), ...read.flatMap((view) => oneSidedLinks(view, isUnread, nowMs))];
+  const links = linksDespiteClocks(all, wrongClocksOf(nodes));
   const faults = faultsByLink({ links, nodes, nowMs });
-  const found = findingsOf({ links, nodes, nowMs, labelsOf }, faults);
+  const found = findingsOf({ links, nodes, nowMs, labelsOf, closedGroup: findClosedGroup(read, nowMs) }, faults);
   const sorted = (heeds?: SilenceFilter) =>
     applySilences(found, { links, nodes, nowMs, labelsOf, faults }, silenceLookup(silences, nowMs, heeds));
   const { findings: visible, isSilenced: isAccepted } = sorted(

@@ -1,7 +1,8 @@
 /**
  * Places the faults of links: it finds the few parts of the network that explain them. Pure.
  *
- * The worst faults are placed first: bad before degraded, and the largest of a kind before the rest. What a place
+ * The outages within a group whose nodes do not reach each other are one fault of the cluster (causes/closed-group.ts).
+ * Of the rest, the worst are placed first: bad before degraded, and the largest of a kind before the others. What a place
  * explains is no evidence for the next one. Each level tries the scopes in this order:
  *
  *   boundary   Most links between two groups of nodes are faulty, and those within each group are good (boundaries.ts).
@@ -12,13 +13,14 @@
  * Some faults of a node stay those of its links: flapping while the other links lose more than 5 %, a past bad path of
  * less than two minutes, and a delay in the 20 s after all sidecars have restarted.
  */
+import { groupBy } from "../group-by.js";
 import { type BoundarySide, findBoundary } from "./boundaries.js";
 import type { Evidence, ReportedLink } from "./evidence/network.js";
 import { type Round, roundOf } from "./evidence/round.js";
 import { FAR_WORSE_FACTOR, sizeOf, sizeQuantile } from "./evidence/link-state.js";
 import { findFaultyNodes } from "./faulty-nodes.js";
-import { FAULT_LEVELS, type FaultLevel, FINDING_KINDS, type FindingKind } from "./kinds.js";
-import { endsOf, type LinkIssue } from "./link-issue.js";
+import { compareKinds, FAULT_LEVELS, type FaultLevel, FINDING_KINDS, type FindingKind } from "./kinds.js";
+import { endsOf, isOutage, type LinkIssue } from "./link-issue.js";
 
 export const FAULT_SCOPES = ["link", "host", "boundary", "cluster"] as const;
 export type Scope = (typeof FAULT_SCOPES)[number];
@@ -41,11 +43,16 @@ export interface PlacedFault {
   issues: readonly LinkIssue[];
   /** The map has the links whose faults the place explains. For a node, these can be faults of other kinds too. */
   explained: ReadonlyMap<ReportedLink, readonly LinkIssue[]>;
+  /** The faults lie between these nodes, and the rest of the cluster does not have them. */
+  group?: ReadonlySet<string>;
 }
 
 type FaultyLinks = ReadonlyMap<ReportedLink, LinkIssue>;
 
+/** One lie and one faulty link make two faulty links. */
 const MIN_LINKS_FOR_CLUSTER_FAULT = 3;
+/** The quartiles stand for the mild and the severe faults of a set, because a single outlier cannot move them. */
+const [LOWER_QUARTILE, UPPER_QUARTILE] = [1 / 4, 3 / 4];
 
 /** Returns the places, worst faults first. The links of the nodes in `excused` are left out. */
 export function placeFaults(evidence: Evidence, excused: Iterable<string> = []): PlacedFault[] {
@@ -54,6 +61,7 @@ export function placeFaults(evidence: Evidence, excused: Iterable<string> = []):
   for (const [link, faults] of evidence.faults)
     for (const fault of faults) byKind.set(fault.kind, (byKind.get(fault.kind) ?? new Map()).set(link, fault));
   const kinds = [...byKind].sort(([a], [b]) => FINDING_KINDS.indexOf(a) - FINDING_KINDS.indexOf(b));
+  placing.placeClosedGroup();
   for (const level of FAULT_LEVELS) {
     for (const [kind, faults] of kinds) placing.placeKind(kind, level, faults);
     // The links of a node that has another fault must not count against the cluster.
@@ -73,6 +81,21 @@ class Placing {
     /** The links of these nodes have their cause. */
     private readonly blamed: Set<string>,
   ) {}
+
+  placeClosedGroup(): void {
+    const { closedGroup: group } = this.evidence;
+    if (group === undefined || group.size === 0) return;
+    const isWithin = (fault: LinkIssue): boolean => isOutage(fault) && endsOf(fault).every((node) => group.has(node));
+    const outages = [...this.#filterOpen(this.#worstOpenFaults(), isWithin)];
+    // The kind decides which ports the advice names, so most links must agree on it.
+    const [issues] = groupBy(
+      outages.map(([, fault]) => fault),
+      ({ kind }) => kind,
+    ).sort((a, b) => b.length - a.length || compareKinds(b[0], a[0]));
+    if (issues === undefined) return;
+    const explained = new Map(outages.map(([link, fault]) => [link, [fault]]));
+    this.#add({ place: { scope: "cluster", nodes: [] }, level: "bad", issues, explained, group });
+  }
 
   placeKind(kind: FindingKind, level: FaultLevel, faults: FaultyLinks): void {
     const open = this.#openAt(level, faults);
@@ -135,7 +158,7 @@ class Placing {
 
   /** Adds a boundary or the cluster, which do not explain a fault that is far worse than most of theirs. */
   #addWidePlace(place: Place, level: FaultLevel, links: FaultyLinks): boolean {
-    const maxSize = FAR_WORSE_FACTOR * sizeQuantile(links.values(), 3 / 4);
+    const maxSize = FAR_WORSE_FACTOR * sizeQuantile(links.values(), UPPER_QUARTILE);
     const own = [...links].filter(([, fault]) => fault.level === level && sizeOf(fault) <= Math.max(0, maxSize));
     const explained = new Map(own.map(([link, fault]) => [link, [fault]]));
     if (own.length > 0) this.#add({ place, level, issues: own.map(([, fault]) => fault), explained });
@@ -186,7 +209,7 @@ function sizeThresholds(faults: FaultyLinks): number[] {
   const thresholds = [-Infinity];
   let larger = [...faults.values()].filter((fault) => sizeOf(fault) > 0);
   while (larger.length > 1) {
-    const threshold = FAR_WORSE_FACTOR * sizeQuantile(larger, 1 / 4);
+    const threshold = FAR_WORSE_FACTOR * sizeQuantile(larger, LOWER_QUARTILE);
     larger = larger.filter((fault) => sizeOf(fault) >= threshold);
     if (larger.length > 1) thresholds.unshift(threshold);
   }

@@ -6,6 +6,7 @@ import type { DependencyOutage } from "../trust/node-view.js";
 import { hasEnoughProbesToJudge, msUntilEnoughProbes } from "../quality/peer-measurements.js";
 import type { LinkView } from "../quality/links.js";
 import type { SlowPort } from "../records/record.js";
+import { isAboutClock } from "./causes/clocks.js";
 import { withCounters } from "./causes/counters.js";
 import { diagnoseCluster, type Diagnosis, type DiagnosisInputs } from "./diagnosis.js";
 import { compareFindings, type Finding } from "./findings.js";
@@ -176,7 +177,7 @@ function summaryOf(
   const state = firstApplicableState({
     "consul-silent": outages.length > 0,
     "hosts-down": missed.length > 0,
-    "hosts-bad": suspects.length > 0,
+    "hosts-bad": suspects.length > 0 || findings.some(isAboutClock),
     "links-bad": bad.length > 0,
     "hosts-refused": refused.length > 0,
     "nothing-measured": present.size < 2 || areLinksDenied,

@@ -1,5 +1,7 @@
 /** Puts findings into words for all outputs: what is wrong, the figures that show it, and what to do. Pure. */
 import { agentWords } from "./causes/agent-causes.js";
+import { clockWords } from "./causes/clocks.js";
+import { BOTH_PORTS_TEXT, groupWords } from "./causes/closed-group.js";
 import { busyText, type CauseWords, causesText, noCauseText } from "./causes/words.js";
 import type { Finding } from "./findings.js";
 import { type FaultFigures, KINDS } from "./kinds.js";
@@ -40,7 +42,10 @@ export function busyNodeOf({ level, hint }: Finding): string | undefined {
 }
 
 /** Returns the words of a finding whose hint names its cause. They replace those of its kind. */
-export function causeWordsOf({ hint, scope }: Finding): CauseWords | undefined {
+export function causeWordsOf(finding: Finding): CauseWords | undefined {
+  const { hint, scope, kind } = finding;
+  if (hint?.type === "clock") return clockWords(finding, hint);
+  if (hint?.type === "group") return groupWords(kind, hint);
   return hint?.type === "agent" ? agentWords(hint, scope === "cluster" ? "several nodes" : hint.node) : undefined;
 }
 
@@ -113,7 +118,11 @@ function adviceWithoutCounters(finding: Finding, { subject, order = "first" }: A
       cluster: ["of the network", "Look at what all links have in common: switches, routes, uplinks."],
     } as const
   )[scope];
-  const node = hint?.node ?? (scope === "host" ? host : scope === "link" ? worst?.to.name : undefined);
+  if (hint?.type === "never-worked")
+    return `No probe has ever passed, so look at the firewall ${where} before cables and routes: open ${BOTH_PORTS_TEXT}.`;
+  const node =
+    (hint?.type === "stalled" ? hint.node : undefined) ??
+    (scope === "host" ? host : scope === "link" ? worst?.to.name : undefined);
   const cure = KINDS[kind].cure?.({ where, node, scope, worst });
   return cure ?? (hint === undefined ? whereToLook : `Look at the processor of ${node} first: its sidecar stalls.`);
 }

@@ -1,4 +1,5 @@
 /** Decides whether two faults can be the same one, although their diagnosis differs. Pure. */
+import { isAboutClock } from "../diagnosis/causes/clocks.js";
 import type { FindingKind } from "../diagnosis/kinds.js";
 import type { Place } from "../diagnosis/places.js";
 import { isBadFault, isInterruption, type EndedFault, type Fault } from "../diagnosis/summary/faults.js";
@@ -43,7 +44,8 @@ export function accountsFor(incident: Incident, ended: EndedFault): boolean {
   if (ended.sinceMs > untilMs && relation === "same") return false;
   if (relation !== undefined) return true;
   // An outage or a bad fault has side effects of other kinds, but a milder fault does not explain a worse one.
-  const isSideEffect = finding.level === "bad" && (ended.finding.level !== "bad" || ended.finding.kind !== "no-answer");
+  const isOutage = ended.finding.level === "bad" && ended.finding.kind === "no-answer";
+  const isSideEffect = finding.level === "bad" && (!isOutage || isAboutClock(finding));
   return isSideEffect && (contains(finding, ended.finding) || contains(ended.finding, finding));
 }
 

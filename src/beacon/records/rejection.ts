@@ -36,3 +36,8 @@ export interface Rejection<Reason extends string = RejectReason> {
 export function reject<Reason extends string>(reason: Reason, detail: string): Rejection<Reason> {
   return { ok: false, reason, detail };
 }
+
+/** Returns whether the record was rejected only for its time, which depends on the reader's clock. */
+export function isUntimely({ reason }: Rejection): boolean {
+  return reason === "issued-in-future" || reason === "expired";
+}

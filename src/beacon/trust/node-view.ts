@@ -4,7 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import type { Verified } from "../records/envelope.js";
-import type { Beacon, NodeState } from "../records/record.js";
+import type { Beacon, ClockClaim, NodeState } from "../records/record.js";
 import type { TrustState } from "./trust-state.js";
 import type { Rotation } from "../records/rotation.js";
 import type { Silence } from "../silence.js";
@@ -123,6 +123,8 @@ export interface NodeView {
   beacon?: Verified<Beacon>;
   /** The state is signed by the same key as the beacon. It is absent if it was not read or was rejected. */
   state?: Verified<NodeState>;
+  /** If the node's records were rejected only for their time, this is all that is taken from its state. */
+  untimelyClaims?: readonly ClockClaim[];
   reputation?: Reputation;
   uptime?: Uptime;
   /**

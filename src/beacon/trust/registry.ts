@@ -238,6 +238,11 @@ export class Registry {
     return { trust, ...(detail === undefined ? {} : { detail }) };
   }
 
+  /** Returns whether a pin or the allow-list names this key for its node. */
+  knowsKey(claim: KeyClaim): boolean {
+    return this.trust.trustOf(claim).by !== undefined;
+  }
+
   get size(): number {
     return this.#entries.size;
   }

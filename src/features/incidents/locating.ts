@@ -46,6 +46,8 @@ export function waitForNodeMs(finding: Finding, { links, findings, undecided }: 
   }
   // A node that drops large packets or TCP may be unable to publish, and its peers check both only every two minutes.
   if (finding.kind === "large-packets" || finding.kind === "tcp") return LINK_WAIT_MS.check;
+  // Behind a firewall, the links appear one by one as the sidecars start.
+  if (finding.hint?.type === "never-worked") return LINK_WAIT_MS.long;
   const isShared = others.some(
     ({ kind, nodes }) => kind === finding.kind && nodes.some((node) => finding.nodes.includes(node)),
   );

@@ -115,6 +115,7 @@ export function createPublishing(
     ...(await networkFields(agent)),
     ...omitUndefined({ version, unreachedNomadServer: agents.serverPorts.nomad.unreached }),
     ...agents.witness.stateFields(),
+    ...watch.clockClaims.stateFields(),
     ...(Object.keys(prices).length > 0 && { prices }),
     ...Object.assign({}, ...contributions.map((each) => each.stateFields?.())),
   });

@@ -119,6 +119,7 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "probe",
   "unreachedNomadServer",
   "agentFaults",
+  "clockClaims",
   "traces",
   "scanMtu",
   "pacesScans",

@@ -31,7 +31,7 @@ const PROBLEM_MESSAGES = {
     `This host has lost its address ${address}: look at its network interface, DHCP or VPN. ` +
     `If the host has a new address, restart its Consul agent with that one.`,
   clock: (offset: string) =>
-    `${NOT_IN_CLUSTER_PREFIX} this node's clock is wrong, ${offset} most others, which reject its records. Correct it, such as with \`timedatectl set-ntp true\`.`,
+    `This node's clock is wrong: correct it, such as with \`timedatectl set-ntp true\`. It is ${offset} most others.`,
   record: (reason: string) => `${NOT_IN_CLUSTER_PREFIX} ${reason}`,
   port: (reason: string) => `${NOT_MEASURED_PREFIX} ${reason}`,
   policy: (reason: string) => `${NOT_PLACING_PREFIX} ${reason}`,

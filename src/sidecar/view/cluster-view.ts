@@ -6,6 +6,7 @@
  * If Consul does not respond, the last snapshot is served, or else this node and its probe peers.
  */
 import { isOwnAgentFaulty } from "../../beacon/diagnosis/causes/agent-causes.js";
+import { claimsOfUntimely } from "../../beacon/diagnosis/causes/clocks.js";
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { type LinkView, measuredLinks } from "../../beacon/quality/links.js";
 import { isNotInFuture } from "../../beacon/records/record.js";
@@ -27,7 +28,7 @@ import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
 import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
-import type { StateStore, StateResult } from "../watch/records/state-store.js";
+import { signedStateOf, type StateResult, type StateStore } from "../watch/records/state-store.js";
 import type { PeerReach } from "../probe/links/reach-history.js";
 import type { ConsulHealth } from "../self/consul-health.js";
 import type { FailedAgents } from "./failed-agents.js";
@@ -306,6 +307,10 @@ function buildNodeView(node: CatalogNode, inputs: NodeViewSources): NodeView {
   const entry = inputs.registry.byNode(node.node);
   const { key } = entry?.verified ?? (state?.ok === true ? state.verified : {});
   Object.assign(view, judgeLiveness(node.node, key?.hex, inputs), node.node === inputs.own && { alive: true });
+  const signed = state?.ok === true && view.trust !== "expired" ? undefined : signedStateOf(state);
+  const claims =
+    signed && inputs.registry.knowsKey(signed) ? claimsOfUntimely(signed.record, inputs.clock.nowMs()) : [];
+  if (claims.length > 0) view.untimelyClaims = claims;
   if (entry === undefined || !hasVisibleValues(view.trust)) return view;
   view.beacon = entry.verified;
   const rotations = inputs.pins.rotationsOf(node.node, node.datacenter);

@@ -24,6 +24,7 @@ import { EvidenceStore } from "./trust/evidence-store.js";
 import { ALLOW_LIST_FILE, AllowListWatch } from "./trust/allow-list-watch.js";
 import { OnDemandWatch } from "./cluster/on-demand-watch.js";
 import { syncNodePin } from "./catalog.js";
+import { ClockClaims } from "./clocks/clock-claims.js";
 import { ClockSampler } from "./clocks/clock-sampler.js";
 import { ClockWatch } from "./clocks/clock-watch.js";
 import { CopiedStateDirCheck } from "./duplicates/copied-state-dir.js";
@@ -44,6 +45,7 @@ export interface WatchParts {
   states: StateStore;
   demand: OnDemandWatch;
   peerRecords: PeerRecords;
+  clockClaims: ClockClaims;
   duplicates: DuplicateKeyGuard;
   evidence: EvidenceStore;
   watcher: Watcher;
@@ -92,8 +94,11 @@ export function createWatch(
   const registry = new Registry(trust, (found) => evidence.keep(found));
   const clocks = new ClockWatch(clock, self);
   const clockTelemetry = new ClockTelemetry({ metrics, logger, clocks, problems: self.problems });
-  const observeClock = (signed: Signed<RecordHeader>, isBacklog: boolean) =>
-    clocks.observe(signed, trust.trustOf(signed).by !== undefined, isBacklog);
+  const observeClock = (signed: Signed<RecordHeader>, isBacklog: boolean): void => {
+    const isTrusted = registry.knowsKey(signed);
+    clocks.observe(signed, isTrusted, isBacklog);
+    if (isTrusted) clockClaims.observe(signed.record, isBacklog);
+  };
   const states = new StateStore(consul, clock, {
     onRejected: (node, rejection) => telemetry.rejected("kv", node, rejection),
     onEquivocation: (earlier, later) => registry.reportEquivocation(earlier, later),
@@ -110,7 +115,11 @@ export function createWatch(
       { advice: "Run `hypercore cluster prune` once an hour." },
       "KV has many records of nodes that are gone",
     );
-  const peerRecords = new PeerRecords({ consul, clock, self, states, trust, syncPin, onCrowded });
+  const onState = (state: Signed<RecordHeader>): void => {
+    if (registry.knowsKey(state)) clockClaims.observe(state.record, true);
+  };
+  const peerRecords = new PeerRecords({ consul, clock, self, states, trust, syncPin, onCrowded, onState });
+  const clockClaims = new ClockClaims({ clock, self, peerRecords });
   const duplicates = new DuplicateKeyGuard({
     consul,
     clock,
@@ -204,6 +213,7 @@ export function createWatch(
     states,
     demand,
     peerRecords,
+    clockClaims,
     duplicates,
     evidence,
     watcher,

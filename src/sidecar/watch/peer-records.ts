@@ -7,7 +7,7 @@
 import { undefinedOnError } from "../../agents/agent-error.js";
 import { BoundedList } from "../../agents/consul/complete-read.js";
 import { NODES_PREFIX } from "../../beacon/records/consul-documents.js";
-import type { Verified } from "../../beacon/records/envelope.js";
+import type { Signed, Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import {
   DIGEST_SUBPREFIX,
@@ -23,7 +23,7 @@ import type { ConsulApi, Member } from "../../agents/consul/api.js";
 import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { NodeRef, Self } from "../self/self.js";
-import type { StateStore } from "./records/state-store.js";
+import { signedStateOf, type StateStore } from "./records/state-store.js";
 
 interface PeerEntry {
   /** The node had this digest when its record was read. */
@@ -49,6 +49,8 @@ export interface PeerRecordsDeps {
   syncPin: (node: NodeRef, signal: AbortSignal) => Promise<void>;
   /** This callback runs if KV has too many records of departed nodes to list them. */
   onCrowded?: () => void;
+  /** This callback gets each state that was read, also one that was rejected for its time. */
+  onState?: (state: Signed<NodeState>) => void;
 }
 
 const READ_CONCURRENCY = 4;
@@ -285,9 +287,12 @@ export class PeerRecords {
     if (digest === undefined || datacenter === undefined) return;
     await states.readNode(node, datacenter, { consistency: "stale", signal });
     const state = states.get(node);
-    if (state?.ok === true) {
-      await syncPin({ node, datacenter }, signal);
-      if (trust.trustOf(state.verified).trust === "first-use") trust.pinOnFirstUse(state.verified);
+    const signed = signedStateOf(state);
+    if (signed !== undefined) {
+      // A node whose own clock is wrong accepts no state, and still needs the pins to learn that from its peers.
+      if (state?.ok === true || trust.trustOf(signed).by === undefined) await syncPin({ node, datacenter }, signal);
+      if (state?.ok === true && trust.trustOf(signed).trust === "first-use") trust.pinOnFirstUse(signed);
+      this.deps.onState?.(signed);
     }
     const backoffMs = Math.min(MAX_BACKOFF_MS, 2 * (this.#entries.get(node)?.backoffMs ?? MIN_BACKOFF_MS / 2));
     const refused = state === undefined ? "unverified" : state.ok ? undefined : trustStateForRejection(state.reason);

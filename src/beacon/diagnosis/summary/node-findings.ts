@@ -5,6 +5,7 @@
 import { omitUndefined } from "../../omit-undefined.js";
 import type { SignedLinkReport } from "../../records/record.js";
 import type { NodeView } from "../../trust/node-view.js";
+import { isAboutClock } from "../causes/clocks.js";
 import type { Diagnosis } from "../diagnosis.js";
 import type { Finding } from "../findings.js";
 import { faultsByPeer } from "../history/signed-faults.js";
@@ -22,13 +23,20 @@ const MIN_WITNESSES = 2;
  * Returns a finding for each node that is alive in Consul and whose records are overdue. Call it only while Consul is
  * up. Before the records expire, a peer must get replies from the node, which otherwise may have just died.
  */
-export function notPublishingFindings({ present }: Pick<Diagnosis, "present">, nowMs: number): Finding[] {
+export function notPublishingFindings(
+  { present, findings }: Pick<Diagnosis, "present" | "findings">,
+  nowMs: number,
+): Finding[] {
   const lastSignedMs = ({ state, beacon }: NodeView): number =>
     Math.max(state?.record.issuedAtMs ?? 0, beacon?.record.issuedAtMs ?? 0);
   const isOverdue = (view: NodeView): boolean =>
     view.beacon !== undefined &&
     nowMs - lastSignedMs(view) > view.beacon.record.validityMs * MAX_PUBLISH_INTERVAL_PER_VALIDITY + PUBLISH_GRACE_MS;
-  const overdue = [...present.values()].filter((view) => view.alive && (view.trust === "expired" || isOverdue(view)));
+  const late = [...present.values()].filter((view) => view.alive && (view.trust === "expired" || isOverdue(view)));
+  const clocks = findings.filter(isAboutClock);
+  // To a reader whose own clock is the fast one, all other nodes seem late.
+  if (clocks.length > 0 && late.length * 2 >= present.size) return [];
+  const overdue = late.filter(({ name }) => !clocks.some(({ nodes }) => nodes.includes(name)));
   const reports = reportsAbout(overdue, present.values());
   return overdue.flatMap((view) => {
     if (view.trust === "expired") return degradedNode("not-publishing", view);

@@ -179,6 +179,11 @@ const agentFaultsField = converted(
   (all) => all,
 );
 
+export const MAX_CLOCK_CLAIMS = 8;
+const clockClaimFields = { node: name, offsetMs: int(Number.MAX_SAFE_INTEGER, -Number.MAX_SAFE_INTEGER) };
+/** The clock of `node` is ahead by at least `offsetMs`, or behind if that is negative. */
+export interface ClockClaim extends RecordOf<typeof clockClaimFields> {}
+
 const slowPortFields = {
   device: matching(DEVICE_RULE),
   mbit: uint32Field,
@@ -301,6 +306,8 @@ const nodeStateFields = {
   agentFaults: agentFaultsField,
   /** The field is true if the node's agent is Consul's leader, and the sidecar reads its warnings. */
   watchesRaft: trueOrAbsent,
+  /** The list has this node if it is behind most of its peers, and otherwise the peers that are ahead. */
+  clockClaims: nonEmpty(list(message(clockClaimFields), MAX_CLOCK_CLAIMS)),
   /** These are the traces of links that are dead or have dead paths. The list is absent rather than empty. */
   traces: nonEmpty(list(pathTraceField, MAX_TRACES)),
   /** In the minute before `stalledAtMs`, this share of the sidecar's timers fired late, with this median delay. */

@@ -113,6 +113,7 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
   const incident = "id" in fault ? fault : undefined;
   const named = (node: string): string => namedNode(nodes, node);
   const isOfAgent =
+    hint?.type === "clock" ||
     (hint?.type === "agent" && hint.cause !== "replaced") ||
     ["agent-down", "gossip-lost", "sidecar-down"].includes(condition ?? "");
   const { seen, ruledOut } = (isOfAgent ? undefined : EXPLANATIONS[kind]) ?? {};
@@ -164,6 +165,8 @@ function whereText({ scope, nodes, sides, links, hint }: Finding, named: (node: 
     return `Between two groups of nodes. One has ${list(sides[0].nodes)}. The other has ${list(sides[1].nodes)}.${count}`;
   if (hint?.type === "server")
     return `On the way from ${list(nodes) || "several nodes"} to the server ${endpointText(hint)}, or at that server.`;
+  if (hint?.type === "clock") return `At ${list(nodes) || "several nodes"}, and not in the network.`;
+  if (hint?.type === "group") return `Between ${hint.size} nodes, among them ${list(hint.named)}.${count}`;
   if (scope === "link") return `On the way between ${nodes.toSorted().map(named).join(" and ")}.`;
   return scope === "host"
     ? `At ${list(nodes)}, or on its way into the network.${count}`

@@ -56,6 +56,9 @@ const link = object({ kind, level, from: linkEnd, to: linkEnd, lossRatio: figure
 const HINTS: { [T in CauseHint["type"]]: Field<Omit<Extract<CauseHint, { type: T }>, "type">> } = {
   busy: object({ node: text, kbit: figureOrZero, isSending: flag }),
   agent: object({ cause: stringEnum(AGENT_CAUSE_NAMES), node: text, address: text, witness: text }),
+  clock: object({ offsetMs: checked<number>("an offset", Number.isSafeInteger) }),
+  group: object({ size: count, named: strings }),
+  "never-worked": object({}),
   stalled: object({ node: text }),
   "unknown-sender": object({ node: text, address: text }),
   server: object({ name: optional(text), address: text, port: count, failure, advertiser: optional(text) }),

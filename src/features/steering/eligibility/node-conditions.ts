@@ -1,4 +1,5 @@
 /** Classifies each node by the cluster's diagnosis, and tracks how long it has been in that condition. It does no I/O. */
+import { isAboutClock } from "../../../beacon/diagnosis/causes/clocks.js";
 import { outageHidesNodeStates, type CurrentHealth } from "../../../beacon/diagnosis/verdict.js";
 import { findingText } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
@@ -73,7 +74,9 @@ export function classifyNodes(
     if (!isTrusted(trust) || !isRunning || state === undefined) return { condition: "unresponsive", clientId };
     // The findings are sorted worst first.
     const finding = nodeFindings.find(({ nodes: [node] }) => node === name);
-    if (finding?.level === "bad") return { condition: "bad", clientId, finding: findingText(finding) };
+    // A wrong clock harms the measurements, and not the network on which work depends.
+    if (finding?.level === "bad" && !isAboutClock(finding))
+      return { condition: "bad", clientId, finding: findingText(finding) };
     const isUnjudged = unjudged.has(name) || fault?.isMaintenance === true;
     return { condition: finding !== undefined || isUnjudged ? "unclear" : "good", clientId, isUnjudged };
   };

@@ -11,7 +11,7 @@ import {
   verifyStatement,
 } from "../../../beacon/records/envelope.js";
 import type { Beacon } from "../../../beacon/records/record.js";
-import { reject, type Rejection } from "../../../beacon/records/rejection.js";
+import { isUntimely, reject, type Rejection } from "../../../beacon/records/rejection.js";
 import type { AdmissionResult, Carrier, Registry } from "../../../beacon/trust/registry.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { VerificationCache } from "./verification-cache.js";
@@ -77,7 +77,7 @@ export class RecordIntake {
     const { registry, clock, observer } = this;
     const checked = verifyRecord(BEACON, bytes, { nowMs: clock.nowMs(), ...origin });
     if (!checked.ok) {
-      if (checked.reason === "issued-in-future" || checked.reason === "expired") {
+      if (isUntimely(checked)) {
         const statement = verifyStatement(BEACON, bytes);
         if (statement.ok) observer.untimely?.(statement.signed, origin.carrier);
       }

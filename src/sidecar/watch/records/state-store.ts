@@ -30,12 +30,14 @@ import {
 import {
   rejectIfExpired,
   rejectIfOutOfOrder,
+  type Signed,
   STATE,
   type Verified,
   verifyRecord,
+  verifyStatement,
 } from "../../../beacon/records/envelope.js";
 import type { NodeState } from "../../../beacon/records/record.js";
-import { reject, type Rejection } from "../../../beacon/records/rejection.js";
+import { isUntimely, reject, type Rejection } from "../../../beacon/records/rejection.js";
 import { INVALID_ACKNOWLEDGEMENT_DATE } from "../../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -55,7 +57,17 @@ interface AcceptedState {
 /**
  * `knownUntilMs` is the date until which an operator has marked the node's fault as known (see `acknowledgementKey`).
  */
-export type StateResult = (AcceptedState | Rejection) & { knownUntilMs?: number };
+export type StateResult = (AcceptedState | RejectedState) & { knownUntilMs?: number };
+
+interface RejectedState extends Rejection {
+  /** The state has a valid signature, and was rejected only for its time. It is evidence about clocks, and nothing else. */
+  untimely?: Signed<NodeState>;
+}
+
+/** Returns the state whatever its time is, if nothing else is wrong with it. */
+export function signedStateOf(result: StateResult | undefined): Signed<NodeState> | undefined {
+  return result?.ok === true ? result.verified : result?.untimely;
+}
 
 export interface StateStoreObserver {
   /** This callback runs once for each stored state that is rejected. */
@@ -95,7 +107,11 @@ export class StateStore {
     const result = this.#entries.get(node)?.result;
     const expired = result?.ok === true ? rejectIfExpired(result.verified.record, this.clock.nowMs()) : undefined;
     if (expired === undefined || result?.ok !== true) return result;
-    return omitUndefined({ ...(result.fault ?? expired), knownUntilMs: result.knownUntilMs });
+    return omitUndefined({
+      ...(result.fault ?? expired),
+      untimely: result.verified,
+      knownUntilMs: result.knownUntilMs,
+    });
   }
 
   /**
@@ -202,11 +218,12 @@ export class StateStore {
     node: string,
     datacenter: string,
     stored: ReadonlyMap<string, StoredValue>,
-  ): AcceptedState | Rejection {
+  ): AcceptedState | RejectedState {
     const document = parseSignedDocument(value);
     if (document === null) return reject("malformed-envelope", "the KV value is not a state document");
-    const checked = verifyRecord(STATE, document.sealed, { nowMs: this.clock.nowMs(), datacenter, node });
-    if (!checked.ok) return checked;
+    const statement = verifyStatement(STATE, document.sealed);
+    const checked = verifyRecord(STATE, statement, { nowMs: this.clock.nowMs(), datacenter, node });
+    if (!checked.ok) return statement.ok && isUntimely(checked) ? { untimely: statement.signed, ...checked } : checked;
     const { verified } = checked;
     if (!stateMatchesReadableCopy(document, verified))
       return reject("readable-mismatch", "the readable state in KV differs from the signed one");

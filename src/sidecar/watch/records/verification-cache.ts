@@ -7,12 +7,10 @@ import { hash } from "node:crypto";
 import { parseSignedDocument } from "../../../beacon/records/consul-documents.js";
 import { STATE, verifyRecord, type VerifyResult } from "../../../beacon/records/envelope.js";
 import type { NodeState } from "../../../beacon/records/record.js";
-import type { Rejection, RejectReason } from "../../../beacon/records/rejection.js";
+import { isUntimely, type Rejection, type RejectReason } from "../../../beacon/records/rejection.js";
 
 type RecordContents = readonly (string | Uint8Array)[];
 
-/** These rejections depend on the local clock, so they are never cached. */
-const TIME_DEPENDENT_REASONS: ReadonlySet<RejectReason> = new Set(["issued-in-future", "expired"]);
 /** These rejections are cached only until the pins or the allow-list change. */
 const TRUST_DEPENDENT_REASONS: ReadonlySet<RejectReason> = new Set([
   "unpinned",
@@ -63,7 +61,7 @@ export class VerificationCache<T extends { ok: true }> {
 
   #needsNewVerification(result: T | Rejection, hasTrustChanged: boolean): boolean {
     if (result.ok) return !this.isHeld(result);
-    return TIME_DEPENDENT_REASONS.has(result.reason) || (hasTrustChanged && TRUST_DEPENDENT_REASONS.has(result.reason));
+    return isUntimely(result) || (hasTrustChanged && TRUST_DEPENDENT_REASONS.has(result.reason));
   }
 }
 

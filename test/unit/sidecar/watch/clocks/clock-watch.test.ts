@@ -152,7 +152,7 @@ describe("ClockTelemetry", () => {
     fleet.peersMs[2] = HOUR_MS;
     beats(5);
     expect(told).toEqual([
-      "This host is not in the cluster",
+      "This node's clock is wrong",
       "This host's problem is over",
       "all clocks are correct again",
       "clocks of other nodes are wrong",
@@ -161,7 +161,7 @@ describe("ClockTelemetry", () => {
   });
 
   test.each([
-    ["own", "This host is not in the cluster: this node's clock is wrong, 90 s behind", { own: 1, fleet: 0, peer: 0 }],
+    ["own", "It is 90 s behind most others.", { own: 1, fleet: 0, peer: 0 }],
     ["fleet", "the clocks of most other nodes changed together", { own: 0, fleet: 1, peer: 0 }],
   ] as const)("reports peers that are 90 s ahead if the wrong clock is %s", (whose, message, expectedCounts) => {
     const reported: unknown[] = [];
