@@ -3,9 +3,10 @@
  * history, the publishing rule, the check "Network" and the diagnosis are the production code (simulated-sidecar.ts).
  * Packets, Consul's gossip and the delivery of records are modelled.
  */
+import { claimsOfUntimely } from "../../src/beacon/diagnosis/causes/clocks.js";
 import { type ClusterHealth, clusterHealthOf } from "../../src/beacon/diagnosis/verdict.js";
 import type { Verified } from "../../src/beacon/records/envelope.js";
-import type { NodeState, SignedLinkReport } from "../../src/beacon/records/record.js";
+import { isNotInFuture, type NodeState, type SignedLinkReport } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { choosePeers } from "../../src/sidecar/probe/peers/choose-peers.js";
 import { HISTORY_STEP_MS, LinkHistory } from "../../src/sidecar/probe/links/link-history.js";
@@ -13,6 +14,7 @@ import { LOSS_WINDOW_PROBES } from "../../src/sidecar/probe/scan/link-estimator.
 import { hasStateChanged } from "../../src/sidecar/publish/significance.js";
 import type { OwnNetworkDiagnosis } from "../../src/sidecar/view/own-diagnosis.js";
 import { type Random, seededRandom } from "./seeded-random.js";
+import { SimulatedClocks } from "./simulated-clock.js";
 import type { SimulatedProber } from "./simulated-prober.js";
 import type { SimulatedScans } from "./simulated-scans.js";
 import { asVerified, PUBLISH_INTERVAL_MS, SimulatedSidecar, type StateDirectory } from "./simulated-sidecar.js";
@@ -61,7 +63,10 @@ export class SimulatedNetwork {
   readonly hosts: SimulatedHost[] = [];
   readonly hasChecks: boolean;
   readonly phaseStepMs: number;
+  readonly clocks: SimulatedClocks;
   impairment: Impairment = () => 0;
+  /** If set, each host gossips with servers that have no sidecar, and so stays alive in Consul. */
+  hasOtherServers = false;
 
   constructor(
     size: number,
@@ -69,6 +74,7 @@ export class SimulatedNetwork {
     { firstRotationMs = EPOCH_MS, hasChecks = false, phaseStepMs = 100 }: NetworkOptions = {},
   ) {
     this.time = new VirtualTime(FIRST_ROTATION_AT_MS - firstRotationMs);
+    this.clocks = new SimulatedClocks(this.time);
     this.random = seededRandom(seed);
     this.datacenter = String(seed);
     this.hasChecks = hasChecks;
@@ -240,7 +246,10 @@ export class SimulatedHost {
       return { trust: "no-sidecar", alive: false, fault: { what: "removed", sinceMs: this.#leftAtMs }, ...node };
     if (state === undefined) return { trust: "no-sidecar", ...node };
     const isExpired = nowMs - state.record.issuedAtMs > state.record.validityMs;
-    const records = isExpired ? { trust: "expired" } : { trust: "pinned", beacon: state, state };
+    const records =
+      isExpired || !isNotInFuture(state.record.issuedAtMs, nowMs)
+        ? { trust: isExpired ? "expired" : "unverified", untimelyClaims: claimsOfUntimely(state.record, nowMs) }
+        : { trust: "pinned", beacon: state, state };
     const isSidecarDown = this.sidecar === "stopped" && this.#secondsNotRunning >= SIDECAR_DOWN_AFTER_S;
     const what = this.isFailed ? "node-down" : isSidecarDown ? "sidecar-down" : undefined;
     return { alive: !this.isFailed, ...node, ...records, ...(what && { fault: { what } }) } as NodeView;
@@ -269,7 +278,7 @@ export class SimulatedHost {
       to !== from &&
       network.roundTrip({ protocol: "gossip", from, to, sourcePort: 8_301, isNewFlow: false, bytes: 100 }) !==
         undefined;
-    return this.sidecar !== "frozen" && network.hosts.some(reaches);
+    return this.sidecar !== "frozen" && (network.hasOtherServers || network.hosts.some(reaches));
   }
 
   /** Tells the stall monitor that a sleep of the probing loop has ended this late. */

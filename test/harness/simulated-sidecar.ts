@@ -12,6 +12,7 @@ import { probeKeysFromPrivate } from "../../src/sidecar/probe/probe-keys.js";
 import type { Probing } from "../../src/sidecar/probe/probing.js";
 import { OwnProblems } from "../../src/sidecar/self/own-problems.js";
 import { OwnDiagnosis } from "../../src/sidecar/view/own-diagnosis.js";
+import { ClockClaims } from "../../src/sidecar/watch/clocks/clock-claims.js";
 import type { SimulatedHost, SimulatedNetwork } from "./simulated-network.js";
 import { SimulatedProber } from "./simulated-prober.js";
 import { rethrow } from "./simulated-scans.js";
@@ -39,6 +40,7 @@ export class SimulatedSidecar {
   /** The check "Network" shows this diagnosis. */
   readonly diagnosis: OwnDiagnosis;
   readonly #probe: Probe;
+  readonly #clockClaims: ClockClaims;
   readonly #exit = new AbortController();
   #signed: Verified<NodeState> | undefined;
   /** The map has the other nodes' records as they were when this sidecar last listed the nodes. */
@@ -77,6 +79,8 @@ export class SimulatedSidecar {
       saved: { ...structuredClone(disk.observed), write: (observed) => (disk.observed = observed) },
       onResult: rethrow,
     });
+    const ownClock = { nowMs: () => network.clocks.nowMsOf(name), monoMs: () => clock.monoMs() };
+    this.#clockClaims = new ClockClaims({ clock: ownClock, self, peerRecords });
     this.probing = this.#probe.probing;
     this.diagnosis = new OwnDiagnosis({ clock, self, peerRecords });
   }
@@ -99,13 +103,18 @@ export class SimulatedSidecar {
   /** Takes the prober's report, reads the peers' records, chooses the peers and evaluates the links. */
   async evaluate(): Promise<void> {
     this.probing.port.scanMtu = this.host.stateFields.scanMtu;
+    const { clocks, hosts } = this.network;
+    for (const { name, sidecar, isFailed } of clocks.areAllRight || this.host.isFailed ? [] : hosts)
+      if (sidecar === "running" && !isFailed) this.#clockClaims.observe(clocks.lastEventOf(name), false);
     this.prober.makeReport();
     await this.probing.refreshPeers(this.#exit.signal);
   }
 
   /** Returns a new state, or undefined if nothing in it can call for an early write and `isNeeded` is false. */
   sign(isNeeded: boolean): NodeState | undefined {
-    const { name, stateFields } = this.host;
+    const { name } = this.host;
+    const stateFields = { ...this.host.stateFields, ...this.#clockClaims.stateFields() };
+    const nowMs = this.network.clocks.nowMsOf(name);
     const { links } = this.probing;
     const own = { ...links.stallFields(), ...stateFields };
     const { issuedAtMs = 0, links: before = [] } = this.#signed?.record ?? {};
@@ -115,12 +124,12 @@ export class SimulatedSidecar {
       .map(({ peer, fault: f }) => `${peer} ${f.what} ${f.untilMs} ${f.tcpPasses} ${f.packetBytes}`);
     const fingerprint = `${faults.join()} ${scans?.join()} ${JSON.stringify(own)}`;
     const isSettled = before.every(({ sent, isUndecided }) => !isUndecided && (sent === 0 || sent > SETTLED_PROBES));
-    const isRecent = this.network.time.nowMs() - issuedAtMs < MAX_SIGNING_PAUSE_MS && before.length > 0;
+    const isRecent = Math.abs(nowMs - issuedAtMs) < MAX_SIGNING_PAUSE_MS && before.length > 0;
     if (!isNeeded && isSettled && isRecent && fingerprint === this.#signedFingerprint) return undefined;
     this.#signedFingerprint = fingerprint;
     // The model leaves reputation out, and a test sets the MTU in the host's own fields.
     const { draws: _draws, observations: _observations, scanMtu: _mtu, ...probed } = this.#probe.stateFields();
-    const header = { issuedAtMs: this.network.time.nowMs(), validityMs: VALIDITY_MS };
+    const header = { issuedAtMs: nowMs, validityMs: VALIDITY_MS };
     const record = { node: name, ...header, ...probed, ...stateFields } as NodeState;
     this.#signed = asVerified(record);
     return record;
@@ -134,6 +143,7 @@ export class SimulatedSidecar {
     const { network, host } = this;
     const nodes = new Map<string, RecordDigest>();
     const others = () => [...this.#listed.values()].filter(({ record }) => record.node !== host.name);
+    const isTimely = ({ record }: Verified<NodeState>) => network.clocks.accepts(host.name, record);
     const isAlive = (node: string) => !this.#failed.has(node);
     const faultReporters = () =>
       others().flatMap(({ record }) =>
@@ -150,9 +160,11 @@ export class SimulatedSidecar {
       retry: () => {},
       list: async () => {
         if (host.isFailed) return;
-        this.#listed = new Map(network.hosts.flatMap(({ name, published }) => (published ? [[name, published]] : [])));
+        const all = network.hosts.flatMap(({ name, published }) => (published ? [[name, published] as const] : []));
+        // A sidecar keeps the keys of a peer that it has once accepted.
+        this.#listed = new Map(all.filter(([name, state]) => this.#listed.has(name) || isTimely(state)));
         nodes.clear();
-        for (const name of this.#listed.keys()) nodes.set(name, EMPTY_DIGEST);
+        for (const [name] of all) nodes.set(name, EMPTY_DIGEST);
       },
       // While a node is failed, the choice of peers also depends on its replies, so there is always news.
       read: async () => {
@@ -167,7 +179,7 @@ export class SimulatedSidecar {
         host.checkReads.records += names.size;
         host.checkReads.beyondPeersAndReporters += Math.max(0, names.size - allowed.size);
         const known = network.hosts.filter(({ name }) => names.has(name) && this.#listed.has(name));
-        return { records: known.flatMap(({ published }) => published ?? []), knownUntilMs: undefined };
+        return { records: known.flatMap(({ published }) => published ?? []).filter(isTimely), knownUntilMs: undefined };
       },
     };
   }

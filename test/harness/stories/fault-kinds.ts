@@ -164,6 +164,16 @@ const KINDS = {
     detectionS: () => 90,
     recoveryS: () => 120,
   },
+  /** The size is the offset in seconds. No packet is touched, but sidecars reject records (simulated-clock.ts). */
+  clock: {
+    weight: 0,
+    scopes: [],
+    sizes: {},
+    text: (offsetS) => `has a clock that is ${Math.abs(offsetS)} s ${offsetS > 0 ? "ahead" : "behind"}`,
+    fate: () => 0,
+    detectionS: () => 60,
+    recoveryS: () => 90,
+  },
 } satisfies Record<string, FaultKind>;
 
 export type FaultKindName = keyof typeof KINDS;

@@ -43,7 +43,31 @@ const [FIRST_START_S, LAST_START_S] = [75, 150];
 /** A wide loss above this would break Consul's gossip into partitions, which the simulator does not model. */
 const MAX_WIDE_LOSS_RATIO = 0.25;
 
+/** This share of the stories gets a wrong clock, and this share has clients that reach only the servers. */
+const [CLOCK_SHARE, CLIENTS_SHARE] = [0.1, 0.05];
+const CLOCK_OFFSETS_S = [30, 86_400] as const;
+
+/** A mistake in the set-up has random numbers of its own, so that a seed without one keeps its story. */
 export function generateStory(seed: number): Story {
+  const story = networkStory(seed);
+  const random = seededRandom(Math.imul(seed, 0x85ebca6b));
+  const [draw, sinceS] = [random(), pick(random, [0, startS(random)])];
+  if (draw < CLIENTS_SHARE) {
+    const place = { scope: "clients", servers: pick(random, story.size >= 8 ? [0, 1, 3] : [0, 1]) } as const;
+    const { liar: _, ...rest } = story;
+    return { ...rest, events: [], faults: [{ kind: "silence", place, size: 1, startS: sinceS }] };
+  }
+  const host = story.faults.map(faultyHostOf).find((one) => one !== undefined && one !== story.liar?.host);
+  if (draw >= CLIENTS_SHARE + CLOCK_SHARE || host === undefined) return story;
+  const size = pick(random, [1, -1]) * between(random, CLOCK_OFFSETS_S);
+  const others = story.faults.filter((fault) => faultyHostOf(fault) !== host);
+  return {
+    ...story,
+    faults: [...others, { kind: "clock", place: { scope: "host", hosts: [host] }, size, startS: sinceS }],
+  };
+}
+
+function networkStory(seed: number): Story {
   const random = seededRandom(Math.imul(seed, 0x9e3779b1));
   const size = weighted(random, SIZE_WEIGHTS);
   const hosts = shuffled(
@@ -100,7 +124,7 @@ function drawFaults(random: Random, cast: Cast): Fault[] {
   for (const count = pick(random, [2, 3]); faults.length < count;) {
     const place = drawPlace(random, cast, faults);
     if (place === undefined) continue;
-    const kinds = Object.entries(FAULT_KINDS).filter(([, { scopes }]) => scopes.includes(place.scope));
+    const kinds = Object.entries(FAULT_KINDS).filter(([, { scopes }]) => scopes.some((scope) => scope === place.scope));
     const kind = weighted(
       random,
       kinds.map(([name, { weight }]) => [name as FaultKindName, weight] as const),

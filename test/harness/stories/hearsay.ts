@@ -27,6 +27,7 @@ export function hearsayAbout(victim: { name: string; number: number }, text: str
       count: 1,
       oldest: [{ id: text, name: text, node: peer, status: text, reason: text, sinceMs: atMs, decisionId: text }],
     },
+    clockClaims: [90_000, 80_000, -70_000].map((offsetMs) => ({ node: peer, offsetMs })),
     watchesRaft: true,
   };
   return Object.fromEntries(Object.entries(decodeState(encodeState(state(fields)))).filter(([key]) => key in fields));

@@ -78,4 +78,18 @@ export const NAMED_STORIES: readonly NamedStory[] = [
     faults: [fault({ scope: "boundary" }, "loss", 0.15)],
     bad: ["bad loss boundary"],
   },
+  {
+    name: "a node that starts with a slow clock is not behind a firewall",
+    seed: 1,
+    size: 4,
+    isUnrepaired: true,
+    faults: [fault(host(2), "clock", -140, 0)],
+    bad: ["bad not-publishing host host-2"],
+  },
+  {
+    name: "none of five clients that reach only three servers is blamed",
+    ...EIGHT_NODES,
+    faults: [fault({ scope: "clients", servers: 3 }, "silence", 1)],
+    bad: ["bad no-answer cluster"],
+  },
 ];

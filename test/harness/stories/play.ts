@@ -140,6 +140,9 @@ class Player {
     for (const fault of faults.filter(({ kind }) => kind === "starved"))
       network.host(faultyHostOf(fault) ?? 0).timerDelayMs = () =>
         this.#sizeNow(fault) > 0 ? starvedWaitMs(fault.size, network.random) : 0;
+    for (const fault of faults.filter(({ kind }) => kind === "clock"))
+      network.clocks.set(network.host(faultyHostOf(fault) ?? 0).name, () => 1_000 * this.#sizeNow(fault));
+    network.hasOtherServers = faults.some(({ place }) => place.scope === "clients" && place.servers === 0);
     if (liar !== undefined)
       at(liar.startS, () => (network.host(liar.host).forgeState = liarOf(liar.lies, seed, network.time.nowMs())));
   }
@@ -186,6 +189,7 @@ class Player {
 
   #crosses({ from, to }: Packet, { kind, place }: Fault): boolean {
     if (place.scope === "cluster") return true;
+    if (place.scope === "clients") return from > place.servers && to > place.servers;
     if (place.scope === "boundary") return (groupOf(this.story, from) === 0) !== (groupOf(this.story, to) === 0);
     if (place.scope === "link") return place.hosts.includes(from) && place.hosts.includes(to);
     return place.hosts[0] === to || (place.hosts[0] === from && !FAULT_KINDS[kind].isInbound);

@@ -1,5 +1,7 @@
 /** States what must hold in every story, whatever its faults are. Each property judges the looks of one story. */
+import { diagnoseCluster } from "../../../src/beacon/diagnosis/diagnosis.js";
 import type { Finding } from "../../../src/beacon/diagnosis/findings.js";
+import type { NodeView } from "../../../src/beacon/trust/node-view.js";
 import { hostName } from "../simulated-network.js";
 import { FAULT_KINDS, isBadSize } from "./fault-kinds.js";
 import { isClear, type Look, type Phase, sizeIn } from "./play.js";
@@ -135,6 +137,54 @@ const checkReadsNoMoreThanPeersAndReporters: Property = (_, looks) => {
   return look === undefined ? [] : [{ look, reason: "a check has read too many records" }];
 };
 
+/** The clock is named with its offset, and its node is never blamed for the probes that it cannot answer. */
+const wrongClockIsNamed: Property = ({ faults }, looks) => {
+  const clock = faults.find(({ kind }) => kind === "clock");
+  if (clock === undefined) return undefined;
+  const node = placeText(clock.place);
+  return looks.flatMap((look) => {
+    const own = look.verdict.findings.filter(({ scope, nodes }) => scope === "host" && nodes[0] === node);
+    const outage = own.find(({ kind }) => kind === "probe-port" || kind === "no-answer");
+    if (outage !== undefined) return { look, reason: `the verdict has ${findingKey(outage)}` };
+    const isNamed = own.some(
+      ({ hint }) => hint?.type === "clock" && Math.abs(hint.offsetMs / 1_000 / clock.size - 1) < 0.2,
+    );
+    return isNamed || !look.isSettled || look.phase === "repair"
+      ? []
+      : { look, reason: `nothing names the clock of ${node}` };
+  });
+};
+
+const cutOffClientsAreOneFinding: Property = ({ faults }, looks) =>
+  faults.some(({ place }) => place.scope === "clients")
+    ? looks
+        .filter(({ isSettled, phase }) => isSettled && phase !== "repair")
+        .map((look) => ({ look, bad: look.verdict.findings.filter(({ level }) => level === "bad") }))
+        .filter(({ bad }) => bad.length !== 1 || bad[0]?.hint?.type !== "group")
+        .map(({ look, bad }) => ({ look, reason: `the bad findings are [${bad.map(findingKey).join("; ")}]` }))
+    : undefined;
+
+/** The new names reverse the order of the nodes. Each look at which the findings change is diagnosed again. */
+const renamingChangesNoFinding: Property = (_, looks) => {
+  const keysOf = (findings: readonly Finding[]): string => findings.map(findingKey).sort().join("; ");
+  return looks
+    .filter(({ verdict }, i) => keysOf(verdict.findings) !== keysOf(looks[i - 1]?.verdict.findings ?? []))
+    .flatMap((look) => {
+      const sorted = look.nodes.map(({ name }) => name).sort();
+      const names = new Map(sorted.map((name, i) => [name, sorted.at(-1 - i)]));
+      const nodes = renamed(look.nodes.toReversed(), names) as NodeView[];
+      const after = keysOf(renamed(diagnoseCluster({ nodes, nowMs: look.nowMs }).findings, names) as Finding[]);
+      const before = keysOf(look.verdict.findings);
+      return after === before ? [] : { look, reason: `[${before}] becomes [${after}]` };
+    });
+};
+
+function renamed(value: unknown, names: ReadonlyMap<unknown, unknown>): unknown {
+  if (Array.isArray(value)) return value.map((item) => renamed(item, names));
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return names.get(value) ?? value;
+  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, renamed(item, names)]));
+}
+
 export const PROPERTIES: Readonly<Record<string, Property>> = {
   "No healthy node is ever bad": noHealthyNodeIsBad,
   "A node far worse than the rest is named": farWorseNodeIsNamed,
@@ -143,6 +193,9 @@ export const PROPERTIES: Readonly<Record<string, Property>> = {
   "A repaired network clears": repairedNetworkClears,
   "A check blames its node only if the verdict does": checkBlamesOnlyWithVerdict,
   "A check reads no more than its peers and reporters": checkReadsNoMoreThanPeersAndReporters,
+  "A wrong clock is named as that": wrongClockIsNamed,
+  "Clients that reach only the servers are one finding": cutOffClientsAreOneFinding,
+  "Renaming the nodes changes no finding": renamingChangesNoFinding,
 };
 
 /** Identifies a finding without its figures. The nodes of a wide finding change with the peers, and are left out. */
@@ -172,7 +225,7 @@ function settledIn(phase: Phase, looks: readonly Look[]): Look[] {
 
 /** Returns the level that the verdict gives a place, as an index of LEVELS. */
 function levelAt({ verdict }: Look, place: Place): number {
-  if (place.scope === "boundary" || place.scope === "cluster")
+  if (!("hosts" in place))
     return worstLevel(verdict.findings.filter(({ scope }) => scope === "boundary" || scope === "cluster"));
   const names = place.hosts.map(hostName);
   if (place.scope === "host") return levelOfNode(verdict.findings, names[0]);

@@ -10,7 +10,9 @@ export type Place =
   | { scope: "host" | "link"; hosts: readonly number[] }
   /** The fault lies between the first zone or rack and the others. */
   | { scope: "boundary" }
-  | { scope: "cluster" };
+  | { scope: "cluster" }
+  /** The fault lies between all hosts but the first `servers`. With none, the servers have no sidecars. */
+  | { scope: "clients"; servers: number };
 
 export interface Fault {
   kind: FaultKindName;
@@ -63,11 +65,12 @@ export function faultyHostOf({ place }: Fault): number | undefined {
 }
 
 export function isWide({ place }: Fault): boolean {
-  return place.scope === "boundary" || place.scope === "cluster";
+  return !("hosts" in place);
 }
 
 export function placeText(place: Place): string {
   if (place.scope === "cluster") return "the whole network";
+  if (place.scope === "clients") return `the network among all but ${place.servers} nodes`;
   if (place.scope === "boundary") return "the uplink of the first group";
   return (place.scope === "link" ? "the link " : "") + place.hosts.map(hostName).join(" to ");
 }

@@ -43,7 +43,8 @@ describe("generateStory", () => {
       const { size, faults, liar, events = [] } = generateStory(seed);
       const faulty = new Set([...faults.map(faultyHostOf), liar?.host].filter((host) => host !== undefined));
       const ends = faults.flatMap(({ place }) => (place.scope === "link" ? place.hosts : []));
-      expect([2, 3]).toContain(faults.length);
+      const isMisconfigured = faults.some(({ kind, place }) => kind === "clock" || place.scope === "clients");
+      expect(isMisconfigured ? [1, 2, 3] : [2, 3]).toContain(faults.length);
       expect(4 * faulty.size).toBeLessThanOrEqual(size - events.filter(({ what }) => what === "leave").length);
       expect(new Set([...ends, ...faulty]).size).toBe(ends.length + faulty.size);
     }
