@@ -38,6 +38,8 @@ const ADVICE_BY_TLS_ERROR: readonly [RegExp, (address: string) => string][] = [
   ],
 ];
 
+const CONNECTION_LIMIT_ADVICE = "Raise limits.http_max_conns_per_client in its configuration, and run `consul reload`.";
+
 /** Returns undefined if the error is not a connection problem, such as a missing ACL permission or a missing leader. */
 export function connectionAdvice({ code, message, fields, cause }: ConsulError): ConnectionAdvice | undefined {
   const { address = "its address", errno = "", status } = fields;
@@ -48,6 +50,9 @@ export function connectionAdvice({ code, message, fields, cause }: ConsulError):
       : "The agent expects HTTPS. Set CONSUL_HTTP_SSL to true.";
     return { text, isMisconfigured: true };
   }
+  // The servers' rate limit has the same status.
+  if (status === 429 && /concurrent connections/.test(message))
+    return { text: `The agent refuses further connections. ${CONNECTION_LIMIT_ADVICE}`, isMisconfigured: false };
   if (code === "protocol")
     return { text: "CONSUL_HTTP_ADDR must be the HTTP address of a Consul agent.", isMisconfigured: false };
   if (code !== "unreachable") return undefined;
@@ -61,6 +66,9 @@ function addressAdvice(errno: string, address: string): string {
     return `Nothing listens on ${address}. Start the Consul agent, or set CONSUL_HTTP_ADDR to its address.`;
   if (errno === "EACCES" && address.startsWith("unix:"))
     return `This user may not open ${address}. Allow it with unix_sockets in the agent, or set CONSUL_HTTP_ADDR to another address.`;
+  // At its limit, an older agent closes a new connection without a response, and so does any agent on its HTTPS port.
+  if (errno === "ECONNRESET" || errno === "EPIPE")
+    return `The agent closes new connections. ${CONNECTION_LIMIT_ADVICE} If ${address} is no agent, set CONSUL_HTTP_ADDR.`;
   return `The connection to ${address} fails. If the Consul agent runs, set CONSUL_HTTP_ADDR to its HTTP address.`;
 }
 

@@ -11,6 +11,7 @@ import { type Bridge, readBridges } from "../../sidecar/measure/bridges.js";
 import type { ProbeEndpoint } from "../../sidecar/probe/probe-settings.js";
 import { hostMtu } from "../../sidecar/probe/scan/host-mtu.js";
 import { sendsFromOtherAddress, staysOnThisHost } from "../../sidecar/self/agent-faults/addresses.js";
+import type { FailedJoin } from "../../sidecar/self/agent-faults/failed-join.js";
 import { AgentWitness } from "../../sidecar/self/agent-faults/witness.js";
 import { testTcpPort } from "../../sidecar/self/tcp-test.js";
 import { UsageError } from "../command/failure.js";
@@ -45,6 +46,7 @@ export interface Examination extends Surroundings {
   sendsFromOtherAddress: boolean;
   /** The agent's warnings show these faults. The field is undefined if they were not read for long enough. */
   warned: readonly { cause: AgentCauseName; node: string; address: string }[] | undefined;
+  failedJoin?: FailedJoin | undefined;
   bridges: Bridge[];
   counters: Pick<CounterReport, "read" | "causes"> | undefined;
   elapsedMs: number;
@@ -68,6 +70,8 @@ export interface ExamineOptions {
 const MAX_PACKET_BYTES = 1_500;
 /** A shorter window of the agent's warnings would take a restart for a fault. Two windows end before the tests do. */
 const WINDOW_MS = 28_000;
+/** An agent repeats a failed join after 30 s, and logs the reason when three silent servers have had 10 s each. */
+const JOIN_WAIT_MS = 65_000;
 const OVERTIME_MS = 20_000;
 /** This node's gossip port is blocked if this many pings of it in a row are lost. */
 const INBOUND_PINGS = 6;
@@ -113,7 +117,8 @@ export async function examine(options: ExamineOptions, signal: AbortSignal): Pro
   };
   const overtimeMs = options.durationMs === undefined ? OVERTIME_MS : 0;
   const startMs = clock.monoMs();
-  const witness = new AgentWitness({ consul, clock, agent: () => agent });
+  const joining = childController(signal);
+  const witness = new AgentWitness({ consul, clock, agent: () => agent, onFailedJoin: () => joining.abort() });
   const testing = childController(signal);
   const witnessing = witness.run(testing.signal, WINDOW_MS);
   try {
@@ -126,6 +131,8 @@ export async function examine(options: ExamineOptions, signal: AbortSignal): Pro
         signal,
       ),
     ]);
+    if (surroundings.agentState === "not-joined")
+      await clock.sleep(Math.min(JOIN_WAIT_MS, options.durationMs ?? Infinity), joining.signal);
     for (const { test } of tests) if (test.failure !== undefined) throw test.failure;
     const members = await Promise.all(
       tests.map(async ({ member, test }) => ({
@@ -151,6 +158,7 @@ export async function examine(options: ExamineOptions, signal: AbortSignal): Pro
           : undefined,
       sendsFromOtherAddress: isLocal && (await sendsFromOtherAddress(agent, all)),
       warned: isLocal && witness.hasJudged ? witness.faults : undefined,
+      failedJoin: witness.failedJoin,
       bridges: await readBridges(agent.address, chosen),
       counters: await readCounters(),
       elapsedMs: clock.monoMs() - startMs,
@@ -159,6 +167,7 @@ export async function examine(options: ExamineOptions, signal: AbortSignal): Pro
     };
   } finally {
     testing.abort();
+    joining.abort();
     await Promise.all([witnessing, pinger.close()]);
   }
 }

@@ -10,16 +10,17 @@ export interface Bridge {
   covers: string[];
 }
 
-/** `own` is the agent's address. A bridge that has it is the uplink, and is left out. */
+/** `own` is the agent's address. A bridge that has it is left out. */
 export async function readBridges(own: string, peers: readonly { address: string }[]): Promise<Bridge[]> {
   const device = (await findDevices(own, LINUX)) ?? (await findDevicesBehindNat(own));
   if (device === undefined) return [];
   const withMtu = async (name: string) => ({ name, mtu: Number(await LINUX.file(`/sys/class/net/${name}/mtu`)) });
-  const uplink = await withMtu(device.name);
   const table = await LINUX.file("/proc/net/route");
   const routes = [...table.matchAll(/^(\S+)\t([\dA-F]{8})\t(?:\S+\t){5}([\dA-F]{8})/gm)]
     .map(([, name = "", net = "", mask = ""]) => ({ name, net: parseInt(net, 16), mask: parseInt(mask, 16) }))
     .sort((a, b) => b.mask - a.mask);
+  // Containers download by the default route, also if the agent gossips on an overlay.
+  const uplink = await withMtu(routes.find(({ mask }) => mask === 0)?.name ?? device.name);
   const routeOf = (address: string) => {
     // The kernel prints addresses in the processor's byte order.
     const [bits = 0] = new Uint32Array(Uint8Array.from(address.split("."), Number).buffer);
@@ -27,7 +28,7 @@ export async function readBridges(own: string, peers: readonly { address: string
   };
   const bridges: Bridge[] = [];
   for (const name of new Set(routes.map((route) => route.name))) {
-    if (name === uplink.name || !(await LINUX.directory(`/sys/class/net/${name}`)).includes("bridge")) continue;
+    if (name === device.name || !(await LINUX.directory(`/sys/class/net/${name}`)).includes("bridge")) continue;
     const covers = peers.flatMap(({ address }) => (isIPv4(address) && routeOf(address)?.name === name ? address : []));
     bridges.push({ ...(await withMtu(name)), uplink, covers });
   }

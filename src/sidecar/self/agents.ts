@@ -51,9 +51,15 @@ export function connectAgents(settings: CoreSettings, runtime: Runtime, connect 
     },
     onError: metrics.consulError,
     unreachedServer: () => serverPorts.consul.unreached,
+    failedJoin: () => witness.failedJoin,
     ownAgent: new OwnAgent({ clock, test: async (endpoint) => (await testTcpPort(endpoint)).result }),
   });
-  const witness = new AgentWitness({ consul, clock, agent: () => consulHealth.agent });
+  const witness = new AgentWitness({
+    consul,
+    clock,
+    agent: () => consulHealth.agent,
+    onFailedJoin: (join) => problems.set("node-id", join?.reason === "node-id" ? join.twin : undefined),
+  });
   const contact = new NomadContact(clock);
   const serverPorts = createServerPorts({ consul, consulHealth, nomad: contact }, runtime);
   return {

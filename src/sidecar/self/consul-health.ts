@@ -11,6 +11,7 @@ import type { OutageReason, DependencyOutage, DependencyName } from "../../beaco
 import type { Clock } from "../../runtime/clock.js";
 import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";
 import { type AgentSelf, type CallOptions, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
+import { type FailedJoin, ownAgentCure } from "./agent-faults/failed-join.js";
 import type { OwnAgent } from "./agent-faults/own-agent.js";
 import type { OwnProblems } from "./own-problems.js";
 import { HealthLog, type HealthLogger } from "../../runtime/telemetry/health-log.js";
@@ -61,6 +62,7 @@ export interface ConsulHealthDeps {
   onError: (error: unknown) => void;
   /** Returns a server whose RPC port is closed to this node, if that explains the outage. */
   unreachedServer?: () => UnreachedServer | undefined;
+  failedJoin?: () => FailedJoin | undefined;
   ownAgent?: Pick<OwnAgent, "state" | "observe">;
 }
 
@@ -145,7 +147,7 @@ export class ConsulHealth {
     const [first] = outages;
     const state = this.deps.ownAgent?.state;
     if (first === undefined || state === undefined) return outages;
-    const { text, cure } = OWN_AGENT_STATES[state];
+    const [{ text }, cure] = [OWN_AGENT_STATES[state], ownAgentCure(state, this.deps.failedJoin?.())];
     const { atMs: sinceMs, monoMs } = this.#servers.lastSuccess;
     return [
       { ...first, detail: withAdvice(text, cure), sinceMs, forMs: Math.round(this.deps.clock.monoMs() - monoMs) },

@@ -4,6 +4,7 @@
  */
 import type { DependencyOutage } from "../../beacon/trust/node-view.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
+import { NODE_ID_CURE } from "./agent-faults/failed-join.js";
 
 const NOT_IN_CLUSTER_PREFIX = "This host is not in the cluster:";
 const NOT_MEASURED_PREFIX = "This host is not measured:";
@@ -27,6 +28,7 @@ const PROBLEM_MESSAGES = {
     `${NOT_IN_CLUSTER_PREFIX} its Consul agent ${node} runs on another host, whose name this sidecar must not take. Set ` +
     `CONSUL_HTTP_ADDR to an agent on this host. If the sidecar runs in a container on ${node}, set --advertise-addr ` +
     `to that host's address.`,
+  "node-id": (twin: string) => `This node has the Consul node ID of ${twin}: ${NODE_ID_CURE}`,
   address: (address: string) =>
     `This host has lost its address ${address}: look at its network interface, DHCP or VPN. ` +
     `If the host has a new address, restart its Consul agent with that one.`,

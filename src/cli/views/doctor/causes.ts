@@ -5,12 +5,14 @@ import {
   agentWords,
   OWN_AGENT_STATES,
 } from "../../../beacon/diagnosis/causes/agent-causes.js";
+import { BOTH_PORTS_TEXT } from "../../../beacon/diagnosis/causes/closed-group.js";
 import type { FaultLevel, FindingKind } from "../../../beacon/diagnosis/kinds.js";
 import { bridgeAdvice } from "../../../beacon/diagnosis/summary/hops.js";
+import { NODE_ID_CURE, ownAgentCure } from "../../../sidecar/self/agent-faults/failed-join.js";
 import type { Examination } from "../../doctor/examine.js";
 import { isSilence, type TestedMember } from "../../doctor/findings.js";
 import type { MemberFault } from "../../doctor/member-test.js";
-import { hostsText } from "../nodes/problems.js";
+import { capitalize, hostsText } from "../nodes/problems.js";
 
 export interface Statement {
   kind: FindingKind;
@@ -47,7 +49,7 @@ export function causeOf(
 
 /** `measured` has the statements on the network. A fault there explains the agent's warnings about its UDP probes. */
 export function causeStatements(examination: Examination, measured: readonly Statement[]): Statement[] {
-  const { node, agent, members, agentState, warned = [] } = examination;
+  const { node, agent, members, agentState, failedJoin, warned = [] } = examination;
   const ofMembers = members.flatMap((member) => {
     const cause = causeOf(member, examination);
     return cause === undefined || cause === "bridge-route" ? [] : { cause, node: member.name, address: member.address };
@@ -77,9 +79,38 @@ export function causeStatements(examination: Examination, measured: readonly Sta
       advice: bridgeAdvice(name),
     });
   }
+  if (failedJoin?.reason === "node-id") {
+    const text = `${agent.nodeName} has the Consul node ID of ${failedJoin.twin}.`;
+    const proof = "Its agent reports the conflict when it tries to join.";
+    return [
+      { ...own, kind: "not-publishing", cause: "node-id", text, proof, advice: capitalize(NODE_ID_CURE) },
+      ...statements,
+    ];
+  }
   if (agentState === undefined) return statements;
-  const { text, cure: advice } = OWN_AGENT_STATES[agentState];
+  const [{ text }, advice] = [OWN_AGENT_STATES[agentState], ownAgentCure(agentState, failedJoin)];
   return [{ ...own, kind: "not-publishing", cause: agentState, text, proof: "", advice }, ...statements];
+}
+
+/** Returns the other clients if the servers answer and none of them does. One that Consul calls alive shows that they run. */
+export function unreachedClients({ agent, choice }: Examination, members: readonly TestedMember[]): TestedMember[] {
+  const isSilent = ({ faults, tcp }: TestedMember): boolean => isSilence(faults[0]) && tcp !== "refused";
+  const clients = members.filter(({ isServer }) => !isServer);
+  const reachesServer = members.some(({ isServer, faults }) => isServer && !isSilence(faults[0]));
+  const areAllSilent = clients.length > 1 && clients.every(isSilent) && clients.some(({ isFailed }) => !isFailed);
+  return !agent.isServer && choice.by !== "name" && reachesServer && areAllSilent ? clients : [];
+}
+
+export function unreachedClientsStatement(clients: readonly TestedMember[], { node }: Examination): Statement {
+  return {
+    kind: "no-answer",
+    level: "bad",
+    place: "this-node",
+    nodes: [node],
+    text: `This node, ${node}, reaches Consul's servers, but no other client.`,
+    proof: `None of ${clients.length} clients answers.`,
+    advice: `In the firewall or security group between the clients, open ${BOTH_PORTS_TEXT}.`,
+  };
 }
 
 export function isMisaddressed({ isInboundBlocked, sendsFromOtherAddress, warned = [] }: Examination): boolean {

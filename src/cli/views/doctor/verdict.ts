@@ -1,4 +1,5 @@
 /** Puts the doctor's findings into sentences: what is wrong and where, the evidence, and what to do. */
+import { GOSSIP_PORT_TEXT } from "../../../beacon/diagnosis/causes/closed-group.js";
 import { causesText, noCauseText } from "../../../beacon/diagnosis/causes/words.js";
 import { type FaultLevel, type FindingKind, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { nomadAddressAdvice, tcpFailureText } from "../../../beacon/diagnosis/summary/servers.js";
@@ -12,7 +13,14 @@ import { type DoctorFinding, findingsOf, isSilence, type TestedMember } from "..
 import type { MemberFault } from "../../doctor/member-test.js";
 import { formatTimeSpan, pluralize } from "../../terminal/format-values.js";
 import { capitalize, hostsText, lostHostsWords } from "../nodes/problems.js";
-import { causeOf, causeStatements, isMisaddressed, type Statement } from "./causes.js";
+import {
+  causeOf,
+  causeStatements,
+  isMisaddressed,
+  type Statement,
+  unreachedClients,
+  unreachedClientsStatement,
+} from "./causes.js";
 
 export interface DoctorVerdict {
   level: FaultLevel | "good" | "unknown";
@@ -26,13 +34,16 @@ export interface DoctorVerdict {
 
 export function doctorVerdict(examination: Examination): DoctorVerdict {
   const { members, choice, isInboundBlocked } = examination;
+  const unexplained = members.filter((member) => causeOf(member, examination) === undefined);
+  const clients = unreachedClients(examination, unexplained);
   const findings = findingsOf(
-    members.filter((member) => causeOf(member, examination) === undefined),
+    unexplained.filter((member) => !clients.includes(member)),
     choice.by === "name",
   );
   const isWarned = examination.warned?.some(({ node }) => node === examination.node) === true;
   const measured = [
     ...(isInboundBlocked === true && !isMisaddressed(examination) && !isWarned ? [inboundStatement(examination)] : []),
+    ...(clients.length > 0 ? [unreachedClientsStatement(clients, examination)] : []),
     ...findings.map((finding) => findingStatement(finding, examination)),
     ...serverStatements(examination),
   ];
@@ -113,7 +124,9 @@ function findingStatement({ fault, isOwn, peers }: DoctorFinding, examination: E
     const second =
       condition === "silent" &&
       `If ${worst.name} runs, its advertise_addr ${worst.address} can be wrong: \`hypercore doctor\` there tells.`;
-    return { ...base, place: "peer", text, proof: consul, advice: sentences(first, second) };
+    const firewall =
+      condition === "silent" && !worst.isFailed && `A firewall on the way must allow ${GOSSIP_PORT_TEXT}.`;
+    return { ...base, place: "peer", text, proof: consul, advice: sentences(first, firewall, second) };
   }
   const counts = kind === "loss" ? ` (${worst.lost} of ${worst.sent} ${unitOf(examination)})` : "";
   return {

@@ -81,7 +81,7 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
   state: {
     cell: ({ shown: { state, reason } }) => (reason === undefined ? state : `${state}: ${reason}`),
     isLeftAligned: true,
-    shrinkOrder: 3,
+    dropOrder: 8,
     color: (_, { shown }) => STATE_COLORS[shown.state],
   },
   fault: {
@@ -105,7 +105,6 @@ function lossColumns(heading: string, write: (ratio: number) => string): Columns
           (ratio) =>
             `${isUnanswered || trouble === "loss" || trouble === "no-answer" || trouble === "probe-port" ? "!" : ""}${write(ratio)}`,
         ),
-      dropOrder: 8,
       color: markColor,
     },
     to: { heading: "LOSS →", cell: ({ aToBLossRatio }) => formatOrDash(aToBLossRatio, write), dropOrder: 7 },
@@ -203,7 +202,7 @@ export function linkLatency({
 export function noLinksMessage(onlyNode?: NodeView): string {
   const why =
     onlyNode === undefined
-      ? "fewer than two of these nodes are trusted"
+      ? "a link needs two nodes with a trusted sidecar"
       : isTrusted(onlyNode.trust)
         ? `no node other than ${onlyNode.name} is trusted`
         : `${onlyNode.name} is not trusted (${onlyNode.trust})`;

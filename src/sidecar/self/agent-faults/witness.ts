@@ -6,6 +6,7 @@ import { type AgentFault, MAX_AGENT_FAULTS } from "../../../beacon/records/codec
 import { childController } from "../../../runtime/child-signal.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { sendsFromOtherAddress } from "./addresses.js";
+import { type FailedJoin, parseFailedJoin } from "./failed-join.js";
 import { lastingFaults, parseWarning, type Warning, type WarningWindow } from "./warnings.js";
 
 export interface AgentWitnessDeps {
@@ -13,16 +14,24 @@ export interface AgentWitnessDeps {
   clock: Clock;
   /** Returns undefined while the agent does not describe itself. Its warnings need the same right. */
   agent: () => AgentSelf | undefined;
+  /** This callback gets the reason of each failed join, and undefined when the agent has stopped reporting one. */
+  onFailedJoin?: (join: FailedJoin | undefined) => void;
 }
 
 /** An agent repeats a failed join every 30 s, so each window has one. */
 const WARNING_WINDOW_MS = 35_000;
+/** Some releases of Consul end every response after 30 s (hashicorp/consul#23267), so a window takes several. */
+const MAX_READ_MS = 25_000;
+/** A join also waits 10 s for each address that does not answer. */
+const FAILED_JOIN_TTL_MS = 120_000;
 const AGENT_WAIT_MS = 5_000;
 
 export class AgentWitness {
   faults: readonly (AgentFault & { cause: AgentCauseName })[] = [];
   /** This is true if the last two windows could be read. */
   hasJudged = false;
+  failedJoin: FailedJoin | undefined;
+  #joinFailedAtMs = 0;
   #previous: WarningWindow | undefined;
 
   constructor(private readonly deps: AgentWitnessDeps) {}
@@ -48,6 +57,8 @@ export class AgentWitness {
       const agent = this.deps.agent();
       const window = agent && (await this.#readWindow(windowMs, signal).catch(() => undefined));
       if (signal.aborted) return;
+      if (window === undefined || clock.monoMs() - this.#joinFailedAtMs > FAILED_JOIN_TTL_MS)
+        this.#setFailedJoin(undefined);
       const previous = this.#previous;
       this.#previous = window;
       this.hasJudged = previous !== undefined && window !== undefined;
@@ -59,6 +70,14 @@ export class AgentWitness {
 
   /** Rejects with ConsulError. The members are read only if a warning needs them. */
   async #readWindow(durationMs: number, signal: AbortSignal): Promise<WarningWindow> {
+    const reads = Math.ceil(durationMs / MAX_READ_MS);
+    const warnings: Warning[] = [];
+    for (let read = 0; read < reads && !signal.aborted; read += 1)
+      warnings.push(...(await this.#readWarnings(durationMs / reads, signal)));
+    return { warnings, durationMs, members: warnings.length === 0 ? [] : await this.deps.consul.members({ signal }) };
+  }
+
+  async #readWarnings(durationMs: number, signal: AbortSignal): Promise<Warning[]> {
     const { consul, clock } = this.deps;
     const reading = childController(signal);
     const ended = clock.sleep(durationMs, reading.signal).then(() => reading.abort());
@@ -67,6 +86,10 @@ export class AgentWitness {
       for await (const line of consul.warnings(reading.signal)) {
         const warning = parseWarning(line, clock.monoMs());
         if (warning !== undefined) warnings.push(warning);
+        const join = parseFailedJoin(line);
+        // A join tries several addresses, and one that is down must not hide the conflict at another.
+        if (join !== undefined && (join.reason === "node-id" || this.failedJoin?.reason !== "node-id"))
+          this.#setFailedJoin(join);
       }
       await ended;
     } catch (error) {
@@ -74,7 +97,13 @@ export class AgentWitness {
     } finally {
       reading.abort();
     }
-    return { warnings, durationMs, members: warnings.length === 0 ? [] : await consul.members({ signal }) };
+    return warnings;
+  }
+
+  #setFailedJoin(join: FailedJoin | undefined): void {
+    this.failedJoin = join;
+    this.#joinFailedAtMs = this.deps.clock.monoMs();
+    this.deps.onFailedJoin?.(join);
   }
 
   #judge(previous: WarningWindow, window: WarningWindow, agent: AgentSelf): Promise<AgentWitness["faults"]> {

@@ -229,7 +229,7 @@ describe("linkTable and linkMatrix", () => {
 
   test("explain an empty result if fewer than two nodes are trusted", () => {
     for (const text of [linkTable([], pipe), linkMatrix([], pipe)])
-      expect(text).toBe("No links to show: fewer than two of these nodes are trusted.");
+      expect(text).toBe("No links to show: a link needs two nodes with a trusted sidecar.");
   });
 
   test("explain that the requested node is untrusted or is the only trusted one", () => {
