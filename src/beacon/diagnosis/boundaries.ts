@@ -97,11 +97,15 @@ function cutsByLabel({ faultyLinksByNode, linksByNode, labelsOf }: Round): Cut[]
  * Splits the nodes with faulty links by label propagation: a good link votes for its peer's side, and a faulty link for
  * the other side. A node stays only if it has good links within its side and mostly faulty ones to the other.
  */
-function cutByVotes({ faultyLinksByNode, linksOf }: Round): Cut {
+function cutByVotes(round: Round): Cut {
+  const { faultyLinksByNode, linksOf } = round;
+  const compare = votingOrder(round);
   // The nodes vote in breadth-first order along faulty links, so that each has a peer that has voted already.
-  const [seed] = [...faultyLinksByNode].reduce((most, next) => (next[1] > most[1] ? next : most));
-  const order = new Set([seed]);
-  for (const node of order) for (const { peer, state } of linksOf(node)) if (state === "faulty") order.add(peer);
+  const order = new Set([...faultyLinksByNode.keys()].sort(compare).slice(0, 1));
+  for (const node of order) {
+    const peers = linksOf(node).flatMap(({ peer, state }) => (state === "faulty" && !order.has(peer) ? peer : []));
+    for (const peer of peers.sort(compare)) order.add(peer);
+  }
   const sides = new Map<string, 0 | 1>();
   const votesOf = (node: string): [forFirst: number, forSecond: number] => {
     const votes: [number, number] = [0, 0];
@@ -123,6 +127,15 @@ function cutByVotes({ faultyLinksByNode, linksOf }: Round): Cut {
     if (fitsOnlyOneSide) (forFirst > 0 ? group : others).add(node);
   }
   return { group, others };
+}
+
+/** The result depends on the order, which must not come from the names. So the most and the oldest faults vote first. */
+function votingOrder({ faulty, faultyLinksByNode }: Round): (a: string, b: string) => number {
+  const summedStartsMs = new Map<string, number>();
+  for (const [{ a, b }, { sinceMs = 0 }] of faulty)
+    for (const { name } of [a, b]) summedStartsMs.set(name, (summedStartsMs.get(name) ?? 0) + sinceMs);
+  const by = (values: ReadonlyMap<string, number>, a: string, b: string) => (values.get(a) ?? 0) - (values.get(b) ?? 0);
+  return (a, b) => by(faultyLinksByNode, b, a) || by(summedStartsMs, a, b);
 }
 
 /** Returns undefined if the cut is no boundary. The score is its faulty links minus its good ones. */

@@ -103,10 +103,13 @@ function hasWitnesses({ node, shown }: Suspect, inquiry: Inquiry, level: FaultLe
 }
 
 /** A node that is one suspect of many, or is only worse than others, must have the fault on all its links. */
-function isFaultOfMostLinks({ links, isEarly }: Suspect, { isCrowded, minSize }: Inquiry): boolean {
+function isFaultOfMostLinks({ links, isEarly }: Suspect, { kind, isCrowded, minSize }: Inquiry): boolean {
   if (isCrowded) return count(links, "good", "unclear") === 0;
   // A liar can hide the fault of a link that only it probes.
-  if (minSize > -Infinity && count(links, "good") > 1) return false;
+  const hasGoodLinks = count(links, "good") > 1;
+  if (hasGoodLinks && minSize > -Infinity) return false;
+  // A node that still reaches some peers can be the first of a closed group, whose other nodes hold their outages back.
+  if (hasGoodLinks && kind === "no-answer" && isEarly) return false;
   return !isEarly || count(links, "faulty") > count(links, "good", "unclear");
 }
 

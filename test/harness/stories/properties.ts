@@ -182,7 +182,9 @@ const renamingChangesNoFinding: Property = (_, looks) => {
 function renamed(value: unknown, names: ReadonlyMap<unknown, unknown>): unknown {
   if (Array.isArray(value)) return value.map((item) => renamed(item, names));
   if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return names.get(value) ?? value;
-  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, renamed(item, names)]));
+  const copy: Record<string, unknown> = { ...value };
+  for (const key in copy) if (typeof copy[key] !== "number") copy[key] = renamed(copy[key], names);
+  return copy;
 }
 
 export const PROPERTIES: Readonly<Record<string, Property>> = {

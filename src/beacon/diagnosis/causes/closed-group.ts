@@ -23,6 +23,8 @@ const MIN_SILENT_PEERS = 2;
 const MAX_ANSWERED_PER_SILENT = 1 / 10;
 /** A running node renews its state after little more than a third of its validity. */
 const MAX_AGE_PER_VALIDITY = 1 / 2;
+/** Even a link that loses half of its probes rarely loses this many in a row. */
+const MIN_SILENT_PROBES = 10;
 const MAX_NAMED_NODES = 3;
 
 export const GOSSIP_PORT_TEXT = "the gossip port (8301 by default) for TCP and UDP";
@@ -58,8 +60,9 @@ function silentPeersOf({ links = [], otherFaults = [] }: NodeState): string[] {
 }
 
 /** A node holds back the outage of most of its links for a minute, but their values show it earlier. */
-function isSilent({ sent, received, present, faults }: SignedLinkReport): boolean {
-  return sent > 0 && (received === 0 || present?.lossRatio === 1 || faults?.some(isLastingOutage) === true);
+function isSilent({ sent, received, longestBurst, isUndecided, faults }: SignedLinkReport): boolean {
+  const isHeldBack = isUndecided === true && longestBurst >= MIN_SILENT_PROBES;
+  return sent > 0 && (received === 0 || isHeldBack || faults?.some(isLastingOutage) === true);
 }
 
 function isAnswered(report: SignedLinkReport): boolean {

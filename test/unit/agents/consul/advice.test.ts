@@ -127,3 +127,14 @@ defineUnless(missing("openssl"), "connectionAdvice", () => {
     });
   });
 });
+
+describe("connectionAdvice: the agent's limit of connections", () => {
+  test.each([
+    ["unreachable", "socket hang up", { errno: "ECONNRESET" }, true],
+    ["rate-limited", "Your IP is issuing too many concurrent connections", { status: 429 }, true],
+    ["rate-limited", "rate limit exceeded, try again later", { status: 429 }, false],
+  ] as const)("%s: %s", (code, message, fields, isNamed) => {
+    const { text = "" } = connectionAdvice(new ConsulError(code, "agent.self", message, fields)) ?? {};
+    expect(text.includes("limits.http_max_conns_per_client")).toBe(isNamed);
+  });
+});
