@@ -35,8 +35,8 @@ const MIN_FAULTY_LINKS = 2 * MIN_NODES_PER_SIDE - 1;
 const MAX_SHARE_OF_ONE_NODE = 3 / 4;
 /** The first nodes vote before most of their peers have a side. Later sweeps correct them, and the limit ends a cycle. */
 const VOTING_SWEEPS = 3;
-/** This weight only breaks ties, because it takes a hundred such links to outweigh a good or a faulty one. */
-const TIE_BREAKER = 0.01;
+/** This weight only breaks ties, being far below that of a good link. As a power of two, it adds up alike in any order. */
+const TIE_BREAKER = 1 / 128;
 /** A link votes for its ends being on the same side, or with a negative weight for different sides. */
 const VOTE_BY_STATE: Record<LinkState, number> = {
   good: 1,

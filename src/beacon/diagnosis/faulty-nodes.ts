@@ -13,6 +13,7 @@ import { type LinkState, reportedSizeOf } from "./evidence/link-state.js";
 import type { ReportedLink } from "./evidence/network.js";
 import { oncePerNode, type Round, type WeighedLink } from "./evidence/round.js";
 import type { FaultLevel } from "./kinds.js";
+import { isOutage } from "./link-issue.js";
 
 interface Suspect {
   node: string;
@@ -60,8 +61,10 @@ export function findFaultyNodes(round: Round, level: FaultLevel): string[] {
     otherLinksOf: oncePerNode((node) => linksOf(node).filter(({ peer }) => !suspects.has(peer))),
     rackByNode: new Map(racks.flatMap((rack) => rack.map((node) => [node, rack]))),
   };
+  // The nodes of a closed group miss nearly everybody, also the first of them whose firewall has been opened.
+  const missesMany = (node: string): boolean => isOutage(round) && round.closedGroup?.has(node) === true;
   const isSound = oncePerNode((node) => {
-    const links = suspects.has(node) ? [] : inquiry.otherLinksOf(node);
+    const links = suspects.has(node) || missesMany(node) ? [] : inquiry.otherLinksOf(node);
     return count(links, "good", "later") >= Math.max(1, count(links, "faulty", "unclear"));
   });
   return [...suspects].filter((node) => {

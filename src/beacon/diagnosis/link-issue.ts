@@ -205,7 +205,7 @@ function faultFromDispute({ reason }: LinkView): ReportedFault | undefined {
 }
 
 /** Returns whether the link gets no reply to its probes. */
-export function isOutage({ kind }: Pick<LinkIssue, "kind">): boolean {
+export function isOutage({ kind }: { kind: FindingKind | undefined }): boolean {
   return kind === "no-answer" || kind === "probe-port";
 }
 

@@ -6,7 +6,7 @@ import { SoughtFault, type Weight } from "./link-state.js";
 import type { Evidence, Network, ReportedLink } from "./network.js";
 
 /** One round tries to place faults of about the same kind and size. */
-export interface Round extends Network {
+export interface Round extends Network, Pick<Evidence, "closedGroup"> {
   /** The map has the links with such a fault that no place explains yet. */
   faulty: ReadonlyMap<ReportedLink, LinkIssue>;
   /** The faults are at least this large. */
