@@ -66,6 +66,7 @@ const SUITES = [
   { name: "doctor", command: long("doctor") },
   // This suite tests the faults of Consul's own settings. It needs root, nftables and micromamba.
   { name: "consul-faults", command: long("consul-faults") },
+  { name: "setup-faults", command: long("setup-faults") },
   // This suite follows incidents to a webhook, with ACLs and default timings. It needs root and nftables.
   { name: "incidents", command: long("incidents") },
   // This suite tests refused messages, a dead receiver and writers of two releases. It needs root and nftables.

@@ -8,7 +8,7 @@ import { groupBy } from "../../group-by.js";
 import { type ClockClaim, isNotInFuture, type NodeState } from "../../records/record.js";
 import { formatTimeSpan, HOUR_MS } from "../../text/time-text.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
-import type { Finding } from "../findings.js";
+import type { KindAndLevel } from "../kinds.js";
 import { endsOf, isOutage, type LinkIssue } from "../link-issue.js";
 import type { Place } from "../places.js";
 import type { CauseWords } from "./words.js";
@@ -17,6 +17,11 @@ export interface ClockHint {
   type: "clock";
   /** The offset is positive if the node's clock is ahead. */
   offsetMs: number;
+}
+
+interface ClockFinding extends Place, KindAndLevel {
+  links: number;
+  hint: ClockHint;
 }
 
 /** One witness could be lying, or be the slow one itself. */
@@ -61,8 +66,8 @@ export function isCausedByClock(issue: LinkIssue, wrong: ReadonlyMap<string, num
 }
 
 /** `nodes` are all that run a sidecar. Unless most of their clocks agree, only the difference is known. */
-export function clockFindings(wrong: ReadonlyMap<string, number>, nodes: readonly string[]): Finding[] {
-  const findingAt = (place: Place, offsetMs: number): Finding => ({
+export function clockFindings(wrong: ReadonlyMap<string, number>, nodes: readonly string[]): ClockFinding[] {
+  const findingAt = (place: Place, offsetMs: number): ClockFinding => ({
     kind: "not-publishing",
     level: "bad",
     links: 0,
@@ -75,7 +80,7 @@ export function clockFindings(wrong: ReadonlyMap<string, number>, nodes: readonl
   return [findingAt(nodes.length === 2 ? { scope: "link", nodes } : { scope: "cluster", nodes: [] }, differenceMs)];
 }
 
-export function isAboutClock({ hint }: Finding): boolean {
+export function isAboutClock({ hint }: { hint?: { type: string } }): boolean {
   return hint?.type === "clock";
 }
 
