@@ -36,7 +36,7 @@ import { createProgress, inBackground, type Progress } from "../dev/progress.js"
 import { projectRoot } from "../dev/project-root.js";
 import { requestStart, serveStartRequests } from "../dev/start-node.js";
 import { checkJobNode, runSidecarJob, writeJobEnvironment } from "../dev/agents/job-node.js";
-import { MARKET_NODES, MARKET_NOTICE, marketEnvironment } from "../dev/agents/market.js";
+import { EXAMPLE_DATABASE, MARKET_NODES, MARKET_NOTICE, marketEnvironment } from "../dev/agents/market.js";
 import { writeNomadCommand } from "../dev/agents/nomad-command.js";
 import { waitFor } from "../dev/agents/readiness.js";
 import { OPTIONAL_DRIVERS } from "../dev/agents/nomad-agent.js";
@@ -176,7 +176,7 @@ export default class Dev extends BaseCommand {
         nodes: flags.market ? MARKET_NODES : flags.nodes,
         servers: flags.nodes < 3 ? 1 : 3, // Three servers keep their quorum if one is killed.
         // By default, Consul removes a dead server within seconds, and the table could not show it as down.
-        consulConfig: () => ({ autopilot: { cleanup_dead_servers: false } }),
+        consulConfig: (index) => ({ autopilot: { cleanup_dead_servers: false }, ...(index === 0 && EXAMPLE_DATABASE) }),
         jobNode,
         drivers: flags.driver ?? [],
         nomad: canRunWorkloads && "later",

@@ -35,8 +35,9 @@ export function nextSteps(
     ...(hasOtherPorts ? shellExportLines(cluster, 0) : []),
     "In a second terminal, print the table again:",
     `  ${program} cluster metrics`,
-    isMarket && "Ask a policy for the best node:",
+    isMarket && "Find the cheapest node, and the best one near the example database on node-1:",
     isMarket && `  ${program} policy rank cost-optimized`,
+    isMarket && `  ${program} policy rank near-db`,
     // The suggested fault is packet loss, because its detection needs no baseline. A delay added this early would be
     // learned as the link's usual latency.
     target && `Make ${target} lose packets. The web UI names it within a minute:`,

@@ -252,7 +252,8 @@ async function startTogether(
   signal: AbortSignal | undefined,
 ): Promise<void> {
   if (services.length === 0) return;
-  const step = progress.step(`Starting ${services.length} ${title}`);
+  const counted = `${services.length} ${services.length === 1 ? title.replace(/s$/, "") : title}`;
+  const step = progress.step(`Starting ${counted}`);
   const starting = childController(signal);
   let ready = 0;
   step.update("0 ready");
@@ -272,7 +273,7 @@ async function startTogether(
     throw starting.signal.reason;
   }
   starting.abort();
-  step.done(`${services.length} ${title} ready`);
+  step.done(`${counted} ready`);
 }
 
 async function choosePorts({

@@ -10,7 +10,7 @@ import { isInterruption } from "../beacon/diagnosis/summary/faults.js";
 import { LINKS_PER_NODE, type ClusterHealth } from "../beacon/diagnosis/verdict.js";
 import { linkIssueText } from "../beacon/diagnosis/wording.js";
 import { percentText } from "../beacon/text/figure-text.js";
-import { DAY_MS, HOUR_MS, formatUtcTime } from "../beacon/text/time-text.js";
+import { DAY_MS, HOUR_MS, formatDuration, formatUtcTime } from "../beacon/text/time-text.js";
 import { formatMs } from "../cli/terminal/format-values.js";
 import type { ListedFault } from "../cli/views/nodes/fault-list.js";
 import type { LinkStepStats } from "../sidecar/probe/links/link-history.js";
@@ -60,7 +60,7 @@ interface TimeRange {
 
 /** The charts show at least this much time before and after a fault. */
 const FAULT_MARGIN_MS = 300_000;
-const PERIOD_LABELS = { fault: "fault", day: "24 h", hour: "1 h" } as const;
+const PERIOD_LABELS = { fault: "fault", day: "all", hour: "1 h" } as const;
 
 function faultRange({ sinceMs, untilMs }: ListedFault, atMs: number): TimeRange {
   return { sinceMs: sinceMs ?? atMs, untilMs: untilMs ?? atMs };
@@ -71,6 +71,22 @@ function zoomRange(shown: ListedFault | "day" | "hour" | undefined, atMs: number
   if (shown === undefined || shown === "day") return undefined;
   if (shown === "hour") return { sinceMs: atMs - HOUR_MS, untilMs: atMs };
   return rangeAround(faultRange(shown, atMs), atMs);
+}
+
+/** The five labels of the axis differ by at least a minute. */
+const MIN_RANGE_MS = 240_000;
+
+/**
+ * Returns the time since the first measurement or fault, because minutes would be invisible in a chart of a day. Returns
+ * undefined if that is over half a day, or if nothing is known.
+ */
+export function shortHistoryRange(histories: readonly LinkHistory[], atMs: number): TimeRange | undefined {
+  const { ended = [], faults = [] } = cluster.value?.verdict ?? {};
+  const measured = wholeDayColumns(atMs).find((_, step) => histories.some((history) => history[step]));
+  if (measured === undefined) return undefined;
+  const starts = [measured, ...ended, ...faults.map(({ finding }) => finding)].map(({ sinceMs = atMs }) => sinceMs);
+  const sinceMs = Math.min(atMs - MIN_RANGE_MS, ...starts);
+  return atMs - sinceMs > DAY_MS / 2 ? undefined : { sinceMs, untilMs: atMs };
 }
 
 export function rangeAround({ sinceMs, untilMs }: TimeRange, atMs: number): TimeRange {
@@ -155,11 +171,20 @@ function quietFaultKind({ from, to }: HostPair): string | undefined {
 const showsAllCharts = signal(false);
 const timeText = (ms: number): string => formatUtcTime(ms, ms).slice(0, 5);
 
-function chartsTitle(period: ListedFault | "day" | "hour" | undefined, atMs: number): string {
+function chartsTitle(
+  period: ListedFault | "day" | "hour" | undefined,
+  zoom: TimeRange | undefined,
+  atMs: number,
+): string {
   const id = typeof selection.value === "string" ? selection.value : selectedFault.value?.id;
   if (id) return `Incident ${id}`;
   if (typeof period === "object") return `Around ${timeText(faultRange(period, atMs).sinceMs)}`;
-  return period === "hour" ? "Last hour" : "Last 24 hours";
+  return period === "hour" ? "Last hour" : recentRangeText(zoom);
+}
+
+/** Names a range that ends now. Undefined stands for the whole day. */
+export function recentRangeText(zoom: TimeRange | undefined): string {
+  return `Last ${zoom === undefined ? "24 hours" : formatDuration(zoom.untilMs - zoom.sinceMs)}`;
 }
 
 export function HistoryCharts() {
@@ -167,12 +192,12 @@ export function HistoryCharts() {
   const worst = useWorstLinks();
   const [isSelected, fault] = [selection.value !== undefined, selectedFault.value];
   const period = fault ?? (chartPeriod.value === "fault" ? leadingFault.value : chartPeriod.value);
-  const zoom = zoomRange(period, atMs);
   const hasCharts = !isSelected || (fault !== undefined && faultRange(fault, atMs).untilMs > atMs - DAY_MS);
   const [pairs, isBad] = fault === undefined ? [worst.pairs, worst.isBad] : [affectedLinks(fault), false];
   const rows = (cluster.value?.nodes.length ?? 0) > 8 ? MAX_INITIAL_CHARTS : MAX_INITIAL_CHARTS - 2;
   const shown = pairs.slice(0, !hasCharts ? 0 : showsAllCharts.value && isBad ? 50 : rows);
   const dayOf = useLinkHistories(shown);
+  const zoom = zoomRange(period, atMs) ?? shortHistoryRange(shown.map(dayOf), atMs);
   const charts = shown.map((pair) => {
     const kind = fault?.kind ?? issueBetween(pair.from, pair.to)?.kind ?? quietFaultKind(pair);
     return { ...pair, moments: dayOf(pair), showsLoss: kind === "loss", zoom };
@@ -183,7 +208,7 @@ export function HistoryCharts() {
     <section class="days" aria-labelledby="days" hidden={detailsTarget.value !== undefined}>
       <div class="head">
         <h2 id="days" tabIndex={-1}>
-          {chartsTitle(period, atMs)}
+          {chartsTitle(period, zoom, atMs)}
         </h2>
         {hasCharts && <span class="unit">UTC, {scaleText(scale)}</span>}
         <PeriodChoice />

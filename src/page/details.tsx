@@ -7,7 +7,15 @@ import { formatDuration, formatMs, formatUptime } from "../cli/terminal/format-v
 import { INVALID_KNOWN_DATE_WARNING } from "../cli/views/nodes/outages.js";
 import { presentFaultText } from "../cli/views/nodes/problems.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
-import { chartScaleOf, LinkChart, rangeAround, scaleText, useLinkHistories } from "./days.js";
+import {
+  chartScaleOf,
+  LinkChart,
+  rangeAround,
+  recentRangeText,
+  scaleText,
+  shortHistoryRange,
+  useLinkHistories,
+} from "./days.js";
 import { DefinitionList } from "./tabs/faults.js";
 import { nomadStateOf } from "./tabs/nomad.js";
 import {
@@ -69,7 +77,10 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
   const issue = bad ?? silencedIssueBetween(from, to);
   const moments = useLinkHistories([{ from, to }])({ from, to });
   const { atMs = 0 } = cluster.value ?? {};
-  const zoom = issue?.sinceMs === undefined ? undefined : rangeAround({ sinceMs: issue.sinceMs, untilMs: atMs }, atMs);
+  const zoom =
+    issue?.sinceMs === undefined
+      ? shortHistoryRange([moments], atMs)
+      : rangeAround({ sinceMs: issue.sinceMs, untilMs: atMs }, atMs);
   const chart = { from, to, moments, zoom, showsLoss: issue?.kind === "loss" };
   const scale = chartScaleOf([chart]);
   const ends = isBack ? [...(link?.ends ?? [])].reverse() : (link?.ends ?? []);
@@ -101,7 +112,7 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
       )}
       <LinkChart {...chart} scale={scale} />
       <p class="unit">
-        Last {zoom === undefined ? "24 hours" : formatDuration(atMs - zoom.sinceMs)}, {scaleText(scale)}
+        {recentRangeText(zoom)}, {scaleText(scale)}
       </p>
       {link === undefined ? (
         <p>These two nodes do not probe each other.</p>

@@ -53,6 +53,12 @@ export function whyChosen(decision: Decision, node: string, total?: number): str
     : `${place}; next is ${next}: ${reasonsRankedLower(decision, next, node).join("; ")}`;
 }
 
+/** Says what a ranked node lacks beside the first one. The text is empty for a first node that breaks no rule. */
+export function lacksText(decision: Decision, node: string, first: string | undefined): string {
+  const lacksNothing = node === first && failuresOf(decision, node).length === 0;
+  return lacksNothing ? "" : reasonsRankedLower(decision, node, first).join("; ");
+}
+
 /** Lists the reasons why `node` does not rank above `other`. The list is never empty. */
 export function reasonsRankedLower(decision: Decision, node: string, other: string | undefined): string[] {
   // With two policies, each reason names the policy whose rule is broken.

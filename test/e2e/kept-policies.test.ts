@@ -263,7 +263,9 @@ test("policy put: needs credentials, and stores policies that `policy list`, `ge
     stdout: expect.stringContaining("the stored policy does not have the SHA-256") as string,
   });
   await kv("ibrl/v1/policies/names/trusted", await kv("ibrl/v1/policies/names/cheap"));
-  expect((await runWithoutToken("policy", "list")).stdout).toMatch(/^trusted +.*FAILS VERIFICATION: wrong-node$/m);
+  const { stdout: listing } = await runWithoutToken("policy", "list");
+  expect(listing).toMatch(/^trusted +.*FAILS VERIFICATION: wrong-node$/m);
+  expect(listing).toMatch(/^Shipped policies: .*cost-optimized.*near-db/m);
 });
 
 test("policy rank: applies a link rule to a Consul service, through a sidecar and with --consul", async () => {

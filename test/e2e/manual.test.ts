@@ -32,7 +32,7 @@ const START_TIMEOUT_MS = 600_000; // Consul and Nomad may have to be built first
 /** This command runs until Ctrl-C, so the test runs it in the background. */
 const LOSSY_COMMAND = /dev --lossy (\S+)/;
 /** The market's prices and distances decide which nodes these commands print, so the names must match too. */
-const CHOOSING_COMMAND = /rank cost-optimized|v1\/catalog\/service/;
+const CHOOSING_COMMAND = /rank (cost-optimized|near-db)|v1\/catalog\/service/;
 
 const root = builtProject();
 let dev: ChildProcess;
@@ -107,8 +107,7 @@ function adaptToCluster(command: string): string {
     .replace(/ -f$/, "")
     .replace("127.0.0.1:8001", webUi)
     .replace("127.0.0.1:8500", consul)
-    .replace(/^DIRECTORY/, clusterDirectory())
-    .replace("--kill ", `--kill ${clusterDirectory()}/`);
+    .replace(/^DIRECTORY/, clusterDirectory());
 }
 
 /** The command gets a pseudo-terminal, because listings print the status line only in a terminal. */
@@ -142,17 +141,6 @@ function chosenNodes(text: string): string | undefined {
   return /node-\d(","node-\d)*/.exec(text)?.[0];
 }
 
-/** Ends the packet loss that a page has started, and waits until the cluster has recovered from it. */
-async function endFault(): Promise<void> {
-  if (fault === undefined) return;
-  fault.kill("SIGINT");
-  fault = undefined;
-  await eventually(
-    async () => expect((await runInTerminal("hypercore cluster links")).stdout).toContain("is good again"),
-    { timeoutMs: 180_000, everyMs: 2_000 },
-  );
-}
-
 async function runCommandsOf(page: string): Promise<void> {
   const policy = /```json\n([^]*?)```/.exec(readFileSync(join(root, "docs/how-to/write-a-policy.md"), "utf8"))?.[1];
   writeFileSync(join(directory, "policy.json"), policy ?? "");
@@ -164,8 +152,6 @@ async function runCommandsOf(page: string): Promise<void> {
       fault = startCli(["dev", "--lossy", join(clusterDirectory(), lossyNode)]);
       continue;
     }
-    // The tour tells the reader to end the fault before this step.
-    if (command.includes("dev --kill")) await endFault();
     // A command is retried, because the effect of the previous command takes some seconds to appear in listings.
     await eventually(
       async () => {

@@ -308,6 +308,23 @@ test("web UI: an arrow has a one-way figure, and a round trip has ↔", async ()
   );
 }, 120_000);
 
+test("web UI: the charts fit a history of minutes, and show a day once they have half of one", async () => {
+  await withPage({ hosts: 2 }, async (page, { show, history }) => {
+    show({ hosts: 2, nameOf: (host) => `new-${host}` });
+    const measureFor = async (minutes: number): Promise<void> => {
+      for (let atMs = NOW_MS - minutes * 60_000; atMs < NOW_MS; atMs += 60_000)
+        history.add(atMs, [["new-1", "new-2", { p50Us: 400, p95Us: 600, toLossRatio: 0, fromLossRatio: 0 }]]);
+      await page.reload();
+    };
+    await measureFor(20);
+    await page.getByRole("heading", { name: /^Last 2\d min/ }).waitFor();
+    expect(await page.locator(".charts path.usual").last().getAttribute("d")).toMatch(/^M0 .*M287 /);
+    await measureFor(13 * 60);
+    await page.getByRole("img", { name: /^Usually/ }).waitFor();
+    expect(await page.locator("#days").textContent()).toBe("Last 24 hours");
+  });
+}, 120_000);
+
 test("web UI: the charts open on the fault, and show its loss over time", async () => {
   const sinceMs = SINCE_MS + 120_000; // This time is in the middle of a step of the history.
   await withPage(
@@ -369,7 +386,7 @@ test("web UI: each incident has an address, and a fault that lasts has its silen
     expect(await accessibilityViolations(page)).toEqual([]);
     await page.goto(`${url}#incident=0000dddd`);
     await page.getByText("No incident has the ID 0000dddd.").waitFor();
-    await page.getByText("24 h", { exact: true }).click();
+    await page.getByText("all", { exact: true }).click();
     await eventually(() => expect(page.url()).toBe(url));
   });
 }, 120_000);

@@ -1,14 +1,20 @@
 import { isTrusted } from "../../beacon/trust/node-view.js";
 import { verifyStoredPolicy } from "../../policy/stored-policy.js";
+import { shippedPolicies } from "../../features/placement/packaged-files.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import { readNodes } from "../../cli/sources/source.js";
-import { type ListedPolicy, listedPolicyDocument, policyTable } from "../../cli/views/work/stored-policies.js";
+import {
+  type ListedPolicy,
+  listedPolicyDocument,
+  policyTable,
+  shippedPoliciesText,
+} from "../../cli/views/work/stored-policies.js";
 
 export default class PolicyList extends PlainCommand {
-  static override summary = "List the policies that are stored in the cluster.";
+  static override summary = "List the policies that are stored in the cluster, and the shipped ones.";
   static override description =
     "The column SIGNED BY shows the node that stored the policy, if that node's key is trusted.";
   static override examples = this.examplesWith("", "--consul --json");
@@ -28,6 +34,7 @@ export default class PolicyList extends PlainCommand {
         return { name, opened, node: opened.ok ? trusted.get(opened.signed.key.hex) : undefined };
       });
       this.log(policyTable(policies, { ...stdoutTableOptions(), color: false }));
+      this.log(`\n${shippedPoliciesText([...shippedPolicies().keys()], policies, stdoutTableOptions())}`);
       return { schemaVersion: 1, policies: policies.map(listedPolicyDocument) };
     });
   }

@@ -17,7 +17,7 @@ import { rankingDocument, rankingTable } from "../../cli/views/work/ranking.js";
 export default class PolicyRank extends PlainCommand {
   static override summary = "Rank the nodes by a policy, without starting a workload.";
   static override description =
-    "The command shows each node's score and values, or the rules that exclude the node. " +
+    "The command shows each node's score, and what it lacks beside the best node. In a pipe, it shows all values. " +
     "Nearly equal scores are tied, and the policy's preferences and free capacity then decide.\n\n" +
     "With --record, the sidecar makes the decision, signs it and stores it for `cluster explain`. " +
     "For that, you need the sidecar's API token or a Nomad token (docs/reference/api.md).";

@@ -8,6 +8,9 @@ const FAR_NODE_RTT_MS = 40;
 /** Reputation needs at least four nodes. */
 export const MARKET_NODES = PRICES.length;
 
+/** The policy near-db needs this service in the first node's Consul agent. It has no port, because nothing runs. */
+export const EXAMPLE_DATABASE = { services: [{ name: "db" }] };
+
 export const MARKET_NOTICE =
   `The prices are examples, and a simulated delay puts node-${MARKET_NODES} ${FAR_NODE_RTT_MS} ms away.\n` +
   "Reputation appears in about a minute, when the nodes have rated each other.";

@@ -10,21 +10,24 @@ import { excludedNodes, failuresOf } from "../../../policy/no-match.js";
 import type { Route } from "../../../policy/route.js";
 import type { WinningChange, WhyNotResult } from "../../../policy/why-not.js";
 import { failureText, candidateValueText, valueText } from "../../../policy/wording.js";
-import { areEquallyGood, reasonsRankedLower } from "../../../policy/why.js";
+import { areEquallyGood, lacksText, reasonsRankedLower } from "../../../policy/why.js";
 import { formatDuration, formatIsoTime, pluralize } from "../../terminal/format-values.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { undefinedToNull, joinLines, pick, printable } from "../../terminal/printable.js";
+import { displayWidth } from "../../terminal/width.js";
+import { wrapWords } from "../nodes/status-line.js";
 
 const COLUMNS: Columns<object> = {
   place: {},
-  node: { isLeftAligned: true, shrinkOrder: 2 },
+  node: { isLeftAligned: true, shrinkOrder: 1 },
   status: { isLeftAligned: true },
   score: {},
-  why: { isLeftAligned: true, shrinkOrder: 1 },
 };
+const MIN_REASON_WIDTH = 30;
 
-/** Renders the table without a trailing newline. */
+/** Renders the table without a trailing newline. A terminal gets what each node lacks, and a pipe all its values. */
 export function rankingTable(decision: Decision, options: TableOptions): string {
+  const isPipe = options.columns === Infinity;
   const all = decision.all();
   const shared = new Set(all.flatMap(({ place, sharedPlace }) => (place === sharedPlace ? [] : [sharedPlace])));
   const rows = [
@@ -33,7 +36,7 @@ export function rankingTable(decision: Decision, options: TableOptions): string 
       node: candidate.node,
       status,
       score: status === "excluded" ? undefined : (scorePpm / 1_000_000).toFixed(3),
-      why: reasonsText(decision, candidate),
+      why: isPipe ? reasonsText(decision, candidate) : lacksText(decision, candidate.node, all[0]?.node),
     })),
     ...(decision.request.leftOut ?? []).map(({ node, reason }) => ({ node, status: "left out", why: reason })),
   ];
@@ -51,9 +54,19 @@ export function rankingTable(decision: Decision, options: TableOptions): string 
   return [
     `Policy ${policies}: ${counts}`,
     "",
-    ...layOutTable(COLUMNS, rows, options).lines,
+    ...linesWithReasons(rows, isPipe ? "WHY" : "WHAT IT LACKS", options),
     ...federationNotes(decision),
   ].join("\n");
+}
+
+/** The reasons are the last column, and continue on further lines instead of being cut off. */
+function linesWithReasons(rows: readonly { why: string }[], heading: string, options: TableOptions): string[] {
+  const { lines } = layOutTable(COLUMNS, rows, { ...options, columns: options.columns - MIN_REASON_WIDTH });
+  const reasons = [heading, ...rows.map(({ why }) => printable(why))];
+  return lines.map((line, i) => {
+    const indent = " ".repeat(displayWidth(line) + 2);
+    return `${line}  ${wrapWords(reasons[i] ?? "", options.columns - indent.length).join(`\n${indent}`)}`.trimEnd();
+  });
 }
 
 function federationNotes(decision: Decision): string[] {

@@ -4,6 +4,7 @@ import type { verifyStoredPolicy, StoredPolicy } from "../../../policy/stored-po
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { formatIsoTime } from "../../terminal/format-values.js";
+import { wrapWords } from "../nodes/status-line.js";
 
 export interface ListedPolicy {
   name: string;
@@ -40,6 +41,19 @@ const COLUMNS: Columns<ListedPolicy> = {
 export function policyTable(policies: readonly ListedPolicy[], options: TableOptions): string {
   if (policies.length === 0) return "No policies are stored. To store one, run `hypercore policy put FILE`.";
   return layOutTable(COLUMNS, policies, options).lines.join("\n");
+}
+
+export function shippedPoliciesText(
+  shipped: readonly string[],
+  stored: readonly ListedPolicy[],
+  { columns }: TableOptions,
+): string {
+  const names = shipped.map((name) =>
+    stored.some((policy) => policy.name === name) ? `${name} (replaced by the stored one)` : name,
+  );
+  return wrapWords(`Shipped policies: ${names.join(", ")}. \`hypercore policy get NAME\` prints one.`, columns).join(
+    "\n",
+  );
 }
 
 export function listedPolicyDocument({ name, opened, node }: ListedPolicy): object {

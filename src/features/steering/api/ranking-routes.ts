@@ -14,7 +14,7 @@ import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { JsonEvaluator } from "../../../policy/evaluate/json-evaluator.js";
 import { readPolicy } from "../../../policy/file/policy-file.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
-import { reasonsRankedLower } from "../../../policy/why.js";
+import { lacksText } from "../../../policy/why.js";
 import { problemText } from "../../../policy/wording.js";
 import { referencedServiceNames } from "../../placement/policies/service-nodes.js";
 import { serviceWarnings } from "../../../policy/target-warnings.js";
@@ -125,7 +125,7 @@ function rowsOf(decision: Decision) {
       place: place ?? null,
       status,
       score: status === "excluded" ? null : scorePpm / 1_000_000,
-      lacks: node === first && place === 1 ? "" : reasonsRankedLower(decision, node, first).join("; "),
+      lacks: lacksText(decision, node, first),
     })),
     ...(decision.request.leftOut ?? []).map(({ node, reason }) => ({
       node,

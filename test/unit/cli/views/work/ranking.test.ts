@@ -37,4 +37,18 @@ describe("rankingTable", () => {
     expect(text).toContain("free: 40% CPU, 90% memory; 3 workloads");
     expect(text).toContain("4 eligible, 0 violating, 0 excluded, 1 left out\n");
   });
+
+  test.each([60, 80, 120])("says in full what each node lacks, in a terminal of %i columns", async (columns) => {
+    const decision = await decideOver(
+      [1_000, 20_000, 70_000].map((latencyUs, i) => candidate(i + 1, { latencyUs })),
+      { spawn: evaluator({ scoring, rules: { max_latency_ms: 60 } }) },
+    );
+    const lines = rankingTable(decision, { columns, color: false }).split("\n").slice(2);
+    expect(lines.filter(({ length }) => length > columns)).toEqual([]);
+    expect(lines.join(" ").replace(/ +/g, " ")).toBe(
+      "PLACE NODE STATUS SCORE WHAT IT LACKS 1 node-1 eligible 0.990 " +
+        "2 node-2 eligible 0.800 latency 20 ms instead of 1 ms " +
+        "- node-3 excluded - latency is 70 ms, at most 60 ms is allowed",
+    );
+  });
 });
