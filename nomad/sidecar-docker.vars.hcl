@@ -2,6 +2,13 @@
 # your own copy of this file, change it there, and use it each time:
 #
 #   nomad job run -var-file=sidecar-docker.vars.hcl sidecar-docker.nomad.hcl
+#
+# This job has no placers, excluded_nodes or https_address. Before its first run:
+#
+#   1. Give each client two static host volumes. User 1000 must own hypercore-ibrl-state, and group 1000 must be able to read
+#      hypercore-ibrl-config, which has the token and certificates.
+#   2. Run `docker build --file nomad/Dockerfile --tag IMAGE .` in a checkout.
+#   3. Push the image to your registry, because Nomad deletes unused local images.
 
 # Name the image that nomad/Dockerfile makes. Change it after each update.
 image = "hypercore-ibrl:0.6.0"

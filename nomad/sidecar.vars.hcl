@@ -2,6 +2,15 @@
 # copy of this file, change it there, and use it each time:
 #
 #   nomad job run -var-file=sidecar.vars.hcl sidecar.nomad.hcl
+#
+# To run the installed npm package instead of a tarball, do this on each host:
+#
+#   1. Install the package and create its user (docs/how-to/install.md, "With npm and systemd"), but not its service.
+#      The package and Node.js must be in the client's chroot_env.
+#   2. Run `sudo hypercore identity adopt --create`.
+#   3. Put the token and certificates into /etc/hypercore-ibrl, and make that the read-only host volume hypercore-ibrl-config.
+#
+# To switch to the tarball later, copy those files to /var/lib/hypercore-ibrl with `cp -p`, and set user = "hypercore-ibrl".
 
 # Set the URL and checksum (from SHA256SUMS) of the x64 tarball and of the arm64 tarball. Hosts whose tarball is missing get
 # no sidecar. Without any tarball, the job runs the package that is installed on each host.
