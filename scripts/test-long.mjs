@@ -70,6 +70,7 @@ const SUITES = [
   // This suite follows incidents to a webhook, with ACLs and default timings. It needs root and nftables.
   { name: "incidents", command: long("incidents") },
   // This suite tests refused messages, a dead receiver and writers of two releases. It needs root and nftables.
+  { name: "servers", command: long("servers") },
   { name: "pager", command: long("pager") },
   // This suite tests blocked server ports, TCP faults, traces and the report. It needs root, nftables and traceroute.
   { name: "reach", command: long("reach") },

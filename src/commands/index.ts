@@ -18,6 +18,7 @@ import ClusterLogs from "./cluster/logs.js";
 import ClusterMetrics from "./cluster/metrics.js";
 import ClusterPrune from "./cluster/prune.js";
 import ClusterReport from "./cluster/report.js";
+import ClusterRetire from "./cluster/retire.js";
 import ClusterRoute from "./cluster/route.js";
 import ClusterRun from "./cluster/run.js";
 import ClusterSpawn from "./cluster/spawn.js";
@@ -77,6 +78,7 @@ export const COMMANDS: Record<string, Command.Class> = {
   "cluster:metrics": ClusterMetrics,
   "cluster:prune": ClusterPrune,
   "cluster:report": ClusterReport,
+  "cluster:retire": ClusterRetire,
   "cluster:route": ClusterRoute,
   "cluster:run": ClusterRun,
   "cluster:spawn": ClusterSpawn,

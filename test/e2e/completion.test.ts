@@ -49,6 +49,7 @@ test("autocomplete bash: offers topics, commands and flags", async () => {
     "metrics",
     "prune",
     "report",
+    "retire",
     "route",
     "run",
     "spawn",

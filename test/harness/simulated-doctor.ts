@@ -98,6 +98,7 @@ export async function simulateDoctor(
     elapsedMs,
     isInterrupted: false,
     servers: [],
+    deadServers: [],
     nomad: "absent",
     sidecars: [],
     ports: [{ protocol: "UDP", port: 8862, isFree: true }],

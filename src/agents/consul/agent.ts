@@ -12,6 +12,7 @@ import {
   type ConsulApi,
   type ConsulDiagnostics,
   ConsulError,
+  type ConsulOperator,
   type ConsulSessions,
   type Member,
   type MemberStatus,
@@ -32,6 +33,7 @@ type AgentCalls = Pick<
   | "events"
 > &
   ConsulDiagnostics &
+  ConsulOperator &
   Omit<ConsulSessions, "acquireLock">;
 
 const SESSION_PERMISSION = "session:write on this node";
@@ -64,6 +66,14 @@ export function agentCalls(transport: Transport): AgentCalls {
         needs: "node:read",
         request: requests.agent.members({ wan: true }),
         decode: (response) => response.decodeList(member),
+      }),
+    forceLeave: (node, options) =>
+      transport.call(options, {
+        operation: "agent.force-leave",
+        needs: "operator:write",
+        request: { method: "PUT", path: "/agent/force-leave/{node}", params: { node } },
+        query: { prune: "true" },
+        decode: expectEmptyBody,
       }),
     hasLeader: (options) =>
       transport.call(options, {
@@ -269,6 +279,11 @@ const member = json.mapped(
 const serverTags = json.object({
   serverId: json.at("id", json.lenient(json.string)),
   rpcPort: json.at("port", json.lenient(json.jsonString(json.integer(1, 65_535)))),
+  bootstrapExpect: json.at("expect", json.lenient(json.jsonString(json.count))),
+  isNonVoter: json.at(
+    "nonvoter",
+    json.field((tag) => tag === "1" || undefined),
+  ),
 });
 
 const userEvent = json.object({

@@ -78,6 +78,10 @@ export interface Member {
   serverId?: string;
   /** Clients call a server on this TCP port. Only Consul servers have the field. */
   rpcPort?: number;
+  /** The server's setting `bootstrap_expect`, if it is above 1. */
+  bootstrapExpect?: number;
+  /** The server is a read replica of Consul Enterprise. */
+  isNonVoter?: true;
 }
 
 /** Only the diagnosis of the agent itself makes these calls. */
@@ -88,6 +92,12 @@ export interface ConsulDiagnostics {
   wanMembers(options?: CallOptions): Promise<Member[]>;
   /** Returns whether a server knows a leader. The call needs no token. */
   hasLeader(options?: CallOptions): Promise<boolean>;
+}
+
+/** Only an operator's command makes this call. */
+export interface ConsulOperator {
+  /** Removes a member that is not alive from the gossip pool, like `consul force-leave -prune`. */
+  forceLeave(node: string, options?: CallOptions): Promise<void>;
 }
 
 export interface TtlCheck {

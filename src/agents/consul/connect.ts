@@ -2,7 +2,7 @@
  * Creates the Consul client, which implements ConsulApi and ConsulSessions. It opens no socket before the first call.
  */
 import { agentCalls } from "./agent.js";
-import type { CallOptions, ConsulApi, ConsulDiagnostics, ConsulSessions, ConsulWan } from "./api.js";
+import type { CallOptions, ConsulApi, ConsulDiagnostics, ConsulOperator, ConsulSessions, ConsulWan } from "./api.js";
 import { catalogCalls } from "./catalog.js";
 import { kvCalls } from "./kv.js";
 import { deniedWrites, type WriteTarget } from "./permissions.js";
@@ -11,7 +11,7 @@ import { type ConnectOptions, Transport } from "./transport.js";
 
 export type { ConnectOptions };
 
-export interface ConsulConnection extends ConsulApi, ConsulDiagnostics, ConsulSessions, ConsulWan {
+export interface ConsulConnection extends ConsulApi, ConsulDiagnostics, ConsulOperator, ConsulSessions, ConsulWan {
   /** The address contains no secret, so it can be logged. */
   readonly address: string;
   deniedWrites(targets: readonly WriteTarget[], options?: CallOptions): Promise<WriteTarget[]>;

@@ -138,6 +138,8 @@ function readNodeFault(message: NodeStateMessage): NodeFault | undefined {
     ...(in_maintenance === true ? { isMaintenance: true } : {}),
     ...(agent_answers === true ? { agentAnswers: true } : {}),
     ...(agent_cause === "frozen" || agent_cause === "local-address" ? { agentCause: agent_cause } : {}),
+    ...(typeof message.failure_tolerance === "number" && { failureTolerance: message.failure_tolerance }),
+    ...(message.has_not_returned === true && { hasNotReturned: true }),
   };
 }
 
@@ -146,20 +148,23 @@ function readNodeFault(message: NodeStateMessage): NodeFault | undefined {
  * throws.
  */
 export function readDependencyOutages({ silent_sources: outages }: NodesStateMessage): DependencyOutage[] {
-  return (outages ?? []).flatMap(({ source, reason, detail, since_ms: sinceMs, for_ms: forMs }) => {
-    const name = DEPENDENCY_NAMES.find((known) => known === source);
-    const knownReason = OUTAGE_REASONS.find((known) => known === reason) ?? "no-answer";
-    if (name === undefined) return [];
-    return [
-      {
-        source: name,
-        reason: knownReason,
-        sinceMs: Number(sinceMs ?? 0),
-        forMs: Math.max(0, Number(forMs ?? 0)),
-        ...(detail ? { detail: sanitizeServerText(detail) } : {}),
-      },
-    ];
-  });
+  return (outages ?? []).flatMap(
+    ({ source, reason, detail, since_ms: sinceMs, for_ms: forMs, down_servers: servers }) => {
+      const name = DEPENDENCY_NAMES.find((known) => known === source);
+      const knownReason = OUTAGE_REASONS.find((known) => known === reason) ?? "no-answer";
+      if (name === undefined) return [];
+      return [
+        {
+          source: name,
+          reason: knownReason,
+          sinceMs: Number(sinceMs ?? 0),
+          forMs: Math.max(0, Number(forMs ?? 0)),
+          ...(detail ? { detail: sanitizeServerText(detail) } : {}),
+          ...(servers?.length ? { downServers: servers.map((server) => sanitizeServerText(server)) } : {}),
+        },
+      ];
+    },
+  );
 }
 
 function readNodeIdentity(message: NodeStateMessage): NodeIdentity {

@@ -99,8 +99,15 @@ function isShallowEqual(a: object, b: object, isNested = false): boolean {
 
 const isReference = (value: unknown): value is object => typeof value === "object" && value !== null;
 
-function outageMessage({ source, reason, detail, sinceMs, forMs }: DependencyOutage): OutageMessage {
-  return { source, reason, detail: detail ?? "", since_ms: sinceMs, for_ms: forMs };
+function outageMessage({ source, reason, detail, sinceMs, forMs, downServers }: DependencyOutage): OutageMessage {
+  return {
+    source,
+    reason,
+    detail: detail ?? "",
+    since_ms: sinceMs,
+    for_ms: forMs,
+    ...(downServers && { down_servers: [...downServers] }),
+  };
 }
 
 /**
@@ -119,6 +126,8 @@ export function buildNodeMessage(view: NodeView): NodeStateMessage {
     in_maintenance: fault?.isMaintenance ?? null,
     agent_answers: fault?.agentAnswers ?? null,
     agent_cause: fault?.agentCause ?? null,
+    failure_tolerance: fault?.failureTolerance ?? null,
+    has_not_returned: fault?.hasNotReturned ?? null,
     known_until_ms: knownUntilMs ?? null,
     ...(view.silences && { silences: view.silences.map(encodeSilence) }),
     ...(view.untimelyClaims && {

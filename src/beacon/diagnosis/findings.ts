@@ -20,6 +20,7 @@ import { commonStartMs, type Network, networkOf, type ReportedLink } from "./evi
 import { compareKinds, type FindingKind, type FaultLevel } from "./kinds.js";
 import { compareIssues, endsOf, isOutage, type LinkIssue, type LinkIssueOptions, linkIssuesOf } from "./link-issue.js";
 import { FAULT_SCOPES, type Place, type PlacedFault, placeFaults } from "./places.js";
+import type { GapHint, QuorumHint } from "./summary/quorum.js";
 
 export interface Finding extends Place {
   kind: FindingKind;
@@ -49,6 +50,8 @@ export type NodeTrace = PathTrace & { node: string };
 export type ServerHint = Omit<UnreachedServer, "sinceMs"> & { type: "server"; name?: string };
 
 export type CauseHint =
+  | QuorumHint
+  | GapHint
   | ServerHint
   | AgentHint
   | ClockHint

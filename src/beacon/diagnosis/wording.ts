@@ -9,6 +9,7 @@ import type { BoundarySide } from "./boundaries.js";
 import type { LinkIssue } from "./link-issue.js";
 import type { Place } from "./places.js";
 import { bridgeAdvice, lastHopText } from "./summary/hops.js";
+import { failureToleranceText, gapWords } from "./summary/quorum.js";
 import { unreachedServerAdvice } from "./summary/servers.js";
 
 /** The text for one side of a boundary lists at most this many nodes. */
@@ -46,6 +47,7 @@ export function causeWordsOf(finding: Finding): CauseWords | undefined {
   const { hint, scope, kind } = finding;
   if (hint?.type === "clock") return clockWords(finding, hint);
   if (hint?.type === "group") return groupWords(kind, hint);
+  if (hint?.type === "gap") return gapWords(hint);
   return hint?.type === "agent" ? agentWords(hint, scope === "cluster" ? "several nodes" : hint.node) : undefined;
 }
 
@@ -103,6 +105,9 @@ function adviceWithoutCounters(finding: Finding, { subject, order = "first" }: A
     return level === "bad"
       ? `${busyText(hint.node, hint)} That excuses a delay only for ten minutes, once an hour: limit this traffic.`
       : `Nothing to do if this traffic of ${hint.node} is meant. The delay counts as bad after ten minutes.`;
+  if (hint?.type === "gap") return gapWords(hint).cure;
+  if (hint?.type === "quorum")
+    return `${failureToleranceText(nodes, hint.failureTolerance)} Start it, or add another server.`;
   if (hint?.type === "server") return unreachedServerAdvice("Nomad", hint);
   if (hint?.type === "unknown-sender")
     return `Probes reach ${hint.node} from ${hint.address}, which is no node of the cluster. Let that gateway keep the source addresses.`;

@@ -3,6 +3,7 @@ import { isAboutClock } from "../diagnosis/causes/clocks.js";
 import type { FindingKind } from "../diagnosis/kinds.js";
 import type { Place } from "../diagnosis/places.js";
 import { isBadFault, isInterruption, type EndedFault, type Fault } from "../diagnosis/summary/faults.js";
+import { isGap } from "./gaps.js";
 import type { Incident } from "./incident.js";
 
 /** One cause shows as different kinds of one family, from minute to minute or as the tests tell more about it. */
@@ -23,6 +24,7 @@ export function relationOf(
   { finding: fault }: Fault,
   { finding: to }: Fault,
 ): "same" | "wider" | "narrower" | undefined {
+  if (isGap(fault) || isGap(to)) return undefined;
   // Hundreds of nodes can be dead at once, and each is compared with all others.
   if (fault.scope === "host" && to.scope === "host" && fault.nodes[0] !== to.nodes[0]) return undefined;
   const families = fault.scope === "link" || to.scope === "link" ? [...FAMILIES, LINK_FAMILY] : FAMILIES;
@@ -39,6 +41,7 @@ export function relationOf(
  */
 export function accountsFor(incident: Incident, ended: EndedFault): boolean {
   const { finding, sinceMs, untilMs = Infinity } = incident;
+  if (isGap(finding)) return false;
   if (ended.untilMs < sinceMs - TIME_TOLERANCE_MS || ended.sinceMs > untilMs + TIME_TOLERANCE_MS) return false;
   const relation = relationOf(ended, incident);
   if (ended.sinceMs > untilMs && relation === "same") return false;

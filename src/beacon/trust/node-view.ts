@@ -50,6 +50,8 @@ export interface DependencyOutage {
   /** The last good response came at `sinceMs` (Unix milliseconds), which was `forMs` ago. */
   sinceMs: number;
   forMs: number;
+  /** Gossip reports these servers as failed, and the others are too few for a quorum. */
+  downServers?: readonly string[];
 }
 
 /**
@@ -82,6 +84,10 @@ export interface NodeFault {
   agentAnswers?: true;
   /** The test of the gossip port has found this cause. */
   agentCause?: "frozen" | "local-address";
+  /** The field is present if the node is a Consul server. Consul survives the failure of this many more. */
+  failureTolerance?: number;
+  /** The node ran before an outage of the whole cluster, and Consul has forgotten it since. */
+  hasNotReturned?: true;
 }
 
 /**

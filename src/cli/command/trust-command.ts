@@ -7,6 +7,7 @@ import { trimAndUnquote } from "../../agents/setting-text.js";
 import { strictKeyCheckFailure } from "../../beacon/trust/named-key.js";
 import { NAME_RULE } from "../../beacon/records/record.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
+import type { ConsulConnection } from "../../agents/consul/connect.js";
 import type { HostStateDir } from "../local/find-state-dir.js";
 import { stateDirForPins } from "../local/local-pins.js";
 import { openConsul } from "../sources/source.js";
@@ -40,7 +41,7 @@ export abstract class TrustCommand extends PlainCommand {
    */
   protected async withConsul<T>(
     given: string | undefined,
-    act: (consul: ConsulApi, datacenter: string) => Promise<T>,
+    act: (consul: ConsulConnection, datacenter: string) => Promise<T>,
   ): Promise<T> {
     const { consul, datacenter } = await openConsul(given);
     try {

@@ -11,6 +11,8 @@ import { DEFAULT_PROBE_PORT, type ProbeEndpoint } from "../../sidecar/probe/prob
 import { ANY_ADDRESS, familyOf, UdpSocket } from "../../sidecar/probe/stamp/udp-socket.js";
 import { findNomadAdvertiser } from "../../sidecar/self/agent-faults/addresses.js";
 import { type TcpResult, testTcpPort } from "../../sidecar/self/tcp-test.js";
+import { deadServersOf, type MissingNode } from "../../sidecar/view/missing-nodes.js";
+import { readRoster } from "../../sidecar/view/roster.js";
 import { type LocalAgent, readAgentState } from "./local-agent.js";
 import { COUNTER_SOURCES, DEFAULT_MIN_COUNT } from "../../beacon/diagnosis/causes/sources.js";
 import type { CounterReport } from "../../beacon/records/record.js";
@@ -32,6 +34,8 @@ export interface ServerPort extends ProbeEndpoint {
 
 export interface Surroundings {
   servers: ServerPort[];
+  /** These Consul servers are dead. Autopilot may have removed them from the members. */
+  deadServers: MissingNode[];
   agentState: OwnAgentState | undefined;
   /** These servers are failed in the WAN gossip. Only a server knows them. */
   failedWanMembers: string[];
@@ -80,12 +84,15 @@ export async function lookAround(deps: SurroundingsDeps, signal: AbortSignal): P
   const canRead = (isServer || live.length > 0) && live.every(({ result }) => result === "connected");
   const instances = async (service: string) =>
     canRead ? consul.serviceInstances(service, { consistency: "stale", ...options }).catch(() => undefined) : undefined;
-  const [sidecars, registered, self, agentState, wan] = await Promise.all([
+  const [sidecars, registered, self, agentState, wan, roster] = await Promise.all([
     instances(SERVICE_NAME),
     instances("nomad"),
     deps.nomad.self(options).catch((error: AgentError) => error),
     canRead || isServer || agent.lanMembers === 1 ? readAgentState(consul, agent, signal) : undefined,
     isServer ? consul.wanMembers(options).catch(() => []) : [],
+    canRead
+      ? readRoster(consul, agent.datacenter, { consistency: "stale", ...options }).catch(() => undefined)
+      : undefined,
   ]);
   // Only a Nomad client knows the servers' addresses. Nomad's servers also register them in Consul by default.
   const known = self instanceof Error || !self.isClient ? [] : (self.servers ?? []);
@@ -99,6 +106,7 @@ export async function lookAround(deps: SurroundingsDeps, signal: AbortSignal): P
   const isAbsent = self instanceof Error && ["ECONNREFUSED", "ENOENT"].includes(self.fields.errno ?? "");
   return {
     servers: [...consulServers, ...nomadServers],
+    deadServers: deadServersOf({ members, catalog: [], roster, nowMs: deps.clock.nowMs() }),
     agentState,
     failedWanMembers: wan.flatMap(({ name, status }) => (status === "failed" ? name : [])),
     nomad: isAbsent ? "absent" : self instanceof Error ? "unreadable" : "found",

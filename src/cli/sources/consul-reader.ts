@@ -18,7 +18,8 @@ import { RecordIntake } from "../../sidecar/watch/records/record-intake.js";
 import { RotationReader } from "../../sidecar/watch/trust/rotation-reader.js";
 import { StateStore } from "../../sidecar/watch/records/state-store.js";
 import { readAllowListDocument } from "./trust-records.js";
-import { buildNodeViews } from "../../sidecar/view/cluster-view.js";
+import { buildNodeViews, isConfirmed, unlistedNodes } from "../../sidecar/view/cluster-view.js";
+import { MissingReader } from "../../sidecar/view/missing-reader.js";
 import { attachSilences, readSilences } from "../../sidecar/view/silence-reader.js";
 import { undefinedOnError } from "../../agents/agent-error.js";
 import { rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
@@ -81,7 +82,9 @@ export async function readCluster(
     return read;
   };
   const nodes = await rejectIfFilteredByAcl(consul.nodes(call), "catalog.nodes", "node:read");
-  const only = new Set(nodes.value.map(({ node }) => node));
+  const missing = await new MissingReader({ consul, clock: systemClock }).read(nodes.value, datacenter, call);
+  const unlisted = unlistedNodes(missing, nodes.value, datacenter);
+  const only = new Set([...nodes.value, ...unlisted].map(({ node }) => node));
   const states = new StateStore(consul, systemClock);
   const onStatesError = (error: unknown): void => {
     if (onDenied === undefined || !isPermissionError(error)) throw error;
@@ -100,7 +103,8 @@ export async function readCluster(
   onProgress(`verifying ${instances.value.length} beacons`);
   await ingestInstances(instances.value, datacenter, registry, intake, systemClock.nowMs());
   const views = buildNodeViews({
-    nodes: nodes.value,
+    nodes: [...nodes.value, ...unlisted.filter((node) => isConfirmed(node, states))],
+    missing,
     isCatalogCurrent: true,
     registry,
     pins,

@@ -1,8 +1,10 @@
 /** Builds the incidents feature: the election of the writer, the writer's rounds, and the calls that list incidents. */
 import { ConsulError } from "../../agents/consul/api.js";
+import { Gaps } from "../../beacon/incidents/gaps.js";
 import { ROUND_INTERVAL_MS } from "../../beacon/incidents/waits.js";
 import type { Core, Feature } from "../../feature.js";
 import { onTick } from "../../runtime/loops.js";
+import { testTcpPort } from "../../sidecar/self/tcp-test.js";
 import { incidentCalls } from "./calls.js";
 import { Lease, type Offer } from "./lease.js";
 import { createIncidentMetrics } from "./metrics.js";
@@ -11,6 +13,8 @@ import { postMessage } from "./notify/post.js";
 import { clusterObserver } from "./observer.js";
 import type { Webhook } from "./settings.js";
 import { IncidentStore } from "./store/incident-store.js";
+import { LeavingServers } from "./store/leaving-servers.js";
+import { RosterKeeper } from "./store/roster-keeper.js";
 import { Writer } from "./writer.js";
 
 /** In a larger cluster, a round takes place at every second tick, because the diagnosis costs more. */
@@ -29,7 +33,7 @@ export function createIncidents(
   settings: { incidents: boolean; webhook: Webhook | undefined },
   { post, observe } = { post: postMessage, observe: clusterObserver(core) },
 ): Feature {
-  const { self, watch } = core;
+  const { self, watch, view } = core;
   const { clock, random, logger, metrics } = core.runtime;
   const { consul, consulHealth } = core.agents;
   const calls = [incidentCalls({ consul, clock, datacenter: () => self.nodeRef?.datacenter })];
@@ -55,7 +59,7 @@ export function createIncidents(
     const hasFailed = nowMs - failedAtMs < FAILURE_MEMORY_MS;
     // A failure counts as a finding too, so that a sidecar of release 0.4 takes over.
     const hasFinding = hasFailed || nowMs - findingAtMs < FINDING_MEMORY_MS;
-    return { canNotify: notifier !== undefined, hasFailed, hasFinding };
+    return { canNotify: notifier !== undefined, hasFailed, hasFinding, keepsRoster: true };
   };
   // The lease reports a missing right to write, and the core reports every other problem with the token.
   const logResult = (dependency: string) => {
@@ -72,7 +76,7 @@ export function createIncidents(
       random,
       logger,
       sender: () => self.nodeRef,
-      outages: () => consulHealth.outages(),
+      outages: () => view.outages(),
       post: (message, signal) => post(webhook, message, { signal }),
       // If this write fails, the next round repeats it.
       onSent: (ids, signal) => writer.storeSent(ids, signal).catch(() => {}),
@@ -88,19 +92,26 @@ export function createIncidents(
     offer,
     onResult: logResult("consul incident writer"),
   });
+  const gaps = new Gaps();
   const writer: Writer = new Writer({
     lease,
     store: new IncidentStore(consul),
     clock,
     logger,
     signing,
-    observe,
+    observe: async (signal) => {
+      const observation = await observe(signal);
+      return (
+        observation && { gap: await gaps.gapOf(lease.lapse, async () => (await view.peek()) ?? []), ...observation }
+      );
+    },
     notifier,
   });
   const unsentAgeMs = (): number => Math.max(0, clock.nowMs() - (notifier?.unsentSinceMs ?? Infinity));
   const round = (signal: AbortSignal): Promise<void> => {
     isIncidentWriter.set(lease.isHeld && clock.monoMs() - writer.recordedAtMs < BLIND_AFTER_MS);
     unsentAge.set(notifier && unsentAgeMs() / 1_000);
+    gaps.observe(view.outages(), clock.nowMs());
     return writer.round(signal);
   };
   const intervalMs = (): number => ROUND_INTERVAL_MS * (sidecars() > LARGE_CLUSTER_NODES ? 2 : 1);
@@ -110,7 +121,31 @@ export function createIncidents(
     loops: {
       "incident writer": (signal) => lease.run(signal),
       incidents: onTick(clock, intervalMs, round, { onResult: logResult("consul incidents") }),
+      roster: onTick(clock, ROUND_INTERVAL_MS, rosterRound(core, lease), {
+        onResult: logResult("consul roster"),
+      }),
       notifications: (signal) => notifier?.run(signal),
     },
+  };
+}
+
+function rosterRound({ self, watch, agents: { consul, consulHealth }, runtime: { clock } }: Core, lease: Lease) {
+  const leaving = new LeavingServers({
+    consul,
+    self,
+    isAgentRunning: async ({ address, port }) =>
+      port !== undefined && (await testTcpPort({ address, port })).result === "connected",
+  });
+  const readCatalog = async () => {
+    const [datacenter, { sidecars }] = [self.nodeRef?.datacenter, watch.registry];
+    if (datacenter === undefined || sidecars === undefined || !consulHealth.isCatalogCurrent) return undefined;
+    return { datacenter, sidecars, nodes: await watch.watcher.nodes() };
+  };
+  const keeper = new RosterKeeper({ consul, clock, lease, trust: watch.trust, leaving, readCatalog });
+  return async (signal: AbortSignal): Promise<void> => {
+    await keeper.round(signal);
+    // The sidecars on servers watch each other, because the one that leaves can have been the writer.
+    const agent = !lease.isHeld && consulHealth.agent?.isServer ? await consulHealth.poll(signal) : undefined;
+    if (agent !== undefined) await leaving.updateIfResized(agent.lanMembers, signal);
   };
 }

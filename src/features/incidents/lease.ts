@@ -5,13 +5,14 @@
  */
 import type { Logger } from "pino";
 import { ConsulError, type KvEntry } from "../../agents/consul/api.js";
+import type { Lapse } from "../../beacon/incidents/gaps.js";
 import { LEASE_TTL_MS } from "../../beacon/incidents/waits.js";
 import { type Clock, msUntilTick } from "../../runtime/clock.js";
 import type { SigningContext } from "../../sidecar/self/self.js";
 import { INCIDENTS_PREFIX, leaseDocument, leaseKey, type LeaseRecord, verifyLease } from "./store/documents.js";
 import type { IncidentKv } from "./store/incident-store.js";
 
-export type Offer = Pick<LeaseRecord, "canNotify" | "hasFinding" | "hasFailed">;
+export type Offer = Pick<LeaseRecord, "canNotify" | "hasFinding" | "hasFailed" | "keepsRoster">;
 
 export interface LeaseDeps {
   consul: Pick<IncidentKv, "kvGet" | "kvPut">;
@@ -36,6 +37,8 @@ export class Lease {
   isHeldByOther = false;
   /** This counts how often this sidecar has become the writer. */
   term = 0;
+  /** The last time in which the lease was not renewed, if this sidecar has ended it. */
+  lapse: Lapse | undefined;
   #heldUntilMs = Number.NEGATIVE_INFINITY;
   /** The other writer's lease was first seen with this index at this monotonic time. */
   #seen: { index: string; atMs: number } | undefined;
@@ -85,8 +88,10 @@ export class Lease {
       const startedMs = clock.monoMs();
       const value = leaseDocument(offer, signing, clock.nowMs());
       const isWritten = await consul.kvPut(key, value, { ...options, cas: entry?.modifyIndex ?? "0" });
+      const hasLapsed = isOwn ? !this.isHeld : entry !== null && this.#hasExpired(entry);
       [this.#isRefused, this.#seen] = [false, undefined];
       if (isWritten) {
+        if (holder !== undefined && hasLapsed) this.lapse = { sinceMs: holder.writtenAtMs, untilMs: clock.nowMs() };
         this.#heldUntilMs = startedMs + LEASE_TTL_MS;
         this.#setWriter(true);
       }
@@ -137,7 +142,10 @@ export class Lease {
   }
 }
 
-/** A writer without a webhook would lose messages, whereas one that fails to deliver them still stores them. */
-function rankOf({ canNotify, hasFailed, hasFinding }: Offer): number {
-  return (canNotify ? 4 : 0) + (hasFailed ? 0 : 2) + (hasFinding ? 0 : 1);
+/**
+ * A writer without a webhook would lose messages, whereas one that fails to deliver them still stores them. The roster
+ * can only break a tie, or a sidecar of release 0.6 would take the lease back.
+ */
+function rankOf({ canNotify, hasFailed, hasFinding, keepsRoster }: Offer): number {
+  return (canNotify ? 8 : 0) + (hasFailed ? 0 : 4) + (hasFinding ? 0 : 2) + (keepsRoster ? 1 : 0);
 }

@@ -44,6 +44,7 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
       statusOf: faultStatusLookup(nodes, links, restarts.update(nodes, clock.monoMs()), nowMs),
       isBeingLocated: linkWaits.update(present, { links, undecided: verdict.undecided }, clock.monoMs()),
       isMeasured: (node) => measured.has(node),
+      isMember: (node) => nodes.some(({ name, alive }) => name === node && alive !== false),
     };
   };
 }

@@ -11,6 +11,7 @@ import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { compareKinds, KINDS } from "../../beacon/diagnosis/kinds.js";
 import { NODE_CONDITIONS, type EndedFault, type Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { causeWordsOf } from "../../beacon/diagnosis/wording.js";
+import { type Gap, isGap } from "../../beacon/incidents/gaps.js";
 import { type Incident, type IncidentAction, isSettled, RETURN_WINDOW_MS } from "../../beacon/incidents/incident.js";
 import { accountsFor, relationOf, signedEndOf } from "../../beacon/incidents/relation.js";
 import { HISTORY_FINAL_AFTER_MS, LOCATING_MS } from "../../beacon/incidents/waits.js";
@@ -25,8 +26,12 @@ export interface Observation {
   previous: readonly Fault[];
   /** These faults are from the nodes' signed history, oldest first. */
   ended: readonly EndedFault[];
+  /** The last time in which no faults were recorded. */
+  gap?: Gap | undefined;
   /** Returns whether the node's links are still diagnosed. If they are not, the end of its fault is no recovery. */
   isMeasured: (node: string) => boolean;
+  /** Returns whether the node is a live member. For a server, which may have no links, that is the recovery. */
+  isMember?: (node: string) => boolean;
   /** Returns true for the new fault of a link while other links suggest that the diagnosis will soon name a node. */
   isBeingLocated: (fault: Fault) => boolean;
   /** Returns whether the links at the incident's place still have its fault. */
@@ -41,11 +46,12 @@ const MAX_ACTIONS = 6;
 /** Returns the incidents to keep. A settled incident is returned as the same object. */
 export function trackIncidents(stored: readonly Incident[], observation: Observation, nowMs: number): Incident[] {
   const round = new Round(stored, observation, nowMs);
-  const { present, ended } = observation;
+  const { present, ended, gap } = observation;
   const unmatched = present.filter((fault) => !round.continueSame(fault));
   for (const fault of unmatched) if (!round.continueRelated(fault)) round.open(fault);
   round.endTheRest();
   for (const fault of ended) round.addIfMissed(fault);
+  if (gap !== undefined && !isSettled(gap, nowMs)) round.addGap(gap);
   return keptOf(round.incidents(), nowMs);
 }
 
@@ -145,6 +151,13 @@ class Round {
     else this.observation.onLeftOut?.(fault);
   }
 
+  /** A gap causes no message. The sender has told of Consul's outage while it lasted. */
+  addGap(gap: Gap): void {
+    const { sinceMs, untilMs } = gap;
+    if ([...this.#open.values()].some((one) => isGap(one.finding) && one.sinceMs === sinceMs)) return;
+    this.#put({ ...this.#create(gap, sinceMs), untilMs, told: { status: "resolved", sent: 0, due: [] } });
+  }
+
   #continue(incident: Incident, fault: Fault): void {
     const { kind, level, sinceMs = this.nowMs } = fault.finding;
     if (!isOngoing(incident) && !this.#isSteady(fault)) return;
@@ -167,9 +180,11 @@ class Round {
 
   #ended(incident: Incident): Incident {
     const { narrowedAtMs = this.nowMs, ...rest } = incident;
-    const { scope, nodes } = incident.finding;
+    const { scope, nodes, hint } = incident.finding;
+    const { isMeasured, isMember = isMeasured } = this.observation;
+    const isBack = hint?.type === "quorum" ? isMember : isMeasured;
     const signed = signedEndOf(incident, this.observation.ended);
-    const isUnmeasured = (scope === "host" || scope === "link") && !nodes.every(this.observation.isMeasured);
+    const isUnmeasured = (scope === "host" || scope === "link") && !nodes.every(isBack);
     const untilMs = Math.max(incident.lastSinceMs, Math.min(signed?.untilMs ?? Infinity, narrowedAtMs));
     const isCutShort = isUnmeasured ? true : signed?.isCutShort;
     return withInterruptions({ ...rest, untilMs, ...omitUndefined({ isCutShort }) }, signed);
@@ -268,8 +283,9 @@ function withWorst(incident: Incident, fault: Fault): Incident {
   const links = incident.finding.worst?.isEarly ? Math.max(incident.finding.links, finding.links) : finding.links;
   // A counter can rise after the fault has had its worst values.
   const counters = mergeCounters(incident.finding.counters, fault.finding.counters);
-  // An agent's warnings name the cause a minute after the fault has begun.
-  const hint = causeWordsOf(fault.finding) && fault.finding.hint;
+  // An agent's warnings name the cause a minute after the fault has begun, and more servers can fail.
+  const isHintNews = causeWordsOf(fault.finding) !== undefined || fault.finding.hint?.type === "quorum";
+  const hint = isHintNews ? fault.finding.hint : undefined;
   return {
     ...incident,
     finding: { ...finding, links, ...(counters.length > 0 && { counters }), ...(hint && { hint }) },

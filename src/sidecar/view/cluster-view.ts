@@ -23,7 +23,6 @@ import type { PeerRecords } from "../watch/peer-records.js";
 import type { Watcher } from "../watch/cluster/watcher.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { type Clock, waitAtMost } from "../../runtime/clock.js";
-import { isLoopback } from "../../runtime/loopback.js";
 import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
@@ -33,12 +32,15 @@ import type { PeerReach } from "../probe/links/reach-history.js";
 import type { ConsulHealth } from "../self/consul-health.js";
 import type { FailedAgents } from "./failed-agents.js";
 import { FormerStates } from "./former-states.js";
+import { type MissingNode, serversMissingFromQuorum } from "./missing-nodes.js";
+import type { MissingReader } from "./missing-reader.js";
 import { attachSilences, type SilenceReader } from "./silence-reader.js";
 
 interface Snapshot {
   nodes: readonly CatalogNode[];
   /** The map has each entry of `nodes` that has left Consul's catalog, by name, with the reason. */
   removed: ReadonlyMap<string, NodeFault>;
+  missing: readonly MissingNode[];
   /** The map has the health of each sidecar at the time of the snapshot. */
   sidecars: SidecarNodes;
   atMs: number;
@@ -57,6 +59,7 @@ const REMOVED_NODE_TTL_MS = 600_000;
 const NO_SNAPSHOT: Snapshot = {
   nodes: [],
   removed: new Map(),
+  missing: [],
   sidecars: new Map(),
   atMs: Number.NEGATIVE_INFINITY,
 };
@@ -72,7 +75,8 @@ const SIDECAR_DOWN_GRACE_MS = 60_000;
 export interface ClusterViewDeps {
   demand: Pick<OnDemandWatch, "keepAlive">;
   watcher: Pick<Watcher, "current" | "nodes" | "takeChanged">;
-  peerRecords: Pick<PeerRecords, "records" | "servers">;
+  peerRecords: Pick<PeerRecords, "records" | "members">;
+  missingReader: Pick<MissingReader, "read">;
   registry: Registry;
   pins: PinStore;
   states: StateStore;
@@ -122,7 +126,7 @@ export class ClusterView {
     if (self === undefined) return [];
     if (joined) await this.#refresh(self.datacenter);
     const { registry, pins, clock, reach, peerRecords } = this.deps;
-    const { removed } = this.#snapshot;
+    const { removed, missing } = this.#snapshot;
     const nodes =
       this.#snapshot === NO_SNAPSHOT ? peerRecords.records().map(({ record }) => record) : this.#snapshot.nodes;
     const others = joined ? nodes.filter(({ node }) => node !== self.node) : [];
@@ -131,6 +135,7 @@ export class ClusterView {
       own: self.node,
       nodes: [self, ...others],
       removed,
+      missing,
       isCatalogCurrent,
       reach: reach(),
       registry,
@@ -155,7 +160,12 @@ export class ClusterView {
   }
 
   outages(): DependencyOutage[] {
-    return this.deps.consulHealth.outages();
+    const { consulHealth, peerRecords, self } = this.deps;
+    return consulHealth.outages().map((outage) => {
+      if (outage.source === "this-host" || outage.reason === "refused") return outage;
+      const downServers = serversMissingFromQuorum(peerRecords.members, self.node?.node);
+      return downServers.length === 0 ? outage : { downServers, ...outage };
+    });
   }
 
   warnings(): string[] {
@@ -190,19 +200,22 @@ export class ClusterView {
   }
 
   async #read(datacenter: string): Promise<void> {
-    const { watcher, states, silences, clock, registry, signal } = this.deps;
+    const { watcher, states, silences, clock, registry, consulHealth, missingReader, signal } = this.deps;
     await Promise.all([watcher.current(), silences?.refresh(datacenter, signal)]);
     const listed = await watcher.nodes();
-    const gone = this.#serversMissingFromCatalog(listed, datacenter);
-    const nodes = [...listed, ...gone];
     const before = this.#snapshot;
-    const hasState = ({ node }: CatalogNode): boolean => states.get(node) !== undefined;
-    const justGone = gone.filter((server) => hasState(server) && !before.removed.has(server.node));
+    const options = { consistency: "stale" } as const;
+    // Without a leader, it can be this node that is cut off from the servers.
+    const missing = consulHealth.isCatalogCurrent
+      ? await missingReader.read(listed, datacenter, { signal, ...options })
+      : before.missing;
+    const gone = unlistedNodes(missing, listed, datacenter);
+    const nodes = [...listed, ...gone];
+    const justGone = gone.filter(({ node }) => before.missing.every((known) => known.node !== node));
     const changed = new Set([...watcher.takeChanged(), ...justGone.map(({ node }) => node)]);
     const fullReadAtMs = this.#fullReadAtMs;
     // If this read fails, the next one reads all states.
     this.#fullReadAtMs = Number.NEGATIVE_INFINITY;
-    const options = { consistency: "stale" } as const;
     const isIncremental =
       clock.monoMs() - fullReadAtMs <
         Math.max(MIN_FULL_READ_INTERVAL_MS, nodes.length * FULL_READ_INTERVAL_PER_NODE_MS) &&
@@ -213,30 +226,19 @@ export class ClusterView {
     if (this.#snapshot !== before) return; // `forget` was called during the read.
     this.#fullReadAtMs = isIncremental ? fullReadAtMs : clock.monoMs();
     this.#snapshot = {
-      ...this.#addRemovedNodes(listed, gone.filter(hasState)),
+      ...this.#addRemovedNodes(
+        listed,
+        gone.filter((node) => isConfirmed(node, states)),
+      ),
+      missing,
       sidecars: registry.sidecars ?? new Map(),
       atMs: clock.monoMs(),
     };
   }
 
   /**
-   * Returns the Consul servers that are in the gossip pool but not in the catalog, which drops a dead server after
-   * about 10 s. A renamed server is recognized by its node ID or address.
-   */
-  #serversMissingFromCatalog(listed: readonly CatalogNode[], datacenter: string): CatalogNode[] {
-    const isListed = ({ node, nodeId, address }: CatalogNode): boolean =>
-      listed.some(
-        (other) =>
-          other.node === node || other.nodeId === nodeId || (other.address === address && !isLoopback(address)),
-      );
-    return this.deps.peerRecords.servers
-      .map(({ name, address, serverId = "" }) => ({ node: name, nodeId: serverId, address, datacenter }))
-      .filter((server) => !isListed(server));
-  }
-
-  /**
-   * Returns the nodes in the catalog together with those that have recently left it. `dead` are the Consul servers that
-   * have failed; any other missing node counts as removed.
+   * Returns the nodes in the catalog together with those that have recently left it. Those in `dead` are down, and
+   * any other counts as removed.
    */
   #addRemovedNodes(listed: readonly CatalogNode[], dead: readonly CatalogNode[]): Pick<Snapshot, "nodes" | "removed"> {
     const { nodes, removed: before, sidecars } = this.#snapshot;
@@ -271,6 +273,7 @@ export interface NodeViewSources {
   nodes: readonly CatalogNode[];
   /** The map has each entry of `nodes` that has left Consul's catalog, by name, with the reason. */
   removed?: ReadonlyMap<string, NodeFault>;
+  missing?: readonly MissingNode[];
   /** The field is true if Consul's health data on the nodes is current. */
   isCatalogCurrent: boolean;
   /** The map has the results of the local node's probes, keyed by the peer's public key. */
@@ -279,6 +282,18 @@ export interface NodeViewSources {
   pins: Pick<PinStore, "rotationsOf">;
   states: Pick<StateStore, "get">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
+}
+
+/** Returns the missing nodes that Consul's catalog does not have. It drops a dead server after about 10 s. */
+export function unlistedNodes(missing: readonly MissingNode[], listed: readonly CatalogNode[], datacenter: string) {
+  return missing
+    .filter(({ node }) => listed.every((other) => other.node !== node))
+    .map((node) => ({ datacenter, ...node }));
+}
+
+/** The roster alone does not make a client count as down. Its own state must be in KV, even if it has expired. */
+export function isConfirmed({ node, fault }: MissingNode, states: Pick<StateStore, "get">): boolean {
+  return fault.failureTolerance !== undefined || states.get(node) !== undefined;
 }
 
 /** Returns true if waiting for a read is in vain. Servers without a leader still serve stale reads. */
@@ -323,20 +338,23 @@ function buildNodeView(node: CatalogNode, inputs: NodeViewSources): NodeView {
 function judgeLiveness(
   node: string,
   key: string | undefined,
-  { own, registry: { sidecars }, removed, isCatalogCurrent, reach }: NodeViewSources,
+  { own, registry: { sidecars }, removed, missing, isCatalogCurrent, reach }: NodeViewSources,
 ): Pick<NodeView, "alive" | "fault"> {
   const { answeredAtMs, silentSinceMs } = reach?.get(key ?? "") ?? {};
   const found = sidecars?.get(node);
   // The local sidecar is evidently running, whatever Consul reports.
   const fault = node === own && found?.what !== "unhealthy" ? undefined : found;
-  const gone = removed?.get(node);
-  const now = gone ?? (isCatalogCurrent ? fault : undefined);
+  const ofMissing = missing?.find((one) => one.node === node)?.fault;
+  // If the catalog has a sidecar on the node, its checks decide whether the node is down.
+  const gone = removed?.get(node) ?? (node === own || sidecars?.has(node) ? undefined : ofMissing);
+  const reported = gone ?? (isCatalogCurrent ? fault : undefined);
+  const now = reported?.what === "node-down" ? { ...ofMissing, ...reported } : reported;
   if (now?.what === "node-down" && answeredAtMs !== undefined && silentSinceMs === undefined)
     return { alive: true, fault: { ...now, what: "agent-down" } };
   // Consul notices dead nodes one by one. The probes show when each one vanished.
   if (now?.what === "node-down" && silentSinceMs !== undefined && now.sinceMs !== undefined)
     return { alive: false, fault: { ...now, sinceMs: Math.min(now.sinceMs, silentSinceMs), isSilent: true } };
-  if (gone !== undefined) return { alive: false, fault: gone };
+  if (gone !== undefined) return { alive: false, fault: now ?? gone };
   if (now !== undefined)
     return { alive: now.what !== "node-down", fault: silentSinceMs === undefined ? now : { ...now, isSilent: true } };
   if (isCatalogCurrent && node !== own && sidecars?.has(node) !== true) return {};

@@ -13,6 +13,7 @@ import { FailedAgents } from "./failed-agents.js";
 import { type RecordHistoryDeps, recordHistory } from "../probe/links/link-history.js";
 import { HealthMetrics } from "./health-metrics.js";
 import { PageStateCache } from "./live-state.js";
+import { MissingReader } from "./missing-reader.js";
 import { OwnDiagnosis } from "./own-diagnosis.js";
 import { SilenceReader } from "./silence-reader.js";
 
@@ -76,6 +77,7 @@ export function createView(
     demand,
     watcher,
     peerRecords: watch.peerRecords,
+    missingReader: new MissingReader({ consul: agents.consul, clock, peerRecords: watch.peerRecords }),
     federated: remoteNodes,
     warnings: listWarnings,
     reach: probe.reach,

@@ -111,9 +111,13 @@ export class PeerRecords {
     return this.#entries.get(node)?.refused === "expired";
   }
 
+  get members(): readonly Member[] {
+    return [...(this.#members?.values() ?? [])];
+  }
+
   /** Returns the known Consul servers. That includes departed ones, which stay in the gossip pool for a day. */
   get servers(): readonly Member[] {
-    return [...(this.#members?.values() ?? [])].filter(({ serverId }) => serverId !== undefined);
+    return this.members.filter(({ serverId }) => serverId !== undefined);
   }
 
   /** Returns the node's address in the gossip pool, or undefined if it is unknown. */
@@ -130,7 +134,7 @@ export class PeerRecords {
   /** Returns true if a live member has the node's gossip address and port, as after a node was replaced. */
   sharesGossipEndpoint(node: string): boolean {
     const { address, port } = this.#members?.get(node) ?? {};
-    return [...(this.#members?.values() ?? [])].some(
+    return this.members.some(
       (other) => other.name !== node && other.status === "alive" && other.address === address && other.port === port,
     );
   }

@@ -120,7 +120,8 @@ class Stage {
     );
     const { loops } = createIncidents(core, { incidents: true, webhook }, { post, observe });
     const stop = new AbortController();
-    for (const loop of Object.values(loops)) void loop?.(stop.signal);
+    // The stories have no gossip members to keep a roster of.
+    for (const [name, loop] of Object.entries(loops)) if (name !== "roster") void loop?.(stop.signal);
     return stop;
   }
 

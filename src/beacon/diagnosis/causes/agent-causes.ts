@@ -125,7 +125,7 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     text: "NODE is down, and WITNESS has its address now.",
     past: "NODE was down",
     proof: "Both have ADDRESS in Consul.",
-    cure: "If NODE is gone for good, run `consul force-leave NODE`.",
+    cure: "If NODE is gone for good, run `hypercore cluster retire NODE`.",
   },
 };
 

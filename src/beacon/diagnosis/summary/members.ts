@@ -1,4 +1,5 @@
 /** Sorts the nodes by what Consul knows about them, which decides whose links are diagnosed. Pure. */
+import { omitUndefined } from "../../omit-undefined.js";
 import type { SignedLinkReport } from "../../records/record.js";
 import { workloadName } from "../../records/workload-name.js";
 import { isTrusted, type NodeFault, type NodeView } from "../../trust/node-view.js";
@@ -28,7 +29,7 @@ export interface HostDetails {
   workloads: readonly string[];
 }
 
-export interface UnresponsiveHost extends HostDetails {
+export interface UnresponsiveHost extends HostDetails, Pick<NodeFault, "failureTolerance" | "hasNotReturned"> {
   node: string;
   what: NodeFault["what"];
   /** The field is true if Consul reports the node as down. Otherwise the node is only unresponsive. */
@@ -121,22 +122,36 @@ function unresponsiveHostOf(view: NodeView, reports: readonly { report: SignedLi
     observers: reports.length,
     ...hostDetailsOf(view),
     ...(fault?.agentAnswers && { agentAnswers: true }),
-    ...(fault?.sinceMs === undefined ? {} : { sinceMs: fault.sinceMs }),
+    ...omitUndefined({
+      sinceMs: fault?.sinceMs,
+      failureTolerance: fault?.failureTolerance,
+      hasNotReturned: fault?.hasNotReturned,
+    }),
   };
 }
 
 /**
  * Returns the finding for an unresponsive node. There is none if only its Consul agent is down, which is not a network
- * fault.
+ * fault, unless that agent is a server.
  */
 export function unresponsiveNodeFindings(host: UnresponsiveHost): Finding[] {
   if (host.cause !== undefined) return [host.cause];
-  return host.what === "agent-down" ? [] : [outageFinding(host, host.sinceMs)];
+  return host.what === "agent-down" && host.failureTolerance === undefined ? [] : [outageFinding(host, host.sinceMs)];
 }
 
-export function outageFinding({ node, witnesses }: UnresponsiveHost, sinceMs: number | undefined): Finding {
-  const since = sinceMs === undefined ? {} : { sinceMs };
-  return { kind: "no-answer", scope: "host", level: "bad", nodes: [node], links: witnesses, ...since };
+export function outageFinding(
+  { node, witnesses, failureTolerance }: UnresponsiveHost,
+  sinceMs: number | undefined,
+): Finding {
+  const hint = failureTolerance === undefined ? undefined : { type: "quorum" as const, failureTolerance };
+  return {
+    kind: "no-answer",
+    scope: "host",
+    level: "bad",
+    nodes: [node],
+    links: witnesses,
+    ...omitUndefined({ sinceMs, hint }),
+  };
 }
 
 /** The outages of nodes that one event cut off begin at most this far apart. */
@@ -147,7 +162,9 @@ const SAME_MOMENT_MS = 5_000;
  * counts the nodes that are left.
  */
 export function markCutOffHosts(missed: readonly UnresponsiveHost[], remaining: number): UnresponsiveHost[] {
-  const vanished = missed.filter(({ what, cause }) => (what === "node-down" || what === "no-answer") && !cause);
+  const vanished = missed.filter(
+    ({ what, cause, hasNotReturned }) => (what === "node-down" || what === "no-answer") && !cause && !hasNotReturned,
+  );
   const cutOff = new Set([...atSameMoment(vanished, "silentSinceMs"), ...atSameMoment(vanished, "sinceMs")]);
   const firstMs = Math.min(...[...cutOff].map(({ sinceMs = Infinity }) => sinceMs));
   // Consul notices nodes one by one, and a node that has lost all its peers signs their outages late and one by one.

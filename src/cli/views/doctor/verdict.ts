@@ -2,6 +2,7 @@
 import { GOSSIP_PORT_TEXT } from "../../../beacon/diagnosis/causes/closed-group.js";
 import { causesText, noCauseText } from "../../../beacon/diagnosis/causes/words.js";
 import { type FaultLevel, type FindingKind, KINDS } from "../../../beacon/diagnosis/kinds.js";
+import { retireAdvice } from "../../../beacon/diagnosis/summary/quorum.js";
 import { nomadAddressAdvice, tcpFailureText } from "../../../beacon/diagnosis/summary/servers.js";
 import { NEVER_TESTED } from "../../../beacon/diagnosis/summary/test-coverage.js";
 import { bytesText, percentText, timeText } from "../../../beacon/text/figure-text.js";
@@ -12,7 +13,7 @@ import type { Examination } from "../../doctor/examine.js";
 import { type DoctorFinding, findingsOf, isSilence, type TestedMember } from "../../doctor/findings.js";
 import type { MemberFault } from "../../doctor/member-test.js";
 import { formatTimeSpan, pluralize } from "../../terminal/format-values.js";
-import { capitalize, hostsText, lostHostsWords } from "../nodes/problems.js";
+import { capitalize, deadServersText, hostsText, lostHostsWords } from "../nodes/problems.js";
 import {
   causeOf,
   causeStatements,
@@ -47,7 +48,7 @@ export function doctorVerdict(examination: Examination): DoctorVerdict {
     ...findings.map((finding) => findingStatement(finding, examination)),
     ...serverStatements(examination),
   ];
-  const statements = [...causeStatements(examination, measured), ...measured].sort(
+  const statements = withDeadServers([...causeStatements(examination, measured), ...measured], examination).sort(
     (a, b) => Number(a.level !== "bad") - Number(b.level !== "bad"),
   );
   const named = new Set([
@@ -77,6 +78,26 @@ export function doctorVerdict(examination: Examination): DoctorVerdict {
     ),
     basis: good.length === 0 ? "" : basisText(good, examination),
   };
+}
+
+/** Says how many more servers can fail, and adds the dead servers that were not tested because they are no members. */
+function withDeadServers(
+  statements: Statement[],
+  { deadServers, members, choice, hiddenMembers }: Examination,
+): Statement[] {
+  // Servers that the token may not read would count as dead.
+  if (hiddenMembers > 0) return statements;
+  const dead = deadServers.map(({ node, fault }) => ({ node, ...fault }));
+  const completed = statements.map((statement) => ({
+    ...statement,
+    proof: sentences(statement.proof, deadServersText(dead.filter(({ node }) => statement.nodes.includes(node)))),
+  }));
+  const untested = dead.filter(({ node }) => members.every(({ name }) => name !== node));
+  if (untested.length === 0 || choice.by === "name") return completed;
+  const nodes = untested.map(({ node }) => node);
+  const { text, advice } = lostHostsWords("down", untested);
+  const words = { text, proof: sentences(deadServersText(untested)), advice: sentences(advice, retireAdvice(nodes)) };
+  return [...completed, { kind: "no-answer", level: "bad", place: "peer", nodes, ...words }];
 }
 
 function goodLinksText(good: number, { members, node }: Examination): string {

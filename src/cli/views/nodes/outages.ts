@@ -9,6 +9,7 @@ import {
   type DependencyOutage,
 } from "../../../beacon/trust/node-view.js";
 import { isOwnAgentFaulty, ownAgentText } from "../../../beacon/diagnosis/causes/agent-causes.js";
+import { lostQuorumWords } from "../../../beacon/diagnosis/summary/quorum.js";
 import { outageHidesNodeStates } from "../../../beacon/diagnosis/verdict.js";
 import { formatSinceUtc } from "../../../beacon/text/time-text.js";
 import { undefinedToNull, pick, printable } from "../../terminal/printable.js";
@@ -34,6 +35,7 @@ export function outageLines(silent: readonly DependencyOutage[], nowMs: number):
       const { advice } = splitAdvice(one.detail ?? "");
       const text = outageSentence(one, sinceWithAge(one.sinceMs, nowMs));
       const isLeaderless = ownAgentText(one) !== undefined && !isOwnAgentFaulty(one);
+      if (one.downServers !== undefined) return printable(`${text} ${consulAdvice(one)}`);
       return advice === undefined || isLeaderless ? text : `${text} ${printable(advice)}`;
     }),
     ...(staleForMs.length === 0
@@ -46,7 +48,8 @@ export function outageLines(silent: readonly DependencyOutage[], nowMs: number):
 }
 
 /** Returns advice for a Consul outage. It prefers the sidecar's own advice, which names the wrong setting. */
-export function consulAdvice({ source, reason, detail = "" }: DependencyOutage): string {
+export function consulAdvice({ source, reason, detail = "", downServers }: DependencyOutage): string {
+  if (downServers !== undefined) return lostQuorumWords(downServers).cure;
   const { advice } = splitAdvice(detail);
   if (advice !== undefined) return advice;
   if (reason === "refused") return "Look at the sidecar's Consul token.";

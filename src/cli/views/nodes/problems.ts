@@ -13,6 +13,7 @@ import {
   type PresentFault,
 } from "../../../beacon/diagnosis/summary/faults.js";
 import type { UnresponsiveHost } from "../../../beacon/diagnosis/summary/members.js";
+import { failureToleranceText, lostQuorumWords, retireAdvice } from "../../../beacon/diagnosis/summary/quorum.js";
 import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import {
@@ -77,7 +78,7 @@ function causeProblem({ finding, lost }: PresentFault, verdict: ClusterHealth, n
   if (words === undefined) return undefined;
   const { level, sinceMs } = finding;
   const since = sinceMs === undefined ? undefined : `${capitalize(formatSinceUtc(sinceMs, nowMs))}.`;
-  const proof = [since, words.proof, otherLinksText(verdict)];
+  const proof = [since, words.proof, lost && deadServersText([lost]), otherLinksText(verdict)];
   return { level, text: words.text, proof, cure: () => words.cure, workloads: lost && workloadsText([lost], "ran") };
 }
 
@@ -180,14 +181,39 @@ function partitionText(hosts: readonly UnresponsiveHost[], nowMs: number): strin
   return `They ${when}, as in a partition.`;
 }
 
+function notReturnedText(hosts: readonly UnresponsiveHost[], nowMs: number): string {
+  const atMs = Math.min(...hosts.map(({ sinceMs = nowMs }) => sinceMs));
+  return `${hosts.length === 1 ? "It has" : "They have"} not returned since the cluster's outage at ${formatUtcTime(atMs, nowMs)} UTC.`;
+}
+
+/** Says which of the nodes are Consul servers, and how many more can fail. */
+export function deadServersText(
+  hosts: readonly Pick<UnresponsiveHost, "node" | "failureTolerance">[],
+): string | undefined {
+  const servers = hosts.filter(({ failureTolerance }) => failureTolerance !== undefined);
+  const tolerance = servers[0]?.failureTolerance;
+  const names = servers.map(({ node }) => node);
+  return tolerance === undefined ? undefined : failureToleranceText(names, tolerance);
+}
+
 function lostHostsProblem(hosts: Group<UnresponsiveHost>, verdict: ClusterHealth, nowMs: number): Problem {
-  const { text, advice } = lostHostsWords(conditionOf(hosts[0]), hosts);
+  const condition = conditionOf(hosts[0]);
+  const { text, advice } = lostHostsWords(condition, hosts);
+  const evidenceText = hosts.every(({ hasNotReturned }) => hasNotReturned)
+    ? notReturnedText
+    : hosts[0].isCutOff
+      ? partitionText
+      : witnessesText;
+  const servers = deadServersText(hosts);
   return {
     level: "bad",
     text,
-    proof: [(hosts[0].isCutOff ? partitionText : witnessesText)(hosts, nowMs), otherLinksText(verdict)],
-    brief: lostSinceText(hosts, nowMs),
-    cure: ownNetworkOr(advice, verdict),
+    proof: [evidenceText(hosts, nowMs), servers, otherLinksText(verdict)],
+    brief: servers ?? lostSinceText(hosts, nowMs),
+    cure: ownNetworkOr(
+      condition === "down" ? `${advice} ${retireAdvice(hosts.map(({ node }) => node))}` : advice,
+      verdict,
+    ),
     workloads: workloadsText(hosts, "ran"),
   };
 }
@@ -232,7 +258,8 @@ const OUTAGE_WORDS = {
 const NUMBER_WORDS = ["Two", "Three", "Four", "Five", "Six"];
 
 /** Returns a sentence such as `Consul has no leader.` */
-export function outageText({ source, reason, detail = "" }: DependencyOutage): string {
+export function outageText({ source, reason, detail = "", downServers }: DependencyOutage): string {
+  if (downServers !== undefined) return `Consul has no leader: ${lostQuorumWords(downServers).clause}.`;
   return source === "this-host" ? detail : (ownAgentText({ detail }) ?? `Consul ${OUTAGE_WORDS[reason].now}.`);
 }
 
@@ -253,7 +280,12 @@ function outageProblem(
   const since = formatSinceUtc(outage.sinceMs, nowMs);
   const consul = `Consul ${OUTAGE_WORDS[outage.reason].since} ${since}`;
   const [first, ...others] = lost;
-  if (first === undefined) {
+  const { downServers } = outage;
+  // Servers that were dead before the quorum was lost are not the news.
+  const areAllKnownDead =
+    downServers !== undefined &&
+    lost.every(({ failureTolerance, observers }) => failureTolerance !== undefined && observers === 0);
+  if (first === undefined || areAllKnownDead) {
     const oldest = formatDuration(Math.max(...verdict.silent.map(({ forMs }) => forMs)));
     const age = verdict.reached > 0 ? `Other values are up to ${oldest} old.` : undefined;
     const proof = [`${capitalize(since)}.`, reachedText(verdict), age, otherLinksText(verdict)];
@@ -275,7 +307,9 @@ function outageProblem(
     text: `${isOne ? first.node : `${NUMBER_WORDS[lost.length - 2] ?? lost.length} nodes`} and Consul do not answer.`,
     proof: [
       (isPartition ? partitionText : lostSinceText)(lost, nowMs),
-      `${consul}, and cannot say if ${isOne ? "it is" : "they are"} down.`,
+      downServers === undefined
+        ? `${consul}, and cannot say if ${isOne ? "it is" : "they are"} down.`
+        : `${consul}: ${lostQuorumWords(downServers).clause}.`,
       reachedText(verdict),
       otherLinksText(verdict),
     ],

@@ -1,5 +1,6 @@
 /** Builds the JSON that the receiver gets (docs/how-to/get-notified.md). Pure. */
-import { adviceText, linkIssueText } from "../../../beacon/diagnosis/wording.js";
+import { lostQuorumWords, retireAdvice } from "../../../beacon/diagnosis/summary/quorum.js";
+import { adviceText, causeWordsOf, linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import { faultMeasurementsJson, faultSidesJson } from "../../../beacon/incidents/figures-json.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
 import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
@@ -93,15 +94,24 @@ export function isAboutLostNode({ incident: { finding } }: DueMessage): boolean 
 export function incidentMessage({ incident, status }: DueMessage, from: Sender, nowMs: number): Message {
   const { id, finding, sinceMs, untilMs, isCutShort } = incident;
   const returns = untilMs === undefined ? returnsText({ ...incident, kind: finding.kind }, nowMs) : undefined;
+  const whyUnseen =
+    finding.hint?.type === "quorum"
+      ? "it was replaced or retired, or a day has passed"
+      : "its links are not probed any more";
   const lines = [
     `${heading(status, from)} ${faultText(incident)}`,
     // The advice marks commands with backticks, which would be escaped.
-    status === "firing" ? adviceText(finding).replaceAll("`", "") : "",
-    status === "resolved" && isCutShort ? "No recovery was seen: its links are not probed any more." : "",
+    status === "firing" ? adviceOn(incident).replaceAll("`", "") : "",
+    status === "resolved" && isCutShort ? `No recovery was seen: ${whyUnseen}.` : "",
     status === "resolved" && untilMs === undefined && incident.level !== "bad" ? "It is only degraded now." : "",
     `It began at ${formatUtcTime(sinceMs, nowMs)} UTC${returns ? ` (${returns})` : ""}. Details: hypercore cluster faults --id ${id}`,
   ];
   return message({ id, status, finding: findingJson(incident) }, from, lines);
+}
+
+function adviceOn({ finding, condition }: Incident): string {
+  const mayBeGone = condition === "down" && causeWordsOf(finding) === undefined;
+  return mayBeGone ? `${adviceText(finding)} ${retireAdvice(finding.nodes)}` : adviceText(finding);
 }
 
 /** Joins many messages into one. Its status is `firing` if the last message of any incident has that status. */
@@ -121,7 +131,12 @@ export function summaryMessage(due: readonly DueMessage[], from: Sender): Messag
 
 /** Many unresponsive nodes share a line, so that they leave room for the other faults. */
 function summaryLines(due: readonly DueMessage[], status: MessageStatus): string[] {
-  const lineOf = ({ incident }: DueMessage) => `${status.toUpperCase()} ${incident.id}: ${faultText(incident)}`;
+  const lineOf = ({ incident }: DueMessage): string => {
+    const line = `${status.toUpperCase()} ${incident.id}: ${faultText(incident)}`;
+    return status === "firing" && incident.finding.hint?.type === "quorum"
+      ? `${line} ${adviceText(incident.finding)}`
+      : line;
+  };
   const lost = due.filter(isAboutLostNode).flatMap(({ incident }) => incident.finding.nodes);
   if (lost.length <= MAX_SUMMARY_LINES / 2) return due.map(lineOf);
   const names = `${lost.slice(0, MAX_SUMMARY_LINES).join(", ")}${lost.length > MAX_SUMMARY_LINES ? " and others" : ""}`;
@@ -137,23 +152,35 @@ function firstLines(lines: readonly string[]): string[] {
 }
 
 /** Says that some bad faults have no incident (limits.ts), or that all have one again. */
-export function leftOutMessage({ status, sinceMs }: NoticeChange, faults: readonly Fault[], from: Sender): Message {
-  const text = status === "firing" ? "Too many links are faulty to tell of each one." : "Each fault is told again.";
+export function leftOutMessage(
+  { status, sinceMs }: NoticeChange,
+  faults: readonly Fault[],
+  from: Sender,
+  hasHandedOver = false,
+): Message {
+  const end = hasHandedOver ? "Another sidecar tells of the faults now." : "Each fault is told again.";
+  const text = status === "firing" ? "Too many links are faulty to tell of each one." : end;
   const finding = { kind: "too-many-faults", scope: "cluster", level: "bad", nodes: [], sinceMs, text };
   const lines = [`${heading(status, from)} ${text}`, ...firstLines(faults.map(presentText))];
   return message({ id: finding.kind, status, finding }, from, lines);
 }
 
 /** Says that the sender cannot reach Consul, and so cannot see faults, or that it can again. */
-export function consulMessage({ status, sinceMs, detail }: NoticeChange, from: Sender, nowMs: number): Message {
+export function consulMessage(
+  { status, sinceMs, detail }: NoticeChange,
+  from: Sender,
+  nowMs: number,
+  downServers?: readonly string[],
+): Message {
   const { node } = from;
+  const quorum = downServers && lostQuorumWords(downServers);
   const text =
     status === "firing"
-      ? `${node} has not reached Consul ${formatSinceUtc(sinceMs, nowMs)}.`
+      ? `${node} has not reached Consul ${formatSinceUtc(sinceMs, nowMs)}${quorum ? `: ${quorum.clause}` : ""}.`
       : `${node} reaches Consul again.`;
-  const advice = "It sends the notifications. If no other node reaches Consul either, faults are not reported.";
+  const advice = `${node} sends the notifications. If no other node reaches Consul either, faults are not reported.`;
   const finding = { kind: "consul-unreachable", scope: "host", level: "bad", nodes: [node], sinceMs, text, detail };
-  const lines = [`${heading(status, from)} ${text}`, ...(status === "firing" ? [advice] : [])];
+  const lines = [`${heading(status, from)} ${text}`, ...(status === "firing" ? [advice, quorum?.cure ?? ""] : [])];
   return message({ id: `consul-${node}-${Math.floor(sinceMs / 1_000)}`, status, finding }, from, lines);
 }
 

@@ -21,8 +21,11 @@ export class Notice {
     return this.#trouble !== undefined;
   }
 
-  forget(): void {
+  /** Ends the trouble at once. Returns what must be told. */
+  close(): NoticeChange | undefined {
+    const ended = this.#trouble;
     this.#trouble = undefined;
+    return ended?.isTold === true ? { status: "resolved", ...ended } : undefined;
   }
 
   /** Takes a description of the trouble, or undefined while there is none. Returns what must be told now. */
@@ -34,9 +37,7 @@ export class Notice {
       this.#trouble = { ...before, lastSeenMs: nowMs, detail: detail || before.detail, isTold };
       return isTold && !before.isTold ? { status: "firing", ...this.#trouble } : undefined;
     }
-    const ended = this.#trouble;
-    if (ended === undefined || nowMs - ended.lastSeenMs < this.waits.resolvedMs) return undefined;
-    this.forget();
-    return ended.isTold ? { status: "resolved", ...ended } : undefined;
+    const isOver = this.#trouble !== undefined && nowMs - this.#trouble.lastSeenMs >= this.waits.resolvedMs;
+    return isOver ? this.close() : undefined;
   }
 }

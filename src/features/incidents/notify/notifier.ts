@@ -115,7 +115,6 @@ export class Notifier {
   standBy(): void {
     this.#stored = undefined;
     this.#leftOut = [];
-    this.#leftOutNotice.forget();
   }
 
   /** Runs until the signal aborts. Never rejects. */
@@ -232,9 +231,13 @@ export class Notifier {
     const isConcerned = this.#stored !== undefined || this.#consulNotice.isOpen;
     const outage = isConcerned ? this.deps.outages().find(blocksReading) : undefined;
     const ofConsul = this.#consulNotice.update(outage && (outage.detail ?? ""));
-    if (ofConsul !== undefined) queue(consulMessage(ofConsul, from, nowMs));
-    const ofLimits = this.#leftOutNotice.update(this.#leftOut.length > 0 ? "" : undefined);
-    if (ofLimits !== undefined) queue(leftOutMessage(ofLimits, this.#leftOut, from));
+    if (ofConsul !== undefined) queue(consulMessage(ofConsul, from, nowMs, outage?.downServers));
+    // The next sender does not know this notice, and opens its own if the faults are still too many.
+    const hasHandedOver = this.#stored === undefined;
+    const ofLimits = hasHandedOver
+      ? this.#leftOutNotice.close()
+      : this.#leftOutNotice.update(this.#leftOut.length > 0 ? "" : undefined);
+    if (ofLimits !== undefined) queue(leftOutMessage(ofLimits, this.#leftOut, from, hasHandedOver));
   }
 }
 

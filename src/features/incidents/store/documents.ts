@@ -8,7 +8,14 @@ import { incidentText } from "../../../beacon/incidents/wording.js";
 import * as json from "../../../beacon/json/json-fields.js";
 import { signedDocument, verifyDocument } from "../../../beacon/records/consul-documents.js";
 import { type Purpose, type Signed, signRecord } from "../../../beacon/records/envelope.js";
-import { type Field, flag, matching, RecordError, type RecordOf } from "../../../beacon/records/fields.js";
+import {
+  type Field,
+  flag,
+  matching,
+  RecordError,
+  type RecordOf,
+  trueOrAbsent,
+} from "../../../beacon/records/fields.js";
 import { ibrl } from "../../../proto/messages.js";
 import type { SigningContext } from "../../../sidecar/self/self.js";
 import { storedIncident, time } from "./incident-codec.js";
@@ -44,11 +51,19 @@ export interface LeaseRecord extends Written {
   hasFinding: boolean;
   /** The writer has lately failed to record incidents or to deliver a message. Release 0.4 lacks the field. */
   hasFailed: boolean;
+  /** The writer keeps the roster, and so tells of dead servers. Release 0.6 lacks the field. */
+  keepsRoster?: true;
 }
 
 const written = { node: json.text, datacenter: matching(/^[^/]+$/), writtenAtMs: time };
 const incidentRecord = json.object({ ...written, text: json.string, incident: storedIncident });
-const leaseRecord = json.object({ ...written, canNotify: flag, hasFinding: flag, hasFailed: flag });
+const leaseRecord = json.object({
+  ...written,
+  canNotify: flag,
+  hasFinding: flag,
+  hasFailed: flag,
+  keepsRoster: trueOrAbsent,
+});
 const INCIDENT = jsonPurpose<IncidentRecord>("ibrl/v1/incident", ibrl.v1.PayloadType.INCIDENT, incidentRecord);
 const LEASE = jsonPurpose<LeaseRecord>("ibrl/v1/incident-writer", ibrl.v1.PayloadType.INCIDENT_WRITER, leaseRecord);
 

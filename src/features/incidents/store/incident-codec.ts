@@ -63,6 +63,8 @@ const HINTS: { [T in CauseHint["type"]]: Field<Omit<Extract<CauseHint, { type: T
   "unknown-sender": object({ node: text, address: text }),
   server: object({ name: optional(text), address: text, port: count, failure, advertiser: optional(text) }),
   "replies-blocked": object({}),
+  quorum: object({ failureTolerance: count }),
+  gap: object({ downServers: optional(strings) }),
 };
 
 export const storedIncident: Field<Incident> = object({

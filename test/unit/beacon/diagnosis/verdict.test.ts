@@ -212,7 +212,8 @@ describe("statusLineOf", () => {
       { nodes: { 2: down("03:04:20", "a", "b", "c"), 3: down("03:06:02", "d", "e") } },
       "node-2 and node-3 are down.",
       "Consul says so, since 03:04:20 and 03:06:02 UTC. The other 3 links are good.",
-      "Start node-2 and node-3. If they run, look at the network there. 5 workloads ran there.",
+      "Start node-2 and node-3. If they run, look at the network there. " +
+        "If one is gone for good, run `hypercore cluster retire NODE`. 5 workloads ran there.",
     ],
     [
       "the same, and Consul is silent",

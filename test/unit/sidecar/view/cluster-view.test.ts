@@ -4,6 +4,7 @@ import { Registry } from "../../../../src/beacon/trust/registry.js";
 import { sidecarFaultsByNode } from "../../../../src/sidecar/watch/catalog.js";
 import { ClusterView } from "../../../../src/sidecar/view/cluster-view.js";
 import type { CatalogNode, Member, ServiceInstance } from "../../../../src/agents/consul/api.js";
+import type { MissingNode } from "../../../../src/sidecar/view/missing-nodes.js";
 import type { PeerReach } from "../../../../src/sidecar/probe/links/reach-history.js";
 import { StateStore } from "../../../../src/sidecar/watch/records/state-store.js";
 import { KvStore } from "../../../harness/kv-store.js";
@@ -44,6 +45,7 @@ function fixture() {
     knowsNodes: true,
     changed: new Set<string>(),
     servers: [] as Member[],
+    missing: [] as MissingNode[],
     outages: [] as DependencyOutage[],
     answer: async (): Promise<CatalogNode[]> => [node("n1"), node("n2")],
   };
@@ -58,10 +60,11 @@ function fixture() {
     },
     peerRecords: {
       records: () => [],
-      get servers() {
+      get members() {
         return state.servers;
       },
     },
+    missingReader: { read: async () => state.missing },
     registry,
     pins,
     clock,
@@ -192,48 +195,37 @@ describe("ClusterView", () => {
   });
 });
 
-describe("ClusterView with a Consul server that has left the catalog", () => {
-  const server: Member = { name: "n2", address: "192.0.2.2", status: "left", serverId: "id-n2" };
-  const gone = () => {
-    const made = fixture();
-    made.state.answer = async () => [node("n1")];
-    made.state.servers = [server];
-    return made;
-  };
+describe("ClusterView with a missing node", () => {
+  const server: MissingNode = { ...node("n2"), fault: { what: "node-down", failureTolerance: 1 } };
 
-  test("lists it as down while its state is in KV, even if this sidecar never saw it", async () => {
-    const { clock, shown, kv } = gone();
+  test.each([[["n1"]], [["n1", "n2"]]])(
+    "lists a server without a sidecar as down, if the catalog has %j",
+    async (names) => {
+      const { state, view } = fixture();
+      [state.answer, state.missing] = [async () => names.map(node), [server]];
+      expect((await view.list())[1]).toMatchObject({ name: "n2", alive: false, fault: server.fault });
+    },
+  );
+
+  test("does not call a server down whose checks pass, or that fails only while this node lacks Consul", async () => {
+    const { clock, state, registry, shown } = fixture();
+    [state.missing, state.knowsNodes] = [[server], false];
+    expect((await shown())[1]).toEqual(["n2", undefined, undefined]);
+    [clock.ms, state.knowsNodes, registry.sidecars] = [10_000, true, new Map([["n2", undefined]])];
+    expect((await shown())[1]).toEqual(["n2", true, undefined]);
+  });
+
+  test("lists a forgotten client as down only while its state is in KV", async () => {
+    const { clock, state, shown, kv } = fixture();
+    state.answer = async () => [node("n1")];
+    state.missing = [{ ...node("n2"), fault: { what: "node-down", hasNotReturned: true } }];
     await kv.kvPut(stateKey("n2"), stateDocument(verifiedState({ node: "n2" }, identity(2))));
-    for (const atMs of [0, 10_000, 80_000_000]) {
+    for (const atMs of [0, 80_000_000]) {
       clock.ms = atMs;
-      expect(await shown()).toEqual([
-        ["n1", true, undefined],
-        ["n2", false, "node-down"],
-      ]);
+      expect((await shown())[1]).toEqual(["n2", false, "node-down"]);
     }
     await kv.kvDelete(stateKey("n2"));
     clock.ms += 10_000;
-    expect((await shown())[1]?.[2]).not.toBe("node-down");
-  });
-
-  test.each<[string, Partial<CatalogNode>]>([
-    ["ID", { nodeId: "id-n2", address: "192.0.2.9" }],
-    ["address", { address: "192.0.2.2" }],
-  ])("treats it as renamed if another node has its %s", async (_, same) => {
-    const { state, shown, kv } = gone();
-    await kv.kvPut(stateKey("n2"), stateDocument(verifiedState({ node: "n2" }, identity(2))));
-    state.answer = async () => [node("n1"), { ...node("n3"), ...same }];
-    expect((await shown()).map(([name]) => name)).toEqual(["n1", "n3"]);
-  });
-
-  test("lists it as removed if its state is gone, even if that was just read", async () => {
-    const { clock, state, shown, kv } = gone();
-    await kv.kvPut(stateKey("n2"), stateDocument(verifiedState({ node: "n2" }, identity(2))));
-    state.answer = async () => [node("n1"), node("n2")];
-    await shown();
-    await kv.kvDelete(stateKey("n2"));
-    state.answer = async () => [node("n1")];
-    clock.ms = 2_000;
     expect((await shown())[1]).toEqual(["n2", false, "removed"]);
   });
 });

@@ -1,0 +1,58 @@
+/** Reads what missing-nodes.ts needs. While all servers are alive, that costs one small read from KV now and then. */
+import { undefinedOnError } from "../../agents/agent-error.js";
+import type { CatalogNode, ConsulApi, Member, ReadOptions } from "../../agents/consul/api.js";
+import type { Clock } from "../../runtime/clock.js";
+import { type MissingNode, missingNodesOf, serversOf } from "./missing-nodes.js";
+import { readRoster, type Roster } from "./roster.js";
+
+export interface MissingReaderDeps {
+  consul: Pick<ConsulApi, "kvGet" | "members">;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+  /** A sidecar has read the members some seconds ago. A command has not. */
+  peerRecords?: { readonly members: readonly Member[] };
+}
+
+/** A planned leave must show before the writer's second round opens an incident. Otherwise only a power cut is news. */
+const READ_INTERVAL_MS = { whileMissing: 2_000, atRest: 20_000 };
+
+export class MissingReader {
+  #roster: Roster | undefined;
+  #readAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(private readonly deps: MissingReaderDeps) {}
+
+  /** Rejects with ConsulError, except for a missing permission. */
+  async read(catalog: readonly CatalogNode[], datacenter: string, options: ReadOptions): Promise<MissingNode[]> {
+    const { consul, clock, peerRecords } = this.deps;
+    const known = peerRecords?.members ?? [];
+    const membership = (members: readonly Member[]) => ({
+      members,
+      catalog,
+      roster: this.#roster,
+      nowMs: clock.nowMs(),
+    });
+    const intervalMs = READ_INTERVAL_MS[missingNodesOf(membership(known)).length > 0 ? "whileMissing" : "atRest"];
+    if (clock.monoMs() - this.#readAtMs >= intervalMs) {
+      this.#roster = await undefinedOnError("permission", readRoster(consul, datacenter, options));
+      this.#readAtMs = clock.monoMs();
+    }
+    const { dead } = serversOf(membership(known));
+    // The list of members is large, so it is read only to confirm a suspicion: a failed server may just have returned.
+    const isInDoubt =
+      peerRecords === undefined
+        ? dead.length > 0 || !isComplete(this.#roster)
+        : dead.some(({ status }) => status === "failed");
+    return missingNodesOf(membership(isInDoubt ? await this.#membersOf(catalog, options) : known));
+  }
+
+  /** Returns no members if the catalog is that of another datacenter than the agent's. */
+  async #membersOf(catalog: readonly CatalogNode[], { signal }: ReadOptions): Promise<Member[]> {
+    const members = (await undefinedOnError("permission", this.deps.consul.members({ signal }))) ?? [];
+    const serverIds = new Set(members.map(({ serverId }) => serverId));
+    return catalog.some(({ nodeId }) => serverIds.has(nodeId)) ? members : [];
+  }
+}
+
+function isComplete(roster: Roster | undefined): boolean {
+  return roster !== undefined && roster.servers.every(({ sinceMs, isRetired }) => sinceMs === undefined || isRetired);
+}

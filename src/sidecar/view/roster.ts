@@ -1,0 +1,53 @@
+/**
+ * The roster remembers what Consul forgets. Autopilot gives a dead server the same state as one that has left, and after
+ * a power cut no agent knows the members that did not return. The writer of the incidents keeps the roster in KV
+ * (features/incidents/store/roster-keeper.ts). It is not signed, so it can never make a live member count as missing.
+ */
+import type { ConsulApi, KvEntry, ReadOptions } from "../../agents/consul/api.js";
+import * as json from "../../beacon/json/json-fields.js";
+import { type RecordOf, trueOrAbsent } from "../../beacon/records/fields.js";
+
+/** A later time has no date with four digits for the year. */
+const MAX_TIME_MS = Date.UTC(9_999, 0);
+const time = json.optional(json.checked<number>("a time", (ms) => json.count.read(ms) <= MAX_TIME_MS));
+
+export type RosterEntry = RecordOf<typeof entryFields>;
+const entryFields = {
+  node: json.text,
+  nodeId: json.string,
+  address: json.string,
+  /** The node has been absent since `sinceMs`. After a power cut, the writer notices that much later. */
+  sinceMs: time,
+  noticedAtMs: time,
+  /** The node vanished while no agent ran that could have seen it fail. */
+  hasNotReturned: trueOrAbsent,
+  /** The server has left gracefully, was replaced, or was retired by an operator. */
+  isRetired: trueOrAbsent,
+};
+
+export type Roster = RecordOf<typeof rosterFields>;
+const rosterFields = {
+  /** The number of servers that the cluster should have. */
+  voters: json.count,
+  /** The live servers, and those that have gone lately. */
+  servers: json.array(json.object(entryFields)),
+  missingClients: json.array(json.object(entryFields)),
+};
+
+export function rosterKey(datacenter: string): string {
+  return `ibrl/v1/incidents/${datacenter}/roster`;
+}
+
+/** Returns undefined if the value is absent or invalid. The writer then replaces it. */
+export function decodeRoster(entry: KvEntry | null): Roster | undefined {
+  try {
+    return entry === null ? undefined : json.object(rosterFields).read(JSON.parse(Buffer.from(entry.value).toString()));
+  } catch {
+    return undefined;
+  }
+}
+
+/** Rejects with ConsulError. */
+export async function readRoster(consul: Pick<ConsulApi, "kvGet">, datacenter: string, options: ReadOptions = {}) {
+  return decodeRoster((await consul.kvGet(rosterKey(datacenter), options)).value);
+}
