@@ -4,12 +4,16 @@
 groups:
   - name: ibrl
     rules:
+      # A sidecar that has lost Consul while others have it is on the small side of a partition, and blames no peer.
+      - record: ibrl:cut_off
+        expr: max by (instance) (hypercore_ibrl_consul_up == 0 and on () hypercore_ibrl_consul_up == 1)
+
       # A dead host exports nothing, and its peers stop probing it. If no sidecar reads the whole cluster, IbrlSidecarDown names it.
       - record: ibrl:host_down
-        expr: max by (node) (hypercore_ibrl_finding{scope="host",kind="no-answer"} unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
+        expr: max by (node) (hypercore_ibrl_finding{scope="host",kind="no-answer"} unless on (instance) ibrl:cut_off unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
 
       - record: ibrl:host_bad
-        expr: max by (node) (hypercore_ibrl_finding{scope="host",level="bad"} unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
+        expr: ibrl:host_down or max by (node) (hypercore_ibrl_finding{scope="host",level="bad",kind!="no-answer"} unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
 
       # This rule suppresses the link alerts of a host that is bad as a whole, or down and silenced.
       - record: ibrl:link_of_bad_host
@@ -19,8 +23,21 @@ groups:
         expr: count by (instance) (hypercore_ibrl_finding_silenced{scope="host",kind=~"no-answer|consul-port"})
 
       # A sidecar that stops removes its service from Consul. Its `up` then ends, and does not become 0.
+      - record: ibrl:sidecar_down
+        expr: up{job="ibrl"} == 0 or (max_over_time(up{job="ibrl"}[1h]) unless on (instance) up{job="ibrl"})
+
+      - record: ibrl:member_up
+        expr: min by (node) (hypercore_ibrl_member_up unless on (instance) ibrl:cut_off)
+
+      # A node has left if the readers of the cluster have stopped listing it. The range outlasts that of ibrl:sidecar_down.
+      - record: ibrl:host_left
+        expr: (max_over_time(ibrl:member_up[2h]) unless ibrl:member_up) and on () ibrl:member_up
+
+      - record: ibrl:only_sidecar_down
+        expr: ibrl:member_up == 1 and on (node) label_replace(ibrl:sidecar_down, "node", "$1", "instance", "(.*)")
+
       - alert: IbrlSidecarDown
-        expr: (up{job="ibrl"} == 0 or (max_over_time(up{job="ibrl"}[1h]) unless on (instance) up{job="ibrl"})) unless on (instance) label_replace(hypercore_ibrl_finding_silenced{scope="host",kind="no-answer"}, "instance", "$1", "node", "(.*)")
+        expr: ibrl:sidecar_down unless on (instance) label_replace((ibrl:host_down unless ibrl:only_sidecar_down) or ibrl:host_left or hypercore_ibrl_finding_silenced{scope="host",kind="no-answer"}, "instance", "$1", "node", "(.*)")
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -72,7 +89,7 @@ groups:
 
       # In this alert and the next, the part after `or` is for sidecars that export only the number of faulty hosts.
       - alert: IbrlHostDown
-        expr: ibrl:host_down or (max(hypercore_ibrl_faults{kind="hosts-down"} - on (instance) (ibrl:silenced_hosts_down or on (instance) 0 * hypercore_ibrl_faults{kind="hosts-down"})) > 0 unless on () ibrl:host_down)
+        expr: (ibrl:host_down unless ibrl:only_sidecar_down) or (max((hypercore_ibrl_faults{kind="hosts-down"} unless on (instance) ibrl:cut_off) - on (instance) (ibrl:silenced_hosts_down or on (instance) 0 * hypercore_ibrl_faults{kind="hosts-down"})) > 0 unless on () ibrl:host_down)
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -80,6 +97,7 @@ groups:
             {{ if $labels.node }}{{ $labels.node }} is down or does not answer
             {{- else }}{{ $value }} nodes are down or do not answer: `hypercore cluster top` names them{{ end }}
 
+      # Only a wrong clock makes the kind not-publishing bad.
       # The kind of fault is not a label, so that a host has one alert, which continues if the kind changes.
       - alert: IbrlBadHost
         expr: (ibrl:host_bad unless ibrl:host_down) or (max(hypercore_ibrl_faults{kind="hosts-bad"}) > 0 unless on () hypercore_ibrl_finding{scope="host"})
@@ -87,7 +105,9 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: >-
-            {{ if $labels.node }}The network of {{ $labels.node }} is bad:
+            {{ if printf `hypercore_ibrl_finding{scope="host",level="bad",kind="not-publishing",node=%q}` $labels.node | query -}}
+            The clock of {{ $labels.node }} is wrong
+            {{- else if $labels.node }}The network of {{ $labels.node }} is bad:
             {{- range printf `max by (kind) (hypercore_ibrl_finding{scope="host",level="bad",node=%q})` $labels.node | query | sortByLabel "kind" }}
             {{ .Labels.kind }}{{ end }}
             {{- else }}Most links of {{ $value }} nodes are bad: `hypercore cluster top` names them{{ end }}

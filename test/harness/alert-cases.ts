@@ -59,6 +59,11 @@ const silencedLinksOfD = (kind: string): Series[] =>
     metric("link_silenced", "d", { peer: other, kind }),
   ]);
 
+/** Returns the members as the sidecar on node a lists them, with these values for node d. */
+const members = (ofD: string): Series[] =>
+  HOSTS.map((node) => metric("member_up", "a", { node }, node === "d" ? ofD : ALWAYS));
+const D_IS_MISSED = [finding("a", "d", "host", "no-answer"), metric("faults", "a", { kind: "hosts-down" })];
+
 export const ALERT_CASES: AlertCase[] = [
   {
     title: "a healthy cluster fires none",
@@ -178,6 +183,47 @@ export const ALERT_CASES: AlertCase[] = [
       ]),
     ],
     fires: [["IbrlHostDown", { ...CRITICAL, node: "d" }, "d is down or does not answer"]],
+  },
+  {
+    title: "a wrong clock is not called a bad network",
+    input: [...running(...HOSTS), finding("a", "c", "host", "not-publishing")],
+    fires: [["IbrlBadHost", { node: "c" }, "The clock of c is wrong"]],
+  },
+  {
+    title: "a dead host fires one alert, although its sidecar is down too",
+    input: [...running("a", "b", "c"), up("d", "1x4 0x200"), ...members("1x4 0x200"), ...D_IS_MISSED],
+    fires: [["IbrlHostDown", { ...CRITICAL, node: "d" }, "d is down or does not answer"]],
+  },
+  {
+    title: "a crashed sidecar on a live member fires one alert",
+    input: [...running("a", "b", "c"), up("d", "1x4 0x200"), ...members(ALWAYS), ...D_IS_MISSED],
+    fires: [["IbrlSidecarDown", sidecarLabels("d"), "The sidecar on d does not answer"]],
+  },
+  {
+    title: "a member that has left and returned without its sidecar fires",
+    input: [...running("a", "b", "c"), up("d", STOPS_EARLY), ...members(`${STOPS_EARLY} _x3 1x200`)],
+    fires: [["IbrlSidecarDown", sidecarLabels("d"), "The sidecar on d does not answer"]],
+  },
+  ...[STOPS_EARLY, "1x4 0x200"].map((values) => ({
+    title: `a node that has left fires none, with up = ${values}`,
+    input: [...running("a", "b", "c"), up("d", values), ...members(STOPS_EARLY)],
+    at: "61m",
+    fires: [],
+  })),
+  {
+    title: "a sidecar that is cut off from Consul blames no peer",
+    input: [
+      ...running(...HOSTS),
+      ...HOSTS.map((host) => metric("consul_up", host, {}, host === "a" ? "0x200" : ALWAYS)),
+      ...D_IS_MISSED,
+    ],
+    fires: [
+      [
+        "IbrlConsulDown",
+        sidecarLabels("a"),
+        "The sidecar on a hears nothing new from Consul: `hypercore cluster list` says why",
+      ],
+    ],
   },
   {
     title: "a dead host is named by its sidecar if no sidecar reads the cluster",

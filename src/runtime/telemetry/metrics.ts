@@ -77,6 +77,8 @@ export interface FaultMetricCallbacks {
    */
   cluster: () => Promise<Record<"hosts-down" | "hosts-bad" | "links-bad", number> | undefined>;
   findings: () => Promise<readonly Pick<Finding, "kind" | "scope" | "level" | "nodes">[]>;
+  /** Returns the members of the cluster, or none while this sidecar does not read the whole cluster. */
+  members: () => Promise<readonly { node: string; isUp: boolean }[]>;
   /** Returns those of the findings that a silence covers. */
   silencedFindings: FaultMetricCallbacks["findings"];
   /** Returns the faults of this node's links that a silence covers. */
@@ -198,6 +200,17 @@ export function createMetrics({ defaults = true, interfaces }: MetricsOptions = 
       const counts = await faultSources?.cluster();
       this.reset();
       for (const [kind, count] of Object.entries(counts ?? {})) this.set({ kind }, count);
+    },
+  );
+  scraped(
+    "hypercore_ibrl_member_up",
+    "1 for each node whose Consul agent is alive, and 0 for one that is down. A node that has left has no sample. " +
+      "A sidecar exports this metric only while it reads the whole cluster.",
+    ["node"],
+    async function () {
+      const members = (await faultSources?.members()) ?? [];
+      this.reset();
+      for (const { node, isUp } of members) this.set({ node }, isUp ? 1 : 0);
     },
   );
   const findingGauge = (name: string, help: string, source: "findings" | "silencedFindings") =>

@@ -21,11 +21,12 @@ export interface HealthMetricsDeps {
   probe: Pick<Probe, "linkReports">;
   view: Pick<ClusterView, "peek" | "outages" | "cache">;
   diagnosis: Pick<OwnDiagnosis, "current">;
-  peerRecords: Pick<PeerRecords, "isAlive">;
+  peerRecords: Pick<PeerRecords, "isAlive" | "members">;
 }
 
 interface CachedHealth {
   untilMs: number;
+  nodes: readonly NodeView[];
   verdict: CurrentHealth;
   /** This health heeds no silence, so that the counts do not change with one. */
   counted: CurrentHealth;
@@ -62,6 +63,14 @@ export class HealthMetrics {
       "hosts-bad": counted.suspects.length,
       "links-bad": counted.bad.length,
     };
+  }
+
+  /** The alerts tell from these samples whether a sidecar has stopped, or its node has died or left. */
+  async members() {
+    const { nodes = [] } = (await this.#clusterHealthIfWatched()) ?? {};
+    return nodes
+      .filter(({ trust, fault }) => trust !== "federated" && fault?.what !== "removed")
+      .map(({ name, alive }) => ({ node: name, isUp: alive !== false && this.deps.peerRecords.isAlive(name) }));
   }
 
   /**
@@ -104,13 +113,22 @@ export class HealthMetrics {
     const nodes = await view.peek();
     if (nodes === undefined) return undefined;
     const nowMs = clock.nowMs();
-    const judged = nodes.filter((node) => !this.#isSilentOnlyHere(node));
+    const judged = this.#isIsolated()
+      ? nodes.filter(({ alive }) => alive)
+      : nodes.filter((node) => !this.#isSilentOnlyHere(node));
     const inputs = { nodes: judged, silent: view.outages(), nowMs, links: view.cache.links(nodes, nowMs) };
     const verdict = currentHealthOf(inputs);
     const counted = verdict.silenced.every(({ silence }) => isKnownKey(silence))
       ? verdict
       : currentHealthOf({ heeds: isKnownKey, ...inputs });
-    return (this.#cached = { untilMs: clock.monoMs() + nodes.length * CACHE_TTL_PER_NODE_MS, verdict, counted });
+    return (this.#cached = { untilMs: clock.monoMs() + nodes.length * CACHE_TTL_PER_NODE_MS, nodes, verdict, counted });
+  }
+
+  /** A node that has lost Consul and all other members is more likely at fault than all of them, so it blames none. */
+  #isIsolated(): boolean {
+    const { view, peerRecords } = this.deps;
+    const hasLostConsul = view.outages().some(({ source }) => source !== "this-host");
+    return hasLostConsul && peerRecords.members.filter(({ status }) => status === "alive").length === 1;
   }
 
   /**

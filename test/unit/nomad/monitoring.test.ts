@@ -40,7 +40,9 @@ test.each(queries)("nomad/monitoring: uses existing metrics and labels in %s", a
   const { registry } = allMetrics({ defaults: false });
   const metrics = new Map((await registry.getMetricsAsJSON()).map((metric) => [metric.name, metric]));
   const selectors = Array.from(query.matchAll(/(hypercore_\w+)(?:\{([^}]*)\})?/g));
-  if (!/^(absent\()?up\{/.test(query)) expect(selectors).not.toHaveLength(0);
+  const recorded = query.match(/ibrl:\w+/g) ?? [];
+  for (const name of recorded) expect(text("nomad/monitoring/alerts.yml")).toContain(`- record: ${name}\n`);
+  if (!/^(absent\()?up\{/.test(query)) expect([...selectors, ...recorded]).not.toHaveLength(0);
   for (const [, name, matchers = ""] of selectors) {
     expect([...metrics.keys()]).toContain(name);
     const { labelNames } = registry.getSingleMetric(name as string) as unknown as { labelNames: string[] };

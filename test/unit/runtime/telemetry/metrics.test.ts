@@ -193,6 +193,7 @@ describe("createMetrics: links, faults and trust", () => {
   test("reads faults and findings at each scrape, and drops those that have ended", async () => {
     const metrics = newMetrics();
     metrics.setFaultSources({
+      members: async () => [{ node: "a", isUp: false }],
       links: () => [{ peer: "a", found: ["loss"] }],
       cluster: async () => ({ "hosts-down": 1, "hosts-bad": 0, "links-bad": 2 }),
       findings: async () => [
@@ -208,6 +209,7 @@ describe("createMetrics: links, faults and trust", () => {
       await samples(metrics, "hypercore_ibrl_finding"),
       await samples(metrics, "hypercore_ibrl_finding_silenced"),
       await samples(metrics, "hypercore_ibrl_link_silenced"),
+      await samples(metrics, "hypercore_ibrl_member_up"),
     ];
     expect(await scrape()).toEqual([
       { '{peer="a",fault="no-answer"}': 0, '{peer="a",fault="loss"}': 1, '{peer="a",fault="slow"}': 0 },
@@ -219,15 +221,17 @@ describe("createMetrics: links, faults and trust", () => {
       },
       { '{kind="slow",scope="cluster",level="bad",node=""}': 1 },
       { '{peer="b",kind="slow"}': 1 },
+      { '{node="a"}': 0 },
     ]);
     metrics.setFaultSources({
+      members: async () => [],
       links: () => [],
       cluster: async () => undefined,
       findings: async () => [],
       silencedFindings: async () => [],
       silencedLinks: () => [],
     });
-    expect(await scrape()).toEqual([{}, {}, {}, {}, {}]);
+    expect(await scrape()).toEqual([{}, {}, {}, {}, {}, {}]);
   });
 
   test("exports 1 for the trust mode in use and 0 for the others", async () => {

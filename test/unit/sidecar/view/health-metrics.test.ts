@@ -1,5 +1,6 @@
 import { ClusterCache } from "../../../../src/beacon/quality/cluster-cache.js";
-import { type NodeView } from "../../../../src/beacon/trust/node-view.js";
+import type { Member } from "../../../../src/agents/consul/api.js";
+import type { DependencyOutage, NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { HealthMetrics } from "../../../../src/sidecar/view/health-metrics.js";
 import { type OwnNetworkDiagnosis } from "../../../../src/sidecar/view/own-diagnosis.js";
 import { fullView } from "../../../harness/node-views.js";
@@ -8,20 +9,30 @@ import { silence, silencedCluster } from "../../../harness/silenced-cluster.js";
 
 const LOSS = silence({ node: "node-3" }, "loss");
 
-function fixture(linkReports: object[] = []) {
+function fixture(linkReports: object[] = [], members: Member[] = [], outages: DependencyOutage[] = []) {
   const world = { monoMs: 0, nodes: undefined as NodeView[] | undefined, failedInGossip: [] as string[] };
   const diagnosis = { current: undefined as OwnNetworkDiagnosis | undefined };
   const metrics = new HealthMetrics({
     clock: { nowMs: () => NOW_MS, monoMs: () => world.monoMs },
     probe: { linkReports: () => linkReports as never },
-    view: { peek: async () => world.nodes, outages: () => [], cache: new ClusterCache() },
+    view: { peek: async () => world.nodes, outages: () => outages, cache: new ClusterCache() },
     diagnosis,
-    peerRecords: { isAlive: (node) => !world.failedInGossip.includes(node) },
+    peerRecords: { members, isAlive: (node) => !world.failedInGossip.includes(node) },
   });
   return { world, diagnosis, metrics };
 }
 
 describe("HealthMetrics", () => {
+  test("blames no peer while this node has lost Consul and all other members", async () => {
+    const outage = { source: "consul-servers", reason: "no-answer", sinceMs: NOW_MS, forMs: 0 } as const;
+    const { world, metrics } = fixture([], [{ name: "node-1", address: "", status: "alive" }], [outage]);
+    world.nodes = silencedCluster([]);
+    for (const view of world.nodes.slice(1)) Object.assign(view, { alive: undefined, fault: { what: "no-answer" } });
+    world.failedInGossip = world.nodes.slice(1).map(({ name }) => name);
+    expect(await metrics.findings()).toEqual([]);
+    expect(await metrics.cluster()).toMatchObject({ "hosts-down": 0 });
+  });
+
   test("lists the open faults of each link that has been checked", () => {
     const faults = [
       { what: "loss", sinceMs: 1 },
