@@ -55,7 +55,10 @@ export function listFaults(verdict: ClusterHealth, stored: readonly Incident[] =
 
 export function listedFault(entry: Entry) {
   const { finding, silence } = entry;
-  const { scope, nodes, links, worst } = finding;
+  const { scope, nodes, links } = finding;
+  // Of a past loss, the nodes keep only their highest estimate, which can be several times the real loss.
+  const isPeakEstimate = entry.id === undefined && entry.untilMs !== undefined && finding.kind === "loss";
+  const worst = isPeakEstimate ? undefined : finding.worst;
   const isBrief = isInterruption(entry);
   const kind: string = isBrief ? "interruption" : listedKindOf(entry);
   return {
