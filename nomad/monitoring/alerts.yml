@@ -85,7 +85,9 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "A link of {{ $labels.node }} is bad ({{ $labels.kind }})"
+          summary: >-
+            {{ if eq $labels.kind "not-publishing" }}The clocks of {{ $labels.node }} and its peer differ
+            {{- else }}A link of {{ $labels.node }} is bad ({{ $labels.kind }}){{ end }}
 
       # In this alert and the next, the part after `or` is for sidecars that export only the number of faulty hosts.
       - alert: IbrlHostDown
@@ -118,8 +120,9 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: >-
+            {{ if eq $labels.kind "not-publishing" }}The nodes' clocks differ{{ else -}}
             The network {{ if eq $labels.scope "cluster" }}of the whole cluster{{ else }}between groups of nodes{{ end }}
-            is bad ({{ $labels.kind }}): `hypercore cluster top` says more
+            is bad ({{ $labels.kind }}){{ end }}: `hypercore cluster top` says more
 
       # A sidecar exports no sample for a value that is unknown.
       - alert: IbrlNotMeasured

@@ -186,8 +186,21 @@ export const ALERT_CASES: AlertCase[] = [
   },
   {
     title: "a wrong clock is not called a bad network",
-    input: [...running(...HOSTS), finding("a", "c", "host", "not-publishing")],
-    fires: [["IbrlBadHost", { node: "c" }, "The clock of c is wrong"]],
+    input: [
+      ...running(...HOSTS),
+      finding("a", "c", "host", "not-publishing"),
+      finding("a", "b", "link", "not-publishing"),
+      finding("a", "", "cluster", "not-publishing"),
+    ],
+    fires: [
+      ["IbrlBadHost", { node: "c" }, "The clock of c is wrong"],
+      ["IbrlFaultyLink", { node: "b", kind: "not-publishing" }, "The clocks of b and its peer differ"],
+      [
+        "IbrlBadNetwork",
+        { ...CRITICAL, scope: "cluster", kind: "not-publishing" },
+        "The nodes' clocks differ: `hypercore cluster top` says more",
+      ],
+    ],
   },
   {
     title: "a dead host fires one alert, although its sidecar is down too",
