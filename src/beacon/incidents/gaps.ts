@@ -71,7 +71,6 @@ function gapIfLong(lapse: Lapse, downServers?: readonly string[]): Gap | undefin
   return { finding: { kind: "not-publishing", scope: "cluster", level, nodes: [], links: 0, hint }, ...lapse };
 }
 
-/** No other fault has this kind and scope. The hint would not do, because a writer of release 0.6 drops it. */
-export function isGap({ kind, scope }: Fault["finding"]): boolean {
-  return kind === "not-publishing" && scope === "cluster";
+export function isGap({ hint }: Fault["finding"]): boolean {
+  return hint?.type === "gap";
 }

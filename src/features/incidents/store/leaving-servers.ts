@@ -3,6 +3,7 @@
  * autopilot can be too quick for anybody to see the dead one `failed`. But a leaving server runs on for 8 s, to spread
  * the news and drain its calls, so a poll every 5 s finds its gossip port open.
  */
+import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { ConsulApi, Member } from "../../../agents/consul/api.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import { retireInRoster } from "../../../sidecar/view/retire-node.js";
@@ -37,7 +38,7 @@ export class LeavingServers {
     for (const server of justLeft) if (await isAgentRunning(server)) this.#unstored.add(server.name);
     for (const node of this.#unstored) {
       if (self.nodeRef !== undefined && !this.#alive.has(node))
-        await retireInRoster(consul, { ...self.nodeRef, node }, { signal });
+        await undefinedOnError("permission", retireInRoster(consul, { ...self.nodeRef, node }, { signal }));
       this.#unstored.delete(node);
     }
   }

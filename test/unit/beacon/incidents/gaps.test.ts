@@ -1,4 +1,5 @@
 import { Gaps } from "../../../../src/beacon/incidents/gaps.js";
+import { relationOf } from "../../../../src/beacon/incidents/relation.js";
 import { withDueMessage } from "../../../../src/beacon/incidents/told.js";
 import { incidentText } from "../../../../src/beacon/incidents/wording.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
@@ -38,6 +39,12 @@ describe("Gaps", () => {
       expect(incidents.map((one) => [incidentText(one), withDueMessage(one, at(610))?.due])).toEqual([[text, []]]);
     },
   );
+
+  test("keeps a gap apart from wrong clocks, which have the same kind and scope", async () => {
+    const gap = (await new Gaps().gapOf(LAPSE, signedAt()))!;
+    const clocks = { finding: { ...gap.finding, hint: { type: "clock" as const, offsetMs: 90_000 } } };
+    expect([relationOf(clocks, gap), relationOf(clocks, clocks)]).toEqual([undefined, "same"]);
+  });
 
   test("takes neither a change of the writer nor a jump of its clock for a gap", async () => {
     expect(await new Gaps().gapOf({ sinceMs: at(0), untilMs: at(25) }, signedAt())).toBeUndefined();
