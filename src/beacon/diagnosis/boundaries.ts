@@ -45,7 +45,7 @@ const VOTE_BY_STATE: Record<LinkState, number> = {
   later: TIE_BREAKER,
   unclear: TIE_BREAKER,
   untested: 0,
-  excused: 0,
+  masked: 0,
 };
 /** A side is healthy in itself if the weights of its inner links add up to more than 0. */
 const HEALTH_BY_STATE: Record<LinkState, number> = {
@@ -55,7 +55,7 @@ const HEALTH_BY_STATE: Record<LinkState, number> = {
   // A few unclear links must not hide a boundary. Four for each good one suggest that the fault is inside the side too.
   unclear: -1 / 4,
   untested: 0,
-  excused: 0,
+  masked: 0,
 };
 
 /** Returns the boundary that best explains the faulty links. On a tie, a zone or rack wins over an unnamed group. */

@@ -124,7 +124,7 @@ function isFaultOfSide({ node, links, shown, isEarly }: Suspect, inquiry: Inquir
   const { rackByNode, otherLinksOf, hiddenPeersOf } = inquiry;
   const rack = rackByNode.get(node)?.filter((other) => other !== node) ?? [];
   // The rest of the rack may not have noticed yet, so a new fault must show within the rack too.
-  const inRack = links.filter(({ peer, state }) => state !== "excused" && rack.includes(peer));
+  const inRack = links.filter(({ peer, state }) => state !== "masked" && rack.includes(peer));
   if (isEarly && inRack.length > 0 && count(inRack, "faulty") === 0) return true;
 
   const affected = new Set([
@@ -145,7 +145,7 @@ function isFaultOfSide({ node, links, shown, isEarly }: Suspect, inquiry: Inquir
 
 /** Returns whether too many other links of the node's peers have its fault. */
 function isFaultAmongPeers({ node }: Suspect, { kind, isCrowded, otherLinksOf }: Inquiry): boolean {
-  const isHit = ({ isAffected, state }: WeighedLink): boolean => isAffected && state !== "excused";
+  const isHit = ({ isAffected, state }: WeighedLink): boolean => isAffected && state !== "masked";
   const peers = otherLinksOf(node)
     .map(({ peer }) => ({ peer, links: otherLinksOf(peer) }))
     .map(({ peer, links }) => ({ peer, links, hits: links.filter(isHit).length }));

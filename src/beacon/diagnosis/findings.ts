@@ -10,7 +10,7 @@ import type { NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
 import type { BusyPeriod } from "../records/record.js";
 import type { AgentHint } from "./causes/agent-causes.js";
-import { busyPeriodOf, isExcused } from "./causes/busy.js";
+import { busyPeriodOf, isInGracePeriod } from "./causes/busy.js";
 import { type ClockHint, isCausedByClock } from "./causes/clocks.js";
 import { type GroupHint, groupHintOf } from "./causes/closed-group.js";
 import { withCounters } from "./causes/counters.js";
@@ -101,8 +101,8 @@ export function faultsByLink({ links, nodes, nowMs, badAfterMs }: SignedLinks): 
   const options: LinkIssueOptions = {
     badAfterMs,
     hasRunSince,
-    isExcused: (fault, signer, peer) =>
-      isExcused(fault, { signer: stateOf(signer), peer, peerState: stateOf(peer) }, nowMs),
+    isInGracePeriod: (fault, signer, peer) =>
+      isInGracePeriod(fault, { signer: stateOf(signer), peer, peerState: stateOf(peer) }, nowMs),
   };
   const faults = new Map<LinkView, [LinkIssue, ...LinkIssue[]]>();
   for (const link of links) {
@@ -196,7 +196,7 @@ function findBusyHint(
   const delays = issues.filter(({ kind }) => kind === "late-tail" || kind === "slow");
   for (const node of place.scope === "host" || place.scope === "link" ? place.nodes.toSorted() : [])
     for (const { kind, level, sinceMs = 0, untilMs = nowMs } of delays) {
-      // An excused delay can have paused, and then has a later start than the traffic.
+      // A delay in its grace period can have paused, and then has a later start than the traffic.
       const canResume = kind === "slow" && level === "degraded";
       const period = busyPeriodOf(nodes.get(node)?.state?.record, { sinceMs, untilMs }, canResume);
       if (period !== undefined) return { type: "busy", node, kbit: period.kbit, isSending: period.isSending };

@@ -55,7 +55,7 @@ export interface LinkIssueOptions {
    */
   hasRunSince?: (node: string, sinceMs: number) => boolean;
   /** Returns whether a fault that `signer` signs is only degraded, because an end of the link is busy. */
-  isExcused?: (fault: LinkFault, signer: string, peer: string) => boolean;
+  isInGracePeriod?: (fault: LinkFault, signer: string, peer: string) => boolean;
 }
 
 /**
@@ -138,10 +138,10 @@ export function issueFromFault(
   { what, ...fault }: LinkFault,
   from: LinkNode,
   to: LinkNode,
-  isExcused = false,
+  isInGracePeriod = false,
 ): LinkIssue {
   const { kind } = FAULT_CLASSIFICATION[what];
-  const level = isExcused ? "degraded" : FAULT_CLASSIFICATION[what].level;
+  const level = isInGracePeriod ? "degraded" : FAULT_CLASSIFICATION[what].level;
   const signers = [{ node: from.name, level }];
   return { kind, level, what: KINDS[kind].release02, from, to, lossRatio: 0, ...fault, signers };
 }
@@ -150,7 +150,7 @@ function activeFaults(
   end: LinkEnd | undefined,
   signer: LinkNode,
   peer: LinkNode,
-  { badAfterMs = Infinity, hasRunSince, isExcused }: LinkIssueOptions,
+  { badAfterMs = Infinity, hasRunSince, isInGracePeriod }: LinkIssueOptions,
 ): ReportedFault[] {
   return (end?.half.faults ?? [])
     .filter(
@@ -160,7 +160,7 @@ function activeFaults(
     .map((signed): ReportedFault => {
       const { what, ...fault } = signed;
       const { kind } = FAULT_CLASSIFICATION[what];
-      const level = isExcused?.(signed, signer.name, peer.name) ? "degraded" : FAULT_CLASSIFICATION[what].level;
+      const level = isInGracePeriod?.(signed, signer.name, peer.name) ? "degraded" : FAULT_CLASSIFICATION[what].level;
       const isBlocked = fault.tcpPasses === true && hasRunSince?.(peer.name, fault.sinceMs) === true;
       return { kind: isBlocked ? "probe-port" : kind, level, ...fault };
     });

@@ -54,9 +54,9 @@ const MIN_LINKS_FOR_CLUSTER_FAULT = 3;
 /** The quartiles stand for the mild and the severe faults of a set, because a single outlier cannot move them. */
 const [LOWER_QUARTILE, UPPER_QUARTILE] = [1 / 4, 3 / 4];
 
-/** Returns the places, worst faults first. The links of the nodes in `excused` are left out. */
-export function placeFaults(evidence: Evidence, excused: Iterable<string> = []): PlacedFault[] {
-  const placing = new Placing(evidence, new Set(excused));
+/** Returns the places, worst faults first. The links of the nodes in `alreadyBlamed` are left out. */
+export function placeFaults(evidence: Evidence, alreadyBlamed: Iterable<string> = []): PlacedFault[] {
+  const placing = new Placing(evidence, new Set(alreadyBlamed));
   const byKind = new Map<FindingKind, Map<ReportedLink, LinkIssue>>();
   for (const [link, faults] of evidence.faults)
     for (const fault of faults) byKind.set(fault.kind, (byKind.get(fault.kind) ?? new Map()).set(link, fault));
@@ -135,9 +135,9 @@ class Placing {
 
   #round(kind: FindingKind | undefined, faulty: FaultyLinks, minSize = -Infinity): Round {
     const isExplained = (fault: LinkIssue): boolean => fault.kind === kind && this.#explained.has(fault);
-    const isExcused = (link: ReportedLink): boolean =>
+    const hasOtherCause = (link: ReportedLink): boolean =>
       this.#touchesBlamed(link) || this.evidence.faults.get(link)?.some(isExplained) === true;
-    return roundOf(this.evidence, { kind, faulty, minSize, blamedNodes: this.blamed.size }, isExcused);
+    return roundOf(this.evidence, { kind, faulty, minSize, blamedNodes: this.blamed.size }, hasOtherCause);
   }
 
   /** A node explains all faults of its links that are not worse than its level. */

@@ -38,7 +38,7 @@ export function busyPeriodOf(
 }
 
 /** Returns whether the fault is only degraded, because an end of its link is busy. */
-export function isExcused(fault: LinkFault, { signer, peer, peerState }: SignedLink, nowMs: number): boolean {
+export function isInGracePeriod(fault: LinkFault, { signer, peer, peerState }: SignedLink, nowMs: number): boolean {
   const wasAnEndBusy = signer?.busyPeriods !== undefined || peerState?.busyPeriods !== undefined;
   if (fault.what !== "slow" || !wasAnEndBusy) return false;
   const { untilMs = nowMs } = fault;

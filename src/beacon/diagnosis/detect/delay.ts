@@ -72,7 +72,7 @@ function riseLimitUs(replies: readonly ReceivedProbe[], { usualUs, spreadUs }: B
   );
 }
 
-/** Returns the round-trip time from which a single reply counts as late. Jitter excuses at most a doubling. */
+/** Returns the round-trip time from which a single reply counts as late. Jitter allows at most a doubling. */
 export function lateReplyLimitUs(usualUs: number, spreadUs = 0): number {
   return usualUs + Math.max(MIN_LATE_REPLY_US, usualUs / 2, Math.min(usualUs, 3 * spreadUs));
 }

@@ -14,9 +14,9 @@ import { DETECTION_SPREAD_MS, type ReportedLink } from "./network.js";
  *   unclear   The link may have the fault: it is being examined, has a somewhat smaller one, or has just recovered.
  *   untested  The link is too new to have shown the fault, or has not had the test for it.
  *   later     The link began after the moment in question, which lies in the past.
- *   excused   Another cause explains the link's state, so the link says nothing about this fault.
+ *   masked    Another cause explains the link's state, so the link says nothing about this fault.
  */
-export type LinkState = "faulty" | "good" | "unclear" | "untested" | "later" | "excused";
+export type LinkState = "faulty" | "good" | "unclear" | "untested" | "later" | "masked";
 
 export interface Weight {
   state: LinkState;
@@ -86,7 +86,7 @@ export class SoughtFault {
     const isHidden = faults.some(hides) || ended.some(hides);
     // A scan that passed before the link fell silent says nothing about its paths now.
     const isScanOutdated = kind === "some-paths" && !isAffected && faults.some(({ what }) => what === "no-answer");
-    if (isExplained || isHidden || isScanOutdated) return { state: "excused", isAffected, isRecent };
+    if (isExplained || isHidden || isScanOutdated) return { state: "masked", isAffected, isRecent };
     return { state: isAffected ? "unclear" : this.#stateWithoutFault(link, node), isAffected, isRecent };
   }
 

@@ -164,8 +164,8 @@ export interface PastPlace {
 function placeMoment(active: readonly SignedFault[], network: Network, atMs: number): PastPlace[] {
   const claims = new Map(groupBy(active, ({ link }) => link).map((ofLink) => [ofLink[0].link, ofLink]));
   const faults = new Map([...claims].map(([link, ofLink]) => [link, mergeClaims(ofLink)]));
-  const placesWithout = (excused: readonly string[]): PastPlace[] =>
-    placeFaults({ ...network, faults, atMs }, excused)
+  const placesWithout = (alreadyBlamed: readonly string[]): PastPlace[] =>
+    placeFaults({ ...network, faults, atMs }, alreadyBlamed)
       .filter(({ place }) => place.scope !== "link")
       .map(({ place, level, issues, explained }) => ({
         place,

@@ -6,7 +6,7 @@ import type { LinkFault, NodeState } from "../../records/record.js";
 import { DAY_MS } from "../../text/time-text.js";
 import { omitUndefined } from "../../omit-undefined.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
-import { isExcused } from "../causes/busy.js";
+import { isInGracePeriod } from "../causes/busy.js";
 import { DETECTION_SPREAD_MS, type Network, networkOf, type ReportedLink } from "../evidence/network.js";
 import { FAULT_CLASSIFICATION, KINDS } from "../kinds.js";
 import { linkKeyOf, type LinkIssue, issueFromFault } from "../link-issue.js";
@@ -67,7 +67,7 @@ export function signedFaultsOf(
             fault,
             from,
             to,
-            isExcused(fault, { signer: state, peer, peerState: states.get(peer) }, nowMs),
+            isInGracePeriod(fault, { signer: state, peer, peerState: states.get(peer) }, nowMs),
           ),
           sinceMs: fault.sinceMs,
           untilMs: fault.untilMs ?? Math.max(nowMs, fault.sinceMs),
