@@ -2,8 +2,9 @@
  * Stores this node's bandwidth test results and schedule, so that a restart neither loses results nor repeats tests.
  */
 import { join } from "node:path";
-import { hasFields, int, type RecordOf } from "../../beacon/records/fields.js";
-import { type BandwidthTest, NAME_RULE } from "../../beacon/records/record.js";
+import * as json from "../../beacon/json/json-fields.js";
+import { hasFields, int, name, type RecordOf } from "../../beacon/records/fields.js";
+import type { BandwidthTest } from "../../beacon/records/record.js";
 import { bandwidthTestFields } from "../../beacon/records/codecs/state-codec.js";
 import type { ScheduledTest } from "./schedule.js";
 import { readDocument, writeDocument } from "../../sidecar/disk/atomic-file.js";
@@ -12,6 +13,9 @@ export const BANDWIDTH_FILE = "bandwidth-tests.json";
 
 const transferFields = { atMs: int(), octets: int() };
 export interface TestTransfer extends RecordOf<typeof transferFields> {}
+
+const scheduledTest = json.object({ dueMs: json.signedNumber, triedSinceMs: json.optional(json.signedNumber) });
+const turn = json.mapped(json.anyArray, ([peer, test]) => [name.read(peer), scheduledTest.read(test)] as const);
 
 export interface StoredTests {
   tests: readonly BandwidthTest[];
@@ -28,7 +32,7 @@ export interface StoredTests {
 export function readBandwidthTests(stateDir: string): StoredTests {
   const read = ({ tests, turns, transfers }: Record<string, unknown>): StoredTests => ({
     tests: (tests as unknown[]).filter((row) => hasFields(bandwidthTestFields, row)),
-    turns: (turns as unknown[]).filter(isScheduleEntry),
+    turns: json.validItems(turn).read(turns),
     transfers: (transfers as unknown[]).filter((row) => hasFields(transferFields, row)),
   });
   return readDocument(join(stateDir, BANDWIDTH_FILE), read) ?? { tests: [], turns: [], transfers: [] };
@@ -37,15 +41,4 @@ export function readBandwidthTests(stateDir: string): StoredTests {
 /** Throws StateError if the file cannot be written. */
 export function writeBandwidthTests(stateDir: string, kept: StoredTests): void {
   writeDocument(join(stateDir, BANDWIDTH_FILE), kept);
-}
-
-function isScheduleEntry(entry: unknown): entry is [string, ScheduledTest] {
-  const [name, turn] = Array.isArray(entry) ? (entry as unknown[]) : [];
-  const { dueMs, triedSinceMs } = (turn ?? {}) as Record<string, unknown>;
-  return (
-    typeof name === "string" &&
-    NAME_RULE.test(name) &&
-    typeof dueMs === "number" &&
-    (triedSinceMs === undefined || typeof triedSinceMs === "number")
-  );
 }

@@ -1,8 +1,10 @@
 /** Stores the pinned keys that this sidecar has seen, so that it notices a changed pin in KV even after a restart. */
 import { join } from "node:path";
+import * as json from "../../beacon/json/json-fields.js";
 import { type Pin, readPin } from "../../beacon/trust/pins.js";
 import * as nodeFs from "node:fs";
 import { type FileSystem, readDocument, writeDocument } from "./atomic-file.js";
+import { matching, stringEnum } from "../../beacon/records/fields.js";
 
 export const PIN_FILE = "pins.json";
 
@@ -66,14 +68,13 @@ export class PinFile {
   }
 }
 
+const pinHistory = json.object({
+  origin: stringEnum(["cluster", "first-use"]),
+  formerKeys: json.optional(json.array(matching(/^[0-9a-f]{64}$/))),
+});
+
 function parsePinRow(row: unknown): Pin {
   const pin = readPin(row);
-  const { origin, formerKeys: keys } = row as { origin?: unknown; formerKeys?: string[] };
-  if (keys !== undefined && !(Array.isArray(keys) && keys.every(isHexPublicKey))) throw new Error("not keys");
-  if (pin === null || (origin !== "cluster" && origin !== "first-use")) throw new Error("not a pin");
-  return { origin, ...pin, ...(keys === undefined ? {} : { formerKeys: keys }) };
-}
-
-function isHexPublicKey(value: unknown): boolean {
-  return typeof value === "string" && /^[0-9a-f]{64}$/.test(value);
+  if (pin === null) throw new Error("not a pin");
+  return { ...pinHistory.read(row), ...pin };
 }

@@ -1,5 +1,6 @@
 /** The leader publishes in its lock how each policy's ranks fare, so the status ends with its leadership. */
-import { isObject, parseObject } from "../../../beacon/json/read-json.js";
+import * as json from "../../../beacon/json/json-fields.js";
+import { parseObject } from "../../../beacon/json/read-json.js";
 import { matchesPattern } from "./ranked-names.js";
 
 export interface RankStatus {
@@ -24,19 +25,15 @@ export function parseRankStatus(lockValue: Uint8Array, name: string): RankStatus
   );
 }
 
+const rankStatus = json.object({
+  policy: json.stringOrEmpty,
+  hash: json.lenient(json.string),
+  pendingClients: json.lenient(json.number),
+  problem: json.lenient(json.string),
+  warnings: json.mapped(json.lenient(json.validItems(json.string)), (warnings) => warnings ?? []),
+});
+
 /** The lock is not signed, and can hold anything. */
 export function parseRankStatuses(lockValue: Uint8Array): RankStatus[] {
-  return asList(parseObject(lockValue)?.["ranks"])
-    .filter(isObject)
-    .map(({ policy, hash, pendingClients, problem, warnings }) => ({
-      policy: typeof policy === "string" ? policy : "",
-      ...(typeof hash === "string" && { hash }),
-      ...(typeof pendingClients === "number" && { pendingClients }),
-      ...(typeof problem === "string" && { problem }),
-      warnings: asList(warnings).filter((warning) => typeof warning === "string"),
-    }));
-}
-
-function asList(value: unknown): unknown[] {
-  return Array.isArray(value) ? value : [];
+  return json.lenient(json.property("ranks", json.validItems(rankStatus))).read(parseObject(lockValue)) ?? [];
 }

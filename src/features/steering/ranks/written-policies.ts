@@ -2,6 +2,7 @@
  * Records in Consul KV which policies can have keys in Nomad. A later leader removes the keys of those that it does not
  * rank by, and never has to ask Nomad if there are none.
  */
+import * as json from "../../../beacon/json/json-fields.js";
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { parseObject } from "../../../beacon/json/read-json.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
@@ -9,6 +10,8 @@ import { matchesPattern } from "./ranked-names.js";
 
 /** A leader of release 0.6 knows no patterns, and would remove the ranks of matched policies if it saw their names. */
 const KEYS = { matched: "matched-ranks", named: "ranks" } as const;
+
+const policyNames = json.lenient(json.property("policies", json.validItems(json.string)));
 
 type Kv = Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete">;
 
@@ -38,8 +41,7 @@ export async function readWrittenPolicies(
 
 async function readList(consul: Kv, key: string, signal: AbortSignal) {
   const { value } = await consul.kvGet(key, { signal });
-  const listed = parseObject(value?.value ?? "")?.["policies"];
-  const names = Array.isArray(listed) ? listed.filter((name) => typeof name === "string") : [];
+  const names = policyNames.read(parseObject(value?.value ?? "")) ?? [];
   const store = async (policies: readonly string[]) => {
     if (policies.join() === names.join()) return;
     if (policies.length === 0) await consul.kvDelete(key, { signal });
