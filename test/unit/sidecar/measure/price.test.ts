@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { MAX_PRICE_MICRO_USD_PER_GB, parsePrice } from "../../../../src/sidecar/measure/price.js";
+import { MAX_PRICE_MICRO_USD_PER_GB, parsePrice, parsePriceList } from "../../../../src/sidecar/measure/price.js";
 
 describe("parsePrice", () => {
   test.each([
@@ -105,5 +105,30 @@ describe("parsePrice", () => {
         },
       ),
     );
+  });
+});
+
+describe("the advice for a comma in a price", () => {
+  function advisedPrices(parse: () => unknown): number[] {
+    try {
+      parse();
+      return [];
+    } catch (error) {
+      const [, advice = ""] = (error as Error).message.split("Write ");
+      return advice.split(" or ").map((price) => parsePrice("advice", price));
+    }
+  }
+
+  test.each([
+    ["1,20/TB", [1_200]],
+    ["$ 85,5 / tb", [85_500]],
+    ["0,09/GiB", [83_819]],
+    ["2,5/TiB", [2_274]],
+    ["0,015", [15_000]],
+    ["1,200/TB", [1_200, 1_200_000]],
+  ])("keeps the meaning of %s, alone and in a list", (typed, meant) => {
+    expect(advisedPrices(() => parsePrice("price", typed))).toEqual(meant);
+    for (const list of [`internet=${typed}`, `same-zone=0,internet=${typed},10.0.0.0/8=1`])
+      expect(advisedPrices(() => parsePriceList("prices", list))).toEqual(meant);
   });
 });
