@@ -6,6 +6,12 @@
 
 /** No valid input is nested more than 20 levels deep. */
 const MAX_DEPTH = 100;
+/**
+ * Time and memory grow with the number of values, which a limit in bytes hardly bounds. Only exports have more than
+ * MAX_DENSE_VALUES, and their names and signatures take far more than MIN_CHARS_PER_VALUE.
+ */
+const MAX_DENSE_VALUES = 250_000;
+const MIN_CHARS_PER_VALUE = 10;
 
 export class JsonError extends SyntaxError {
   override readonly name = "JsonError";
@@ -32,6 +38,7 @@ export function readJson(
 ): unknown {
   const text = typeof input === "string" ? input : decodeText(input);
   let at = 0;
+  let values = 0;
 
   /** Consumes and returns the next token if it matches `kind`. */
   function takeToken(kind: RegExp): string | undefined {
@@ -89,6 +96,9 @@ export function readJson(
         describeLinePosition(text, at),
         `there are more than ${MAX_DEPTH} brackets inside each other`,
       );
+    values += 1;
+    if (values > MAX_DENSE_VALUES + at / MIN_CHARS_PER_VALUE)
+      throw new JsonError("", `has more than ${MAX_DENSE_VALUES} tiny values. Is it the right file?`);
     if (takeToken(QUOTE) !== undefined) return string();
     const literal = takeToken(LITERAL_PATTERN);
     if (literal !== undefined) return JSON.parse(literal);

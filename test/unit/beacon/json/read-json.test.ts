@@ -107,3 +107,14 @@ describe("readJson", () => {
     expect(Object.keys(readJson('{"__proto__": {"a": 1}}') as object)).toEqual(["__proto__"]);
   });
 });
+
+describe("readJson with very many values", () => {
+  test.each(["{}", "[]", "0", '""'])("refuses a list of %s before it reaches the end", (value) => {
+    expect(() => readJson(`[${`${value},`.repeat(400_000)}`)).toThrow("tiny values");
+  });
+
+  test("accepts the counts of a large export without white space", () => {
+    const rows = Array<object>(60_000).fill({ agreed: 0, differs: 0, unconfirmed: 0, open: 0 });
+    expect(readJson(JSON.stringify(rows))).toHaveLength(rows.length);
+  });
+});
