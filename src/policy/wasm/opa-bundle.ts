@@ -20,7 +20,10 @@ export function unpackIfBundle(bytes: Uint8Array, source: string): Uint8Array {
   try {
     files = readTar(gunzipSync(bytes, { maxOutputLength: MAX_UNPACKED_BYTES }));
   } catch (error) {
-    throw new SettingsError(source, `cannot be unpacked: ${(error as Error).message}`);
+    const { code, message } = error as NodeJS.ErrnoException;
+    if (code === "ERR_BUFFER_TOO_LARGE")
+      throw new SettingsError(source, `unpacks to more than ${MAX_UNPACKED_BYTES / 2 ** 20} MiB`);
+    throw new SettingsError(source, `cannot be unpacked: ${message}`);
   }
   const module = files.get("policy.wasm");
   if (module === undefined)
