@@ -33,17 +33,31 @@ export function chargesOfRow(row: UsageRow, report: UsageStatement): Charge[] {
     .map((part) => chargeOf({ ...price, ...part }));
 }
 
-export function sumCharges(charges: readonly Charge[]): Omit<Charge, "destination"> {
+type ChargeSum = Omit<Charge, "destination">;
+
+/** Returns the amount of the bytes that had a price, in 1e-15 US dollars. */
+export function pricedAmountOf({ amountFemtoUsd, pricedFemtoUsd }: ChargeSum): bigint {
+  return amountFemtoUsd ?? pricedFemtoUsd ?? 0n;
+}
+
+/** Returns how many bytes had no price, as while a price script fails. */
+export function unpricedBytesOf({ amountFemtoUsd, unpricedBytes, bytesIn, bytesOut }: ChargeSum): number {
+  return amountFemtoUsd === undefined ? (unpricedBytes ?? bytesIn + bytesOut) : 0;
+}
+
+export function sumCharges(charges: readonly Charge[]): ChargeSum {
   const price = charges[0]?.priceMicroUsdPerGb;
   const hasOnePrice = price !== undefined && charges.every((charge) => charge.priceMicroUsdPerGb === price);
   const hasAmount = charges.every((charge) => charge.amountFemtoUsd !== undefined);
+  const pricedFemtoUsd = charges.reduce((sum, charge) => sum + pricedAmountOf(charge), 0n);
+  const unpricedBytes = charges.reduce((sum, charge) => sum + unpricedBytesOf(charge), 0);
   return {
     bytesIn: charges.reduce((sum, charge) => sum + charge.bytesIn, 0),
     bytesOut: charges.reduce((sum, charge) => sum + charge.bytesOut, 0),
     unsetPriceBytes: charges.reduce((sum, charge) => sum + charge.unsetPriceBytes, 0),
     isIncomingCharged: charges.some((charge) => charge.isIncomingCharged),
     ...(hasOnePrice && { priceMicroUsdPerGb: price }),
-    ...(hasAmount && { amountFemtoUsd: charges.reduce((sum, { amountFemtoUsd = 0n }) => sum + amountFemtoUsd, 0n) }),
+    ...(hasAmount ? { amountFemtoUsd: pricedFemtoUsd } : { pricedFemtoUsd, unpricedBytes }),
   };
 }
 

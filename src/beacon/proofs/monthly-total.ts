@@ -25,15 +25,19 @@ import {
 import { startOfMonth } from "../text/time-text.js";
 import type { UsageQuery } from "./usage-record.js";
 
+const amountField = nonEmpty(converted(matching(/^\d{1,40}$/), BigInt, String));
 const chargeFields = {
   destination: text,
   bytesIn: int(),
   bytesOut: int(),
   /** The amount is in 1e-15 US dollars. It is absent if some of the traffic had no price. */
-  amountFemtoUsd: nonEmpty(converted(matching(/^\d{1,40}$/), BigInt, String)),
+  amountFemtoUsd: amountField,
   priceMicroUsdPerGb: { ...optional(int()), wire: "price_microusd_per_gb" },
   isIncomingCharged: flag,
   unsetPriceBytes: int(),
+  /** These two are present in a sum that has no amount. Read them with pricedAmountOf() and unpricedBytesOf(). */
+  unpricedBytes: optional(int()),
+  pricedFemtoUsd: amountField,
 };
 export interface Charge extends RecordOf<typeof chargeFields> {}
 

@@ -37,7 +37,8 @@ function Month(summary: MonthSummary) {
     );
   const rows = [
     ...jobs.map((job) => ({
-      label: job.namespace === "default" ? job.job : `${job.job} (${job.namespace})`,
+      // A job can be named like one of the other rows.
+      label: job.namespace === "default" && !job.job.startsWith("(") ? job.job : `${job.job} (${job.namespace})`,
       isJob: true,
       ...job,
     })),

@@ -36,20 +36,21 @@ function csvValues({ confirmed, peers, ...row }: UsageLine) {
  * lacks. Without traffic, that is the row's only value.
  */
 export function usageCsv({ rows, by, total, missing }: UsageDocument): string {
-  const valuesOf = (row: UsageLine) => ({
+  const valuesOf = (row: UsageLine, lacks = "") => ({
     ...Object.fromEntries(by.map((dimension) => [dimension === "period" ? "period_start" : dimension, row[dimension]])),
     ...csvValues(row),
     namespace: row.namespace,
+    missing: lacks,
+    priced_amount_usd: row.pricedAmountUsd,
+    unpriced_bytes: row.unpricedBytes,
   });
   const headings = Object.keys(valuesOf(total));
+  const lacks = missing.map((entry) => missingText(entry)).join("; ");
   const lines =
     rows.length === 0 && missing.length > 0
-      ? [headings.map(() => "")]
-      : rows.map((row) => Object.values(valuesOf(row)));
-  const lacks = missing.map((entry) => missingText(entry)).join("; ");
-  return [[...headings, "missing"], ...lines.map((line, i) => [...line, i === 0 ? lacks : ""])]
-    .map((line) => line.map((value) => csvField(`${value ?? ""}`)).join(","))
-    .join("\r\n");
+      ? [headings.map((heading) => (heading === "missing" ? lacks : ""))]
+      : rows.map((row, i) => Object.values(valuesOf(row, i === 0 ? lacks : "")));
+  return [headings, ...lines].map((line) => line.map((value) => csvField(`${value ?? ""}`)).join(",")).join("\r\n");
 }
 
 /**

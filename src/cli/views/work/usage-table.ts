@@ -1,5 +1,5 @@
 /** Formats traffic and its cost as a table, with a line below it for each thing that the amounts leave out. */
-import { HOUR_MS, startOfMonth } from "../../../beacon/text/time-text.js";
+import { DAY_MS, HOUR_MS, startOfMonth } from "../../../beacon/text/time-text.js";
 import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../terminal/columns.js";
 import { formatBytes, formatDuration } from "../../terminal/format-values.js";
 import { printable } from "../../terminal/printable.js";
@@ -50,16 +50,16 @@ const SUMMARY_COLUMNS: Columns<UsageLine> = { ...COLUMNS, amount: { cell: (row) 
 
 /** Returns undefined if the operator has priced none of the traffic. */
 function amountText(row: UsageLine, format = (usd: string) => formatAmount(Number(usd))): string | undefined {
-  const { amountUsd, unsetPriceBytes, isDefaultPrice, incomplete } = row;
+  const { pricedAmountUsd, unpricedBytes, unsetPriceBytes, isDefaultPrice, incomplete } = row;
   const chargeableBytes = row.bytesIn + row.bytesOut - (row.bytesByDestination?.["same-node"] ?? 0);
-  const isUnpriced = unsetPriceBytes === chargeableBytes && (isDefaultPrice || unsetPriceBytes > 0);
-  if (amountUsd === null || isUnpriced) return undefined;
-  return `${format(amountUsd)}${unsetPriceBytes > 0 ? "*" : ""}${incomplete ? "+" : ""}`;
+  const bytesWithoutPrice = unsetPriceBytes + unpricedBytes;
+  if (bytesWithoutPrice === chargeableBytes && (isDefaultPrice || bytesWithoutPrice > 0)) return undefined;
+  return `${format(pricedAmountUsd)}${unsetPriceBytes > 0 ? "*" : ""}${incomplete ? "+" : ""}`;
 }
 
 /** Returns the marks for what was not counted, located or priced, each with its explanation. */
 function notesOf(row: UsageLine): Record<string, string> {
-  const { unmeteredMs, portsOnly, partial, unsetPriceBytes, earlierRelease, bytesByDestination } = row;
+  const { unmeteredMs, portsOnly, partial, unpricedBytes, unsetPriceBytes, earlierRelease, bytesByDestination } = row;
   const gap = formatDuration(Math.max(1_000, unmeteredMs));
   const unknown = bytesByDestination?.["unknown"] ?? 0;
   return {
@@ -70,7 +70,13 @@ function notesOf(row: UsageLine): Record<string, string> {
       "ports only":
         "incomplete (+). The job had no known address of its own, so only traffic at its ports is in its row.",
     }),
-    ...(partial && { partial: "incomplete (+). Some traffic that may be the job's is in the remainder." }),
+    ...(partial && {
+      partial: "incomplete (+). Some traffic that may be the job's is in the remainder, such as a tunnel's.",
+    }),
+    ...(unpricedBytes > 0 && {
+      [`${formatBytes(unpricedBytes)} unpriced`]:
+        "incomplete (+). The node's price was unknown, as while its price script fails.",
+    }),
     ...(unknown > 0 && {
       [`${formatBytes(unknown)} unknown`]: "the other end or its zone is unknown, so the base price applies.",
     }),
@@ -89,10 +95,10 @@ export function usageTable(document: UsageDocument, options: TableOptions): stri
     row.kind === null || row.kind === "job" ? row : { ...row, [labelColumn ?? "job"]: ROW_LABELS[row.kind] },
   );
   const all = rows.length > 1 ? [...labelled, { ...total, [by[0] ?? "node"]: "total" }] : labelled;
-  const columns = isSummary(by) ? SUMMARY_COLUMNS : COLUMNS;
+  const columns = isSummary(by) || !by.includes("period") ? SUMMARY_COLUMNS : COLUMNS;
   return [
     rows.length === 0
-      ? "No traffic was reported in this time. docs/how-to/report-traffic.md explains how to count it."
+      ? emptyText(document)
       : renderTableWithNotes(layOutTable(columns, all, options, hiddenColumns(document))),
     ...Object.entries(notesOf(total)).map(([mark, meaning]) => `${mark}: ${meaning}`),
     ...explanations(document),
@@ -102,6 +108,23 @@ export function usageTable(document: UsageDocument, options: TableOptions): stri
       printable(`${node}: the report of ${period} does not follow the one before it. A report was replaced.`),
     ),
   ].join("\n");
+}
+
+function emptyText(document: UsageDocument): string {
+  return wholeMonthsFlags(document) === undefined
+    ? "No traffic was reported in this time. docs/how-to/report-traffic.md explains how to count it."
+    : "No stored report fits into this range.";
+}
+
+/** If a range lacks reports and ends inside a month that has a total, returns the flags that would use the total. */
+function wholeMonthsFlags({ missing, scope: { fromMs, toMs, readAtMs } }: UsageDocument): string | undefined {
+  const lastMonthMs = startOfMonth(readAtMs, -1);
+  const endsInsideTotal = toMs > lastMonthMs && toMs < readAtMs && toMs !== startOfMonth(toMs);
+  const lacksReports = missing.some(({ reason }) => reason === "no-reports" || reason === "not-stored");
+  // A range of some hours does not mean a month.
+  if (!endsInsideTotal || !lacksReports || toMs - fromMs < DAY_MS) return undefined;
+  const day = (ms: number) => new Date(ms).toISOString().slice(0, 10);
+  return `--since ${day(Math.max(lastMonthMs, startOfMonth(fromMs)))} --until ${day(startOfMonth(toMs, 1))}`;
 }
 
 function hiddenColumns({ rows, total, by }: UsageDocument): string[] {
@@ -135,13 +158,17 @@ function explanations({ rows, total, remainder, missing }: UsageDocument): strin
   return lines;
 }
 
-export function missingLines({ missing, scope }: UsageDocument): string[] {
+export function missingLines(document: UsageDocument): string[] {
+  const { missing, scope } = document;
   const lines = missing
     .slice(0, MAX_MISSING_LINES)
     .map((entry) => printable(`missing: ${missingText(entry, MAX_NODES_IN_LINE)}`));
   if (missing.length > lines.length)
     lines.push(`missing: ${missing.length - lines.length} more. --json lists them all.`);
-  if (missing.some(({ reason }) => reason === "not-stored") && scope.fromMs !== startOfMonth(scope.fromMs))
+  const wholeMonths = wholeMonthsFlags(document);
+  if (wholeMonths !== undefined)
+    lines.push(`A range ends before --until, and a monthly total cannot be divided. Try ${wholeMonths}.`);
+  else if (missing.some(({ reason }) => reason === "not-stored") && scope.fromMs !== startOfMonth(scope.fromMs))
     lines.push("The cluster has totals of this month and the last: use --since this-month, or --since last-month.");
   if (missing.some(({ reason }) => reason === "no-reports") && scope.readAtMs - scope.fromMs < HOUR_MS)
     lines.push("A range has only the reports that begin in it, by default on the hour. Try --since 1h.");

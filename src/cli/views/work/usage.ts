@@ -1,15 +1,16 @@
 /** Groups traffic and its cost into the JSON of `cluster usage`, from which its table and CSV are made. Unknown is null. */
-import { NO_DESTINATION, sumCharges, sumChargesByDestination } from "../../../beacon/proofs/charges.js";
+import {
+  NO_DESTINATION,
+  pricedAmountOf,
+  sumCharges,
+  sumChargesByDestination,
+  unpricedBytesOf,
+} from "../../../beacon/proofs/charges.js";
 import { type Charge, formatMonth, type Mark } from "../../../beacon/proofs/monthly-total.js";
 import type { PeerCrossCheckResult } from "../../../beacon/proofs/usage.js";
 import { coversWholePeriod } from "../../../beacon/proofs/usage-record.js";
 import { TRAFFIC_ENDS } from "../../../beacon/records/prices.js";
-import {
-  type BillScope,
-  findMissing,
-  type Missing,
-  type MissingReason,
-} from "../../../features/traffic/bill/coverage.js";
+import { type BillScope, findIncomplete, findMissing, type Missing } from "../../../features/traffic/bill/coverage.js";
 import { type BillRow, billRows, isIncomplete } from "../../../features/traffic/bill/rows.js";
 import { hashChainBreaks, type CheckedStatements } from "../../local/usage-statements.js";
 import { pick } from "../../terminal/printable.js";
@@ -27,8 +28,6 @@ export type UsageDocument = ReturnType<typeof usageDocument>;
 export type UsageLine = UsageDocument["total"] & Partial<UsageDocument["rows"][number]>;
 
 const NO_SCOPE: BillScope = { fromMs: 0, toMs: 0, readAtMs: 0, nodes: [] };
-/** With these reasons, the jobs of a node have probably run on without a mark of their own. */
-const REASONS_THAT_MARK_ROWS: readonly MissingReason[] = ["not-stored", "hours-only", "stopped", "gap"];
 
 /** A summary answers what cost the most, so its rows are sorted by their amounts. */
 export function isSummary(by: readonly Dimension[]): boolean {
@@ -56,16 +55,14 @@ export function usageDocument(
   const remainder = selected.filter(({ kind }) => kind === "remainder");
   const used = selected.filter(({ kind }) => withRemainder || kind !== "remainder");
   const missing = [...findMissing(read, scope), ...(workloads.length > 0 ? totalsWithUnnamedJobs(months) : [])];
-  const lost = missing.filter(({ reason }) => REASONS_THAT_MARK_ROWS.includes(reason));
-  const lacksTraffic =
-    lost.length > 0 || missing.some(({ reason }) => reason === "no-reports" || reason === "other-jobs");
+  const incomplete = findIncomplete(missing, read.rejected);
   return {
     schemaVersion: 1,
     by,
-    rows: groupRows(used, by, new Set(lost.map(({ node }) => node))),
-    total: sumUsage(used, lacksTraffic),
+    rows: groupRows(used, by, incomplete.hasNode),
+    total: sumUsage(used, incomplete.total),
     /** This is the traffic of the nodes' uplinks that was counted for no job. */
-    remainder: remainder.length === 0 ? null : { isInTotal: withRemainder, ...sumUsage(remainder, lacksTraffic) },
+    remainder: remainder.length === 0 ? null : { isInTotal: withRemainder, ...sumUsage(remainder, incomplete.total) },
     missing: missingEntries(missing),
     /** With the scope, `cluster usage --from FILE` finds the same missing times. */
     scope,
@@ -125,9 +122,9 @@ function totalsWithUnnamedJobs(months: NonNullable<CheckedStatements["months"]>)
     });
 }
 
-function groupRows(all: readonly BillRow[], by: readonly Dimension[], nodesWithHoles: ReadonlySet<string>) {
+function groupRows(all: readonly BillRow[], by: readonly Dimension[], nodeHasHole: (row: BillRow) => boolean) {
   const parts = by.includes("destination") ? all.flatMap(splitByDestination) : all;
-  const spansHole = ({ node, isMonthly }: BillRow) => nodesWithHoles.has(node) && (isMonthly || !by.includes("period"));
+  const spansHole = (row: BillRow) => nodeHasHole(row) && (row.isMonthly || !by.includes("period"));
   const rows = groupBy(parts, (row) =>
     JSON.stringify([groupKeyOf(row, by), by.includes("period") && row.isMonthly]),
   ).map((group) => ({
@@ -141,7 +138,7 @@ function groupRows(all: readonly BillRow[], by: readonly Dimension[], nodesWithH
     (a, b) =>
       compareStrings(a.period ?? "", b.period ?? "") ||
       compareStrings(a.node ?? "", b.node ?? "") ||
-      Number(b.amountUsd) - Number(a.amountUsd),
+      Number(b.pricedAmountUsd) - Number(a.pricedAmountUsd),
   );
 }
 
@@ -176,7 +173,8 @@ function groupKeyOf(row: BillRow, by: readonly Dimension[]) {
 
 function sumUsage(group: readonly BillRow[], hasHole: boolean) {
   const charges = sumChargesByDestination(group.flatMap((row) => row.charges));
-  const { bytesIn, bytesOut, priceMicroUsdPerGb, amountFemtoUsd, unsetPriceBytes } = sumCharges(charges);
+  const sum = sumCharges(charges);
+  const { bytesIn, bytesOut, priceMicroUsdPerGb, amountFemtoUsd, unsetPriceBytes } = sum;
   const peers: Record<PeerCrossCheckResult, number> = { agreed: 0, differs: 0, unconfirmed: 0, open: 0 };
   for (const { verdict } of group.flatMap(({ usage }) => usage?.peers ?? [])) peers[verdict] += 1;
   const plus = (of: (row: BillRow) => number): number => group.reduce((total, row) => total + of(row), 0);
@@ -191,7 +189,7 @@ function sumUsage(group: readonly BillRow[], hasHole: boolean) {
     unmeteredMs: plus(({ unmeteredMs }) => unmeteredMs),
     portsOnly: hasMark("ports-only"),
     partial: hasMark("partial"),
-    /** The field is true if there may have been more traffic than was counted. */
+    /** The field is true if there may have been more traffic than was counted and priced. */
     incomplete: hasHole || isIncomplete(group),
     earlierRelease: hasMark("earlier-release"),
     monthly: group.some(({ isMonthly }) => isMonthly),
@@ -200,6 +198,9 @@ function sumUsage(group: readonly BillRow[], hasHole: boolean) {
     pricePerGb: priceMicroUsdPerGb === undefined ? null : priceMicroUsdPerGb / 1e6,
     /** The amount is an exact decimal string in US dollars. */
     amountUsd: amountFemtoUsd === undefined ? null : femtoUsdText(amountFemtoUsd),
+    /** Unlike `amountUsd`, this is also known if some bytes had no price. */
+    pricedAmountUsd: femtoUsdText(pricedAmountOf(sum)),
+    unpricedBytes: unpricedBytesOf(sum),
     /** The field is true if a node of the group had no price set at all. */
     isDefaultPrice: hasMark("default-price"),
     unsetPriceBytes,

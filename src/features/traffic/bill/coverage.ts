@@ -3,11 +3,12 @@ import { groupBy } from "../../../beacon/group-by.js";
 import type { Coverage, Gap } from "../../../beacon/proofs/monthly-total.js";
 import { REPORT_DUE_MS } from "../../../beacon/proofs/usage.js";
 import { floorToPeriodStart, type UsageStatement } from "../../../beacon/proofs/usage-record.js";
+import { USAGE_PREFIX } from "../../../beacon/records/consul-documents.js";
 import type { Signed } from "../../../beacon/records/envelope.js";
 import { compareStrings } from "../../../beacon/records/fields.js";
 import { HOUR_MS } from "../../../beacon/text/time-text.js";
 import { nodeId, recordsByNode, type UsageRecords } from "./rows.js";
-import type { BilledNode } from "./verify.js";
+import type { BilledNode, VerifiedUsage } from "./verify.js";
 
 /** Counters are read a little after a period's end, so a period's metered time can be this much too short. */
 const METERING_SLACK_MS = 2_000;
@@ -80,6 +81,19 @@ export function findMissing(records: UsageRecords, scope: BillScope): Missing[] 
   return [...nodes.values()]
     .sort((a, b) => compareStrings(a.node, b.node))
     .flatMap((node) => missingOfNode(node, byNode.get(nodeId(node)), scope, scope.fromMs || oldestMs));
+}
+
+/** Says which amounts are incomplete for lack of records: the total, and the rows of which nodes. */
+export function findIncomplete(missing: readonly Missing[], rejected: VerifiedUsage["rejected"]) {
+  const lost = missing.filter(({ reason }) => reason !== "not-started" && reason !== "left");
+  // The jobs of these nodes have probably run on without a mark of their own.
+  const nodes = new Set(lost.filter(({ reason }) => reason !== "no-reports" && reason !== "other-jobs").map(nodeId));
+  for (const { name } of rejected)
+    if (name.startsWith(USAGE_PREFIX)) nodes.add(name.slice(USAGE_PREFIX.length, name.lastIndexOf("/")));
+  return {
+    total: lost.length + rejected.length > 0,
+    hasNode: (node: Pick<BilledNode, "node" | "datacenter">) => nodes.has(nodeId(node)),
+  };
 }
 
 function missingOfNode(

@@ -1,10 +1,10 @@
 /** Sums this month's traffic by job for the web UI. It holds the records of only one node at a time. */
 import { groupBy } from "../../../beacon/group-by.js";
-import { sumCharges } from "../../../beacon/proofs/charges.js";
+import { pricedAmountOf, sumCharges, unpricedBytesOf } from "../../../beacon/proofs/charges.js";
 import { formatMonth, type MonthlyRow } from "../../../beacon/proofs/monthly-total.js";
 import { startOfMonth } from "../../../beacon/text/time-text.js";
-import { findMissing, type Missing } from "./coverage.js";
-import { billRows, dearestFirst, isIncomplete, sumByJob } from "./rows.js";
+import { findIncomplete, findMissing, type Missing } from "./coverage.js";
+import { billRows, dearestFirst, isIncomplete, jobId, sumByJob } from "./rows.js";
 import { readStoredUsage, type UsageStore } from "./stored-usage.js";
 import { VerifiedUsage } from "./verify.js";
 
@@ -18,13 +18,19 @@ export async function summarizeMonth(store: UsageStore) {
   const range = { fromMs: startOfMonth(nowMs), toMs: 0 };
   const rowsOfNodes: MonthlyRow[] = [];
   const missing: Missing[] = [];
-  let rejected = 0;
+  const rejected: VerifiedUsage["rejected"] = [];
+  const incompleteJobs = new Set<string>();
   for await (const node of readStoredUsage(store, { monthlyTotals: "always", ...range })) {
     const records = new VerifiedUsage().addNode(node);
-    rowsOfNodes.push(...sumByJob(billRows(records, nowMs)));
-    missing.push(...findMissing(records, { readAtMs: nowMs, nodes: [node], ...range }));
-    rejected += records.rejected.length;
+    const ownRows = sumByJob(billRows(records, nowMs));
+    const ownMissing = findMissing(records, { readAtMs: nowMs, nodes: [node], ...range });
+    if (findIncomplete(ownMissing, records.rejected).hasNode(node))
+      for (const row of ownRows) incompleteJobs.add(jobId(row));
+    rowsOfNodes.push(...ownRows);
+    missing.push(...ownMissing);
+    rejected.push(...records.rejected);
   }
+  const lacksRecords = (row: MonthlyRow) => incompleteJobs.has(jobId(row));
   const rows = dearestFirst(sumByJob(rowsOfNodes));
   const named = rows.filter(({ kind }) => kind === "job").slice(0, MAX_JOBS);
   const others = groupBy(
@@ -33,23 +39,30 @@ export async function summarizeMonth(store: UsageStore) {
   );
   return {
     month: formatMonth(nowMs),
-    jobs: named.map((row) => ({ job: row.name ?? row.job, namespace: row.namespace, ...costOf([row]) })),
-    others: others.map((group) => ({ isRemainder: group[0].kind === "remainder", ...costOf(group) })),
-    total: costOf(rows),
+    jobs: named.map((row) => ({
+      job: row.name ?? row.job,
+      namespace: row.namespace,
+      ...costOf([row], lacksRecords(row)),
+    })),
+    others: others.map((group) => ({
+      isRemainder: group[0].kind === "remainder",
+      ...costOf(group, group.some(lacksRecords)),
+    })),
+    total: costOf(rows, findIncomplete(missing, rejected).total),
     missing,
-    rejected,
+    rejected: rejected.length,
   };
 }
 
-function costOf(rows: readonly MonthlyRow[]) {
+function costOf(rows: readonly MonthlyRow[], lacksRecords: boolean) {
   const charges = rows.flatMap((row) => row.charges).filter(({ destination }) => destination !== "same-node");
-  const { amountFemtoUsd, bytesIn, bytesOut, unsetPriceBytes } = sumCharges(charges);
-  const bytes = bytesIn + bytesOut;
-  const isUnpriced = amountFemtoUsd === undefined || (bytes > 0 && unsetPriceBytes === bytes);
+  const sum = sumCharges(charges);
+  const bytes = sum.bytesIn + sum.bytesOut;
+  const isUnpriced = bytes > 0 && sum.unsetPriceBytes + unpricedBytesOf(sum) === bytes;
   return {
     bytes,
-    usd: isUnpriced ? null : Number(amountFemtoUsd) / 1e15,
-    hasUnsetPrice: unsetPriceBytes > 0,
-    incomplete: isIncomplete(rows),
+    usd: isUnpriced ? null : Number(pricedAmountOf(sum)) / 1e15,
+    hasUnsetPrice: sum.unsetPriceBytes > 0,
+    incomplete: lacksRecords || isIncomplete(rows),
   };
 }

@@ -2,7 +2,13 @@
 import { groupBy } from "../../../beacon/group-by.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { containsPeriod, type Mark, type MonthlyRow, type MonthlyTotal } from "../../../beacon/proofs/monthly-total.js";
-import { chargeOf, sumCharges, sumChargesByDestination } from "../../../beacon/proofs/charges.js";
+import {
+  chargeOf,
+  pricedAmountOf,
+  sumCharges,
+  sumChargesByDestination,
+  unpricedBytesOf,
+} from "../../../beacon/proofs/charges.js";
 import { type AllocationUsage, dropSupersededReports, summarizeUsage } from "../../../beacon/proofs/usage.js";
 import type { UsageStatement } from "../../../beacon/proofs/usage-record.js";
 import type { Signed } from "../../../beacon/records/envelope.js";
@@ -83,8 +89,12 @@ function remainderOf({ record, hash }: Signed<UsageStatement>): BillRow[] {
   return [{ kind: "remainder", node, datacenter, periodStartMs, isMonthly: false, statements: [hash], ...row }];
 }
 
+export function jobId({ kind, namespace, job }: MonthlyRow): string {
+  return JSON.stringify([kind, namespace, job]);
+}
+
 export function sumByJob(rows: readonly MonthlyRow[]): MonthlyRow[] {
-  return groupBy(rows, ({ kind, namespace, job }) => JSON.stringify([kind, namespace, job])).map((group) => {
+  return groupBy(rows, jobId).map((group) => {
     const [{ kind, namespace, job }] = group;
     return omitUndefined({
       kind,
@@ -102,16 +112,21 @@ export function sumByJob(rows: readonly MonthlyRow[]): MonthlyRow[] {
 /** Rows that cost the same are ordered by their bytes. */
 export function dearestFirst(rows: readonly MonthlyRow[]): MonthlyRow[] {
   const sized = rows.map((row) => {
-    const { amountFemtoUsd = 0n, bytesIn, bytesOut } = sumCharges(row.charges);
-    return { row, amount: Number(amountFemtoUsd), bytes: bytesIn + bytesOut };
+    const sum = sumCharges(row.charges);
+    return { row, amount: Number(pricedAmountOf(sum)), bytes: sum.bytesIn + sum.bytesOut };
   });
   return sized.sort((a, b) => b.amount - a.amount || b.bytes - a.bytes).map(({ row }) => row);
 }
 
-/** Returns true if there may have been more traffic than the sum of these rows has. */
+/** Returns true if the amount of these rows may lack traffic that was not counted or had no price. */
 export function isIncomplete(rows: readonly MonthlyRow[]): boolean {
   // What could not be attributed to a job is in the remainder, if its node reports one.
   const hasRemainder = rows.some(({ kind }) => kind === "remainder");
   const lacking: readonly Mark[] = hasRemainder ? ["earlier-release"] : ["ports-only", "partial"];
-  return rows.some(({ unmeteredMs, marks }) => unmeteredMs > 0 || marks.some((mark) => lacking.includes(mark)));
+  return rows.some(
+    ({ unmeteredMs, marks, charges }) =>
+      unmeteredMs > 0 ||
+      marks.some((mark) => lacking.includes(mark)) ||
+      charges.some((charge) => unpricedBytesOf(charge) > 0),
+  );
 }

@@ -25,6 +25,8 @@ const MIN_PERIODS = 2;
 /** A remainder that has grown by less is not worth a write, because gossip and probes always make one. */
 const MIN_REMAINDER_GROWTH_BYTES = 10_000_000;
 const FLUSH_TIMEOUT_MS = 2_000;
+/** KV is listed again at this interval, because a Consul that was restored from a snapshot has lost later writes. */
+const RECONCILE_INTERVAL_MS = 3_600_000;
 
 export interface TrafficReportPublisherDeps {
   consul: Pick<ConsulApi, "kvList" | "kvPut" | "kvDelete">;
@@ -46,6 +48,7 @@ export class TrafficReportPublisher {
   readonly #reports = new Map<string, { record: UsageStatement; document: string }>();
   /** The map mirrors the node's documents in KV, by their keys. It is undefined until KV has been listed. */
   #documentsInKv: Map<string, string> | undefined;
+  #listedAtMs = 0;
   #openReportWrittenAtMs = Number.NEGATIVE_INFINITY;
   #writtenRemainderBytes = 0;
 
@@ -69,9 +72,10 @@ export class TrafficReportPublisher {
   }
 
   async #publish({ node, datacenter }: Node, isLast: boolean, signal: AbortSignal): Promise<void> {
-    const { consul, health, months } = this.deps;
+    const { consul, clock, health, months } = this.deps;
     const mayWrite = () => isLast || this.deps.mayWrite();
     const prefix = usagePrefix(datacenter, node);
+    if (!isLast && clock.monoMs() - this.#listedAtMs >= RECONCILE_INTERVAL_MS) this.#documentsInKv = undefined;
     try {
       const inKv = (this.#documentsInKv ??= await this.#listDocuments(prefix, signal));
       const totals = (await months?.update(signal)) ?? [];
@@ -102,6 +106,7 @@ export class TrafficReportPublisher {
 
   async #listDocuments(prefix: string, signal: AbortSignal): Promise<Map<string, string>> {
     const { value: entries } = await this.deps.consul.kvList(prefix, { signal });
+    this.#listedAtMs = this.deps.clock.monoMs();
     const documents = new Map(entries.map(({ key, value }) => [key, Buffer.from(value).toString("utf8")]));
     for (const [key, document] of documents)
       if (parseMonthStart(key) !== undefined) this.deps.months?.restore(key, document);

@@ -206,10 +206,10 @@ describe("usageDocument, usageTable and usageCsv", () => {
         .split("\n")
         .map((line) => line.trimEnd()),
     ).toEqual([
-      "NODE         IN      OUT  PRICE/GB          AMOUNT  CONFIRMED  PEERS",
-      "node-1  1.00 MB  50.0 MB     $0.01  $0.00051000005    40.0 MB  1 agreed",
-      "node-3  1.00 MB  50.0 MB     $0.01        $0.00051        0 B  -",
-      "total   2.00 MB   100 MB     $0.01  $0.00102000005    40.0 MB  1 agreed",
+      "NODE         IN      OUT  PRICE/GB     AMOUNT  CONFIRMED  PEERS",
+      "node-1  1.00 MB  50.0 MB     $0.01  $0.000510    40.0 MB  1 agreed",
+      "node-3  1.00 MB  50.0 MB     $0.01  $0.000510        0 B  -",
+      "total   2.00 MB   100 MB     $0.01   $0.00102    40.0 MB  1 agreed",
       "Downloads were charged from: unknown.",
     ]);
     const unpriced = usageDocument(
@@ -242,7 +242,7 @@ describe("usageDocument with traffic that was not counted", () => {
     expect(document.rows).toMatchObject([{ name: "shop", incomplete: true, pricePerGb: null }]);
     expect(usageTable(document, { columns: Infinity, color: false }).split("\n")).toEqual([
       "WORKLOAD  NAME   IN  OUT  PRICE/GB  AMOUNT  CONFIRMED  PEERS  NOTE",
-      "web       shop  0 B  0 B         -     $0+        0 B  -      18 s gap, ports only",
+      "web       shop  0 B  0 B         -  $0.00+        0 B  -      18 s gap, ports only",
       expect.stringMatching(/^18 s gap: incomplete/),
       expect.stringMatching(/^ports only: incomplete/),
     ]);

@@ -230,6 +230,30 @@ describe("monthly totals", () => {
     expect(node.stored.flatMap(({ key }) => /month\.(\d+)/.exec(key)?.[1] ?? [])).toEqual(["202703", "202704"]);
   });
 
+  test("keep the dollars of the other bytes if some had no price, in a field that release 0.6 does not read", async () => {
+    const few = { bytesIn: 0, bytesOut: 700 };
+    const { priceMicroUsdPerGb: _, ...unpriced } = upload({ ...few, destinations: [{ to: "internet", ...few }] });
+    const node = await new Node("a", 1).report(0, 3, { rows: [unpriced, upload()] });
+    node.restart();
+    await node.report(3, 20);
+    const document = await bill(["job"]);
+    const expected = { amountUsd: null, pricedAmountUsd: "1.8", unpricedBytes: 2_100, incomplete: true };
+    expect(document).toMatchObject({ rows: [expected], total: { monthly: true, ...expected } });
+    expect(usageTable(document, PIPE)).toMatch(/\$1\.80\+ +2\.10 kB unpriced/);
+    expect(usageCsv(document)).toMatch(/,1\.8,2100$/);
+    expect((await summarizeMonth(store())).jobs).toMatchObject([{ usd: 1.8, incomplete: true }]);
+  });
+
+  test("are written again within an hour after Consul was restored from a snapshot", async () => {
+    const node = await new Node("a", 1).report(-20, -12);
+    const snapshot = node.stored;
+    await node.report(-12, 8);
+    for (const { key } of node.stored) await consul.kvDelete(key);
+    for (const { key, value } of snapshot) await consul.kvPut(key, Buffer.from(value).toString());
+    await node.report(8, 9);
+    expect((await bill(["job"], { fromMs: FEBRUARY, toMs: MARCH })).total.amountUsd).toBe("1.8");
+  });
+
   test("sum the cheapest jobs by namespace if there are too many, and say so if a job is selected", async () => {
     const rows = Array.from({ length: 60 }, (_, i) =>
       upload({ allocation: `${100 + i}`, job: `${i}`.padEnd(900, "x"), priceMicroUsdPerGb: 1_000 * (i + 1) }),
@@ -309,7 +333,39 @@ describe("usageDocument", () => {
     for (const text of [usageTable(document, PIPE), usageCsv(document)])
       expect(text).toContain("a: 2027-03-01 02:00:00 to 2027-03-01 06:00:00");
     // The total reaches beyond this range, so it cannot stand in for the expired reports.
-    expect(usageCsv(await bill(["job"], { node: "a", toMs: hour(5) }))).toMatch(/,missing\r\n,+a: .* 05:00:00/);
+    expect(usageCsv(await bill(["job"], { node: "a", toMs: hour(5) }))).toMatch(
+      /,missing,priced_amount_usd,unpriced_bytes\r\n,+a: .* 05:00:00/,
+    );
+  });
+
+  test.each([DAY_MS, 1_000, 9 * DAY_MS])(
+    "advises a range that works if one ends %d ms before the month does",
+    async (earlyMs) => {
+      await new Node("a", 1).report(-26, 6);
+      const text = usageTable(await bill(["job"], { fromMs: FEBRUARY + HOUR_MS, toMs: MARCH - earlyMs }), PIPE);
+      expect(text).not.toContain("No traffic");
+      const [, since = "", until = ""] = /Try --since (\S+) --until (\S+)\./.exec(text) ?? [];
+      expect((await bill(["job"], { fromMs: Date.parse(since), toMs: Date.parse(until) })).total.amountUsd).toBe(
+        "2.34",
+      );
+    },
+  );
+
+  test.each<[string, (node: Node) => unknown, boolean[]]>([
+    ["a node that has left", (node) => node.leave(), [false, false, false, false]],
+    ["a member without a sidecar", () => consul.members.add("c"), [false, false, false, true]],
+    ["a gap", (node) => node.report(6, 7, { uplinkMeteredMs: 1 }), [false, true, true, true]],
+    ["a reinstalled node", () => new Node("a", 3).report(6, 7), [false, true, true, true]],
+  ])("marks the same amounts as the web UI after %s", async (_, happen, expected) => {
+    await new Node("b", 2).report(0, 7, { rows: [upload({ job: "dear", priceMicroUsdPerGb: 900_000 })] });
+    await happen(await new Node("a", 1).report(0, 6));
+    const table = await bill(["job"], {}, true);
+    const page = await summarizeMonth(store());
+    for (const amounts of [
+      [...table.rows, table.total],
+      [...page.jobs, ...page.others, page.total],
+    ])
+      expect(amounts.map(({ incomplete }) => incomplete)).toEqual(expected);
   });
 
   test("says that a range of ten minutes is too short for a report", async () => {
@@ -368,7 +424,8 @@ describe("readStoredUsage", () => {
     await new Node("a", 1).report(0, 6);
     await new Node("a", 2).report(6, 8);
     expect(await bill(["job"])).toMatchObject({
-      total: { amountUsd: "0.18" },
+      rows: [{ incomplete: true }],
+      total: { amountUsd: "0.18", incomplete: true },
       rejected: [{ name: expect.stringContaining("month.202703") as string }],
     });
   });
