@@ -452,7 +452,9 @@ test(
     await eventually(async () => expect((await proved()).traffic?.bytesOut).toBeGreaterThan(9 * MB), {
       timeoutMs: 60_000,
     });
-    expect((await proved()).memory.maxBytes).toBeGreaterThan(MB);
+    const { gaps, memory } = await proved();
+    expect(gaps[0]?.ms).toBeGreaterThan(5_000);
+    expect(memory.maxBytes).toBeGreaterThan(MB);
     await (client as WorkloadClient).stop(id, 60_000);
   },
   TEST_TIMEOUT_MS,

@@ -15,7 +15,7 @@ import type { ProofTotals } from "../records/record.js";
 /** This is the content of a run record (segment) before the allocation's identity and the chain position are added. */
 export type SegmentContent = Pick<
   ProofSegment,
-  "epoch" | "issuedAtMs" | "beaconHash" | "spans" | "events" | "ended"
+  "epoch" | "issuedAtMs" | "beaconHash" | "spans" | "events" | "ended" | "portsOnly" | "partial"
 > & {
   restarts: number;
 };

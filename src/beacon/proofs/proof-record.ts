@@ -2,7 +2,7 @@
  * Defines run records, which a node signs for each allocation that it runs. The code calls one record a segment: it
  * covers a continuous period. An allocation's segments form a hash chain, and a file of chains is a proof
  * (proof-file.ts). src/features/run-records creates them. A record proves only what the node's key stated at the time;
- * docs/reference/run-records.md lists the limits. Times are Unix milliseconds.
+ * `proof verify` lists the limits. Times are Unix milliseconds.
  */
 import { ibrl } from "../../proto/messages.js";
 import { omitUndefined } from "../omit-undefined.js";
@@ -21,6 +21,7 @@ import {
   RecordError,
   text,
   time,
+  trueOrAbsent,
 } from "../records/fields.js";
 import { HASH_BYTES } from "../merkle.js";
 import type { ProofReference, ProofTotals, Traffic } from "../records/record.js";
@@ -88,8 +89,14 @@ const subjectFields = {
  */
 export interface ProofSubject extends RecordOf<typeof subjectFields> {}
 
+const trafficMarkFields = { portsOnly: trueOrAbsent, partial: trueOrAbsent };
+/** The marks say what an allocation's total traffic lacks. They mean the same as in a traffic report. */
+export interface TrafficMarks extends RecordOf<typeof trafficMarkFields> {}
+export interface MarkedTraffic extends Traffic, TrafficMarks {}
+
 const segmentFields = {
   ...subjectFields,
+  ...trafficMarkFields,
   epoch: int(),
   issuedAtMs: time,
   /** This is the hash of the node's current signed beacon at the time of signing. */
@@ -182,4 +189,8 @@ export function addSpansToTotals(
 export function addTraffic(a: Traffic | undefined, b: Traffic | undefined): Traffic | undefined {
   if (a === undefined || b === undefined) return a ?? b;
   return { bytesIn: a.bytesIn + b.bytesIn, bytesOut: a.bytesOut + b.bytesOut, meteredMs: a.meteredMs + b.meteredMs };
+}
+
+export function joinTrafficMarks(a: TrafficMarks | undefined, b: TrafficMarks | undefined): TrafficMarks {
+  return omitUndefined({ portsOnly: a?.portsOnly ?? b?.portsOnly, partial: a?.partial ?? b?.partial });
 }

@@ -6,6 +6,7 @@ import { PROOF, type ProofSegment } from "../../beacon/proofs/proof-record.js";
 import type { ProofFile, RootProof } from "../../beacon/proofs/proof-file.js";
 import { StateError } from "../../sidecar/disk/atomic-file.js";
 import { readRoot, RUN_LOGS, type RunLog, SeriesDirectory, type StoredRoot } from "../../features/signed-series.js";
+import { parentJobOf } from "../../features/traffic/bill/rows.js";
 import { readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
 import { printable } from "../terminal/printable.js";
@@ -62,7 +63,7 @@ export function exportProofs(stateDir: string, workload: string): { file: ProofF
   // the root, but not one that is older.
   const root = readRoot(stateDir);
   const kept = readRunLogs(stateDir, workload.length >= 8 ? workload : undefined);
-  const byJob = kept.filter(({ newest }) => newest.record.job === workload);
+  const byJob = kept.filter(({ newest }) => [newest.record.job, parentJobOf(newest.record.job)].includes(workload));
   const found =
     byJob.length > 0 ? byJob : kept.filter(({ allocation }) => workload.length >= 8 && allocation.startsWith(workload));
   if (found.length === 0)

@@ -8,6 +8,8 @@ import { MAX_U32 } from "../../beacon/records/fields.js";
 import { checkChain, buildNextSegment } from "../../beacon/proofs/proof-chain.js";
 import {
   addTraffic,
+  joinTrafficMarks,
+  type TrafficMarks,
   segmentEndMs,
   type ProofEvent,
   type ProofSegment,
@@ -52,16 +54,18 @@ export class AllocationChain {
   #run: AllocationRun | undefined;
   /** This traffic has been counted, and will be added to the next usage sample. */
   #pendingTraffic: Traffic | undefined;
+  #trafficMarks: TrafficMarks = {};
 
   /**
    * Throws if the stored run records are not a valid log of this node, because nothing can be appended to them. `write`
-   * must return only when the data is on disk.
+   * must return only when the data is on disk. The sidecar has asked Nomad for its allocations since `watchedSinceMs`.
    */
   constructor(
     private readonly sampleMs: number,
     stored: RunLog | null,
     trust: { isOwnKey: (hex: string) => boolean },
     private readonly write: (stored: RunLog) => void,
+    private readonly watchedSinceMs = Infinity,
   ) {
     if (stored === null) return;
     const opened = stored.segments.map((sealed) => verifyOwnRecord(RUN_LOGS, sealed, trust));
@@ -69,6 +73,8 @@ export class AllocationChain {
     if (!verdict.ok) throw new Error(`segment ${verdict.position} of ${opened.length}: ${verdict.detail}`);
     [this.#log, this.#lastSegment] = [stored, opened.at(-1)];
     this.#beaconHashes = opened.map(({ record }) => record.beaconHash);
+    // The traffic between the last stored segment and now was not counted, or was lost with the unsigned samples.
+    this.#trafficMarks = joinTrafficMarks(this.#lastSegment?.record, { partial: true });
   }
 
   get ended(): boolean {
@@ -87,6 +93,11 @@ export class AllocationChain {
     this.#log = { ...this.#log, decision: sealed };
   }
 
+  /** Marks the traffic in all later run records. */
+  markTraffic(marks: TrafficMarks): void {
+    this.#trafficMarks = joinTrafficMarks(this.#trafficMarks, marks);
+  }
+
   /**
    * Adds one usage sample, and signs a run record if one is due. Throws what `write` throws. `usage` is undefined if
    * Nomad reports none. `traffic` covers the time since the last sample, and is undefined if traffic is not counted.
@@ -100,11 +111,10 @@ export class AllocationChain {
   ): void {
     if (this.ended) return;
     this.#pendingTraffic = addTraffic(this.#pendingTraffic, traffic);
-    const watched = this.#run !== undefined;
+    const watched = this.#run !== undefined || (this.#endMs ?? firstTaskStartMs(run)) >= this.watchedSinceMs;
     this.#run = run;
     const ended = TERMINAL_STATUSES.has(run.clientStatus);
-    const finishedAtMs = run.tasks.flatMap(({ finishedAtMs: at }) => at ?? []);
-    if (ended) this.#addUsageSpan(run, finishedAtMs.length > 0 ? Math.max(...finishedAtMs) : nowMs, {}, watched);
+    if (ended) this.#addUsageSpan(run, this.#lastSpanEndMs(run, nowMs), {}, watched);
     else if (run.clientStatus === "running" && usage !== undefined) this.#addUsageSpan(run, nowMs, usage, watched);
     const hasNewEvents = this.#newEvents(run).length > 0;
     if (
@@ -127,6 +137,13 @@ export class AllocationChain {
       this.#unsignedUsageSpans.at(-1)?.endMs ??
       (this.#lastSegment === undefined ? undefined : segmentEndMs(this.#lastSegment.record))
     );
+  }
+
+  /** Nomad can report an end that is before the last sample. Traffic that is still pending then gets a span of 1 ms. */
+  #lastSpanEndMs(run: AllocationRun, nowMs: number): number {
+    const finishedAtMs = run.tasks.flatMap(({ finishedAtMs: at }) => at ?? []);
+    const endMs = finishedAtMs.length > 0 ? Math.max(...finishedAtMs) : nowMs;
+    return this.#pendingTraffic === undefined ? endMs : Math.max(endMs, (this.#endMs ?? firstTaskStartMs(run)) + 1);
   }
 
   #addUsageSpan(run: AllocationRun, untilMs: number, usage: AllocationUsage, watched: boolean): void {
@@ -162,6 +179,7 @@ export class AllocationChain {
         firstTaskStartMs(run),
         {
           epoch,
+          ...this.#trafficMarks,
           issuedAtMs: nowMs,
           beaconHash: beacon.hash,
           ended: i === parts.length - 1 ? ended : "",

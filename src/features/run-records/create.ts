@@ -1,6 +1,5 @@
 /** Builds the run records feature, which signs what each Nomad allocation on this node did. */
 import { join } from "node:path";
-import type { Traffic } from "../../beacon/records/record.js";
 import type { Core, Feature } from "../../feature.js";
 import { reconcileLoops } from "../../runtime/loops.js";
 import { removeStaleTemporaryFiles } from "../../sidecar/disk/atomic-file.js";
@@ -13,11 +12,10 @@ import { createRunRecordMetrics, type RunRecordMetrics } from "./metrics.js";
 import { RunRecordChecker, ProofCheckError } from "./run-record-checker.js";
 import type { RunRecordSettings } from "./settings.js";
 import { RUN_LOGS, SeriesDirectory } from "../signed-series.js";
-import { RunRecorder } from "./recorder.js";
+import { RunRecorder, type RunRecorderDeps } from "./recorder.js";
 import { RootPublisher } from "./root-publisher.js";
 
-/** Returns the traffic of each allocation whose traffic is counted. */
-type ReadTraffic = (signal: AbortSignal) => Promise<ReadonlyMap<string, Traffic>>;
+type ReadTraffic = RunRecorderDeps["traffic"];
 
 /** Throws StateError if the state directory cannot be read. */
 export function createRunRecords(core: Core, settings: RunRecordSettings, traffic: ReadTraffic): Feature {

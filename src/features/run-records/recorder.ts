@@ -3,7 +3,8 @@
  * continued, that allocation is skipped and the others are still recorded.
  */
 import type { Logger } from "pino";
-import { toProofReference } from "../../beacon/proofs/proof-record.js";
+import type { Indexed } from "../../agents/nomad/call.js";
+import { type MarkedTraffic, toProofReference } from "../../beacon/proofs/proof-record.js";
 import type { ProofReference, Traffic } from "../../beacon/records/record.js";
 import type { NodeAllocation, NomadApi } from "../../agents/nomad/api.js";
 import { every } from "../../runtime/loops.js";
@@ -28,7 +29,7 @@ export interface RunRecorderDeps {
    * Returns the traffic since this process started, keyed by allocation ID. The map is empty if traffic is not counted.
    * Must not reject.
    */
-  traffic: (signal: AbortSignal) => Promise<ReadonlyMap<string, Traffic>>;
+  traffic: (signal: AbortSignal, listed: Indexed<NodeAllocation[]>) => Promise<ReadonlyMap<string, MarkedTraffic>>;
   self: Pick<Self, "signing" | "newest" | "nomadNode" | "isOwnKey">;
   nomad: Pick<NomadApi, "allocations" | "usage">;
   consul: Pick<ConsulApi, "kvGet" | "kvList">;
@@ -44,6 +45,8 @@ export class RunRecorder {
   #lastLoggedError: string | undefined;
   /** The map holds each allocation's traffic total at its previous sample, keyed by allocation ID. */
   readonly #sampledTraffic = new Map<string, Traffic>();
+  /** The loop has sampled without a break since this Unix time. A later gap is therefore not the sidecar's. */
+  #watchedSinceMs: number | undefined;
 
   constructor(private readonly deps: RunRecorderDeps) {}
 
@@ -52,6 +55,7 @@ export class RunRecorder {
     const { clock } = this.deps;
     await every(clock, this.deps.sampleIntervalMs, async () => {
       const signing = this.#currentSigner;
+      this.#watchedSinceMs = signing === undefined ? undefined : (this.#watchedSinceMs ?? clock.nowMs());
       if (signing === undefined) return;
       await this.#sampleAll(signal).catch((error: unknown) => this.#logErrorOnce(error, signal));
       await this.deps.rootPublisher.publishIfDue(signing, signal);
@@ -78,20 +82,27 @@ export class RunRecorder {
   async #sampleAll(signal: AbortSignal): Promise<void> {
     const nodeId = this.deps.self.nomadNode;
     if (nodeId === undefined) return;
-    const { value: allocations } = await this.deps.nomad.allocations(nodeId, { signal });
+    const response = await this.deps.nomad.allocations(nodeId, { signal });
+    const allocations = response.value;
     this.#lastLoggedError = undefined;
-    const traffic = await this.deps.traffic(signal);
+    const traffic = await this.deps.traffic(signal, response);
     for (const one of allocations)
       await this.#isolateFailure(one.id, () => this.#sampleAllocation(one, traffic.get(one.id), signal));
     const listed = new Set(allocations.map(({ id }) => id));
-    for (const known of [this.#chains, this.#sampledTraffic])
-      for (const allocation of known.keys()) if (!listed.has(allocation)) known.delete(allocation);
+    for (const allocation of this.#chains.keys()) if (!listed.has(allocation)) this.#chains.delete(allocation);
+    // A restarting Nomad server can omit an allocation for a moment, whose total must not be recorded twice.
+    for (const allocation of this.#sampledTraffic.keys())
+      if (!traffic.has(allocation)) this.#sampledTraffic.delete(allocation);
     // A run log is kept while Nomad lists its allocation. Otherwise a second log would start and contradict the first.
     for (const old of this.deps.runLogs.prune((allocation) => listed.has(allocation)))
       this.deps.rootPublisher.remove(old);
   }
 
-  async #sampleAllocation(listed: NodeAllocation, counted: Traffic | undefined, signal: AbortSignal): Promise<void> {
+  async #sampleAllocation(
+    listed: NodeAllocation,
+    counted: MarkedTraffic | undefined,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { nomad, consul } = this.deps;
     const run = toAllocationRun(listed);
     if (run === undefined) return;
@@ -109,8 +120,11 @@ export class RunRecorder {
     }
     const signing = this.#currentSigner; // the key can have changed during the requests above
     if (signing === undefined || signal.aborted) return;
-    const traffic = trafficSince(this.#sampledTraffic.get(allocation), counted);
-    if (counted !== undefined) this.#sampledTraffic.set(allocation, counted);
+    const traffic = counted && trafficSince(this.#sampledTraffic.get(allocation), counted);
+    if (counted !== undefined) {
+      this.#sampledTraffic.set(allocation, counted);
+      chain.markTraffic(counted);
+    }
     this.#updateChain(allocation, chain, () => chain.addSample(run, usage, this.deps.clock.nowMs(), signing, traffic));
   }
 
@@ -122,8 +136,12 @@ export class RunRecorder {
     const { sampleIntervalMs, runLogs, self } = this.deps;
     const chain =
       this.#chains.get(allocation) ??
-      new AllocationChain(sampleIntervalMs, runLogs.read(allocation), self, (stored) =>
-        runLogs.write(allocation, stored),
+      new AllocationChain(
+        sampleIntervalMs,
+        runLogs.read(allocation),
+        self,
+        (stored) => runLogs.write(allocation, stored),
+        this.#watchedSinceMs,
       );
     this.#chains.set(allocation, chain);
     return chain;
@@ -162,11 +180,10 @@ export class RunRecorder {
   }
 }
 
-function trafficSince(before: Traffic | undefined, now: Traffic | undefined): Traffic | undefined {
-  if (before === undefined || now === undefined) return now;
+function trafficSince(before: Traffic | undefined, now: Traffic): Traffic {
   return {
-    bytesIn: now.bytesIn - before.bytesIn,
-    bytesOut: now.bytesOut - before.bytesOut,
-    meteredMs: now.meteredMs - before.meteredMs,
+    bytesIn: now.bytesIn - (before?.bytesIn ?? 0),
+    bytesOut: now.bytesOut - (before?.bytesOut ?? 0),
+    meteredMs: now.meteredMs - (before?.meteredMs ?? 0),
   };
 }

@@ -24,7 +24,7 @@ export function proofListDocument(kept: readonly StoredRunLog[]) {
     schemaVersion: 1,
     proofs: kept.map(({ allocation, segments, newest: { record } }) => ({
       allocation,
-      ...pick(record, "job", "node", "driver"),
+      ...pick(record, "job", "namespace", "node", "driver"),
       segments: segments.length,
       until: formatIsoTime(segmentEndMs(record)),
       ended: record.ended || null,
@@ -38,10 +38,10 @@ export function proofListText({ proofs }: ReturnType<typeof proofListDocument>):
   if (proofs.length === 0)
     return "No run records: no Nomad allocation has run on this node since its sidecar was started.";
   return joinLines(
-    proofs.map(({ allocation, job, driver, segments, until, ended, restarts }) =>
+    proofs.map(({ allocation, job, namespace, driver, segments, until, ended, restarts }) =>
       [
         allocation,
-        job,
+        job + namespaceText(namespace),
         driver,
         ended ?? "not ended",
         `until ${until}`,
@@ -143,7 +143,11 @@ function chainDocument(chain: VerifiedChain, trusted: ReadonlySet<string>) {
     gaps: verdict.gaps,
     memory: { samples: memory.length, maxBytes: maxOrUndefined(memory) },
     cpu: { samples: cpu.length, maxPpm: maxOrUndefined(cpu) },
-    traffic: totals.traffic,
+    traffic: totals.traffic && {
+      ...totals.traffic,
+      portsOnly: record.portsOnly === true,
+      partial: record.partial === true,
+    },
     events: chain.events.map((event) => ({
       ...pick(event, "task", "type"),
       at: formatIsoTime(event.atMs),
@@ -193,12 +197,12 @@ function merkleRootLines({
 }
 
 function chainLines(chain: Chain): string[] {
-  const { root, memory, cpu, traffic, prunedSegments: pruned, decisionId, decision } = chain;
+  const { root, memory, cpu, prunedSegments: pruned, decisionId, decision } = chain;
   const peakText = (text: string | false, samples: number): string =>
     text === false ? "unknown: Nomad reported no value" : `at most ${text} in ${pluralize(samples, "sample")}`;
   const gaps = chain.gaps.map(({ reason, ms }) => `, ${reason} ${formatSeconds(ms)}`).join("");
   return [
-    `Allocation ${chain.allocation} of ${chain.job}/${chain.taskGroup}: verified`,
+    `Allocation ${chain.allocation} of ${chain.job}/${chain.taskGroup}${namespaceText(chain.namespace)}: verified`,
     ...labelledLines(13, {
       "  node": `${chain.node} in ${chain.datacenter}, signed with key ${chain.signers.join(", then ")}`,
       "  job": `version ${chain.jobVersion}, sha256 ${chain.jobSha256}, driver ${chain.driver}`,
@@ -218,10 +222,7 @@ function chainLines(chain: Chain): string[] {
       "  observed": `${formatSeconds(chain.watchedMs)}; not observed ${formatSeconds(chain.gapMs)}${gaps}`,
       "  memory": peakText(memory.maxBytes !== null && formatBytes(memory.maxBytes), memory.samples),
       "  CPU": peakText(cpu.maxPpm !== null && `${(cpu.maxPpm / 1e6).toFixed(3)} cores`, cpu.samples),
-      "  traffic":
-        traffic === null
-          ? "unknown: not counted"
-          : `${formatBytes(traffic.bytesIn)} in, ${formatBytes(traffic.bytesOut)} out, counted for ${formatSeconds(traffic.meteredMs)}`,
+      "  traffic": trafficText(chain),
       "  event": chain.events.map(
         ({ task, type, at, exitCode, signal }) =>
           `${at}  ${task}  ${type}${exitCode === null ? "" : `, exit code ${exitCode}`}${signal === null ? "" : `, signal ${signal}`}`,
@@ -233,6 +234,17 @@ function chainLines(chain: Chain): string[] {
           : `${root.sha256} of ${pluralize(root.chains, "allocation")}, ${root.issuedAt}, contains entry ${root.entry}`,
     }),
   ];
+}
+
+function namespaceText(namespace: string): string {
+  return namespace === "default" ? "" : ` (${namespace})`;
+}
+
+function trafficText({ traffic }: Chain): string {
+  if (traffic === null) return "unknown: not counted";
+  const { bytesIn, bytesOut, meteredMs, portsOnly, partial } = traffic;
+  const marks = (portsOnly ? ", ports only" : "") + (partial ? ", partial" : "");
+  return `${formatBytes(bytesIn)} in, ${formatBytes(bytesOut)} out, counted for ${formatSeconds(meteredMs)}${marks}`;
 }
 
 function beaconText({ beacons, beaconSha256 }: Chain): string {

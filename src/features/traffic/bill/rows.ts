@@ -13,7 +13,7 @@ import { type AllocationUsage, dropSupersededReports, summarizeUsage } from "../
 import type { UsageStatement } from "../../../beacon/proofs/usage-record.js";
 import type { Signed } from "../../../beacon/records/envelope.js";
 
-/** Releases up to 0.5 sign no parent, but Nomad makes a run's ID from its parent's and this suffix. */
+/** Nomad makes a run's ID from its parent's and this suffix. */
 const RUN_SUFFIX = /(\/periodic-\d+|\/dispatch-(?:[^/]+-)?\d+-[0-9a-f]{8})+$/;
 
 export interface UsageRecords {
@@ -76,9 +76,15 @@ function rowOfAllocation(usage: AllocationUsage): BillRow {
   if (usage.partial) marks.push("partial");
   if (usage.isDefaultPrice) marks.push("default-price");
   if (usage.isEarlierRelease) marks.push("earlier-release");
-  const job = usage.parentJob ?? (usage.isEarlierRelease ? usage.job.replace(RUN_SUFFIX, "") : usage.job);
+  // Releases up to 0.5 sign no parent.
+  const job = usage.parentJob ?? (usage.isEarlierRelease ? parentJobOf(usage.job) : usage.job);
   const row = omitUndefined({ namespace, job, name, meteredMs, unmeteredMs, marks, charges });
   return { kind: "job", node, datacenter, periodStartMs, isMonthly: false, statements, usage, ...row };
+}
+
+/** Returns the periodic or parameterized job of which this job is a run, or else the job itself. */
+export function parentJobOf(job: string): string {
+  return job.replace(RUN_SUFFIX, "");
 }
 
 function remainderOf({ record, hash }: Signed<UsageStatement>): BillRow[] {

@@ -41,6 +41,8 @@ const withSegments = (changed: string[]): ProofFile => ({
 
 /** This object has another valid value for each field of a segment. */
 const OTHER: { [F in keyof Required<ProofSegment>]: ProofSegment[F] } = {
+  portsOnly: true,
+  partial: true,
   node: "node-9",
   datacenter: "dc9",
   allocation: "other",

@@ -12,6 +12,7 @@ import { pino } from "pino";
 import type { NodeAllocation } from "../../../../src/agents/nomad/api.js";
 import { decodeNodeAllocations, decodeUsage } from "../../../../src/agents/nomad/decode.js";
 import { checkChain } from "../../../../src/beacon/proofs/proof-chain.js";
+import type { MarkedTraffic } from "../../../../src/beacon/proofs/proof-record.js";
 import type { UsageStatement } from "../../../../src/beacon/proofs/usage-record.js";
 import { exportProofs, readRunLogs } from "../../../../src/cli/local/run-logs.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
@@ -88,14 +89,20 @@ function decodeAllocations(entries: readonly object[]): NodeAllocation[] {
   });
 }
 
-/** Runs the recorder for two samples, and returns it with the allocations that it skipped. */
-async function runRecorder(allocations: NodeAllocation[], stats: object = {}) {
+interface Sample {
+  listed?: NodeAllocation[];
+  /** The meter's total for allocation 1. */
+  total?: MarkedTraffic;
+}
+
+/** Runs the recorder for two samples or those of `timeline`, and returns it with the allocations that it skipped. */
+async function runRecorder(allocations: NodeAllocation[], stats: object = {}, timeline?: readonly Sample[]) {
   const stop = new AbortController();
   let samples = 0;
   const clock = {
     nowMs: () => NOW_MS + samples * 30_000,
     monoMs: () => samples * 30_000,
-    sleep: async () => void (++samples === 2 && stop.abort()),
+    sleep: async () => void (++samples === (timeline?.length ?? 2) && stop.abort()),
   };
   const logger = pino({ level: "silent" });
   const leftOut = new LeftOutItems(logger, clock, () => {});
@@ -114,7 +121,10 @@ async function runRecorder(allocations: NodeAllocation[], stats: object = {}) {
     sampleIntervalMs: 30_000,
     runLogs,
     rootPublisher,
-    traffic: async () => new Map(),
+    traffic: async () => {
+      const total = timeline?.[samples]?.total;
+      return new Map(total && [[idOf(1), total]]);
+    },
     self: {
       signing,
       newest: { beacon: { sealed, hash: createHash("sha256").update(sealed).digest("hex") } },
@@ -122,7 +132,7 @@ async function runRecorder(allocations: NodeAllocation[], stats: object = {}) {
       isOwnKey: () => true,
     } as unknown as RunRecorderDeps["self"],
     nomad: {
-      allocations: async () => ({ value: allocations }),
+      allocations: async () => ({ value: timeline?.[samples]?.listed ?? allocations }),
       usage: async () => decodeUsage(stats),
     } as unknown as RunRecorderDeps["nomad"],
     consul,
@@ -277,5 +287,51 @@ describe("readRunLogs", () => {
     } finally {
       stderr.mockRestore();
     }
+  });
+});
+
+describe("RunRecorder with late or stale lists from Nomad", () => {
+  const sent = (bytesOut: number) => ({ bytesIn: 0, bytesOut, meteredMs: 0 });
+  const listedWith = (ClientStatus: string, startedMs: number, more = {}) => {
+    const main = { State: "running", Restarts: 0, StartedAt: new Date(startedMs).toISOString(), Events: [], ...more };
+    return decodeAllocations([{ ...allocation(1), ClientStatus, TaskStates: { main } }]);
+  };
+  const running = listedWith("running", NOW_MS - 1_000);
+  const gaps = () => chainOf(idOf(1)).flatMap(({ spans }) => spans.flatMap(({ gap }) => gap ?? []));
+
+  test.each([
+    ["no-answer", "after", 1_000],
+    ["not-watched", "before", -1_000],
+  ])("calls a late first sample %s if the task started %s the sidecar", async (reason, _, offsetMs) => {
+    await runRecorder([], {}, [{}, {}, {}, { listed: listedWith("running", NOW_MS + offsetMs) }]);
+    expect(gaps()).toEqual([reason]);
+  });
+
+  test("neither blames the sidecar nor counts twice if a list omits the allocation", async () => {
+    const total = sent(700);
+    await runRecorder([], {}, [
+      { listed: running, total },
+      { total },
+      { total },
+      { listed: running, total: sent(900) },
+    ]);
+    expect(gaps()).toEqual(["no-answer"]);
+    expect(chainOf(idOf(1)).at(-1)?.totals.traffic).toEqual(sent(900));
+  });
+
+  test("has the last bytes and marks of an allocation that had ended before the last sample", async () => {
+    const listed = listedWith("complete", NOW_MS - 1_000, { FinishedAt: new Date(NOW_MS - 5).toISOString() });
+    await runRecorder(running, {}, [{ total: sent(1) }, { listed, total: { portsOnly: true, ...sent(60) } }]);
+    expect(chainOf(idOf(1)).at(-1)).toMatchObject({
+      ended: "complete",
+      portsOnly: true,
+      totals: { traffic: sent(60) },
+    });
+  });
+
+  test("marks the traffic as partial after a restart of the sidecar", async () => {
+    await runRecorder(running, {}, [{ total: sent(1) }]);
+    await runRecorder(running, {}, [{}, { total: sent(2) }]);
+    expect(chainOf(idOf(1)).map(({ partial }) => partial)).toEqual([undefined, true]);
   });
 });
