@@ -4,8 +4,18 @@ import { join } from "node:path";
 import { projectRoot } from "../../src/dev/project-root.js";
 
 export function tariffFlags(provider: "AWS" | "Google Cloud" | "Hetzner"): string[] {
-  const page = readFileSync(join(projectRoot(), "docs/how-to/price-traffic.md"), "utf8");
-  const [, flags] = new RegExp(`^\\| ${provider} \\| \`(.+)\``, "m").exec(page) ?? [];
+  const [, flags] = new RegExp(`^\\| ${provider} \\| \`(.+)\``, "m").exec(readPage()) ?? [];
   if (flags === undefined) throw new Error(`the manual has no tariff for ${provider}`);
   return flags.split(" ");
+}
+
+/** Returns the AWS tariff that also has ranges for load balancers and S3. */
+export function awsFlagsWithRanges(): string[] {
+  const [, flags] = /```\n([^`]*--beacon-ranges=lb=[^`]*)\n```/.exec(readPage()) ?? [];
+  if (flags === undefined) throw new Error("the manual has no ranges for AWS");
+  return flags.split(/\s+/);
+}
+
+function readPage(): string {
+  return readFileSync(join(projectRoot(), "docs/how-to/price-traffic.md"), "utf8");
 }

@@ -35,6 +35,8 @@ export interface ReadyStatus {
   leftOut?: readonly LeftOutItem[];
   /** The field is the state of the connection to the federation, if one is configured. It does not affect `ready`. */
   beaconNetwork?: "connecting" | "connected" | "unreachable";
+  /** The field lists the interfaces whose traffic is billed, and is absent while traffic is not counted. */
+  trafficUplinks?: readonly string[];
 }
 
 export interface Readiness {

@@ -3,7 +3,6 @@ import { join } from "node:path";
 import { statementName, type UsageStatement } from "../../beacon/proofs/usage-record.js";
 import type { Signed } from "../../beacon/records/envelope.js";
 import { trafficPrice } from "../../beacon/records/prices.js";
-import type { Traffic } from "../../beacon/records/record.js";
 import type { Core, Feature } from "../../feature.js";
 import { reconcileLoops } from "../../runtime/loops.js";
 import { removeStaleTemporaryFiles } from "../../sidecar/disk/atomic-file.js";
@@ -16,13 +15,16 @@ import { verifyOwnRecord, SeriesDirectory, TRAFFIC_REPORTS } from "../signed-ser
 import { AddressBook } from "./meter/address-book.js";
 import { peerAddresses, type PeerNode } from "./meter/counters.js";
 import { JobSeries } from "./meter/job-series.js";
-import { TrafficMeter, trafficHealth } from "./meter/traffic-meter.js";
+import { HostNetworkReader } from "./meter/host-network.js";
+import { MeterLog } from "./meter/meter-log.js";
+import { NftTable } from "./meter/nft-table.js";
+import { TrafficMeter } from "./meter/traffic-meter.js";
 import { TrafficLedger } from "./reports/traffic-ledger.js";
 import { TrafficReportPublisher } from "./reports/traffic-report-publisher.js";
 
 interface TrafficFeature extends Feature {
   /** Returns each allocation's traffic since this process started. The map is empty if traffic is not counted. */
-  totals: (signal: AbortSignal) => Promise<ReadonlyMap<string, Traffic>>;
+  totals: TrafficMeter["totals"];
 }
 
 /** With --traffic-meter off, the feature only serves the bills of the nodes that count. */
@@ -39,7 +41,8 @@ export function createTraffic(core: Core, settings: TrafficSettings): TrafficFea
       ...reconcileLoops(reconcilers, runtime.clock, agents.consulHealth.health),
     },
     calls: [billCalls(() => usageStore(core))],
-    totals: async (signal) => (await meter?.totals(signal)) ?? new Map(),
+    status: () => (meter?.uplinks === undefined ? {} : { trafficUplinks: meter.uplinks }),
+    totals: async (signal, listed) => (await meter?.totals(signal, listed)) ?? new Map(),
   };
 }
 
@@ -120,18 +123,22 @@ function createTrafficMeter(core: Core, settings: TrafficSettings, metrics: Traf
       ...(linked.has(key.hex) && record.workloads !== undefined ? { workloads: record.workloads } : {}),
     }));
   };
+  // Debian has nft in /usr/sbin, which is not in every service's PATH.
+  const env = { PATH: `${process.env["PATH"] ?? ""}:/usr/sbin:/sbin`, LC_ALL: "C" };
+  const configuredUplinks = settings.trafficUplinks;
   return new TrafficMeter({
     sampleIntervalMs: settings.proofIntervalMs,
     reportPeriodMs: settings.usagePeriodMs,
     peers,
-    ranges,
+    table: new NftTable(`ibrl_${self.identity.beaconId}_${process.pid}`, env, ranges),
+    hostNetwork: new HostNetworkReader(configuredUplinks, env),
     addressBook,
     ledger,
     publisher,
     self,
     nomad: agents.nomad,
     leftOut: agents.leftOut,
-    health: trafficHealth(agents.consulHealth.health("traffic meter"), logger),
+    log: new MeterLog({ configuredUplinks, health: agents.consulHealth.health("traffic meter"), logger }),
     metrics,
     clock,
   });

@@ -3,7 +3,7 @@ import type { Logger } from "pino";
 import { NftError } from "../../../src/features/traffic/meter/nft-table.js";
 import { createMetrics } from "../../../src/runtime/telemetry/metrics.js";
 import { ProbeTelemetry } from "../../../src/sidecar/probe/probe-telemetry.js";
-import { trafficHealth } from "../../../src/features/traffic/meter/traffic-meter.js";
+import { MeterLog } from "../../../src/features/traffic/meter/meter-log.js";
 
 function log() {
   const lines: [string, object, string][] = [];
@@ -62,30 +62,32 @@ describe("ProbeTelemetry", () => {
   });
 });
 
-describe("trafficHealth", () => {
+describe("MeterLog", () => {
   function meter() {
     const { lines, logger } = log();
     const faults: unknown[] = [];
-    return { lines, faults, health: trafficHealth({ up: () => {}, down: (error) => void faults.push(error) }, logger) };
+    const health = { up: () => {}, down: (error: unknown) => void faults.push(error) };
+    return { lines, faults, health: new MeterLog({ configuredUplinks: [], health, logger }) };
   }
 
   test("logs once at info level that nft or the capability is missing, and once when it works", () => {
     const { lines, faults, health } = meter();
     for (const code of ["missing", "missing", "permission", "permission"] as const)
-      health.down(new NftError(code, `lacks ${code}`));
-    health.up();
-    health.up();
+      health.failed(new NftError(code, `lacks ${code}`));
+    health.counting(["eth0"]);
+    health.counting(["eth0"]);
     expect(lines).toEqual([
       ["info", { reason: "lacks missing" }, "traffic is not counted"],
       ["info", { reason: "lacks permission" }, "traffic is not counted"],
       ["info", {}, "traffic is counted now"],
+      ["info", { uplinks: ["eth0"] }, "traffic is billed on these interfaces"],
     ]);
     expect(faults).toEqual([]);
   });
 
   test("reports any other error as a failure", () => {
     const { lines, faults, health } = meter();
-    health.down(new NftError("timeout", "late"));
+    health.failed(new NftError("timeout", "late"));
     expect([lines.length, faults.length]).toEqual([0, 1]);
   });
 });

@@ -1,6 +1,7 @@
 /**
  * Divides the bytes between two reads among the allocations and the remainder, which is the rest of the uplinks' bytes.
- * Bytes that could belong to two jobs go to neither.
+ * Bytes that could belong to two jobs go to neither. A tunnel's bytes stay in the remainder, because only its outer
+ * packets tell their size and their price.
  */
 import {
   type Container,
@@ -11,7 +12,7 @@ import {
   soleOwner,
   usersOfPort,
 } from "./containers.js";
-import { inAndOutCounters, type LocalAllocation } from "./counters.js";
+import { inAndOutCounters, type LocalAllocation, UNBILLED } from "./counters.js";
 import { addByEnd, type BytesByEnd } from "./end-counters.js";
 
 export interface AttributedTraffic {
@@ -30,6 +31,7 @@ export class Attribution {
   divide(reading: CounterReading): AttributedTraffic {
     const containers = this.containers.update(reading);
     const jobs = reading.allocations.map((allocation) => this.#takeBytes(allocation, containers, reading));
+    for (const job of jobs) if (job.bytes.delete(UNBILLED)) job.allocation.partial = true;
     for (const id of this.#searches.keys())
       if (!reading.allocations.some((allocation) => allocation.id === id)) this.#searches.delete(id);
     const billed = addByEnd(new Map(), ...jobs.map(({ bytes }) => bytes));

@@ -19,6 +19,9 @@ import { omitUndefined } from "../../../beacon/omit-undefined.js";
 
 export type CounterKind = "served" | "own" | "far" | "uplink" | "forwarded" | "sender";
 
+/** This stands for the other end of a job's bytes on an interface that is not billed, such as a tunnel. */
+export const UNBILLED = "unbilled";
+
 /** A counter is one element of an nftables set. Its direction is as seen from the workload. */
 export interface Counter {
   kind: CounterKind;
@@ -26,7 +29,7 @@ export interface Counter {
   /** This is the workload's address. */
   address: string;
   port?: number;
-  /** This is the other end of the connection: an address, `internet` or `unknown`. */
+  /** This is the other end of the connection: an address, `internet`, `unknown` or UNBILLED. */
   other?: string;
 }
 

@@ -1,43 +1,53 @@
 /**
  * Declares the meter's nftables rules, none of which drops or changes a packet. See nft(8); tested with 1.0.6.
  *
- * A packet of an uplink, a container or a host port is counted in exactly one of three sets that the kernel fills:
+ * A packet of an uplink, a container or a host port is counted in exactly one of the sets that the kernel fills:
  *
+ *   _unbilled   a job's packet passes a tunnel, or another way out of the host that is not an uplink
  *   _internet   the other end has a public address that is neither a node's nor in a priced range
  *   _pairs      any other address, which gets a counter of its own
  *   _unknown    _pairs is full
  */
 import { isIPv6 } from "node:net";
 import type { AddressRange } from "../../../sidecar/measure/tariff.js";
-import { canonicalAddress, MAX_COUNTERS } from "./counters.js";
-import { CONTAINER_BRIDGES, DOCKER_BRIDGE } from "./host-network.js";
+import { canonicalAddress, MAX_COUNTERS, UNBILLED } from "./counters.js";
+import { CONTAINER_BRIDGES, DOCKER_BRIDGE, type UplinkChoice } from "./uplinks.js";
 
-/** Each set names the chain that uses it and the packet fields to match. ADDR stands for `ip` or `ip6`. */
+/**
+ * The `before` chain runs ahead of connection tracking (priority -200) and destination NAT (-100), and `after` behind
+ * source NAT (100). The others run behind the firewall (0) and ahead of source NAT, where a container's packet has been
+ * accepted and still has the container's address.
+ */
+const CHAIN_HOOKS = {
+  before: "type filter hook prerouting priority -350",
+  delivered: "type filter hook input priority 99",
+  forwarded: "type filter hook forward priority 99",
+  routed: "type filter hook postrouting priority 99",
+  after: "type filter hook postrouting priority 350",
+} as const;
+const BRIDGES = `{ "${CONTAINER_BRIDGES.join('", "')}" }`;
+
 interface CounterSet {
-  hook: "before" | "after";
+  /** Each entry is a chain that uses the set, followed by a condition if only some of its packets count. */
+  chains: readonly `${keyof typeof CHAIN_HOOKS}${string}`[];
+  /** These packet fields are the set's key. ADDR stands for `ip` or `ip6`. */
   match: readonly string[];
 }
 
 const COUNTER_SETS: Readonly<Record<string, CounterSet>> = {
-  uplink_in: { hook: "before", match: ["iifname"] },
-  uplink_out: { hook: "after", match: ["oifname"] },
-  served_in: { hook: "before", match: ["ADDR daddr", "th dport"] },
-  served_out: { hook: "after", match: ["ADDR saddr", "th sport"] },
-  // Traffic of a bridge-mode allocation is counted after the host port was translated to its address, and before its
-  // response is translated back.
-  own_in: { hook: "after", match: ["ADDR daddr"] },
-  own_out: { hook: "before", match: ["ADDR saddr"] },
-  far_in: { hook: "after", match: ["ADDR daddr", "th dport", "ADDR saddr"] },
-  far_out: { hook: "before", match: ["ADDR saddr", "th sport", "ADDR daddr"] },
+  uplink_in: { chains: ["before"], match: ["iifname"] },
+  uplink_out: { chains: ["after"], match: ["oifname"] },
+  served_in: { chains: ["before"], match: ["ADDR daddr", "th dport"] },
+  served_out: { chains: ["after"], match: ["ADDR saddr", "th sport"] },
+  own_in: { chains: ["routed"], match: ["ADDR daddr"] },
+  // A packet between two containers of one bridge has no input interface in postrouting.
+  own_out: {
+    chains: ["delivered", `forwarded oifname ${BRIDGES}`, `routed oifname != ${BRIDGES}`],
+    match: ["ADDR saddr"],
+  },
+  far_in: { chains: ["after"], match: ["ADDR daddr", "th dport", "ADDR saddr"] },
+  far_out: { chains: ["before"], match: ["ADDR saddr", "th sport", "ADDR daddr"] },
 };
-/**
- * The `before` chain runs ahead of connection tracking (priority -200) and destination NAT (-100). The `after` chain
- * runs behind source NAT (100).
- */
-const CHAIN_HOOKS = {
-  before: "type filter hook prerouting priority -350",
-  after: "type filter hook postrouting priority 350",
-} as const;
 /** The internet does not route these ranges: private, shared, loopback, link-local and multicast (RFC 6890). */
 const PRIVATE_RANGES = {
   ip: "0.0.0.0/8, 10.0.0.0/8, 100.64.0.0/10, 127.0.0.0/8, 169.254.0.0/16, 172.16.0.0/12, 192.168.0.0/16, 224.0.0.0/3",
@@ -50,7 +60,11 @@ const ADDRESS_FAMILIES = [
 type AddressFamily = (typeof ADDRESS_FAMILIES)[number];
 
 export function createTableCommands(table: string, ranges: readonly AddressRange[]): string[] {
-  const lines = [`add table inet ${table} { flags owner; }`, `add set inet ${table} uplinks { type ifname; }`];
+  const lines = [
+    `add table inet ${table} { flags owner; }`,
+    `add set inet ${table} uplinks { type ifname; }`,
+    `add set inet ${table} unbilled { type ifname; }`,
+  ];
   for (const [hook, spec] of Object.entries(CHAIN_HOOKS))
     lines.push(`add chain inet ${table} ${hook} { ${spec}; policy accept; }`);
   for (const family of ADDRESS_FAMILIES) {
@@ -68,7 +82,15 @@ export function createTableCommands(table: string, ranges: readonly AddressRange
   return lines;
 }
 
-function counterCommands(table: string, name: string, { hook, match }: CounterSet, family: AddressFamily): string[] {
+/** Replaces the contents of the two sets of interfaces. */
+export function uplinkCommands(table: string, { uplinks, unbilled }: UplinkChoice): string[] {
+  return Object.entries({ uplinks, unbilled }).flatMap(([set, names]) => [
+    `flush set inet ${table} ${set}`,
+    ...names.map((name) => `add element inet ${table} ${set} { "${name}" }`),
+  ]);
+}
+
+function counterCommands(table: string, name: string, { chains, match }: CounterSet, family: AddressFamily): string[] {
   const { suffix, addr, type, nfproto } = family;
   const set = name + suffix;
   const typeOf = (field: string) =>
@@ -76,27 +98,30 @@ function counterCommands(table: string, name: string, { hook, match }: CounterSe
   const types = match.map(typeOf).join(" . ");
   const key = match.map((field) => field.replace("ADDR", addr)).join(" . ");
   const ports = match.some((field) => field.startsWith("th")) ? "meta l4proto { tcp, udp }" : "";
-  const rule = `add rule inet ${table} ${hook} ${ports}`;
+  const rules = (rule: string) => chains.map((chain) => `add rule inet ${table} ${chain} ${ports} ${rule}`);
   const totals = `add set inet ${table} ${set} { type ${types}; counter; }`;
-  if (name.startsWith("far")) return [totals, `${rule} ${key} @${set}`];
+  if (name.startsWith("far")) return [totals, ...rules(`${key} @${set}`)];
 
-  const other = `${addr} ${name.endsWith("in") ? "saddr" : "daddr"}`;
+  const isIncoming = name.endsWith("in");
+  const isUplink = name.startsWith("uplink");
+  const other = `${addr} ${isIncoming ? "saddr" : "daddr"}`;
+  const [ownSide, otherSide] = isIncoming ? ["oifname", "iifname"] : ["iifname", "oifname"];
   const countIn = (part: string, keyTypes: string, fields: string, condition = "") => [
     `add set inet ${table} ${set}_${part} { type ${keyTypes}; flags dynamic; size ${MAX_COUNTERS}; }`,
     `add rule inet ${table} ${set} ${condition} update @${set}_${part} { ${fields} counter } return`,
   ];
   const lines = [
     `add chain inet ${table} ${set}`,
+    ...(isUplink ? [] : countIn(UNBILLED, types, key, `${otherSide} @unbilled`)),
     ...countIn("internet", types, key, `${other} != @ranges${suffix} ${other} != @nodes${suffix}`),
     ...countIn("pairs", `${types} . ${type}`, `${key} . ${other}`),
     ...countIn("unknown", types, key),
   ];
-  if (name.startsWith("uplink")) return [...lines, `${rule} meta nfproto ${nfproto} ${key} @uplinks jump ${set}`];
+  if (isUplink) return [...lines, ...rules(`meta nfproto ${nfproto} ${key} @uplinks jump ${set}`)];
 
-  lines.push(totals, `${rule} ${key} @${set} jump ${set}`);
+  lines.push(totals, ...rules(`${key} @${set} jump ${set}`));
   // A container is counted before its address is known, so that its first bytes are not lost.
-  const onBridge = `${hook === "before" ? "iifname" : "oifname"} { "${CONTAINER_BRIDGES.join('", "')}" }`;
-  if (name.startsWith("own")) lines.push(`${rule} ${onBridge} ${key} != @${set} jump ${set}`);
+  if (name.startsWith("own")) lines.push(...rules(`${ownSide} ${BRIDGES} ${key} != @${set} jump ${set}`));
   return lines;
 }
 

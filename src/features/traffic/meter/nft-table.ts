@@ -9,7 +9,7 @@ import { createInterface } from "node:readline";
 import type { AddressRange } from "../../../sidecar/measure/tariff.js";
 import { type Counter, counterId } from "./counters.js";
 import type { HostNetwork } from "./host-network.js";
-import { createTableCommands, dockerCommands } from "./nft-rules.js";
+import { createTableCommands, dockerCommands, uplinkCommands } from "./nft-rules.js";
 
 /** Creating the table or listing full sets can take many seconds with the CPU share of a Nomad task on a busy host. */
 const NFT_TIMEOUT_MS = 30_000;
@@ -35,7 +35,7 @@ export class NftTable {
   #ownerProcess: ChildProcess | undefined;
   #stderr = "";
   #nodeAddresses: ReadonlySet<string> = new Set();
-  readonly #uplinks = new Set<string>();
+  #sentUplinkCommands = "";
   #hasDockerRules = false;
 
   constructor(
@@ -49,14 +49,14 @@ export class NftTable {
     return this.#ownerProcess?.exitCode === null && this.#ownerProcess.signalCode === null;
   }
 
-  /** Creates the table with empty sets, and resolves when it exists. Rejects with NftError. */
-  async open(signal: AbortSignal): Promise<void> {
+  /** Creates the table and resolves when it counts. Rejects with NftError. */
+  async open(network: HostNetwork, signal: AbortSignal): Promise<void> {
     await this.close();
     this.#stderr = "";
     this.#nodeAddresses = new Set();
-    this.#uplinks.clear();
+    this.#sentUplinkCommands = uplinkCommands(this.name, network).join("; ");
     this.#hasDockerRules = false;
-    const owner = spawn("nft", ["-i"], { env: this.#environment(), stdio: ["pipe", "ignore", "pipe"] });
+    const owner = spawn("nft", ["-i"], { env: this.env, stdio: ["pipe", "ignore", "pipe"] });
     this.#ownerProcess = owner;
     const failed = new Promise<never>((_, reject) => {
       owner.once("error", (error: NodeJS.ErrnoException) =>
@@ -70,8 +70,9 @@ export class NftTable {
     createInterface(owner.stderr).on("line", (line) => {
       if (/error|not permitted/i.test(line)) this.#stderr = `${this.#stderr} ${line}`.slice(-STDERR_TAIL_CHARS);
     });
-    // One line is one transaction, so the table cannot exist with some of its rules missing.
-    this.#send(createTableCommands(this.name, this.ranges).join("; "));
+    // One line is one transaction, so the table cannot exist with some of its rules or uplinks missing.
+    this.#send([...createTableCommands(this.name, this.ranges), this.#sentUplinkCommands].join("; "));
+    this.follow(network);
     try {
       await Promise.race([failed, this.#waitForTable(signal)]);
     } catch (error) {
@@ -80,12 +81,20 @@ export class NftTable {
     }
   }
 
-  /** Starts to count on new uplinks, and to recognize containers once Docker runs. */
-  follow({ uplinks, hasDockerNat }: HostNetwork): void {
-    for (const name of uplinks) {
-      if (!this.#uplinks.has(name)) this.#changeElements("add", [{ set: "uplinks", text: `"${name}"` }]);
-      this.#uplinks.add(name);
-    }
+  /** Returns the version of nft, such as `1.0.6`, or undefined if it cannot be read. */
+  nftVersion(signal: AbortSignal): Promise<string | undefined> {
+    return new Promise((resolve) => {
+      execFile("nft", ["--version"], { env: this.env, timeout: NFT_TIMEOUT_MS, signal }, (_, stdout) =>
+        resolve(/ v([\d.]+)/.exec(stdout)?.[1]),
+      );
+    });
+  }
+
+  /** Counts on the current uplinks, and starts to recognize containers once Docker runs. */
+  follow({ hasDockerNat, ...choice }: HostNetwork): void {
+    const commands = uplinkCommands(this.name, choice).join("; ");
+    if (commands !== this.#sentUplinkCommands) this.#send(commands);
+    this.#sentUplinkCommands = commands;
     // If the kernel refuses these rules, Docker's containers are counted only at their ports, and marked so.
     if (hasDockerNat && !this.#hasDockerRules) this.#send(dockerCommands(this.name).join("; "));
     this.#hasDockerRules ||= hasDockerNat;
@@ -142,8 +151,10 @@ export class NftTable {
   async #waitForTable(signal: AbortSignal): Promise<void> {
     const until = performance.now() + NFT_TIMEOUT_MS;
     for (let polls = 1; ; polls += 1) {
+      // An error that arrives during the listing can be about Docker's rules, which follow the table and may fail.
+      const hadError = this.#stderr !== "";
       if ((await this.#runNftList(signal)) !== undefined) return;
-      if (this.#stderr !== "" || signal.aborted) throw this.#errorFromStderr();
+      if (hadError || signal.aborted) throw this.#errorFromStderr();
       if (performance.now() > until)
         throw new NftError("timeout", `nft did not create the table within ${NFT_TIMEOUT_MS} ms`);
       await new Promise((resolve) => setTimeout(resolve, polls * TABLE_POLL_STEP_MS));
@@ -159,7 +170,7 @@ export class NftTable {
       execFile(
         "nft",
         ["-n", "list", "table", family, this.name],
-        { env: this.#environment(), timeout: NFT_TIMEOUT_MS, maxBuffer: MAX_NFT_OUTPUT_BYTES, signal },
+        { env: this.env, timeout: NFT_TIMEOUT_MS, maxBuffer: MAX_NFT_OUTPUT_BYTES, signal },
         (error, stdout) => {
           if (error !== null && error.code === "ENOENT") return reject(nftMissingError());
           resolve(error === null ? stdout : undefined);
@@ -173,11 +184,6 @@ export class NftTable {
     // Without the capability, nft's own output is long and confusing, so it is replaced.
     if (/not permitted/i.test(stderr)) return new NftError("permission", "this needs the capability CAP_NET_ADMIN");
     return new NftError("refused", `nft: ${stderr === "" ? "the process has ended, and its table is gone" : stderr}`);
-  }
-
-  /** Debian has nft in /usr/sbin, which is not in every service's PATH. */
-  #environment(): NodeJS.ProcessEnv {
-    return { PATH: `${this.env["PATH"] ?? ""}:/usr/sbin:/sbin`, LC_ALL: "C" };
   }
 }
 
@@ -205,7 +211,7 @@ export function parseCounters(listed: string): Map<string, number> {
     if (kind === undefined || direction === undefined) continue;
     for (const [, element, bytes] of section
       .replaceAll(/"| (?:timeout|expires) \w+/g, "")
-      .matchAll(/([\w.:-]+(?: \. [\w.:-]+)*) counter packets \d+ bytes (\d+)/g)) {
+      .matchAll(/([\w.:@+-]+(?: \. [\w.:@+-]+)*) counter packets \d+ bytes (\d+)/g)) {
       const [address, ...rest] = element?.split(" . ") ?? [];
       const [port, other = part] = ["own", "uplink", "sender"].includes(kind) ? [undefined, ...rest] : rest;
       const id = counterId({ kind, direction, address, port, other });

@@ -3,13 +3,13 @@
  * read at every sample interval, at the end of each report period, and when an allocation starts or ends. If counting
  * is impossible, traffic is unknown, not 0.
  */
-import type { Traffic } from "../../../beacon/records/record.js";
+import type { MarkedTraffic } from "../../../beacon/proofs/proof-record.js";
+import type { Indexed } from "../../../agents/nomad/call.js";
 import { childController } from "../../../runtime/child-signal.js";
 import { every, watchBlocking, type BlockingQueryOptions } from "../../../runtime/loops.js";
 import type { NodeAllocation, NomadApi } from "../../../agents/nomad/api.js";
 import { type TrafficDelta, TrafficAccounts } from "./accounts.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import type { LeftOutItems } from "../../../sidecar/self/left-out.js";
 import type { TrafficMetrics } from "../metrics.js";
@@ -26,19 +26,24 @@ import {
 import type { AddressBook } from "./address-book.js";
 import { EndCounters } from "./end-counters.js";
 import { type AttributedTraffic, Attribution } from "./attribution.js";
-import { readHostNetwork } from "./host-network.js";
+import { AllocationTotals } from "./allocation-totals.js";
+import type { HostNetwork, HostNetworkReader } from "./host-network.js";
 import { LocalAllocations } from "./local-allocations.js";
-import type { AddressRange } from "../../../sidecar/measure/tariff.js";
-import { NftTable, NftError } from "./nft-table.js";
-import type { LedgerEntry, TrafficLedger, UplinkTraffic } from "../reports/traffic-ledger.js";
+import type { MeterLog } from "./meter-log.js";
+import type { NftTable } from "./nft-table.js";
+import { isBilledToJob, type LedgerEntry, type TrafficLedger, type UplinkTraffic } from "../reports/traffic-ledger.js";
 import type { TrafficReportPublisher } from "../reports/traffic-report-publisher.js";
-import type { Logger } from "pino";
 
-/** Two attempts to create the nftables table are at least this far apart. */
+/** Each attempt to create the table starts several processes, and what it lacked rarely appears within seconds. */
 const TABLE_RETRY_INTERVAL_MS = 60_000;
-/** New counters are first read after this delay. */
+/** nft does not confirm a command, so it gets this long to add new counters. If it is slower, the next read has them. */
 const FIRST_READ_DELAY_MS = 50;
+/** A timer can fire just before a period's end, and the loop must not spin until then. */
 const MIN_SLEEP_MS = 20;
+/** The pause joins the many changes of a deployment. It is short, because a host port counts only once it is known. */
+const NOMAD_QUERY_INTERVAL_MS = 200;
+/** While Nomad is down, the meter asks it no more often than the sidecar's other loops do. */
+const NOMAD_RETRY_INTERVAL_MS = 5_000;
 /** Gossip reaches every node, so Consul is asked for a zone only if the remainder has this much in one interval. */
 const MIN_BYTES_FOR_ZONE_LOOKUP = 100_000;
 const NEWEST_REPORT_LABEL = "the newest report";
@@ -47,25 +52,29 @@ export interface TrafficMeterDeps {
   sampleIntervalMs: number;
   reportPeriodMs: number;
   peers: () => readonly PeerNode[];
-  ranges: readonly AddressRange[];
+  table: NftTable;
+  hostNetwork: HostNetworkReader;
   addressBook: AddressBook;
   ledger: TrafficLedger;
   publisher: TrafficReportPublisher;
-  self: Pick<Self, "identity" | "newest" | "node" | "nomadNode" | "signing">;
+  self: Pick<Self, "newest" | "node" | "nomadNode" | "signing">;
   nomad: Pick<NomadApi, "allocations">;
   leftOut: Pick<LeftOutItems, "add" | "remove">;
-  health: Pick<HealthLog, "up" | "down">;
+  log: MeterLog;
   metrics: Pick<TrafficMetrics, "trafficMetered" | "trafficBytes">;
   clock: Clock;
 }
 
 export class TrafficMeter {
-  readonly #table: NftTable;
+  readonly #totals = new AllocationTotals();
   readonly #accounts = new TrafficAccounts();
   readonly #ends = new EndCounters();
   readonly #attribution = new Attribution();
   readonly #allocations = new LocalAllocations();
   #groups: readonly CounterGroup[] = [];
+  /** This is Nomad's index of the last list of allocations. */
+  #allocationsIndex = 0;
+  #uplinks: readonly string[] | undefined;
   #tableOpenedAtMs = Infinity;
   /** These counters have been added to the kernel's sets. The map is keyed by counterId(). */
   #installedCounters = new Map<string, Counter>();
@@ -76,14 +85,21 @@ export class TrafficMeter {
   #isReadDue = false;
   #isStopping = false;
 
-  constructor(private readonly deps: TrafficMeterDeps) {
-    this.#table = new NftTable(`ibrl_${deps.self.identity.beaconId}_${process.pid}`, process.env, deps.ranges);
+  constructor(private readonly deps: TrafficMeterDeps) {}
+
+  /** Returns the interfaces whose bytes are billed, or undefined while nothing is counted. */
+  get uplinks(): readonly string[] | undefined {
+    return this.deps.table.isOpen ? this.#uplinks : undefined;
   }
 
-  /** Reads the counters, and returns the traffic since this process started, keyed by allocation ID. */
-  async totals(signal: AbortSignal): Promise<ReadonlyMap<string, Traffic>> {
+  /**
+   * Reads the counters, and returns the traffic since this process started, keyed by allocation ID. The totals are
+   * final for the allocations that have ended in `listed`, even if the meter's own watch has not seen that yet.
+   */
+  async totals(signal: AbortSignal, listed?: Indexed<NodeAllocation[]>): Promise<ReadonlyMap<string, MarkedTraffic>> {
+    if (listed !== undefined && Number(listed.index) > this.#allocationsIndex) this.#setAllocations(listed);
     await this.#queueCounterRead(signal);
-    return this.#accounts.totals;
+    return this.#totals.snapshot();
   }
 
   /** Counts until the signal aborts, then reports the last counts and deletes the table. Never rejects. */
@@ -91,7 +107,7 @@ export class TrafficMeter {
     await Promise.all([this.#watchAllocations(signal), this.#pollCounters(signal)]);
     this.#isStopping = true;
     await this.#queueCounterRead(new AbortController().signal);
-    await this.#table.close();
+    await this.deps.table.close();
     const { self, publisher } = this.deps;
     if (self.signing !== undefined) await publisher.flush(self.signing);
   }
@@ -99,8 +115,8 @@ export class TrafficMeter {
   #pollCounters(signal: AbortSignal): Promise<void> {
     const { sampleIntervalMs, reportPeriodMs, clock, self } = this.deps;
     const pause = { sleep: (ms: number) => this.#sleepUnlessWoken(ms, signal) };
-    const pauseMs = () =>
-      Math.max(MIN_SLEEP_MS, Math.min(sampleIntervalMs, reportPeriodMs - (clock.nowMs() % reportPeriodMs)));
+    const untilPeriodEndMs = () => reportPeriodMs - (clock.nowMs() % reportPeriodMs);
+    const pauseMs = () => Math.max(MIN_SLEEP_MS, Math.min(sampleIntervalMs, untilPeriodEndMs()));
     return every(pause, pauseMs, async () => {
       await this.#queueCounterRead(signal);
       if (this.#isReadDue) {
@@ -108,7 +124,7 @@ export class TrafficMeter {
         await clock.sleep(FIRST_READ_DELAY_MS, signal);
         await this.#queueCounterRead(signal); // metered time starts at a counter's first read
       }
-      this.deps.metrics.trafficMetered.set(this.#table.isOpen);
+      this.deps.metrics.trafficMetered.set(this.deps.table.isOpen);
       if (self.signing !== undefined) await this.deps.publisher.publishDue(self.signing, signal);
     })(signal);
   }
@@ -122,14 +138,21 @@ export class TrafficMeter {
       if (nodeId === undefined) throw new Error("no Nomad client answers");
       return nomad.allocations(nodeId, options);
     };
-    const onAllocations = ({ value }: { value: NodeAllocation[] }) => {
-      if (this.#allocations.update(value, this.#tableOpenedAtMs)) this.#readSoon();
-    };
     // An outage of Nomad is not logged here, because the sidecar's other Nomad reads log it. Counting continues with
     // the last known allocations.
-    const onResult = (error: unknown) => void (isNomadDown = error !== undefined && self.newest !== undefined);
-    const queryIntervalMs = () => (isNomadDown ? Math.min(sampleIntervalMs, 5_000) : 200);
-    return watchBlocking(clock, queryIntervalMs, query, onAllocations, { onResult })(signal);
+    const onResult = (error: unknown) => {
+      const isStarting = self.newest === undefined;
+      isNomadDown = error !== undefined && !isStarting;
+    };
+    const intervalMs = () =>
+      isNomadDown ? Math.min(sampleIntervalMs, NOMAD_RETRY_INTERVAL_MS) : NOMAD_QUERY_INTERVAL_MS;
+    return watchBlocking(clock, intervalMs, query, (listed) => this.#setAllocations(listed), { onResult })(signal);
+  }
+
+  #setAllocations({ value, index }: Indexed<NodeAllocation[]>): void {
+    this.#allocationsIndex = Number(index);
+    const hasChanged = this.#allocations.update(value, this.#tableOpenedAtMs);
+    if (hasChanged) this.#readSoon();
   }
 
   /** Reads the counters after any read in progress, so that two reads never overlap. */
@@ -139,55 +162,78 @@ export class TrafficMeter {
   }
 
   async #readCounters(signal: AbortSignal): Promise<void> {
-    const { clock, addressBook } = this.deps;
+    const { clock, table, hostNetwork, log } = this.deps;
     const own = this.deps.self.node;
     if (own === undefined) return; // the node is not known before the first measurement
     const peers = this.deps.peers();
     // The list is taken first, so that the counters have the last bytes of each allocation that has ended.
     const allocations = this.#allocations.take();
+    const isWaitingForRetry = !table.isOpen && clock.monoMs() < this.#tableRetryAtMs;
+    if (isWaitingForRetry) return;
     try {
-      if (!this.#table.isOpen) {
-        if (clock.monoMs() < this.#tableRetryAtMs) return;
-        this.#tableRetryAtMs = clock.monoMs() + TABLE_RETRY_INTERVAL_MS;
-        this.#accounts.reset();
-        this.#ends.update(new Map());
-        this.#installedCounters.clear();
-        this.#readAtMs = undefined;
-        await this.#table.open(signal);
-        this.#tableOpenedAtMs = clock.nowMs();
-      }
-      const counts = await this.#table.read(signal);
-      const network = await readHostNetwork(own.address);
-      this.#table.follow(network);
-      this.deps.health.up();
+      if (!table.isOpen) await this.#openTable(await hostNetwork.read(own.address), signal);
+      const counts = await table.read(signal);
+      const network = await hostNetwork.read(own.address);
+      table.follow(network);
+      this.#uplinks = network.uplinks;
+      log.counting(network.uplinks);
       // Counters that the kernel lacks are forgotten here, so that they are added again below.
       for (const id of this.#installedCounters.keys()) if (!counts.has(id)) this.#installedCounters.delete(id);
-      const nowMs = clock.nowMs();
-      const totals = this.#accounts.update(counts, clock.monoMs());
-      this.#ends.update(counts);
-      const traffic = this.#attribution.divide({
-        ends: this.#ends,
-        allocations,
-        interfaces: network.interfaces,
-        monoMs: clock.monoMs(),
-        isLast: this.#isStopping,
-      });
-      addressBook.addContainerSubnets(network.containerSubnets);
-      await addressBook.refresh(peers, [...network.addresses, ...allocations.flatMap(ownAddressesOf)]);
-      await addressBook.readZones(endsWorthLocating(traffic));
-      const entries = [...totals.map((total) => this.#entryOf(total)), ...this.#entriesByEnd(traffic, peers)];
-      const remainder = [...traffic.remainder].map(([other, bytes]) => ({ end: addressBook.locate(other), ...bytes }));
-      this.#addToTrafficReport(entries, { sinceMs: this.#tableOpenedAtMs, remainder }, nowMs);
+      await this.#bill(counts, network, allocations, peers);
     } catch (error) {
       if (signal.aborted) this.#allocations.putBack(allocations);
-      else this.deps.health.down(error);
+      else log.failed(error);
       return;
     }
-    this.#reconcileCounters(
-      own.address,
-      allocations.filter(({ phase }) => phase !== "ended"),
-      peers,
-    );
+    const live = allocations.filter(({ phase }) => phase !== "ended");
+    this.#reconcileCounters(own.address, live, peers);
+  }
+
+  /** A new table counts from 0, so everything that was read from an earlier one is forgotten. */
+  async #openTable(network: HostNetwork, signal: AbortSignal): Promise<void> {
+    const { clock, table, log } = this.deps;
+    this.#tableRetryAtMs = clock.monoMs() + TABLE_RETRY_INTERVAL_MS;
+    this.#accounts.reset();
+    this.#ends.update(new Map());
+    this.#installedCounters.clear();
+    this.#readAtMs = undefined;
+    await table.open(network, signal);
+    this.#tableOpenedAtMs = clock.nowMs();
+    log.tableCreated(await table.nftVersion(signal));
+  }
+
+  /** Divides the bytes since the last read among the jobs and the remainder, locates their other ends, and reports them. */
+  async #bill(
+    counts: ReadonlyMap<string, number>,
+    { interfaces, addresses, containerSubnets }: HostNetwork,
+    allocations: readonly LocalAllocation[],
+    peers: readonly PeerNode[],
+  ): Promise<void> {
+    const { clock, addressBook } = this.deps;
+    const nowMs = clock.nowMs();
+    const monoMs = clock.monoMs();
+    const deltas = this.#accounts.update(counts, monoMs);
+    this.#ends.update(counts);
+    const traffic = this.#attribution.divide({
+      ends: this.#ends,
+      allocations,
+      interfaces,
+      monoMs,
+      isLast: this.#isStopping,
+    });
+
+    addressBook.addContainerSubnets(containerSubnets);
+    await addressBook.refresh(peers, [...addresses, ...allocations.flatMap(ownAddressesOf)]);
+    await addressBook.readZones(endsWorthLocating(traffic));
+
+    const entries = [
+      ...deltas.map((delta) => this.#entryOf(delta)),
+      ...this.#jobEntries(traffic),
+      ...this.#confirmableEntries(peers),
+    ];
+    const remainder = [...traffic.remainder].map(([other, bytes]) => ({ end: addressBook.locate(other), ...bytes }));
+    this.#totals.add(entries, allocations.length);
+    this.#addToTrafficReport(entries, { sinceMs: this.#tableOpenedAtMs, remainder }, nowMs);
   }
 
   /**
@@ -197,22 +243,30 @@ export class TrafficMeter {
   #entryOf(total: TrafficDelta): LedgerEntry {
     if ("far" in total.of) return total;
     const { createdAtMs = Infinity } = total.of.allocation;
-    const endsGap = total.meteredMs === 0 && createdAtMs < this.#tableOpenedAtMs;
+    const isFirstRead = total.meteredMs === 0;
+    const isOlderThanTable = createdAtMs < this.#tableOpenedAtMs;
+    const endsGap = isFirstRead && isOlderThanTable;
     return { ...total, bytesIn: 0, bytesOut: 0, ...(endsGap && { existsSinceMs: createdAtMs }) };
   }
 
-  *#entriesByEnd({ jobs }: AttributedTraffic, peers: readonly PeerNode[]): Iterable<LedgerEntry> {
+  *#jobEntries({ jobs }: AttributedTraffic): Iterable<LedgerEntry> {
     const { addressBook } = this.deps;
-    const peerAt = new Map(peers.map(({ key, node, address }) => [address, { key, node }]));
     for (const { allocation, bytes: byEnd } of jobs) {
       const of = { allocation };
       // A job whose traffic cannot be counted still gets a row, which says so.
-      if (allocation.portsOnly ?? allocation.partial) yield { of, meteredMs: 0, bytesIn: 0, bytesOut: 0 };
+      const isMarked = allocation.portsOnly === true || allocation.partial === true;
+      if (isMarked) yield { of, meteredMs: 0, bytesIn: 0, bytesOut: 0 };
       for (const [other, bytes] of byEnd) yield { of, end: addressBook.locate(other), meteredMs: 0, ...bytes };
     }
+  }
+
+  /** Yields the traffic between each peer and the allocations' host ports, which that peer counts too. */
+  *#confirmableEntries(peers: readonly PeerNode[]): Iterable<LedgerEntry> {
+    const peerAt = new Map(peers.map(({ key, node, address }) => [address, { key, node }]));
     for (const { of, atPorts = [] } of this.#groups) {
       for (const [other, bytes] of this.#ends.split(atPorts)) {
-        const [end, peer] = [addressBook.locate(other), peerAt.get(other)];
+        const peer = peerAt.get(other);
+        const end = this.deps.addressBook.locate(other);
         if (peer !== undefined && end.to !== "same-node") yield { of: { peer, ...of }, end, meteredMs: 0, ...bytes };
       }
     }
@@ -221,7 +275,7 @@ export class TrafficMeter {
   #addToTrafficReport(deltas: readonly LedgerEntry[], uplink: UplinkTraffic, nowMs: number): void {
     const { ledger, leftOut, metrics } = this.deps;
     for (const { of, bytesIn, bytesOut } of deltas) {
-      if (!("allocation" in of) || of.peer !== undefined) continue;
+      if (!isBilledToJob(of)) continue;
       metrics.trafficBytes("in", bytesIn);
       metrics.trafficBytes("out", bytesOut);
     }
@@ -235,6 +289,7 @@ export class TrafficMeter {
     this.#readAtMs = nowMs;
   }
 
+  /** Adds the counters of new allocations and peers to the kernel, and deletes those that are no longer used. */
   #reconcileCounters(address: string, allocations: readonly LocalAllocation[], peers: readonly PeerNode[]): void {
     this.#groups = planCounterGroups({ address, allocations, peers });
     const all = this.#groups.flatMap(({ counters, atPorts = [] }) => [...counters, ...atPorts]);
@@ -246,8 +301,8 @@ export class TrafficMeter {
     );
     const inUse = new Set([...wanted.keys(), ...ofContainers.map(counterId)]);
     const obsolete = this.#ends.takeObsolete(inUse, this.deps.clock.monoMs());
-    this.#table.setNodeAddresses(this.deps.addressBook.addresses);
-    this.#table.updateSets(added, [...removed, ...obsolete]);
+    this.deps.table.setNodeAddresses(this.deps.addressBook.addresses);
+    this.deps.table.updateSets(added, [...removed, ...obsolete]);
     // A read must see that a counter is gone before the kernel has counted a new one up to the same value.
     if (obsolete.length > 0) this.#readSoon();
     this.#installedCounters = wanted;
@@ -271,28 +326,4 @@ export class TrafficMeter {
 function endsWorthLocating({ jobs, remainder }: AttributedTraffic): string[] {
   const large = [...remainder].filter(([, { bytesIn, bytesOut }]) => bytesIn + bytesOut >= MIN_BYTES_FOR_ZONE_LOOKUP);
   return [...jobs.flatMap(({ bytes }) => [...bytes]), ...large].map(([other]) => other);
-}
-
-/**
- * Logs whether traffic counting works. A host that lacks nft or CAP_NET_ADMIN is not faulty, so it logs one info line
- * instead of an error.
- */
-export function trafficHealth(
-  health: Pick<HealthLog, "up" | "down">,
-  logger: Pick<Logger, "info">,
-): Pick<HealthLog, "up" | "down"> {
-  let missingPrerequisite = "";
-  return {
-    up: () => {
-      if (missingPrerequisite !== "") logger.info({}, "traffic is counted now");
-      missingPrerequisite = "";
-      health.up();
-    },
-    down: (error) => {
-      if (!(error instanceof NftError) || (error.code !== "missing" && error.code !== "permission"))
-        return health.down(error);
-      if (missingPrerequisite !== error.code) logger.info({ reason: error.message }, "traffic is not counted");
-      missingPrerequisite = error.code;
-    },
-  };
 }

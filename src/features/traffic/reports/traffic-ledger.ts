@@ -35,6 +35,11 @@ export interface LedgerEntry extends TrafficDelta {
   existsSinceMs?: number;
 }
 
+/** The other entries serve only to compare the counts of two nodes. */
+export function isBilledToJob(of: LedgerEntry["of"]): of is { allocation: LocalAllocation } {
+  return "allocation" in of && of.peer === undefined;
+}
+
 export interface UplinkTraffic {
   /** The uplinks have been counted without a gap since this Unix time. */
   sinceMs: number;

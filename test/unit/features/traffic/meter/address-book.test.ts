@@ -1,8 +1,9 @@
 import { jest } from "@jest/globals";
 import type { Member } from "../../../../../src/agents/consul/api.js";
-import type { Prices } from "../../../../../src/beacon/records/prices.js";
+import { type Prices, trafficPrice } from "../../../../../src/beacon/records/prices.js";
 import { AddressBook } from "../../../../../src/features/traffic/meter/address-book.js";
-import type { AddressRange } from "../../../../../src/sidecar/measure/tariff.js";
+import { type AddressRange, parseTariff } from "../../../../../src/sidecar/measure/tariff.js";
+import { awsFlagsWithRanges } from "../../../../harness/tariffs.js";
 import { row } from "../../../../harness/usage.js";
 
 const addressOf = (n: number) => `10.0.${n >> 8}.${n % 256}`;
@@ -42,6 +43,32 @@ describe("AddressBook", () => {
     ["internet", "internet"],
   ])("locates %s as %s", async (other, to) => {
     expect(await setUp().locate(other)).toEqual([to]);
+  });
+
+  test.each([
+    ["a public load balancer", "10.0.240.17", [0.09, 0]],
+    ["S3", "52.217.4.1", [0, 0]],
+    ["another zone", addressOf(999), [0.01, 0.01]],
+  ])("with the manual's ranges for AWS, prices a GiB to and from %s", async (_, address, dollars) => {
+    const flag = (name: string) =>
+      awsFlagsWithRanges()
+        .find((one) => one.startsWith(name))!
+        .slice(name.length);
+    const { prices, addressRanges } = parseTariff({
+      beaconPriceTo: flag("--beacon-price-to="),
+      beaconPriceFrom: flag("--beacon-price-from="),
+      beaconRanges: flag("--beacon-ranges="),
+    });
+    const { book, locate } = setUp(prices, addressRanges);
+    await locate(address);
+    for (const [i, direction] of (["out", "in"] as const).entries()) {
+      const { priceMicroUsdPerGb = NaN } = trafficPrice(
+        { state: { record: { prices } } },
+        book.locate(address),
+        direction,
+      );
+      expect((priceMicroUsdPerGb * 2 ** 30) / 1e15).toBeCloseTo(dollars[i]!, 5);
+    }
   });
 
   test("takes the longest matching range, unless the address is local or its zone has a price", async () => {

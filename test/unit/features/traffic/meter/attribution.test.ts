@@ -112,6 +112,14 @@ describe("Attribution", () => {
     expect(meter()([old, next], counted)).toBe("old 0 partial ports only, next 0 partial, rest 50");
   });
 
+  test("leaves a tunnel's bytes to the remainder, and marks the job", () => {
+    const read = meter();
+    const api = job("api", { hasOwnNetwork: true, ownAddress: ADDRESS });
+    const inner: Counted = [[{ kind: "own", direction: "out", address: ADDRESS, other: "unbilled" }, 500]];
+    expect(read([api], [inner, uplink(550), own(30), uplink(30)])).toBe("api 30 partial, rest 550");
+    expect(read([api], [own(8), uplink(8)])).toBe("api 8, rest 0");
+  });
+
   test("lets a job be one read ahead of the uplink, and forgets bytes that never reach it", () => {
     const read = meter();
     const api = job("api", { hasOwnNetwork: true, ownAddress: ADDRESS });

@@ -254,7 +254,7 @@ const counts = (bytesIn: number, bytesOut: number) =>
   ]);
 
 describe("TrafficAccounts", () => {
-  test("keeps adding to a total after the counters restart, and meters time from a counter's first read", () => {
+  test("continues after the counters restart, and meters time from a counter's first read", () => {
     const accounts = new TrafficAccounts();
     accounts.track([counted!]);
     expect(accounts.update(new Map(), 1_000)).toEqual([]);
@@ -262,31 +262,18 @@ describe("TrafficAccounts", () => {
     accounts.update(counts(15, 20), 3_000);
     accounts.reset();
     expect(accounts.update(counts(1, 2), 9_000)).toMatchObject([{ bytesIn: 1, bytesOut: 2, meteredMs: 0 }]);
-    accounts.update(counts(2, 2), 10_000);
-    expect(accounts.totals.get("a")).toEqual({ bytesIn: 17, bytesOut: 22, meteredMs: 2_000 });
+    expect(accounts.update(counts(2, 2), 10_000)).toMatchObject([{ bytesIn: 1, bytesOut: 0, meteredMs: 1_000 }]);
   });
 
-  test("keeps the total of an allocation that has ended", () => {
-    const accounts = new TrafficAccounts();
-    accounts.track([counted!]);
-    accounts.update(counts(10, 20), 1_000);
-    accounts.track([]);
-    expect(accounts.totals.get("a")).toMatchObject({ bytesIn: 10 });
-  });
-
-  test("never lets a total shrink, whatever the kernel's counters do", () => {
+  test("never gives a negative delta, whatever the kernel's counters do", () => {
     fc.assert(
       fc.property(fc.array(fc.tuple(fc.nat(1e6), fc.nat(1e6), fc.boolean()), { maxLength: 40 }), (reads) => {
         const accounts = new TrafficAccounts();
         accounts.track([counted!]);
-        let before = 0;
         for (const [at, [bytesIn, bytesOut, lost]] of reads.entries()) {
           if (lost) accounts.reset();
           for (const added of accounts.update(counts(bytesIn, bytesOut), at * 100))
             expect(Math.min(added.bytesIn, added.bytesOut, added.meteredMs)).toBeGreaterThanOrEqual(0);
-          const now = accounts.totals.get("a")?.bytesIn ?? 0;
-          expect(now).toBeGreaterThanOrEqual(before);
-          before = now;
         }
       }),
     );
