@@ -53,7 +53,7 @@ const SUITES = [
   // This suite checks two months' bills beside release 0.5. It needs root, nftables and Chromium.
   { name: "monthly-bill", command: long("monthly-bill") },
   // This suite checks the cost of known traffic. It needs root, nftables, Docker, micromamba and the CNI plug-ins.
-  { name: "bills", command: long("bills", "cloud-bills", "dual-stack-bills") },
+  { name: "bills", command: long("bills", "cloud-bills", "dual-stack-bills", "firewalled-bills") },
   { name: "journey", command: long("journey", "reboot", "failed-deployment") },
   // These suites follow the page of the Nomad job, and need root and micromamba. Both write to packages/.
   { name: "job", command: long("nomad-job") },

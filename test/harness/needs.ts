@@ -17,6 +17,8 @@ const PACKAGES = {
   tc: "iproute2",
   iptables: "iptables",
   nft: "nftables",
+  wg: "wireguard-tools",
+  "wireguard-go": "wireguard-go",
   traceroute: "traceroute",
   sysctl: "procps",
   dig: "bind9-dnsutils",

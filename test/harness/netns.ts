@@ -91,6 +91,11 @@ export class Namespace {
     return execIn(this.prefix, [command, ...args], this.folder);
   }
 
+  /** Adds a direct link to another namespace. Both ends have this name, and are down. */
+  async connect(other: Namespace, name: string): Promise<void> {
+    await this.exec("ip", "link", "add", name, "type", "veth", "peer", "name", name, "netns", String(other.pid));
+  }
+
   /** Partitions the node. The link goes down on the hub's side, so the node keeps its address and routes. */
   async cut(): Promise<void> {
     await execIn(this.hub, ["ip", "link", "set", this.port, "down"], this.folder);
