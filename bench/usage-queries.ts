@@ -38,6 +38,7 @@ await runBench({ nodes: 200, jobs: 30 }, async ({ nodes, jobs }, signal) => {
       { key: "storedMb", heading: "MB in KV", digits: 1 },
       { key: "readMb", heading: "MB of records read", digits: 2 },
       { key: "seconds", heading: "CPU s of the command", digits: 1 },
+      { key: "peakMb", heading: "peak MB" },
       { key: "ratio", heading: "× baseline", digits: 1 },
     ],
     rows: [...few, ...many.map((one, i) => ({ ...one, ratio: one.seconds / few[i]!.seconds }))],
@@ -58,15 +59,11 @@ async function measure(nodes: number, jobs: number, signal: AbortSignal) {
     const rows = [];
     for (const query of QUERIES) {
       const file = join(cluster.folder, "usage.json");
-      const before = childCpuSeconds();
-      const { code, stderr } = await finished(
-        startCli(["cluster", "usage", ...query.split(" "), "--json", "-o", file], cluster.environment()),
-      );
-      if (code !== 0) throw new Error(`${query}: ${stderr}`);
-      const seconds = childCpuSeconds() - before;
+      const args = ["cluster", "usage", ...query.split(" "), "--json", "-o", file];
+      const cost = await costOf(args, cluster.environment());
       const { statements, months } = JSON.parse(readFileSync(file, "utf8")) as UsageDocument;
       const readBytes = [...statements, ...months].reduce((bytes, { sealed }) => bytes + sealed.length, 0);
-      rows.push({ query, nodes, storedMb: storedBytes / 1e6, readMb: readBytes / 1e6, seconds });
+      rows.push({ query, nodes, storedMb: storedBytes / 1e6, readMb: readBytes / 1e6, ...cost });
     }
     return rows;
   } finally {
@@ -135,10 +132,14 @@ async function publishNode(
   await publisher.publishDue(signing, new AbortController().signal);
 }
 
-/** Returns the CPU time of the child processes that have ended: the fields cutime and cstime of proc(5). */
-function childCpuSeconds(): number {
-  const [user, system] = readFileSync("/proc/self/stat", "utf8").replace(/.*\) /, "").split(" ").slice(13);
-  return (Number(user) + Number(system)) / 100;
+/** Runs the command, which prints its own CPU time and peak memory when it exits. */
+async function costOf(args: string[], env: Record<string, string>) {
+  const report = 'process.on("exit", () => console.log(JSON.stringify(process.resourceUsage())))';
+  const NODE_OPTIONS = `--import=data:text/javascript,${encodeURIComponent(report)}`;
+  const { code, stdout, stderr } = await finished(startCli(args, { ...env, NODE_OPTIONS }));
+  if (code !== 0) throw new Error(`${args.join(" ")}: ${stderr}`);
+  const { userCPUTime, systemCPUTime, maxRSS } = JSON.parse(stdout) as NodeJS.ResourceUsage;
+  return { seconds: (userCPUTime + systemCPUTime) / 1e6, peakMb: (maxRSS * 1_024) / 1e6 };
 }
 
 /** Each job has three prices, and the node also counts the workloads of its peers. */

@@ -8,6 +8,7 @@ import {
   type ByteCounts,
   compareStatements,
   coversWholePeriod,
+  type PeerWorkloadTraffic,
   type UsagePeer,
   type UsageRow,
   type UsageStatement,
@@ -76,7 +77,7 @@ export function summarizeUsage(statements: readonly Signed<UsageStatement>[], no
       sums.set(key, { key, node, ...addBytes(sums.get(key), more) });
     const peers = [...sums.values()].map((peer) => {
       const witness = witnesses.get(peerCountsKey(peer.key, usage));
-      const seen = witness?.seen.get(`${usage.key} ${usage.allocation}`);
+      const seen = witness && countedBy(witness, usage);
       const areFinal =
         isFinal(usage.key, usage, usage.untilMs) &&
         (seen === undefined || isFinal(peer.key, usage, witness?.untilMs ?? 0));
@@ -96,7 +97,8 @@ export function summarizeUsage(statements: readonly Signed<UsageStatement>[], no
         }),
       NO_BYTES,
     );
-    return { ...usage, peers: peers.sort((a, b) => compareStrings(a.key, b.key)), confirmed };
+    // A copy of each usage would take much of the time and memory of a large bill.
+    return Object.assign(usage, { peers: peers.sort((a, b) => compareStrings(a.key, b.key)), confirmed });
   });
   return usages.sort(
     (a, b) =>
@@ -142,7 +144,8 @@ function sumAllocationRows(parts: readonly ReportRow[]) {
     charges: sumChargesByDestination(charges),
     unmeteredMs: rows.reduce((ms, { unmeteredMs = 0 }) => ms + unmeteredMs, 0),
     meteredMs: rows.reduce((ms, { meteredMs }) => ms + meteredMs, 0),
-    ...rows.reduce<ByteCounts>(addBytes, NO_BYTES),
+    bytesIn: rows.reduce((bytes, { bytesIn }) => bytes + bytesIn, 0),
+    bytesOut: rows.reduce((bytes, { bytesOut }) => bytes + bytesOut, 0),
     /** The list has the hashes of the reports that were summed. */
     statements: [...new Set(parts.map(({ hash }) => hash))],
     /** The field is true if the operator set no price. */
@@ -167,25 +170,47 @@ type Period = Pick<UsageStatement, "periodStartMs" | "periodMs">;
 
 interface PeerTrafficCounts {
   untilMs: number;
-  /** The map is keyed by the public key of the workload's node and the allocation ID. */
-  seen: ReadonlyMap<string, MeteredByteCounts>;
+  parts: UsageStatement[];
 }
 
 /** Collects what each node counted for its peers' workloads, keyed by the counting node's key and the period. */
 function collectPeerTrafficCounts(statements: readonly Signed<UsageStatement>[]): Map<string, PeerTrafficCounts> {
-  const witnesses = new Map<string, PeerTrafficCounts & { seen: Map<string, MeteredByteCounts> }>();
+  const witnesses = new Map<string, PeerTrafficCounts>();
   for (const { record, key } of statements) {
     const id = peerCountsKey(key.hex, record);
-    const witness = witnesses.get(id) ?? { untilMs: 0, seen: new Map<string, MeteredByteCounts>() };
+    const witness = witnesses.get(id) ?? { untilMs: 0, parts: [] };
     witness.untilMs = Math.max(witness.untilMs, record.untilMs);
-    for (const one of record.seen) {
-      const of = `${one.key} ${one.allocation}`;
-      const before = witness.seen.get(of);
-      witness.seen.set(of, { ...addBytes(before, one), meteredMs: (before?.meteredMs ?? 0) + one.meteredMs });
-    }
+    witness.parts.push(record);
     witnesses.set(id, witness);
   }
   return witnesses;
+}
+
+type PeerWorkload = Pick<PeerWorkloadTraffic, "key" | "allocation">;
+
+/** Returns undefined if the peer reports nothing about the workload. */
+function countedBy({ parts }: PeerTrafficCounts, workload: PeerWorkload): MeteredByteCounts | undefined {
+  const counts = parts.flatMap(({ seen }) => binarySearch(seen, workload) ?? []);
+  if (counts.length === 0) return undefined;
+  return {
+    meteredMs: counts.reduce((ms, { meteredMs }) => ms + meteredMs, 0),
+    ...counts.reduce<ByteCounts>(addBytes, NO_BYTES),
+  };
+}
+
+/** A verified report's list is sorted, so the most numerous entries of a bill need no index. */
+function binarySearch(seen: readonly PeerWorkloadTraffic[], { key, allocation }: PeerWorkload) {
+  let low = 0;
+  let high = seen.length;
+  while (low < high) {
+    const middle = Math.floor((low + high) / 2);
+    const entry = seen[middle] as PeerWorkloadTraffic;
+    const order = compareStrings(entry.key, key) || compareStrings(entry.allocation, allocation);
+    if (order === 0) return entry;
+    if (order < 0) low = middle + 1;
+    else high = middle;
+  }
+  return undefined;
 }
 
 /**

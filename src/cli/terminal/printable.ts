@@ -71,7 +71,8 @@ export class ResumableLogPrinter {
 
 /** Serializes to JSON and also escapes the unsafe characters that JSON.stringify leaves. The value is unchanged. */
 export function safeJson(value: unknown, indent?: number): string {
-  return JSON.stringify(value, undefined, indent).replace(UNSAFE_CHARACTERS_EXCEPT_NEWLINE, escapeCharacter);
+  // JSON.stringify has escaped the controls below DEL, and a search by Unicode category is slow.
+  return JSON.stringify(value, undefined, indent).replace(/[\u007f-\uffff]+/g, printable);
 }
 
 type Line = string | undefined | null | false;

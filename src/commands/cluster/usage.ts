@@ -9,7 +9,8 @@ import { parseSinceFlag, parseTimeFlag } from "../../cli/flags/time-flag.js";
 import { readStatementsFromCluster } from "../../cli/sources/usage-source.js";
 import { readStatementsFromFile, readStatementsFromStateDir } from "../../cli/local/usage-statements.js";
 import { UNKNOWN_NAME_HINT, resolveWorkloadName } from "../../cli/sources/workload-id.js";
-import { printable, safeJson } from "../../cli/terminal/printable.js";
+import { jsonChunks } from "../../cli/terminal/json-chunks.js";
+import { printable } from "../../cli/terminal/printable.js";
 import { type Dimension, DIMENSIONS, isOfWorkload, usageDocument } from "../../cli/views/work/usage.js";
 import { usageCsv } from "../../cli/views/work/usage-csv.js";
 import { missingLines, rejectedReportLine, usageTable } from "../../cli/views/work/usage-table.js";
@@ -125,17 +126,17 @@ export default class ClusterUsage extends PlainCommand {
     const withRemainder = flags.remainder ?? !(this.jsonEnabled() || flags.csv);
     const document = usageDocument(read, by, workloads, nowMs, { withRemainder });
     if (document.rejected.length > 0) process.exitCode = EXIT.verification;
-    const text = this.jsonEnabled()
-      ? `${safeJson(document, 2)}\n`
-      : flags.csv
-        ? `${usageCsv(document)}\r\n`
-        : `${usageTable(document, stdoutTableOptions())}\n`;
-    if (flags.output !== undefined) await writeFile(flags.output, text);
-    else if (!this.jsonEnabled()) process.stdout.write(text);
+    const text = () => (flags.csv ? `${usageCsv(document)}\r\n` : `${usageTable(document, stdoutTableOptions())}\n`);
+    if (flags.output !== undefined) await writeFile(flags.output, this.jsonEnabled() ? jsonChunks(document) : text());
+    else if (!this.jsonEnabled()) process.stdout.write(text());
     if (flags.csv || flags.output !== undefined)
       for (const line of [...missingLines(document), ...document.rejected.map(rejectedReportLine)])
         this.logToStderr(line);
     return flags.output === undefined ? document : undefined;
+  }
+
+  override logJson(document: object): void {
+    for (const chunk of jsonChunks(document)) process.stdout.write(chunk);
   }
 
   /** Returns the given names and IDs, together with the job IDs that the names stand for. */

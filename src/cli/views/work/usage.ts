@@ -190,7 +190,7 @@ function sumUsage(group: readonly BillRow[], hasHole: boolean) {
     portsOnly: hasMark("ports-only"),
     partial: hasMark("partial"),
     /** The field is true if there may have been more traffic than was counted and priced. */
-    incomplete: hasHole || isIncomplete(group),
+    incomplete: hasHole || isIncomplete(group, sum),
     earlierRelease: hasMark("earlier-release"),
     monthly: group.some(({ isMonthly }) => isMonthly),
     bytesByDestination: bytesByDestination(charges),

@@ -63,6 +63,6 @@ function costOf(rows: readonly MonthlyRow[], lacksRecords: boolean) {
     bytes,
     usd: isUnpriced ? null : Number(pricedAmountOf(sum)) / 1e15,
     hasUnsetPrice: sum.unsetPriceBytes > 0,
-    incomplete: lacksRecords || isIncomplete(rows),
+    incomplete: lacksRecords || isIncomplete(rows, sum),
   };
 }

@@ -4,6 +4,7 @@ import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { containsPeriod, type Mark, type MonthlyRow, type MonthlyTotal } from "../../../beacon/proofs/monthly-total.js";
 import {
   chargeOf,
+  type ChargeSum,
   pricedAmountOf,
   sumCharges,
   sumChargesByDestination,
@@ -91,7 +92,14 @@ function remainderOf({ record, hash }: Signed<UsageStatement>): BillRow[] {
   const { node, datacenter, periodStartMs, remainder, isDefaultPrice } = record;
   if (remainder === undefined) return [];
   const marks: Mark[] = isDefaultPrice ? ["default-price"] : [];
-  const row = { namespace: "", job: "", meteredMs: 0, unmeteredMs: 0, marks, charges: remainder.map(chargeOf) };
+  const row = {
+    namespace: "",
+    job: "",
+    meteredMs: 0,
+    unmeteredMs: 0,
+    marks,
+    charges: remainder.map((traffic) => chargeOf(traffic)),
+  };
   return [{ kind: "remainder", node, datacenter, periodStartMs, isMonthly: false, statements: [hash], ...row }];
 }
 
@@ -124,15 +132,13 @@ export function dearestFirst(rows: readonly MonthlyRow[]): MonthlyRow[] {
   return sized.sort((a, b) => b.amount - a.amount || b.bytes - a.bytes).map(({ row }) => row);
 }
 
-/** Returns true if the amount of these rows may lack traffic that was not counted or had no price. */
-export function isIncomplete(rows: readonly MonthlyRow[]): boolean {
+/** Returns true if the sum of these rows may lack traffic that was not counted or had no price. */
+export function isIncomplete(rows: readonly MonthlyRow[], sum: ChargeSum): boolean {
   // What could not be attributed to a job is in the remainder, if its node reports one.
   const hasRemainder = rows.some(({ kind }) => kind === "remainder");
   const lacking: readonly Mark[] = hasRemainder ? ["earlier-release"] : ["ports-only", "partial"];
-  return rows.some(
-    ({ unmeteredMs, marks, charges }) =>
-      unmeteredMs > 0 ||
-      marks.some((mark) => lacking.includes(mark)) ||
-      charges.some((charge) => unpricedBytesOf(charge) > 0),
+  const lacksBytes = rows.some(
+    ({ unmeteredMs, marks }) => unmeteredMs > 0 || marks.some((mark) => lacking.includes(mark)),
   );
+  return lacksBytes || unpricedBytesOf(sum) > 0;
 }
