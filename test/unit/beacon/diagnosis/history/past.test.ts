@@ -143,9 +143,12 @@ describe("pastFaults", () => {
       host * peer === 6
         ? [{ ...second, sinceMs: at(0), lossRatio: 0.3 }]
         : [...ofHost(2, loss(0, 240, 0.3))(host, peer), ...ofHost(3, second)(host, peer)];
-    expect(listOf({ hosts: [1, 2, 3, 4], faults: faults(loss(330, 600)) })).toMatchObject([
-      { nodes: ["node-3"], ...during(330, 600), figures: { lossPercent: 10 } },
-      { nodes: ["node-2"], ...during(0, 240), figures: { lossPercent: 30 } },
+    const cluster = { hosts: [1, 2, 3, 4], faults: faults(loss(330, 600)) };
+    expect(verdictFor(viewsOf(cluster)).ended.map(({ finding }) => finding.worst.lossRatio)).toEqual([0.1, 0.3]);
+    // The list leaves these figures out, because they are only the highest estimates.
+    expect(listOf(cluster)).toMatchObject([
+      { nodes: ["node-3"], ...during(330, 600), worst: "", figures: { lossPercent: null } },
+      { nodes: ["node-2"], ...during(0, 240), worst: "", figures: { lossPercent: null } },
     ]);
     const lasting = faults({ what: "loss", sinceMs: at(330), lossRatio: 0.1 });
     expect(listOf({ hosts: [1, 2, 3, 4], faults: lasting })).toMatchObject([
