@@ -16,7 +16,8 @@ export const NODE_ID_CURE =
 
 /** Returns undefined for a line with any other wording. */
 export function parseFailedJoin(line: string): FailedJoin | undefined {
-  const [, error = ""] = /^[\s|]+\* Failed to join \S+ (.*)/.exec(line) ?? [];
+  // Newer agents put a bar before each line, and escape its tab.
+  const [, error = ""] = /^[\s|]+(?:\\t)?\* Failed to join \S+ (.*)/.exec(line) ?? [];
   const [, twin] =
     /^Member '([\w.-]{1,128})' has conflicting node ID '[\da-f-]+' with this agent's ID/.exec(error) ?? [];
   if (twin !== undefined) return { reason: "node-id", twin };

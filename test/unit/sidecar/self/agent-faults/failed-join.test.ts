@@ -6,7 +6,7 @@ describe("parseFailedJoin", () => {
   test.each([
     [`\t* Failed to join 192.0.2.1: ${CONFLICT} this agent's ID`, { reason: "node-id", twin: "web-7" }],
     [
-      "  | \t* Failed to join [fd00::1]:8301: dial tcp [fd00::1]:8301: i/o timeout",
+      "  | \\t* Failed to join [fd00::1]:8301: dial tcp [fd00::1]:8301: i/o timeout",
       { reason: "blocked", endpoint: "[fd00::1]:8301" },
     ],
     [
