@@ -56,6 +56,8 @@ export type CauseHint =
   | AgentHint
   | ClockHint
   | GroupHint
+  /** The node probes nobody either, which no firewall explains. Up to release 0.6, a slow clock shows only in this way. */
+  | { type: "no-peers" }
   /** The dead links have had no reply since they were first probed. */
   | { type: "never-worked" }
   /** The node's own stalls explain the delay. */
@@ -215,8 +217,10 @@ function findStallHint(place: Place, issues: readonly LinkIssue[], nodes: Signed
 }
 
 function findOutageHint(placed: PlacedFault, { kind }: LinkIssue, nodes: SignedLinks["nodes"]): CauseHint | undefined {
-  const { group, explained } = placed;
+  const { place, group, explained } = placed;
   if (kind === "probe-port") {
+    const own = place.scope === "host" ? nodes.get(place.nodes[0] ?? "")?.state?.record : undefined;
+    if (own !== undefined && own.links === undefined) return { type: "no-peers" };
     const sparesOthers = [...nodes.values()].some(({ name, state }) => state !== undefined && !group?.has(name));
     return findFirewallHint(placed, nodes) ?? (group && sparesOthers ? groupHintOf(group) : undefined);
   }

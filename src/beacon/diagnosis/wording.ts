@@ -123,6 +123,8 @@ function adviceWithoutCounters(finding: Finding, { subject, order = "first" }: A
       cluster: ["of the network", "Look at what all links have in common: switches, routes, uplinks."],
     } as const
   )[scope];
+  if (hint?.type === "no-peers")
+    return `Look at the clock and the sidecar's log ${where}: that sidecar probes no peer either.`;
   if (hint?.type === "never-worked")
     return `No probe has ever passed, so look at the firewall ${where} before cables and routes: open ${BOTH_PORTS_TEXT}.`;
   const node =

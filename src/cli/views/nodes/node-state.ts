@@ -1,4 +1,5 @@
 /** Computes the STATE column of node tables: "good", or what is wrong. It agrees with the verdict above the table. */
+import { isAboutClock } from "../../../beacon/diagnosis/causes/clocks.js";
 import { endsOf, type LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import type { PresentFault } from "../../../beacon/diagnosis/summary/faults.js";
 import { type ClusterHealth, type CurrentHealth, currentHealthOf } from "../../../beacon/diagnosis/verdict.js";
@@ -84,7 +85,7 @@ function worstByNode(faults: readonly PresentFault[]) {
 function untrustedState({ view, finding, silenced }: NodeFacts, nowMs: number): StateText | undefined {
   // The fault through which a record has expired says more than the expiry.
   const isExpiredByFault = view.trust === "expired" && (finding !== undefined || silenced !== undefined);
-  if (isTrusted(view.trust) || isExpiredByFault) return undefined;
+  if (isTrusted(view.trust) || isExpiredByFault || (finding !== undefined && isAboutClock(finding))) return undefined;
   return { text: trustText(view, nowMs), tone: isRejected(view.trust) ? "bad" : "wait" };
 }
 
@@ -98,7 +99,7 @@ function silencedState({ view, finding, silenced, faultyLinks }: NodeFacts, nowM
   const isDown = silenced.lost !== undefined;
   if (!isDown && faultyLinks.length > 0) return undefined;
   const outage = isDown ? shortFaultText(view, nowMs) : undefined;
-  return { text: `${outage ?? KINDS[silenced.finding.kind].words.short}, ${silenced.silence.mode}`, tone: "silenced" };
+  return { text: `${outage ?? shortText(silenced.finding)}, ${silenced.silence.mode}`, tone: "silenced" };
 }
 
 function faultState({ view, finding }: NodeFacts, nowMs: number): StateText | undefined {
@@ -108,7 +109,11 @@ function faultState({ view, finding }: NodeFacts, nowMs: number): StateText | un
   if (outage !== undefined && !findingSaysMore) return { text: outage, tone: isCurrent(view) ? "wait" : "bad" };
   if (finding === undefined) return undefined;
   const since = finding.sinceMs === undefined ? "" : ` ${formatDuration(nowMs - finding.sinceMs)}`;
-  return { text: `${KINDS[finding.kind].words.short}${since}`, tone: finding.level };
+  return { text: `${shortText(finding)}${since}`, tone: finding.level };
+}
+
+function shortText(finding: PresentFault["finding"]): string {
+  return isAboutClock(finding) ? "wrong clock" : KINDS[finding.kind].words.short;
 }
 
 function linksState({ faultyLinks, silencedLinks }: NodeFacts): StateText | undefined {

@@ -58,6 +58,7 @@ const HINTS: { [T in CauseHint["type"]]: Field<Omit<Extract<CauseHint, { type: T
   agent: object({ cause: stringEnum(AGENT_CAUSE_NAMES), node: text, address: text, witness: text }),
   clock: object({ offsetMs: checked<number>("an offset", Number.isSafeInteger) }),
   group: object({ size: count, named: strings }),
+  "no-peers": object({}),
   "never-worked": object({}),
   stalled: object({ node: text }),
   "unknown-sender": object({ node: text, address: text }),

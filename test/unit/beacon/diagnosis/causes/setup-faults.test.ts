@@ -3,6 +3,7 @@ import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js"
 import { adviceText, findingText } from "../../../../../src/beacon/diagnosis/wording.js";
 import type { LinkFault, NodeState } from "../../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
+import { nodeStates } from "../../../../../src/cli/views/nodes/node-state.js";
 import { NOW_MS, state } from "../../../../harness/records.js";
 import { asVerified } from "../../../../harness/simulated-sidecar.js";
 
@@ -57,6 +58,22 @@ describe("clusterHealthOf: clocks", () => {
     ["abcd", { a: claim("a", -40), b: claim("b", -40) }, ["The clocks of the nodes differ by about 40 s."]],
   ])("%s with %j", (names, claims, expected) => {
     expect(textsOf(mesh(names, () => false, claims))).toEqual(expected);
+  });
+
+  test("a node that signs no claim, and neither answers nor probes, is told to look at its clock", () => {
+    const nodes = mesh("abcd", (_, to) => to === "c" && { ...DEAD, tcpPasses: true }).map((view) =>
+      view.name === "c" ? { ...view, state: asVerified(state({ node: "c", issuedAtMs: NOW_MS - 100_000 })) } : view,
+    );
+    expect(findingsIn(nodes).map((one) => adviceText(one))).toEqual([expect.stringMatching(/^Look at the clock/)]);
+  });
+
+  test("the table of nodes names the clock too", () => {
+    expect(
+      nodeStates(
+        mesh("abc", () => false, { c: claim("c", -40) }),
+        NOW_MS,
+      )[2]?.text,
+    ).toBe("wrong clock");
   });
 
   test("a wrong clock explains unanswered probes, but no loss and no outage that both ends sign", () => {
