@@ -19,6 +19,7 @@ const PAGES_BY_CLUSTER = {
     "docs/how-to/install.md",
     "docs/how-to/upgrade.md",
     "docs/how-to/place-jobs.md",
+    "docs/how-to/spawn-a-workload.md",
     "docs/how-to/write-a-policy.md",
     "docs/explain/trust.md",
     "docs/how-to/manage-keys.md",

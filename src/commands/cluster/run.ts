@@ -24,7 +24,7 @@ export default class ClusterRun extends WorkloadCommand {
     "The program runs as a Nomad batch job, and is not restarted if it fails. " +
     "If its node fails, the program starts from the beginning on another node. " +
     "Ctrl-C stops this command, but the program keeps running.\n\n" +
-    "To run a service, use `cluster spawn`. docs/how-to/place-jobs.md lists the formats of --image-ref.";
+    "To run a service, use `cluster spawn`. docs/how-to/spawn-a-workload.md lists the formats of --image-ref.";
   static override examples = this.examplesWith(
     "--image-ref 'exec:///usr/bin/env?arg=date' --mem 64",
     "--image-ref backup:2 --policy cost-optimized --request-id backup-monday",

@@ -10,7 +10,7 @@ export default class ClusterSpawn extends WorkloadCommand {
     "The policy ranks the nodes. " +
     "If the workload does not start on the best node, the sidecar tries the next one. " +
     "If the workload starts on no node, nothing is left running. To run a program once, use `cluster run`. " +
-    "docs/how-to/place-jobs.md lists the formats of --image-ref.";
+    "docs/how-to/spawn-a-workload.md lists the formats of --image-ref.";
   static override examples = this.examplesWith(
     "--image-ref nginx:1.27 --ports 8080:80 --policy policy.json",
     "--image-ref 'exec:///usr/bin/python3?arg=-m&arg=http.server&arg=8080' --ports 8080:8080 --dry-run",

@@ -134,6 +134,7 @@ export const VERSION_2_FIELDS = {
     `Labels that are shown with the cluster policy. With "${PRICE_BY_RATIO_TAG}", the score compares prices by ratio. ` +
       `If you add "${UNSET_PRICE_AS_HIGHEST_TAG}" to that, an unset price ties with the highest one that is set. ` +
       `With "${INTERNET_PRICE_TAG}" and no "traffic", the score uses the internet's price. ` +
+      `With "${RANK_BY_DATACENTER_TAG}", each Nomad datacenter has its own best nodes. ` +
       `With "${PREFER_UPTIME_TAG}", a long and good uptime adds up to 1 to the score.`,
     16,
     text("A tag.", { max: 64 }),

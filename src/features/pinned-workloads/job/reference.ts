@@ -1,6 +1,6 @@
 /**
  * Parses an image reference, which says what to run and with which Nomad driver. In `DRIVER://…` the scheme names the
- * driver. A reference without a scheme is a Docker image. docs/how-to/place-jobs.md has the full table.
+ * driver. A reference without a scheme is a Docker image. docs/how-to/spawn-a-workload.md has the full table.
  *
  *   nginx:1.27                                  docker://nginx:1.27          podman://docker.io/library/nginx:1.27
  *   exec:///usr/bin/python3?arg=-m&arg=http.server                           raw_exec:///usr/bin/sleep?arg=60
