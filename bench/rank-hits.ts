@@ -7,10 +7,10 @@ import type { NomadAgent } from "../src/dev/agents/nomad-agent.js";
 import { rankByBands } from "../src/features/steering/ranks/bands.js";
 import { rankAffinities } from "../src/features/steering/ranks/blocks.js";
 import { rankKey } from "../src/features/steering/ranks/rank.js";
-import { eventually, startTestCluster, stopTestCluster } from "../test/harness/cluster.js";
+import { eventually } from "../test/harness/cluster.js";
 import { type Random, seededRandom } from "../test/harness/seeded-random.js";
 import { type Layout, LAYOUTS, nodeCount } from "./rank-hits/layouts.js";
-import { CLIENT_SIZE, type MockClient, registerClients } from "./rank-hits/mock-clients.js";
+import { CLIENT_SIZE, groupOf, type MockClient, withServer } from "./rank-hits/mock-clients.js";
 import { runBench } from "./report.js";
 
 const CLIENTS = 300;
@@ -51,11 +51,6 @@ function drawTrial(name: string, layout: Layout, clients: readonly MockClient[],
     meta[bandKey(name)] = String(band);
   }
   return { name, layout, datacenter, bandByClient: new Map(nodes.map(({ id, band }) => [id, band])) };
-}
-
-function groupOf(count: number, size: number, blocks: object) {
-  const task = { Name: "idle", Driver: "raw_exec", Resources: { CPU: size, MemoryMB: size } };
-  return { Name: `count-${count}`, Count: count, Update: { MaxParallel: 0 }, Tasks: [task], ...blocks };
 }
 
 /** Registers the job, and returns the IDs of each group's clients. */
@@ -134,14 +129,8 @@ await runBench({ trials: 50, "large-trials": 15, seed: 1, only: "" }, async (fla
       drawTrial(`t${i}-${n}`, layout, clients, random),
     ),
   }));
-  // The mock clients send no heartbeats.
-  const nomadConfig = () => ({ server: { heartbeat_grace: "24h", enable_event_broker: false } });
-  const cluster = await startTestCluster({ nodes: 1, sidecars: false, nomad: true, nomadConfig, signal });
-  try {
-    const [server] = cluster.nodes;
-    if (!server?.nomad) throw new Error("the cluster has no Nomad");
-    const { nomad, address, ports } = server;
-    await registerClients(address, ports.nomadRpc, clients);
+  return withServer(async ({ nomad, version, register }) => {
+    await register(clients);
     for (const { id, datacenter } of clients) {
       const Constraints = [{ LTarget: "${node.unique.id}", Operand: "=", RTarget: id }];
       await place(nomad, `fill-${id}`, datacenter, [
@@ -151,7 +140,7 @@ await runBench({ trials: 50, "large-trials": 15, seed: 1, only: "" }, async (fla
     const rows = [];
     for (const { layout, trials } of series) rows.push(await measureLayout(nomad, layout, trials, signal));
     return {
-      title: `Copies on the wanted nodes, with Nomad ${cluster.nomadBinary?.version}`,
+      title: `Copies on the wanted nodes, with Nomad ${version}`,
       method: `Percent for each count, over ${flags.trials} trials, or ${flags["large-trials"]} above ${DATACENTER_SIZE} nodes. Each node is 0 to 90 % full.`,
       columns: [
         { key: "layout", heading: "layout" },
@@ -163,7 +152,5 @@ await runBench({ trials: 50, "large-trials": 15, seed: 1, only: "" }, async (fla
       ],
       rows,
     };
-  } finally {
-    await stopTestCluster(cluster);
-  }
+  }, signal);
 });

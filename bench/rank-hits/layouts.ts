@@ -18,7 +18,7 @@ const ONE_TO_SIX = [1, 2, 3, 4, 5, 6];
 
 export const LAYOUTS: readonly Layout[] = [
   { name: "two zones of 3", bands: [3, 3], counts: ONE_TO_SIX },
-  { name: "2 best of 5", bands: [2, 1, 1, 1], counts: ONE_TO_SIX },
+  { name: "2 best of 5, or the next", bands: [2, 1, 1, 1], wantedBands: 2, counts: ONE_TO_SIX },
   { name: "2 best, 8 tied", bands: [2, 8], counts: ONE_TO_SIX },
   { name: "2 best, 48 tied", bands: [2, 48], counts: [1, 3, 6] },
   { name: "lone best of 5", bands: [1, 1, 1, 1, 1], counts: [1] },

@@ -5,6 +5,8 @@
 import { randomUUID } from "node:crypto";
 import { connect } from "node:net";
 import { decodeMultiStream, encode } from "@msgpack/msgpack";
+import type { NomadAgent } from "../../src/dev/agents/nomad-agent.js";
+import { startTestCluster, stopTestCluster } from "../../test/harness/cluster.js";
 
 /** Each client has this many MHz and MB, so that the measured jobs do not change how full it is. */
 export const CLIENT_SIZE = 1_000_000;
@@ -17,7 +19,34 @@ export interface MockClient {
   meta: Record<string, string>;
 }
 
-export async function registerClients(host: string, port: number, clients: readonly MockClient[]): Promise<void> {
+export interface MockedServer {
+  nomad: NomadAgent;
+  version: string;
+  register: (clients: readonly MockClient[]) => Promise<void>;
+}
+
+/** Runs a Nomad server for the time of `use`. */
+export async function withServer<T>(use: (server: MockedServer) => Promise<T>, signal: AbortSignal): Promise<T> {
+  // The mock clients send no heartbeats.
+  const nomadConfig = () => ({ server: { heartbeat_grace: "24h", enable_event_broker: false } });
+  const cluster = await startTestCluster({ nodes: 1, sidecars: false, nomad: true, nomadConfig, signal });
+  try {
+    const [server] = cluster.nodes;
+    if (!server?.nomad) throw new Error("the cluster has no Nomad");
+    const { nomad, address, ports } = server;
+    const version = cluster.nomadBinary?.version ?? "";
+    return await use({ nomad, version, register: (clients) => registerClients(address, ports.nomadRpc, clients) });
+  } finally {
+    await stopTestCluster(cluster);
+  }
+}
+
+export function groupOf(count: number, size: number, blocks: object) {
+  const task = { Name: "idle", Driver: "raw_exec", Resources: { CPU: size, MemoryMB: size } };
+  return { Name: `count-${count}`, Count: count, Update: { MaxParallel: 0 }, Tasks: [task], ...blocks };
+}
+
+async function registerClients(host: string, port: number, clients: readonly MockClient[]): Promise<void> {
   const socket = connect({ host, port, noDelay: true });
   const responses = decodeMultiStream(socket);
   const call = async (ServiceMethod: string, request: object) => {

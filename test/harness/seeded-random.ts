@@ -12,3 +12,18 @@ export function seededRandom(seed: number): Random {
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32;
   };
 }
+
+export function pick<T>(items: readonly T[], random: Random): T {
+  return items[Math.floor(items.length * random())] as T;
+}
+
+/** Returns a copy in random order, by the inside-out form of the Fisher-Yates shuffle. */
+export function shuffled<T>(items: readonly T[], random: Random): T[] {
+  const copy = [...items];
+  items.forEach((item, i) => {
+    const place = Math.floor((i + 1) * random());
+    copy[i] = copy[place] as T;
+    copy[place] = item;
+  });
+  return copy;
+}

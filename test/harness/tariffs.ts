@@ -2,6 +2,8 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { projectRoot } from "../../src/dev/project-root.js";
+import { parsePrice } from "../../src/sidecar/measure/price.js";
+import { parseTariff } from "../../src/sidecar/measure/tariff.js";
 
 export function tariffFlags(provider: "AWS" | "Google Cloud" | "Hetzner"): string[] {
   const [, flags] = new RegExp(`^\\| ${provider} \\| \`(.+)\``, "m").exec(readPage()) ?? [];
@@ -18,4 +20,19 @@ export function awsFlagsWithRanges(): string[] {
 
 function readPage(): string {
   return readFileSync(join(projectRoot(), "docs/how-to/price-traffic.md"), "utf8");
+}
+
+/** Returns what a sidecar with these flags signs. */
+export function pricesOf(flags: readonly string[]) {
+  const flag = (name: string) => flags.find((one) => one.startsWith(`${name}=`))?.slice(name.length + 1);
+  const base = flag("--beacon-price");
+  const beaconPriceTo = flag("--beacon-price-to");
+  const beaconPriceFrom = flag("--beacon-price-from") ?? "";
+  return {
+    beacon: base === undefined ? { isDefaultPrice: true as const } : { priceMicroUsdPerGb: parsePrice("price", base) },
+    state:
+      beaconPriceTo === undefined
+        ? {}
+        : { prices: parseTariff({ beaconPriceTo, beaconPriceFrom, beaconRanges: "" }).prices },
+  };
 }

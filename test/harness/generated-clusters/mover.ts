@@ -1,0 +1,103 @@
+/** Runs the real mover beside a cluster's keeper, against the model of Nomad's scheduler. */
+import { eligibilityCalls, type NomadEligibility } from "../../../src/agents/nomad/eligibility.js";
+import { EligibilityKeeper } from "../../../src/features/steering/eligibility/eligibility-keeper.js";
+import { RankFollower } from "../../../src/features/steering/follow/rank-follower.js";
+import { rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
+import type { RunningCluster } from "./running-cluster.js";
+import type { Job, Scheduler } from "./scheduler.js";
+
+/** This is the default of --nomad-follow-after. */
+const FOLLOW_AFTER_MS = 300_000;
+
+export interface Stop {
+  job: Job;
+  copy: number;
+  from: number;
+  to: number | undefined;
+}
+
+/** Lets the ranked jobs follow for this long, also across datacenters. Rejects if one of the mover's rounds fails. */
+export async function follow(running: RunningCluster, scheduler: Scheduler, forMs: number): Promise<Stop[]> {
+  const { time: clock, keeper, hosts, generated } = running;
+  const stops: Stop[] = [];
+  const errors: unknown[] = [];
+  const nomad = nomadOf(running, scheduler, stops);
+  const logger = { info: () => {}, warn: () => {} };
+  const stopping = new AbortController();
+  scheduler.clients = running.clients();
+  const ended = new EligibilityKeeper({
+    mode: "off",
+    follower: new RankFollower({
+      nomad,
+      ranks: () => keeper.current(),
+    isRankedByDatacenter: (policy) => keeper.isRankedByDatacenter(policy),
+      followAfterMs: FOLLOW_AFTER_MS,
+      clock,
+      logger,
+    }),
+    consul: running.kv,
+    nomad,
+    clock,
+    logger,
+    onRound: (error) => void (error !== undefined && errors.push(error)),
+    leads: () => "dc1",
+    stillLeads: async () => true,
+    conditions: async () =>
+      new Map(
+        hosts.map(({ name }, i) => [name, { clientId: name, condition: i === generated.lossy ? "bad" : "good" }]),
+      ),
+  }).run(stopping.signal);
+  await clock.pass(forMs);
+  stopping.abort();
+  await ended;
+  if (errors.length > 0) throw errors[0];
+  return stops;
+}
+
+/** A replacement is healthy at once. Jobs and allocations pass through the real decoders. */
+function nomadOf({ generated, hosts }: RunningCluster, scheduler: Scheduler, stops: Stop[]): NomadEligibility {
+  const jobs = new Map(generated.jobs.filter(({ isRanked }) => isRanked).map((job) => [job.id, job]));
+  const responding = (document: unknown) => eligibilityCalls(async (_, decode) => decode(document));
+  const allocationsOf = (job: Job) =>
+    scheduler.copiesOf(job).flatMap((now, copy) => {
+      const former = stops.filter((stop) => stop.job === job && stop.copy === copy).map(({ from }) => from);
+      return [...former, ...(now === undefined ? [] : [now])].map((node, generation) => ({
+        ID: `${job.id}/${copy}/${generation}`,
+        Name: `${job.id}.web[${copy}]`,
+        NodeID: hosts[node]?.name,
+        TaskGroup: "web",
+        JobVersion: 0,
+        DesiredStatus: generation < former.length ? "stop" : "run",
+        ClientStatus: generation < former.length ? "complete" : "running",
+        DeploymentStatus: { Healthy: true },
+      }));
+    });
+  const documentOf = ({ id, count, datacenter }: Job) => ({
+    Namespace: "default",
+    ID: id,
+    Type: "service",
+    Version: 0,
+    Datacenters: [datacenter],
+    Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" },
+    TaskGroups: [{ Name: "web", Count: count, Affinities: rankAffinities(generated.policy) }],
+  });
+  return {
+    ...eligibilityCalls(({ operation }) => Promise.reject(new Error(`The model lacks the call "${operation}"`))),
+    followingJobs: async () => [...jobs.keys()].map((jobId) => ({ namespace: "default", jobId })),
+    job: (name) => responding(documentOf(jobs.get(name.jobId) as Job)).job(name),
+    allocations: (name) => responding(allocationsOf(jobs.get(name.jobId) as Job)).allocations(name),
+    planCopyOn: async ({ jobId }, _, clientIds) => {
+      const hasRoom = scheduler
+        .feasible(jobs.get(jobId) as Job)
+        .some((node) => clientIds.includes(hosts[node]?.name ?? ""));
+      return hasRoom ? [] : ["memory exhausted"];
+    },
+    stopAllocation: async (_, id) => {
+      const [jobId = "", index] = id.split("/");
+      const [job, copy] = [jobs.get(jobId) as Job, Number(index)];
+      const from = scheduler.copiesOf(job)[copy] as number;
+      scheduler.replace(job, copy);
+      stops.push({ job, copy, from, to: scheduler.copiesOf(job)[copy] });
+    },
+  };
+}

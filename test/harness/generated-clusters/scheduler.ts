@@ -1,0 +1,124 @@
+/**
+ * Models where Nomad's service scheduler puts a copy, on equal nodes with one resource (scheduler/rank.go, select.go
+ * and stack.go). bench/scheduler-model.ts compares it with a real server.
+ */
+import { rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
+import { type Random, shuffled } from "../seeded-random.js";
+
+export const NODE_CAPACITY = 100;
+const SAMPLE_WITH_AFFINITIES = 100;
+/** Nomad's sample passes over this many nodes without a positive score. */
+const MAX_SKIPPED = 3;
+const AFFINITIES = rankAffinities("any");
+const TOTAL_WEIGHT = AFFINITIES.reduce((sum, { Weight }) => sum + Math.abs(Weight), 0);
+
+export interface SchedulerConfig {
+  algorithm: "binpack" | "spread";
+  /** From 1.10.2 on, the mean of a node's scores includes an affinity of 0. */
+  countsZeroAffinity: boolean;
+}
+
+export interface Job {
+  id: string;
+  count: number;
+  /** A copy takes this much of NODE_CAPACITY. */
+  size: number;
+  /** The job has the default blocks of `policy render`. */
+  isRanked: boolean;
+  /** With "*", the job may use all datacenters. */
+  datacenter: string;
+}
+
+export interface Client {
+  datacenter: string;
+  isDown: boolean;
+  rank: number | undefined;
+}
+
+/** Each copy has the index of its client, or undefined if it is not placed. */
+type Copies = readonly (number | undefined)[];
+/** Picks one of the clients that have room. They come in random order. */
+export type Choice = (job: Job, feasible: readonly number[]) => number | undefined;
+
+export class Scheduler {
+  readonly #used: number[];
+  readonly #copies = new Map<string, (number | undefined)[]>();
+
+  constructor(
+    private readonly config: SchedulerConfig,
+    public clients: readonly Client[],
+    private readonly random: Random,
+  ) {
+    this.#used = clients.map(() => 0);
+  }
+
+  copiesOf({ id, count }: Job): Copies {
+    return this.#copies.get(id) ?? Array.from<undefined>({ length: count });
+  }
+
+  copiesOn(client: number, job: Job): number {
+    return this.#copies.get(job.id)?.reduce<number>((sum, one) => sum + Number(one === client), 0) ?? 0;
+  }
+
+  usedOn(client: number): number {
+    return this.#used[client] as number;
+  }
+
+  assign(job: Job, copy: number, client: number | undefined): void {
+    const copies = this.copiesOf(job);
+    const before = copies[copy];
+    if (before !== undefined) this.#used[before] = this.usedOn(before) - job.size;
+    if (client !== undefined) this.#used[client] = this.usedOn(client) + job.size;
+    this.#copies.set(job.id, copies.with(copy, client));
+  }
+
+  /** Stops the copy if it runs, and places it anew. */
+  replace(job: Job, copy: number, choose: Choice = this.#bestOfSample): void {
+    this.assign(job, copy, undefined);
+    this.assign(job, copy, choose(job, shuffled(this.feasible(job), this.random)));
+  }
+
+  deploy(job: Job, choose?: Choice): void {
+    for (let copy = 0; copy < job.count; copy++) this.replace(job, copy, choose);
+  }
+
+  feasible(job: Job): number[] {
+    const found: number[] = [];
+    this.clients.forEach((client, i) => {
+      if (isAllowed(client, job) && this.usedOn(i) + job.size <= NODE_CAPACITY) found.push(i);
+    });
+    return found;
+  }
+
+  /** Returns the mean of the fit, the penalty for the job's other copies, and the affinities. */
+  score(job: Job, client: number): number {
+    const emptiness = (10 ** (1 - (this.usedOn(client) + job.size) / NODE_CAPACITY) - 1) / 9;
+    const parts = [this.config.algorithm === "spread" ? emptiness : 1 - emptiness];
+    const collisions = this.copiesOn(client, job);
+    if (collisions > 0) parts.push(-(collisions + 1) / job.count);
+    if (job.isRanked) {
+      const rank = this.clients[client]?.rank ?? 0;
+      const weight = AFFINITIES.reduce((sum, { RTarget, Weight }) => (rank > Number(RTarget) ? sum + Weight : sum), 0);
+      if (weight !== 0 || this.config.countsZeroAffinity) parts.push(weight / TOTAL_WEIGHT);
+    }
+    return parts.reduce((sum, part) => sum + part) / parts.length;
+  }
+
+  readonly #bestOfSample: Choice = (job, feasible) => {
+    const allowed = this.clients.filter((client) => isAllowed(client, job)).length;
+    const limit = job.isRanked ? SAMPLE_WITH_AFFINITIES : Math.max(2, Math.ceil(Math.log2(allowed)));
+    const sample: { client: number; score: number }[] = [];
+    const skipped: typeof sample = [];
+    for (const client of feasible) {
+      if (sample.length === limit) break;
+      const score = this.score(job, client);
+      (score <= 0 && skipped.length < MAX_SKIPPED ? skipped : sample).push({ client, score });
+    }
+    const scored = [...sample, ...skipped].slice(0, limit);
+    return scored.length === 0 ? undefined : scored.reduce((best, one) => (one.score > best.score ? one : best)).client;
+  };
+}
+
+function isAllowed({ datacenter, isDown }: Client, job: Job): boolean {
+  return !isDown && (job.datacenter === "*" || job.datacenter === datacenter);
+}

@@ -1,0 +1,74 @@
+/** Judges placement on a few generated clusters. bench/generated-clusters.ts has all figures, on other seeds. */
+import { gainPercent, sum } from "../../../harness/generated-clusters/costs.js";
+import { playDeployments } from "../../../harness/generated-clusters/deployments.js";
+import { generateCluster, type Traits } from "../../../harness/generated-clusters/generate.js";
+import { playEqualSites, playFailover, playSteadyDay } from "../../../harness/generated-clusters/scenarios.js";
+import { sampled } from "../../../harness/sampling.js";
+
+const TIMEOUT_MS = 120_000;
+/** A few clusters vary widely, so this is below the targets that the benchmark has for hundreds. */
+const MIN_GAIN_PERCENT = 75;
+const ZONED = { size: 12, zoneCount: 3, boundShare: 0 };
+
+async function playSeeds<T>(count: number, play: (seed: number) => Promise<T>): Promise<T[]> {
+  const seeds = Array.from({ length: count }, (_, i) => i + 1);
+  const results: T[] = [];
+  for (const seed of sampled(seeds, 3)) results.push(await play(seed));
+  return results;
+}
+
+describe("placement on generated clusters", () => {
+  test.each<[string, Partial<Traits>]>([
+    ["zones as datacenters", { hasDatacenters: true }],
+    [
+      "near zones and a database that has moved",
+      { policy: "near-db", isFar: false, tariff: "none", hasDatabaseMoved: true },
+    ],
+    ["the manual's prices at 80 % load", { policy: "cost-optimized", tariff: "provider by zone", loadRatio: 0.8 }],
+  ])(
+    "gets most of the possible gain with %s",
+    async (_, traits) => {
+      const outcomes = await playSeeds(18, (seed) => playDeployments(generateCluster(seed, { ...ZONED, ...traits })));
+      const costs = outcomes.map(({ alone, ranked, best }) => ({
+        alone: alone.cost,
+        ranked: ranked.cost,
+        best: best.cost,
+      }));
+      expect(gainPercent(costs)).toBeGreaterThanOrEqual(MIN_GAIN_PERCENT);
+      expect(
+        outcomes.filter((one) => one.isWorseThanAlone || one.wasLossyNodeBest).map(({ cluster }) => cluster.seed),
+      ).toEqual([]);
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
+    "writes at most one rank for ten nodes in a steady day",
+    async () => {
+      const writesPerNode = await playSeeds(3, playSteadyDay);
+      expect(sum(writesPerNode) / writesPerNode.length).toBeLessThanOrEqual(0.1);
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
+    "moves nothing between equal sites for a node that comes or goes",
+    async () => {
+      for (const outcome of await playSeeds(9, playEqualSites))
+        expect(outcome).toEqual({ hasLostBestRank: false, stops: 0 });
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
+    "follows a database to another zone, with few moves that gain nothing",
+    async () => {
+      const outcomes = (await playSeeds(6, playFailover)).filter((one) => one !== undefined);
+      expect(gainPercent(outcomes)).toBeGreaterThanOrEqual(MIN_GAIN_PERCENT);
+      expect(sum(outcomes.map(({ futileStops }) => futileStops))).toBeLessThan(
+        0.2 * sum(outcomes.map(({ stops }) => stops)),
+      );
+    },
+    TIMEOUT_MS,
+  );
+});
