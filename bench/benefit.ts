@@ -1,19 +1,21 @@
 /**
- * Measures what a job gains from the blocks of `policy render`, on real Nomad in two zones. It compares Nomad alone,
- * the policy, and the best placement by hand. It needs root, network namespaces, curl and redis-server.
+ * Measures what a job gains from the blocks of `policy render`, on real Nomad in two datacenters. It compares Nomad
+ * alone, the policy, and the best placement by hand. It needs root, network namespaces, curl and redis-server.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import type { Destination } from "../src/beacon/records/prices.js";
 import { eventually } from "../test/harness/cluster.js";
 import { type Host, whyNoLab } from "../test/harness/lab.js";
 import { missing } from "../test/harness/needs.js";
 import { seededRandom } from "../test/harness/seeded-random.js";
+import { pricesOf, tariffFlags } from "../test/harness/tariffs.js";
 import {
+  FOLLOW_ANYWHERE,
   type LabAllocation,
   onlyOn,
   PATIENTLY,
-  SAME_ZONE_MS,
-  USD_PER_GB,
+  PROVIDERS,
   type Zone,
   ZonedLab,
 } from "../test/harness/zoned-lab.js";
@@ -33,7 +35,7 @@ const FLAGS = { layouts: 6, "hosts-per-zone": 3, "delay-ms": 30, seed: 1 };
 await runBench(FLAGS, async ({ layouts, "hosts-per-zone": hostsPerZone, "delay-ms": delayMs, seed }, signal) => {
   const skipReason = whyNoLab ?? missing("curl") ?? (existsSync("/usr/bin/redis-server") ? null : "needs redis-server");
   if (skipReason !== null) throw new Error(`This benchmark ${skipReason}.`);
-  const zoned = await ZonedLab.start(hostsPerZone, delayMs, FOLLOW_AFTER);
+  const zoned = await ZonedLab.start(hostsPerZone, delayMs, FOLLOW_AFTER, { hasDatacenters: true });
   try {
     signal.throwIfAborted();
     const aborted = new Promise<never>((_, reject) => signal.addEventListener("abort", reject));
@@ -41,9 +43,9 @@ await runBench(FLAGS, async ({ layouts, "hosts-per-zone": hostsPerZone, "delay-m
     return {
       title: "The benefit of placing by policy",
       method:
-        `Two zones of ${hostsPerZone} nodes, ${delayMs} ms apart. Means over ${layouts} layouts, in which each node is ` +
+        `Two datacenters of ${hostsPerZone} nodes, ${delayMs} ms apart. Means over ${layouts} layouts, in which each node is ` +
         `0 to ${100 * MAX_FILL} % full at random. A cost is the measured payload at the nodes' prices. ` +
-        `--nomad-follow-after is ${FOLLOW_AFTER}, and near-db counts up to ${SAME_ZONE_MS} ms as equal.`,
+        `--nomad-follow-after is ${FOLLOW_AFTER}.`,
       columns: [
         { key: "figure", heading: "figure" },
         { key: "alone", heading: "Nomad alone", digits: 3 },
@@ -57,6 +59,10 @@ await runBench(FLAGS, async ({ layouts, "hosts-per-zone": hostsPerZone, "delay-m
     await zoned.lab.end();
   }
 });
+
+function priceUsdPerGb(zone: Zone, to: Destination): number {
+  return Number(pricesOf(tariffFlags(PROVIDERS[zone])).state.prices?.[to]) / 1e6;
+}
 
 function rowOf(figure: string, samples: readonly Sample[]) {
   const [alone = 0, policy = 0, hand = 0] = WAYS.map((way) => {
@@ -73,9 +79,8 @@ async function measureLayouts(zoned: ZonedLab, layouts: number, random: () => nu
   let zone: Zone = "a";
   let database = await moveDatabase(zoned, zone);
   await zoned.ranksFavour("cost-optimized", "b");
-  const render = async (policy: string) =>
-    (await zoned.leader.run("policy", "render", policy, `--count=${COPIES}`)).stdout;
-  const near = `${await render("near-db")}\nmeta { ibrl_follow_ranks = "true" }`;
+  const render = async (policy: string) => (await zoned.leader.run("policy", "render", policy)).stdout;
+  const near = `${await render("near-db")}\n${FOLLOW_ANYWHERE}`;
   const cheap = { alone: "", policy: await render("cost-optimized"), hand: onlyOn(zoned.hostsIn("b")) };
   const samples: Sample[] = [];
   for (let layout = 1; layout <= layouts; layout++) {
@@ -120,7 +125,8 @@ function measureApi(zoned: ZonedLab, way: Way, database: Host, title: string): P
     const copies = await zoned.healthy(`api-${way}`, COPIES);
     for (const copy of copies) {
       const { timeMs, bytes } = await callCopy(zoned, copy, database);
-      const usdPerGb = zoned.zoneOf(copy.NodeName) === zoned.zoneOf(database.name) ? 0 : USD_PER_GB.betweenZones;
+      const zone = zoned.zoneOf(copy.NodeName);
+      const usdPerGb = priceUsdPerGb(zone, zone === zoned.zoneOf(database.name) ? "same-zone" : "other-zone");
       samples.push(
         { figure: `${title}: response time, ms`, way, value: timeMs },
         { figure: `${title}: $ per million requests`, way, value: (bytes / 1_000) * usdPerGb },
@@ -156,6 +162,7 @@ async function measureUpload(zoned: ZonedLab, way: Way, placement: string, job: 
   await eventually(async () => (await completed()).length === COPIES, PATIENTLY);
   const received = JSON.parse((await zoned.leader.exec(...CURL, url)).stdout) as Record<string, number>;
   const bytesFrom = (zone: Zone) => zoned.hostsIn(zone).reduce((sum, { address }) => sum + (received[address] ?? 0), 0);
-  const usdPerGb = (bytesFrom("a") * USD_PER_GB.a + bytesFrom("b") * USD_PER_GB.b) / (bytesFrom("a") + bytesFrom("b"));
+  const weighted = (zone: Zone) => bytesFrom(zone) * priceUsdPerGb(zone, "internet");
+  const usdPerGb = (weighted("a") + weighted("b")) / (bytesFrom("a") + bytesFrom("b"));
   return { figure: "Upload: $ per TB", way, value: 1_000 * usdPerGb };
 }

@@ -1,6 +1,6 @@
 /**
- * Runs a lab whose Nomad clients are in two zones, with a real delay between them. Traffic to the internet is dear in
- * zone a, and cheap in zone b. The first host is the placement leader, and ranks by near-db and cost-optimized.
+ * Runs a lab whose Nomad clients are in two zones, with a real delay between them. Zone a has the manual's prices of
+ * Google Cloud, and b those of AWS. The first host is the placement leader, and ranks by near-db and cost-optimized.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -10,12 +10,13 @@ import type { Ledger } from "../../src/features/steering/ledger.js";
 import { RANK, rankKey } from "../../src/features/steering/ranks/rank.js";
 import { eventually, quiet } from "./cluster.js";
 import { type Host, Lab } from "./lab.js";
+import { tariffFlags } from "./tariffs.js";
 import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 
 export type Zone = "a" | "b";
-export const USD_PER_GB = { a: 0.09, b: 0.02, betweenZones: 0.01 };
-/** A busy machine adds milliseconds to every link, so the lab's near-db counts latencies up to this as equal. */
-export const SAME_ZONE_MS = 10;
+export const PROVIDERS = { a: "Google Cloud", b: "AWS" } as const;
+export const FOLLOW_ANYWHERE = 'meta {\nibrl_follow_ranks = "true"\nibrl_cross_datacenters = "true"\n}';
+const SAME_ZONE_MS = 10;
 export const PATIENTLY = { timeoutMs: 480_000, everyMs: 2_000 };
 
 export interface LabAllocation {
@@ -71,23 +72,28 @@ export class ZonedLab {
     this.server = this.leader.nomad as NomadAgent;
   }
 
-  static async start(hostsPerZone: number, delayMs: number, followAfter: string): Promise<ZonedLab> {
+  /** With `hasDatacenters`, each zone is a Nomad datacenter. */
+  static async start(
+    hostsPerZone: number,
+    delayMs: number,
+    followAfter: string,
+    { hasDatacenters = false } = {},
+  ): Promise<ZonedLab> {
     const { path } = await findBinary("nomad", { env: process.env, progress: quiet });
     const lab = await Lab.start(2 * hostsPerZone, {
       nomad: 2 * hostsPerZone,
       before: (host) => {
         const zone = host.number <= hostsPerZone ? "a" : "b";
         host.consul["node_meta"] = { zone };
-        host.env["IBRL_BEACON_PRICE"] = String(USD_PER_GB[zone]);
-        host.env["IBRL_BEACON_PRICE_TO"] = `same-zone=0,other-zone=${USD_PER_GB.betweenZones}`;
+        if (hasDatacenters) host.nomadConfig["datacenter"] = zone;
         if (host.number > 1) host.flags = [];
         else host.flags.push("--nomad-policies=near-db,cost-optimized", `--nomad-follow-after=${followAfter}`);
+        host.flags.push(...tariffFlags(PROVIDERS[zone]));
       },
     });
     const zoned = new ZonedLab(lab, path);
     try {
       await Promise.all(zoned.hostsIn("b").map((host) => host.delay(delayMs, ...zoned.hostsIn("a"))));
-      await zoned.#storeNearPolicy();
     } catch (error) {
       await lab.end();
       throw error;
@@ -95,7 +101,8 @@ export class ZonedLab {
     return zoned;
   }
 
-  async #storeNearPolicy(): Promise<void> {
+  /** Many jobs on one machine add milliseconds to every link. This stores a near-db that ignores them. */
+  async storeLenientPolicy(): Promise<void> {
     const shipped = readFileSync(join(this.leader.project, "nomad/policies/near-db.json"), "utf8");
     const policy = JSON.parse(shipped) as { scoring: { ranges: { link_ms: { best: number } } } };
     policy.scoring.ranges.link_ms.best = SAME_ZONE_MS;
@@ -171,14 +178,19 @@ export class ZonedLab {
     }, PATIENTLY);
   }
 
+  /** Returns one character for each host: the rank that Nomad shows, or "-". */
+  async ranks(policy: string): Promise<string> {
+    const clients = await Promise.all(this.lab.hosts.map((host) => this.client(host)));
+    return clients.map(({ Meta }) => Meta[rankKey(policy)] ?? "-").join("");
+  }
+
   /** Waits until Nomad shows the best rank by the policy for the hosts of this zone, and a worse one for the others. */
   async ranksFavour(policy: string, zone: Zone): Promise<void> {
     await eventually(async () => {
-      for (const host of this.lab.hosts) {
-        const rank = (await this.client(host)).Meta[rankKey(policy)];
-        const isRight = this.zoneOf(host.name) === zone ? Number(rank) === RANK.best : Number(rank) > RANK.best;
-        if (!isRight) throw new Error(`${host.name} has rank ${String(rank)} by ${policy}`);
-      }
+      const ranks = await this.ranks(policy);
+      const isRight = ({ name }: Host, i: number) =>
+        this.zoneOf(name) === zone ? Number(ranks[i]) === RANK.best : Number(ranks[i]) > RANK.best;
+      if (!this.lab.hosts.every(isRight)) throw new Error(`The ranks by ${policy} are ${ranks}`);
     }, PATIENTLY);
   }
 

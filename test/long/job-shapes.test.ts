@@ -116,6 +116,7 @@ const explain = async (...args: string[]) => (await reader().run("cluster", "exp
 
 beforeAll(async () => {
   zoned = await ZonedLab.start(2, 30, "20s");
+  await zoned.storeLenientPolicy();
   failureDiagnostics.add(async () => JSON.stringify(await zoned.ledger().catch(String)));
   await zoned.nomad(["namespace", "apply", "shop"]);
   // Nomad alone prefers the fuller nodes, which are in the wrong zone.
