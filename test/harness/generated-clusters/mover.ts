@@ -30,7 +30,7 @@ export async function follow(running: RunningCluster, scheduler: Scheduler, forM
     follower: new RankFollower({
       nomad,
       ranks: () => keeper.current(),
-    isRankedByDatacenter: (policy) => keeper.isRankedByDatacenter(policy),
+      isRankedByDatacenter: (policy) => keeper.isRankedByDatacenter(policy),
       followAfterMs: FOLLOW_AFTER_MS,
       clock,
       logger,
