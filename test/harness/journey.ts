@@ -47,11 +47,12 @@ export class Journey extends JobLab {
   }
 
   /** Kills these nodes, starts them when Nomad has marked them down, and waits until each has a new sidecar that is ready. */
-  async reboot(names: readonly string[]): Promise<void> {
+  async reboot(names: readonly string[], afterStart?: () => Promise<void>): Promise<void> {
     const nodes = this.cluster.nodes.filter(({ name }) => names.includes(name));
     for (const name of names) killNode(join(this.cluster.folder, name), FOLDER_PREFIX);
     await eventually(async () => !(await this.running("")).some(({ NodeName }) => names.includes(NodeName)), WAIT);
     await Promise.all(nodes.map((node) => this.cluster.startNode(node)));
+    await afterStart?.();
     await eventually(async () => {
       const sidecars = (await this.running()).map(({ NodeName }) => NodeName);
       expect(sidecars).toEqual(expect.arrayContaining([...names]));

@@ -73,6 +73,18 @@ step("the install places every sidecar at once", async () => {
   keys = await lab.keysWith("exec", 3);
 });
 
+step("the status line has the command for a rebooted node that gets no sidecar", async () => {
+  await lab.reboot(["node-2"], async () => {
+    await expectPrints(/sidecar on node-2 is down[^]*`nomad\s+job\s+eval\s+hypercore-ibrl`/, "hypercore cluster top");
+    await eventually(
+      async () =>
+        (await lab.readNomad<{ State: string }[]>("/v1/volumes?type=host")).every(({ State }) => State === "ready"),
+      WAIT,
+    );
+    await lab.run("nomad job eval -detach hypercore-ibrl");
+  });
+});
+
 step("a rebooted node gets its sidecar back, through a permission that no sidecar has", async () => {
   await lab.run(...fromJobPage("nomad-restore.hcl"));
   await lab.reboot(["node-3"]);
