@@ -87,6 +87,7 @@ describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
     async () => {
       await start(5, 2);
       const dead = await leader();
+      await dead.cut();
       await powerOff(dead);
       const tolerance = `${dead.name} is a Consul server: Consul survives 1 more failure.`;
       await soon(async () => expect(await reader().agent.getText("/v1/catalog/nodes")).not.toContain(dead.name));

@@ -68,11 +68,14 @@ export function serversOf({ members, catalog, roster, nowMs }: Membership): Serv
     if (!isVoter(member)) known.delete(node);
     else known.set(node, { entry: { ...known.get(node)?.entry, node, nodeId: member.serverId, address }, status });
   }
-  const isLive = ({ entry, status }: Server): boolean =>
-    status === "alive" || (status !== "failed" && !entry.isRetired && catalog.some(({ node }) => node === entry.node));
+  const isLive = ({ entry, status }: Server): boolean => {
+    // Gossip comes first, because a query of the catalog can hang on the very server that has died.
+    if (status !== undefined && status !== "leaving") return status === "alive";
+    return !entry.isRetired && catalog.some(({ node }) => node === entry.node);
+  };
   const live = [...known.values()].filter(isLive);
   const absent = [...known.values()].filter((server) => !isLive(server));
-  // Without any other word, an even number of servers is one too few.
+  // If nothing gives the size, an even number of servers is one too few.
   const voters = roster?.voters ?? bootstrapExpectOf(members) ?? live.length + (live.length % 2 === 0 ? 1 : 0);
   const dead = live.length >= voters ? [] : absent.filter(({ entry }) => !entry.isRetired && isRecent(entry, nowMs));
   return { live, absent, dead, voters };

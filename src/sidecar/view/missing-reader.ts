@@ -37,11 +37,11 @@ export class MissingReader {
       this.#readAtMs = clock.monoMs();
     }
     const { dead } = serversOf(membership(known));
-    // The list of members is large, so it is read only to confirm a suspicion: a failed server may just have returned.
+    // The list of members is large, so it is read only to confirm a suspicion: a listed server may just have returned.
     const isInDoubt =
       peerRecords === undefined
         ? dead.length > 0 || !isComplete(this.#roster)
-        : dead.some(({ status }) => status === "failed");
+        : dead.some(({ entry }) => catalog.some(({ node }) => node === entry.node));
     return missingNodesOf(membership(isInDoubt ? await this.#membersOf(catalog, options) : known));
   }
 

@@ -5,7 +5,7 @@ import { stateDocument, stateKey } from "../../../../../src/beacon/records/consu
 import { DAY_MS } from "../../../../../src/beacon/text/time-text.js";
 import { LeavingServers } from "../../../../../src/features/incidents/store/leaving-servers.js";
 import { RosterKeeper } from "../../../../../src/features/incidents/store/roster-keeper.js";
-import { serversMissingFromQuorum } from "../../../../../src/sidecar/view/missing-nodes.js";
+import { deadServersOf, serversMissingFromQuorum } from "../../../../../src/sidecar/view/missing-nodes.js";
 import { MissingReader } from "../../../../../src/sidecar/view/missing-reader.js";
 import { retireInRoster } from "../../../../../src/sidecar/view/retire-node.js";
 import { rosterKey } from "../../../../../src/sidecar/view/roster.js";
@@ -150,6 +150,15 @@ describe("RosterKeeper with MissingReader", () => {
     const writes = consul.writes.length;
     await after({}, 600_000);
     expect(consul.writes).toHaveLength(writes);
+  });
+});
+
+describe("deadServersOf", () => {
+  test("names a server that autopilot has removed, although a stale catalog has it", async () => {
+    const { after, members } = fixture(3);
+    await after({ s2: "left" });
+    const catalog = [{ node: "s2", nodeId: "s2" }];
+    expect(deadServersOf({ members: members(), catalog, roster: undefined, nowMs: NOW_MS })).toMatchObject(catalog);
   });
 });
 
