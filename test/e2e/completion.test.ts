@@ -1,21 +1,20 @@
 /** Tests shell completion by sourcing the autocomplete plugin's script in bash. */
 import { execFile } from "node:child_process";
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { runCli } from "../harness/built-cli.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 let home: string;
 beforeAll(async () => {
-  home = mkdtempSync(join(tmpdir(), "ibrl-completion-"));
+  home = tempDir("ibrl-completion-");
   const { code } = await runCli(["autocomplete", "bash", "--refresh-cache"], {
     HOME: home,
     XDG_CACHE_HOME: join(home, "cache"),
   });
   expect(code).toBe(0);
 });
-afterAll(() => rmSync(home, { recursive: true, force: true }));
 
 /** Returns bash's completions for the words typed so far. The last word is the unfinished one. */
 async function completions(...words: string[]): Promise<string[]> {

@@ -2,8 +2,7 @@
  * Tests stored decisions and policies on a real cluster. A sidecar signs them, and commands read them from the sidecar
  * and from Consul, replay them offline, and reject them if they were modified in KV.
  */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { policyHash } from "../../src/policy/stored-policy.js";
@@ -14,6 +13,7 @@ import { builtProject, type Finished, runCli } from "../harness/built-cli.js";
 import { eventually, policyOf, runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { listed, metric, sidecarOf } from "../harness/observe.js";
 import { LOOP_FOREVER, singleCandidateModule, wasmModule } from "../harness/wasm-bytes.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 const { ClusterEvent, PolicyContext, PolicyQuery } = contract.services.api;
 let cluster: LocalCluster;
@@ -21,7 +21,7 @@ let folder: string;
 
 beforeAll(async () => {
   builtProject();
-  folder = mkdtempSync(join(tmpdir(), "ibrl-kept-"));
+  folder = tempDir("ibrl-kept-");
   const sidecar = (node: string, datacenter: string) =>
     `${policyOf("placer", node, datacenter)}\nservice "db" { policy = "read" }`;
   const args = (price: string) => [
@@ -48,7 +48,6 @@ beforeAll(async () => {
 }, 240_000);
 afterAll(async () => {
   await stopTestCluster(cluster);
-  rmSync(folder, { recursive: true, force: true });
 }, 60_000);
 
 function node(index: number): LocalNode {

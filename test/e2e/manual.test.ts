@@ -5,12 +5,12 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { generateKeyPairSync } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { stripVTControlCharacters } from "node:util";
 import { builtProject, finished, type Finished, plainEnvironment, startCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
+import { tempDir } from "../harness/temp-dir.js";
 
 /** README.md and the tour cause faults, which the status line mentions for a while, so each gets a new cluster. */
 const PAGES_BY_CLUSTER = {
@@ -43,7 +43,7 @@ let fault: ChildProcess | undefined;
 
 async function startCluster(isMarket: boolean): Promise<void> {
   devOutput = "";
-  directory = mkdtempSync(join(tmpdir(), "ibrl-manual-"));
+  directory = tempDir("ibrl-manual-");
   for (const name of ["bin", "nomad"]) symlinkSync(join(root, name), join(directory, name));
   writeFileSync(join(directory, "hypercore"), `#!/bin/sh\nexec '${process.execPath}' '${root}/bin/run.js' "$@"\n`, {
     mode: 0o755,

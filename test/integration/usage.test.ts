@@ -12,14 +12,15 @@ import { Ajv2020 } from "ajv/dist/2020.js";
 import type { UsageDocument } from "../../src/cli/views/work/usage.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/dev/project-root.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
 import { readIdentity } from "../../src/sidecar/disk/identity.js";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { plainEnvironment, runCli } from "../harness/built-cli.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { missing, notRoot, testUnless } from "../harness/needs.js";
-import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
+import { whyNoNamespaces } from "../harness/netns.js";
 import { metric, sidecarOf } from "../harness/observe.js";
+import { ClusterLab } from "../harness/cluster-lab.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 const TEST_TIMEOUT_MS = 120_000;
 /** Debian's containernetworking-plugins installs the plugins here. */
@@ -38,8 +39,7 @@ const policy = Buffer.from(
 /** This server responds to `GET /N` with N bytes, and to a POST with the size of its body. */
 const SERVER_SCRIPT = `require("http").createServer((q, r) => { let n = 0; q.on("data", (d) => { n += d.length; }); q.on("end", () => r.end(q.method === "POST" ? String(n) : Buffer.alloc(Number(q.url.slice(1))))); }).listen(process.env.NOMAD_PORT_p80, process.env.NOMAD_IP_p80)`;
 
-let folder: RunFolder;
-let network: NamespaceNetwork;
+const lab = new ClusterLab();
 let cluster: LocalCluster;
 let client: WorkloadClient | undefined;
 let grpc = "";
@@ -47,16 +47,16 @@ let grpc = "";
 const test = testUnless(missing("nft", "curl") ?? (await whyNoNamespaces()));
 
 beforeAll(async () => {
-  folder = testRunFolder();
-  network = await NamespaceNetwork.create(4, folder); // The fourth namespace holds a client outside the cluster.
-  await network.nodes[3]!.exec("ip", "address", "add", PUBLIC_ADDRESS, "dev", "eth0");
-  await network.nodes[0]!.exec("ip", "route", "add", PUBLIC_ADDRESS, "dev", "eth0");
-  cluster = await startTestCluster({
+  cluster = await lab.start({
+    spare: 1, // This namespace holds a client outside the cluster.
+    before: async () => {
+      await lab.network.nodes[3]!.exec("ip", "address", "add", PUBLIC_ADDRESS, "dev", "eth0");
+      await lab.network.nodes[0]!.exec("ip", "route", "add", PUBLIC_ADDRESS, "dev", "eth0");
+    },
     nomad: true,
     // Workload ports must be on the node's address, not on loopback.
     nomadConfig: () => ({ client: { network_interface: "eth0", cni_path: CNI } }),
     consulConfig: (index) => ({ node_meta: { zone: ZONES[index] } }),
-    placement: (index) => network.nodes[index]!.placement,
     sidecarArgs: (index) => [
       "--measure-interval=1s",
       "--publish-interval-min=2s",
@@ -69,19 +69,13 @@ beforeAll(async () => {
       "--beacon-price-to=same-zone=0.001,other-zone=0.02,internet=0.09",
     ],
   });
-  const { grpcAddr, apiTokenFile } = sidecarOf(node(0));
-  grpc = await network.nodes[0]!.forward(Number(grpcAddr.split(":")[1]));
-  client = new WorkloadClient(grpc, { apiToken: readFileSync(apiTokenFile, "utf8").trim() });
+  ({ address: grpc, client } = await lab.connect(0));
 }, 600_000);
 
-afterAll(async () => {
-  client?.close();
-  await stopTestCluster(cluster);
-  await network?.remove();
-}, 60_000);
+afterAll(() => lab.end(), 60_000);
 
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
-const tables = (index: number): Promise<string> => network.nodes[index]!.exec("nft", "list", "tables");
+const tables = (index: number): Promise<string> => lab.network.nodes[index]!.exec("nft", "list", "tables");
 const get = (from: number, url: string, bytes: number): Promise<string> =>
   curl(from, "-o", "/dev/null", `${url}/${String(bytes)}`);
 
@@ -91,7 +85,7 @@ const get = (from: number, url: string, bytes: number): Promise<string> =>
  */
 async function curl(from: number, ...args: string[]): Promise<string> {
   await eventually(() => Math.abs((Date.now() % PERIOD_MS) - PERIOD_MS / 2) < PERIOD_MS / 4);
-  return network.nodes[from]!.exec("curl", "-sf", ...args);
+  return lab.network.nodes[from]!.exec("curl", "-sf", ...args);
 }
 
 async function usage(...more: string[]): Promise<UsageDocument & { code: number | null }> {
@@ -111,7 +105,7 @@ async function spawnServer(port: number): Promise<{ id: string; allocation: stri
     60_000,
   );
   expect(at).toBe("node-1");
-  const url = `http://${network.nodes[0]!.address}:${String(port)}`;
+  const url = `http://${lab.network.nodes[0]!.address}:${String(port)}`;
   return { id: id ?? "", allocation: allocation ?? "", url };
 }
 
@@ -137,20 +131,20 @@ test(
     await eventually(
       async () =>
         expect(
-          await network.nodes[1]!.exec("sh", "-c", "nft list ruleset | grep -c '10.77.0.1 . 28080 . 10.77.0.2'"),
+          await lab.network.nodes[1]!.exec("sh", "-c", "nft list ruleset | grep -c '10.77.0.1 . 28080 . 10.77.0.2'"),
         ).toBe("2\n"),
       { timeoutMs: 60_000 },
     );
     await eventually(
       async () =>
         expect(
-          await network.nodes[2]!.exec("sh", "-c", "nft list ruleset | grep -c '10.77.0.1 . 28080 . 10.77.0.3'"),
+          await lab.network.nodes[2]!.exec("sh", "-c", "nft list ruleset | grep -c '10.77.0.1 . 28080 . 10.77.0.3'"),
         ).toBe("2\n"),
       { timeoutMs: 60_000 },
     );
     const countedFromMs = Date.now();
 
-    const upload = join(folder.path, "upload");
+    const upload = join(lab.folder.path, "upload");
     writeFileSync(upload, randomBytes(2 * MB));
     for (let i = 0; i < 5; i++) await get(1, url, 4 * MB); // node-2 downloads 20 MB.
     await get(2, url, 3 * MB); // node-3 downloads 3 MB.
@@ -243,14 +237,14 @@ test(
     });
 
     // The exported file verifies without any network.
-    const file = join(folder.path, "usage.json");
+    const file = join(lab.folder.path, "usage.json");
     expect((await runCli(["cluster", "usage", "--grpc-addr", grpc, "--workload", id, "--json", "-o", file])).code).toBe(
       0,
     );
     const listed = JSON.parse((await runCli(["cluster", "metrics", "--grpc-addr", grpc, "--json"])).stdout) as {
       nodes: { node: string; publicKey: string }[];
     };
-    const keys = join(folder.path, "keys");
+    const keys = join(lab.folder.path, "keys");
     writeFileSync(keys, listed.nodes.map(({ publicKey }) => publicKey).join("\n"));
     const offline = await promisify(execFile)(
       "unshare",
@@ -295,7 +289,7 @@ test(
     // The run record has the same byte counts.
     await (client as WorkloadClient).stop(id, 60_000);
     const state = { IBRL_STATE_DIR: sidecarOf(node(0)).stateFolder };
-    const proof = join(folder.path, "proof.json");
+    const proof = join(lab.folder.path, "proof.json");
     const proved = await eventually(
       async () => {
         expect((await runCli(["proof", "export", allocation, "-o", proof], state)).code).toBe(0);
@@ -335,35 +329,19 @@ testWithBridge(
 class H(h.BaseHTTPRequestHandler):
   def do_GET(s):
     n = int(s.path[1:])
-    if n == 0: u.urlopen("http://${network.nodes[3]!.address}:8000/fetched").read()
+    if n == 0: u.urlopen("http://${lab.network.nodes[3]!.address}:8000/fetched").read()
     s.send_response(200); s.send_header("Content-Length", str(n)); s.end_headers(); s.wfile.write(b"x" * n)
 h.HTTPServer(("0.0.0.0", 8080), H).serve_forever()`;
-    const job = {
-      ID: "bridged",
-      Name: "bridged",
-      Type: "service",
-      Datacenters: ["*"],
-      Constraints: [{ LTarget: "${node.unique.name}", RTarget: "node-1", Operand: "=" }],
-      TaskGroups: [
-        {
-          Name: "g",
-          Networks: [{ Mode: "bridge", ReservedPorts: [{ Label: "http", Value: 28_090, To: 8_080 }] }],
-          Tasks: [
-            {
-              Name: "t",
-              Driver: "exec",
-              Config: { command: "/usr/bin/python3", args: ["-c", serve] },
-              Resources: { CPU: 100, MemoryMB: 64 },
-            },
-          ],
-        },
-      ],
-    };
+    const job = nomadJob("bridged", ["/usr/bin/python3", "-c", serve], {
+      node: "node-1",
+      group: { Networks: [{ Mode: "bridge", ReservedPorts: [{ Label: "http", Value: 28_090, To: 8_080 }] }] },
+      task: { Driver: "exec", Resources: { CPU: 100, MemoryMB: 64 } },
+    });
     // The allocation fetches this file from outside the cluster.
-    writeFileSync(join(folder.path, "fetched"), Buffer.alloc(4 * MB));
-    await network.nodes[3]!.start("outside", "python3", "-m", "http.server", "--directory", folder.path);
+    writeFileSync(join(lab.folder.path, "fetched"), Buffer.alloc(4 * MB));
+    await lab.network.nodes[3]!.start("outside", "python3", "-m", "http.server", "--directory", lab.folder.path);
     const { httpAddr } = node(0).nomad!;
-    await network.nodes[0]!.exec(
+    await lab.network.nodes[0]!.exec(
       "curl",
       "-sf",
       "-X",
@@ -372,12 +350,12 @@ h.HTTPServer(("0.0.0.0", 8080), H).serve_forever()`;
       JSON.stringify({ Job: job }),
       `http://${httpAddr}/v1/jobs`,
     );
-    const url = `http://${network.nodes[0]!.address}:28090`;
+    const url = `http://${lab.network.nodes[0]!.address}:28090`;
     await eventually(() => get(1, url, 1), { timeoutMs: 60_000 });
     await eventually(
       async () =>
         expect(
-          await network.nodes[1]!.exec("sh", "-c", "nft list ruleset | grep -c '10.77.0.1 . 28090 . 10.77.0.2'"),
+          await lab.network.nodes[1]!.exec("sh", "-c", "nft list ruleset | grep -c '10.77.0.1 . 28090 . 10.77.0.2'"),
         ).toBe("2\n"),
       { timeoutMs: 60_000 },
     );
@@ -400,7 +378,7 @@ h.HTTPServer(("0.0.0.0", 8080), H).serve_forever()`;
     expect(document.total.confirmed.bytesIn).toBeLessThan(MB); // No peer saw that download.
     expect(document.total.bytesByDestination?.["unknown"]).toBeGreaterThan(4 * MB); // It came from a private address.
     expect(document.total).toMatchObject({ portsOnly: false, bytesByDestination: { internet: 0 } });
-    await network.nodes[0]!.exec("curl", "-sf", "-X", "DELETE", `http://${httpAddr}/v1/job/bridged`);
+    await lab.network.nodes[0]!.exec("curl", "-sf", "-X", "DELETE", `http://${httpAddr}/v1/job/bridged`);
     await eventually(() => expect(readdirSync("/var/run/netns")).not.toContain(document.pairs[0]?.allocation), {
       timeoutMs: 60_000,
     });
@@ -412,7 +390,7 @@ test(
   "run record: a killed Nomad agent leaves a gap with its reason, traffic is still counted, and the chain continues",
   async () => {
     const { allocation, id, url } = await eventually(() => spawnServer(28_082), { timeoutMs: 60_000 });
-    const proof = join(folder.path, "gap.json");
+    const proof = join(lab.folder.path, "gap.json");
     const key = Buffer.from(readIdentity(sidecarOf(node(0)).stateFolder)?.publicKey ?? []).toString("hex");
     const proved = async () => {
       expect(
@@ -472,7 +450,8 @@ test(
     await get(1, url, 7 * MB); // These bytes are not counted.
     await sidecarOf(node(0)).restart();
     await eventually(
-      async () => expect(await network.nodes[0]!.exec("nft", "list", "ruleset")).toContain("10.77.0.1 . 28081 counter"),
+      async () =>
+        expect(await lab.network.nodes[0]!.exec("nft", "list", "ruleset")).toContain("10.77.0.1 . 28081 counter"),
       { timeoutMs: 60_000 },
     );
     await get(1, url, 2 * MB);

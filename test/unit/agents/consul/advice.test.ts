@@ -1,11 +1,8 @@
 /** Tests that the log, /readyz, listings and commands all name the setting that breaks the connection to Consul. */
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
 import { createServer as createHttpServer, type RequestListener, type Server } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { connectionAdvice } from "../../../../src/agents/consul/advice.js";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { connectConsul } from "../../../../src/agents/consul/connect.js";
@@ -18,9 +15,10 @@ import { systemClock } from "../../../../src/runtime/clock.js";
 import { ConsulHealth, type ConsulHealthDeps } from "../../../../src/sidecar/self/consul-health.js";
 import { TestCa } from "../../../harness/certificates.js";
 import { defineUnless, missing } from "../../../harness/needs.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 defineUnless(missing("openssl"), "connectionAdvice", () => {
-  const folder = mkdtempSync(join(tmpdir(), "ibrl-advice-"));
+  const folder = tempDir("ibrl-advice-");
   const [ca, otherCa] = [new TestCa(folder, "ca"), new TestCa(folder, "other")];
   const tls = ca.issue("IP:127.0.0.1");
   const { signal } = new AbortController();
@@ -41,7 +39,6 @@ defineUnless(missing("openssl"), "connectionAdvice", () => {
   );
   afterAll(() => {
     for (const server of Object.values(servers)) server.close().closeAllConnections();
-    rmSync(folder, { recursive: true });
   });
 
   function sourcesOf(consul: ConsulHealthDeps["consul"]) {

@@ -1,9 +1,8 @@
 /** Tests the gRPC server over real sockets, with a Vistara Hypercore client and with IBRL's own client. */
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { connect } from "node:http2";
 import { createServer } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as grpc from "@grpc/grpc-js";
 import { loadSync } from "@grpc/proto-loader";
@@ -24,6 +23,7 @@ import { someWorkloads } from "../../../harness/some-workloads.js";
 import { NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
 import { sampledCount } from "../../../harness/sampling.js";
 import { policyApi } from "../../../../src/features/placement/api/calls.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 /** A Vistara Hypercore client knows only these messages of ClusterService, without the fields that IBRL adds. */
 const VISTARA_PROTO = `syntax = "proto3"; package cluster.services.api;
@@ -102,14 +102,10 @@ function clientOf(definition: unknown, address: string): Loaded {
 }
 
 function vistaraClient(address: string): Loaded {
-  const directory = mkdtempSync(join(tmpdir(), "ibrl-ancestor-"));
-  try {
-    writeFileSync(join(directory, "ancestor.proto"), VISTARA_PROTO);
-    const loaded = loadSync(join(directory, "ancestor.proto"), { keepCase: true, defaults: true, longs: Number });
-    return clientOf(loaded["cluster.services.api.ClusterService"], address);
-  } finally {
-    rmSync(directory, { recursive: true });
-  }
+  const directory = tempDir("ibrl-ancestor-");
+  writeFileSync(join(directory, "ancestor.proto"), VISTARA_PROTO);
+  const loaded = loadSync(join(directory, "ancestor.proto"), { keepCase: true, defaults: true, longs: Number });
+  return clientOf(loaded["cluster.services.api.ClusterService"], address);
 }
 
 const unaryCall = (client: Loaded, method: string, request: object = {}, headers: Record<string, string> = {}) =>

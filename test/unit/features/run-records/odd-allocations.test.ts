@@ -3,8 +3,7 @@
  * and in run records.
  */
 import { createHash } from "node:crypto";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { jest } from "@jest/globals";
 import fc from "fast-check";
@@ -29,14 +28,14 @@ import { allMetrics } from "../../../harness/all-metrics.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
 import { keyOf, PERIOD_MS, START_MS } from "../../../harness/usage.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const signing = { node: "node-1", datacenter: "dc1", epoch: 1, identity: identity(1) };
 const STARTED_MS = NOW_MS - 10_000;
 const idOf = (i: number) => `${String(i).padStart(8, "0")}-0000-4000-8000-112233445566`;
 
 let stateDir: string;
-beforeEach(() => void (stateDir = mkdtempSync(join(tmpdir(), "ibrl-odd-"))));
-afterEach(() => rmSync(stateDir, { recursive: true, force: true }));
+beforeEach(() => void (stateDir = tempDir("ibrl-odd-")));
 
 const ORDINARY_JOB = {
   job: "web",

@@ -1,6 +1,5 @@
 /** Tests how the traffic reports of both ends are summed, priced, compared and printed. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { jest } from "@jest/globals";
 import { Config } from "@oclif/core";
@@ -16,6 +15,7 @@ import { summarizeUsage } from "../../../../../src/beacon/proofs/usage.js";
 import type { UsageRow, UsageStatement } from "../../../../../src/beacon/proofs/usage-record.js";
 import { identity } from "../../../../harness/records.js";
 import { ALLOCATION, keyOf, PERIOD_MS, row, seenOf, START_MS, statement } from "../../../../harness/usage.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
 
 const [own, peer] = [identity(1), identity(2)];
 const MB = 1_000_000;
@@ -151,37 +151,33 @@ describe("hashChainBreaks", () => {
 
 describe("readStatementsFromFile", () => {
   test("rejects the reports of both nodes if one trusted key signs for both", async () => {
-    const dir = mkdtempSync(join(tmpdir(), "usage-"));
-    try {
-      const file = async (...statements: Signed<UsageStatement>[]) => {
-        const path = join(dir, "usage.json");
-        writeFileSync(
-          path,
-          JSON.stringify({
-            statements: statements.map(({ sealed }) => ({ sealed: Buffer.from(sealed).toString("base64") })),
-            rotations: [],
-          }),
-        );
-        const { statements: taken, rejected } = await readStatementsFromFile(path, new Set([keyOf(own), keyOf(peer)]), {
-          fromMs: 0,
-          toMs: 0,
-        });
-        return {
-          taken: taken.map(({ record }) => record.node),
-          rejected: rejected.map(({ reason }) => reason.replace(/key [0-9a-f]+/, "key K")),
-        };
+    const dir = tempDir("usage-");
+    const file = async (...statements: Signed<UsageStatement>[]) => {
+      const path = join(dir, "usage.json");
+      writeFileSync(
+        path,
+        JSON.stringify({
+          statements: statements.map(({ sealed }) => ({ sealed: Buffer.from(sealed).toString("base64") })),
+          rotations: [],
+        }),
+      );
+      const { statements: taken, rejected } = await readStatementsFromFile(path, new Set([keyOf(own), keyOf(peer)]), {
+        fromMs: 0,
+        toMs: 0,
+      });
+      return {
+        taken: taken.map(({ record }) => record.node),
+        rejected: rejected.map(({ reason }) => reason.replace(/key [0-9a-f]+/, "key K")),
       };
-      const [honest, others] = [statement(), statement({ node: "node-2" }, peer)];
-      expect(await file(honest, others)).toEqual({ taken: ["node-1", "node-2"], rejected: [] });
-      // The peer's key signs this report in node-1's name.
-      const lie = statement({ periodStartMs: START_MS + PERIOD_MS, untilMs: START_MS + 2 * PERIOD_MS }, peer);
-      const said = "signed by key K: this key signs for two nodes, or two keys sign for this node";
-      expect(await file(honest, others, lie)).toEqual({ taken: [], rejected: [said, said, said] });
-      expect(await file(honest, lie)).toEqual({ taken: [], rejected: [said, said] });
-      await expect(file()).resolves.toEqual({ taken: [], rejected: [] });
-    } finally {
-      rmSync(dir, { recursive: true, force: true });
-    }
+    };
+    const [honest, others] = [statement(), statement({ node: "node-2" }, peer)];
+    expect(await file(honest, others)).toEqual({ taken: ["node-1", "node-2"], rejected: [] });
+    // The peer's key signs this report in node-1's name.
+    const lie = statement({ periodStartMs: START_MS + PERIOD_MS, untilMs: START_MS + 2 * PERIOD_MS }, peer);
+    const said = "signed by key K: this key signs for two nodes, or two keys sign for this node";
+    expect(await file(honest, others, lie)).toEqual({ taken: [], rejected: [said, said, said] });
+    expect(await file(honest, lie)).toEqual({ taken: [], rejected: [said, said] });
+    await expect(file()).resolves.toEqual({ taken: [], rejected: [] });
   });
 });
 
@@ -282,7 +278,7 @@ describe("formatBytes", () => {
 
 describe("cluster usage --csv", () => {
   test("escapes control characters in the name of a rejected report", async () => {
-    const folder = mkdtempSync(join(tmpdir(), "ibrl-usage-"));
+    const folder = tempDir("ibrl-usage-");
     try {
       const path = join(folder, "\u001b[2J.json");
       writeFileSync(path, JSON.stringify({ statements: [{ sealed: "" }], rotations: [] }));

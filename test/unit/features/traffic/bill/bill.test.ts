@@ -1,6 +1,5 @@
 /** Follows traffic reports from a node's disk through KV to the bill: monthly totals, holes, keys, budget and pruning. */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import fc from "fast-check";
@@ -31,6 +30,7 @@ import { KvStore } from "../../../../harness/kv-store.js";
 import { identity } from "../../../../harness/records.js";
 import { keyHex, rotation } from "../../../../harness/rotations.js";
 import { row, statement } from "../../../../harness/usage.js";
+import { tempDir } from "../../../../harness/temp-dir.js";
 
 const GB = 1e9;
 const MARCH = Date.UTC(2027, 2);
@@ -380,17 +380,13 @@ describe("usageDocument", () => {
     const ajv = new Ajv2020({ strict: true, allowUnionTypes: true, formats: { "date-time": true } });
     const validate = ajv.compile(JSON.parse(readFileSync("schemas/cluster-usage.schema.json", "utf8")) as object);
     expect([validate(document), validate.errors]).toEqual([true, null]);
-    const directory = mkdtempSync(join(tmpdir(), "bill-"));
-    try {
-      const path = join(directory, "bill.json");
-      writeFileSync(path, JSON.stringify({ ...document, months: [...document.months, ...document.months] }));
-      const saved = async (seed: number) =>
-        usageDocument(await readStatementsFromFile(path, new Set([keyHex(seed)]), { fromMs: 0, toMs: 0 }), ["job"], []);
-      expect(await saved(1)).toMatchObject({ rows: document.rows, missing: document.missing });
-      expect(await saved(2)).toMatchObject({ rows: [], rejected: { length: 3 } });
-    } finally {
-      rmSync(directory, { recursive: true });
-    }
+    const directory = tempDir("bill-");
+    const path = join(directory, "bill.json");
+    writeFileSync(path, JSON.stringify({ ...document, months: [...document.months, ...document.months] }));
+    const saved = async (seed: number) =>
+      usageDocument(await readStatementsFromFile(path, new Set([keyHex(seed)]), { fromMs: 0, toMs: 0 }), ["job"], []);
+    expect(await saved(1)).toMatchObject({ rows: document.rows, missing: document.missing });
+    expect(await saved(2)).toMatchObject({ rows: [], rejected: { length: 3 } });
   });
 });
 

@@ -3,6 +3,7 @@ import { OwnProblems } from "../../../../../src/sidecar/self/own-problems.js";
 import { ClockTelemetry } from "../../../../../src/sidecar/watch/clocks/clock-telemetry.js";
 import { identity, NOW_MS, verifiedBeacon } from "../../../../harness/records.js";
 import { keyHex } from "../../../../harness/rotations.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 const HOUR_MS = 3_600_000;
 const of = (offsets: Record<string, number>, movedMs?: number) =>
@@ -112,7 +113,7 @@ describe("ClockWatch", () => {
     fleet.say(0, 2, NOW_MS - HOUR_MS);
     fleet.say(1, 99, NOW_MS + HOUR_MS, false);
     expect(fleet.watch.faults()).toMatchObject({ peers: new Map() });
-    const own = new ClockWatch({ nowMs: () => NOW_MS, monoMs: () => 0 }, { key: keyHex(1) });
+    const own = new ClockWatch(manualClock(NOW_MS), { key: keyHex(1) });
     own.observe(verifiedBeacon({}, identity(1)), true);
     expect(own.faults()).toEqual({ peers: new Map() });
   });
