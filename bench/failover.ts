@@ -8,7 +8,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { NamespacePlacement } from "../src/dev/cluster-nodes.js";
-import { killNode } from "../src/dev/disturb-node.js";
+import { killNode } from "../src/dev/faults/disturb-node.js";
 import { type LocalCluster, startLocalCluster } from "../src/dev/local-cluster.js";
 import { createProgress } from "../src/dev/progress.js";
 import { waitFor } from "../src/dev/agents/readiness.js";

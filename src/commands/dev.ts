@@ -23,7 +23,7 @@ import {
   noNomadNotice,
   clusterStartedLine,
 } from "../dev/guide.js";
-import { type Disturbance, disturbNode, killNode } from "../dev/disturb-node.js";
+import { type Disturbance, disturbNode, killNode } from "../dev/faults/disturb-node.js";
 import {
   DEV_FOLDER_PREFIX,
   type LocalCluster,

@@ -10,8 +10,8 @@ import { NO_DOCKER_HOST, NomadAgent, type OptionalDriver } from "./agents/nomad-
 import type { Program } from "./binaries/program.js";
 import type { NodeEndpoints } from "./ports.js";
 import type { RunFolder } from "./run-folder.js";
-import { nodeEnvironment } from "./disturb-node.js";
-import { FAULT_DIRECTORY_VARIABLE, faultDirectory } from "./packet-faults.js";
+import { nodeEnvironment } from "./faults/disturb-node.js";
+import { FAULT_DIRECTORY_VARIABLE, faultDirectory } from "./faults/packet-faults.js";
 import { SidecarProcess } from "./agents/sidecar-process.js";
 
 /** Puts a node into a network namespace instead of on loopback. */

@@ -12,7 +12,7 @@ import {
   FAULT_DIRECTORY_VARIABLE,
   delayOrLoss,
   type PacketFault,
-} from "./packet-faults.js";
+} from "./faults/packet-faults.js";
 
 const FAULT_POLL_INTERVAL_MS = 250;
 

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { systemClock } from "../runtime/clock.js";
 import { every } from "../runtime/loops.js";
 import { DevError, reasonOf } from "./dev-error.js";
-import { findNode } from "./disturb-node.js";
+import { findNode } from "./faults/disturb-node.js";
 import type { LocalCluster, LocalNode } from "./local-cluster.js";
 
 const REQUEST_FILE = "start-request";

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Browser, Page } from "playwright-core";
-import { disturbNode } from "../../src/dev/disturb-node.js";
+import { disturbNode } from "../../src/dev/faults/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { launchBrowser } from "../harness/browser.js";

@@ -10,7 +10,7 @@ import type { Readable } from "node:stream";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import type { summaryDocument } from "../../src/cli/views/probe/probe-output.js";
 import type { ScanDocument } from "../../src/cli/views/probe/scan-output.js";
-import { disturbNode } from "../../src/dev/disturb-node.js";
+import { disturbNode } from "../../src/dev/faults/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { builtProject, type Finished, finished, plainEnvironment } from "../harness/built-cli.js";
 import { TestCa } from "../harness/certificates.js";

@@ -5,7 +5,7 @@
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { killNode } from "../../src/dev/disturb-node.js";
+import { killNode } from "../../src/dev/faults/disturb-node.js";
 import type { LocalNode } from "../../src/dev/local-cluster.js";
 import { seededRandom } from "./seeded-random.js";
 import { eventually, TEST_FOLDER_PREFIX } from "./cluster.js";

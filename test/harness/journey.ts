@@ -1,7 +1,7 @@
 /** Has the steps that both forms of the journey share. They follow the manual on Nomad 1.11.3. */
 import { join } from "node:path";
 import { packTarball } from "../../src/dev/agents/job-tarball.js";
-import { killNode } from "../../src/dev/disturb-node.js";
+import { killNode } from "../../src/dev/faults/disturb-node.js";
 import { builtProject } from "./built-cli.js";
 import { eventually } from "./cluster.js";
 import { FOLDER_PREFIX, JobLab, printedCommands } from "./job-lab.js";

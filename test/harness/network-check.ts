@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import type { ConsulAgent } from "../../src/dev/agents/consul-agent.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { beginFault, faultDirectory, type PacketFault } from "../../src/dev/packet-faults.js";
+import { beginFault, faultDirectory, type PacketFault } from "../../src/dev/faults/packet-faults.js";
 import { instances } from "./observe.js";
 
 /** Returns the node's "Network" check, its `ibrl-network` metadata and its `network-*` tags. */

@@ -8,7 +8,7 @@ import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { storedRecordsInConsul } from "../../src/features/placement/stored-records.js";
 import { createSteeringMetrics } from "../../src/features/steering/metrics.js";
 import { ClientMetadata, type ClientMetadataDeps } from "../../src/features/steering/ranks/client-metadata.js";
-import { NamedPolicies } from "../../src/features/steering/ranks/named-policies.js";
+import { NamedPolicies } from "../../src/features/steering/ranks/policies/named-policies.js";
 import { rankKey } from "../../src/features/steering/ranks/rank.js";
 import { RankKeeper, type RankKeeperDeps } from "../../src/features/steering/ranks/rank-keeper.js";
 import { policyBytesKey, policyHash, policyNameKey, signStoredPolicy } from "../../src/policy/stored-policy.js";

@@ -3,7 +3,7 @@
  */
 import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { killNode } from "../../src/dev/disturb-node.js";
+import { killNode } from "../../src/dev/faults/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { listNodes } from "../../src/api/client/client.js";
 import {

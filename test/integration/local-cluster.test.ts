@@ -5,7 +5,7 @@ import { existsSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { killNode } from "../../src/dev/disturb-node.js";
+import { killNode } from "../../src/dev/faults/disturb-node.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { defaultAddressing, nodeEndpoints } from "../../src/dev/ports.js";
 import { RunFolder } from "../../src/dev/run-folder.js";

@@ -10,7 +10,7 @@ import { promisify } from "node:util";
 import { connectNomad } from "../../src/agents/nomad/connect.js";
 import type { NomadEligibility } from "../../src/agents/nomad/eligibility.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
-import { disturbNode } from "../../src/dev/disturb-node.js";
+import { disturbNode } from "../../src/dev/faults/disturb-node.js";
 import { type LocalCluster, type LocalNode, withoutClusterVariables } from "../../src/dev/local-cluster.js";
 import type { Ledger } from "../../src/features/steering/ledger.js";
 import {

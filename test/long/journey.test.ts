@@ -5,7 +5,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { killNode } from "../../src/dev/disturb-node.js";
+import { killNode } from "../../src/dev/faults/disturb-node.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { type Allocation, FOLDER_PREFIX, newerNomad, printedCommands, whyNoNewerNomad } from "../harness/job-lab.js";

@@ -5,7 +5,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
-import { disturbNode } from "../../src/dev/disturb-node.js";
+import { disturbNode } from "../../src/dev/faults/disturb-node.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 

@@ -10,7 +10,7 @@ import { promisify } from "node:util";
 import type { SpawnDocument } from "../../src/cli/views/work/spawn-view.js";
 import { pidsWithVariable } from "../../src/dev/agents/process-identity.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
-import { killNode } from "../../src/dev/disturb-node.js";
+import { killNode } from "../../src/dev/faults/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { launchBrowser } from "../harness/browser.js";
 import { builtProject, runCli } from "../harness/built-cli.js";

@@ -16,7 +16,7 @@ import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
 import { callOptionsFromFlags, type ApiTokenFlags } from "../flags/sidecar-flags.js";
 import { type PolicyEvaluationFlags, warnOfUnsetPrices } from "./live-decision.js";
-import { whyChosen } from "../../policy/why.js";
+import { whyChosen } from "../../policy/explain/why.js";
 import { type RawPolicy, loadPolicy } from "./policy-source.js";
 import { type PlacementSource, withPlacementSource } from "./placement-source.js";
 import { resolveJobFlag } from "./workload-id.js";

@@ -1,5 +1,5 @@
 import { Args, Flags } from "@oclif/core";
-import { requireMatch } from "../../policy/no-match.js";
+import { requireMatch } from "../../policy/explain/no-match.js";
 import { type Route, route } from "../../policy/route.js";
 import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
 import { CommandError } from "../../cli/command/command-error.js";

@@ -2,7 +2,7 @@ import { Args, Flags } from "@oclif/core";
 import type { PassedOverNode } from "../../agents/nomad/job-meta.js";
 import type { Decision } from "../../policy/decide.js";
 import { DECISION_ID_RULE } from "../../policy/decision/decision-document.js";
-import { whyNot } from "../../policy/why-not.js";
+import { whyNot } from "../../policy/explain/why-not.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { findAndReplayDecision } from "../../cli/sources/stored-decision.js";
 import { policyEvaluationFlags, policyFlag, withLiveDecision } from "../../cli/sources/live-decision.js";

@@ -11,7 +11,7 @@ import {
 } from "../../cli/flags/sidecar-flags.js";
 import { withLiveDecision } from "../../cli/sources/live-decision.js";
 import { printable, printableLines } from "../../cli/terminal/printable.js";
-import { NoMatchError, requireMatch } from "../../policy/no-match.js";
+import { NoMatchError, requireMatch } from "../../policy/explain/no-match.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { checkPolicy, invalidPolicyError } from "../../cli/sources/policy-source.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";

@@ -1,5 +1,5 @@
 /** Gives the sidecars of `hypercore dev --market` different prices and distances, so that policies have a choice. */
-import { DISTANCE_VARIABLE } from "../packet-faults.js";
+import { DISTANCE_VARIABLE } from "../faults/packet-faults.js";
 
 /** Each node has one of these prices, in US dollars per GB. The last node is the cheapest, and is far away. */
 const PRICES = [0.09, 0.05, 0.08, 0.01];

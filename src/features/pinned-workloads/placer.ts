@@ -17,7 +17,7 @@ import { maxFailoverMs } from "./move/move-rules.js";
 import type { SpawnResult } from "./workloads.js";
 import type { Deadline } from "./deadline.js";
 import { readLogs } from "./log-reading.js";
-import { linesByReason } from "../../policy/no-match.js";
+import { linesByReason } from "../../policy/explain/no-match.js";
 import type { NodeChoice } from "./choose/node-selection.js";
 import { jobIdOf, buildJob, shutdownTimeoutMs, portLabel } from "./job/job.js";
 import { type StartState, type StartResult, waitForStart } from "./job/job-start.js";

@@ -6,7 +6,7 @@ import { EligibilityKeeper } from "./eligibility/eligibility-keeper.js";
 import { RankFollower } from "./follow/rank-follower.js";
 import { classifyNodes } from "./eligibility/node-conditions.js";
 import { createRankKeeper } from "./ranks/create.js";
-import { removePolicy } from "./ranks/remove-policy.js";
+import { removePolicy } from "./ranks/policies/remove-policy.js";
 import type { Placement, SteeringReports } from "../placement/create.js";
 import { findServiceNodes } from "../placement/policies/service-nodes.js";
 import { SharedReadQueue } from "../placement/stored-records.js";

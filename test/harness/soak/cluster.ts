@@ -7,7 +7,7 @@ import { chownSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { packTarball } from "../../../src/dev/agents/job-tarball.js";
 import type { Program } from "../../../src/dev/binaries/program.js";
-import { killNode } from "../../../src/dev/disturb-node.js";
+import { killNode } from "../../../src/dev/faults/disturb-node.js";
 import type { LocalNode } from "../../../src/dev/local-cluster.js";
 import { eventually, PLACER_RULES } from "../cluster.js";
 import { FOLDER_PREFIX, JobLab } from "../job-lab.js";

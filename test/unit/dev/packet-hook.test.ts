@@ -11,7 +11,7 @@ import {
   delayOrLoss,
   faultDirectory,
   type PacketFault,
-} from "../../../src/dev/packet-faults.js";
+} from "../../../src/dev/faults/packet-faults.js";
 import { ping, type PingResult } from "../../../src/sidecar/probe/ping.js";
 import type { ProbeEndpoint } from "../../../src/sidecar/probe/probe-settings.js";
 import { UdpSocket } from "../../../src/sidecar/probe/stamp/udp-socket.js";

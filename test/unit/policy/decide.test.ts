@@ -1,7 +1,7 @@
 /** Tests that equal workloads spread evenly over equal nodes if each decision sees the earlier placements. */
 import { decide } from "../../../src/policy/decide.js";
 import type { NodeLoad } from "../../../src/policy/evaluate/candidates.js";
-import { requireMatch } from "../../../src/policy/no-match.js";
+import { requireMatch } from "../../../src/policy/explain/no-match.js";
 import { evaluator } from "../../harness/candidates.js";
 import { fullView } from "../../harness/node-views.js";
 import { NOW_MS } from "../../harness/records.js";

@@ -7,8 +7,8 @@ import { decide, type DecideInput, type Decision, type Policies } from "../../..
 import { DECISION } from "../../../src/policy/decision/decision-codec.js";
 import { buildDecisionRecord } from "../../../src/policy/decision/decision-record.js";
 import { replay } from "../../../src/policy/decision/replay.js";
-import { whyNot } from "../../../src/policy/why-not.js";
-import { reasonsRankedLower } from "../../../src/policy/why.js";
+import { whyNot } from "../../../src/policy/explain/why-not.js";
+import { reasonsRankedLower } from "../../../src/policy/explain/why.js";
 import { parsePrice } from "../../../src/sidecar/measure/price.js";
 import { parseTariff } from "../../../src/sidecar/measure/tariff.js";
 import { evaluator } from "../../harness/candidates.js";

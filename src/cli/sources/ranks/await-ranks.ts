@@ -2,7 +2,7 @@
 import { isLeaderLockKey } from "../../../features/placement/leader/leader-lock.js";
 import type { StoredRecords } from "../../../features/placement/stored-records.js";
 import { parseRankStatuses, type RankStatus } from "../../../features/steering/ranks/rank-status.js";
-import { matchesPattern } from "../../../features/steering/ranks/ranked-names.js";
+import { matchesPattern } from "../../../features/steering/ranks/policies/ranked-names.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { CommandError } from "../../command/command-error.js";
 

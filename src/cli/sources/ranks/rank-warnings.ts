@@ -4,7 +4,7 @@ import { serviceWarnings } from "../../../policy/target-warnings.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { isLeaderLockKey } from "../../../features/placement/leader/leader-lock.js";
 import { PlacementError } from "../../../features/placement/placement-error.js";
-import { NamedPolicies } from "../../../features/steering/ranks/named-policies.js";
+import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
 import { parseRankStatus } from "../../../features/steering/ranks/rank-status.js";
 import { decideForRanks } from "../../../features/steering/ranks/standings.js";
 import { AgentError } from "../../../agents/agent-error.js";

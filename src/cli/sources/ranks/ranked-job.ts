@@ -16,7 +16,7 @@ import {
   readRankedJob,
 } from "../../../features/steering/follow/ranked-job.js";
 import { parseLedger } from "../../../features/steering/ledger.js";
-import { NamedPolicies } from "../../../features/steering/ranks/named-policies.js";
+import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
 import { parseRankStatus } from "../../../features/steering/ranks/rank-status.js";
 import { decideForRanks, sitesOf } from "../../../features/steering/ranks/standings.js";
 import type { Decision } from "../../../policy/decide.js";

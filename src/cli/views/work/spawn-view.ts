@@ -1,6 +1,6 @@
 /** Formats the output of `cluster spawn`: where the workload runs or would run, and which nodes were rejected. */
 import type { SpawnResponse } from "../../../features/pinned-workloads/api/workload-client.js";
-import { ONLY_NODE_TEXT } from "../../../policy/why.js";
+import { ONLY_NODE_TEXT } from "../../../policy/explain/why.js";
 import { labelledLines, joinLines, printable } from "../../terminal/printable.js";
 import { parseObject } from "../../../beacon/json/read-json.js";
 

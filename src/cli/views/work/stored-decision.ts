@@ -15,7 +15,7 @@ import type { DecisionWithWorkload, VerifiedDecision } from "../../sources/store
 import { labelledLines, undefinedToNull, joinLines, pick } from "../../terminal/printable.js";
 import { formatDuration, formatIsoTime } from "../../terminal/format-values.js";
 import { rankedNodes } from "./ranking.js";
-import { reasonsRankedLower, whyChosen } from "../../../policy/why.js";
+import { reasonsRankedLower, whyChosen } from "../../../policy/explain/why.js";
 
 const RULE_RESULT_TEXTS: Readonly<Record<RuleOutcome, string>> = {
   pass: "passes",

@@ -13,7 +13,7 @@ import type { NodeAvailability } from "../../../policy/evaluate/candidates.js";
 import type { Decision, LeftOutNode, MoveReason } from "../../../policy/decide.js";
 import type { SealedDecision } from "../../../policy/decision/decision-document.js";
 import type { Evaluator, LimitMode } from "../../../policy/evaluate/evaluator.js";
-import { linesByReason, NoMatchError, requireMatch } from "../../../policy/no-match.js";
+import { linesByReason, NoMatchError, requireMatch } from "../../../policy/explain/no-match.js";
 import { nodesWithWarnings } from "../../../policy/node-warnings.js";
 import { valueText } from "../../../policy/wording.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";

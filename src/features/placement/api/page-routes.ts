@@ -11,7 +11,7 @@ import {
 } from "../../../api/server/http-route.js";
 import { verifyDecision } from "../../../policy/decision/decision-document.js";
 import { replay } from "../../../policy/decision/replay.js";
-import { reasonsRankedLower, describeMoveConditions, whyChosen } from "../../../policy/why.js";
+import { reasonsRankedLower, describeMoveConditions, whyChosen } from "../../../policy/explain/why.js";
 import type { StoredRecords } from "../stored-records.js";
 
 export interface PageRouteDeps {

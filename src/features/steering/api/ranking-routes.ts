@@ -14,7 +14,7 @@ import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { JsonEvaluator } from "../../../policy/evaluate/json-evaluator.js";
 import { readPolicy } from "../../../policy/file/policy-file.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
-import { lacksText } from "../../../policy/why.js";
+import { lacksText } from "../../../policy/explain/why.js";
 import { problemText } from "../../../policy/wording.js";
 import { referencedServiceNames } from "../../placement/policies/service-nodes.js";
 import { serviceWarnings } from "../../../policy/target-warnings.js";
@@ -23,7 +23,7 @@ import { shippedPolicies } from "../../placement/packaged-files.js";
 import { isLeaderLockKey } from "../../placement/leader/leader-lock.js";
 import { PlacementError } from "../../placement/placement-error.js";
 import type { ClientRank } from "../follow/ranked-job.js";
-import { NamedPolicies } from "../ranks/named-policies.js";
+import { NamedPolicies } from "../ranks/policies/named-policies.js";
 import { parseRankStatus } from "../ranks/rank-status.js";
 import type { ListedPolicy, PageRanking } from "./ranking-fields.js";
 

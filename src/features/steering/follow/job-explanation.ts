@@ -1,7 +1,7 @@
 /** Says for each copy of a user's job which nodes are better, why they are, and why the copy is not there. It is pure. */
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { Decision } from "../../../policy/decide.js";
-import { reasonsRankedLower } from "../../../policy/why.js";
+import { reasonsRankedLower } from "../../../policy/explain/why.js";
 import type { Following } from "../ledger.js";
 import { RANK, type Rank } from "../ranks/rank.js";
 import { isRankedByDatacenter } from "../ranks/standings.js";

@@ -4,7 +4,7 @@ import type { Core } from "../../../feature.js";
 import { storedRecordsInConsul } from "../../placement/stored-records.js";
 import type { Placement } from "../../placement/create.js";
 import { ClientMetadata } from "./client-metadata.js";
-import { NamedPolicies } from "./named-policies.js";
+import { NamedPolicies } from "./policies/named-policies.js";
 import { RankKeeper, type RankKeeperDeps } from "./rank-keeper.js";
 
 export function createRankKeeper(

@@ -16,14 +16,14 @@ import type { ClusterPolicy } from "../../placement/policies/cluster-policy.js";
 import type { SteeringMetrics } from "../metrics.js";
 import { PlacementError } from "../../placement/placement-error.js";
 import { type ClientMetadata, type MetadataChange, WRITE_VISIBLE_AFTER_MS } from "./client-metadata.js";
-import type { NamedPolicies } from "./named-policies.js";
+import type { NamedPolicies } from "./policies/named-policies.js";
 import { PolicyRanks, type RoundView } from "./policy-ranks.js";
 import { type RankedClient, rankKey } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
-import { expandNames, isPattern } from "./ranked-names.js";
+import { expandNames, isPattern } from "./policies/ranked-names.js";
 import { sitesOf } from "./standings.js";
 import { UpdateGuard } from "./update-guard.js";
-import { readWrittenPolicies } from "./written-policies.js";
+import { readWrittenPolicies } from "./policies/written-policies.js";
 
 const ROUND_INTERVAL_MS = 10_000;
 /** Nothing is written or moved by a view that is older than this, as after a pause of the process. */

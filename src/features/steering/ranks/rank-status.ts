@@ -1,7 +1,7 @@
 /** The leader publishes in its lock how each policy's ranks fare, so the status ends with its leadership. */
 import * as json from "../../../beacon/json/json-fields.js";
 import { parseObject } from "../../../beacon/json/read-json.js";
-import { matchesPattern } from "./ranked-names.js";
+import { matchesPattern } from "./policies/ranked-names.js";
 
 export interface RankStatus {
   /** This is a policy's name, or a pattern of --nomad-policies. */

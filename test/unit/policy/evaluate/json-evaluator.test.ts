@@ -12,7 +12,7 @@ import { DECISION } from "../../../../src/policy/decision/decision-codec.js";
 import { buildDecisionRecord } from "../../../../src/policy/decision/decision-record.js";
 import { replay } from "../../../../src/policy/decision/replay.js";
 import { JsonEvaluator } from "../../../../src/policy/evaluate/json-evaluator.js";
-import { NoMatchError, requireMatch } from "../../../../src/policy/no-match.js";
+import { NoMatchError, requireMatch } from "../../../../src/policy/explain/no-match.js";
 import { bareCandidate, candidate, decideOver, evaluator, policyFile } from "../../../harness/candidates.js";
 import { fullView, unobserved } from "../../../harness/node-views.js";
 import { NOW_MS } from "../../../harness/records.js";

@@ -11,7 +11,7 @@ import type { Decision } from "../../../../src/policy/decide.js";
 import { DECISION } from "../../../../src/policy/decision/decision-codec.js";
 import { verifyDecision, signDecision } from "../../../../src/policy/decision/decision-document.js";
 import type { Evaluator } from "../../../../src/policy/evaluate/evaluator.js";
-import { requireMatch } from "../../../../src/policy/no-match.js";
+import { requireMatch } from "../../../../src/policy/explain/no-match.js";
 import { openPolicy } from "../../../../src/policy/open-policy.js";
 import { replay } from "../../../../src/policy/decision/replay.js";
 import { bareCandidate, candidate, decideOver, evaluator } from "../../../harness/candidates.js";

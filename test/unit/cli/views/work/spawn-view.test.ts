@@ -1,5 +1,5 @@
 import { spawnDocument, spawnLines } from "../../../../../src/cli/views/work/spawn-view.js";
-import { ONLY_NODE_TEXT } from "../../../../../src/policy/why.js";
+import { ONLY_NODE_TEXT } from "../../../../../src/policy/explain/why.js";
 
 describe("spawnLines", () => {
   test("gives a failover time only if another node can run the workload", () => {

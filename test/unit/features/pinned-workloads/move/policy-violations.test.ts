@@ -1,7 +1,7 @@
 /** A node violates a policy for its running workloads only if known values break a rule for the whole grace period. */
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { decide, type Policies } from "../../../../../src/policy/decide.js";
-import { describeMoveConditions } from "../../../../../src/policy/why.js";
+import { describeMoveConditions } from "../../../../../src/policy/explain/why.js";
 import { PolicyViolations } from "../../../../../src/features/pinned-workloads/move/policy-violations.js";
 import { evaluator } from "../../../../harness/candidates.js";
 import { bareView, fullView, type ViewSpec } from "../../../../harness/node-views.js";

@@ -1,4 +1,4 @@
-import { STALL_CYCLE } from "../../../../../src/dev/disturb-node.js";
+import { STALL_CYCLE } from "../../../../../src/dev/faults/disturb-node.js";
 import { StallMonitor } from "../../../../../src/sidecar/probe/links/stall-monitor.js";
 
 const SECOND = 1_000;

@@ -4,13 +4,13 @@
  */
 import { existsSync } from "node:fs";
 import { basename, join } from "node:path";
-import { systemClock } from "../runtime/clock.js";
-import { every } from "../runtime/loops.js";
-import { DevError } from "./dev-error.js";
-import { taskPids } from "./agents/nomad-leftovers.js";
-import { pidsWithVariable, signalIfAlive } from "./agents/process-identity.js";
+import { systemClock } from "../../runtime/clock.js";
+import { every } from "../../runtime/loops.js";
+import { DevError } from "../dev-error.js";
+import { taskPids } from "../agents/nomad-leftovers.js";
+import { pidsWithVariable, signalIfAlive } from "../agents/process-identity.js";
 import { beginFault, faultDirectory, type PacketFault } from "./packet-faults.js";
-import { RunFolder } from "./run-folder.js";
+import { RunFolder } from "../run-folder.js";
 
 const NODE_MARKER_VARIABLE = "HYPERCORE_NODE_FOLDER";
 

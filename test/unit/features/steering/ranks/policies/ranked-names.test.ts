@@ -1,5 +1,5 @@
-import { removePolicy } from "../../../../../src/features/steering/ranks/remove-policy.js";
-import { RankedCluster } from "../../../../harness/ranked-cluster.js";
+import { removePolicy } from "../../../../../../src/features/steering/ranks/policies/remove-policy.js";
+import { RankedCluster } from "../../../../../harness/ranked-cluster.js";
 
 const CHEAP_ONLY = { rules: { max_price_per_gb: 0.05 } };
 const twoNodes = () => new RankedCluster([{ usdPerGb: 0.01 }, { usdPerGb: 0.09 }]);

@@ -1,11 +1,11 @@
 /** Removes a stored policy's name, after which the leader removes its keys. Its bytes stay, because replays need them. */
-import type { ConsulApi } from "../../../agents/consul/api.js";
-import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
-import { policyNameKey } from "../../../policy/stored-policy.js";
-import { shippedPolicies } from "../../placement/packaged-files.js";
-import { PlacementError } from "../../placement/placement-error.js";
-import type { StoredDocument } from "../../placement/stored-records.js";
-import { rankAttribute } from "./rank.js";
+import type { ConsulApi } from "../../../../agents/consul/api.js";
+import type { NomadUserJobs } from "../../../../agents/nomad/user-jobs.js";
+import { policyNameKey } from "../../../../policy/stored-policy.js";
+import { shippedPolicies } from "../../../placement/packaged-files.js";
+import { PlacementError } from "../../../placement/placement-error.js";
+import type { StoredDocument } from "../../../placement/stored-records.js";
+import { rankAttribute } from "../rank.js";
 
 const MAX_NAMED_JOBS = 5;
 

@@ -1,9 +1,9 @@
 /**
  * Builds the error for a decision in which no node satisfies the policies. It names the rules that each node breaks.
  */
-import type { Decision, LeftOutNode, PolicyRole } from "./decide.js";
-import { isBroken, type RuleResult } from "./evaluate/evaluator.js";
-import { failureText } from "./wording.js";
+import type { Decision, LeftOutNode, PolicyRole } from "../decide.js";
+import { isBroken, type RuleResult } from "../evaluate/evaluator.js";
+import { failureText } from "../wording.js";
 
 /** Describes a broken rule, with the policy that it belongs to. */
 export interface RuleFailure {

@@ -1,14 +1,14 @@
 /** Finds a policy by its name: the one that is stored in Consul KV, or else the one that is shipped. */
 import { readFileSync } from "node:fs";
-import type { ReadOptions } from "../../../agents/consul/api.js";
-import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
-import { openPolicy } from "../../../policy/open-policy.js";
-import { POLICY_NAME_RULE, policyHash, verifyStoredPolicy } from "../../../policy/stored-policy.js";
-import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
-import { problemText } from "../../../policy/wording.js";
-import type { StoredRecords } from "../../placement/stored-records.js";
-import { shippedPolicies } from "../../placement/packaged-files.js";
-import { PlacementError } from "../../placement/placement-error.js";
+import type { ReadOptions } from "../../../../agents/consul/api.js";
+import type { Evaluator } from "../../../../policy/evaluate/evaluator.js";
+import { openPolicy } from "../../../../policy/open-policy.js";
+import { POLICY_NAME_RULE, policyHash, verifyStoredPolicy } from "../../../../policy/stored-policy.js";
+import type { WasmHostOptions } from "../../../../policy/wasm/wasm-host.js";
+import { problemText } from "../../../../policy/wording.js";
+import type { StoredRecords } from "../../../placement/stored-records.js";
+import { shippedPolicies } from "../../../placement/packaged-files.js";
+import { PlacementError } from "../../../placement/placement-error.js";
 
 export interface NamedPoliciesDeps {
   stored: Pick<StoredRecords, "policy" | "policies" | "policyBytes">;

@@ -2,12 +2,12 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
-import { projectRoot } from "../../../src/dev/project-root.js";
-import { WasmEvaluator } from "../../../src/policy/wasm/wasm-evaluator.js";
-import { whyNot } from "../../../src/policy/why-not.js";
-import { whyNotDocument, whyNotText } from "../../../src/cli/views/work/ranking.js";
-import type { Candidate } from "../../../src/policy/evaluate/candidate.js";
-import { bareCandidate, candidate, decideOver, evaluator } from "../../harness/candidates.js";
+import { projectRoot } from "../../../../src/dev/project-root.js";
+import { WasmEvaluator } from "../../../../src/policy/wasm/wasm-evaluator.js";
+import { whyNot } from "../../../../src/policy/explain/why-not.js";
+import { whyNotDocument, whyNotText } from "../../../../src/cli/views/work/ranking.js";
+import type { Candidate } from "../../../../src/policy/evaluate/candidate.js";
+import { bareCandidate, candidate, decideOver, evaluator } from "../../../harness/candidates.js";
 
 const near = () =>
   evaluator({

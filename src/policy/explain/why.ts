@@ -1,12 +1,12 @@
 /** Explains in plain words, with units, why one node ranks above another. */
-import type { Decision, PolicyRole } from "./decide.js";
-import type { Candidate } from "./evaluate/candidate.js";
-import type { RuleResult, ScoreTermResult } from "./evaluate/evaluator.js";
-import { ruleKindOf, NEW_WORKLOAD_RULES, DEFAULT_PRICE_NOTE } from "./evaluate/rules.js";
-import { targetName } from "./evaluate/policy-inputs.js";
-import { SCORE_TERMS, TERM_NAMES } from "./file/values.js";
+import type { Decision, PolicyRole } from "../decide.js";
+import type { Candidate } from "../evaluate/candidate.js";
+import type { RuleResult, ScoreTermResult } from "../evaluate/evaluator.js";
+import { ruleKindOf, NEW_WORKLOAD_RULES, DEFAULT_PRICE_NOTE } from "../evaluate/rules.js";
+import { targetName } from "../evaluate/policy-inputs.js";
+import { SCORE_TERMS, TERM_NAMES } from "../file/values.js";
 import { failuresOf } from "./no-match.js";
-import { candidateValueText, valueText } from "./wording.js";
+import { candidateValueText, valueText } from "../wording.js";
 
 const RULE_LABELS: Readonly<Record<string, string>> = {
   max_latency_ms: "latency",

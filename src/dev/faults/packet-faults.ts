@@ -8,7 +8,7 @@ import { createHash, randomUUID } from "node:crypto";
 import { rmSync, writeFileSync } from "node:fs";
 import { isIPv6 } from "node:net";
 import { join } from "node:path";
-import { listDirectoryOrEmpty } from "./agents/nomad-leftovers.js";
+import { listDirectoryOrEmpty } from "../agents/nomad-leftovers.js";
 
 const PACKET_FAULTS = ["slow", "lossy", "large-packets", "some-paths"] as const;
 export type PacketFault = (typeof PACKET_FAULTS)[number];

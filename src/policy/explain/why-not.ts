@@ -2,12 +2,12 @@
  * Explains why a node does not rank first, and which changes would make it first. Nothing is estimated: each result
  * comes from evaluating the same policies over the same candidates with one value changed.
  */
-import { type Candidate, isScoredPriceUnset, scoredPrice } from "./evaluate/candidate.js";
-import { CandidateTable } from "./evaluate/candidate-table.js";
-import { decideAmong, type Decision, type Policies, type RankedNode } from "./decide.js";
-import { targetName } from "./evaluate/policy-inputs.js";
-import { withLink } from "./evaluate/rules.js";
-import { isHigherBetter, type LimitName, LIMITS, type Unit, CANDIDATE_VALUES } from "./file/values.js";
+import { type Candidate, isScoredPriceUnset, scoredPrice } from "../evaluate/candidate.js";
+import { CandidateTable } from "../evaluate/candidate-table.js";
+import { decideAmong, type Decision, type Policies, type RankedNode } from "../decide.js";
+import { targetName } from "../evaluate/policy-inputs.js";
+import { withLink } from "../evaluate/rules.js";
+import { isHigherBetter, type LimitName, LIMITS, type Unit, CANDIDATE_VALUES } from "../file/values.js";
 import { type RuleFailure, failuresOf } from "./no-match.js";
 
 /**
