@@ -138,8 +138,8 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     figuresText: ({ rttUs = 0 }) => `probes waited for ${Math.round(rttUs / 1e6)} s`,
     cure: ({ node }) =>
       node === undefined
-        ? "For the stalls, look at the processors of these nodes, and at the machine that runs them."
-        : `For the stalls, look at the processor of ${node}, its CPU quota, and whether it swaps or was paused.`,
+        ? "A stall is not the network's fault: look at the processors of these nodes, and at the machine that runs them."
+        : `A stall is not the network's fault: look at the processor of ${node}, its CPU quota, and whether it swaps or was paused.`,
   },
   loss: {
     codes: { bad: "loss", degraded: "slight-loss" },

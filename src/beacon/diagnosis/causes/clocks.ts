@@ -35,8 +35,10 @@ export function wrongClocksOf(nodes: ReadonlyMap<string, NodeView>): Map<string,
     const [{ node }] = about;
     const behindMs = about.find(({ signer, offsetMs }) => signer === node && offsetMs < 0)?.offsetMs;
     const bySigner = new Map(about.filter(({ offsetMs }) => offsetMs > 0).map((one) => [one.signer, one.offsetMs]));
+    // Two nodes have only one witness, which is enough because their finding blames neither.
+    const witnesses = nodes.size === 2 && about.some(({ signer }) => signer !== node) ? 1 : MIN_WITNESSES;
     // Each claim is a lower bound, so the best figure is the largest that enough witnesses reach.
-    const offsetMs = behindMs ?? [...bySigner.values()].sort((a, b) => b - a)[MIN_WITNESSES - 1];
+    const offsetMs = behindMs ?? [...bySigner.values()].sort((a, b) => b - a)[witnesses - 1];
     if (offsetMs !== undefined && nodes.has(node)) wrong.set(node, offsetMs);
   }
   return wrong;

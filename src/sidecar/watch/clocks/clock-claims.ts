@@ -63,6 +63,9 @@ export class ClockClaims {
   stateFields(): Pick<NodeState, "clockClaims"> {
     const monoMs = this.deps.clock.monoMs();
     for (const { node, offsetMs } of this.#shownClaims()) {
+      // Either this node is behind or its peers are ahead, and a new peer can turn one into the other.
+      for (const [other, held] of this.#claims)
+        if (Math.sign(held.offsetMs) !== Math.sign(offsetMs)) this.#claims.delete(other);
       const signedMs = this.#claims.get(node)?.offsetMs ?? 0;
       const isSimilar = Math.abs(offsetMs - signedMs) < Math.abs(signedMs) * MIN_CHANGE_RATIO;
       this.#claims.set(node, { offsetMs: isSimilar ? signedMs : Math.round(offsetMs), shownAtMs: monoMs });
@@ -83,12 +86,12 @@ export class ClockClaims {
       ({ node, offsetMs }) => offsetMs > (isClaimed(node) ? DEFAULT_SKEW_MS : MIN_NEW_OFFSET_MS),
     );
     if (ahead.length === 0) return [];
-    const hasOnePeer = [...(peerRecords.nodes?.keys() ?? [])].filter((node) => peerRecords.isAlive(node)).length === 2;
-    const isOutvoted = ahead.length * 2 > peers.length && (ahead.length > 1 || hasOnePeer);
+    const isOutvoted = ahead.length * 2 > peers.length && (ahead.length > 1 || this.#claims.has(own));
     if (isOutvoted) return [{ node: own, offsetMs: -(median(ahead.map(({ offsetMs }) => offsetMs)) ?? 0) }];
     // An old record of a faster clock can look timely, so only watched peers can vouch for this node's clock.
     const agreeing = peers.filter(({ offsetMs, isWatched }) => isWatched && Math.abs(offsetMs) <= MIN_NEW_OFFSET_MS);
-    return agreeing.length >= ahead.length ? ahead : [];
+    const hasOnePeer = [...(peerRecords.nodes?.keys() ?? [])].filter((node) => peerRecords.isAlive(node)).length === 2;
+    return hasOnePeer || agreeing.length >= ahead.length ? ahead : [];
   }
 
   /** Returns by how much each live peer is ahead at least, and forgets the samples that no longer count. */

@@ -54,7 +54,7 @@ describe("clusterHealthOf: clocks", () => {
     ["abcd", { c: claim("c", -86_397) }, ["The clock of c is about 1 d behind."]],
     ["abcd", { a: claim("c", 9_000), b: claim("c", 48) }, ["The clock of c is about 50 s ahead."]],
     ["abcd", { a: claim("c", 90, 80, -70) }, []],
-    ["ab", { b: claim("b", -297) }, ["The clocks of a and b differ by about 5 min."]],
+    ["ab", { b: claim("a", 297) }, ["The clocks of a and b differ by about 5 min."]],
     ["abcd", { a: claim("a", -40), b: claim("b", -40) }, ["The clocks of the nodes differ by about 40 s."]],
   ])("%s with %j", (names, claims, expected) => {
     expect(textsOf(mesh(names, () => false, claims))).toEqual(expected);

@@ -25,7 +25,7 @@ function nodeWith(peers: number, isBacklog = false) {
 describe("ClockClaims", () => {
   test.each([
     ["most peers are ahead", [41, 40, 39, 0], ["own -40"]],
-    ["the only peer is ahead", [900], ["own -900"]],
+    ["the only peer is ahead", [900], ["n0 900"]],
     ["one of two peers is ahead", [-2, 86_400], ["n1 86400"]],
     ["one peer's records are late", [0, 0, -500], []],
     ["all records are late", [-500, -500, -500], []],
@@ -39,6 +39,11 @@ describe("ClockClaims", () => {
 
   test("accuses no peer if the other records may only be older", () => {
     expect(nodeWith(4, true)([28, 3, -8, -60])).toEqual([]);
+  });
+
+  test("withdraws its claim about a peer as soon as it is outvoted", () => {
+    const pass = nodeWith(3);
+    expect([pass([70, 0]), pass([70, 0, 70], 5)]).toEqual([["n0 70"], ["own -70"]]);
   });
 
   test("keeps the votes of peers that are not read again", () => {
