@@ -41,6 +41,7 @@ export class ClusterLab {
   /** Also cleans up after a start that has failed. */
   async end(): Promise<void> {
     for (const client of this.#clients) client.close();
-    await stopTestCluster(this.#cluster).finally(() => this.network?.remove());
+    await stopTestCluster(this.#cluster);
+    await this.network?.remove();
   }
 }
