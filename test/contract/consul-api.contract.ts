@@ -60,7 +60,7 @@ export function consulApiContract(subject: () => ConsulApi): void {
 
     it("members lists the agent itself as alive", async () => {
       const self = await api.self();
-      expect((await api.members()).map(({ bootstrapExpect: _, ...member }) => member)).toContainEqual({
+      expect((await api.members()).map(({ bootstrapExpect: _expect, ...member }) => member)).toContainEqual({
         name: self.nodeName,
         address: self.address,
         port: expect.any(Number),

@@ -11,6 +11,7 @@ import { unzipSync } from "fflate";
 import { sendRequest } from "../../agents/http.js";
 import { request } from "../../agents/node-http.js";
 import { connectionPool, proxyFromEnv, routeThrough } from "../../agents/proxy.js";
+import { childController } from "../../runtime/child-signal.js";
 import type { ProgressStep } from "../progress.js";
 import { addToCache } from "./cache.js";
 import { type BinaryName, type Program, DISPLAY_NAMES, type BinaryRequest } from "./program.js";
@@ -86,12 +87,11 @@ async function download(url: URL, step: ProgressStep, wanted: BinaryRequest, red
   const proxy = proxyFromEnv(env, { secure, host: url.hostname, port }, (problem) => progress.note(problem));
   const agent = connectionPool({ secure, proxy });
   const create = () => request(routeThrough(proxy, url.origin, { ...urlToHttpOptions(url), agent, headers: {} }));
-  const silence = new AbortController();
+  const ending = childController(signal);
   const silenceError = new Error(`${url.host} did not respond within ${RESPONSE_TIMEOUT_MS / 1000} s`);
-  const timer = setTimeout(() => silence.abort(), RESPONSE_TIMEOUT_MS);
-  const either = AbortSignal.any(signal === undefined ? [silence.signal] : [silence.signal, signal]);
+  const timer = setTimeout(() => ending.abort(silenceError), RESPONSE_TIMEOUT_MS);
   try {
-    return await sendRequest(create, { timeoutMs: DOWNLOAD_TIMEOUT_MS, signal: either }, (response) => {
+    return await sendRequest(create, { timeoutMs: DOWNLOAD_TIMEOUT_MS, signal: ending.signal }, (response) => {
       clearTimeout(timer);
       const { statusCode, headers } = response;
       if (statusCode === 200) return readWithProgress(response, step);
@@ -100,9 +100,10 @@ async function download(url: URL, step: ProgressStep, wanted: BinaryRequest, red
       return download(new URL(headers.location, url), step, wanted, redirects + 1);
     });
   } catch (error) {
-    throw silence.signal.aborted ? silenceError : error;
+    throw ending.signal.reason === silenceError ? silenceError : error;
   } finally {
     clearTimeout(timer);
+    ending.abort();
     agent.destroy();
   }
 }
