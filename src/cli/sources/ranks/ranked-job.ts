@@ -21,6 +21,7 @@ import { parseRankStatus } from "../../../features/steering/ranks/rank-status.js
 import { decideForRanks, sitesOf } from "../../../features/steering/ranks/standings.js";
 import type { Decision } from "../../../policy/decide.js";
 import { nodesWithWarnings } from "../../../policy/node-warnings.js";
+import { serviceWarnings } from "../../../policy/target-warnings.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import { rankStatusWarnings } from "../../views/work/rank-warnings.js";
 import { openClusterPolicy } from "../live-decision.js";
@@ -86,7 +87,8 @@ export async function readJobExplanation(
       if (error instanceof ApiError || error instanceof AgentError) return undefined;
       throw error;
     });
-    if (names.some((name) => !services?.get(name)?.length)) incomparable.push(policy);
+    if (services ? serviceWarnings({ nodes: own, services, sites }).length > 0 : names.length > 0)
+      incomparable.push(policy);
     return decideForRanks({ nodes: own, policies, services, sites, nowMs });
   };
   try {
