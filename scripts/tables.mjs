@@ -48,6 +48,15 @@ const TABLES = {
   permissions: permissionTable,
 };
 
+/** Leaves out the limits that hardly any policy reaches. The schema and the error messages have them. */
+const briefValues = (spec) =>
+  describeValidValues(spec)
+    .replace(/^a list of at most \d+ entries, each /, "list: ")
+    .replace(/a text of \d+ to \d+ characters/, "text")
+    .replace(/^a (?:whole )?number \((?:an? )?(.+)\)/, "$1")
+    .replace(/, 0 or more|, from 2 to 2|, from 0 to 10{4,}| and at most 10{4,}|: (?:lower-case )?letters.*/, "")
+    .replaceAll('" or "', '", "');
+
 const CALLERS = {
   public: "Anyone who can reach the port, which on loopback means every user of the host",
   local: "Local users of the host, and clients with a certificate from the client CA. Others need a credential",
@@ -96,8 +105,7 @@ function fieldRows(fields, at = "") {
     const path = `${at}${name}`;
     const inner =
       spec.kind === "object" ? spec : spec.kind === "list" && spec.of.kind === "object" ? spec.of : undefined;
-    const takes =
-      inner === undefined ? describeValidValues(spec) : spec.kind === "list" ? "a list of objects" : "an object";
+    const takes = inner === undefined ? briefValues(spec) : spec.kind === "list" ? "objects" : "object";
     const row = [`\`${path}\`${spec.required ? " (required)" : ""}`, takes, spec.help];
     if (inner === undefined) return [row];
     const rows = fieldRows(inner.fields, `${path}${spec.kind === "list" ? "[]" : ""}.`);
