@@ -1,5 +1,7 @@
 /** Tests --nomad-policies and `policy render` on real agents. test/long/ranks.test.ts has the outages and takeovers. */
+import { join } from "node:path";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
+import { projectRoot } from "../../src/dev/project-root.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { runJobFile, runningOn, waitForRanks } from "../harness/ranked-jobs.js";
@@ -59,6 +61,22 @@ test.each([
     // The shipped ACL policies do not let a sidecar read the service.
     const expected = runsSecured ? '"db"' : 'names the service "db", but Consul knows no healthy instance';
     await eventually(async () => expect((await hypercore(...command.split(" "))).stderr).toContain(expected));
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "policy remove: refuses a policy that a job uses, and removes another",
+  async () => {
+    const file = join(projectRoot(), "nomad/policies/cost-optimized.json");
+    const [used, unused] = await Promise.all(
+      ["cost-optimized", "cost"].map(async (name) => {
+        await hypercore("policy", "put", file, "--name", name);
+        return hypercore("policy", "remove", name, "--json");
+      }),
+    );
+    expect(used).toMatchObject({ code: 1, stdout: expect.stringContaining("is used by api (namespace default)") });
+    expect(unused).toMatchObject({ code: 0 });
   },
   TIMEOUT_MS,
 );

@@ -158,6 +158,16 @@ describe("readPolicy with an invalid file", () => {
       { ...V2, rules: { spread: { by: "node", nearer_than_ms: 1 } } },
       'rules.spread.nearer_than_ms: can only be used with by: "link"',
     ],
+    [
+      "tag of a node",
+      { ...V2, rules: { links: [{ node: "a", tag: "rw" }] } },
+      "rules.links[0]: tag and provider need a service",
+    ],
+    [
+      "namespace in Consul",
+      { ...V2, traffic: [{ service: "pg", namespace: "shop", share: 1 }] },
+      'traffic[0].namespace: needs provider: "nomad"',
+    ],
   ])("reports a conflict between fields: %s", (_, content, said) => {
     expect(problems(content)).toEqual([said]);
   });
