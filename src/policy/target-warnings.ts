@@ -34,10 +34,11 @@ export function zoneHints(context: TargetContext): string[] {
     const located = locateInstances(selector, context);
     const zones = new Set(located.flatMap(({ zone }) => zone ?? []));
     if (zones.size < 2) return [];
-    const { service } = parseSelector(selector);
+    const { service, tag } = parseSelector(selector);
+    const advice = tag === undefined ? ` To follow one instance, name its tag, as in --near TAG.${service}.` : "";
     return (
-      `The service "${service}" runs in several zones (${listOf([...zones])}), and each counts as near. ` +
-      `To follow one instance, name its tag, as in --near TAG.${service}. Its tags: ${tagsOf(located)}.`
+      `The service "${selector}" runs in several zones (${listOf([...zones])}), and each counts as near.${advice} ` +
+      `Its tags: ${tagsOf(located)}.`
     );
   });
 }
