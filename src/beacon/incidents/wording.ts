@@ -27,7 +27,9 @@ export function conditionWords(condition: NodeCondition, names: string, count = 
     "sidecar-down": {
       now: `The sidecar${s} on ${names} ${is} down`,
       past: `The sidecar on ${names} was down`,
-      cure: `Start the sidecar${s} on ${names}. If Nomad has not placed ${count === 1 ? "it" : "them"}, run \`nomad job eval hypercore-ibrl\`.`,
+      cure:
+        `Start the sidecar${s} on ${names}. ` +
+        `If Nomad has not placed ${count === 1 ? "it" : "them"}, run \`nomad job eval hypercore-ibrl\`.`,
     },
     "gossip-lost": {
       now: `Consul calls ${names} failed, but ${count === 1 ? "its agent runs" : "their agents run"}`,
