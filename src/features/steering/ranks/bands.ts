@@ -63,8 +63,10 @@ function firstBandLength(sorted: readonly Contender[], bestPpm: number, toleranc
   if (top === undefined) return sorted.length;
   const noisePpm = Math.min(WIDTH_PER_DISTANCE * (bestPpm - top.scorePpm), MAX_WIDTH_TOLERANCES * tolerancePpm);
   const widthPpm = Math.max(tolerancePpm, noisePpm);
+  // A band that has just become the best is formed anew, because its nodes tied under other conditions.
+  const worstKeptRank = top.scorePpm === bestPpm ? RANK.best : RANK.next;
   const isMember = ({ scorePpm, rank }: Contender) => {
-    const wasMember = rank !== undefined && rank <= RANK.next && rank === (top.rank ?? rank);
+    const wasMember = rank !== undefined && rank <= worstKeptRank && rank === (top.rank ?? rank);
     return top.scorePpm - scorePpm < widthPpm * (wasMember ? LEAVE_BAND_WIDTHS : 1);
   };
   // Every client that scores as high as a member is a member too, whatever its past.

@@ -20,6 +20,7 @@ describe("rankByBands", () => {
     ["gives rank 2 to each band nearer to the best than to the worst", [100, 100, 85, 70, 45, 0], [1, 1, 2, 2, 3, 4]],
     ["keeps rank 2 a little beyond half of the way", [100, 100, { scorePpm: 45, rank: 2 }, 0], [1, 1, 2, 3]],
     ["takes rank 1 from nodes that are overtaken", [{ rank: 3 }, { rank: 3 }, { scorePpm: 85, rank: 1 }], [1, 1, 3]],
+    ["forms a band anew if it becomes the best", [{ rank: 3 }, { rank: 3 }, { scorePpm: 85, rank: 3 }], [1, 1, 3]],
     ["ties far nodes despite more noise", [1_000, 1_000, 300, 270, 250], [1, 1, 3, 3, 4]],
     ["does not chain small differences", [100, 93, 86, 79], [1, 1, 3, 3]],
     ["keeps a node in its band within the hysteresis", [100, { scorePpm: 85, rank: 1 }, 84], [1, 1, 3]],
