@@ -33,8 +33,8 @@ const SUITES = [
   { name: "prices", command: long("prices") },
   // This suite follows reputations beside a sidecar of release 0.5. It needs root.
   { name: "uptime", command: long("uptime") },
-  // This suite takes the ranks of --nomad-policies through a leader of release 0.5 and through outages.
-  { name: "ranks", command: long("ranks") },
+  // This suite takes the ranks of --nomad-policies through leaders of earlier releases and through outages.
+  { name: "ranks", command: long("ranks", "rank-handover") },
   // This suite tests that metadata writes spare a failed system job. It needs micromamba.
   { name: "rank-writes", command: long("rank-writes") },
   // This suite lets a job follow Patroni's primary. It needs root, micromamba and Patroni.
