@@ -94,6 +94,8 @@ beforeAll(async () => {
     sidecarArgs: (index) => [
       "--insecure-bind",
       "--traffic-meter=nft",
+      // The delay comes from a TUN device, which the meter would take for a tunnel.
+      `--traffic-uplinks=eth0,${host(2).lateDevice}`,
       "--proof-interval=2s",
       "--usage-period=20s",
       `--beacon-price=${index === 0 ? PRICES.unknown : 0.08}`,
