@@ -7,13 +7,12 @@ import { promisify } from "node:util";
 import { readStatementsFromStateDir } from "../../src/cli/local/usage-statements.js";
 import { usageDocument } from "../../src/cli/views/work/usage.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { decisionKey, verifyDecision } from "../../src/policy/decision/decision-document.js";
 import { runCli } from "../harness/built-cli.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
+import { ClusterLab } from "../harness/cluster-lab.js";
 import { missing, notRoot, testUnless } from "../harness/needs.js";
-import { NamespaceNetwork } from "../harness/netns.js";
 import { sidecarOf } from "../harness/observe.js";
 import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
 
@@ -37,14 +36,14 @@ import socketserver
 socketserver.TCPServer(("0.0.0.0", int(sys.argv[1])), H).serve_forever()`;
 
 const test = testUnless(notRoot ?? missing("nft", "curl", "cc", "/usr/lib/cni/bridge", "/usr/bin/python3"));
-let folder: RunFolder;
-let network: NamespaceNetwork;
+const lab = new ClusterLab();
 let cluster: LocalCluster;
+let script: string;
 let grpc = "";
 const jobs = { bridged: "bridged", hosted: "" };
 type Job = keyof typeof jobs;
 
-const host = (index: number) => network.nodes[index]!;
+const host = (index: number) => lab.network.nodes[index]!;
 const sidecar = (index: number) => sidecarOf(cluster.nodes[index]);
 const nomad = (path: string, ...args: string[]) =>
   host(0).exec("curl", "-sf", ...args, `http://${cluster.nodes[0]!.nomad!.httpAddr}/v1/${path}`);
@@ -74,23 +73,26 @@ async function expectBill(job: Job, to: keyof typeof PRICES, send: () => Promise
   expect(Math.abs(paidPerGb - PRICES[to])).toBeLessThan(Math.max(0.000_01, 0.01 * PRICES[to]));
 }
 
-beforeAll(async () => {
-  folder = testRunFolder();
-  network = await NamespaceNetwork.create(4, folder); // The fourth namespace is outside the cluster.
+async function prepareHosts(): Promise<void> {
   await host(3).exec("ip", "address", "add", PUBLIC_ADDRESS, "dev", "eth0");
   await host(0).exec("ip", "route", "add", PUBLIC_ADDRESS, "dev", "eth0");
   await host(2).delay(host(0), 20);
-  const script = join(folder.path, "server.py");
+  script = join(lab.folder.path, "server.py");
   writeFileSync(script, SERVER);
-  for (const [i, each] of network.nodes.entries()) await each.start(`sink-${i}`, "/usr/bin/python3", script, "28000");
-  cluster = await startTestCluster({
+  for (const [i, each] of lab.network.nodes.entries())
+    await each.start(`sink-${i}`, "/usr/bin/python3", script, "28000");
+}
+
+beforeAll(async () => {
+  cluster = await lab.start({
+    spare: 1,
+    before: prepareHosts,
     nomad: true,
     // Only Nomad knows zone a, and only Consul knows zone b.
     nomadConfig: (index) => ({
       client: { network_interface: "eth0", cni_path: "/usr/lib/cni", ...(index < 2 && { meta: { zone: "a" } }) },
     }),
     consulConfig: (index) => (index === 2 ? { node_meta: { zone: "b" } } : {}),
-    placement: (index) => host(index).placement,
     sidecarArgs: (index) => [
       "--insecure-bind",
       "--traffic-meter=nft",
@@ -134,8 +136,7 @@ afterAll(async () => {
     await nomad("job/bridged", "-X", "DELETE");
     await eventually(() => expect(readdirSync("/var/run/netns")).not.toContain(ID), WAIT);
   } finally {
-    await stopTestCluster(cluster);
-    await network?.remove();
+    await lab.end();
   }
 }, TIMEOUT_MS);
 
@@ -210,9 +211,9 @@ testUnless(notRoot ?? whyNoRelease(RELEASE_0_4))(
   "cluster usage of release 0.4: verifies the reports, and gets the same amount",
   async () => {
     const document = reports("bridged");
-    const file = join(folder.path, "usage.json");
+    const file = join(lab.folder.path, "usage.json");
     writeFileSync(file, JSON.stringify(document));
-    const program = join(await builtRelease(folder, RELEASE_0_4), "bin/run.js");
+    const program = join(await builtRelease(lab.folder, RELEASE_0_4), "bin/run.js");
     const args = [
       "cluster",
       "usage",
