@@ -1,4 +1,4 @@
-/** Formats shares, round-trip times, packet sizes and addresses for sentences. Pure. */
+/** Formats shares, round-trip times, packet sizes, addresses and lists for sentences. Pure. */
 
 export function percentText(ratio: number): string {
   return `${roundForDisplay(ratio * 100)} %`;
@@ -20,4 +20,8 @@ export function bytesText(bytes: number): string {
 /** Rounds for display. Two significant digits are enough to see what is wrong. */
 function roundForDisplay(value: number): number {
   return value >= 10 ? Math.round(value) : Number(value.toPrecision(value < 1 ? 1 : 2));
+}
+
+export function listText(names: readonly string[]): string {
+  return names.length <= 2 ? names.join(" and ") : `${names.slice(0, -1).join(", ")} and ${names.at(-1)}`;
 }

@@ -1,6 +1,7 @@
 /**
  * Builds the error for a decision in which no node satisfies the policies. It names the rules that each node breaks.
  */
+import { listText } from "../../beacon/text/figure-text.js";
 import type { Decision, LeftOutNode, PolicyRole } from "../decide.js";
 import { isBroken, type RuleResult } from "../evaluate/evaluator.js";
 import { failureText } from "../wording.js";
@@ -44,7 +45,7 @@ export function linesByReason(all: readonly LeftOutNode[], nodes = "nodes"): str
     if (names.length > 2 && names.length === all.length) return `all ${names.length} ${nodes}: ${reason}`;
     const more = names.length - MAX_LISTED_NODES;
     const shown = more > 0 ? [...names.slice(0, MAX_LISTED_NODES), `${more} more`] : names;
-    return `${[shown.slice(0, -1).join(", "), shown.at(-1)].filter(Boolean).join(" and ")}: ${reason}`;
+    return `${listText(shown)}: ${reason}`;
   });
 }
 

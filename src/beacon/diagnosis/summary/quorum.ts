@@ -1,4 +1,5 @@
 /** Has the words for dead Consul servers, a lost quorum, and the gap that an outage leaves in the history. Pure. */
+import { listText } from "../../text/figure-text.js";
 import type { CauseWords } from "../causes/words.js";
 
 /** The unresponsive node is a Consul server. Consul survives the failure of this many more. */
@@ -44,8 +45,4 @@ export function gapWords({ downServers }: GapHint): CauseWords {
   const past =
     downServers.length === 0 ? "Consul was unavailable" : `Consul had no quorum without ${listText(downServers)}`;
   return words(past, "The logs of Consul's servers say why.");
-}
-
-function listText(names: readonly string[]): string {
-  return names.length <= 2 ? names.join(" and ") : `${names.slice(0, -1).join(", ")} and ${names.at(-1)}`;
 }
