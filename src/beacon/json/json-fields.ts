@@ -3,7 +3,7 @@
  * value, a JSON value can have any type, and has no default. Unknown fields are ignored, so a later release can add
  * some. Reading throws RecordError, which names the field. Pure.
  */
-import { type Field, type Fields, list, message, RecordError, type RecordOf } from "../records/fields.js";
+import { type Field, type Fields, list, MAX_TIME_MS, message, RecordError, type RecordOf } from "../records/fields.js";
 import { isObject } from "./read-json.js";
 
 export type JsonObject = Readonly<Record<string, unknown>>;
@@ -44,6 +44,9 @@ export function integer(min: number, max: number): Field<number> {
   const isInRange = (value: unknown) => Number.isInteger(value) && Number(value) >= min && Number(value) <= max;
   return checked(`an integer from ${min} to ${max}`, isInRange);
 }
+
+/** A Unix time in milliseconds that a signed record can hold. */
+export const time = integer(0, MAX_TIME_MS);
 
 export function array<T>(item: Field<T>, maxLength?: number): Field<readonly T[]> {
   const items = list(item, maxLength);

@@ -58,7 +58,7 @@ export type RecordOf<F extends Fields> = {
 export const PPM = 1_000_000;
 export const MAX_U32 = 0xffff_ffff;
 /** The limit is the end of the year 9999, because formatting a Date beyond the year 275760 throws. */
-const MAX_TIME_MS = 253_402_300_799_999;
+export const MAX_TIME_MS = 253_402_300_799_999;
 /** The longest signed text is a Nomad job ID, which can have 1,024 characters. */
 const MAX_TEXT_LENGTH = 1_024;
 const V8_MAX_FAST_PROPERTIES = 16;
@@ -319,18 +319,6 @@ export function readableCopiesOf<F extends Fields>(fields: F, record: RecordOf<F
     if (field?.copy !== undefined) copies[field.copy] = value === undefined ? value : String(field.write(value));
   }
   return copies;
-}
-
-/** Returns whether a parsed JSON object has a valid value for each field of the table. */
-export function hasFields<F extends Fields>(fields: F, value: unknown): value is RecordOf<F> {
-  try {
-    return Object.entries(fields).every(([key, field]) => {
-      const found = (value as ProtobufMessage)[key];
-      return field.read(found) === found;
-    });
-  } catch {
-    return false;
-  }
 }
 
 /**

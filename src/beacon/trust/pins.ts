@@ -9,7 +9,9 @@
  * (records/rotation.ts) and remembers the former keys, of which the first is the node's identity. This file does no
  * I/O: the caller stores the pins.
  */
-import { hasFields, int, matching, name } from "../records/fields.js";
+import * as json from "../json/json-fields.js";
+import { parseObject } from "../json/read-json.js";
+import { matching, name } from "../records/fields.js";
 import { beaconId } from "../records/keys.js";
 import type { Rotation } from "../records/rotation.js";
 import type { RejectReason } from "../records/rejection.js";
@@ -358,23 +360,21 @@ export function formatPin(pin: Pin): string {
 
 /** Returns null if the text is not a pin of the expected node. */
 export function parsePin(text: string, expected: { node: string; datacenter: string }): Omit<Pin, "origin"> | null {
-  let document: unknown;
-  try {
-    document = JSON.parse(text);
-  } catch {
-    return null;
-  }
-  const pin = readPin(document);
+  const pin = readPin(parseObject(text));
   return pin !== null && pin.node === expected.node && pin.datacenter === expected.datacenter ? pin : null;
 }
 
-const pinFields = { v: int(1, 1), node: name, datacenter: name, publicKey: matching(/^[0-9a-f]{64}$/) };
+const pinDocument = json.object({
+  v: json.integer(1, 1),
+  node: name,
+  datacenter: name,
+  publicKey: matching(/^[0-9a-f]{64}$/),
+});
 
 /** Returns null if the value is not a pin document. */
 export function readPin(document: unknown): Omit<Pin, "origin"> | null {
-  if (!hasFields(pinFields, document)) return null;
-  const { node, datacenter, publicKey } = document;
-  return { node, datacenter, publicKey };
+  const pin = json.lenient(pinDocument).read(document);
+  return pin === undefined ? null : { node: pin.node, datacenter: pin.datacenter, publicKey: pin.publicKey };
 }
 
 function nodeKey(node: string, datacenter: string): string {

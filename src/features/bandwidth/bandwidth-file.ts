@@ -3,7 +3,7 @@
  */
 import { join } from "node:path";
 import * as json from "../../beacon/json/json-fields.js";
-import { hasFields, int, name, type RecordOf } from "../../beacon/records/fields.js";
+import { MAX_U32, name, type RecordOf } from "../../beacon/records/fields.js";
 import type { BandwidthTest } from "../../beacon/records/record.js";
 import { bandwidthTestFields } from "../../beacon/records/codecs/state-codec.js";
 import type { ScheduledTest } from "./schedule.js";
@@ -11,7 +11,17 @@ import { readDocument, writeDocument } from "../../sidecar/disk/atomic-file.js";
 
 export const BANDWIDTH_FILE = "bandwidth-tests.json";
 
-const transferFields = { atMs: int(), octets: int() };
+/** The signed table would read an absent number or flag as its default. */
+const storedTest = json.object({
+  ...bandwidthTestFields,
+  id: json.integer(0, MAX_U32),
+  endedAtMs: json.time,
+  kbit: json.optional(json.integer(0, MAX_U32)),
+  isSteady: json.boolean,
+  hasSent: json.boolean,
+});
+
+const transferFields = { atMs: json.count, octets: json.count };
 export interface TestTransfer extends RecordOf<typeof transferFields> {}
 
 const scheduledTest = json.object({ dueMs: json.signedNumber, triedSinceMs: json.optional(json.signedNumber) });
@@ -31,9 +41,9 @@ export interface StoredTests {
  */
 export function readBandwidthTests(stateDir: string): StoredTests {
   const read = ({ tests, turns, transfers }: Record<string, unknown>): StoredTests => ({
-    tests: (tests as unknown[]).filter((row) => hasFields(bandwidthTestFields, row)),
+    tests: json.validItems(storedTest).read(tests),
     turns: json.validItems(turn).read(turns),
-    transfers: (transfers as unknown[]).filter((row) => hasFields(transferFields, row)),
+    transfers: json.validItems(json.object(transferFields)).read(transfers),
   });
   return readDocument(join(stateDir, BANDWIDTH_FILE), read) ?? { tests: [], turns: [], transfers: [] };
 }

@@ -1,8 +1,9 @@
 /** Stores this node's scores of its peers, the last day's link faults and what their detectors remember. */
 import { join } from "node:path";
 import type { SavedLink } from "../../beacon/diagnosis/detect/fault-log.js";
+import * as json from "../../beacon/json/json-fields.js";
 import { MAX_RTT_US } from "../../beacon/records/codecs/beacon-codec.js";
-import { hasFields, int, name, type RecordOf, PPM, RecordError, time } from "../../beacon/records/fields.js";
+import { name, type RecordOf, PPM, RecordError, stringEnum } from "../../beacon/records/fields.js";
 import { peerFaultField } from "../../beacon/records/codecs/link-codec.js";
 import type { PeerFault } from "../../beacon/records/record.js";
 import { readRelease02Faults, addRelease02Faults } from "../earlier-releases.js";
@@ -13,23 +14,33 @@ export const OBSERVATION_FILE = "observations.json";
 const observation = {
   /** The peer is identified by its Consul node name. */
   peer: name,
-  scorePpm: int(PPM),
+  scorePpm: json.integer(0, PPM),
   /** The observation was made at this Unix time. */
-  atMs: int(),
+  atMs: json.count,
 };
 export interface SavedObservation extends RecordOf<typeof observation> {}
 
-const baselineFields = { usualUs: int(MAX_RTT_US), spreadUs: int(MAX_RTT_US) };
-const countsFields = { sent: int(2 ** 31), lost: int(2 ** 31), atMs: time };
-const seriesFields = {
-  cause: name,
-  count: int(2 ** 31),
-  sinceMs: time,
-  lastSinceMs: time,
-  untilMs: time,
-  lastPeriodMs: int(),
-  downMs: int(),
-};
+/** Release 0.2 kept its faults in further fields of these rows. */
+const observationRow = json.mapped(json.anyObject, (row) => ({ ...row, ...json.object(observation).read(row) }));
+
+const rttUs = json.integer(0, MAX_RTT_US);
+const counter = json.integer(0, 2 ** 31);
+const series = json.object({
+  cause: stringEnum(["own", "link", "stall"]),
+  count: counter,
+  sinceMs: json.time,
+  lastSinceMs: json.time,
+  untilMs: json.time,
+  lastPeriodMs: json.count,
+  downMs: json.count,
+});
+const savedLink = json.object({
+  peer: name,
+  watchedSinceMs: json.time,
+  fastest: json.optional(json.object({ usualUs: rttUs, spreadUs: rttUs })),
+  counts: json.optional(json.object({ sent: counter, lost: counter, atMs: json.time })),
+  series: json.array(series),
+});
 
 export interface SavedObservations {
   observations: readonly SavedObservation[];
@@ -45,13 +56,13 @@ export interface SavedObservations {
  */
 export function readObservations(stateDir: string): SavedObservations {
   const read = ({ observations, faults, links }: Record<string, unknown>): SavedObservations => {
-    const rows = (observations as unknown[]).filter((row) => hasFields(observation, row));
+    const rows = json.validItems(observationRow).read(observations);
     return {
       observations: rows.map(({ peer, scorePpm, atMs }) => ({ peer, scorePpm, atMs })),
       faults: (Array.isArray(faults) ? faults : readRelease02Faults(rows)).flatMap(
         (row: unknown) => parseFault(row) ?? [],
       ),
-      ...(Array.isArray(links) && { links: links.filter(isSavedLink) }),
+      ...(Array.isArray(links) && { links: json.validItems(savedLink).read(links) }),
     };
   };
   return readDocument(join(stateDir, OBSERVATION_FILE), read) ?? { observations: [], faults: [] };
@@ -77,15 +88,4 @@ function parseFault(row: unknown): PeerFault | undefined {
     if (error instanceof RecordError || error instanceof TypeError) return undefined;
     throw error;
   }
-}
-
-function isSavedLink(row: unknown): row is SavedLink {
-  if (!hasFields({ peer: name, watchedSinceMs: time }, row)) return false;
-  const { fastest, counts, series } = row as { fastest?: unknown; counts?: unknown; series?: unknown };
-  return (
-    (fastest === undefined || hasFields(baselineFields, fastest)) &&
-    (counts === undefined || hasFields(countsFields, counts)) &&
-    Array.isArray(series) &&
-    series.every((one) => hasFields(seriesFields, one))
-  );
 }

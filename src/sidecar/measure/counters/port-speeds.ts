@@ -1,7 +1,7 @@
 /** Remembers the highest speed of each port on disk, because a bad cable often shows first after a reboot. */
 import { join } from "node:path";
 import type { Logger } from "pino";
-import { hasFields, int, optional, time } from "../../../beacon/records/fields.js";
+import * as json from "../../../beacon/json/json-fields.js";
 import type { SlowPort } from "../../../beacon/records/record.js";
 import { readDocument, writeDocument } from "../../disk/atomic-file.js";
 import type { PortMode } from "./counter-reader.js";
@@ -10,7 +10,7 @@ import type { PortMode } from "./counter-reader.js";
 type BestSpeeds = Record<string, { mbit: number; lowerSinceMs?: number }>;
 
 export const PORT_SPEEDS_FILE = "port-speeds.json";
-const speedFields = { mbit: int(2 ** 31), lowerSinceMs: optional(time) };
+const bestSpeed = json.object({ mbit: json.integer(0, 2 ** 31), lowerSinceMs: json.optional(json.time) });
 /** A lower speed that has lasted this long was meant. */
 const ACCEPT_AFTER_MS = 7 * 86_400_000;
 
@@ -50,5 +50,6 @@ export class PortSpeeds {
 }
 
 function decodeSpeeds({ ports }: Record<string, unknown>): BestSpeeds {
-  return Object.fromEntries(Object.entries(ports as BestSpeeds).filter(([, speed]) => hasFields(speedFields, speed)));
+  const speeds = [...json.mapOf(json.lenient(bestSpeed)).read(ports)];
+  return Object.fromEntries(speeds.flatMap(([port, speed]) => (speed === undefined ? [] : [[port, speed]])));
 }
