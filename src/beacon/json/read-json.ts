@@ -148,6 +148,8 @@ const SYNTAX_HINTS: readonly [before: RegExp, after: RegExp, fault: string][] = 
   [/(?:)/, /^\\/, "write two backslashes (\\\\) for one"],
   [/(?:)/, /^[\t\r\n]/, 'a text must end in its line, with ". Write \\n for a line break, and \\t for a tab'],
   [/(?:)/, /^$/, "the text ends too early. Is a part of it missing?"],
+  // Inside brackets, a word or number that reaches the end of the text was cut off.
+  [/[:[,]\s*[\d.-]*$/, /^[a-z.+-]{1,4}$/, "the text ends too early. Is a part of it missing?"],
   [/(?:)/, /^[\p{C}\p{Z}]/u, "there is an invisible character. Delete it"],
   [/[{,]\s*$/, /^[\w$-]+\s*[:=]/, 'write the name in quotes: "name"'],
   [/"\s*$/, /^=/, "write : between name and value"],

@@ -118,3 +118,9 @@ describe("readJson with very many values", () => {
     expect(readJson(JSON.stringify(rows))).toHaveLength(rows.length);
   });
 });
+
+test("readJson: says that the text ends too early, also within a word or a number", () => {
+  const text = '{"a": [true, false, null], "b": -1.5e-3, "c": "d"}';
+  for (let length = 1; length < text.length; length += 1)
+    expect(() => readJson(text.slice(0, length))).toThrow("the text ends too early");
+});
