@@ -1,5 +1,5 @@
 /** Tests the logic and output of the trust commands. test/integration/trust.test.ts runs them as processes. */
-import { chmodSync } from "node:fs";
+import { chmodSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { AllowListStore } from "../../../../src/beacon/trust/allow-list.js";
 import { pinKey } from "../../../../src/beacon/records/consul-documents.js";
@@ -283,6 +283,7 @@ describe("the output of the trust commands", () => {
       folder,
     );
     expect(text).toMatch(/\n {2}KV: added\n {2}This node: not changed\. .*has mode 0644.*--only-here/);
+    rmSync(path, { recursive: true });
     expect(() => stateDirForPins(path)).toThrow(`--state-dir: ${path} does not exist`);
   });
 });

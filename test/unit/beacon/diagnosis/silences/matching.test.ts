@@ -117,8 +117,8 @@ describe("clusterHealthOf with silences", () => {
       look: "good",
     });
     expect(nodeStates(nodes, NOW_MS).slice(1, 3)).toEqual([
-      { text: "good", look: "good" },
-      { text: "loses packets, silenced", look: "silenced" },
+      { text: "good", tone: "good" },
+      { text: "loses packets, silenced", tone: "silenced" },
     ]);
   });
 });
