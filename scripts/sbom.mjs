@@ -21,7 +21,7 @@ export function writeSbomAndLicences(metafiles) {
     metadata: { component: npmComponent("application", readJson(join(root, "package.json"))) },
     components: packages.map((bundled) => npmComponent("library", bundled)),
   });
-  writeFileSync(join(root, LICENCES), packages.map(licenceText).join("\n\n"));
+  writeFileSync(join(root, LICENCES), licenceList(packages));
 }
 
 /** The .deb, the tarball and the image ship Node.js too. `directory` is the root of the unpacked npm package. */
@@ -59,9 +59,21 @@ function npmComponent(type, { name, version, license }) {
   return { type, name, version, licenses: [{ expression: license }], purl };
 }
 
-function licenceText({ name, version, license, directory }) {
+/** Each text stands once, because a dozen packages have the same 11 kB of the Apache licence. */
+function licenceList(packages) {
+  const texts = packages.map(licenceText);
+  const entries = packages.map(({ name, version, license }, index) => {
+    const first = texts.indexOf(texts[index]);
+    const isRepeated = first < index && texts[index] !== "";
+    const text = isRepeated ? `The same text as for ${packages[first].name} ${packages[first].version}.` : texts[index];
+    return `${name} ${version} (${license})\n\n${text}\n`;
+  });
+  return entries.join("\n\n");
+}
+
+function licenceText({ directory }) {
   const file = readdirSync(directory).find((entry) => /^licen[cs]e/i.test(entry));
-  return `${name} ${version} (${license})\n\n${file === undefined ? "" : readFileSync(join(directory, file), "utf8")}`;
+  return file === undefined ? "" : readFileSync(join(directory, file), "utf8").trim();
 }
 
 if (process.argv[1] === import.meta.filename) addNodeToSbom(process.argv[2], process.versions.node);
