@@ -136,13 +136,13 @@ export function useLinkHistories(pairs: readonly HostPair[]): (pair: HostPair) =
 
 /**
  * Returns the faulty links, worst first. If there are none, it returns the silenced or recently faulty ones and then
- * the slowest. The order stays fixed until the verdict changes.
+ * the slowest. The order stays fixed until the verdict or the set of nodes changes.
  */
 function useWorstLinks(): { pairs: HostPair[]; isBad: boolean } {
   const kept = useRef<{ key: string; pairs: HostPair[] }>({ key: "", pairs: [] });
-  const { links = [], verdict } = cluster.value ?? {};
+  const { links = [], nodes = [], verdict } = cluster.value ?? {};
   const bad = badLinks.value.map(({ from, to }) => ({ from: from.name, to: to.name }));
-  const key = `${verdictKey.value}\n${links.length} ${verdict?.silencedLinks.length}`;
+  const key = [verdictKey.value, links.length, verdict?.silencedLinks.length, ...nodes.map(({ name }) => name)].join();
   if (kept.current.key !== key) {
     const others = (): HostPair[] =>
       links
