@@ -71,8 +71,9 @@ const SUITES = [
   // This suite follows incidents to a webhook, with ACLs and default timings. It needs root and nftables.
   { name: "incidents", command: long("incidents") },
   // This suite tests refused messages, a dead receiver and writers of two releases. It needs root and nftables.
-  { name: "servers", command: long("servers") },
   { name: "pager", command: long("pager") },
+  // This suite tests dead Consul servers, a lost quorum and a power cut. It needs root and micromamba.
+  { name: "servers", command: long("servers") },
   // This suite tests blocked server ports, TCP faults, traces and the report. It needs root, nftables and traceroute.
   { name: "reach", command: long("reach") },
   // These two suites test --nomad-eligibility with its production delays, so each takes about 20 minutes.
