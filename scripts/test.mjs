@@ -156,5 +156,6 @@ async function runJest({ files, workers }) {
 /** Stops the clusters that finished test processes left running, and returns their directories. */
 async function stopStaleClusters() {
   const { RunFolder } = await import(join(root, "build/src/dev/run-folder.js"));
-  return RunFolder.cleanStale("hypercore-test");
+  // Clusters that run the Nomad job have the short prefix, because the path of a task's socket is limited.
+  return [...(await RunFolder.cleanStale("hypercore-test")), ...(await RunFolder.cleanStale("ibrl"))];
 }
