@@ -14,6 +14,11 @@ const LEAVE_RTT_US = 3_000;
 const OUTLIER_MARGIN_US = 5_000;
 /** A site weighs as much as the largest if it has this share of its nodes, or only one node fewer. */
 const EQUAL_SIZE_SHARE = 0.75;
+/**
+ * A site keeps its latency until that changes by more than this share. A rule such as `max_latency_ms` has no hysteresis,
+ * so each new sample of links could otherwise refuse or admit a whole site that is near the limit.
+ */
+const DEADBAND_SHARE = 0.1;
 
 export interface TimedLink {
   a: string;
@@ -27,6 +32,7 @@ interface Site {
   /** Sites that only their zones divide share this set. */
   group: ReadonlySet<string>;
   rttUsTo: Map<Site, number>;
+  medianUs?: number;
 }
 
 export interface Sites {
@@ -70,6 +76,7 @@ export function findSites(
   const byNode = new Map(sites.flatMap((site) => site.nodes.map((node) => [node, site])));
   for (const site of sites) measureSite(site, byNode, probed);
   const weights = weightsOf(sites);
+  for (const site of sites) site.medianUs = withDeadband(weightedMedianUs(site, weights), site, before);
   return {
     of: (node) => byNode.get(node),
     largestIn: (zone) => sites.find((site) => site.zone === zone)?.nodes ?? [],
@@ -79,10 +86,7 @@ export function findSites(
       const ownUs = probed.get(a)?.get(b) ?? 0;
       return usualUs !== undefined && ownUs > 2 * usualUs + OUTLIER_MARGIN_US ? ownUs : usualUs;
     },
-    medianUs: (node) => {
-      const site = byNode.get(node);
-      return site && weightedMedianUs(site, weights);
-    },
+    medianUs: (node) => byNode.get(node)?.medianUs,
   };
 }
 
@@ -123,6 +127,12 @@ function weightsOf(sites: readonly Site[]): Map<Site, number> {
     site.nodes.length === 1 &&
     (site.zone === undefined || sites.some((other) => other !== site && other.zone === site.zone));
   return new Map(sites.map((site) => [site, isNearlyLargest(site) && !isSlowNode(site) ? largest : site.nodes.length]));
+}
+
+function withDeadband(nowUs: number | undefined, { nodes }: Site, before: Sites | undefined): number | undefined {
+  const formerUs = median(nodes.flatMap((node) => before?.medianUs(node) ?? []));
+  if (nowUs === undefined || formerUs === undefined) return nowUs;
+  return Math.abs(nowUs - formerUs) <= DEADBAND_SHARE * formerUs ? formerUs : nowUs;
 }
 
 function weightedMedianUs(site: Site, weights: ReadonlyMap<Site, number>): number | undefined {

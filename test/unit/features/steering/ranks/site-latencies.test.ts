@@ -35,6 +35,14 @@ describe("findSites", () => {
     expect(sizes).toEqual([1, 2, 2, 1, 1]);
   });
 
+  test("keeps a site's latency until it has changed by a tenth, also in small steps", () => {
+    let sites: Sites | undefined;
+    const latenciesUs = [29, 31, 27, 31.5, 32, 30].map((ms) =>
+      (sites = sitesOf("a1 a2 b1 b2 c1 c2", apart(ms), sites)).medianUs("b1"),
+    );
+    expect(latenciesUs).toEqual([29_000, 29_000, 29_000, 29_000, 32_000, 32_000]);
+  });
+
   test.each(["a1 a2 a9", "a1 a2 a3 a4 a9"])("does not let the slow node of %s raise the others' latency", (names) => {
     const sites = sitesOf(names, (_, b) => (b === "a9" ? 300 : 0.2));
     expect([sites.medianUs("a1"), sites.medianUs("a9")]).toEqual([200, 300_000]);
