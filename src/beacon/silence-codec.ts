@@ -29,10 +29,24 @@ export function encodeSilence({ mode, target, kind, upTo, untilMs, reason }: Sil
   return JSON.stringify({ v: 1, mode, ...target, kind, upTo, until, reason }, null, 1);
 }
 
+const plainText = json.checked<string>("a plain text", (value) => sanitizeText(json.text.read(value), 512) === value);
+const linkEnds = json.checked<string[]>("two nodes", (ends) => new Set(json.array(plainText, 2).read(ends)).size === 2);
+const nodeMeta = json.checked(
+  "metadata",
+  (meta) => json.array(plainText).read(Object.entries(json.anyObject.read(meta)).flat()).length > 0,
+);
+/** A valid silence has exactly one of these. */
+const targets = json.object({
+  node: json.optional(plainText),
+  link: json.optional(json.mapped(linkEnds, (ends) => ends.toSorted())),
+  meta: json.optional(nodeMeta),
+  cluster: json.optional(json.checked("true", (value) => value === true)),
+});
+
 const storedSilence = json.object({
-  v: json.checked("version 1", (version) => version === 1),
+  targets: json.at("", targets),
   mode: stringEnum(["silenced", "accepted"]),
-  kind: json.checked<string>("a kind", isText),
+  kind: plainText,
   upTo: json.optional(json.number),
   until: json.optional(matching(/^\d{4}-/)),
   reason: json.optional(json.string),
@@ -40,33 +54,12 @@ const storedSilence = json.object({
 
 /** Returns undefined if the text is not a valid silence, so that a damaged one hides nothing. */
 export function decodeSilence(text: string): Silence | undefined {
-  try {
-    const fields = JSON.parse(text) as Record<string, unknown>;
-    const { mode, kind, upTo, until, reason = "" } = storedSilence.read(fields);
-    const target = decodeTarget(fields);
-    const untilMs = until === undefined ? undefined : Date.parse(until);
-    if (target === undefined || Number.isNaN(untilMs) || (until === undefined && mode !== "accepted")) return undefined;
-    const id = silenceId(target, kind);
-    return omitUndefined({ id, mode, target, kind, upTo, untilMs, reason: sanitizeText(reason, MAX_REASON_LENGTH) });
-  } catch {
-    return undefined;
-  }
-}
-
-function decodeTarget({ node, link, meta, cluster }: Record<string, unknown>): SilenceTarget | undefined {
-  if ([node, link, meta, cluster].filter((one) => one !== undefined).length !== 1) return undefined;
-  if (isText(node)) return { node };
-  if (Array.isArray(link)) {
-    const [a, b, ...more] = link as unknown[];
-    return isText(a) && isText(b) && a !== b && more.length === 0 ? { link: a < b ? [a, b] : [b, a] } : undefined;
-  }
-  if (typeof meta === "object" && meta !== null) {
-    const pairs = Object.entries(meta);
-    return pairs.length > 0 && pairs.flat().every(isText) ? { meta: Object.fromEntries(pairs) } : undefined;
-  }
-  return cluster === true ? { cluster } : undefined;
-}
-
-function isText(value: unknown): value is string {
-  return typeof value === "string" && value !== "" && sanitizeText(value, 512) === value;
+  const stored = json.parse(text, json.versioned(storedSilence));
+  if (stored === undefined || Object.keys(stored.targets).length !== 1) return undefined;
+  const { mode, kind, upTo, until, reason = "" } = stored;
+  const target = stored.targets as SilenceTarget;
+  const untilMs = until === undefined ? undefined : Date.parse(until);
+  if (Number.isNaN(untilMs) || (until === undefined && mode !== "accepted")) return undefined;
+  const id = silenceId(target, kind);
+  return omitUndefined({ id, mode, target, kind, upTo, untilMs, reason: sanitizeText(reason, MAX_REASON_LENGTH) });
 }

@@ -24,21 +24,24 @@ import {
   type ProcessIdentity,
   signalIfAlive,
   descendantsOf,
+  processIdentity,
 } from "./agents/process-identity.js";
+import * as json from "../beacon/json/json-fields.js";
 
 const RUN_RECORD_FILE = "run.json";
 const RUN_MARKER_VARIABLE = "HYPERCORE_RUN_FOLDER";
 const KILL_TIMEOUT_MS = 5_000;
 
-interface RunRecord {
-  owner: ProcessIdentity;
+type RunRecord = ReturnType<typeof runRecord.read>;
+const runRecord = json.object({
+  owner: processIdentity,
   /**
    * If the owner is a worker process of a test runner, this is the runner. The directory counts as stale once the
    * runner has ended.
    */
-  worksFor?: ProcessIdentity;
-  children: ProcessIdentity[];
-}
+  worksFor: json.optional(processIdentity),
+  children: json.validItems(processIdentity),
+});
 
 export class RunFolder {
   readonly #record: RunRecord;
@@ -187,7 +190,7 @@ function recordedRuns(prefix: string, parent: string): [string, RunRecord][] {
       const path = join(realpathSync(parent), entry);
       const found = lstatSync(path);
       if (!found.isDirectory() || found.uid !== process.getuid?.() || (found.mode & 0o077) !== 0) return [];
-      return [[path, JSON.parse(readFileSync(join(path, RUN_RECORD_FILE), "utf8")) as RunRecord]];
+      return [[path, json.jsonString(runRecord).read(readFileSync(join(path, RUN_RECORD_FILE), "utf8"))]];
     } catch {
       return [];
     }

@@ -10,12 +10,14 @@ import { every } from "../runtime/loops.js";
 import { DevError, reasonOf } from "./dev-error.js";
 import { findNode } from "./faults/disturb-node.js";
 import type { LocalCluster, LocalNode } from "./local-cluster.js";
+import * as json from "../beacon/json/json-fields.js";
 
 const REQUEST_FILE = "start-request";
 const RESULT_FILE = "start-result";
 const REQUEST_POLL_INTERVAL_MS = 500;
 
 type StartResult = { started: number } | { error: string };
+const startResult = json.object({ started: json.withDefault(json.count, 0), error: json.optional(json.string) });
 
 /**
  * Resolves with the number of started programs when they are ready. Rejects with `bad-option` if the node is not found,
@@ -29,9 +31,9 @@ export async function requestStart(node: string, prefix: string): Promise<number
     await sleep(REQUEST_POLL_INTERVAL_MS);
     findNode(folder, prefix); // It throws if the cluster has ended.
   }
-  const result = JSON.parse(readFileSync(join(folder, RESULT_FILE), "utf8")) as StartResult;
-  if ("error" in result) throw new DevError("command-failed", `${basename(folder)} did not start: ${result.error}`);
-  return result.started;
+  const { started, error } = json.jsonString(startResult).read(readFileSync(join(folder, RESULT_FILE), "utf8"));
+  if (error !== undefined) throw new DevError("command-failed", `${basename(folder)} did not start: ${error}`);
+  return started;
 }
 
 /**

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { readDocument, readPrivateFile, writeDocument } from "../sidecar/disk/atomic-file.js";
 import { BANDWIDTH_FILE } from "./bandwidth/bandwidth-file.js";
 import { SeriesDirectory, TRAFFIC_REPORTS } from "./signed-series.js";
+import * as json from "../beacon/json/json-fields.js";
 
 export const EARLIER_DEFAULTS_FILE = "earlier-defaults.json";
 
@@ -46,7 +47,7 @@ export function withEarlierDefaults<S extends SettingsWithEarlierDefaults>(
 ): S {
   const path = join(settings.stateDir, EARLIER_DEFAULTS_FILE);
   // The result is null at the first start, and if the file is invalid.
-  const stored = readDocument(path, (fields) => fields);
+  const stored = readDocument(path, json.anyObject);
   const all = Object.entries(EARLIER_DEFAULTS).map(([name, earlier]) => {
     const did = stored === null ? earlier.wasUsed(settings.stateDir) : stored[name] === true;
     return { name, did, stays: did && settings.defaults.has(earlier.setting), ...earlier };

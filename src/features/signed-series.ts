@@ -17,7 +17,8 @@ import {
   StateError,
   writeAtomically,
 } from "../sidecar/disk/atomic-file.js";
-import { toBase64 } from "../beacon/records/fields.js";
+import { toBase64, type Field } from "../beacon/records/fields.js";
+import * as json from "../beacon/json/json-fields.js";
 
 /** Describes one series of files. `R` is the type of the signed record, and `F` that of a file's content. */
 interface RecordSeries<R, F> {
@@ -38,16 +39,17 @@ interface RecordSeries<R, F> {
 }
 
 /** A run log holds the signed run records of one allocation, and the records that they reference. */
-export interface RunLog {
+export type RunLog = ReturnType<typeof runLog.read>;
+const runLog = json.object({
   /** Each segment is one signed run record in its wire encoding. The oldest comes first. */
-  segments: readonly Uint8Array[];
+  segments: json.array(json.bytes),
   /** These are the signed beacons that the run records reference, in order of first use. */
-  beacons: readonly Uint8Array[];
+  beacons: json.array(json.bytes),
   /** This signed decision placed the job. The field is absent if there is none, or if it could not be read yet. */
-  decision?: Uint8Array;
+  decision: json.lenient(json.bytes),
   /** For each task name, this gives the Unix time of the newest Nomad event in the log. */
-  eventsUntilNs: Readonly<Record<string, number>>;
-}
+  eventsUntilNs: json.anyObject as Field<Readonly<Record<string, number>>>,
+});
 
 /** Each allocation's run log is one file, named after the allocation ID. */
 export const RUN_LOGS: RecordSeries<ProofSegment, RunLog> = {
@@ -62,19 +64,10 @@ export const RUN_LOGS: RecordSeries<ProofSegment, RunLog> = {
   },
   maxFiles: 500,
   read: (path) =>
-    readDocument(
-      path,
-      ({ segments, beacons, decision, eventsUntilNs }) =>
-        typeof eventsUntilNs === "object" && eventsUntilNs !== null
-          ? {
-              segments: (segments as string[]).map(fromBase64),
-              beacons: (beacons as string[]).map(fromBase64),
-              ...(typeof decision === "string" ? { decision: fromBase64(decision) } : {}),
-              eventsUntilNs: eventsUntilNs as RunLog["eventsUntilNs"],
-            }
-          : undefined,
-      ["is not a run record", "Move it to another place. The run record of this allocation then begins again."],
-    ),
+    readDocument(path, runLog, [
+      "is not a run record",
+      "Move it to another place. The run record of this allocation then begins again.",
+    ]),
   serialize: ({ segments, beacons, decision, eventsUntilNs }) =>
     documentText({
       segments: segments.map(toBase64),
@@ -96,7 +89,7 @@ export const TRAFFIC_REPORTS: RecordSeries<UsageStatement, Uint8Array> = {
   maxFiles: 744,
   read: (path) => {
     const content = readPrivateFile(path);
-    return content === null ? null : fromBase64(content);
+    return content === null ? null : json.bytes.read(content);
   },
   serialize: toBase64,
 };
@@ -183,20 +176,17 @@ export function verifyOwnRecord<R>(
 }
 
 /** This is the last published Merkle root over the newest run records, as stored on disk. */
-export interface StoredRoot {
-  sealed: Uint8Array;
+export type StoredRoot = ReturnType<typeof storedRoot.read>;
+const storedRoot = json.object({
+  sealed: json.bytes,
   /** The Merkle leaves are the hex hashes of the allocations' newest run records, in tree order. */
-  leaves: readonly string[];
-}
+  leaves: json.array(json.string),
+});
 const ROOT_FILE = join(RUN_LOGS.directory, "root.json");
 
 /** Returns null if no root was published or the file is invalid. Throws StateError if it cannot be read. */
 export function readRoot(stateDir: string): StoredRoot | null {
-  return readDocument(join(stateDir, ROOT_FILE), ({ sealed, leaves }) =>
-    typeof sealed === "string" && Array.isArray(leaves)
-      ? { sealed: fromBase64(sealed), leaves: leaves as string[] }
-      : undefined,
-  );
+  return readDocument(join(stateDir, ROOT_FILE), storedRoot);
 }
 
 /** Throws StateError if the file cannot be written. */
@@ -208,8 +198,4 @@ export function writeRoot(stateDir: string, { sealed, leaves }: StoredRoot): voi
 /** The JSON is not indented, because these files are many and long. */
 function documentText(fields: object): string {
   return `${JSON.stringify({ v: 1, ...fields })}\n`;
-}
-
-function fromBase64(text: string): Uint8Array {
-  return Buffer.from(text, "base64");
 }

@@ -267,10 +267,7 @@ const member = json.mapped(
     name: json.at("Name", json.text),
     address: json.at("Addr", json.text),
     port: json.at("Port", json.number),
-    status: json.at(
-      "Status",
-      json.mapped(json.number, (status) => memberStatus.read(status)),
-    ),
+    status: json.at("Status", json.mapped(json.number, memberStatus.read)),
     tags: json.at("Tags", json.withDefault(json.anyObject, {})),
   }),
   ({ tags, ...agent }): Member => (tags["role"] === "consul" ? { ...agent, ...serverTags.read(tags) } : agent),

@@ -10,7 +10,7 @@ export type NomadAgentSelf = ReturnType<typeof decode.decodeSelf>;
 export type NomadNode = ReturnType<typeof decode.decodeNode>;
 export type NomadJob = ReturnType<typeof decode.decodeJob>;
 /** A job as it appears in Nomad's job list, without task groups and metadata. */
-export type ListedJob = ReturnType<typeof decode.decodeJobs>[number];
+export type ListedJob = ReturnType<typeof decode.listedJob.read>;
 export type JobAllocation = ReturnType<typeof decode.decodeJobAllocations>[number];
 /** An allocation from a node's allocation list, which includes the whole job and the addresses. */
 export type NodeAllocation = ReturnType<typeof decode.decodeNodeAllocation>;

@@ -6,7 +6,7 @@ import * as json from "../../beacon/json/json-fields.js";
 import { undefinedOnError } from "../agent-error.js";
 import { AgentHttp } from "../http.js";
 import { forEachConcurrently } from "../for-each-concurrently.js";
-import { type OnSkipped, parseJsonBody } from "../json.js";
+import { type OnSkipped, parseJsonBody, decodeEntries } from "../json.js";
 import {
   type BlockingCallOptions,
   type Indexed,
@@ -30,19 +30,18 @@ import {
   decodeIndexHeader,
   decodeHasPendingEvaluation,
   decodeJobAllocations,
-  decodeJobs,
+  listedJob,
   decodeNode,
   decodeNodeAllocation,
   decodeNodeAllocations,
   decodePlan,
   decodePorts,
-  decodeBandwidthReservations,
-  decodeRegisteredJobIndex,
+  bandwidthReservation,
   decodeAllocationReservations,
   decodeSelf,
   decodeServerVersions,
   decodeStopOnDisconnectDelays,
-  decodeToken,
+  aclToken,
   decodeUsage,
   decodeWaitingEvaluations,
   type SkipHandler,
@@ -54,6 +53,7 @@ import { planSender } from "./plan.js";
 import type { NomadSettings } from "./settings.js";
 import { userJobCalls } from "./user-jobs.js";
 import { volumeCalls } from "./volumes.js";
+import type { Field } from "../../beacon/records/fields.js";
 
 /** Every call rejects only with NomadError. Code that uses the client declares the subset of calls that it needs. */
 export type NomadConnection = ReturnType<typeof connectNomad>;
@@ -153,6 +153,7 @@ export function connectNomad(
     <T>(operation: string, read: (value: unknown, skip: SkipHandler) => T) =>
     (value: unknown) =>
       read(value, (skipped) => onSkipped(operation, skipped));
+  const listedJobs = <T>(job: Field<T>) => reportingSkips("jobs", (value, skip) => decodeEntries(value, job, skip));
   const allocationCall = (id: string) => jobRead("allocation", `/v1/allocation/${encodeURIComponent(id)}`);
   /**
    * Reads a node's allocations with one request each, for use when their list exceeds the size limit. An allocation
@@ -188,7 +189,7 @@ export function connectNomad(
    */
   const register = (job: JobDocument, expectedIndex: number, options?: NomadCallOptions) => {
     const body = { Job: job, EnforceIndex: true, JobModifyIndex: expectedIndex };
-    return get(jobWrite("register", "/v1/jobs", body), decodeRegisteredJobIndex, options);
+    return get(jobWrite("register", "/v1/jobs", body), json.property("JobModifyIndex", json.count).read, options);
   };
 
   return {
@@ -247,7 +248,7 @@ export function connectNomad(
       // The jobs are read second. An earlier list could lack the job of a new allocation, whose bandwidth would seem free.
       const reservations = await get(
         { ...JOB_LIST, query: { meta: "true", namespace: "*", filter: `"${BANDWIDTH_META_KEY}" in Meta` } },
-        reportingSkips("jobs", decodeBandwidthReservations),
+        listedJobs(bandwidthReservation),
         options,
       );
       return work.map((one) => ({
@@ -283,7 +284,7 @@ export function connectNomad(
         path: "/v1/client/metadata",
         body: { NodeID: nodeId, Meta: meta },
       } as const;
-      await get(call, (value) => json.property("Meta", json.anyObject).read(value), options);
+      await get(call, json.property("Meta", json.anyObject).read, options);
     },
 
     eligibility: eligibilityCalls(get),
@@ -301,10 +302,7 @@ export function connectNomad(
       decodeHasPendingEvaluation,
     ),
     /** Lists the jobs whose ID starts with the prefix. */
-    jobs: callById(
-      (prefix) => ({ ...JOB_LIST, query: { prefix } }),
-      withBlockingIndex(reportingSkips("jobs", decodeJobs)),
-    ),
+    jobs: callById((prefix) => ({ ...JOB_LIST, query: { prefix } }), withBlockingIndex(listedJobs(listedJob))),
     /** Runs Nomad's scheduler on the job as a dry run. Rejects with `rejected` if the job is invalid. */
     plan: (job: JobDocument, options?: NomadCallOptions) => {
       const body = { Job: job, Diff: true };
@@ -366,7 +364,7 @@ export function connectNomad(
       try {
         const { accessor, secret, expiresAtMs } = await get(
           { operation: "token", needs: "a known token", path: "/v1/acl/token/self" },
-          decodeToken,
+          aclToken.read,
           { token, signal },
         );
         // Nomad without ACLs responds with 200 to any token, so only a response that repeats the token counts.

@@ -69,7 +69,8 @@ export function decodeSelf(value: unknown) {
   return { aclEnabled, isClient: true as const, ...clientStats.read(stats), ...serverContactOf(stats, clientConfig) };
 }
 
-const token = json.object({
+/** `GET /v1/acl/token/self`. A token without an expiry gets Infinity as `expiresAtMs`. */
+export const aclToken = json.object({
   accessor: json.at("AccessorID", json.lenient(json.string)),
   secret: json.at("SecretID", json.anyValue),
   expiresAtMs: json.at(
@@ -77,11 +78,6 @@ const token = json.object({
     json.field((time) => (typeof time === "string" ? Date.parse(time) : Infinity)),
   ),
 });
-
-/** Decodes `GET /v1/acl/token/self`. A token without an expiry gets Infinity as `expiresAtMs`. */
-export function decodeToken(value: unknown) {
-  return token.read(value);
-}
 
 /** Nomad fills these attributes from the metadata services of the cloud providers. */
 const ZONE_ATTRIBUTES = ["platform.aws.placement.availability-zone", "platform.gce.zone", "platform.azure.zone"];
@@ -162,16 +158,12 @@ export function decodeCapacities(value: unknown, skip: SkipHandler) {
   return new Map(decodeEntries(value, capacity, skip).flat());
 }
 
-const bandwidthReservation = json.object({
+/** An entry of `GET /v1/jobs?meta=true`, with the bandwidth that the job reserves. */
+export const bandwidthReservation = json.object({
   namespace: json.at("Namespace", json.text),
   jobId: json.at("ID", json.text),
   kbit: json.at("Meta", json.mapped(stringMap, reservedBandwidthKbit)),
 });
-
-/** Decodes `GET /v1/jobs?meta=true` into the bandwidth that each job reserves, in kbit/s. */
-export function decodeBandwidthReservations(value: unknown, skip: SkipHandler) {
-  return decodeEntries(value, bandwidthReservation, skip);
-}
 
 const reservedPort = json.object({ HostIP: json.stringOrEmpty, Value: json.lenient(json.count) });
 const allocationReservation = json.object({
@@ -287,10 +279,8 @@ export function decodeJobDocument(value: unknown) {
   return { job, version, document: { ...json.anyObject.read(value), ID: job.id } };
 }
 
-/** Decodes `GET /v1/jobs`. */
-export function decodeJobs(value: unknown, skip: SkipHandler) {
-  return decodeEntries(value, json.object(listedJobFields), skip);
-}
+/** An entry of `GET /v1/jobs`. */
+export const listedJob = json.object(listedJobFields);
 
 const keys = json.mapped(objectOrEmpty, (counts) => Object.keys(counts));
 const placementMetrics = json.object({ ConstraintFiltered: keys, DimensionExhausted: keys });
@@ -312,12 +302,8 @@ export function decodePlan(value: unknown) {
   return { problems, answer };
 }
 
-/** Decodes `PUT /v1/jobs` into the job's new modify index. */
-export function decodeRegisteredJobIndex(value: unknown): number {
-  return json.property("JobModifyIndex", json.count).read(value);
-}
-
-const MAX_SIGNAL_NUMBER = 255;
+/** Nomad gives 0 if there was no signal. */
+const signalNumber = json.mapped(json.lenient(json.integer(0, 255)), (signal) => signal || undefined);
 
 const anyEvent = json.object({
   /** Examples of types are `Received`, `Driver Failure` and `Started`. */
@@ -330,10 +316,7 @@ const anyEvent = json.object({
     "ExitCode",
     json.field((code) => (Number.isSafeInteger(code) ? Number(code) | 0 : undefined)),
   ),
-  signal: json.at(
-    "Signal",
-    json.field((signal) => (isIntegerInRange(signal, 1, MAX_SIGNAL_NUMBER) ? signal : undefined)),
-  ),
+  signal: json.at("Signal", signalNumber),
 });
 
 /** Nomad gives every event an exit code and a signal, but they are valid only for `Terminated`. */
@@ -487,6 +470,7 @@ function findTaskGroup(job: unknown, name: unknown): json.JsonObject {
 const MAX_ADDRESS_LENGTH = 64;
 
 const sharedPorts = json.property("AllocatedResources.Shared.Ports", json.arrayOrEmpty(json.anyObject));
+const portNumber = json.lenient(json.integer(1, 65_535));
 const hostAddress = json.mapped(json.text, (address) => sanitizeText(address, MAX_ADDRESS_LENGTH));
 const hostPort = json.object({
   label: json.at("Label", json.string),
@@ -498,7 +482,7 @@ const hostPort = json.object({
 export function decodePorts(value: unknown) {
   return sharedPorts
     .read(value)
-    .filter(({ HostIP, Value }) => HostIP !== "" && isIntegerInRange(Value, 1, 65_535))
+    .filter(({ HostIP, Value }) => HostIP !== "" && portNumber.read(Value) !== undefined)
     .map((port) => hostPort.read(port));
 }
 
@@ -509,10 +493,6 @@ export function decodePorts(value: unknown) {
 export function decodeIndexHeader(header: string | undefined): string {
   if (header === undefined || !/^\d{1,20}$/.test(header)) throw new ShapeError("X-Nomad-Index is not an index");
   return header === "0" ? "1" : header;
-}
-
-function isIntegerInRange(value: unknown, min: number, max: number): value is number {
-  return typeof value === "number" && Number.isInteger(value) && value >= min && value <= max;
 }
 
 const measuredNames = json.property("Measured", json.arrayOrEmpty(json.anyValue));

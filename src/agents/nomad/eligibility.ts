@@ -60,7 +60,7 @@ export function eligibilityCalls(send: SendNomadCall) {
     /** Lists the clients whose metadata has this value. Nomad's list omits the metadata, but can be filtered by it. */
     clientsWithMeta: (key: string, wanted: string, options?: NomadCallOptions) => {
       const filter = `${JSON.stringify(key)} in Meta and Meta[${JSON.stringify(key)}] == ${JSON.stringify(wanted)}`;
-      return send({ ...NODE_LIST, query: { filter } }, (value) => namedClients.read(value), options);
+      return send({ ...NODE_LIST, query: { filter } }, namedClients.read, options);
     },
     /** Rejects with `not-found` if the client was purged. */
     client: (id: string, options?: NomadCallOptions) =>

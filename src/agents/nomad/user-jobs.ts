@@ -34,7 +34,7 @@ export function userJobCalls(send: SendNomadCall) {
         const failedVersion = await send(callFor(name, "/deployment"), decodeFailedVersion, options);
         if (failedVersion === undefined) return;
         // After a revert or a correction, the latest deployment can still be the failed one.
-        const { version, ...reach } = await send(callFor(name), (job) => systemJob.read(job), options);
+        const { version, ...reach } = await send(callFor(name), systemJob.read, options);
         if (version !== failedVersion) return;
         const good = await send(callFor(name, "/allocations"), decodeGoodVersions, options);
         if (good.some((one) => one < version)) found.push({ ...name, ...reach });
@@ -53,7 +53,7 @@ export function userJobCalls(send: SendNomadCall) {
     serviceInstances: (service: string, namespace: string, options: NomadCallOptions) =>
       send(
         jobRead("service", `/v1/service/${encodeURIComponent(service)}`, { namespace }),
-        (value) => json.arrayOrEmpty(registration).read(value),
+        json.arrayOrEmpty(registration).read,
         options,
       ),
   };

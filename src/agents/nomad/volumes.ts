@@ -14,8 +14,7 @@ export function volumeCalls(send: SendNomadCall) {
     /** Lists the clients that report no host volume of this name, neither a static nor a dynamic one. */
     clientsWithout: (name: string) => {
       const query = { filter: `${JSON.stringify(name)} not in HostVolumes` };
-      const decode = (value: unknown) => json.array(volumeClient).read(value);
-      return send({ ...NODE_LIST, query }, decode);
+      return send({ ...NODE_LIST, query }, json.array(volumeClient).read);
     },
     /** The list is empty if the token lacks host-volume-read. */
     named: (name: string) => {

@@ -4,7 +4,7 @@
  * some. Reading throws RecordError, which names the field. Pure.
  */
 import { type Field, type Fields, list, MAX_TIME_MS, message, RecordError, type RecordOf } from "../records/fields.js";
-import { isObject } from "./read-json.js";
+import { isObject, parseObject } from "./read-json.js";
 
 export type JsonObject = Readonly<Record<string, unknown>>;
 
@@ -47,6 +47,8 @@ export function integer(min: number, max: number): Field<number> {
 
 /** A Unix time in milliseconds that a signed record can hold. */
 export const time = integer(0, MAX_TIME_MS);
+/** Base64, in which invalid characters are ignored. It suits bytes whose signature is verified afterwards. */
+export const bytes = mapped(string, (base64): Uint8Array => Buffer.from(base64, "base64"));
 
 export function array<T>(item: Field<T>, maxLength?: number): Field<readonly T[]> {
   const items = list(item, maxLength);
@@ -61,7 +63,7 @@ export function withDefault<T>(present: Field<T>, fallback: unknown): Field<T> {
 export const arrayOrEmpty = <T>(item: Field<T>) => withDefault(array(item), []);
 
 /** Declares a list whose invalid items are left out. */
-export function validItems<T>(item: Field<T>): Field<T[]> {
+export function validItems<T>(item: Field<T | undefined>): Field<T[]> {
   return mapped(array(lenient(item)), (items) => items.filter((one) => one !== undefined));
 }
 
@@ -97,6 +99,16 @@ export function property<T>(path: string, inner: Field<T>): Field<T> {
   return mapped(object<Fields>({ value: at(path, inner) }), ({ value }) => value as T);
 }
 
+const formatVersion = property("v", integer(1, 1));
+
+/** Declares a document in KV or on disk, which must also have the format version `"v": 1`. */
+export function versioned<T>(table: Field<T>): Field<T> {
+  return field((value) => {
+    formatVersion.read(value);
+    return table.read(value);
+  });
+}
+
 /** Declares a string that holds a value as JSON. Reading also throws SyntaxError. */
 export function jsonString<T>(inner: Field<T>): Field<T> {
   return {
@@ -119,4 +131,9 @@ export function lenient<T>(valid: Field<T>): Field<T | undefined> {
     }
   };
   return { read, write: (value) => valid.write(value as Exclude<T, undefined>) };
+}
+
+/** Returns undefined unless the source is the JSON of an object that the table accepts. */
+export function parse<T>(source: string | Uint8Array | undefined, table: Field<T>): T | undefined {
+  return source === undefined ? undefined : lenient(table).read(parseObject(source));
 }

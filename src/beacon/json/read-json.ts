@@ -1,7 +1,7 @@
 /**
  * Parses JSON that people, editors and other programs wrote: files and the bodies of HTTP requests. The parser accepts
  * a byte order mark, UTF-16 and any line ending. It rejects duplicate property names and deep nesting. Its errors name
- * the line and the likely cause. JSON that this program stored itself is read with JSON.parse.
+ * the line and the likely cause. JSON that this program stored itself is read by json-fields.ts.
  */
 
 /** No valid input is nested more than 20 levels deep. */

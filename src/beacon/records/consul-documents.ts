@@ -13,12 +13,13 @@ import {
   type VerifyResult,
   verifyStatement,
 } from "./envelope.js";
-import { readableCopiesOf } from "./fields.js";
+import { readableCopiesOf, type Field } from "./fields.js";
 import { readJson, decodeText } from "../json/read-json.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit, type NodeState, type Workload } from "./record.js";
 import { reject } from "./rejection.js";
 import type { KeyRotation } from "./rotation.js";
 import { BATCH_SIZE, batchHash, decodeBatches } from "./codecs/workload-codec.js";
+import * as json from "../json/json-fields.js";
 
 export const SERVICE_NAME = "ibrl-beacon";
 /** The sidecar renews this TTL check at each measurement. */
@@ -227,25 +228,22 @@ function describeJsonError(value: Uint8Array): string {
   }
 }
 
-/** Returns the properties of a JSON document, or an empty object if it is not JSON or its version is not 1. */
-export function parseDocumentFields(value: Uint8Array): Record<string, unknown> {
+/** Returns null unless the table accepts the document. A person's editor may have saved it as UTF-16. */
+export function parseDocument<T>(value: Uint8Array, table: Field<T>): T | null {
   try {
-    const fields = JSON.parse(decodeText(value)) as Record<string, unknown>;
-    return fields["v"] === 1 ? fields : {};
+    return json.versioned(table).read(JSON.parse(decodeText(value)));
   } catch {
-    return {};
+    return null;
   }
 }
 
-export interface SignedDocument {
-  sealed: Uint8Array;
-  fields: Readonly<Record<string, unknown>>;
-}
+export type SignedDocument = ReturnType<typeof sealedDocument.read>;
+const sealedDocument = json.object({ sealed: json.bytes, fields: json.at("", json.anyObject) });
+const batchDocument = json.object({ readable: json.at("workloads", json.anyValue), bytes: json.bytes });
 
 /** Returns null if the value is not a document with signed bytes. Does not verify the signature. */
 export function parseSignedDocument(value: Uint8Array): SignedDocument | null {
-  const fields = parseDocumentFields(value);
-  return typeof fields["sealed"] === "string" ? { sealed: Buffer.from(fields["sealed"], "base64"), fields } : null;
+  return parseDocument(value, sealedDocument);
 }
 
 export function stateMatchesReadableCopy({ fields }: SignedDocument, verified: Verified<NodeState>): boolean {
@@ -326,14 +324,14 @@ export function attachWorkloadBatchesFromKv(
   state: Verified<NodeState>,
   at: (key: string) => StoredValue | undefined,
 ): VerifyResult<NodeState> {
-  const documents: { key: string; readable: unknown; bytes: Uint8Array }[] = [];
+  const documents: { key: string; readable?: unknown; bytes: Uint8Array }[] = [];
   for (const key of batchKeys(state.record)) {
     const value = at(key);
     if (value === undefined) return reject("incomplete", `${key} is missing`);
     if (value === "oversized") return reject("oversized", `${key} is larger than a value in Consul can be`);
-    const { workloads: readable, bytes } = parseDocumentFields(value);
-    if (typeof bytes !== "string") return reject("incomplete", `${key} is not a batch of workloads`);
-    documents.push({ key, readable, bytes: Buffer.from(bytes, "base64") });
+    const batch = parseDocument(value, batchDocument);
+    if (batch === null) return reject("incomplete", `${key} is not a batch of workloads`);
+    documents.push({ key, ...batch });
   }
   const whole = attachWorkloadBatches(
     state,

@@ -31,7 +31,7 @@ export interface Field<T> {
    * Converts and validates a decoded protobuf value. Returns undefined for an absent optional field. Throws
    * RecordError.
    */
-  read(value: unknown): T;
+  read: (value: unknown) => T;
   /**
    * Converts the value for protobuf. A field that spans several protobuf fields writes them into the enclosing message
    * `to`.

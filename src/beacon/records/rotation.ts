@@ -5,10 +5,11 @@
  */
 import type { KeyObject } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
-import { hex, int, message, name, type RecordOf, payload, RecordError, time, toHex } from "./fields.js";
+import { hex, int, message, name, type RecordOf, payload, RecordError, time, toHex, type Field } from "./fields.js";
 import { verifyStatement, type Purpose, signRecord } from "./envelope.js";
 import { KEY_BYTES } from "./keys.js";
 import { reject, type Rejection } from "./rejection.js";
+import * as json from "../json/json-fields.js";
 
 const keyRotationFields = {
   node: name,
@@ -106,10 +107,7 @@ export function rotationDocument({ sealed, ...readable }: Rotation): Record<stri
   };
 }
 
-/** Returns the document's unverified envelopes, or null if it is not a rotation document. */
-export function readRotationDocument(document: unknown): SealedRotation | null {
-  if (typeof document !== "object" || document === null) return null;
-  const { v, byOld, byNew } = document as Record<string, unknown>;
-  if (v !== 1 || typeof byOld !== "string" || typeof byNew !== "string") return null;
-  return { byOld: Buffer.from(byOld, "base64"), byNew: Buffer.from(byNew, "base64") };
-}
+/** Reads a rotation document's envelopes without verifying them. */
+export const storedRotation: Field<SealedRotation> = json.versioned(
+  json.object({ byOld: json.bytes, byNew: json.bytes }),
+);

@@ -8,7 +8,7 @@
  * can be sure, because a clock that was set back looks the same to others.
  */
 import { BEACON, verifyStatement, STATE, type Signed } from "../records/envelope.js";
-import { int, matching, name, stringEnum } from "../records/fields.js";
+import { matching, name, stringEnum, type Field } from "../records/fields.js";
 import { beaconId } from "../records/keys.js";
 import { type Beacon, compareRecordOrder, type NodeState } from "../records/record.js";
 import { omitUndefined } from "../omit-undefined.js";
@@ -146,23 +146,18 @@ export function evidenceDocument({
 
 const base64Text = matching(/^[\w+/=-]*$/);
 const sealedBytes = json.field((value) => Buffer.from(base64Text.read(json.string.read(value)), "base64"));
-const storedEvidence = json.object({
-  v: int(1, 1),
+const dateAsMs = json.field((value) => json.signedNumber.read(Date.parse(String(value))));
+const evidenceTable = json.object({
   kind: stringEnum(CONTRADICTION_KINDS),
   node: name,
   datacenter: name,
   pinnedKey: json.optional(matching(/^[0-9a-f]{64}$/)),
-  seenAt: json.field((value) => Date.parse(String(value))),
+  seenAtMs: json.at("seenAt", dateAsMs),
   records: json.array(json.object({ purpose: stringEnum(["beacon", "state"]), sealed: sealedBytes })),
 });
 
-/** Parses an evidence document without verifying it. Returns null if the value is not one. */
-export function readEvidenceDocument(value: unknown): Evidence | null {
-  const stored = json.lenient(storedEvidence).read(value);
-  if (stored === undefined || Number.isNaN(stored.seenAt)) return null;
-  const { kind, node, datacenter, seenAt: seenAtMs, pinnedKey, records } = stored;
-  return omitUndefined({ kind, node, datacenter, seenAtMs, pinnedKey, records });
-}
+/** Reads an evidence document without verifying it. */
+export const storedEvidence: Field<Evidence> = json.versioned(evidenceTable);
 
 function createContradiction(
   kind: ContradictionKind,

@@ -10,7 +10,6 @@
  * I/O: the caller stores the pins.
  */
 import * as json from "../json/json-fields.js";
-import { parseObject } from "../json/read-json.js";
 import { matching, name } from "../records/fields.js";
 import { beaconId } from "../records/keys.js";
 import type { Rotation } from "../records/rotation.js";
@@ -358,23 +357,13 @@ export function formatPin(pin: Pin): string {
   return JSON.stringify({ v: 1, node: pin.node, datacenter: pin.datacenter, publicKey: pin.publicKey });
 }
 
+export const pinFields = { node: name, datacenter: name, publicKey: matching(/^[0-9a-f]{64}$/) };
+const storedPin = json.versioned(json.object(pinFields));
+
 /** Returns null if the text is not a pin of the expected node. */
 export function parsePin(text: string, expected: { node: string; datacenter: string }): Omit<Pin, "origin"> | null {
-  const pin = readPin(parseObject(text));
-  return pin !== null && pin.node === expected.node && pin.datacenter === expected.datacenter ? pin : null;
-}
-
-const pinDocument = json.object({
-  v: json.integer(1, 1),
-  node: name,
-  datacenter: name,
-  publicKey: matching(/^[0-9a-f]{64}$/),
-});
-
-/** Returns null if the value is not a pin document. */
-export function readPin(document: unknown): Omit<Pin, "origin"> | null {
-  const pin = json.lenient(pinDocument).read(document);
-  return pin === undefined ? null : { node: pin.node, datacenter: pin.datacenter, publicKey: pin.publicKey };
+  const pin = json.parse(text, storedPin);
+  return pin?.node === expected.node && pin.datacenter === expected.datacenter ? pin : null;
 }
 
 function nodeKey(node: string, datacenter: string): string {

@@ -33,13 +33,13 @@ export interface CheckedStatements extends UsageRecords {
   /** Lists the reports that are not used, with the reason. */
   rejected: VerifiedUsage["rejected"];
   /** These key rotations link the keys that signed the reports to the nodes' current keys. */
-  rotations: Rotation[];
+  rotations: readonly Rotation[];
   scope?: BillScope;
 }
 
 export function toCheckedStatements(
   { statements, months, rejected }: VerifiedUsage,
-  rotations: Rotation[],
+  rotations: readonly Rotation[],
   scope: BillScope,
 ): CheckedStatements {
   return {

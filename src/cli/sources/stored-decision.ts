@@ -22,6 +22,7 @@ import { type PlacementSource, withPlacementSource } from "./placement-source.js
 import { resolveJobFlag } from "./workload-id.js";
 import { WasmPolicyError } from "../../policy/wasm/wasm-host.js";
 import { errorMessage } from "../../runtime/error-message.js";
+import * as json from "../../beacon/json/json-fields.js";
 
 export interface VerifiedDecision {
   id: string;
@@ -149,10 +150,11 @@ function latestDecisionIdOf(workload: string, nodes: readonly NodeView[]): strin
 export async function readDecisionFile(path: string): Promise<VerifiedDecision> {
   const content = readJsonFile(path, MAX_EXPORT_FILE_BYTES) as { document?: unknown };
   try {
-    const document = (content.document ?? content) as { decision?: { id?: unknown } };
-    if (typeof document.decision?.id !== "string")
+    const document = content.document ?? content;
+    const id = json.lenient(json.property("decision.id", json.string)).read(document);
+    if (id === undefined)
       throw new Error("it is neither a value from Consul KV nor the output of `cluster explain --json`");
-    return verifyDecisionOrThrow(document.decision.id, Buffer.from(JSON.stringify(document)));
+    return verifyDecisionOrThrow(id, Buffer.from(JSON.stringify(document)));
   } catch (error) {
     if (error instanceof CommandError) throw error;
     throw new UsageError(`${path} has no decision: ${errorMessage(error)}`);

@@ -5,6 +5,7 @@ import type { NodeSecurity } from "./consul-security.js";
 import { type AgentSpec, ManagedService } from "./managed-service.js";
 import type { NodePorts } from "../ports.js";
 import { isObject } from "../../beacon/json/read-json.js";
+import * as json from "../../beacon/json/json-fields.js";
 
 export interface ConsulAgentSpec extends AgentSpec {
   ports: Pick<NodePorts, "consulHttp" | "consulDns" | "consulRpc" | "consulSerf" | "sidecarHttp">;
@@ -44,11 +45,12 @@ export class ConsulAgent extends ManagedService {
    * new ID, which Consul accepts once the old one has failed. With ACLs but no token, only the leader can be checked.
    */
   protected async isReady(signal: AbortSignal): Promise<boolean> {
-    if ((await this.getJson<string>("/v1/status/leader", signal)) === "") return false;
+    if ((await this.getJson("/v1/status/leader", signal)) === "") return false;
     if (this.spec.extraConfig?.["acl"] !== undefined && this.spec.security === undefined) return true;
-    const { Config } = await this.getJson<{ Config: { NodeID: string; NodeName: string } }>("/v1/agent/self", signal);
-    const known = await this.getJson<{ Node: { ID: string } } | null>(`/v1/catalog/node/${Config.NodeName}`, signal);
-    return known?.Node.ID === Config.NodeID;
+    const config = json.property("Config", json.object({ NodeID: json.string, NodeName: json.string }));
+    const { NodeID, NodeName } = config.read(await this.getJson("/v1/agent/self", signal));
+    const known = await this.getJson(`/v1/catalog/node/${NodeName}`, signal);
+    return json.property("Node.ID", json.equals(NodeID)).read(known ?? {});
   }
 
   protected override configFiles() {

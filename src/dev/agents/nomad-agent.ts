@@ -8,6 +8,7 @@ import type { HttpsAccess } from "./https-access.js";
 import { type AgentSpec, ManagedService } from "./managed-service.js";
 import { cgroupParent } from "./nomad-leftovers.js";
 import type { NodePorts } from "../ports.js";
+import * as json from "../../beacon/json/json-fields.js";
 
 /** The settings of a Nomad agent. `extraConfig` uses Nomad's JSON configuration syntax. */
 export interface NomadAgentSpec extends AgentSpec {
@@ -74,14 +75,15 @@ export class NomadAgent extends ManagedService {
 
   /** The agent is ready when there is a leader and, for a client, the servers report its node as ready. */
   protected async isReady(signal: AbortSignal): Promise<boolean> {
-    if ((await this.getJson<string>("/v1/status/leader", signal)) === "") return false;
+    if ((await this.getJson("/v1/status/leader", signal)) === "") return false;
     if (!this.spec.client) return true;
     // With ACLs, the list of nodes needs a token, which does not exist before the first start.
     if (this.spec.extraConfig?.["acl"] !== undefined) {
-      const { client } = await this.getJson<{ client: { ok: boolean } }>("/v1/agent/health?type=client", signal);
-      return client.ok;
+      const health = await this.getJson("/v1/agent/health?type=client", signal);
+      return json.property("client.ok", json.boolean).read(health);
     }
-    const nodes = await this.getJson<{ Name: string; Status: string }[]>("/v1/nodes", signal);
+    const node = json.object({ Name: json.string, Status: json.string });
+    const nodes = json.array(node).read(await this.getJson("/v1/nodes", signal));
     return nodes.some(({ Name, Status }) => Name === this.spec.nodeName && Status === "ready");
   }
 

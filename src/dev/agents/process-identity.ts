@@ -4,14 +4,16 @@
  */
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
+import * as json from "../../beacon/json/json-fields.js";
 
-export interface ProcessIdentity {
-  pid: number;
+export type ProcessIdentity = ReturnType<typeof processIdentity.read>;
+export const processIdentity = json.object({
+  pid: json.count,
   /** An opaque start time that is only compared for equality: boot ID and ticks on Linux, a date elsewhere. */
-  startedAt: string;
+  startedAt: json.string,
   /** The command line at the time of the lookup. It can be empty for a process that has only just started. */
-  command: string;
-}
+  command: json.stringOrEmpty,
+});
 
 const onLinux = process.platform === "linux";
 

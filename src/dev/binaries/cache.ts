@@ -6,7 +6,7 @@ import { homedir } from "node:os";
 import { isAbsolute, join } from "node:path";
 import { DevError, reasonOf } from "../dev-error.js";
 import type { ProgressStep } from "../progress.js";
-import { identifyProcess, isStillRunning, type ProcessIdentity } from "../agents/process-identity.js";
+import { identifyProcess, isStillRunning, type ProcessIdentity, processIdentity } from "../agents/process-identity.js";
 import {
   CRASHES_ON_THIS_CPU,
   type Program,
@@ -15,6 +15,7 @@ import {
   usableProgram,
   type BinaryRequest,
 } from "./program.js";
+import * as json from "../../beacon/json/json-fields.js";
 
 const NEEDS_NEWER_NOMAD =
   "The open-source versions of Nomad crash on this processor. Install Nomad 2.0 or newer " +
@@ -140,7 +141,7 @@ function tryLock(lockFile: string): boolean {
 
 function readLockHolder(lockFile: string): ProcessIdentity | null {
   try {
-    return JSON.parse(readFileSync(lockFile, "utf8")) as ProcessIdentity | null;
+    return json.jsonString(processIdentity).read(readFileSync(lockFile, "utf8"));
   } catch {
     return null; // The lock was released in the meantime.
   }

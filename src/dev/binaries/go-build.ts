@@ -8,6 +8,7 @@ import { createInterface } from "node:readline";
 import type { ProgressStep } from "../progress.js";
 import { addToCache } from "./cache.js";
 import { execute, findOnPath, type Program, DISPLAY_NAMES, type BinaryRequest } from "./program.js";
+import * as json from "../../beacon/json/json-fields.js";
 
 export async function fromGo(wanted: BinaryRequest): Promise<Program | null> {
   const { name, pinned, env } = wanted;
@@ -37,7 +38,7 @@ async function patchModuleCopy(go: string, wanted: BinaryRequest, folder: string
     ["mod", "download", "-json", `github.com/hashicorp/${name}@v${pinned}`],
     options,
   );
-  const { Dir: module } = JSON.parse(stdout) as { Dir: string };
+  const module = json.jsonString(json.property("Dir", json.text)).read(stdout);
   const copy = join(folder, "module");
   // Downloaded modules are read-only.
   await execute(

@@ -27,6 +27,12 @@ export interface TestTransfer extends RecordOf<typeof transferFields> {}
 const scheduledTest = json.object({ dueMs: json.signedNumber, triedSinceMs: json.optional(json.signedNumber) });
 const turn = json.mapped(json.anyArray, ([peer, test]) => [name.read(peer), scheduledTest.read(test)] as const);
 
+const storedTests = json.object({
+  tests: json.validItems(storedTest),
+  turns: json.validItems(turn),
+  transfers: json.validItems(json.object(transferFields)),
+});
+
 export interface StoredTests {
   tests: readonly BandwidthTest[];
   /** Each entry pairs a peer's node name with the time of its next bandwidth test. */
@@ -40,12 +46,7 @@ export interface StoredTests {
  * the file cannot be read.
  */
 export function readBandwidthTests(stateDir: string): StoredTests {
-  const read = ({ tests, turns, transfers }: Record<string, unknown>): StoredTests => ({
-    tests: json.validItems(storedTest).read(tests),
-    turns: json.validItems(turn).read(turns),
-    transfers: json.validItems(json.object(transferFields)).read(transfers),
-  });
-  return readDocument(join(stateDir, BANDWIDTH_FILE), read) ?? { tests: [], turns: [], transfers: [] };
+  return readDocument(join(stateDir, BANDWIDTH_FILE), storedTests) ?? { tests: [], turns: [], transfers: [] };
 }
 
 /** Throws StateError if the file cannot be written. */

@@ -52,17 +52,11 @@ export function receiveTestTraffic(request: TestRequest, signal: AbortSignal): P
       result = { ok: true, octets, ...span };
       sockets[0]?.write(encodeLine({ ...span })); // the sender closes the connections when it reads this line
     };
-    const handleMessage = (socket: Socket, message: TestMessage): boolean => {
-      if (typeof message["salt"] === "string")
-        socket.write(
-          encodeLine({
-            key: request.publicKey,
-            id: request.id,
-            mac: computeRequestMac(request.key, message["salt"], request.id),
-          }),
-        );
-      else if (message["go"] === true) return true;
-      else end(typeof message["no"] === "string" ? message["no"] : "malformed");
+    const handleMessage = (socket: Socket, { salt, go, no = "malformed" }: TestMessage): boolean => {
+      const { publicKey, key, id } = request;
+      if (salt !== undefined) socket.write(encodeLine({ key: publicKey, id, mac: computeRequestMac(key, salt, id) }));
+      else if (go === true) return true;
+      else end(no);
       return false;
     };
 

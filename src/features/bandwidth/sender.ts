@@ -11,7 +11,6 @@ import type { HostPort } from "../../runtime/settings/settings.js";
 import { kbitBetween } from "./rate-meter.js";
 import {
   CONNECTIONS_PER_TEST,
-  isNonNegativeInteger,
   verifyMac,
   encodeLine,
   HANDSHAKE_TIMEOUT_MS,
@@ -102,14 +101,9 @@ export class BandwidthSender {
     socket.write(encodeLine({ salt }));
   }
 
-  #admitTester(socket: Socket, salt: string, { key: tester, id, mac }: TestMessage): RunningTest | undefined {
-    const key = typeof tester === "string" ? this.deps.keyOf(tester) : undefined;
-    if (
-      typeof tester !== "string" ||
-      key === undefined ||
-      !isNonNegativeInteger(id) ||
-      !verifyMac(mac, key, salt, id)
-    ) {
+  #admitTester(socket: Socket, salt: string, { key: tester, id, mac = "" }: TestMessage): RunningTest | undefined {
+    const key = tester === undefined ? undefined : this.deps.keyOf(tester);
+    if (tester === undefined || key === undefined || id === undefined || !verifyMac(mac, key, salt, id)) {
       socket.end(encodeLine({ no: "unknown" }));
       return undefined;
     }
@@ -150,8 +144,8 @@ export class BandwidthSender {
   #onTesterMessage(test: RunningTest, { octets, from, to, kbit, isSteady }: TestMessage): void {
     test.linesReceived += 1;
     if (test.linesReceived > MAX_LINES_PER_TEST) return this.#endTest(test, undefined);
-    if (isNonNegativeInteger(octets)) test.ackTimes.set(octets, performance.now());
-    if (!isNonNegativeInteger(from) || !isNonNegativeInteger(to) || !isNonNegativeInteger(kbit)) return;
+    if (octets !== undefined) test.ackTimes.set(octets, performance.now());
+    if (from === undefined || to === undefined || kbit === undefined) return;
     const [begin, end] = [test.ackTimes.get(from), test.ackTimes.get(to)];
     if (begin === undefined || end === undefined || end <= begin || to > octetsSent(test) || kbit > MAX_U32)
       return this.#endTest(test, undefined);

@@ -10,7 +10,7 @@
  * goes to the host that requested it, not to a spoofed address.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
-import { parseObject } from "../../beacon/json/read-json.js";
+import * as json from "../../beacon/json/json-fields.js";
 
 /** A test uses this many parallel TCP connections. */
 export const CONNECTIONS_PER_TEST = 4;
@@ -26,13 +26,19 @@ export function computeRequestMac(key: Uint8Array, salt: string, id: number): st
   return createHmac("sha256", key).update(`${MAC_DOMAIN} ${salt} ${id}`).digest("hex");
 }
 
-export function verifyMac(mac: unknown, key: Uint8Array, salt: string, id: number): boolean {
-  const given = Buffer.from(typeof mac === "string" ? mac : "", "hex");
+export function verifyMac(mac: string, key: Uint8Array, salt: string, id: number): boolean {
+  const given = Buffer.from(mac, "hex");
   const expected = Buffer.from(computeRequestMac(key, salt, id), "hex");
   return given.length === expected.length && timingSafeEqual(given, expected);
 }
 
-export type TestMessage = Readonly<Record<string, unknown>>;
+const text = json.lenient(json.string);
+const count = json.lenient(json.count);
+const flag = json.lenient(json.boolean);
+const nodeFields = { salt: text, go: flag, no: text };
+const testerFields = { key: text, id: count, mac: text, octets: count, from: count, to: count, kbit: count };
+const testMessage = json.object({ ...nodeFields, ...testerFields, isSteady: flag });
+export type TestMessage = ReturnType<typeof testMessage.read>;
 
 /** Splits a byte stream into JSON lines, and buffers an incomplete line until the rest arrives. */
 export class LineReader {
@@ -50,14 +56,10 @@ export class LineReader {
     if (end === -1) return undefined;
     const line = this.#partialLine;
     this.#partialLine = "";
-    return { message: parseObject(line) ?? {}, length: end + 1 };
+    return { message: json.parse(line, testMessage) ?? {}, length: end + 1 };
   }
 }
 
-export function encodeLine(message: TestMessage): string {
+export function encodeLine(message: json.JsonObject): string {
   return `${JSON.stringify(message)}\n`;
-}
-
-export function isNonNegativeInteger(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) >= 0;
 }

@@ -4,11 +4,7 @@
  * written when it or its epoch is new, and then once a minute.
  */
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
-import {
-  parseDocumentFields,
-  FEDERATION_NODES_PREFIX,
-  federationNodeKey,
-} from "../../beacon/records/consul-documents.js";
+import { parseDocument, FEDERATION_NODES_PREFIX, federationNodeKey } from "../../beacon/records/consul-documents.js";
 import type { VerifiedMember } from "./record.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
@@ -16,6 +12,7 @@ import { rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
 import { VerificationCache } from "../../sidecar/watch/records/verification-cache.js";
 import type { MemberStore } from "./member-store.js";
 import { toBase64 } from "../../beacon/records/fields.js";
+import * as json from "../../beacon/json/json-fields.js";
 
 const READ_INTERVAL_MS = 5_000;
 const MEMBER_WRITE_INTERVAL_MS = 60_000;
@@ -23,6 +20,11 @@ const MEMBER_WRITE_INTERVAL_MS = 60_000;
 const MAX_WRITES_PER_SYNC = 16;
 /** The store yields after verifying this many members, because the event loop also serves their calls. */
 const VERIFY_BATCH_SIZE = 16;
+
+const memberDocument = json.object({
+  sealedBeacon: json.at("beacon", json.bytes),
+  sealedAttestation: json.at("attestation", json.bytes),
+});
 
 export interface FederationKvStoreDeps {
   consul: Pick<ConsulApi, "kvList" | "kvPut">;
@@ -72,12 +74,8 @@ export class FederationKvStore {
     let verified = 0;
     for (const { key, value: document } of value) {
       const { isNew } = this.#seenDocuments.read(key, [document], () => {
-        const { beacon, attestation } = parseDocumentFields(document);
-        if (typeof beacon === "string" && typeof attestation === "string")
-          this.deps.memberStore.adopt({
-            sealedBeacon: Buffer.from(beacon, "base64"),
-            sealedAttestation: Buffer.from(attestation, "base64"),
-          });
+        const member = parseDocument(document, memberDocument);
+        if (member !== null) this.deps.memberStore.adopt(member);
         return { ok: true };
       });
       if (isNew && (verified += 1) % VERIFY_BATCH_SIZE === 0) await yieldToEventLoop();

@@ -11,7 +11,7 @@ import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import type { Decision } from "../decide.js";
 import { DECISION, shortenRecordToFit } from "./decision-codec.js";
 import { chosenCandidate, type Decider, type DecisionRecord, buildDecisionRecord } from "./decision-record.js";
-import { parseObject } from "../../beacon/json/read-json.js";
+import * as json from "../../beacon/json/json-fields.js";
 
 /** An ID has 32 hex digits, half of a SHA-256 hash. That makes it impractical to find two decisions with one ID. */
 const DECISION_ID_LENGTH = 32;
@@ -92,8 +92,8 @@ export const verifyAndSummarizeDecision: DecisionVerifier = (sealed, node) => {
  * use it only for searching.
  */
 export function readableDecision(document: Uint8Array): { job: string | null; decidedAt: string } | undefined {
-  const decision = parseObject(document)?.["decision"] as ReturnType<typeof readableDecision>;
-  return typeof decision?.decidedAt === "string" ? decision : undefined;
+  const job = json.mapped(json.lenient(json.string), (id) => id ?? null);
+  return json.parse(document, json.property("decision", json.object({ job, decidedAt: json.string })));
 }
 
 function idOf({ hash }: Signed<DecisionRecord>): string {

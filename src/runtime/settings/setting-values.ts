@@ -14,6 +14,7 @@ import {
   trimAndUnquote,
 } from "../../agents/setting-text.js";
 import { hostPortText } from "../../beacon/text/figure-text.js";
+import { isObject } from "../../beacon/json/read-json.js";
 
 export { SettingsError };
 
@@ -50,7 +51,7 @@ export type RawSettings = Partial<Record<string, string | readonly string[] | bo
 /** Reads the JSON config file at `path`. Throws SettingsError. */
 export function readConfigFile(path: string, flag?: string): RawSettings {
   const content = readJsonFile(path, undefined, flag);
-  if (typeof content === "object" && content !== null && !Array.isArray(content)) return content as RawSettings;
+  if (isObject(content)) return content as RawSettings;
   throw new SettingsError(flag ?? path, `${path} is not a JSON object with settings`);
 }
 

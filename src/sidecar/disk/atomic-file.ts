@@ -6,6 +6,8 @@ import { randomBytes } from "node:crypto";
 import * as nodeFs from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { isNotInFuture } from "../../beacon/records/record.js";
+import * as json from "../../beacon/json/json-fields.js";
+import type { Field } from "../../beacon/records/fields.js";
 
 /** Tests replace these functions of node:fs to simulate a failure at each step of a write. */
 export type FileSystem = Pick<
@@ -176,25 +178,20 @@ export function writeDocument(path: string, fields: object, fs?: FileSystem): vo
 }
 
 /**
- * Reads a JSON document and parses its fields with `read`. Returns null if the file is missing. An invalid document
+ * Reads a JSON document of version 1 by its field table. Returns null if the file is missing. An invalid document
  * also gives null, unless `invalid` has the description and advice for a StateError. Throws StateError if the file
  * cannot be read.
  */
 export function readDocument<T>(
   path: string,
-  read: (fields: Record<string, unknown>) => T | undefined,
+  table: Field<T>,
   invalid?: readonly [found: string, fix: string],
   fs?: FileSystem,
 ): T | null {
   const content = readPrivateFile(path, fs);
   if (content === null) return null;
-  try {
-    const fields = JSON.parse(content) as Record<string, unknown>;
-    const value = fields["v"] === 1 ? read(fields) : undefined;
-    if (value !== undefined) return value;
-  } catch {
-    // Malformed JSON and errors of `read` are handled below.
-  }
+  const document = json.parse(content, json.versioned(table));
+  if (document !== undefined) return document;
   if (invalid === undefined) return null;
   throw new StateError("content", path, ...invalid);
 }

@@ -58,12 +58,6 @@ export class EpochCounter {
 /** Returns the epoch of the last start, or 0 if there was none. Throws StateError. */
 export function readEpoch(stateDir: string, fs?: FileSystem): number {
   const fix = "Delete it: the sidecar then uses the counter of its last record in Consul.";
-  return (
-    readDocument(
-      join(stateDir, EPOCH_FILE),
-      ({ epoch }) => json.count.read(epoch),
-      ["is not an epoch file", fix],
-      fs,
-    ) ?? 0
-  );
+  const table = json.property("epoch", json.count);
+  return readDocument(join(stateDir, EPOCH_FILE), table, ["is not an epoch file", fix], fs) ?? 0;
 }

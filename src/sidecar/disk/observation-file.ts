@@ -3,7 +3,7 @@ import { join } from "node:path";
 import type { SavedLink } from "../../beacon/diagnosis/detect/fault-log.js";
 import * as json from "../../beacon/json/json-fields.js";
 import { MAX_RTT_US } from "../../beacon/records/codecs/beacon-codec.js";
-import { name, type RecordOf, PPM, RecordError, stringEnum } from "../../beacon/records/fields.js";
+import { name, type RecordOf, PPM, stringEnum } from "../../beacon/records/fields.js";
 import { peerFaultField } from "../../beacon/records/codecs/link-codec.js";
 import type { PeerFault } from "../../beacon/records/record.js";
 import { readRelease02Faults, addRelease02Faults } from "../earlier-releases.js";
@@ -42,6 +42,19 @@ const savedLink = json.object({
   series: json.array(series),
 });
 
+/** A fault must be valid in a signed record, because one invalid fault would keep the node from signing any. */
+const endedFault = json.field((row): PeerFault | undefined => {
+  const { peer, fault } = peerFaultField.read(peerFaultField.write(row as PeerFault));
+  const { what, untilMs } = fault;
+  return what === undefined || untilMs === undefined ? undefined : { peer, fault: { ...fault, what } };
+});
+
+const observationFile = json.object({
+  observations: json.validItems(observationRow),
+  faults: json.lenient(json.anyArray),
+  links: json.lenient(json.validItems(savedLink)),
+});
+
 export interface SavedObservations {
   observations: readonly SavedObservation[];
   /** Only faults that have ended are stored. */
@@ -55,37 +68,16 @@ export interface SavedObservations {
  * StateError if the file cannot be read.
  */
 export function readObservations(stateDir: string): SavedObservations {
-  const read = ({ observations, faults, links }: Record<string, unknown>): SavedObservations => {
-    const rows = json.validItems(observationRow).read(observations);
-    return {
-      observations: rows.map(({ peer, scorePpm, atMs }) => ({ peer, scorePpm, atMs })),
-      faults: (Array.isArray(faults) ? faults : readRelease02Faults(rows)).flatMap(
-        (row: unknown) => parseFault(row) ?? [],
-      ),
-      ...(Array.isArray(links) && { links: json.validItems(savedLink).read(links) }),
-    };
+  const saved = readDocument(join(stateDir, OBSERVATION_FILE), observationFile) ?? { observations: [] };
+  return {
+    ...saved,
+    observations: saved.observations.map(({ peer, scorePpm, atMs }) => ({ peer, scorePpm, atMs })),
+    faults: json.validItems(endedFault).read(saved.faults ?? readRelease02Faults(saved.observations)),
   };
-  return readDocument(join(stateDir, OBSERVATION_FILE), read) ?? { observations: [], faults: [] };
 }
 
 /** Throws StateError. */
 export function writeObservations(stateDir: string, { observations, faults, links }: SavedObservations): void {
   const rows = addRelease02Faults(observations, faults);
   writeDocument(join(stateDir, OBSERVATION_FILE), { observations: rows, ...(faults.length > 0 && { faults }), links });
-}
-
-/**
- * Returns the fault if it has ended and is valid in a signed record, and otherwise undefined. One invalid fault would
- * keep the node from signing any record.
- */
-function parseFault(row: unknown): PeerFault | undefined {
-  try {
-    const { peer, fault } = peerFaultField.read(peerFaultField.write(row as PeerFault));
-    return fault.what === undefined || fault.untilMs === undefined
-      ? undefined
-      : { peer, fault: { ...fault, what: fault.what } };
-  } catch (error) {
-    if (error instanceof RecordError || error instanceof TypeError) return undefined;
-    throw error;
-  }
 }

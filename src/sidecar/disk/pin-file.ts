@@ -1,18 +1,24 @@
 /** Stores the pinned keys that this sidecar has seen, so that it notices a changed pin in KV even after a restart. */
 import { join } from "node:path";
 import * as json from "../../beacon/json/json-fields.js";
-import { type Pin, readPin } from "../../beacon/trust/pins.js";
+import { type Pin, pinFields } from "../../beacon/trust/pins.js";
 import * as nodeFs from "node:fs";
 import { type FileSystem, readDocument, writeDocument } from "./atomic-file.js";
-import { matching, stringEnum } from "../../beacon/records/fields.js";
+import { stringEnum } from "../../beacon/records/fields.js";
 
 export const PIN_FILE = "pins.json";
 
+const pinRow = json.object({
+  origin: stringEnum(["cluster", "first-use"]),
+  formerKeys: json.optional(json.array(pinFields.publicKey)),
+  ...pinFields,
+});
+
 /** Throws StateError if the file is invalid, because a sidecar that started without its pins would trust any key. */
-export function readPins(stateDir: string, fs?: FileSystem): Pin[] {
-  const read = ({ pins }: Record<string, unknown>) => (pins as unknown[]).map(parsePinRow);
+export function readPins(stateDir: string, fs?: FileSystem): readonly Pin[] {
+  const table = json.property("pins", json.array(json.versioned(pinRow)));
   const fix = "Restore it from a backup. If you delete it, the sidecar trusts the key that each node has now.";
-  return readDocument(join(stateDir, PIN_FILE), read, ["is not a pin file", fix], fs) ?? [];
+  return readDocument(join(stateDir, PIN_FILE), table, ["is not a pin file", fix], fs) ?? [];
 }
 
 export function writePins(stateDir: string, pins: readonly Pin[], fs?: FileSystem): void {
@@ -33,7 +39,7 @@ export class PinFile {
   ) {}
 
   /** Throws StateError. */
-  read(): Pin[] {
+  read(): readonly Pin[] {
     this.#knownFileVersion = this.#readFileVersion();
     return readPins(this.stateDir, this.fs);
   }
@@ -52,7 +58,7 @@ export class PinFile {
   }
 
   /** Returns the pins if another process has changed the file, and otherwise undefined. Throws StateError. */
-  readIfEdited(): Pin[] | undefined {
+  readIfEdited(): readonly Pin[] | undefined {
     const version = this.#readFileVersion();
     return version === undefined || version === this.#knownFileVersion ? undefined : this.read();
   }
@@ -66,15 +72,4 @@ export class PinFile {
       return undefined;
     }
   }
-}
-
-const pinHistory = json.object({
-  origin: stringEnum(["cluster", "first-use"]),
-  formerKeys: json.optional(json.array(matching(/^[0-9a-f]{64}$/))),
-});
-
-function parsePinRow(row: unknown): Pin {
-  const pin = readPin(row);
-  if (pin === null) throw new Error("not a pin");
-  return { ...pinHistory.read(row), ...pin };
 }

@@ -7,14 +7,10 @@
  *   3. identity.next.pem replaces identity.pem.
  */
 import { join } from "node:path";
-import {
-  verifyRotation,
-  readRotationDocument,
-  type Rotation,
-  rotationDocument,
-} from "../../beacon/records/rotation.js";
+import { verifyRotation, storedRotation, type Rotation, rotationDocument } from "../../beacon/records/rotation.js";
 import { readDocument, replaceAtomically, writeDocument } from "./atomic-file.js";
 import { type Identity, IDENTITY_FILE, loadOrCreateIdentity, readIdentity } from "./identity.js";
+import * as json from "../../beacon/json/json-fields.js";
 
 export const NEXT_KEY_FILE = "identity.next.pem";
 export const ROTATIONS_FILE = "rotations.json";
@@ -35,19 +31,18 @@ export function adoptNextKey(stateDir: string): void {
 }
 
 /** Reads and verifies this node's chain of rotations. Throws StateError. */
-export function readOwnRotations(stateDir: string): Rotation[] {
-  const read = ({ rotations }: Record<string, unknown>) => (rotations as unknown[]).map(parseAndVerifyRotation);
+export function readOwnRotations(stateDir: string): readonly Rotation[] {
+  const table = json.property("rotations", json.array(verifiedRotation));
   const fix = "Restore it from a backup. Without it, nodes that know an older key do not accept the present one.";
-  return readDocument(join(stateDir, ROTATIONS_FILE), read, ["is not a file of valid key rotations", fix]) ?? [];
+  return readDocument(join(stateDir, ROTATIONS_FILE), table, ["is not a file of valid key rotations", fix]) ?? [];
 }
 
 export function writeOwnRotations(stateDir: string, rotations: readonly Rotation[]): void {
   writeDocument(join(stateDir, ROTATIONS_FILE), { rotations: rotations.map(rotationDocument) });
 }
 
-function parseAndVerifyRotation(row: unknown): Rotation {
-  const sealed = readRotationDocument(row);
-  const opened = sealed === null ? null : verifyRotation(sealed);
-  if (opened?.ok !== true) throw new Error("not a rotation");
+const verifiedRotation = json.mapped(storedRotation, (sealed) => {
+  const opened = verifyRotation(sealed);
+  if (!opened.ok) throw new Error("not a rotation");
   return opened.rotation;
-}
+});

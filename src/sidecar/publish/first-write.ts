@@ -4,10 +4,11 @@
  * delay can be.
  */
 import type { ConsulApi } from "../../agents/consul/api.js";
-import { parseDocumentFields, stateKey } from "../../beacon/records/consul-documents.js";
+import { parseDocument, stateKey } from "../../beacon/records/consul-documents.js";
 import { isNotInFuture } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
 import { CLUSTER_WRITES_PER_S } from "../self/cadence.js";
+import * as json from "../../beacon/json/json-fields.js";
 
 /**
  * A starting sidecar is assumed to make this many Raft writes. Three are its pin, its service and its state. The fourth
@@ -40,9 +41,7 @@ export async function firstWriteDelayMs(
   if (spreadMs <= 2_000) return 0;
   const isCurrent = async (node: string): Promise<boolean> => {
     const { value } = await consul.kvGet(stateKey(node), { consistency: "stale", signal });
-    const { issuedAt } = (parseDocumentFields(value?.value ?? new Uint8Array())["state"] ?? {}) as {
-      issuedAt?: string;
-    };
+    const issuedAt = value && parseDocument(value.value, json.property("state.issuedAt", json.string));
     // The signature is not checked, because the state only affects timing. The factor 1.2 allows for write jitter.
     const [issuedAtMs, nowMs] = [Date.parse(issuedAt ?? ""), clock.nowMs()];
     return nowMs - issuedAtMs < 1.2 * publishIntervalMs && isNotInFuture(issuedAtMs, nowMs);

@@ -40,11 +40,7 @@ export function rosterKey(datacenter: string): string {
 
 /** Returns undefined if the value is absent or invalid. The writer then replaces it. */
 export function decodeRoster(entry: KvEntry | null): Roster | undefined {
-  try {
-    return entry === null ? undefined : json.object(rosterFields).read(JSON.parse(Buffer.from(entry.value).toString()));
-  } catch {
-    return undefined;
-  }
+  return json.parse(entry?.value, json.object(rosterFields));
 }
 
 /** Rejects with ConsulError. */

@@ -4,6 +4,7 @@ import { readTextFile } from "../../../agents/read-file.js";
 import { SettingsError } from "../../../agents/setting-text.js";
 import type { ProbeEndpoint } from "../../../sidecar/probe/probe-settings.js";
 import { decodeStreamAck, encodeStreamPing, type Keyring } from "./memberlist.js";
+import * as json from "../../../beacon/json/json-fields.js";
 
 const KEY_BYTES = [16, 24, 32];
 const MAX_TEXT_LENGTH = 256_000;
@@ -27,8 +28,8 @@ export function readKeyring(
 /** The text is a key in base64, a line `NAME=KEY`, Consul's keyring, or its configuration in HCL or JSON. */
 function parseKeyring(text: string, flag: string): Keyring {
   if (text.length > MAX_TEXT_LENGTH) throw new SettingsError(flag, "is too large for a key or a configuration");
-  const keys = (candidatesInJson(text) ?? candidatesInText(text))
-    .flatMap((key) => (typeof key === "string" && /^[\w+/]+=*$/.test(key) ? [Buffer.from(key, "base64")] : []))
+  const keys = (keyringFile.read(text) ?? json.parse(text, keysInConfig) ?? candidatesInText(text))
+    .flatMap((key) => (/^[\w+/]+=*$/.test(key) ? [Buffer.from(key, "base64")] : []))
     .filter(({ length }) => KEY_BYTES.includes(length));
   if (keys.length > 0) return keys;
   throw new SettingsError(
@@ -38,24 +39,19 @@ function parseKeyring(text: string, flag: string): Keyring {
   );
 }
 
-/** Returns undefined unless the text is a JSON array or object. Consul ignores the case of a setting's name. */
-function candidatesInJson(text: string): unknown[] | undefined {
-  try {
-    const json: unknown = JSON.parse(text);
-    if (typeof json !== "object" || json === null) return undefined;
-    return Object.entries(json).flatMap(([name, value]) => (/^(encrypt|\d+)$/i.test(name) ? [value] : []));
-  } catch {
-    return undefined;
-  }
-}
+const keyringFile = json.lenient(json.jsonString(json.validItems(json.string)));
+/** Consul ignores the case of a setting's name. */
+const keysInConfig = json.mapped(json.mapOf(json.stringOrEmpty), (settings) =>
+  [...settings].flatMap(([name, value]) => (name.toLowerCase() === "encrypt" ? value : [])),
+);
 
 /** Of several settings `encrypt`, Consul uses the last, so that one comes first. */
-function candidatesInText(text: string): unknown[] {
+function candidatesInText(text: string): string[] {
   // The pattern matches strings and bare keys too, so that a "//" in them does not begin a comment.
   const code = text.replace(/("(?:[^"\\\n]|\\.)*"?|[\w+/]{22,})|#.*|\/\/.*|\/\*[^]*?(?:\*\/|$)/g, "$1");
   const settings = [...code.matchAll(/(?<![\w.-])"?encrypt"?\s*[=:]\s*(?:"|<<-?\w+\s+)([\w+/=]+)/gi)];
   const lines = [...code.matchAll(/^[ \t]*(?:export )?(?:[A-Z_]+=)?["']?([\w+/]{22,}=*)["']?[ \t]*$/gm)];
-  return (settings.length > 0 ? settings.reverse() : lines).map(([, key]) => key);
+  return (settings.length > 0 ? settings.reverse() : lines).map(([, key = ""]) => key);
 }
 
 /**

@@ -9,7 +9,6 @@ import type { ConsulConnection } from "../../../agents/consul/connect.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../../sidecar/self/self.js";
-import { parseObject } from "../../../beacon/json/read-json.js";
 import { stringEnum } from "../../../beacon/records/fields.js";
 
 /** Consul allows no shorter session TTL. */
@@ -39,7 +38,7 @@ const blockedMoves = json.property("withoutNode", json.arrayOrEmpty(json.array(j
 
 /** Reads the leader's node and its --nomad-eligibility from the value of a lock that is held. */
 export function parseLeaderLock(value: Uint8Array): { node: string; mode?: "on" | "dry-run" } | undefined {
-  return json.lenient(lockHolder).read(parseObject(value));
+  return json.parse(value, lockHolder);
 }
 
 /**
@@ -53,7 +52,7 @@ export async function readBlockedMoves(
 ): Promise<ReadonlyMap<string, string>> {
   try {
     const { value } = await consul.kvGet(leaderLockKey(datacenter), options);
-    return new Map(blockedMoves.read(parseObject(value?.value ?? "")).map(([job = "", reason = ""]) => [job, reason]));
+    return new Map(json.parse(value?.value, blockedMoves)?.map(([job = "", reason = ""]) => [job, reason]));
   } catch {
     return new Map();
   }

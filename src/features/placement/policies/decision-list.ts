@@ -18,9 +18,8 @@ export interface ListedDecision extends RecordOf<typeof listedDecisionFields> {}
  * cannot be read.
  */
 export function readDecisionList(stateDir: string): ListedDecision[] {
-  const read = ({ decisions }: Record<string, unknown>) =>
-    json.validItems(json.object(listedDecisionFields)).read(decisions);
-  return readDocument(join(stateDir, DECISION_LIST_FILE), read) ?? [];
+  const table = json.property("decisions", json.validItems(json.object(listedDecisionFields)));
+  return readDocument(join(stateDir, DECISION_LIST_FILE), table) ?? [];
 }
 
 /** Throws StateError if the file cannot be written. */

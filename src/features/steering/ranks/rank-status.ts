@@ -1,6 +1,5 @@
 /** The leader publishes in its lock how each policy's ranks fare, so the status ends with its leadership. */
 import * as json from "../../../beacon/json/json-fields.js";
-import { parseObject } from "../../../beacon/json/read-json.js";
 import { matchesPattern } from "./policies/ranked-names.js";
 
 export interface RankStatus {
@@ -35,5 +34,5 @@ const rankStatus = json.object({
 
 /** The lock is not signed, and can hold anything. */
 export function parseRankStatuses(lockValue: Uint8Array): RankStatus[] {
-  return json.lenient(json.property("ranks", json.validItems(rankStatus))).read(parseObject(lockValue)) ?? [];
+  return json.parse(lockValue, json.property("ranks", json.validItems(rankStatus))) ?? [];
 }

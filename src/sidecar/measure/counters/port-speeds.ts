@@ -26,7 +26,7 @@ export class PortSpeeds {
   slowPortsOf(modes: readonly PortMode[], nowMs: number): SlowPort[] {
     if (modes.length === 0) return [];
     const path = join(this.stateDir, PORT_SPEEDS_FILE);
-    const before = (this.#best ??= this.#try(() => readDocument(path, decodeSpeeds)) ?? {});
+    const before = (this.#best ??= this.#try(() => readDocument(path, storedSpeeds)) ?? {});
     const best = { ...before };
     const slow = modes.flatMap((mode): SlowPort[] => {
       const { mbit = 0, lowerSinceMs = nowMs } = before[mode.device] ?? {};
@@ -49,7 +49,6 @@ export class PortSpeeds {
   }
 }
 
-function decodeSpeeds({ ports }: Record<string, unknown>): BestSpeeds {
-  const speeds = [...json.mapOf(json.lenient(bestSpeed)).read(ports)];
-  return Object.fromEntries(speeds.flatMap(([port, speed]) => (speed === undefined ? [] : [[port, speed]])));
-}
+const storedSpeeds = json.mapped(json.property("ports", json.mapOf(json.lenient(bestSpeed))), (speeds) =>
+  Object.fromEntries([...speeds].flatMap(([port, speed]) => (speed === undefined ? [] : [[port, speed]]))),
+);

@@ -20,7 +20,7 @@ const row = json.object({
 
 /** Skips what is invalid, because the other observers still remember it. Throws StateError if the file is unreadable. */
 export function readUptimeLog(stateDir: string): UptimeLog {
-  const rows = readDocument(join(stateDir, UPTIME_FILE), ({ nodes }) => json.validItems(row).read(nodes));
+  const rows = readDocument(join(stateDir, UPTIME_FILE), json.property("nodes", json.validItems(row)));
   return new UptimeLog(new Map(rows?.map(({ node, ...history }) => [node, history])));
 }
 

@@ -5,8 +5,8 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { readNodePrefixes, readNodePrefix } from "../../../agents/consul/complete-read.js";
-import { parseDocumentFields, rotationsPrefix } from "../../../beacon/records/consul-documents.js";
-import { readRotationDocument, type Rotation, verifyRotation } from "../../../beacon/records/rotation.js";
+import { parseDocument, rotationsPrefix } from "../../../beacon/records/consul-documents.js";
+import { storedRotation, type Rotation, verifyRotation } from "../../../beacon/records/rotation.js";
 import { reject } from "../../../beacon/records/rejection.js";
 import { VerificationCache } from "../records/verification-cache.js";
 
@@ -42,7 +42,7 @@ export class RotationReader {
         if (count > MAX_ROTATIONS_PER_NODE) continue;
         if (read.size % DOCUMENTS_PER_YIELD === DOCUMENTS_PER_YIELD - 1) await nextTurn();
         const { result } = this.#verificationCache.read(key, [value], () => {
-          const signed = readRotationDocument(parseDocumentFields(value));
+          const signed = parseDocument(value, storedRotation);
           return signed === null
             ? reject("malformed-envelope", "not a key rotation")
             : verifyRotation(signed, { node, datacenter });

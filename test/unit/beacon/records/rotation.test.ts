@@ -6,7 +6,7 @@ import { Registry } from "../../../../src/beacon/trust/registry.js";
 import {
   type KeyRotation,
   verifyRotation,
-  readRotationDocument,
+  storedRotation,
   type Rotation,
   ROTATION,
   rotationDocument,
@@ -21,6 +21,7 @@ import {
 import { beacon, identity, NOW_MS, verifiedBeacon } from "../../../harness/records.js";
 import { keyHex, rotation } from "../../../harness/rotations.js";
 import { flipped } from "../../../harness/tampering.js";
+import { RecordError } from "../../../../src/beacon/records/fields.js";
 
 const place = { node: "n1", datacenter: "dc1" };
 const statement = { ...place, epoch: 5, issuedAtMs: NOW_MS };
@@ -39,7 +40,7 @@ describe("signRotation and verifyRotation", () => {
     const opened = verifyRotation(sealed, place);
     if (!opened.ok) throw new Error(opened.detail);
     expect(opened.rotation).toMatchObject({ ...statement, oldKey: keyHex(1), newKey: keyHex(2) });
-    const again = readRotationDocument(JSON.parse(JSON.stringify(rotationDocument(opened.rotation))));
+    const again = storedRotation.read(JSON.parse(JSON.stringify(rotationDocument(opened.rotation))));
     expect(again).toEqual({ byOld: Buffer.from(sealed.byOld), byNew: Buffer.from(sealed.byNew) });
     expect(rotationKey(opened.rotation)).toBe(`ibrl/v1/rotations/dc1/n1/5-${keyHex(2).slice(0, 16)}`);
   });
@@ -95,7 +96,7 @@ describe("signRotation and verifyRotation", () => {
     [{ v: 1, byOld: 1, byNew: "" }],
     [{ v: 1, byOld: "" }],
   ])("get no envelopes from the invalid document %j", (document) => {
-    expect(readRotationDocument(document)).toBeNull();
+    expect(() => storedRotation.read(document)).toThrow(RecordError);
   });
 });
 

@@ -7,7 +7,7 @@ import {
   type Evidence,
   evidenceDocument,
   idCollision,
-  readEvidenceDocument,
+  storedEvidence,
   verifyEvidence,
 } from "../../../../src/beacon/trust/evidence.js";
 import { createMetrics } from "../../../../src/runtime/telemetry/metrics.js";
@@ -19,6 +19,7 @@ import { keyHex } from "../../../harness/rotations.js";
 import { flipped } from "../../../harness/tampering.js";
 import { tempDir } from "../../../harness/temp-dir.js";
 import { manualClock } from "../../../harness/manual-clock.js";
+import { RecordError } from "../../../../src/beacon/records/fields.js";
 
 const signedBeacon = (sequence: number, more: Parameters<typeof verifiedBeacon>[0] = {}, by = 1) =>
   verifiedBeacon({ node: "n1", sequence, ...more }, identity(by));
@@ -43,7 +44,7 @@ describe("verifyEvidence", () => {
     ["a record by a key with the ID of the pinned one", collision],
   ])("accepts %s, also after a round trip through JSON", (_, found) => {
     expect(verifyEvidence(found)).toMatchObject({ ok: true });
-    const again = readEvidenceDocument(JSON.parse(JSON.stringify(evidenceDocument({ ...found, seenAtMs: NOW_MS }))));
+    const again = storedEvidence.read(JSON.parse(JSON.stringify(evidenceDocument({ ...found, seenAtMs: NOW_MS }))));
     expect(again).toMatchObject({ kind: found.kind, node: found.node, seenAtMs: NOW_MS });
     expect(verifyEvidence(again as Evidence)).toMatchObject({ ok: true });
   });
@@ -181,14 +182,16 @@ describe("EvidenceStore", () => {
   });
 });
 
-describe("readEvidenceDocument", () => {
+describe("storedEvidence", () => {
   test.each([
     { seenAt: "yesterday" },
     { records: "none" },
     { records: [{ purpose: "proof", sealed: "" }] },
     { records: [{ purpose: "beacon", sealed: "not base64" }] },
   ])("returns null for a document with %j", (change) => {
-    expect(readEvidenceDocument({ ...evidenceDocument({ ...twice, seenAtMs: NOW_MS }), ...change })).toBeNull();
+    expect(() => storedEvidence.read({ ...evidenceDocument({ ...twice, seenAtMs: NOW_MS }), ...change })).toThrow(
+      RecordError,
+    );
   });
 });
 

@@ -4,14 +4,13 @@
  */
 import * as json from "../../../../beacon/json/json-fields.js";
 import type { ConsulApi } from "../../../../agents/consul/api.js";
-import { parseObject } from "../../../../beacon/json/read-json.js";
 import { placementPrefix } from "../../../../beacon/records/consul-documents.js";
 import { matchesPattern } from "./ranked-names.js";
 
 /** A leader of release 0.6 knows no patterns, and would remove the ranks of matched policies if it saw their names. */
 const KEYS = { matched: "matched-ranks", named: "ranks" } as const;
 
-const policyNames = json.lenient(json.property("policies", json.validItems(json.string)));
+const policyNames = json.property("policies", json.validItems(json.string));
 
 type Kv = Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete">;
 
@@ -41,7 +40,7 @@ export async function readWrittenPolicies(
 
 async function readList(consul: Kv, key: string, signal: AbortSignal) {
   const { value } = await consul.kvGet(key, { signal });
-  const names = policyNames.read(parseObject(value?.value ?? "")) ?? [];
+  const names = json.parse(value?.value, policyNames) ?? [];
   const store = async (policies: readonly string[]) => {
     if (policies.join() === names.join()) return;
     if (policies.length === 0) await consul.kvDelete(key, { signal });
