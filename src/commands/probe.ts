@@ -87,7 +87,8 @@ export default class Probe extends PlainCommand {
   static override summary = "Measure latency, jitter and packet loss to a host, like ping.";
   static override description =
     "To probe a node of the cluster, give its Consul node name or its address. " +
-    `A sidecar replies only to nodes of its own cluster, so the local sidecar sends the probes, at most ${ON_DEMAND_LIMITS.count.max} per run.\n\n` +
+    "A sidecar replies only to nodes of its own cluster, " +
+    `so the local sidecar sends the probes, at most ${ON_DEMAND_LIMITS.count.max} per run.\n\n` +
     "A host outside the cluster must run a STAMP reflector (RFC 8762). " +
     "The reflector's processing time is subtracted from the round-trip time.\n\n" +
     "If no probe gets a reply, the command explains why and exits with code 1.\n\n" +
@@ -140,7 +141,8 @@ export default class Probe extends PlainCommand {
     size: Flags.integer({
       summary:
         `Size of a probe in bytes, at most ${MAX_PACKET_BYTES}. ` +
-        `The default and minimum is ${UNAUTHENTICATED.baseBytes}, or ${AUTHENTICATED.baseBytes} if you use --key-file or the sidecar sends the probes.`,
+        `The default and minimum is ${UNAUTHENTICATED.baseBytes}, ` +
+        `or ${AUTHENTICATED.baseBytes} if you use --key-file or the sidecar sends the probes.`,
       max: MAX_PACKET_BYTES,
       helpValue: "BYTES",
     }),

@@ -143,7 +143,8 @@ export function unexpectedExitNotice(cluster: LocalCluster, { node, ended }: Une
   if (node.consul.isServer && left.length * 2 <= servers.length) {
     return [
       ...lines,
-      `Only ${left.length} of ${servers.length} servers are left. They cannot elect a leader. Start ${node.name} again with \`dev --start ${node.name}\`.`,
+      `Only ${left.length} of ${servers.length} servers are left. ` +
+        `They cannot elect a leader. Start ${node.name} again with \`dev --start ${node.name}\`.`,
     ].join("\n");
   }
   const next = cluster.nodes.find(isFullyRunning);

@@ -15,7 +15,8 @@ const ADVICE_BY_TLS_ERROR: readonly [RegExp, (address: string) => string][] = [
   [
     /wrong.version.number|packet.length.too.long/i,
     (address) =>
-      `This port does not use TLS. Set CONSUL_HTTP_ADDR to the agent's HTTPS port, or to ${address.replace(/^https:/, "http:")} without CONSUL_HTTP_SSL.`,
+      "This port does not use TLS. Set CONSUL_HTTP_ADDR to the agent's HTTPS port, " +
+      `or to ${address.replace(/^https:/, "http:")} without CONSUL_HTTP_SSL.`,
   ],
   [
     /alert.(?:certificate.required|bad.certificate|unknown.ca|certificate.expired)/i,

@@ -46,7 +46,8 @@ export function checkBind(
       "not-loopback",
       address,
       `--${server}-bind-addr ${address} is not a loopback address, and this server has no TLS: ` +
-        "use 127.0.0.1, or set --tls-cert-file, --tls-key-file and --tls-client-ca-file (docs/how-to/secure-consul.md). If you trust the network, you can set --insecure-bind.",
+        "use 127.0.0.1, or set --tls-cert-file, --tls-key-file and --tls-client-ca-file " +
+        "(docs/how-to/secure-consul.md). If you trust the network, you can set --insecure-bind.",
     );
   }
   logger.warn({ server, address }, "listening without TLS on a network address, because of --insecure-bind");

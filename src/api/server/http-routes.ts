@@ -76,7 +76,8 @@ function serveReadiness({ readiness }: RouteContext, { query }: HttpRequest): Ht
  */
 const SECURITY_HEADERS = {
   "Content-Security-Policy":
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+    "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
   "Referrer-Policy": "no-referrer",
 };
 const PAGE_DIRECTORY = join(import.meta.dirname, "../../page");

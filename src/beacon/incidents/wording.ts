@@ -34,7 +34,9 @@ export function conditionWords(condition: NodeCondition, names: string, count = 
     "gossip-lost": {
       now: `Consul calls ${names} failed, but ${count === 1 ? "its agent runs" : "their agents run"}`,
       past: `Consul called the running agent on ${names} failed`,
-      cure: `Either a firewall blocks the gossip port (8301 by default) of ${names}, or the gossip key differs. \`hypercore doctor\` with the key tells which.`,
+      cure:
+        `Either a firewall blocks the gossip port (8301 by default) of ${names}, or the gossip key differs. ` +
+        "`hypercore doctor` with the key tells which.",
     },
     "agent-down": {
       now: `The Consul agent${s} on ${names} ${is} down`,

@@ -116,7 +116,8 @@ export function checkAttestation(
   if (record.audience !== request.audience)
     return reject(
       "wrong-audience",
-      `it is for a caller with certificate ${record.audience ?? "none"}, not ${request.audience ?? "none"}: somebody is between this caller and the node`,
+      `it is for a caller with certificate ${record.audience ?? "none"}, not ${request.audience ?? "none"}: ` +
+        "somebody is between this caller and the node",
     );
   if (record.type !== request.type) return reject("wrong-type", `it is a ${record.type}, not a ${request.type}`);
   if (key.hex !== state.key.hex)

@@ -108,7 +108,8 @@ function tlsFromFlags(flags: SidecarFlags): ClientTls | undefined {
     process.getBuiltinModule("node:tls").createSecureContext(tls);
   } catch (error) {
     throw new UsageError(
-      `--tls-ca, --tls-cert and --tls-key: these files cannot be used together (${(error as NodeJS.ErrnoException).code ?? "unknown error"})`,
+      "--tls-ca, --tls-cert and --tls-key: " +
+        `these files cannot be used together (${(error as NodeJS.ErrnoException).code ?? "unknown error"})`,
     );
   }
   return tls;

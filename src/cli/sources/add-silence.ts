@@ -119,7 +119,8 @@ export function planSilence(
   const unit = figureUnitOf(kind);
   if (unit !== undefined && given.upTo === undefined && !kinds.includes(kind))
     throw new UsageError(
-      `Missing flag --up-to, such as --up-to ${UP_TO_EXAMPLES[unit]}, because there is no fault of the kind ${kind} at ${place} now.${hint}`,
+      `Missing flag --up-to, such as --up-to ${UP_TO_EXAMPLES[unit]}, ` +
+        `because there is no fault of the kind ${kind} at ${place} now.${hint}`,
     );
   const upTo =
     given.upTo === undefined ? defaultUpTo(present.filter((one) => one.kind === kind)) : parseUpTo(given.upTo, kind);

@@ -90,7 +90,9 @@ async function fetchPolicyBytes(what: string, hash: string, stored: StoredRecord
   return bytes;
 }
 
-const TOO_LARGE_MESSAGE = `is too large. The limit is ${MAX_POLICY_BYTES / 1_024} KiB for JSON, and ${WASM_LIMITS.moduleBytes / 1_024 ** 2} MiB for a WebAssembly module`;
+const TOO_LARGE_MESSAGE =
+  `is too large. The limit is ${MAX_POLICY_BYTES / 1_024} KiB for JSON, ` +
+  `and ${WASM_LIMITS.moduleBytes / 1_024 ** 2} MiB for a WebAssembly module`;
 
 function readPolicyFile(path: string): RawPolicy {
   if (existsSync(path) && statSync(path).size > WASM_LIMITS.moduleBytes)

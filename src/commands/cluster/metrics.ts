@@ -11,7 +11,8 @@ export default class ClusterMetrics extends ReadingCommand {
     "A node's latency, jitter and loss are the medians over its links. Latency and jitter cover the last 24 s. " +
     "Loss covers all probes since the loss rate last changed.\n\n" +
     "In the table, ~ marks an estimate, * marks a self-reported value, and - means unknown. " +
-    "Columns that do not fit in the terminal are omitted. Use --format wide to see all columns, including each node's uptime over 30 days.\n\n" +
+    "Columns that do not fit in the terminal are omitted. " +
+    "Use --format wide to see all columns, including each node's uptime over 30 days.\n\n" +
     `${FILTER_HELP} An unknown value matches only the filter FIELD=unknown.`;
   static override examples = this.examplesWith(
     "",

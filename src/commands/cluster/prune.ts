@@ -16,7 +16,8 @@ import {
 export default class ClusterPrune extends TrustCommand {
   static override summary = "Delete the records of nodes that have left the cluster.";
   static override description =
-    `The command deletes a node's data under ibrl/v1/nodes/ in Consul KV if the node is not in Consul's catalog and its record expired more than ${DEAD_AFTER_DAYS} days ago. ` +
+    "The command deletes a node's data under ibrl/v1/nodes/ in Consul KV if the node is " +
+    `not in Consul's catalog and its record expired more than ${DEAD_AFTER_DAYS} days ago. ` +
     `One run deletes the records of at most ${MAX_NODES_PER_CLEANUP} nodes. ` +
     "With --usage, it deletes such nodes' traffic data from before last month, and old reports that a monthly total contains. " +
     "Without --pins, pinned keys are kept, so another machine cannot take over a node's name.";

@@ -10,7 +10,8 @@ export default class ClusterRetire extends TrustCommand {
     "The command removes a dead node from Consul's members, as `consul force-leave -prune` does, and deletes its last measurements. " +
     "It keeps the node's pinned key, traffic reports and incidents, so the node can return, and its bills stay. " +
     "It refuses a node that is alive.\n\n" +
-    'If Consul has ACLs, the token needs the reader\'s policy, operator = "write", and write access to ibrl/v1/nodes/ and ibrl/v1/incidents/.';
+    "If Consul has ACLs, the token needs the reader's policy, " +
+    'operator = "write", and write access to ibrl/v1/nodes/ and ibrl/v1/incidents/.';
   static override examples = this.examplesWith("node-3");
   static override args = { node: Args.string({ description: "Name of the node in Consul.", required: true }) };
 

@@ -132,7 +132,8 @@ export default class TrustAllow extends TrustCommand {
   #createAndPrintOperatorKey(path: string) {
     const operatorKey = Buffer.from(createOperatorKey(path).publicKey).toString("hex");
     this.log(
-      `Created ${path} (private, do not store it on a node) and ${path}.pub:\n${operatorKey}\nStart the sidecars with this --operator-key. Then \`hypercore trust allow NODE=KEY\` says which key a node has.`,
+      `Created ${path} (private, do not store it on a node) and ${path}.pub:\n${operatorKey}\n` +
+        "Start the sidecars with this --operator-key. Then `hypercore trust allow NODE=KEY` says which key a node has.",
     );
     return { schemaVersion: 1, operatorKey };
   }

@@ -44,7 +44,9 @@ interface NodeTokens {
 
 /** These ACL rules are for Consul's DNS and for the Nomad agents. IBRL itself does not need them. */
 const DNS_RULES = 'node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }';
-const NOMAD_RULES = `${DNS_RULES} agent_prefix "" { policy = "read" } service_prefix "" { policy = "write" } key_prefix "" { policy = "read" }`;
+const NOMAD_RULES =
+  `${DNS_RULES} agent_prefix "" { policy = "read" } ` +
+  `service_prefix "" { policy = "write" } key_prefix "" { policy = "read" }`;
 
 export class ConsulSecurity {
   readonly #tokens = new Map<string, NodeTokens>();

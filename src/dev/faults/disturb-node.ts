@@ -83,7 +83,8 @@ export function findNode(node: string, prefix: string): { run: RunFolder; folder
   if (found.length > 1)
     throw new DevError(
       "bad-option",
-      `Several clusters have a node ${JSON.stringify(node)}. Use one of these paths instead: ${found.map(({ folder }) => folder).join(", ")}`,
+      `Several clusters have a node ${JSON.stringify(node)}. ` +
+        `Use one of these paths instead: ${found.map(({ folder }) => folder).join(", ")}`,
     );
   return only;
 }

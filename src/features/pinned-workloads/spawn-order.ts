@@ -187,7 +187,8 @@ function parseEnv(value: unknown): string[] {
     ) {
       throw invalidFieldError(
         "env",
-        `${JSON.stringify(name)}: write NAME=value. A name has letters, digits and _, does not begin with a digit, and is none of ${[...RESERVED_ENV_NAMES].join(", ")}`,
+        `${JSON.stringify(name)}: write NAME=value. A name has letters, digits and _, ` +
+          `does not begin with a digit, and is none of ${[...RESERVED_ENV_NAMES].join(", ")}`,
       );
     }
     return entry;

@@ -27,7 +27,8 @@ export function Nomad() {
   if (nomad.value === undefined) return null;
   const { leader, actions } = nomad.value;
   const lines = nomadStatusLines(nomad.value, atMs);
-  const idle = `${leader === null ? "No placement leader is known" : `${leader} is the placement leader`}. Without --nomad-eligibility, no bad node is made ineligible.`;
+  const whoLeads = leader === null ? "No placement leader is known" : `${leader} is the placement leader`;
+  const idle = `${whoLeads}. Without --nomad-eligibility, no bad node is made ineligible.`;
   return (
     <>
       <ul class="works">

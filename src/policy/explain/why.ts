@@ -75,7 +75,8 @@ export function reasonsRankedLower(decision: Decision, node: string, other: stri
 
   const worse = worseScoreTerms(termsOf(node), termsOf(other)).map(
     ({ mine, others }) =>
-      `${TERM_LABELS[mine.term.name] ?? mine.term.name} ${candidateValueText(mine.term, mine.value, own)} instead of ${candidateValueText(others.term, others.value, better)}`,
+      `${TERM_LABELS[mine.term.name] ?? mine.term.name} ${candidateValueText(mine.term, mine.value, own)} ` +
+      `instead of ${candidateValueText(others.term, others.value, better)}`,
   );
   const said = decision.reasonsFor(node).flatMap(({ reasons }) => reasons.said ?? []);
   return worse.length > 0 ? worse : said.length > 0 ? said : ["equally good"];
@@ -122,7 +123,10 @@ function tieBreakText(by: string, mine: Candidate, others: Candidate): string | 
     case "free capacity":
       return `equally good, but ${lessCapacityText(mine, others)}`;
     case "workloads":
-      return `equally good, with ${valueText(mine.workloadCount, "count")} workloads instead of ${valueText(others.workloadCount, "count")}`;
+      return (
+        `equally good, with ${valueText(mine.workloadCount, "count")} workloads ` +
+        `instead of ${valueText(others.workloadCount, "count")}`
+      );
     case "hash":
     case "name":
       return "equally good";
@@ -184,7 +188,8 @@ function describeBrokenRule({ rule, value, note }: RuleResult, decision: Decisio
   if (rule.name === "required_capabilities")
     return value === undefined ? "its capabilities are unknown" : (note ?? "a capability is missing");
   if (name === undefined) return note ?? `${rule.name} is ${valueText(value, rule.unit)}`;
-  const limit = `${rule.sense === "max" ? "at most" : "at least"} ${valueText(rule.limit, rule.unit)} ${rule.sense === "max" ? "is allowed" : "is required"}`;
+  const bound = valueText(rule.limit, rule.unit);
+  const limit = rule.sense === "max" ? `at most ${bound} is allowed` : `at least ${bound} is required`;
   if (note === DEFAULT_PRICE_NOTE) return `${note}, ${limit}`;
   return `${name}${target === undefined ? "" : ` to ${targetName(target)}`} is ${valueText(value, rule.unit)}, ${limit}`;
 }

@@ -174,7 +174,8 @@ export const VERSION_2_FIELDS = {
     },
   ),
   traffic: list(
-    "Destinations of the workload's traffic, for nodes whose price depends on the destination. By default, each node's general price is used.",
+    "Destinations of the workload's traffic, for nodes whose price depends on the destination. " +
+      "By default, each node's general price is used.",
     8,
     {
       ...object("One destination and its share of the traffic.", {
@@ -266,7 +267,8 @@ export const VERSION_2_FIELDS = {
       spread_weight: weightField("few copies in the group (rules.spread)"),
       bandwidth_weight: weightField("high free bandwidth"),
       ranges: object(
-        "Fixed scales for the terms. A term without one is scaled over the candidates, with a minimum range so that negligible differences do not affect the ranking.",
+        "Fixed scales for the terms. A term without one is scaled over the candidates, " +
+          "with a minimum range so that negligible differences do not affect the ranking.",
         {
           latency_ms: scoreRangeField("latency", "milliseconds"),
           price_per_gb: scoreRangeField("price", "US dollars for 10^9 bytes"),
@@ -314,7 +316,8 @@ export const VERSION_2_FIELDS = {
       }),
       min_saving_usd: number(
         "US dollars",
-        "Minimum amount that a move must save, for the traffic volume that rules.budget.expected_gb states. By default, no saving is required.",
+        "Minimum amount that a move must save, for the traffic volume that rules.budget.expected_gb states. " +
+          "By default, no saving is required.",
       ),
       dry_run: flag("If true, the placement leader only logs the moves that it would make. Default: true."),
     },

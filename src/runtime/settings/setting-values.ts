@@ -249,7 +249,8 @@ export function parseDurationInRange(
   if (ms >= min && ms <= max) return ms;
   throw new SettingsError(
     where,
-    `${JSON.stringify(text)} is not a duration from ${formatDuration(min)} to ${formatDuration(max)}. Write a number and its unit: ms, s, m, h or d.`,
+    `${JSON.stringify(text)} is not a duration from ${formatDuration(min)} to ${formatDuration(max)}. ` +
+      "Write a number and its unit: ms, s, m, h or d.",
   );
 }
 

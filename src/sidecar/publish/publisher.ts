@@ -117,7 +117,8 @@ export class Publisher {
       self.problems.set(
         "record",
         error instanceof RecordError && error.field === "node"
-          ? `the Consul agent's name ${JSON.stringify(self.node.node)} cannot be used. Give the agent a node_name of letters, digits, dots, dashes and underscores.`
+          ? `the Consul agent's name ${JSON.stringify(self.node.node)} cannot be used. ` +
+              "Give the agent a node_name of letters, digits, dots, dashes and underscores."
           : `its record is not valid. ${reason}`,
       );
       return undefined;

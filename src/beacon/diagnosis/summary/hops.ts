@@ -47,7 +47,10 @@ export function lastHopText(from: string, trace: PathTrace): string | undefined 
 }
 
 export function bridgeAdvice(bridge: string): string {
-  return `If that address is on another host, give ${bridge} another subnet. If it is a container's, look at that agent and its advertise_addr.`;
+  return (
+    `If that address is on another host, give ${bridge} another subnet. ` +
+    "If it is a container's, look at that agent and its advertise_addr."
+  );
 }
 
 /** Returns the failing ports and the hops of both flows, one line each. */

@@ -40,7 +40,8 @@ export function unreachedServerAdvice(service: "Consul" | "Nomad", server: Omit<
 /** This advice is for a server whose address belongs to no node of the cluster. `cure` is that of a closed port. */
 export function nomadAddressAdvice(address: string, advertiser: string | undefined, cure: string): string {
   return advertiser === undefined
-    ? `${cure} If ${address} is not the server's address on this network, correct \`advertise\` in its Nomad configuration: see \`nomad server members\`.`
+    ? `${cure} If ${address} is not the server's address on this network, ` +
+        "correct `advertise` in its Nomad configuration: see `nomad server members`."
     : `Nomad's server on ${advertiser} answers at its node's address, but advertises another: see \`nomad server members\`. ` +
         "Correct `advertise` in its configuration, and restart it. If that address is meant, open the way to it.";
 }

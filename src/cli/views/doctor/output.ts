@@ -124,7 +124,8 @@ function notesOf({ key, choice, members, hiddenMembers, replaced, node, agent, .
     run.isInterrupted && `The test was interrupted after ${formatTimeSpan(run.elapsedMs)}.`,
     KEY_WARNINGS[key],
     otherKey.length > 0 &&
-      `The replies of ${named(otherKey)} have another gossip key, as during a rotation or while encryption is turned on. serf/local.keyring has all keys.`,
+      `The replies of ${named(otherKey)} have another gossip key, ` +
+        "as during a rotation or while encryption is turned on. serf/local.keyring has all keys.",
     choice.by === "sample" &&
       `${members.length} of ${choice.total} members were tested: the servers, the failed and a sample. --all tests all.`,
     hiddenMembers > 0 &&
@@ -137,7 +138,8 @@ function notesOf({ key, choice, members, hiddenMembers, replaced, node, agent, .
       ({ name, mtu, uplink }) =>
         uplink.mtu > 0 &&
         mtu > uplink.mtu &&
-        `The bridge ${name} has an MTU of ${mtu}, and ${uplink.name} only ${uplink.mtu}. If containers' downloads hang, lower the bridge's.`,
+        `The bridge ${name} has an MTU of ${mtu}, and ${uplink.name} only ${uplink.mtu}. ` +
+          "If containers' downloads hang, lower the bridge's.",
     ),
     node !== agent.nodeName && `The agent ${agent.nodeName} runs on another host. The tests start from ${node}.`,
   ].filter((note) => typeof note === "string");

@@ -40,7 +40,8 @@ export function probeSummary(target: ProbedTarget, findings: ProbeFindings): str
       rtt:
         rtt &&
         maxUs !== undefined &&
-        `min ${usAsMsText(rtt.minUs)}  p50 ${usAsMsText(rtt.p50Us)}  p95 ${usAsMsText(rtt.p95Us)}  p99 ${usAsMsText(rtt.p99Us)}  max ${usAsMsText(maxUs)} ms`,
+        `min ${usAsMsText(rtt.minUs)}  p50 ${usAsMsText(rtt.p50Us)}  ` +
+          `p95 ${usAsMsText(rtt.p95Us)}  p99 ${usAsMsText(rtt.p99Us)}  max ${usAsMsText(maxUs)} ms`,
       jitter: jitterUs !== undefined && `${usAsMsText(jitterUs)} ms (RFC 3550)`,
       pdv: pdv && `p95 ${usAsMsText(pdv.p95Us)}  p99 ${usAsMsText(pdv.p99Us)} ms over the minimum (RFC 5481)`,
       window: leftOut > 0 && `only the last ${sent} probes; ${leftOut} samples before them are left out`,

@@ -61,7 +61,9 @@ export function diagnoseUnansweredRun(target: ProbedTarget, findings: ProbeFindi
   if (badHmac > 0)
     return {
       code: "bad-hmac",
-      message: `${pluralize(badHmac, "answer")} had no HMAC or one of another key. Use the reflector's key with --key-file. Without it, probes are unauthenticated.`,
+      message:
+        `${pluralize(badHmac, "answer")} had no HMAC or one of another key. ` +
+        "Use the reflector's key with --key-file. Without it, probes are unauthenticated.",
     };
   if (reasons.length > 0)
     return {
@@ -76,7 +78,9 @@ export function diagnoseUnansweredRun(target: ProbedTarget, findings: ProbeFindi
         : `\n\`hypercore probe ${printable(target.node)} --scan\` finds the size that passes.`;
     return {
       code: "no-answer",
-      message: `Small probes pass, and these do not (IP packets of ${packetBytes} bytes). Look at the MTU of the tunnels and switch ports on the path.${scan}`,
+      message:
+        `Small probes pass, and these do not (IP packets of ${packetBytes} bytes). ` +
+        `Look at the MTU of the tunnels and switch ports on the path.${scan}`,
     };
   }
   const isClosed = unreachable === "ECONNREFUSED";
@@ -143,7 +147,10 @@ function clusterNodeNoReplyText(
     return `No program uses UDP port ${port} on ${node} (${address}). Start the sidecar there.`;
   if (unreachable !== undefined) return undefined;
   const older = isGuest && !isKnown ? ` ${LARGE_CLUSTER_PROBE_HINT}` : "";
-  return `Consul does not report ${node} as down. Its sidecar has stopped, or a firewall blocks UDP port ${port}.${older}\n${STATELESS_FIREWALL_HINT}`;
+  return (
+    `Consul does not report ${node} as down. ` +
+    `Its sidecar has stopped, or a firewall blocks UDP port ${port}.${older}\n${STATELESS_FIREWALL_HINT}`
+  );
 }
 
 const isDown = (consulStatus: string): boolean => consulStatus !== "" && consulStatus !== "alive";

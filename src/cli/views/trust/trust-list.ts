@@ -16,7 +16,8 @@ export const TRUST_MEANING: Readonly<Record<TrustState, { means: string; todo: s
   },
   "first-use": {
     means:
-      "the node's records are verified, but the reader cannot check the pinned key, because its Consul token may not read the pinned keys in KV",
+      "the node's records are verified, but the reader cannot check the pinned key, " +
+      "because its Consul token may not read the pinned keys in KV",
     todo: "compare the key ID with the output of `hypercore identity show` on the node",
   },
   expired: {
@@ -26,7 +27,10 @@ export const TRUST_MEANING: Readonly<Record<TrustState, { means: string; todo: s
   "pin-conflict": {
     means:
       "the key in the node's Consul service differs from its pinned key, or the pinned key was changed or deleted in Consul KV",
-    todo: "if a sidecar ran on the node before as another user, run `sudo hypercore identity adopt --replace` on the node; if you reinstalled the node, accept its new key with `hypercore trust allow NODE=KEY`; otherwise find out who changed the key",
+    todo:
+      "if a sidecar ran on the node before as another user, " +
+      "run `sudo hypercore identity adopt --replace` on the node; if you reinstalled the node, " +
+      "accept its new key with `hypercore trust allow NODE=KEY`; otherwise find out who changed the key",
   },
   "id-collision": {
     means: "the node's key has the same key ID (first 8 bytes) as another node's key",
@@ -44,7 +48,9 @@ export const TRUST_MEANING: Readonly<Record<TrustState, { means: string; todo: s
   unverified: {
     means:
       "the reader found no valid record of the node, or cannot read its pinned key yet; in trust mode `open`, every node is unverified",
-    todo: "read the reason that `hypercore trust list` shows, which names the failed check; in trust mode `open`, choose another `--trust-mode`",
+    todo:
+      "read the reason that `hypercore trust list` shows, which names the failed check; " +
+      "in trust mode `open`, choose another `--trust-mode`",
   },
   federated: {
     means: "the node belongs to another cluster, and only the federation server confirms that the key is this node's",

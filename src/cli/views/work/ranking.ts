@@ -194,7 +194,10 @@ export function whyNotText(
 
 /** Says how old the values of a stored decision are. */
 export function storedValuesText({ nowMs: decidedAtMs }: Decision, nowMs: number): string {
-  return `These values were stored ${formatDuration(nowMs - decidedAtMs)} ago, at ${formatIsoTime(decidedAtMs)}. For current values, use --policy instead.`;
+  return (
+    `These values were stored ${formatDuration(nowMs - decidedAtMs)} ago, at ${formatIsoTime(decidedAtMs)}. ` +
+    "For current values, use --policy instead."
+  );
 }
 
 function winningChangeText({ fact, unit, from, to, higherIsBetter, orBetter }: WinningChange): string {

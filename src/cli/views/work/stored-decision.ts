@@ -68,7 +68,8 @@ export function explanationText(
     passedOver.map(({ node, reason }) => `Could not run on ${node}: ${reason}`),
     others.length > 0 && ["Other nodes:", ...others.slice(0, MAX_OTHER_NODES_NAMED)],
     more > 0 && `  and ${more} more`,
-    `Decision ${kept.id}, made by ${record.node} at ${formatIsoTime(record.decidedAtMs)}. Its values are ${formatDuration(nowMs - record.decidedAtMs)} old. --verbose shows all of it.`,
+    `Decision ${kept.id}, made by ${record.node} at ${formatIsoTime(record.decidedAtMs)}. ` +
+      `Its values are ${formatDuration(nowMs - record.decidedAtMs)} old. --verbose shows all of it.`,
     !isVerified && [
       `It is signed with ${signerText(kept, signer)}.`,
       ...replayLines(replayed).map((line) => `Computed again: ${line}`),

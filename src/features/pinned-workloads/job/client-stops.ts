@@ -61,7 +61,11 @@ export async function planStopOnDisconnect(
   const clause = servers.length === 0 ? undefined : stopTimeoutFields([version, ...servers], afterMs);
   if (clause !== undefined)
     return { afterMs, withinMs: maxStopDelayMs(version, afterMs, [...timesMs, afterMs]), clause };
-  return `nothing would stop the workload there if the node is cut off: its Nomad client is ${version || "of an unknown version"}, the servers are ${servers.join(", ") || "of an unknown version"}. Use --allow-overlap, or one version of Nomad`;
+  return (
+    "nothing would stop the workload there if the node is cut off: " +
+    `its Nomad client is ${version || "of an unknown version"}, ` +
+    `the servers are ${servers.join(", ") || "of an unknown version"}. Use --allow-overlap, or one version of Nomad`
+  );
 }
 
 /**
