@@ -31,10 +31,10 @@ export function encodeSilence({ mode, target, kind, upTo, untilMs, reason }: Sil
 
 const plainText = json.checked<string>("a plain text", (value) => sanitizeText(json.text.read(value), 512) === value);
 const linkEnds = json.checked<string[]>("two nodes", (ends) => new Set(json.array(plainText, 2).read(ends)).size === 2);
-const nodeMeta = json.checked(
-  "metadata",
-  (meta) => json.array(plainText).read(Object.entries(json.anyObject.read(meta)).flat()).length > 0,
-);
+const nodeMeta = json.checked("metadata", (meta) => {
+  const keysAndValues = Object.entries(json.anyObject.read(meta)).flat();
+  return json.array(plainText).read(keysAndValues).length > 0;
+});
 /** A valid silence has exactly one of these. */
 const targets = json.object({
   node: json.optional(plainText),

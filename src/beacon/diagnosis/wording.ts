@@ -37,7 +37,7 @@ export function stalledEndOf({ kind, scope, hint, worst }: Finding): string | un
   return hint?.type === "stalled" ? hint.node : worst?.to.name;
 }
 
-/** Returns the node whose own traffic excuses the delay of this finding. */
+/** Returns the node whose own traffic gives this finding's delay a grace period. */
 export function busyNodeOf({ level, hint }: Finding): string | undefined {
   return hint?.type === "busy" && level !== "bad" ? hint.node : undefined;
 }

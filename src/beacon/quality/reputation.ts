@@ -27,8 +27,8 @@ import { RELEASE_0_1_RTT_COMPARISON } from "../earlier-releases.js";
 import { groupByKey } from "../group-by.js";
 import { omitUndefined } from "../omit-undefined.js";
 import { keyIdOf, medianUptime } from "./uptime.js";
+import { PPM } from "../records/fields.js";
 
-const PPM = 1_000_000;
 /** An observer votes on a link only after it has sent this many probes. */
 const MIN_PROBES_TO_VOTE = 10;
 /** With only two observers, a single liar would decide the score. */

@@ -1,6 +1,7 @@
 /** Parses prices in dollars per GB (10^9 bytes), GiB, TB or TiB into whole micro-dollars per GB. */
 import { SettingsError, trimAndUnquote } from "../../agents/setting-text.js";
 import type { Reading } from "./reading.js";
+import { MAX_PRICE_MICRO_USD_PER_GB } from "../../beacon/records/codecs/beacon-codec.js";
 
 /** A price source is a constant, a schedule or a script. */
 export interface PriceSource {
@@ -12,7 +13,6 @@ export interface PriceSource {
   run?(signal: AbortSignal): Promise<void>;
 }
 
-export const MAX_PRICE_MICRO_USD_PER_GB = 1_000_000 * 1_000_000;
 const GB_PER_UNIT: Readonly<Record<string, number>> = { gb: 1, gib: 2 ** 30 / 1e9, tb: 1_000, tib: 2 ** 40 / 1e9 };
 /** A decimal comma does not separate two entries, so that parsePrice() can explain it. */
 const LIST_SEPARATOR = /,(?!\s*\d+\s*(?:\/\s*[a-z]+\s*)?(?:,|$))/i;

@@ -34,6 +34,10 @@ const EVEN_QUARTILE_RATIO = 1.25;
 const WINDOW_REPLIES = 100;
 /** An active fault continues while its rule's share is still reached to this part (hysteresis). */
 const KEPT_SHARE_RATIO = 0.85;
+/** If this share of the replies is late, the whole link has risen. The rest allows for jitter around the limit. */
+const NEARLY_ALL = 0.9;
+/** Up to this share, late replies are the exception. A fault begins at twice as many, so that it does not flap. */
+const RARE_SHARE = 1 / 4;
 const MIN_SPIKES_FOR_FAULT = 8;
 const MAX_SPIKES_AT_RECOVERY = 2;
 
@@ -110,7 +114,7 @@ export function judgeDelay(
   const ended = { ...active, untilMs: Math.max(active.sinceMs, since[0]?.sentAtMs ?? nowMs) };
   // A slow link that has only partly recovered has been delayed all along, and must not look good in between.
   const restUs = median(since.map(({ rttUs }) => rttUs)) ?? 0;
-  if (active.what !== "slow" || since.length < STEP_REPLIES || shareAbove(riseUs, since) < 0.9) return [ended];
+  if (active.what !== "slow" || since.length < STEP_REPLIES || shareAbove(riseUs, since) < NEARLY_ALL) return [ended];
   return [ended, { what: "slight-delay", sinceMs: active.sinceMs, rttUs: restUs, usualUs: baseline.usualUs }];
 }
 
@@ -160,7 +164,7 @@ function continuedSinceMs(
 ): number | undefined {
   const window = replies.slice(-WINDOW_REPLIES).filter(({ sentAtMs }) => sentAtMs >= sinceMs);
   const isRare = window.length >= WINDOW_REPLIES / 2 && shareAbove(limitUs, window) < KEPT_SHARE_RATIO * share;
-  return isRare || shareAbove(limitUs, recentReplies(replies)) <= 1 / 4 ? undefined : sinceMs;
+  return isRare || shareAbove(limitUs, recentReplies(replies)) <= RARE_SHARE ? undefined : sinceMs;
 }
 
 /**
@@ -170,7 +174,7 @@ function continuedSinceMs(
 function isEvenStep(replies: readonly ReceivedProbe[], limitUs: number): boolean {
   const start = 1 + replies.findLastIndex(({ rttUs }) => rttUs < limitUs);
   const before = replies.slice(0, start).slice(-WINDOW_REPLIES / 2);
-  if (replies.length - start < STEP_REPLIES || shareAbove(limitUs, before) > 1 / 4) return false;
+  if (replies.length - start < STEP_REPLIES || shareAbove(limitUs, before) > RARE_SHARE) return false;
   const sortedUs = replies.slice(start).map(({ rttUs }) => rttUs);
   sortedUs.sort((a, b) => a - b);
   return percentile(sortedUs, 0.75) <= EVEN_QUARTILE_RATIO * percentile(sortedUs, 0.25);
@@ -191,7 +195,7 @@ function findLateTail(
     return isActive && window.length < WINDOW_REPLIES ? active : undefined;
   const since = window.slice(window.indexOf(first));
   // If hardly any reply is fast, the whole link has risen to about the limit.
-  if (shareAbove((usualUs + limitUs) / 2, since) > 0.9) return undefined;
+  if (shareAbove((usualUs + limitUs) / 2, since) > NEARLY_ALL) return undefined;
   const rttUs = median(since.map(({ rttUs: us }) => (us >= limitUs ? us : undefined))) ?? limitUs;
   return { what: "late-tail", sinceMs: first.sentAtMs, rttUs, usualUs, shareRatio: shareAbove(limitUs, since) };
 }

@@ -9,7 +9,7 @@
 import { MAX_FAULTS, MAX_FAULTS_OUTSIDE_LINK_REPORTS } from "../../records/codecs/link-codec.js";
 import { isNotInFuture, type LinkFault, type PeerFault } from "../../records/record.js";
 import { DAY_MS } from "../../text/time-text.js";
-import { endFaultAsUnobserved } from "../history/signed-faults.js";
+import { endFaultAsUnobserved, withoutEndTime } from "../history/signed-faults.js";
 import { FAULT_CLASSIFICATION } from "../kinds.js";
 import { isDelay, lastBadProbeMs } from "./delay.js";
 import { seriesOfSavedFault } from "./flapping.js";
@@ -32,6 +32,7 @@ interface LinkEntry {
   newSinceMs?: number | undefined;
 }
 
+/** A fault of most links at once can be this node's own stall, so it must last this long unless it is confirmed. */
 const WIDESPREAD_FAULT_HOLD_DOWN_MS = 60_000;
 /** A reader counts a fault that returns within this time as the same fault. */
 export const FAULT_MERGE_WINDOW_MS = 120_000;
@@ -165,7 +166,9 @@ export class FaultLog {
 
 function resumeLink(saved: readonly LinkFault[], memory: LinkMemory | undefined): LinkEntry {
   const judgedAtMs = Math.max(0, ...saved.map(({ untilMs = 0 }) => untilMs));
-  const faults = saved.map((fault) => (fault.isCutShort && fault.untilMs === judgedAtMs ? reopen(fault) : fault));
+  const faults = saved.map((fault) =>
+    fault.isCutShort && fault.untilMs === judgedAtMs ? withoutEndTime(fault) : fault,
+  );
   const flapping = faults.find((fault) => isActive(fault) && fault.what === "flapping");
   if (memory !== undefined || flapping === undefined) return { faults, memory, judgedAtMs };
   return {
@@ -197,7 +200,10 @@ function beginFault(known: LinkFault[], begun: LinkFault): LinkFault[] {
     ({ what, untilMs = 0, becameUsual }) =>
       what === begun.what && !becameUsual && begun.sinceMs - untilMs < MIN_RECOVERY_MS,
   );
-  return [...known.filter((fault) => fault !== same), same === undefined ? begun : withValuesOf(begun, reopen(same))];
+  return [
+    ...known.filter((fault) => fault !== same),
+    same === undefined ? begun : withValuesOf(begun, withoutEndTime(same)),
+  ];
 }
 
 /** Returns the fault with the values of `now`. A `loss` or `slow` fault keeps its worst value. */
@@ -219,11 +225,6 @@ function faultsOfInterruption(
   // An outage can reach its minimum length and end between two judgements.
   if (isOutage && cause === "link") return [{ what: "no-answer", sinceMs, untilMs, lossRatio: 1 }];
   return [{ what: "interruption", sinceMs, untilMs }];
-}
-
-function reopen(ended: LinkFault): LinkFault {
-  const { untilMs: _, isCutShort: __, ...fault } = ended;
-  return fault;
 }
 
 /** Returns whether the fault has more evidence than a few seconds of regular probes, such as a scan or a handshake. */

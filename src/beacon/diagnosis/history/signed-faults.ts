@@ -139,7 +139,7 @@ function isOutage({ what }: LinkFault): boolean {
   return what === "no-answer";
 }
 
-function withoutEndTime(fault: LinkFault): LinkFault {
+export function withoutEndTime(fault: LinkFault): LinkFault {
   const { untilMs: _, isCutShort: __, ...lasting } = fault;
   return lasting;
 }

@@ -3,6 +3,7 @@ import { beaconWithMeasuredBandwidth, isTrusted, type NodeView } from "../../../
 import { freeBandwidthValues, type NodeLoad, type NodeLoads } from "../../../policy/evaluate/candidates.js";
 import type { Resources, AllocationReservation } from "../../../agents/nomad/api.js";
 import type { Reservation } from "./reservations.js";
+import { groupByKey } from "../../../beacon/group-by.js";
 
 export interface NomadResourceUsage {
   /** The map is keyed by Nomad client ID. */
@@ -23,8 +24,7 @@ export function nodeLoads(
 ): NodeLoads {
   const others = (work ?? []).filter(({ jobId }) => jobId !== job);
   const listed = new Set(others.map(({ jobId }) => jobId));
-  const byClient = new Map<string, AllocationReservation[]>();
-  for (const one of others) byClient.set(one.nodeId, [...(byClient.get(one.nodeId) ?? []), one]);
+  const byClient = groupByKey(others, ({ nodeId }) => nodeId);
   return new Map(
     nodes.map((view): [string, NodeLoad] => {
       const { name, trust, state } = view;

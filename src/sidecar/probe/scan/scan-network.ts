@@ -27,8 +27,6 @@ export interface ScanTarget extends ProbeEndpoint {
 
 /** A request to scan back counts in rounds of this many probes. One round asks only for a check of the link. */
 export const PROBES_PER_REQUESTED_ROUND = 33;
-/** A request has at most this many rounds, because its field has 10 bits. */
-export const MAX_REQUESTED_SCAN_ROUNDS = 1_023;
 
 /** A flow is a source port from which its target has not been probed lately. Several targets can share its socket. */
 export interface ScanFlow {

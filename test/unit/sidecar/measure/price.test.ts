@@ -1,5 +1,6 @@
 import fc from "fast-check";
-import { MAX_PRICE_MICRO_USD_PER_GB, parsePrice, parsePriceList } from "../../../../src/sidecar/measure/price.js";
+import { parsePrice, parsePriceList } from "../../../../src/sidecar/measure/price.js";
+import { MAX_PRICE_MICRO_USD_PER_GB } from "../../../../src/beacon/records/codecs/beacon-codec.js";
 
 describe("parsePrice", () => {
   test.each([

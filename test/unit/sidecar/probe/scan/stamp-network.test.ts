@@ -7,11 +7,7 @@ import fc from "fast-check";
 import { systemClock } from "../../../../../src/runtime/clock.js";
 import { resolveSettings } from "../../../../../src/settings.js";
 import { DEFAULT_PROBE_SETTINGS, type ProbeEndpoint } from "../../../../../src/sidecar/probe/probe-settings.js";
-import {
-  MAX_REQUESTED_SCAN_ROUNDS,
-  type ScanProbe,
-  type ScanTarget,
-} from "../../../../../src/sidecar/probe/scan/scan-network.js";
+import { type ScanProbe, type ScanTarget } from "../../../../../src/sidecar/probe/scan/scan-network.js";
 import { StampNetwork } from "../../../../../src/sidecar/probe/scan/stamp-network.js";
 import { Reflector } from "../../../../../src/sidecar/probe/stamp/reflector.js";
 import {
@@ -101,6 +97,9 @@ async function loopbackLink() {
   const reflect = (bytes: Uint8Array) => reflector.reflect(bytes, steady.endpoint, clock.monotonicNs());
   return { clock, reflector, asked, arrived, wire, network, steady, target, exchange, reflect };
 }
+
+/** The field for the rounds has 10 bits. */
+const MAX_REQUESTED_SCAN_ROUNDS = 1_023;
 
 describe("scan-packet", () => {
   test("encodes the probe's number and the requested rounds in a 32-bit sequence number", () => {
