@@ -32,7 +32,7 @@ interface Site {
   /** Sites that only their zones divide share this set. */
   group: ReadonlySet<string>;
   rttUsTo: Map<Site, number>;
-  medianUs?: number;
+  medianUs?: number | undefined;
 }
 
 export interface Sites {
