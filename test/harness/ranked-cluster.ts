@@ -26,6 +26,7 @@ const OTHER_ZONE_RTT_US = 10_000;
 const METADATA_DELAY_MS = 8_000;
 
 export interface HostSpec {
+  isDrained?: boolean;
   zone?: string;
   usdPerGb?: number;
   pool?: string;
@@ -174,11 +175,11 @@ export class RankedCluster {
     return {
       clients: async () => {
         this.listings += 1;
-        return this.hosts.map(({ name, modifyIndex, isDown, pool = "default", datacenter = "dc1" }) => ({
+        return this.hosts.map(({ name, modifyIndex, isDown, isDrained, pool = "default", datacenter = "dc1" }) => ({
           id: name,
           modifyIndex,
           isReady: !isDown,
-          isEligible: true,
+          isEligible: !isDrained,
           pool,
           datacenter,
         }));

@@ -78,8 +78,13 @@ export class HeldRanks {
     const scopes = this.#groupByScope(clients.filter(({ isSchedulable }) => isSchedulable));
     const countBest = (scope: RankedClient[]) => scope.filter(({ id }) => this.rankOf(id) === RANK.best).length;
     const warnings: string[] = [];
+    const isHealthy = ({ id }: RankedClient) => (this.rankOf(id) ?? RANK.noData) < RANK.noData;
     if (scopes.every((scope) => countBest(scope) === 0))
-      warnings.push("No node has a good rank, because each is refused or lacks data.");
+      warnings.push(
+        scopes.flat().some(isHealthy)
+          ? "No node with the best rank can take work at present, so jobs go to worse ranks."
+          : "No node has a good rank, because each is refused or lacks data.",
+      );
     else if (scopes.some((scope) => countBest(scope) < nodesNeededForSample(scope.length)))
       warnings.push("Fewer than 5 % of the nodes have the best rank. Nomad scores only 100 nodes, and can miss them.");
     else if (scopes.some((scope) => countBest(scope) > 1) && !scopes.flat().some(({ id }) => this.#breaksTie(id)))

@@ -59,6 +59,15 @@ describe("RankKeeper", () => {
     expect((await ranked(hosts, COST)).keeper.status()[0]?.warnings).toEqual([expect.stringContaining(warning)]);
   });
 
+  test("says that the best node is drained, until the next one has its rank", async () => {
+    const { cluster, keeper, time } = await ranked([CHEAP, { usdPerGb: 0.03 }, DEAR], COST);
+    cluster.change(0, { isDrained: true });
+    await time.pass(30_000);
+    expect(keeper.status()[0]?.warnings).toEqual([expect.stringContaining("No node with the best rank can take work")]);
+    await time.pass(SETTLE_MS);
+    expect(keeper.status()[0]?.warnings).toEqual([]);
+  });
+
   test("writes nothing for a sidecar's restart or a new leader, and confirms no rank that is in doubt", async () => {
     const { cluster, keeper, time } = await ranked([CHEAP, CHEAP, DEAR], COST);
     cluster.change(2, { lacksSidecar: true });
