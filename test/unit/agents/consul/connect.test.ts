@@ -250,6 +250,13 @@ describe("connectConsul against a misbehaving server", () => {
       (consul) => consul.nodes({ index: "1", waitMs: 20, timeoutMs: 10 }),
     );
     expect(error.code).toBe("timeout");
+  });
+
+  it("sends the wait time of a blocking query", async () => {
+    await failure(
+      (_, response) => void response.writeHead(500).end(),
+      (consul) => consul.nodes({ index: "1", waitMs: 20 }),
+    );
     expect(server.requests[0]?.url).toContain("wait=20ms");
   });
 
