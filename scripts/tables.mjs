@@ -135,7 +135,8 @@ async function metricTables(before) {
     (await registry.getMetricsAsJSON()).map(({ name, type, help }) => {
       const labels = registry.getSingleMetric(name).labelNames.join(",");
       const series = labels === "" ? name : `${name}{${labels}}`;
-      return [name, `| \`${series}\` | ${type} | ${summary(help, /^The label|exports/)} |`];
+      const mark = type === (name.endsWith("_total") ? "counter" : "gauge") ? "" : ` (${type})`;
+      return [name, `| \`${series}\`${mark} | ${summary(help, /^The label|exports/)} |`];
     }),
   );
   const lines = before.split("\n").flatMap((line) => {
