@@ -12,6 +12,8 @@ interface HeldRank {
   rank: Rank;
   /** Every update since this monotonic time has computed another rank. */
   wrongSinceMs?: number;
+  /** The last update computed this other rank. */
+  next?: Rank;
 }
 
 export class HeldRanks {
@@ -35,6 +37,13 @@ export class HeldRanks {
     return held !== undefined && held.wrongSinceMs === undefined && held.rank === ranks.get(this.policy);
   }
 
+  /** Returns true if Nomad shows rank 3 or 4 for the client, and the last update computed one of them too. */
+  confirmsLowRank({ id, ranks }: RankedClient): boolean {
+    const held = this.#byClient.get(id);
+    const computed = held?.wrongSinceMs === undefined ? held?.rank : held.next;
+    return [ranks.get(this.policy), computed].every((rank) => rank === RANK.next || rank === RANK.rest);
+  }
+
   /** The first update starts from the ranks that Nomad shows, so that a new leader changes nothing. */
   update(clients: readonly RankedClient[], standings: Standings, monoMs: number): void {
     const { byNode, tolerancePpm } = standings;
@@ -54,7 +63,7 @@ export class HeldRanks {
         const next = computed.get(id) as Rank;
         const wrongSinceMs = this.#byClient.get(id)?.wrongSinceMs ?? monoMs;
         const isDue = monoMs - wrongSinceMs >= HOLD_DOWN_MS || (hasNewBest && next <= RANK.rest);
-        updated.set(id, isRanked(rank) && rank !== next && !isDue ? { rank, wrongSinceMs } : { rank: next });
+        updated.set(id, isRanked(rank) && rank !== next && !isDue ? { rank, wrongSinceMs, next } : { rank: next });
       }
     }
     this.#byClient = updated;

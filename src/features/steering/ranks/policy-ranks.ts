@@ -9,7 +9,7 @@ import {
   type ServiceCatalogs,
 } from "../../placement/policies/service-nodes.js";
 import { HeldRanks } from "./held-ranks.js";
-import { RANK, type RankedClient } from "./rank.js";
+import { RANK, type Rank, type RankedClient } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import type { Sites } from "./site-latencies.js";
 import { decideForRanks, standingsOf } from "./standings.js";
@@ -37,10 +37,13 @@ export class PolicyRanks {
     this.held = new HeldRanks(policy);
   }
 
-  /** Returns true if a move may rely on the client's rank. Without the target, no healthy client counts as worse. */
-  confirms(client: RankedClient): boolean {
+  /** Returns the client's rank if a move may rely on it. Without the target, no healthy client counts as worse. */
+  rankForMoves(client: RankedClient): Rank | undefined {
     const rank = client.ranks.get(this.policy);
-    return this.held.confirms(client) && (!this.#isTargetMissing || rank === RANK.best || rank === RANK.poor);
+    if (this.#isTargetMissing && rank !== RANK.best && rank !== RANK.poor) return undefined;
+    if (this.held.confirms(client)) return rank;
+    // Two zones that are about equally far take turns at rank 3. That must not restart the wait of a copy in them.
+    return this.held.confirmsLowRank(client) ? RANK.next : undefined;
   }
 
   /** Rejects with WasmPolicyError. */
@@ -75,7 +78,9 @@ export class PolicyRanks {
   /** The count only falls until the policy is replaced, so that later changes of rank cause no write of the status. */
   #countPending(hash: string | undefined, clients: readonly RankedClient[]): number {
     const before = this.#pending?.hash === hash ? this.#pending?.ids : undefined;
-    const pending = clients.filter((one) => one.isSchedulable && before?.has(one.id) !== false && !this.confirms(one));
+    const pending = clients.filter(
+      (one) => one.isSchedulable && before?.has(one.id) !== false && !this.held.confirms(one),
+    );
     this.#pending = { hash, ids: new Set(pending.map(({ id }) => id)) };
     return pending.length;
   }

@@ -85,7 +85,12 @@ export class RankKeeper {
     if (!this.#isViewFresh() || this.#ranks.size === 0 || this.deps.leads() === undefined) return undefined;
     return this.#view?.clients.map((client) => ({
       ...client,
-      ranks: new Map([...client.ranks].filter(([policy]) => this.#ranks.get(policy)?.confirms(client))),
+      ranks: new Map(
+        [...this.#ranks].flatMap(([policy, ranks]) => {
+          const rank = ranks.rankForMoves(client);
+          return rank === undefined ? [] : [[policy, rank] as const];
+        }),
+      ),
     }));
   }
 

@@ -36,6 +36,20 @@ describe("PolicyRanks", () => {
     expect([await settled(), status()?.problem]).toEqual(["333311", undefined]);
   });
 
+  test("keeps a node worse for moves while it wavers between ranks 3 and 4, but not if it may be the best", async () => {
+    const cluster = new RankedCluster([0.001, 0.001, 0.001, 0.05, 0.09].map((usdPerGb) => ({ usdPerGb })));
+    const keeper = cluster.lead("cost-optimized");
+    await cluster.time.pass(SETTLE_MS);
+    const ranksAt = async (usdPerGb: number) => {
+      cluster.change(4, { usdPerGb });
+      await cluster.time.pass(20_000);
+      return [cluster.ranks("cost-optimized"), keeper.current()?.[4]?.ranks.get("cost-optimized")];
+    };
+    expect(await ranksAt(0.04)).toEqual(["11134", 3]);
+    expect(await ranksAt(0.09)).toEqual(["11134", 4]);
+    expect(await ranksAt(0.001)).toEqual(["11134", undefined]);
+  });
+
   test("names the tags of a service that runs in several zones", async () => {
     const { settled, status } = await rankedNear({ service: "postgres" });
     expect(await settled()).toBe("111111");
