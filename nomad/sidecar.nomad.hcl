@@ -508,6 +508,8 @@ job "hypercore-ibrl" {
           data        = <<-EOT
             ${local.read_items[group.value.group]}
             {{ with env "meta.ibrl_price" }}IBRL_BEACON_PRICE={{ . | toJSON }}{{ end }}
+            {{ with env "meta.ibrl_price_to" }}IBRL_BEACON_PRICE_TO={{ . | toJSON }}{{ end }}
+            {{ with env "meta.ibrl_price_from" }}IBRL_BEACON_PRICE_FROM={{ . | toJSON }}{{ end }}
             {{ with $items.nomad_token }}NOMAD_TOKEN={{ . }}{{ end }}
             {{ with $items.notify_url }}IBRL_NOTIFY_URL={{ . | toJSON }}{{ end }}
             {{ if $items.consul_token }}CONSUL_HTTP_TOKEN_FILE=/secrets/consul_token{{ end }}
