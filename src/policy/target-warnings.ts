@@ -22,9 +22,10 @@ export function serviceWarnings(context: TargetContext): string[] {
     if (located.length === 0)
       return `${named} no healthy instance has the tag "${tag}". Its tags: ${tagsOf(instances)}.`;
     const zones = located.flatMap(({ zone }) => zone ?? []);
+    const hint = context.sites === undefined ? " A Nomad datacenter counts as a zone only for the ranks in Nomad." : "";
     return zones.length === 0
       ? `${named} none of its nodes has a sidecar. Set "zone" in the meta of the service or its node.`
-      : `${named} no sidecar runs on its nodes or in its zone (${listOf(zones)}).`;
+      : `${named} no sidecar runs on its nodes or in its zone (${listOf(zones)}).${hint}`;
   });
 }
 

@@ -28,6 +28,8 @@ const TERM_LABELS: Readonly<Record<string, string>> = {
   bandwidth: "free bandwidth",
   module: "the module's score",
 };
+export const EQUALLY_GOOD_TEXT = "equally good";
+
 /** Ranking.decidedBy() returns these names for nodes that the policy considers equally good. */
 const TIE_BREAKERS: ReadonlySet<string> = new Set(["free capacity", "workloads", "hash", "name"]);
 /** An explanation names at most this many terms of the score. `--verbose` shows all of them. */
@@ -79,7 +81,7 @@ export function reasonsRankedLower(decision: Decision, node: string, other: stri
       `instead of ${candidateValueText(others.term, others.value, better)}`,
   );
   const said = decision.reasonsFor(node).flatMap(({ reasons }) => reasons.said ?? []);
-  return worse.length > 0 ? worse : said.length > 0 ? said : ["equally good"];
+  return worse.length > 0 ? worse : said.length > 0 ? said : [EQUALLY_GOOD_TEXT];
 }
 
 /** Says in one sentence under which conditions the workload will be moved off its node. */
@@ -121,17 +123,17 @@ function tieBreakText(by: string, mine: Candidate, others: Candidate): string | 
     case "score":
       return undefined;
     case "free capacity":
-      return `equally good, but ${lessCapacityText(mine, others)}`;
+      return `${EQUALLY_GOOD_TEXT}, but ${lessCapacityText(mine, others)}`;
     case "workloads":
       return (
-        `equally good, with ${valueText(mine.workloadCount, "count")} workloads ` +
+        `${EQUALLY_GOOD_TEXT}, with ${valueText(mine.workloadCount, "count")} workloads ` +
         `instead of ${valueText(others.workloadCount, "count")}`
       );
     case "hash":
     case "name":
-      return "equally good";
+      return EQUALLY_GOOD_TEXT;
     default:
-      return `equally good, but not by the policy's preference ${by}`;
+      return `${EQUALLY_GOOD_TEXT}, but not by the policy's preference ${by}`;
   }
 }
 

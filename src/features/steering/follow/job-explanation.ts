@@ -1,7 +1,8 @@
 /** Says for each copy of a user's job which nodes are better, why they are, and why the copy is not there. It is pure. */
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { Decision } from "../../../policy/decide.js";
-import { reasonsRankedLower } from "../../../policy/explain/why.js";
+import { failuresOf } from "../../../policy/explain/no-match.js";
+import { EQUALLY_GOOD_TEXT, reasonsRankedLower } from "../../../policy/explain/why.js";
 import type { Following } from "../ledger.js";
 import { RANK, type Rank } from "../ranks/rank.js";
 import { isRankedByDatacenter } from "../ranks/standings.js";
@@ -123,6 +124,12 @@ function whyWorse(
   if (node === null) return ["it has no sidecar"];
   const fault = warned.get(node);
   if (fault !== undefined) return [fault];
-  const isCompared = decision?.indexOf(node) !== undefined && decision.indexOf(other) !== undefined;
-  return isCompared ? reasonsRankedLower(decision, node, other) : [];
+  const [own, better] = [node, other].map((name) => decision?.indexOf(name));
+  if (decision === undefined || own === undefined || better === undefined) return [];
+  const reasons = reasonsRankedLower(decision, node, other);
+  if (failuresOf(decision, node).length > 0) return reasons;
+  // Nomad's ranks lag behind the values, as in the minute after a failover.
+  const isWorseNow =
+    decision.ranking.scorePpm(own) < decision.ranking.scorePpm(better) && !reasons[0]?.startsWith(EQUALLY_GOOD_TEXT);
+  return isWorseNow ? reasons : ["only by earlier values, not by the current ones"];
 }

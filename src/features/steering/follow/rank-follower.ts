@@ -4,6 +4,7 @@
  */
 import type { Logger } from "pino";
 import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import { formatUtcTime } from "../../../beacon/text/time-text.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { errorMessage } from "../../../runtime/error-message.js";
 import type { MoveStep } from "../moves/allocation-moves.js";
@@ -30,6 +31,8 @@ export interface RankFollowerDeps {
 /** Describes an allocation for which a better node exists. */
 interface Waiting {
   sinceMonoMs: number;
+  /** This is the same moment in Unix time, and is only shown. */
+  sinceMs: number;
   /** This sentence says why the allocation has not moved. */
   reason: string;
 }
@@ -54,7 +57,7 @@ const MAX_WAIT_ON_BAD_NODE_MS = 60_000;
 /** These limits keep the ledger far below the size limit of a KV value. */
 const MAX_ATTEMPTS = 500;
 const MAX_STAYS = 200;
-const WAITING_REASON = "It moves once its node has been worse for the time of --nomad-follow-after.";
+const WAITING_REASON = "It waits for its turn, because one allocation moves at a time.";
 
 export class RankFollower {
   readonly #turns: JobTurns;
@@ -121,12 +124,16 @@ export class RankFollower {
     const before = this.#waitingByJob.get(jobKey(name));
     const worse = check.copies.flatMap((copy) => {
       const better = betterClients(copy, check.job, usable, isRankedByDatacenter(copy.policy));
-      const waiting = before?.get(copy.allocation.id) ?? { sinceMonoMs: clock.monoMs(), reason: WAITING_REASON };
+      const waiting = before?.get(copy.allocation.id) ?? {
+        sinceMonoMs: clock.monoMs(),
+        sinceMs: check.nowMs,
+        reason: WAITING_REASON,
+      };
       return better.length === 0 ? [] : [{ copy, better, waiting }];
     });
     this.#waitingByJob.set(jobKey(name), new Map(worse.map(({ copy, waiting }) => [copy.allocation.id, waiting])));
     for (const { copy, better, waiting } of worse) {
-      const targets = await this.#targetsNow(copy, better, clock.monoMs() - waiting.sinceMonoMs, check, search);
+      const targets = await this.#targetsNow(copy, better, waiting, check, search);
       waiting.reason = typeof targets === "string" ? targets : "It is being moved.";
       if (typeof targets !== "string") return this.#beginMove(copy, targets, check, search);
     }
@@ -149,11 +156,11 @@ export class RankFollower {
   async #targetsNow(
     copy: RankedCopy,
     better: readonly RankedClient[],
-    worseForMs: number,
+    { sinceMonoMs, sinceMs }: Waiting,
     check: JobCheck,
     { avoided, signal }: Search,
   ): Promise<string[] | string> {
-    const { nomad, followAfterMs } = this.deps;
+    const { nomad, followAfterMs, clock } = this.deps;
     const { job, live, attempts, plans, nowMs } = check;
     const { allocation } = copy;
     const targets = await this.#allowedTargets(copy, better, check, signal);
@@ -164,7 +171,8 @@ export class RankFollower {
     const reason =
       reasonToStay(allocation, live, job, otherAvoided) ?? reasonNotToRepeat(copy, attempts, waitMs, nowMs);
     if (reason !== undefined) return reason;
-    if (worseForMs < waitMs) return WAITING_REASON;
+    if (clock.monoMs() - sinceMonoMs < waitMs)
+      return `It can move after ${formatUtcTime(sinceMs + waitMs, nowMs)} UTC, if its node stays worse.`;
     const key = JSON.stringify([allocation.group, targets]);
     const obstacles = plans.get(key) ?? (await nomad.planCopyOn(job, allocation.group, targets, { signal }));
     plans.set(key, obstacles);

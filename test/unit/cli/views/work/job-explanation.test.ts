@@ -4,7 +4,7 @@ import { parseRankedJob, readRankedJob } from "../../../../../src/features/steer
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import type { Rank } from "../../../../../src/features/steering/ranks/rank.js";
-import { decideOver, evaluator } from "../../../../harness/candidates.js";
+import { candidate, decideOver, evaluator } from "../../../../harness/candidates.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 
 interface Setting extends Partial<ExplanationInputs> {
@@ -63,6 +63,16 @@ describe("jobExplanationText", () => {
   test("names the fault of a node that still has the best rank", async () => {
     const text = await explained([1, 2, 4], {}, true, { ranks: [1, 1, 1, 1, 5] });
     expect(text).toMatch(/2 of 3 copies on the best.*node-4 has a fault: it loses packets/s);
+  });
+
+  test.each([
+    [40_000, "latency 40 ms instead of 10 ms"],
+    [10_000, "only by earlier values"],
+    [1_000, "only by earlier values"],
+  ])("explains a worse rank at a current latency of %i us: %s", async (latencyUs, reason) => {
+    const spawn = evaluator({ scoring: { latency_weight: 1 } });
+    const decisions = new Map([["near", await decideOver([candidate(1, { latencyUs }), candidate(2)], { spawn })]]);
+    expect(await explained([1, 2, 2], {}, true, { ranks, decisions })).toContain(`than node-2 (rank 1): ${reason}`);
   });
 
   test("does not say that copies follow frozen ranks", async () => {

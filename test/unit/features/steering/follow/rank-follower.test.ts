@@ -58,7 +58,10 @@ describe("RankFollower", () => {
   test("moves the worst copy after five minutes, and the next one only when the replacement is healthy", async () => {
     const { model, pass, reasons } = following([1, 1, 3, 4], [2, 3, 4]);
     await model.pass(290);
-    expect([model.calls, await reasons()]).toEqual([[], expect.stringContaining("--nomad-follow-after")]);
+    expect([model.calls, await reasons()]).toEqual([
+      [],
+      expect.stringMatching(/^It can move after \d\d:\d\d:\d\d UTC/),
+    ]);
     await model.pass(1_200);
     expect(model.calls).toEqual(["stop api-2"]);
     await pass(3);
