@@ -129,10 +129,15 @@ async function consulSource(flags: SourceFlags): Promise<ClusterSource> {
   const cache = new ClusterCache();
   return {
     name: `Consul at ${consul.address}`,
-    read: async (signal, onProgress, onDenied) => ({
-      views: await readCluster(consul, { datacenter, trust, cache, signal, onProgress, onDenied }),
-      silent: [],
-    }),
+    read: async (signal, onProgress, onDenied) => {
+      try {
+        const views = await readCluster(consul, { datacenter, trust, cache, signal, onProgress, onDenied });
+        return { views, silent: [] };
+      } catch (error) {
+        const { withDownServers } = await import("../../sidecar/view/lost-quorum.js");
+        throw await withDownServers(error, consul, datacenter, signal);
+      }
+    },
     cache,
     endpoint: { kind: "consul", consul },
     ...(wanted !== undefined && { wan: { consul, trust, wanted } }),

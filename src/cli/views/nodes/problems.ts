@@ -13,6 +13,7 @@ import {
   type PresentFault,
 } from "../../../beacon/diagnosis/summary/faults.js";
 import type { UnresponsiveHost } from "../../../beacon/diagnosis/summary/members.js";
+import { listText } from "../../../beacon/text/figure-text.js";
 import { failureToleranceText, lostQuorumWords, retireAdvice } from "../../../beacon/diagnosis/summary/quorum.js";
 import { silenceText } from "../../../beacon/diagnosis/silences/words.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
@@ -288,7 +289,10 @@ function outageProblem(
   if (first === undefined || areAllKnownDead) {
     const oldest = formatDuration(Math.max(...verdict.silent.map(({ forMs }) => forMs)));
     const age = verdict.reached > 0 ? `Other values are up to ${oldest} old.` : undefined;
-    const proof = [`${capitalize(since)}.`, reachedText(verdict), age, otherLinksText(verdict)];
+    // A server that autopilot has removed has no vote, so its return would not end the outage.
+    const removed = lost.map(({ node }) => node).filter((node) => !downServers?.includes(node));
+    const before = removed.length > 0 ? `${listText(removed)} had failed before.` : undefined;
+    const proof = [`${capitalize(since)}.`, before, reachedText(verdict), age, otherLinksText(verdict)];
     return {
       level,
       text,
