@@ -21,7 +21,7 @@ import { Screen } from "../terminal/screen.js";
 import { formatIsoTime } from "../terminal/format-values.js";
 import { verdictJson } from "../views/nodes/faults.js";
 import { nodeFaultLines, outageLines, nodeWarnings } from "../views/nodes/outages.js";
-import { statusHeaderLines, verdictText, wrapWords } from "../views/nodes/status-line.js";
+import { readFailureLines, statusHeaderLines, verdictText, wrapWords } from "../views/nodes/status-line.js";
 import { runUntilInterrupted, watch } from "./daemon.js";
 import { EXIT, describeFailure } from "./failure.js";
 import { parseFilters, selectNodes, sortNodes } from "../flags/choose-nodes.js";
@@ -106,10 +106,12 @@ export abstract class ReadingCommand extends PlainCommand {
           ...(warnings && { warnings }),
           ...(overview?.json(Date.now()) ?? { verdict: verdictJson(verdict, Date.now()) }),
         });
-      const textOf = (snapshot: ClusterReadResult): string => {
+      const textOf = (snapshot: ClusterReadResult, readFailure?: string): string => {
         const { nodes, verdict, overview } = snapshot;
         const options = { ...stdoutTableOptions(), verdict, states: overview?.statesOf(nodes) };
-        return [...headerLines(snapshot, options), text(nodes, options, source.cache)].join("\n");
+        const header =
+          readFailure === undefined ? headerLines(snapshot, options) : readFailureLines(readFailure, options);
+        return [...header, text(nodes, options, source.cache)].join("\n");
       };
       const print = (snapshot: ClusterReadResult): void => {
         const { nodes, verdict, overview } = snapshot;
@@ -133,11 +135,11 @@ export abstract class ReadingCommand extends PlainCommand {
       } else {
         const screen = process.stdout.isTTY && !this.jsonEnabled() ? new Screen(process.stdout) : undefined;
         const leave = (): void => screen?.leave();
-        const draw = (...notes: string[]): void =>
+        const draw = (readFailure?: string): void =>
           screen?.draw(() =>
             last === undefined
               ? ""
-              : [textOf(last), ...nodeWarnings(last.nodes), ...last.unchecked, ...notes].join("\n"),
+              : [textOf(last, readFailure), ...nodeWarnings(last.nodes), ...last.unchecked].join("\n"),
           );
         const show = (next: ClusterReadResult): boolean => {
           last = next;
@@ -147,9 +149,12 @@ export abstract class ReadingCommand extends PlainCommand {
           return faultsOf(next).length > 0;
         };
         const failed = (error: unknown): void => {
-          const note = `the read at ${formatIsoTime(Date.now())} failed, trying again: ${describeFailure(error, this.ctor).message}`;
-          if (screen !== undefined) draw(`These are the last values; ${note}`);
-          else process.stderr.write(`warning: ${note}\n`);
+          const { message } = describeFailure(error, this.ctor);
+          if (screen !== undefined) draw(message);
+          else
+            process.stderr.write(
+              `warning: the read at ${formatIsoTime(Date.now())} failed, trying again: ${message}\n`,
+            );
         };
         process.once("exit", leave);
         try {

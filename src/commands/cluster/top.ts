@@ -69,13 +69,13 @@ export default class ClusterTop extends PlainCommand {
     let top = INITIAL_TOP_STATE;
     let cluster: ClusterSnapshot | undefined;
     let incidents: readonly Incident[] = [];
-    let notes: string[] = [];
+    let readFailure: string | undefined;
     const draw = (): void => {
       const shown = cluster;
       if (shown === undefined) return;
       screen.draw(() => {
-        const size = { columns: stdout.columns, rows: stdout.rows - notes.length, color: stdout.hasColors() };
-        return [topFrame(top, shown, size), ...notes].join("\n");
+        const size = { columns: stdout.columns, rows: stdout.rows, color: stdout.hasColors() };
+        return topFrame(top, shown, size, readFailure);
       });
     };
     const onKey = (_: string | undefined, { sequence = "", ctrl, name }: Key): void => {
@@ -94,7 +94,7 @@ export default class ClusterTop extends PlainCommand {
       draw();
     };
     const show = (next: ClusterSnapshot): undefined => {
-      [cluster, notes] = [{ ...next, incidents }, []];
+      [cluster, readFailure] = [{ ...next, incidents }, undefined];
       draw();
     };
     const showIncidents = (next: readonly Incident[]): undefined => {
@@ -103,7 +103,7 @@ export default class ClusterTop extends PlainCommand {
       draw();
     };
     const failed = (error: unknown): void => {
-      notes = [`These are the last values. ${describeFailure(error, this.ctor).message}`];
+      readFailure = describeFailure(error, this.ctor).message;
       draw();
     };
     emitKeypressEvents(stdin);

@@ -218,14 +218,18 @@ function adviceWhenGood(tested: LinkTestSummary): string {
   return distance === undefined ? `${usual}.` : `${usual}, but ${distance}`;
 }
 
+/** For some minutes after a reboot, the bound still counts the probes to the dead node, and proves nothing. */
+const MAX_STATED_LOSS_RATIO = 0.2;
+
 /** Says which tests ran and which did not. `beyondScope` names what the sidecars never test. */
 function testedText(tested: LinkTestSummary, beyondScope: readonly string[] = []): string {
   const { maxLossRatio, unscanned, packetBytes, paths, tcp } = tested;
   const scans = packetBytes === undefined ? [] : [`packets of ${bytesText(packetBytes)}`, `${paths} paths`];
   const gaps = [...(scans.length > 0 ? [] : ["large packets", "paths"]), ...(tcp ? [] : ["TCP"]), ...beyondScope];
   const loss = `loss below ${percentText(maxLossRatio)}${maxLossRatio < 0.01 ? " (1 % per node)" : ""}`;
+  const passed = [...(maxLossRatio <= MAX_STATED_LOSS_RATIO ? [loss] : []), ...scans, ...(tcp ? ["TCP"] : [])];
   return joinSentences([
-    `Passed: ${[loss, ...scans, ...(tcp ? ["TCP"] : [])].join(", ")}.`,
+    passed.length > 0 ? `Passed: ${passed.join(", ")}.` : undefined,
     gaps.length > 0 ? `Not tested: ${gaps.join(", ")}.` : undefined,
     scans.length > 0 && unscanned > 0
       ? `Not tested on ${pluralize(unscanned, "link")}: large packets, paths, TCP.`
@@ -326,4 +330,13 @@ function excludedNodesText({ aside }: ClusterHealth): string | undefined {
 
 function joinSentences(parts: Sentences): string {
   return printable(parts.filter(Boolean).join(" "));
+}
+
+/** These lines replace the status of a live view whose last read has failed, so that it does not stay green. */
+export function readFailureLines(message: string, { columns, color }: TableOptions): string[] {
+  const [reason = "", ...advice] = message.split("\n");
+  return [
+    ...wrapWords(reason, columns).map((line) => (color ? `\u001b[${COLORS.bad}m${line}\u001b[0m` : line)),
+    ...[...advice, "These are the last values. Trying again."].flatMap((line) => wrapWords(line, columns)),
+  ];
 }

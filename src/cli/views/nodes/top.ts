@@ -16,7 +16,7 @@ import { linkTable, sortLinksWorstFirst } from "./link-list.js";
 import { nodeMetricsLines } from "./metrics-listing.js";
 import type { NodeTableOptions } from "./node-state.js";
 import { documentHeader, invalidKnownDateWarnings } from "./outages.js";
-import { statusHeaderLines, wrapWords, type ClusterSnapshot } from "./status-line.js";
+import { readFailureLines, statusHeaderLines, wrapWords, type ClusterSnapshot } from "./status-line.js";
 import { listedWorkloads, workloadTable } from "./node-list.js";
 
 export interface TopState {
@@ -140,10 +140,13 @@ export function topFrame(
   top: TopState,
   cluster: ClusterSnapshot,
   { columns, rows: height, color }: { columns: number; rows: number; color: boolean },
+  readFailure?: string,
 ): string {
   const inverted = (text: string): string => (color ? `\u001b[7m${text}\u001b[0m` : text);
   const head = [
-    ...statusHeaderLines(cluster, { columns, color }),
+    ...(readFailure === undefined
+      ? statusHeaderLines(cluster, { columns, color })
+      : readFailureLines(readFailure, { columns, color })),
     ...invalidKnownDateWarnings(cluster.nodes),
     "",
     TAB_NAMES.map((tab) => (tab === top.tab ? inverted(` ${tab} `) : ` ${tab} `)).join(" "),

@@ -616,6 +616,12 @@ describe("statusHeaderLines", () => {
     ]);
   });
 
+  test("leaves out a bound on loss that counts the probes of an ended outage", () => {
+    const verdict = clusterHealthOf(cluster());
+    const snapshot = { ...cluster(), verdict: { ...verdict, tested: { ...verdict.tested!, maxLossRatio: 0.9 } } };
+    expect(statusHeaderLines(snapshot, { columns: 80, color: false })[1]).toMatch(/^Passed: packets of 1,500 bytes/);
+  });
+
   test("names a far node in that line", () => {
     const inputs = cluster();
     for (const link of inputs.links ?? []) if (link.b.name === "node-5") link.rtt = { p50Us: 31_000, p95Us: 32_000 };

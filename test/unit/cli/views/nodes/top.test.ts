@@ -34,6 +34,12 @@ describe("topFrame and handleKey", () => {
     }
   });
 
+  test("replace the status line by the reason if the last read has failed", () => {
+    const text = topFrame(INITIAL_TOP_STATE, cluster, size, "Consul has no leader.\nStart it.");
+    expect(text).toMatch(/^Consul has no leader\.\nStart it\.\nThese are the last values\.[^]*\nnode-2 /);
+    expect(text).not.toContain("is good");
+  });
+
   test("select, sort, filter, switch tabs, and open and close the detail view", () => {
     expect(after("j", "j", "j", "j").selected).toBe(2);
     expect(after("j", "k", "k").selected).toBe(0);
