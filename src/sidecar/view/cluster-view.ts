@@ -368,14 +368,17 @@ function judgeLiveness(
 
 /**
  * Downgrades "sidecar-down" to "unhealthy" in its first minute if the sidecar still replies to all peers' probes. A
- * Consul agent that has stalled needs a moment to see its sidecar's TTL pass again.
+ * Consul agent that has stalled needs a moment to see its sidecar's TTL pass again. With ACLs, the death of a server
+ * stalls the agents that used it, so a reader that has not seen the check fail counts the minute from that death.
  */
 export function preferProbeReplies(views: readonly NodeView[], nowMs: number): void {
   let links: readonly LinkView[] | undefined;
+  const deadServers = views.filter(({ fault }) => fault?.failureTolerance !== undefined);
+  const serverDiedAtMs = Math.max(0, ...deadServers.map(({ fault }) => fault?.sinceMs ?? nowMs));
   for (const view of views) {
     const { name, fault } = view;
-    if (fault?.what !== "sidecar-down" || fault.isSilent || nowMs - (fault.sinceMs ?? 0) > SIDECAR_DOWN_GRACE_MS)
-      continue;
+    if (fault?.what !== "sidecar-down" || fault.isSilent) continue;
+    if (nowMs - (fault.sinceMs ?? serverDiedAtMs) > SIDECAR_DOWN_GRACE_MS) continue;
     links ??= measuredLinks(views, nowMs);
     const reports = links.flatMap(({ a, b, fromA, fromB }) =>
       a.name === name ? (fromB?.half ?? []) : b.name === name ? (fromA?.half ?? []) : [],

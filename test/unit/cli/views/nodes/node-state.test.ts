@@ -80,6 +80,22 @@ describe("nodeStates", () => {
     expect(seen([], 61_000)).toEqual([["node-2"], "sidecar down 1 min"]);
   });
 
+  test.each([
+    [[], {}, "unhealthy"],
+    [[], { sinceMs: NOW_MS - 20_000 }, "unhealthy"],
+    [[], { sinceMs: NOW_MS - 61_000 }, "sidecar-down"],
+    [["2-4"], {}, "sidecar-down"],
+  ])(
+    "with the silent links %j and a server dead at %j, a failing check of unknown age is %s",
+    (silent, since, what) => {
+      const [first, second, ...others] = cluster(silent, { what: "no-answer", ...SINCE }) as [NodeView, NodeView];
+      const server: NodeView = { ...first, alive: false, fault: { what: "node-down", failureTolerance: 0, ...since } };
+      const client: NodeView = { ...second, fault: { what: "sidecar-down" } };
+      preferProbeReplies([server, client, ...others], NOW_MS);
+      expect(client.fault?.what).toBe(what);
+    },
+  );
+
   test('shows new nodes as "measuring" and a lone node as "not measured"', () => {
     expect(texts(cluster([], { what: "slow", ...SINCE }, { sent: 5 }))).toEqual(SEEDS.map(() => "measuring"));
     expect(texts([fullView()])).toEqual(["not measured"]);
