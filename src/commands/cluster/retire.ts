@@ -1,8 +1,14 @@
 import { Args } from "@oclif/core";
+import { AgentError } from "../../agents/agent-error.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { parseNodeName, TrustCommand } from "../../cli/command/trust-command.js";
 import { retireNode } from "../../sidecar/view/retire-node.js";
+
+/** The operator's policy lacks these rules on purpose: they also allow removing Raft peers and any node's records. */
+const TOKEN_ADVICE =
+  "If Consul has ACLs, use a management token. Another token needs the reader's policy, " +
+  'operator = "write", and write access to ibrl/v1/nodes/ and ibrl/v1/incidents/.';
 
 export default class ClusterRetire extends TrustCommand {
   static override summary = "Stop reporting a node that is gone for good.";
@@ -10,15 +16,17 @@ export default class ClusterRetire extends TrustCommand {
     "The command removes a dead node from Consul's members, as `consul force-leave -prune` does, and deletes its last measurements. " +
     "It keeps the node's pinned key, traffic reports and incidents, so the node can return, and its bills stay. " +
     "It refuses a node that is alive.\n\n" +
-    "If Consul has ACLs, the token needs the reader's policy, " +
-    'operator = "write", and write access to ibrl/v1/nodes/ and ibrl/v1/incidents/.';
+    TOKEN_ADVICE;
   static override examples = this.examplesWith("node-3");
   static override args = { node: Args.string({ description: "Name of the node in Consul.", required: true }) };
 
   async run() {
     const node = parseNodeName((await this.parse(ClusterRetire)).args.node);
     return this.withConsul(undefined, async (consul, datacenter) => {
-      const outcome = await retireNode(consul, { node, datacenter });
+      const outcome = await retireNode(consul, { node, datacenter }).catch((error: unknown) => {
+        const isDenied = error instanceof AgentError && error.code === "permission";
+        throw isDenied ? new CommandError(error.code, `${error.message}\n${TOKEN_ADVICE}`) : error;
+      });
       if (outcome === "other-datacenter")
         throw new UsageError(`Only an agent in ${datacenter} knows its members. Run the command there.`);
       if (outcome === "alive")
