@@ -40,7 +40,7 @@ export async function readIncidents(
   }));
   const [lease] = documents.flatMap(({ key, value }) => (isLease(key) && verifyLease(key, value)?.record) || []);
   const verified = documents.flatMap(({ key, value }) =>
-    isLease(key) ? [] : { key, signed: verifyIncident(key, value) },
+    isLease(key) || isRoster(key) ? [] : { key, signed: verifyIncident(key, value) },
   );
   const records = verified.flatMap(({ signed }) => signed ?? []);
   // A sidecar that has lost Consul has an old lease, which does not show that the writer is gone.
@@ -55,6 +55,10 @@ export async function readIncidents(
 
 function isLease(key: string): boolean {
   return key.endsWith("/writer");
+}
+
+function isRoster(key: string): boolean {
+  return key.endsWith("/roster") || key.endsWith("/roster-clients");
 }
 
 async function readDocuments(

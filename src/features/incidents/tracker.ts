@@ -283,14 +283,19 @@ function withWorst(incident: Incident, fault: Fault): Incident {
   const links = incident.finding.worst?.isEarly ? Math.max(incident.finding.links, finding.links) : finding.links;
   // A counter can rise after the fault has had its worst values.
   const counters = mergeCounters(incident.finding.counters, fault.finding.counters);
-  // An agent's warnings name the cause a minute after the fault has begun, and more servers can fail.
-  const isHintNews = causeWordsOf(fault.finding) !== undefined || fault.finding.hint?.type === "quorum";
-  const hint = isHintNews ? fault.finding.hint : undefined;
+  const hint = updatedHint(incident.finding, fault.finding);
   return {
     ...incident,
     finding: { ...finding, links, ...(counters.length > 0 && { counters }), ...(hint && { hint }) },
     ...omitUndefined({ condition }),
   };
+}
+
+function updatedHint({ hint: before }: Finding, now: Finding): Finding["hint"] {
+  // The nodes of a closed group report its end one by one.
+  if (before?.type === "group" && now.hint?.type === "group" && before.size > now.hint.size) return before;
+  // An agent's warnings name the cause a minute after the fault has begun, and more servers can fail.
+  return causeWordsOf(now) !== undefined || now.hint?.type === "quorum" ? now.hint : undefined;
 }
 
 /** The ends of a flapping link count each interruption, also one that was too short or too late for two rounds. */

@@ -179,8 +179,9 @@ export function consulMessage(
       ? `${node} has not reached Consul ${formatSinceUtc(sinceMs, nowMs)}${quorum ? `: ${quorum.clause}` : ""}.`
       : `${node} reaches Consul again.`;
   const advice = `${node} sends the notifications. If no other node reaches Consul either, faults are not reported.`;
+  const cure = quorum?.cure ?? `Run \`hypercore cluster top\` on ${node} for the cause.`;
   const finding = { kind: "consul-unreachable", scope: "host", level: "bad", nodes: [node], sinceMs, text, detail };
-  const lines = [`${heading(status, from)} ${text}`, ...(status === "firing" ? [advice, quorum?.cure ?? ""] : [])];
+  const lines = [`${heading(status, from)} ${text}`, ...(status === "firing" ? [advice, cure] : [])];
   return message({ id: `consul-${node}-${Math.floor(sinceMs / 1_000)}`, status, finding }, from, lines);
 }
 
