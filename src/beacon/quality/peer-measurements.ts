@@ -64,10 +64,14 @@ export function withNetworkValues(
     byNode.get(link.a.name)?.push(link);
     byNode.get(link.b.name)?.push(link);
   }
+  // After a restart, a node's first link to count can be the one to a lossy peer, whose fault needs no further probes.
+  const mayBePeersLoss = ({ a, b, lossRatio = 0 }: LinkView): boolean =>
+    lossRatio > 0 && [a, b].some(({ name }) => (byNode.get(name)?.length ?? 0) > 1);
   return views.map((original): NodeView => {
     const { network: _previous, ...view } = original;
     const own = (isTrusted(view.trust) && byNode.get(view.name)) || [];
-    return own.length === 0 ? view : { network: medianValuesOf(own), ...view };
+    const isUnmeasured = own.length === 0 || (own.length === 1 && own.some(mayBePeersLoss));
+    return isUnmeasured ? view : { network: medianValuesOf(own), ...view };
   });
 }
 

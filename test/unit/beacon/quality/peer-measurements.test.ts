@@ -47,4 +47,18 @@ describe("withNetworkValues", () => {
     const nodes = [linkedView(1, [linkReportAbout(2, { received: 0 })]), linkedView(2, [], {}, peerView)];
     expect(withNetworkValues(nodes, NOW_MS)[0]?.network?.lossRatio).toBe(lossRatio);
   });
+
+  test.each([
+    [5, undefined],
+    [25, 0],
+  ])("does not give a lossy peer's loss to a node whose other links have %i probes", (sent, lossRatio) => {
+    const lossy = { sent: 100, received: 80 };
+    const nodes = [
+      linkedView(1, [linkReportAbout(3, { sent, received: sent })]),
+      linkedView(2, [linkReportAbout(1, lossy), linkReportAbout(3, lossy)]),
+      linkedView(3, []),
+    ];
+    const [restarted, peer] = withNetworkValues(nodes, NOW_MS);
+    expect([restarted?.network?.lossRatio, peer?.network?.lossRatio]).toEqual([lossRatio, expect.closeTo(0.2)]);
+  });
 });
