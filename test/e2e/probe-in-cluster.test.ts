@@ -17,11 +17,11 @@ import { TestCa } from "../harness/certificates.js";
 import { eventually, runsSecured, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { type Namespace, whyNoNamespaces } from "../harness/netns.js";
-import { ClusterLab } from "../harness/cluster-lab.js";
+import { Lab } from "../harness/lab.js";
 
 /** The timeout exceeds the scheduling delays of a busy machine, so a probe that times out is really lost. */
 const LONG_TIMEOUT_FLAGS = ["-W", "10s", "-i", "100ms"];
-const lab = new ClusterLab();
+let lab: Lab;
 let cluster: LocalCluster;
 /** The command needs these flags if the sidecars require a client certificate. */
 let tlsFlags: string[] = [];
@@ -30,17 +30,15 @@ const test = testUnless((runsSecured ? missing("openssl") : undefined) ?? (await
 
 beforeAll(async () => {
   const sidecarArgs = ["--insecure-bind"];
-  cluster = await lab.start({
-    before: () => {
-      if (runsSecured) {
-        const ca = new TestCa(lab.folder.path, "hosts");
-        const { certFile, keyFile } = ca.issue(...lab.network.nodes.map(({ address }) => `IP:${address}`));
-        sidecarArgs.push(`--tls-cert-file=${certFile}`, `--tls-key-file=${keyFile}`);
-        sidecarArgs.push(`--tls-client-ca-file=${ca.caFile}`, "--tls-ports=grpc");
-        tlsFlags = [`--tls-ca=${ca.caFile}`, `--tls-cert=${certFile}`, `--tls-key=${keyFile}`];
-      }
-    },
-    nodes: 4,
+  lab = await Lab.start(0, { spare: 4 });
+  if (runsSecured) {
+    const ca = new TestCa(lab.folder.path, "hosts");
+    const { certFile, keyFile } = ca.issue(...lab.addresses.map((address) => `IP:${address}`));
+    sidecarArgs.push(`--tls-cert-file=${certFile}`, `--tls-key-file=${keyFile}`);
+    sidecarArgs.push(`--tls-client-ca-file=${ca.caFile}`, "--tls-ports=grpc");
+    tlsFlags = [`--tls-ca=${ca.caFile}`, `--tls-cert=${certFile}`, `--tls-key=${keyFile}`];
+  }
+  cluster = await lab.startCluster({
     packetFaults: true,
     sidecarArgs: () => sidecarArgs,
   });
@@ -53,7 +51,7 @@ beforeAll(async () => {
     { timeoutMs: 120_000 },
   );
 }, 240_000);
-afterAll(() => lab.end(), 60_000);
+afterAll(() => lab?.end(), 60_000);
 
 const probe = (...args: string[]): Promise<Finished> => finished(startProbe(args));
 const ownSidecar = (): string => `${node(0).address}:${String(node(0).ports.sidecarGrpc)}`;
@@ -61,7 +59,7 @@ const ownSidecar = (): string => `${node(0).address}:${String(node(0).ports.side
 /** Starts the command in the first node's namespace. */
 function startProbe(args: string[], sidecar = ownSidecar()): ChildProcessByStdio<null, Readable, Readable> {
   const [program = "", ...rest] = [
-    ...lab.network.nodes[0]!.prefix,
+    ...lab.space(0).prefix,
     process.execPath,
     join(builtProject(), "bin/run.js"),
     "probe",
@@ -129,7 +127,7 @@ test.each([
 ] as const)(
   "probe: reports the loss ratio and direction if the way %s drops one packet in %i",
   async (_, every, endOf, side, direction) => {
-    const end = endOf(lab.network.nodes) as Namespace;
+    const end = endOf(lab.hosts.map(({ space }) => space)) as Namespace;
     // The rule matches only probes of this size, so that every dropped packet belongs to this command.
     const rule = [
       "INPUT",

@@ -2,8 +2,7 @@
  * Implements a gRPC client whose proto has only the fields of Vistara Hypercore (the "ancestor"), as its users' clients
  * do.
  */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import {
   type Client,
@@ -13,6 +12,7 @@ import {
   type ServiceError,
 } from "@grpc/grpc-js";
 import { loadSync } from "@grpc/proto-loader";
+import { tempDir } from "./temp-dir.js";
 
 /** This proto contains only the messages that the List call needs, with the ancestor's field numbers. */
 const PROTO = `syntax = "proto3"; package cluster.services.api;
@@ -60,16 +60,12 @@ type ListClient = Client & {
 };
 
 function clientAt(address: string): ListClient {
-  const folder = mkdtempSync(join(tmpdir(), "ibrl-ancestor-"));
-  try {
-    writeFileSync(join(folder, "ancestor.proto"), PROTO);
-    const loaded = loadSync(join(folder, "ancestor.proto"), { keepCase: true, defaults: true, longs: Number });
-    const Made = makeGenericClientConstructor(
-      loaded["cluster.services.api.ClusterService"] as ServiceDefinition,
-      "ClusterService",
-    );
-    return new Made(address, credentials.createInsecure()) as unknown as ListClient;
-  } finally {
-    rmSync(folder, { recursive: true });
-  }
+  const folder = tempDir("ibrl-ancestor-");
+  writeFileSync(join(folder, "ancestor.proto"), PROTO);
+  const loaded = loadSync(join(folder, "ancestor.proto"), { keepCase: true, defaults: true, longs: Number });
+  const Made = makeGenericClientConstructor(
+    loaded["cluster.services.api.ClusterService"] as ServiceDefinition,
+    "ClusterService",
+  );
+  return new Made(address, credentials.createInsecure()) as unknown as ListClient;
 }

@@ -15,7 +15,7 @@ import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { removeGroups, whyNoControlGroups } from "./control-groups.js";
-import { type Namespace, whyNoNamespaces } from "./netns.js";
+import { type Namespace, whyNoNamespaces, startProgram } from "./netns.js";
 
 const run = promisify(execFile);
 const PATH = `${process.env["PATH"] ?? ""}:/usr/sbin:/sbin`;
@@ -131,7 +131,7 @@ export class DockerEngine {
 }
 
 async function holdMountNamespace(name: string, namespace: Namespace | null, folder: RunFolder): Promise<string[]> {
-  const [command = "", ...args]: readonly string[] = [
+  const command = [
     ...(namespace?.prefix ?? []),
     "unshare",
     "--mount",
@@ -140,16 +140,7 @@ async function holdMountNamespace(name: string, namespace: Namespace | null, fol
     "-c",
     "mount --make-rshared / && exec sleep infinity",
   ];
-  const holder = new ManagedProcess({
-    name,
-    command,
-    args,
-    env: process.env,
-    cwd: folder.path,
-    logFile: join(folder.path, `${name}.log`),
-    run: folder,
-  });
-  await holder.start();
+  const holder = await startProgram(name, command, folder);
   const pid = holder.pid as number;
   await waitFor(name, () => readlinkSync(`/proc/${String(pid)}/exe`).endsWith("/sleep") || undefined, {
     timeoutMs: 10_000,

@@ -15,10 +15,11 @@ import { execute, findOnPath, type Program } from "../../src/dev/binaries/progra
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject, type Finished, finished, plainEnvironment } from "./built-cli.js";
-import { failureDiagnostics, SHIPPED_RULES, startTestCluster, stopTestCluster, testRunFolder } from "./cluster.js";
-import { type Namespace, NamespaceNetwork } from "./netns.js";
+import { failureDiagnostics, SHIPPED_RULES, testRunFolder } from "./cluster.js";
+import type { Namespace } from "./netns.js";
 import { nomadTls } from "./nomad-tls.js";
 import { beaconIn, instances, type ListedState } from "./observe.js";
+import { Lab } from "./lab.js";
 
 const NEWER_NOMAD = "1.11.3";
 const WEB_PORT = "8099";
@@ -75,7 +76,7 @@ export class JobLab {
   });
   /** These settings are added to a node's `client` block from the start of its Nomad agent. */
   readonly clients: Record<string, unknown>[] = [{}, {}, {}];
-  #network: NamespaceNetwork | undefined;
+  #lab: Lab | undefined;
   #cluster: LocalCluster | undefined;
 
   /** If `secured`, both Consul and Nomad have ACLs, and Consul has mTLS. Gossip is always encrypted. */
@@ -95,17 +96,16 @@ export class JobLab {
 
   async start(): Promise<void> {
     const { nodes, servers, rules, zones, nomadHasTls = false, nomadConfig } = this.layout;
-    this.#network = await NamespaceNetwork.create(nodes + 1, this.folder);
-    const addresses = this.#network.nodes.map(({ address }) => address);
+    this.#lab = await Lab.start(0, { spare: nodes + 1, folder: this.folder });
+    const { addresses } = this.#lab;
     const tls = nomadHasTls ? await nomadTls(this.nomad.path, this.folder.path, addresses) : undefined;
     Object.assign(this.env, tls?.env);
-    this.#cluster = await startTestCluster({
+    this.#cluster = await this.#lab.startCluster({
       nodes,
       servers,
       nomad: "later",
       sidecars: false,
       folderPrefix: FOLDER_PREFIX,
-      placement: (index) => this.space(index).placement,
       ...(this.secured && { secured: rules }),
       consulConfig: (index) => ({
         ...(zones && { node_meta: { zone: zones[index] } }),
@@ -129,8 +129,7 @@ export class JobLab {
 
   async end(): Promise<void> {
     failureDiagnostics.delete(this.#diagnostics);
-    await stopTestCluster(this.#cluster);
-    await this.#network?.remove();
+    await this.#lab?.end();
   }
 
   async startNomad(index: number): Promise<void> {
@@ -196,7 +195,7 @@ export class JobLab {
   }
 
   space(index: number): Namespace {
-    return this.#network?.nodes[index] as Namespace;
+    return this.#lab?.space(index) as Namespace;
   }
 
   #startWebServer(): Promise<void> {

@@ -9,10 +9,15 @@
  *   await eventually(async () => expect((await one.run("cluster", "links")).stdout).toContain("host-2"));
  *   await lab.end();
  *
+ * Spare hosts can run the local cluster of cluster.ts instead, which has options for ACLs, TLS and Nomad's drivers:
+ *
+ *   const lab = await Lab.start(0, { spare: 3 });
+ *   const cluster = await lab.startCluster({ nomad: true });
+ *
  * Labs are isolated from each other. If a run is killed, the next run removes what it left behind.
  */
 import { spawn } from "node:child_process";
-import { chownSync, existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { chownSync, existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { ConsulAgent } from "../../src/dev/agents/consul-agent.js";
 import { NomadAgent } from "../../src/dev/agents/nomad-agent.js";
@@ -20,12 +25,23 @@ import type { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { ManagedService, type NodeHost } from "../../src/dev/agents/managed-service.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import type { Program } from "../../src/dev/binaries/program.js";
+import type { LocalCluster, LocalClusterOptions } from "../../src/dev/local-cluster.js";
 import { nodeEndpoints } from "../../src/dev/ports.js";
 import { RunFolder } from "../../src/dev/run-folder.js";
+import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { builtProject, type Finished, finished, plainEnvironment } from "./built-cli.js";
-import { quiet, TEST_FOLDER_PREFIX, testRunFolder, failureDiagnostics } from "./cluster.js";
+import {
+  quiet,
+  TEST_FOLDER_PREFIX,
+  testRunFolder,
+  failureDiagnostics,
+  startTestCluster,
+  stopTestCluster,
+} from "./cluster.js";
 import { missing, notRoot } from "./needs.js";
 import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "./netns.js";
+import { DockerEngine } from "./docker-engine.js";
+import { sidecarOf } from "./observe.js";
 
 const DEFAULT_PORTS = nodeEndpoints(1, "addresses")[0]!.ports;
 /** An unprivileged sidecar runs with this user ID and group ID. */
@@ -48,11 +64,18 @@ export interface LabOptions {
   agentsEnv?: NodeJS.ProcessEnv;
   /** This hook is called for each host before it starts, for example to set its flags, clock or release. */
   before?: (host: Host) => void;
+  /** The lab takes over this directory, in which the test has prepared files. By default it creates one. */
+  folder?: RunFolder;
 }
 
 export class Lab {
+  readonly #clusters: LocalCluster[] = [];
+  readonly #clients: WorkloadClient[] = [];
+  readonly #engines = new Map<number, DockerEngine>();
+
   private constructor(
     readonly hosts: readonly Host[],
+    readonly folder: RunFolder,
     private readonly network: NamespaceNetwork,
   ) {
     failureDiagnostics.add(this.#logs);
@@ -63,13 +86,13 @@ export class Lab {
    */
   static async start(
     hosts: number,
-    { servers = 1, spare = 0, nomad = 0, consul = {}, agentsEnv = process.env, before }: LabOptions = {},
+    { servers = 1, spare = 0, nomad = 0, consul = {}, agentsEnv = process.env, before, folder: given }: LabOptions = {},
   ): Promise<Lab> {
     const options = { env: agentsEnv, progress: quiet };
     const binary = await findBinary("consul", options);
     const nomadBinary = nomad > 0 ? await findBinary("nomad", options) : undefined;
     await RunFolder.cleanStale(TEST_FOLDER_PREFIX);
-    const folder = testRunFolder();
+    const folder = given ?? testRunFolder();
     // The last namespace is the router for hosts that are delayed or behind NAT.
     const network = await NamespaceNetwork.create(hosts + spare + 1, folder);
     const lab = new Lab(
@@ -80,6 +103,7 @@ export class Lab {
             consul,
           }),
       ),
+      folder,
       network,
     );
     for (const host of lab.hosts.slice(0, nomad)) host.placeWith((nomadBinary as Program).path);
@@ -93,8 +117,47 @@ export class Lab {
     }
   }
 
+  get addresses(): string[] {
+    return this.hosts.map(({ address }) => address);
+  }
+
+  /** Returns the namespace of a host, counted from 0. */
+  space(index: number): Namespace {
+    return this.hosts[index]!.space;
+  }
+
+  /** Call it before startCluster(), whose node must share the engine's mounts. */
+  async startDocker(index: number): Promise<DockerEngine> {
+    const engine = await DockerEngine.start(this.space(index), this.folder);
+    this.#engines.set(index, engine);
+    return engine;
+  }
+
+  /** Runs a local cluster on the first hosts, which must be spare. By default, it has a node on every host. */
+  async startCluster(options: Partial<LocalClusterOptions>): Promise<LocalCluster> {
+    const placement = (index: number) => {
+      const { prefix } = this.#engines.get(index) ?? this.space(index);
+      return { ...this.space(index).placement, prefix };
+    };
+    const cluster = await startTestCluster({ nodes: this.hosts.length, placement, ...options });
+    this.#clusters.push(cluster);
+    return cluster;
+  }
+
+  /** Makes the gRPC port of the cluster's node reachable, and returns its address and a client with the node's token. */
+  async connect(index: number): Promise<{ address: string; client: WorkloadClient }> {
+    const { grpcAddr, apiTokenFile } = sidecarOf(this.#clusters[0]?.nodes[index]);
+    const address = await this.space(index).forward(Number(grpcAddr.split(":")[1]));
+    const client = new WorkloadClient(address, { apiToken: readFileSync(apiTokenFile, "utf8").trim() });
+    this.#clients.push(client);
+    return { address, client };
+  }
+
   async end(): Promise<void> {
     failureDiagnostics.delete(this.#logs);
+    for (const client of this.#clients) client.close();
+    for (const cluster of this.#clusters) await stopTestCluster(cluster);
+    for (const engine of this.#engines.values()) await engine.stop();
     await this.network.remove();
   }
 

@@ -65,20 +65,8 @@ export class Namespace {
   }
 
   /** Starts a program inside the namespace. It runs until it is stopped or the run directory is removed. */
-  async start(name: string, command: string, ...args: string[]): Promise<ManagedProcess> {
-    const [program = command, ...rest] = [...this.prefix, command, ...args];
-    const { folder } = this;
-    const started = new ManagedProcess({
-      name,
-      command: program,
-      args: rest,
-      env: process.env,
-      cwd: folder.path,
-      logFile: join(folder.path, `${name}.log`),
-      run: folder,
-    });
-    await started.start();
-    return started;
+  start(name: string, command: string, ...args: string[]): Promise<ManagedProcess> {
+    return startProgram(name, [...this.prefix, command, ...args], this.folder);
   }
 
   /** Returns a loopback host:port that forwards to a TCP port inside the namespace, for gRPC clients and the CLI. */
@@ -170,29 +158,8 @@ export class Namespace {
     jitterMs: number;
   }): Promise<{ bad(): void; clean(): void }> {
     const { folder, hub, port } = this;
-    const [program, near, far, bridge] = [
-      join(folder.path, `wire-${port}`),
-      `near-${port}`,
-      `far-${port}`,
-      `br-${port}`,
-    ];
-    await run("cc", ["-O2", "-Wall", "-Werror", "-o", program, join(process.cwd(), "test/harness/lossy-wire.c")]);
-    const [command = program, ...args] = [...hub, program, near, far, String(100 * lossRatio), String(jitterMs)];
-    const wire = new ManagedProcess({
-      name: `wire of ${port}`,
-      command,
-      args,
-      env: process.env,
-      cwd: folder.path,
-      logFile: join(folder.path, `wire-${port}.log`),
-      run: folder,
-    });
-    await wire.start();
-    await waitFor("wire", () => (wire.tail(1).includes("ready") ? true : undefined), {
-      timeoutMs: 10_000,
-      everyMs: 20,
-      process: wire,
-    });
+    const [near, far, bridge] = [`near-${port}`, `far-${port}`, `br-${port}`];
+    const wire = await this.#startInHub("lossy-wire", `wire-${port}`, [near, far, 100 * lossRatio, jitterMs]);
     await execIn(hub, ["ip", "link", "add", bridge, "type", "bridge"], folder);
     for (const [device, master] of [
       [near, bridge],
@@ -214,39 +181,25 @@ export class Namespace {
    * compiler and /dev/net/tun.
    */
   async delay(other: Namespace, delayMs: number, share = 1): Promise<ManagedProcess> {
-    const { folder, hub, lateDevice } = this;
-    const program = join(folder.path, lateDevice);
-    await run("cc", ["-O2", "-Wall", "-Werror", "-o", program, join(process.cwd(), "test/harness/late-replies.c")]);
-    const [command = program, ...args] = [
-      ...hub,
-      program,
-      String(this.pid),
-      String(other.pid),
-      lateDevice,
-      String(delayMs),
-      String(share),
-    ];
-    const late = new ManagedProcess({
-      name: "late replies",
-      command,
-      args,
-      env: process.env,
-      cwd: folder.path,
-      logFile: join(folder.path, `${lateDevice}-${String(delayMs)}.log`),
-      run: folder,
-    });
-    await late.start();
-    await waitFor("late replies", () => (late.tail(1).includes("ready") ? true : undefined), {
-      timeoutMs: 10_000,
-      everyMs: 20,
-      process: late,
-    });
+    const { lateDevice } = this;
+    const args = [this.pid, other.pid, lateDevice, delayMs, share];
+    const late = await this.#startInHub("late-replies", `${lateDevice}-${delayMs}`, args);
     for (const end of [this, other]) {
       await end.exec("ip", "link", "set", lateDevice, "up");
       await end.exec("sysctl", "-q", "-w", "net.ipv4.conf.all.rp_filter=0", `net.ipv4.conf.${lateDevice}.rp_filter=0`);
     }
     await this.exec("ip", "route", "replace", `${other.address}/32`, "dev", lateDevice, "src", this.address);
     return late;
+  }
+
+  /** Compiles a C program of the harness, starts it in the hub, and waits until it is ready. */
+  async #startInHub(source: string, name: string, args: readonly (string | number)[]): Promise<ManagedProcess> {
+    const program = join(this.folder.path, name);
+    await run("cc", ["-O2", "-Wall", "-Werror", "-o", program, join(process.cwd(), `test/harness/${source}.c`)]);
+    const started = await startProgram(name, [...this.hub, program, ...args.map(String)], this.folder);
+    const isReady = () => started.tail(1).includes("ready") || undefined;
+    await waitFor(name, isReady, { timeoutMs: 10_000, everyMs: 20, process: started });
+    return started;
   }
 
   /** Closes the port forwards. NamespaceNetwork calls this. */
@@ -300,17 +253,7 @@ async function holdNamespace(
   unshare: readonly string[],
   folder: RunFolder,
 ): Promise<{ pid: number; prefix: string[] }> {
-  const [command = "unshare", ...args]: readonly string[] = [...unshare, "sleep", "infinity"];
-  const holder = new ManagedProcess({
-    name: `namespace ${name}`,
-    command,
-    args,
-    env: process.env,
-    cwd: folder.path,
-    logFile: join(folder.path, `${name}.log`),
-    run: folder,
-  });
-  await holder.start();
+  const holder = await startProgram(name, [...unshare, "sleep", "infinity"], folder);
   const pid = holder.pid as number;
   const enter = ["nsenter", "-t", String(pid), ...(isRoot ? [] : ["-U", "--preserve-credentials"]), "-n", "--"];
   // The namespace and its user map are complete only after nsenter(1) and unshare(1) have exec'd `sleep`.
@@ -318,6 +261,14 @@ async function holdNamespace(
     /\/(unshare|nsenter)$/.test(readlinkSync(`/proc/${pid}/exe`)) ? undefined : true;
   await waitFor(`namespace ${name}`, hasExecedSleep, { timeoutMs: 10_000, everyMs: 10, process: holder });
   return { pid, prefix: enter };
+}
+
+/** Starts a program that logs to NAME.log in the run's directory, and ends with the run. */
+export async function startProgram(name: string, [command = "", ...args]: readonly string[], folder: RunFolder) {
+  const logFile = join(folder.path, `${name}.log`);
+  const started = new ManagedProcess({ name, command, args, env: process.env, cwd: folder.path, logFile, run: folder });
+  await started.start();
+  return started;
 }
 
 async function execIn(prefix: readonly string[], command: readonly string[], folder: RunFolder): Promise<string> {

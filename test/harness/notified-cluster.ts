@@ -8,9 +8,9 @@ import { join } from "node:path";
 import type { LocalCluster, LocalClusterOptions, LocalNode } from "../../src/dev/local-cluster.js";
 import type { Message } from "../../src/features/incidents/notify/messages.js";
 import { builtProject, type Finished, finished, plainEnvironment } from "./built-cli.js";
-import { eventually, policyOf, SHIPPED_RULES, startTestCluster, stopTestCluster, testRunFolder } from "./cluster.js";
-import type { Host } from "./lab.js";
-import { type Namespace, NamespaceNetwork } from "./netns.js";
+import { eventually, policyOf, SHIPPED_RULES, testRunFolder } from "./cluster.js";
+import { type Host, Lab } from "./lab.js";
+import type { Namespace } from "./netns.js";
 import { sidecarOf } from "./observe.js";
 
 const NODES = 4;
@@ -39,11 +39,11 @@ export type Received = Message & {
 
 export class NotifiedCluster {
   readonly folder = testRunFolder();
-  #network: NamespaceNetwork | undefined;
+  #lab: Lab | undefined;
   #cluster: LocalCluster | undefined;
 
   async start(options: Partial<LocalClusterOptions> = {}): Promise<void> {
-    const network = (this.#network = await NamespaceNetwork.create(NODES + 1, this.folder));
+    this.#lab = await Lab.start(0, { spare: NODES + 1, folder: this.folder });
     writeFileSync(this.path("messages"), "");
     const space = this.space(NODES + 1);
     await space.start(
@@ -57,18 +57,16 @@ export class NotifiedCluster {
     );
     writeFileSync(this.path("url"), `http://${space.address}:8080/hooks/${URL_SECRET}\n`);
     const role = options.nomad === true ? "placer" : "sidecar";
-    this.#cluster = await startTestCluster({
+    this.#cluster = await this.#lab.startCluster({
       nodes: NODES,
       secured: { ...SHIPPED_RULES, sidecar: (node, datacenter) => policyOf(role, node, datacenter) },
-      placement: (index) => (network.nodes[index] as Namespace).placement,
       sidecarArgs: (index) => ["--insecure-bind", ...(index === 0 ? [] : [`--notify-url-file=${this.path("url")}`])],
       ...options,
     });
   }
 
   async end(): Promise<void> {
-    await stopTestCluster(this.#cluster);
-    await this.#network?.remove();
+    await this.#lab?.end();
   }
 
   get cluster(): LocalCluster {
@@ -85,7 +83,7 @@ export class NotifiedCluster {
   }
 
   space(number: number): Namespace {
-    return this.#network?.nodes[number - 1] as Namespace;
+    return this.#lab?.space(number - 1) as Namespace;
   }
 
   /** Returns the nodes in the form that lab-faults.ts needs to drop packets. */

@@ -6,7 +6,7 @@ import { execFile } from "node:child_process";
 import { basename, join } from "node:path";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { promisify } from "node:util";
-import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
+import type { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { CGROUP_ROOT } from "../../src/dev/agents/nomad-leftovers.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
@@ -50,17 +50,7 @@ export class SystemdHost {
       // A private /run keeps systemd-nspawn's lock files out of the machine's /run.
       `exec unshare --pid --fork --kill-child --mount --mount-proc sh -c 'mount -t tmpfs run /run && exec systemd-nspawn ${flags.join(" ")}'`,
     ].join("\n");
-    const [command = "", ...args]: readonly string[] = [...namespace.prefix, "sh", "-ec", script];
-    const nspawn = new ManagedProcess({
-      name,
-      command,
-      args,
-      env: process.env,
-      cwd: folder.path,
-      logFile: join(folder.path, `${name}.log`),
-      run: folder,
-    });
-    await nspawn.start();
+    const nspawn = await namespace.start(name, "sh", "-ec", script);
     const firstPid = await waitFor(`first process of ${name}`, () => findInitPid(nspawn.pid), {
       timeoutMs: 30_000,
       everyMs: 50,

@@ -6,8 +6,8 @@ import { listCluster } from "../../src/api/client/client.js";
 import { eventually } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";
-import { ClusterLab } from "../harness/cluster-lab.js";
 import { nomadJob } from "../harness/nomad-job.js";
+import { Lab } from "../harness/lab.js";
 
 const SPAWN_TIMEOUT_MS = 120_000;
 /** Only node-3 has a bandwidth limit, so reservations are possible only there. */
@@ -19,7 +19,7 @@ const SENDER_SCRIPT = `
   setInterval(() => { for (const due = (performance.now() - began) * 40e3 / 8 / 1442; sent < due; sent++) socket.send(bytes, 9, process.argv[1]); }, 5);
 `;
 
-const lab = new ClusterLab();
+let lab: Lab;
 let cluster: LocalCluster;
 let clients: WorkloadClient[] = [];
 let addresses: string[] = [];
@@ -28,7 +28,8 @@ const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
 const test = testUnless(await whyNoNamespaces());
 
 beforeAll(async () => {
-  cluster = await lab.start({
+  lab = await Lab.start(0, { spare: 3 });
+  cluster = await lab.startCluster({
     nomad: true,
     sidecarArgs: (index) => [
       "--measure-interval=1s",
@@ -42,7 +43,7 @@ beforeAll(async () => {
   clients = connections.map(({ client }) => client);
 }, 300_000);
 
-afterAll(() => lab.end(), 60_000);
+afterAll(() => lab?.end(), 60_000);
 
 const spawn = (mbit: number, at = 0) =>
   (clients[at] as WorkloadClient).spawn(
@@ -56,13 +57,7 @@ const rowOf = async (name: string, at = 0) =>
     .find((line) => line.startsWith(name));
 
 test("bandwidth in use: counts traffic on the node that sends it, and on no other", async () => {
-  const sender = await lab.network.nodes[1]!.start(
-    "sender",
-    process.execPath,
-    "-e",
-    SENDER_SCRIPT,
-    lab.network.nodes[0]!.address,
-  );
+  const sender = await lab.space(1).start("sender", process.execPath, "-e", SENDER_SCRIPT, lab.space(0).address);
   await eventually(
     async () => {
       const used = (await views()).map(({ beacon }) => (beacon?.record.bandwidthUsedKbit ?? NaN) / 1_000);

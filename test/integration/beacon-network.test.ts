@@ -5,7 +5,6 @@
 import { type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
-import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { allowListDocument, ALLOW_LIST } from "../../src/beacon/trust/allow-list.js";
@@ -32,6 +31,7 @@ import {
 import { missing, testUnless } from "../harness/needs.js";
 import { listed, metric, sidecarOf } from "../harness/observe.js";
 import { identity } from "../harness/records.js";
+import { freePort } from "../harness/free-port.js";
 
 const OPERATOR = identity(77);
 const WAIT = { timeoutMs: 90_000 };
@@ -303,13 +303,4 @@ test("beacon serve: sidecars keep working while it is down, and after a restart 
 function statuses(json: string): Record<string, string> {
   const { nodes } = JSON.parse(json) as { nodes: { node: string; status: string }[] };
   return Object.fromEntries(nodes.map(({ node, status }) => [node, status]));
-}
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address() as AddressInfo;
-  server.close();
-  await once(server, "close");
-  return port;
 }

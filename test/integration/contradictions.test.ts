@@ -3,8 +3,7 @@
  * with one sequence number. A contradiction is reported, with evidence that anybody can verify again. Also tests a
  * clock that is an hour off, and a process that was paused.
  */
-import { copyFileSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
-import { createServer, type AddressInfo } from "node:net";
+import { copyFileSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import { pinKey } from "../../src/beacon/records/consul-documents.js";
@@ -22,6 +21,8 @@ import { listedNode, metric, sidecarCheck, sidecarOf } from "../harness/observe.
 import { context } from "../harness/records.js";
 import { copyStateDirectory } from "../harness/state-copy.js";
 import { eventPayloads, fireByHand, putByHand } from "../harness/tampering.js";
+import { freePort } from "../harness/free-port.js";
+import { libfaketime } from "../harness/lab.js";
 
 const WITHIN = { timeoutMs: 60_000 };
 const ARGS = ["--measure-interval=1s", "--publish-interval-min=4s", "--validity-min=30s"];
@@ -104,14 +105,6 @@ async function registrationIndex({ name }: LocalNode): Promise<number | undefine
   return listed.find(({ Node }) => Node === name)?.CreateIndex;
 }
 
-async function freePort(host: string): Promise<number> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, host, resolve));
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return port;
-}
-
 test("duplicate process: both processes detect the shared key, the older one stops publishing, and peers keep trusting the node", async () => {
   const twin = await startDuplicate(duplicatedNode);
   const gaps: string[] = [];
@@ -185,14 +178,6 @@ function withOwnClock(node: LocalNode): { sidecar: SidecarProcess; set: (offset:
     },
   });
   return { sidecar, set: (offset) => writeFileSync(clockFile, offset) };
-}
-
-function libfaketime(): string {
-  const found = ["x86_64-linux-gnu", "aarch64-linux-gnu"]
-    .map((triple) => `/usr/lib/${triple}/faketime/libfaketimeMT.so.1`)
-    .find((path) => existsSync(path));
-  if (found === undefined) throw new Error("The package faketime is installed, but not its library");
-  return found;
 }
 
 const clockFaults = (of: SidecarProcess, whose: string): Promise<number | undefined> =>

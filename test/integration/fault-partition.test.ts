@@ -4,17 +4,17 @@ import { eventually } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";
 import { isTooBusy, listedNode, metric, sidecarOf } from "../harness/observe.js";
-import { ClusterLab } from "../harness/cluster-lab.js";
+import { Lab } from "../harness/lab.js";
 
 const VALIDITY_MS = 30_000;
-const lab = new ClusterLab();
+let lab: Lab;
 let cluster: LocalCluster;
 
 const test = testUnless(await whyNoNamespaces());
 
 beforeAll(async () => {
-  cluster = await lab.start({
-    nodes: 4,
+  lab = await Lab.start(0, { spare: 4 });
+  cluster = await lab.startCluster({
     servers: 3,
     sidecarArgs: () => [
       "--measure-interval=2s",
@@ -24,12 +24,12 @@ beforeAll(async () => {
     ],
   });
 }, 180_000);
-afterAll(() => lab.end(), 60_000);
+afterAll(() => lab?.end(), 60_000);
 
 test("partitioned node: its record expires at the end of its validity, and a new record is trusted after the partition heals", async () => {
   // The cut-off node is a client, because Consul removes a dead server from the catalog.
   const [observer, , , cutOff] = cluster.nodes as [LocalNode, LocalNode, LocalNode, LocalNode];
-  const namespace = lab.network.nodes[3]!;
+  const namespace = lab.space(3);
   const losses: (number | undefined)[] = [];
   const poll = async () => {
     losses.push(await metric(sidecarOf(observer), "hypercore_ibrl_loss_ratio"));
@@ -76,7 +76,7 @@ test("partitioned node: its record expires at the end of its validity, and a new
 
 test("partitioned Consul server: its own sidecar reports no-leader, and the sidecar on another server does not", async () => {
   const [watching, , lagging] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
-  await lab.network.nodes[2]!.cut();
+  await lab.space(2).cut();
   try {
     await eventually(
       async () => {
@@ -98,7 +98,7 @@ test("partitioned Consul server: its own sidecar reports no-leader, and the side
       { timeoutMs: 40_000 },
     );
   } finally {
-    await lab.network.nodes[2]!.heal();
+    await lab.space(2).heal();
   }
   await eventually(
     async () =>

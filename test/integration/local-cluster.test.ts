@@ -20,6 +20,7 @@ import {
 } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
 import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 interface Check {
   CheckID: string;
@@ -179,19 +180,9 @@ it("killNode: ends the node's Nomad tasks too, and reports the death once", asyn
   const nomad = cluster.nodes[0]?.nomad;
   for (const driver of DRIVERS) {
     for (const node of ["node-1", "node-2"]) {
-      const task = {
-        Name: "sleeper",
-        Driver: driver,
-        Config: { command: "/usr/bin/sleep", args: ["600"] },
-        Resources: { CPU: 20, MemoryMB: 64 },
-      };
       const Constraints = [{ LTarget: "${attr.unique.consul.name}", RTarget: node, Operand: "=" }];
-      const Job = {
-        ID: `${driver}-${node}`,
-        Datacenters: ["dc1"],
-        Constraints,
-        TaskGroups: [{ Name: "sleeper", Tasks: [task] }],
-      };
+      const task = { Driver: driver, Resources: { CPU: 20, MemoryMB: 64 } };
+      const Job = nomadJob(`${driver}-${node}`, ["/usr/bin/sleep", "600"], { job: { Constraints }, task });
       const answer = await fetch(`${nomad?.httpUrl}/v1/jobs`, { method: "POST", body: JSON.stringify({ Job }) });
       expect(answer.status).toBe(200);
     }

@@ -7,29 +7,27 @@ import { whyNoNamespaces } from "../harness/netns.js";
 import { metric, sidecarOf } from "../harness/observe.js";
 import { listCluster } from "../../src/api/client/client.js";
 import { linksOf } from "../../src/beacon/quality/links.js";
-import { ClusterLab } from "../harness/cluster-lab.js";
+import { Lab } from "../harness/lab.js";
 
 const LIMITS_MBIT = [200, 200, 50];
-const lab = new ClusterLab();
+let lab: Lab;
 let cluster: LocalCluster;
 
 const test = testUnless(await whyNoNamespaces("tc"));
 
 beforeAll(async () => {
-  cluster = await lab.start({
-    before: async () => {
-      for (const [i, mbit] of LIMITS_MBIT.entries()) await lab.network.nodes[i]!.limitOutgoing(mbit * 1_000_000);
-    },
-    nodes: LIMITS_MBIT.length,
+  lab = await Lab.start(0, { spare: LIMITS_MBIT.length });
+  for (const [i, mbit] of LIMITS_MBIT.entries()) await lab.space(i).limitOutgoing(mbit * 1_000_000);
+  cluster = await lab.startCluster({
     sidecarArgs: () => ["--insecure-bind", "--bandwidth-test-mb=2000"],
     sidecarEnv: () => ({ IBRL_BANDWIDTH_LIMIT: "0" }),
   });
 }, 120_000);
-afterAll(() => lab.end(), 60_000);
+afterAll(() => lab?.end(), 60_000);
 
 test("measured bandwidth: both peers measure each node's limit within minutes, and the ends of each link agree", async () => {
   const node = cluster.nodes[0] as LocalNode;
-  const address = await lab.network.nodes[0]!.forward(Number(node.sidecar?.grpcAddr.split(":")[1]));
+  const address = await lab.space(0).forward(Number(node.sidecar?.grpcAddr.split(":")[1]));
   await eventually(
     async () => {
       const { views } = await listCluster({ address });

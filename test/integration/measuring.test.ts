@@ -17,7 +17,7 @@ import { testUnless } from "../harness/needs.js";
 import { type Namespace, whyNoNamespaces } from "../harness/netns.js";
 import { listedNode, metric, sidecarOf } from "../harness/observe.js";
 import { RoutedService } from "../harness/routed-service.js";
-import { ClusterLab } from "../harness/cluster-lab.js";
+import { Lab } from "../harness/lab.js";
 
 const PUBLISH_INTERVAL_MS = 6_000;
 const TICK_MS = 1_000;
@@ -32,7 +32,7 @@ const INJECTED_LOSS_RATIO = 0.3;
 const ENOUGH_PROBES = 300;
 /** The timeout is long because a sidecar that stalled publishes no network values for a minute. */
 const WITHIN = { timeoutMs: 150_000, everyMs: 250 };
-const lab = new ClusterLab();
+let lab: Lab;
 let cluster: LocalCluster;
 let nodes: [LocalNode, LocalNode, LocalNode];
 let thirdNamespace: Namespace;
@@ -41,7 +41,8 @@ let web: RoutedService;
 const test = testUnless(await whyNoNamespaces("iptables", "tc"));
 
 async function startLab(): Promise<void> {
-  cluster = await lab.start({
+  lab = await Lab.start(0, { spare: 3 });
+  cluster = await lab.startCluster({
     // Probes are as frequent as allowed, because more probes narrow the bounds on the measured loss.
     sidecarArgs: () => [
       `--measure-interval=${String(TICK_MS)}ms`,
@@ -53,13 +54,17 @@ async function startLab(): Promise<void> {
     ],
   });
   nodes = cluster.nodes as typeof nodes;
-  thirdNamespace = lab.network.nodes[2]!;
-  web = new RoutedService(cluster, lab.network.nodes, lab.folder);
+  thirdNamespace = lab.space(2);
+  web = new RoutedService(
+    cluster,
+    lab.hosts.map(({ space }) => space),
+    lab.folder,
+  );
 }
 
 async function stopLab(): Promise<void> {
   await web?.stop();
-  await lab.end();
+  await lab?.end();
 }
 
 beforeAll(startLab, 180_000);
@@ -223,7 +228,7 @@ test("shipped prepared query: resolves to the nearest instance, and to the next 
   // Resolves the name by DNS at the node's own agent, as a program would.
   const resolved = async (from: LocalNode) => {
     const script = `const resolver = new (require("dns").promises.Resolver)(); resolver.setServers(["${from.address}:${String(from.consul.dnsPort)}"]); resolver.resolve4("nearest-web.query.consul").then((all) => console.log(all.join(" ")))`;
-    return (await lab.network.nodes[from.index]!.exec(process.execPath, "-e", script)).trim().split(" ");
+    return (await lab.space(from.index).exec(process.execPath, "-e", script)).trim().split(" ");
   };
   for (const [from, other] of [
     [nodes[0], nodes[2]],

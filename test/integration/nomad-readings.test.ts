@@ -10,6 +10,7 @@ import { type LocalNomadReadings, readLocalNomad } from "../../src/sidecar/measu
 import { queueDepthOf, workloadsOf } from "../../src/sidecar/measure/workloads.js";
 import { measured } from "../../src/sidecar/measure/reading.js";
 import { startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
 const WAIT_TIMEOUT_MS = 60_000;
@@ -38,16 +39,13 @@ async function read(node: LocalNode): Promise<LocalNomadReadings> {
   return readLocalNomad(nomadOf(node), { consulNode: node.name, hostname: "not-this-host" });
 }
 
-const SLEEP = {
-  Name: "sleep",
-  Driver: "raw_exec",
-  Config: { command: "sleep", args: ["600"] },
-  Resources: { CPU: 20, MemoryMB: 20 },
-};
-
-function jobOn(job: string, node: LocalNode) {
-  const constraint = { LTarget: "${attr.unique.consul.name}", RTarget: node.name, Operand: "=" };
-  return { ID: job, Name: job, Type: "batch", Datacenters: ["*"], Constraints: [constraint] };
+function sleeperOn(id: string, node: LocalNode, Type: string, task: object) {
+  return nomadJob(id, ["sleep", "600"], {
+    node: node.name,
+    job: { Type },
+    group: { Name: "sleepers" },
+    task: { Name: "sleep", Resources: { CPU: 20, MemoryMB: 20 }, ...task },
+  });
 }
 
 async function register(Job: object): Promise<void> {
@@ -65,10 +63,7 @@ async function register(Job: object): Promise<void> {
 async function runSleeper(job: string, node: LocalNode, needs?: string): Promise<void> {
   const waits =
     needs === undefined ? {} : { Templates: [{ EmbeddedTmpl: `{{ key "${needs}" }}`, DestPath: "local/needed" }] };
-  await register({
-    ...jobOn(job, node),
-    TaskGroups: [{ Name: "sleepers", Count: 1, Tasks: [{ ...SLEEP, ...waits }] }],
-  });
+  await register(sleeperOn(job, node, "batch", waits));
 }
 
 async function stopJob(job: string): Promise<void> {
@@ -181,11 +176,7 @@ test(
   "queueDepthOf: counts a blocked system job only on the node where it does not fit",
   async () => {
     const host = nodeAt(1);
-    await register({
-      ...jobOn("giant", host),
-      Type: "system",
-      TaskGroups: [{ Name: "giants", Tasks: [{ ...SLEEP, Resources: { CPU: 20, MemoryMB: 1_000_000_000 } }] }],
-    });
+    await register(sleeperOn("giant", host, "system", { Resources: { CPU: 20, MemoryMB: 1_000_000_000 } }));
     const local = await waitFor(
       "blocked",
       async () => {

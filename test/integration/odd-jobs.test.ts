@@ -3,6 +3,7 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { pageOf } from "../harness/lab-outputs.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 const WITHIN = { timeoutMs: 60_000, everyMs: 1_000 };
 
@@ -25,10 +26,13 @@ async function postToNomad(path: string, body: object): Promise<void> {
 }
 
 function run(ID: string, group: object, Meta = {}): Promise<void> {
-  const Config = { command: "sleep", args: ["600"] };
-  const Tasks = [{ Name: "sleep", Driver: "raw_exec", Config, Resources: { CPU: 20, MemoryMB: 20 } }];
-  const TaskGroups = [{ Name: "sleepers", Tasks, ...group }];
-  return postToNomad("/v1/jobs", { Job: { ID, Type: "batch", Datacenters: ["*"], Meta, TaskGroups } });
+  const task = { Name: "sleep", Resources: { CPU: 20, MemoryMB: 20 } };
+  const Job = nomadJob(ID, ["sleep", "600"], {
+    job: { Type: "batch", Meta },
+    group: { Name: "sleepers", ...group },
+    task,
+  });
+  return postToNomad("/v1/jobs", { Job });
 }
 
 function expectListing(command: "list" | "metrics", expected: object): Promise<void> {

@@ -15,7 +15,7 @@ import { eventually } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";
 import { listed, listedNode, metric, sidecarOf } from "../harness/observe.js";
-import { ClusterLab } from "../harness/cluster-lab.js";
+import { Lab } from "../harness/lab.js";
 
 const TEST_TIMEOUT_MS = 300_000;
 /** node-3 is the cheapest and node-2 the next. node-1 runs the servers and does not place. */
@@ -31,7 +31,7 @@ interface Workload {
   node: string;
 }
 
-const lab = new ClusterLab();
+let lab: Lab;
 let cluster: LocalCluster;
 /** The test reaches the gRPC API of node-2 at this address. */
 let address: string;
@@ -40,7 +40,8 @@ let client: WorkloadClient | undefined;
 const test = testUnless(await whyNoNamespaces());
 
 beforeAll(async () => {
-  cluster = await lab.start({
+  lab = await Lab.start(0, { spare: 3 });
+  cluster = await lab.startCluster({
     nomad: true,
     sidecarArgs: (index) => [
       "--measure-interval=1s",
@@ -58,7 +59,7 @@ beforeAll(async () => {
   mkdirSync(timestampDir());
 }, 600_000);
 
-afterAll(() => lab.end(), 60_000);
+afterAll(() => lab?.end(), 60_000);
 
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
 const nomad = <T>(path: string): Promise<T> => node(0).nomad?.getJson<T>(path) as Promise<T>;
@@ -123,7 +124,7 @@ test(
     for (const { first } of exclusive)
       await eventually(() => expect(livedAtMs(first).length).toBeGreaterThan(1), { everyMs: 50 });
 
-    const namespace = lab.network.nodes[2]!;
+    const namespace = lab.space(2);
     await namespace.cut();
     const cutAtMs = Date.now();
     const nextOf = async (workload: Workload): Promise<string> => {
@@ -199,7 +200,7 @@ const testWithWire = testUnless(whyNoWire ?? (await whyNoNamespaces()));
 testWithWire(
   "failover over a path with 30% loss and 500 ms jitter: each workload moves at most once, and no exclusive one runs twice",
   async () => {
-    const wire = await lab.network.nodes[2]!.lossyWire({ lossRatio: 0.3, jitterMs: 500 });
+    const wire = await lab.space(2).lossyWire({ lossRatio: 0.3, jitterMs: 500 });
     // Time is counted in the ticks of a node with a good path. The ticks of node-3 wait for its servers' responses.
     const tickCount = async () => (await metric(sidecarOf(node(0)), "hypercore_ibrl_sequence")) ?? 0;
     const waitTicks = async (count: number) => {

@@ -11,11 +11,11 @@ import { eventually } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";
 import { instances, sidecarCheck, sidecarOf } from "../harness/observe.js";
-import { ClusterLab } from "../harness/cluster-lab.js";
+import { Lab } from "../harness/lab.js";
 
 /** node-2 is the cheapest, and node-3 the next. */
 const PRICES = ["0.003", "0.001", "0.002"];
-const lab = new ClusterLab();
+let lab: Lab;
 let cluster: LocalCluster;
 let caFile: string;
 let certificate: Certificate;
@@ -24,12 +24,11 @@ let grpc: string;
 const test = testUnless(missing("openssl") ?? (await whyNoNamespaces()));
 
 beforeAll(async () => {
-  cluster = await lab.start({
-    before: () => {
-      const ca = new TestCa(lab.folder.path, "peers");
-      ({ caFile } = ca);
-      certificate = ca.issue(...lab.network.nodes.map(({ address }) => `IP:${address}`));
-    },
+  lab = await Lab.start(0, { spare: 3 });
+  const ca = new TestCa(lab.folder.path, "peers");
+  ({ caFile } = ca);
+  certificate = ca.issue(...lab.addresses.map((address) => `IP:${address}`));
+  cluster = await lab.startCluster({
     nomad: true,
     sidecarArgs: (index) => [
       "--publish-interval-min=2s",
@@ -41,12 +40,12 @@ beforeAll(async () => {
       "--tls-ports=grpc",
     ],
   });
-  grpc = await lab.network.nodes[0]!.forward(Number(sidecarOf(cluster.nodes[0]).grpcAddr.split(":")[1]));
+  grpc = await lab.space(0).forward(Number(sidecarOf(cluster.nodes[0]).grpcAddr.split(":")[1]));
 }, 600_000);
 
 afterAll(async () => {
   if (cluster !== undefined) sidecarOf(cluster.nodes[1]).kill("SIGCONT");
-  await lab.end();
+  await lab?.end();
 }, 60_000);
 
 async function dryRun(): Promise<{ node: string; passedOver: { node: string; reason: string }[] }> {
@@ -63,7 +62,7 @@ async function dryRun(): Promise<{ node: string; passedOver: { node: string; rea
     "--tls-key",
     certificate.keyFile,
     "--tls-server-name",
-    lab.network.nodes[0]!.address,
+    lab.space(0).address,
   ];
   const { code, stdout, stderr } = await runCli(
     [

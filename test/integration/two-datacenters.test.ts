@@ -8,11 +8,11 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type LocalCluster, type LocalNode, startLocalCluster } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/dev/project-root.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
-import { eventually, quiet, stopTestCluster, TEST_FOLDER_PREFIX, testRunFolder } from "../harness/cluster.js";
+import { eventually, quiet, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { NamespaceNetwork, whyNoNamespaces } from "../harness/netns.js";
+import { whyNoNamespaces } from "../harness/netns.js";
 import { listed, sidecarOf } from "../harness/observe.js";
+import { Lab } from "../harness/lab.js";
 
 const DATACENTERS = ["dc1", "dc2", "dc3"] as const;
 type Datacenter = (typeof DATACENTERS)[number];
@@ -20,12 +20,11 @@ const SERF_WAN = 8302;
 const PORT = 8080;
 const WITHIN = { timeoutMs: 60_000, everyMs: 250 };
 const clusters: LocalCluster[] = [];
-let folder: RunFolder;
-let network: NamespaceNetwork;
+let lab: Lab;
 
 const at = (datacenter: Datacenter): number => DATACENTERS.indexOf(datacenter);
 const node = (datacenter: Datacenter): LocalNode => clusters[at(datacenter)]?.nodes[0] as LocalNode;
-const address = (datacenter: Datacenter): string => network.nodes[at(datacenter)]?.address ?? "";
+const address = (datacenter: Datacenter): string => lab.space(at(datacenter)).address;
 
 async function put(datacenter: Datacenter, path: string, body?: object): Promise<void> {
   expect(
@@ -62,15 +61,8 @@ async function byHttp(from: Datacenter): Promise<[string, number, ...string[]]> 
 
 /** Resolves the query by DNS at the datacenter's own agent. */
 async function byDns(from: Datacenter, type: "A" | "SRV"): Promise<string[]> {
-  const stdout = await network.nodes[at(from)]!.exec(
-    "dig",
-    `@${address(from)}`,
-    "-p",
-    String(node(from).consul.dnsPort),
-    "+short",
-    "nearest-web.query.consul",
-    type,
-  );
+  const server = [`@${address(from)}`, "-p", String(node(from).consul.dnsPort)];
+  const stdout = await lab.space(at(from)).exec("dig", ...server, "+short", "nearest-web.query.consul", type);
   return stdout
     .trim()
     .split("\n")
@@ -107,10 +99,9 @@ async function failoverOrder(): Promise<[Datacenter, Datacenter]> {
 const test = testUnless(missing("dig") ?? (await whyNoNamespaces()));
 
 beforeAll(async () => {
-  folder = testRunFolder();
-  network = await NamespaceNetwork.create(DATACENTERS.length, folder);
+  lab = await Lab.start(0, { spare: DATACENTERS.length });
   const encrypt = randomBytes(32).toString("base64");
-  const wan = network.nodes.map((namespace) => `${namespace.address}:${String(SERF_WAN)}`);
+  const wan = lab.addresses.map((one) => `${one}:${String(SERF_WAN)}`);
   clusters.push(
     ...(await Promise.all(
       DATACENTERS.map((datacenter, index) =>
@@ -120,7 +111,7 @@ beforeAll(async () => {
           folderPrefix: TEST_FOLDER_PREFIX,
           env: process.env,
           progress: quiet,
-          placement: () => network.nodes[index]!.placement,
+          placement: () => lab.space(index).placement,
           consulConfig: () => ({
             encrypt,
             ports: { serf_wan: SERF_WAN },
@@ -146,7 +137,7 @@ beforeAll(async () => {
 }, 180_000);
 afterAll(async () => {
   for (const cluster of clusters) await stopTestCluster(cluster);
-  await network?.remove();
+  await lab?.end();
 }, 60_000);
 
 test("shipped prepared query: prefers its own datacenter, fails over to the others in order, and returns", async () => {

@@ -19,8 +19,8 @@ import { eventually } from "../harness/cluster.js";
 import { missing, notRoot, testUnless } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";
 import { metric, sidecarOf } from "../harness/observe.js";
-import { ClusterLab } from "../harness/cluster-lab.js";
 import { nomadJob } from "../harness/nomad-job.js";
+import { Lab } from "../harness/lab.js";
 
 const TEST_TIMEOUT_MS = 120_000;
 /** Debian's containernetworking-plugins installs the plugins here. */
@@ -39,7 +39,7 @@ const policy = Buffer.from(
 /** This server responds to `GET /N` with N bytes, and to a POST with the size of its body. */
 const SERVER_SCRIPT = `require("http").createServer((q, r) => { let n = 0; q.on("data", (d) => { n += d.length; }); q.on("end", () => r.end(q.method === "POST" ? String(n) : Buffer.alloc(Number(q.url.slice(1))))); }).listen(process.env.NOMAD_PORT_p80, process.env.NOMAD_IP_p80)`;
 
-const lab = new ClusterLab();
+let lab: Lab;
 let cluster: LocalCluster;
 let client: WorkloadClient | undefined;
 let grpc = "";
@@ -47,12 +47,11 @@ let grpc = "";
 const test = testUnless(missing("nft", "curl") ?? (await whyNoNamespaces()));
 
 beforeAll(async () => {
-  cluster = await lab.start({
-    spare: 1, // This namespace holds a client outside the cluster.
-    before: async () => {
-      await lab.network.nodes[3]!.exec("ip", "address", "add", PUBLIC_ADDRESS, "dev", "eth0");
-      await lab.network.nodes[0]!.exec("ip", "route", "add", PUBLIC_ADDRESS, "dev", "eth0");
-    },
+  lab = await Lab.start(0, { spare: 4 }); // The last host holds a client outside the cluster.
+  await lab.space(3).exec("ip", "address", "add", PUBLIC_ADDRESS, "dev", "eth0");
+  await lab.space(0).exec("ip", "route", "add", PUBLIC_ADDRESS, "dev", "eth0");
+  cluster = await lab.startCluster({
+    nodes: 3,
     nomad: true,
     // Workload ports must be on the node's address, not on loopback.
     nomadConfig: () => ({ client: { network_interface: "eth0", cni_path: CNI } }),
@@ -72,10 +71,10 @@ beforeAll(async () => {
   ({ address: grpc, client } = await lab.connect(0));
 }, 600_000);
 
-afterAll(() => lab.end(), 60_000);
+afterAll(() => lab?.end(), 60_000);
 
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
-const tables = (index: number): Promise<string> => lab.network.nodes[index]!.exec("nft", "list", "tables");
+const tables = (index: number): Promise<string> => lab.space(index).exec("nft", "list", "tables");
 const get = (from: number, url: string, bytes: number): Promise<string> =>
   curl(from, "-o", "/dev/null", `${url}/${String(bytes)}`);
 
@@ -85,7 +84,7 @@ const get = (from: number, url: string, bytes: number): Promise<string> =>
  */
 async function curl(from: number, ...args: string[]): Promise<string> {
   await eventually(() => Math.abs((Date.now() % PERIOD_MS) - PERIOD_MS / 2) < PERIOD_MS / 4);
-  return lab.network.nodes[from]!.exec("curl", "-sf", ...args);
+  return lab.space(from).exec("curl", "-sf", ...args);
 }
 
 async function usage(...more: string[]): Promise<UsageDocument & { code: number | null }> {
@@ -105,7 +104,7 @@ async function spawnServer(port: number): Promise<{ id: string; allocation: stri
     60_000,
   );
   expect(at).toBe("node-1");
-  const url = `http://${lab.network.nodes[0]!.address}:${String(port)}`;
+  const url = `http://${lab.space(0).address}:${String(port)}`;
   return { id: id ?? "", allocation: allocation ?? "", url };
 }
 
@@ -130,16 +129,16 @@ test(
     // Wait until both peers have read the workload's address from the node record, and count its traffic.
     await eventually(
       async () =>
-        expect(
-          await lab.network.nodes[1]!.exec("sh", "-c", "nft list ruleset | grep -c '10.77.0.1 . 28080 . 10.77.0.2'"),
-        ).toBe("2\n"),
+        expect(await lab.space(1).exec("sh", "-c", "nft list ruleset | grep -c '10.77.0.1 . 28080 . 10.77.0.2'")).toBe(
+          "2\n",
+        ),
       { timeoutMs: 60_000 },
     );
     await eventually(
       async () =>
-        expect(
-          await lab.network.nodes[2]!.exec("sh", "-c", "nft list ruleset | grep -c '10.77.0.1 . 28080 . 10.77.0.3'"),
-        ).toBe("2\n"),
+        expect(await lab.space(2).exec("sh", "-c", "nft list ruleset | grep -c '10.77.0.1 . 28080 . 10.77.0.3'")).toBe(
+          "2\n",
+        ),
       { timeoutMs: 60_000 },
     );
     const countedFromMs = Date.now();
@@ -329,7 +328,7 @@ testWithBridge(
 class H(h.BaseHTTPRequestHandler):
   def do_GET(s):
     n = int(s.path[1:])
-    if n == 0: u.urlopen("http://${lab.network.nodes[3]!.address}:8000/fetched").read()
+    if n == 0: u.urlopen("http://${lab.space(3).address}:8000/fetched").read()
     s.send_response(200); s.send_header("Content-Length", str(n)); s.end_headers(); s.wfile.write(b"x" * n)
 h.HTTPServer(("0.0.0.0", 8080), H).serve_forever()`;
     const job = nomadJob("bridged", ["/usr/bin/python3", "-c", serve], {
@@ -339,24 +338,18 @@ h.HTTPServer(("0.0.0.0", 8080), H).serve_forever()`;
     });
     // The allocation fetches this file from outside the cluster.
     writeFileSync(join(lab.folder.path, "fetched"), Buffer.alloc(4 * MB));
-    await lab.network.nodes[3]!.start("outside", "python3", "-m", "http.server", "--directory", lab.folder.path);
+    await lab.space(3).start("outside", "python3", "-m", "http.server", "--directory", lab.folder.path);
     const { httpAddr } = node(0).nomad!;
-    await lab.network.nodes[0]!.exec(
-      "curl",
-      "-sf",
-      "-X",
-      "POST",
-      "-d",
-      JSON.stringify({ Job: job }),
-      `http://${httpAddr}/v1/jobs`,
-    );
-    const url = `http://${lab.network.nodes[0]!.address}:28090`;
+    await lab
+      .space(0)
+      .exec("curl", "-sf", "-X", "POST", "-d", JSON.stringify({ Job: job }), `http://${httpAddr}/v1/jobs`);
+    const url = `http://${lab.space(0).address}:28090`;
     await eventually(() => get(1, url, 1), { timeoutMs: 60_000 });
     await eventually(
       async () =>
-        expect(
-          await lab.network.nodes[1]!.exec("sh", "-c", "nft list ruleset | grep -c '10.77.0.1 . 28090 . 10.77.0.2'"),
-        ).toBe("2\n"),
+        expect(await lab.space(1).exec("sh", "-c", "nft list ruleset | grep -c '10.77.0.1 . 28090 . 10.77.0.2'")).toBe(
+          "2\n",
+        ),
       { timeoutMs: 60_000 },
     );
     await get(1, url, 6 * MB);
@@ -378,7 +371,7 @@ h.HTTPServer(("0.0.0.0", 8080), H).serve_forever()`;
     expect(document.total.confirmed.bytesIn).toBeLessThan(MB); // No peer saw that download.
     expect(document.total.bytesByDestination?.["unknown"]).toBeGreaterThan(4 * MB); // It came from a private address.
     expect(document.total).toMatchObject({ portsOnly: false, bytesByDestination: { internet: 0 } });
-    await lab.network.nodes[0]!.exec("curl", "-sf", "-X", "DELETE", `http://${httpAddr}/v1/job/bridged`);
+    await lab.space(0).exec("curl", "-sf", "-X", "DELETE", `http://${httpAddr}/v1/job/bridged`);
     await eventually(() => expect(readdirSync("/var/run/netns")).not.toContain(document.pairs[0]?.allocation), {
       timeoutMs: 60_000,
     });
@@ -450,8 +443,7 @@ test(
     await get(1, url, 7 * MB); // These bytes are not counted.
     await sidecarOf(node(0)).restart();
     await eventually(
-      async () =>
-        expect(await lab.network.nodes[0]!.exec("nft", "list", "ruleset")).toContain("10.77.0.1 . 28081 counter"),
+      async () => expect(await lab.space(0).exec("nft", "list", "ruleset")).toContain("10.77.0.1 . 28081 counter"),
       { timeoutMs: 60_000 },
     );
     await get(1, url, 2 * MB);

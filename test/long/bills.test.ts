@@ -11,10 +11,11 @@ import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload
 import { decisionKey, verifyDecision } from "../../src/policy/decision/decision-document.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
-import { ClusterLab } from "../harness/cluster-lab.js";
 import { missing, notRoot, testUnless } from "../harness/needs.js";
 import { sidecarOf } from "../harness/observe.js";
 import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
+import { Lab } from "../harness/lab.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 const WAIT = { timeoutMs: 60_000, everyMs: 1_000 };
 const TIMEOUT_MS = 240_000;
@@ -36,14 +37,14 @@ import socketserver
 socketserver.TCPServer(("0.0.0.0", int(sys.argv[1])), H).serve_forever()`;
 
 const test = testUnless(notRoot ?? missing("nft", "curl", "cc", "/usr/lib/cni/bridge", "/usr/bin/python3"));
-const lab = new ClusterLab();
+let lab: Lab;
 let cluster: LocalCluster;
 let script: string;
 let grpc = "";
 const jobs = { bridged: "bridged", hosted: "" };
 type Job = keyof typeof jobs;
 
-const host = (index: number) => lab.network.nodes[index]!;
+const host = (index: number) => lab.space(index);
 const sidecar = (index: number) => sidecarOf(cluster.nodes[index]);
 const nomad = (path: string, ...args: string[]) =>
   host(0).exec("curl", "-sf", ...args, `http://${cluster.nodes[0]!.nomad!.httpAddr}/v1/${path}`);
@@ -79,14 +80,14 @@ async function prepareHosts(): Promise<void> {
   await host(2).delay(host(0), 20);
   script = join(lab.folder.path, "server.py");
   writeFileSync(script, SERVER);
-  for (const [i, each] of lab.network.nodes.entries())
-    await each.start(`sink-${i}`, "/usr/bin/python3", script, "28000");
+  for (const [i, { space }] of lab.hosts.entries()) await space.start(`sink-${i}`, "/usr/bin/python3", script, "28000");
 }
 
 beforeAll(async () => {
-  cluster = await lab.start({
-    spare: 1,
-    before: prepareHosts,
+  lab = await Lab.start(0, { spare: 4 });
+  await prepareHosts();
+  cluster = await lab.startCluster({
+    nodes: 3,
     nomad: true,
     // Only Nomad knows zone a, and only Consul knows zone b.
     nomadConfig: (index) => ({
@@ -115,17 +116,9 @@ beforeAll(async () => {
     policy: Buffer.from(JSON.stringify({ version: 2, name: "cheap", mode: "enforce", scoring: { price_weight: 1 } })),
   };
   jobs.hosted = (await eventually(() => client.spawn(order, 60_000), WAIT).finally(() => client.close())).id ?? "";
-  const group = {
-    Name: "g",
-    Networks: [{ Mode: "bridge", ReservedPorts: [{ Label: "http", Value: PORTS.bridged, To: 80 }] }],
-    Tasks: [{ Name: "t", Driver: "raw_exec", Config: { command: "/usr/bin/python3", args: [script, "80"] } }],
-  };
-  const Constraints = [{ LTarget: "${node.unique.name}", RTarget: "node-1", Operand: "=" }];
-  await nomad(
-    "jobs",
-    "-d",
-    JSON.stringify({ Job: { ID: "bridged", Datacenters: ["*"], Constraints, TaskGroups: [group] } }),
-  );
+  const Networks = [{ Mode: "bridge", ReservedPorts: [{ Label: "http", Value: PORTS.bridged, To: 80 }] }];
+  const Job = nomadJob("bridged", ["/usr/bin/python3", script, "80"], { node: "node-1", group: { Networks } });
+  await nomad("jobs", "-d", JSON.stringify({ Job }));
   for (const job of ["bridged", "hosted"] as const) await eventually(() => request(0, job, "", "--head"), WAIT);
   await untilCounting();
 }, 600_000);
@@ -136,7 +129,7 @@ afterAll(async () => {
     await nomad("job/bridged", "-X", "DELETE");
     await eventually(() => expect(readdirSync("/var/run/netns")).not.toContain(ID), WAIT);
   } finally {
-    await lab.end();
+    await lab?.end();
   }
 }, TIMEOUT_MS);
 

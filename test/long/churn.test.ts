@@ -17,7 +17,7 @@ import { eventually } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";
 import { isTooBusy, listed, sidecarOf } from "../harness/observe.js";
-import { ClusterLab } from "../harness/cluster-lab.js";
+import { Lab } from "../harness/lab.js";
 
 const MINUTE_MS = 60_000;
 const durationMs = MINUTE_MS * Number(process.env["HYPERCORE_TEST_CHURN_MINUTES"] ?? 1);
@@ -33,7 +33,7 @@ interface Workload {
   isExclusive: boolean;
 }
 
-const lab = new ClusterLab();
+let lab: Lab;
 let cluster: LocalCluster;
 let client: WorkloadClient | undefined;
 let address: string;
@@ -41,8 +41,8 @@ let address: string;
 const test = testUnless(await whyNoNamespaces());
 
 beforeAll(async () => {
-  cluster = await lab.start({
-    nodes: 5,
+  lab = await Lab.start(0, { spare: 5 });
+  cluster = await lab.startCluster({
     nomad: true,
     sidecarArgs: (index) => [
       "--measure-interval=1s",
@@ -59,7 +59,7 @@ beforeAll(async () => {
   mkdirSync(timestampDir());
 }, 600_000);
 
-afterAll(() => lab.end(), 60_000);
+afterAll(() => lab?.end(), 60_000);
 
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
 const nomad = <T>(path: string): Promise<T> => node(0).nomad?.getJson<T>(path) as Promise<T>;
@@ -236,7 +236,7 @@ test(
       CHURNED_NODES.map(async (index) => {
         const churned = {
           node: node(index),
-          namespace: lab.network.nodes[index]!,
+          namespace: lab.space(index),
           servers: node(0),
           folder: cluster.folder,
         };

@@ -10,17 +10,16 @@ import { promisify } from "node:util";
 import { readStatementsFromStateDir } from "../../src/cli/local/usage-statements.js";
 import { type UsageDocument, usageDocument } from "../../src/cli/views/work/usage.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
 import { runCli } from "../harness/built-cli.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
-import { DockerEngine, whyNoDocker } from "../harness/docker-engine.js";
-import { libfaketime } from "../harness/lab.js";
+import { eventually } from "../harness/cluster.js";
+import { type DockerEngine, whyNoDocker } from "../harness/docker-engine.js";
+import { libfaketime, Lab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { NamespaceNetwork } from "../harness/netns.js";
 import { metric, sidecarOf } from "../harness/observe.js";
 import { dashboardQueries, startPrometheus } from "../harness/prometheus.js";
 import { builtRelease, RELEASE_0_5, whyNoRelease } from "../harness/released.js";
 import { tariffFlags } from "../harness/tariffs.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 const WAIT = { timeoutMs: 120_000, everyMs: 1_000 };
 const TIMEOUT_MS = 400_000;
@@ -50,14 +49,13 @@ const PROGRAM = `const http = require("http"), [port, first] = process.argv.slic
 
 const skipReason = missing("nft", "curl", "faketime", "prometheus", "/usr/lib/cni/bridge") ?? (await whyNoDocker());
 const test = testUnless(skipReason);
-let folder: RunFolder;
-let network: NamespaceNetwork;
+let lab: Lab;
 let cluster: LocalCluster;
 let engines: DockerEngine[] = [];
 /** The cloud would charge these dollars on each node, by job. The host's own traffic is under "". */
 const owed = [new Map<string, number>(), new Map<string, number>()] as const;
 
-const host = (index: number) => network.nodes[index]!;
+const host = (index: number) => lab.space(index);
 const sidecar = (index: number) => sidecarOf(cluster.nodes[index]);
 const nomad = (path: string, ...args: string[]) =>
   host(0).exec("curl", "-sS", "--fail-with-body", ...args, `http://${cluster.nodes[0]!.nomad!.httpAddr}/v1/${path}`);
@@ -69,7 +67,7 @@ const bill = (node: number, ...jobs: string[]) =>
 const sum = (values: Iterable<number>) => [...values].reduce((total, value) => total + value, 0);
 const clockEnv = () => ({
   LD_PRELOAD: libfaketime(),
-  FAKETIME_TIMESTAMP_FILE: join(folder.path, "clock"),
+  FAKETIME_TIMESTAMP_FILE: join(lab.folder.path, "clock"),
   FAKETIME_DONT_FAKE_MONOTONIC: "1",
 });
 const setClock = (nowMs: number) =>
@@ -109,24 +107,16 @@ function expectBills(): Promise<unknown> {
 async function runJob(node: number, ID: string, kind: "docker" | "bridge", port: number, more = {}): Promise<void> {
   const Config = { command: process.execPath, args: ["-e", PROGRAM, String(port), INTERNET] };
   const ReservedPorts = port === 0 ? [] : [{ Label: "http", Value: port }];
-  const task =
-    kind === "docker"
-      ? { Driver: "docker", Config: { image: IMAGE, ports: ReservedPorts.map(({ Label }) => Label), ...Config } }
-      : { Driver: "raw_exec", Config };
-  const Job = {
-    ID,
-    Type: port === 0 ? "batch" : "service",
-    Datacenters: ["*"],
-    Constraints: [{ LTarget: "${node.unique.name}", RTarget: `node-${node + 1}`, Operand: "=" }],
-    TaskGroups: [
-      {
-        Name: "g",
-        Networks: [{ Mode: kind === "docker" ? "host" : "bridge", ReservedPorts }],
-        Tasks: [{ Name: "t", Resources: { CPU: 1_000 }, ...task }],
-      },
-    ],
-    ...more,
+  const inDocker = {
+    Driver: "docker",
+    Config: { image: IMAGE, ports: ReservedPorts.map(({ Label }) => Label), ...Config },
   };
+  const Job = nomadJob(ID, [Config.command, ...Config.args], {
+    node: `node-${node + 1}`,
+    job: { Type: port === 0 ? "batch" : "service", ...more },
+    group: { Networks: [{ Mode: kind === "docker" ? "host" : "bridge", ReservedPorts }] },
+    task: { Resources: { CPU: 1_000 }, ...(kind === "docker" && inDocker) },
+  });
   await nomad("jobs", "-d", JSON.stringify({ Job }));
   if (port !== 0) await eventually(() => call(node, port), WAIT);
 }
@@ -138,22 +128,20 @@ async function uplinkBytes(node: number): Promise<number> {
 }
 
 beforeAll(async () => {
-  folder = testRunFolder();
-  network = await NamespaceNetwork.create(3, folder);
+  lab = await Lab.start(0, { spare: 3 });
   for (const address of [INTERNET, STORAGE]) {
     await host(2).exec("ip", "address", "add", address, "dev", "eth0");
     for (const node of NODES) await host(node).exec("ip", "route", "add", address, "dev", "eth0");
   }
-  for (const [i, each] of network.nodes.entries())
-    await each.start(`sink-${i}`, process.execPath, "-e", PROGRAM, "28000");
-  engines = await Promise.all(NODES.map((node) => DockerEngine.start(host(node), folder)));
+  for (const [i, { space }] of lab.hosts.entries())
+    await space.start(`sink-${i}`, process.execPath, "-e", PROGRAM, "28000");
+  engines = await Promise.all(NODES.map((node) => lab.startDocker(node)));
   await Promise.all(engines.map((engine) => engine.makeImage(IMAGE, [process.execPath], [])));
   setClock(MONTH_END_MS - 3_600_000);
-  cluster = await startTestCluster({
+  cluster = await lab.startCluster({
     nodes: 2,
     nomad: true,
     drivers: ["docker"],
-    placement: (index) => ({ ...host(index).placement, prefix: engines[index]!.prefix }),
     consulConfig: (index) => ({ node_meta: { zone: `zone-${index}` } }),
     nomadConfig: (index) => ({
       client: { network_interface: "eth0", cni_path: "/usr/lib/cni" },
@@ -175,11 +163,7 @@ beforeAll(async () => {
   await Promise.all(NODES.map(untilCounting));
 }, 900_000);
 
-afterAll(async () => {
-  await stopTestCluster(cluster);
-  for (const engine of engines) await engine.stop();
-  await network?.remove();
-}, TIMEOUT_MS);
+afterAll(() => lab?.end(), TIMEOUT_MS);
 
 test(
   "traffic meter: bills Docker jobs and short bridge jobs whole, and the rest of the uplink as the remainder",
@@ -218,7 +202,7 @@ test(
 test(
   "dashboard: the panel of traffic costs shows the job that uploads first",
   async () => {
-    const query = await startPrometheus(host(2), folder, [sidecar(0).httpAddr]);
+    const query = await startPrometheus(host(2), lab.folder, [sidecar(0).httpAddr]);
     const panel = dashboardQueries().find((expr) => expr.includes("traffic_cost")) ?? "";
     await eventually(async () => expect(await query(panel)).toContain("web-0"), WAIT);
     await call(0, 28_080, INTERNET);
@@ -291,9 +275,9 @@ testUnless(skipReason ?? whyNoRelease(RELEASE_0_5))(
   "cluster usage of release 0.5: gets the same total for the jobs",
   async () => {
     const document = usageDocument(onDisk(0), ["workload"], []);
-    const file = join(folder.path, "usage.json");
+    const file = join(lab.folder.path, "usage.json");
     writeFileSync(file, JSON.stringify(document));
-    const program = join(await builtRelease(folder, RELEASE_0_5), "bin/run.js");
+    const program = join(await builtRelease(lab.folder, RELEASE_0_5), "bin/run.js");
     const args = ["cluster", "usage", "--json", "--from", file, "--trust", document.statements[0]!.publicKey];
     const { stdout } = await promisify(execFile)(process.execPath, [program, ...args]);
     const { amountUsd, bytesIn, bytesOut } = document.total;

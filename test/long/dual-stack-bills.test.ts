@@ -2,12 +2,13 @@
 import { readStatementsFromStateDir } from "../../src/cli/local/usage-statements.js";
 import { usageDocument } from "../../src/cli/views/work/usage.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { missing, notRoot, testUnless } from "../harness/needs.js";
-import { NamespaceNetwork } from "../harness/netns.js";
 import { metric, sidecarOf } from "../harness/observe.js";
 import { tariffFlags } from "../harness/tariffs.js";
+import { Lab } from "../harness/lab.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 const WAIT = { timeoutMs: 120_000, everyMs: 1_000 };
 const BYTES = 30_000_000;
@@ -21,28 +22,23 @@ const ANY_CNI_VERSION = ["bridge", "firewall", "host-local", "loopback", "portma
   RTarget: "0",
 }));
 
-let network: NamespaceNetwork;
+let lab: Lab;
 let cluster: LocalCluster;
 
-afterAll(async () => {
-  await stopTestCluster(cluster);
-  await network?.remove();
-}, 120_000);
+afterAll(() => lab?.end(), 120_000);
 
 testUnless(notRoot ?? whyNoNewerNomad ?? missing("nft", "curl", "/usr/lib/cni/bridge"))(
   "traffic meter: bills IPv6 from a bridge job's first byte, and the host's as the remainder",
   async () => {
-    const folder = testRunFolder();
-    network = await NamespaceNetwork.create(2, folder);
-    const [host, outside] = [network.nodes[0]!, network.nodes[1]!];
+    lab = await Lab.start(0, { spare: 2 });
+    const [host, outside] = [lab.space(0), lab.space(1)];
     await host.exec("ip", "address", "add", "2001:db8::1/64", "dev", "eth0", "nodad");
     await outside.exec("ip", "address", "add", `${INTERNET}/64`, "dev", "eth0", "nodad");
     await outside.start("sink", process.execPath, "-e", SINK);
-    cluster = await startTestCluster({
+    cluster = await lab.startCluster({
       nodes: 1,
       nomad: true,
-      env: { ...process.env, NOMAD_BIN: (await newerNomad(folder)).path },
-      placement: () => host.placement,
+      env: { ...process.env, NOMAD_BIN: (await newerNomad(lab.folder)).path },
       nomadConfig: () => ({
         client: { network_interface: "eth0", cni_path: "/usr/lib/cni", bridge_network_subnet_ipv6: "fd00:a::/64" },
       }),
@@ -52,9 +48,9 @@ testUnless(notRoot ?? whyNoNewerNomad ?? missing("nft", "curl", "/usr/lib/cni/br
     await eventually(async () => expect(await metric(sidecar, "hypercore_ibrl_traffic_metered")).toBe(1), WAIT);
 
     await host.exec(process.execPath, "-e", SEND);
-    const Tasks = [{ Name: "t", Driver: "raw_exec", Config: { command: process.execPath, args: ["-e", SEND] } }];
-    const TaskGroups = [{ Name: "g", Constraints: ANY_CNI_VERSION, Networks: [{ Mode: "bridge" }], Tasks }];
-    const body = JSON.stringify({ Job: { ID: "upload", Type: "batch", TaskGroups } });
+    const group = { Constraints: ANY_CNI_VERSION, Networks: [{ Mode: "bridge" }] };
+    const Job = nomadJob("upload", [process.execPath, "-e", SEND], { job: { Type: "batch" }, group });
+    const body = JSON.stringify({ Job });
     await host.exec("curl", "-sf", "-d", body, `http://${cluster.nodes[0]!.nomad!.httpAddr}/v1/jobs`);
 
     await eventually(() => {

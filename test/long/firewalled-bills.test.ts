@@ -12,14 +12,15 @@ import { packTarball } from "../../src/dev/agents/job-tarball.js";
 import type { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
 import { SAVE_FIREWALL_COMMAND } from "../../src/features/traffic/meter/meter-log.js";
 import { builtProject } from "../harness/built-cli.js";
-import { eventually, quiet, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
-import { DockerEngine, whyNoDocker } from "../harness/docker-engine.js";
+import { eventually, quiet } from "../harness/cluster.js";
+import { type DockerEngine, whyNoDocker } from "../harness/docker-engine.js";
 import { type Allocation, FOLDER_PREFIX } from "../harness/job-lab.js";
 import { missing, pathOfTool, testUnless } from "../harness/needs.js";
-import { type Namespace, NamespaceNetwork } from "../harness/netns.js";
+import type { Namespace } from "../harness/netns.js";
+import { Lab } from "../harness/lab.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 const WAIT = { timeoutMs: 120_000, everyMs: 2_000 };
 const TIMEOUT_MS = 400_000;
@@ -50,11 +51,9 @@ const FIREWALL = `table inet firewall {
 const test = testUnless(
   missing("nft", "curl", "wg", "wireguard-go", "/usr/bin/python3", "/usr/lib/cni/bridge") ?? (await whyNoDocker()),
 );
-let folder: RunFolder;
-let network: NamespaceNetwork;
+let lab: Lab;
 let host: Namespace;
 let world: Namespace;
-let engine: DockerEngine | undefined;
 let cluster: LocalCluster;
 let nomadPath: string;
 let tarballSha256: string;
@@ -62,7 +61,8 @@ let sidecarAllocation: string;
 let uplinkBytesAtStart: number;
 const tunnels: ManagedProcess[] = [];
 
-const shell = (at: Namespace, ...lines: string[]) => at.exec("sh", "-ec", [`cd ${folder.path}`, ...lines].join("\n"));
+const shell = (at: Namespace, ...lines: string[]) =>
+  at.exec("sh", "-ec", [`cd ${lab.folder.path}`, ...lines].join("\n"));
 const nomad = (...args: string[]) =>
   host.exec("env", `NOMAD_ADDR=${cluster.nodes[0]!.nomad!.httpUrl}`, nomadPath, ...args);
 const hypercore = (...args: string[]) =>
@@ -118,7 +118,7 @@ async function wireHosts(): Promise<void> {
     await eventually(() => at.exec("wg", "show", wireguard), WAIT);
     await shell(
       at,
-      `ip link add wt0 type vxlan id 7 dstport 4789 remote ${network.nodes[other - 1]!.address} dev eth0`,
+      `ip link add wt0 type vxlan id 7 dstport 4789 remote ${lab.space(other - 1).address} dev eth0`,
       `wg set ${wireguard} listen-port 51820 private-key key${own}`,
       `wg set ${wireguard} peer $(cat public${other}) allowed-ips 10.62.0.0/24 endpoint 10.60.0.${other}:51820`,
       ...["tundra", "wt0", wireguard].map(
@@ -139,13 +139,12 @@ async function wireHosts(): Promise<void> {
 async function startAgents(docker: DockerEngine): Promise<void> {
   const manual = readFileSync(join(builtProject(), "docs/how-to/report-traffic.md"), "utf8");
   const allow_caps: unknown = JSON.parse(/allow_caps = (\[.*?\])/s.exec(manual)?.[1] ?? "");
-  cluster = await startTestCluster({
+  cluster = await lab.startCluster({
     nodes: 1,
     nomad: "later",
     sidecars: false,
     drivers: ["docker"],
     folderPrefix: FOLDER_PREFIX,
-    placement: () => ({ ...host.placement, prefix: docker.prefix }),
     consulConfig: () => ({ client_addr: "0.0.0.0" }),
     nomadConfig: () => ({
       client: { network_interface: "eth0", cni_path: "/usr/lib/cni" },
@@ -180,7 +179,7 @@ async function deploySidecar(trafficUplinks: string[], settings = {}): Promise<v
     /cpu = 100$/m,
     "cpu = 1500",
   );
-  const file = join(folder.path, "sidecar.nomad.hcl");
+  const file = join(lab.folder.path, "sidecar.nomad.hcl");
   writeFileSync(file, job);
   await nomad("job", "run", "-detach", ...flags, file);
   await eventually(async () => {
@@ -195,33 +194,30 @@ async function deploySidecar(trafficUplinks: string[], settings = {}): Promise<v
 /** A job without a port makes one exchange with the internet when it is dispatched. */
 async function runJob(ID: "docker" | "bridge" | "batch", port = 0): Promise<void> {
   const Config = { command: process.execPath, args: ["-e", PROGRAM, String(port)] };
-  const task =
-    ID === "docker"
-      ? { Driver: "docker", Config: { image: IMAGE, ports: ["http"], ...Config } }
-      : { Driver: "raw_exec", Config };
+  const inDocker = { Driver: "docker", Config: { image: IMAGE, ports: ["http"], ...Config } };
   const Networks = [
     { Mode: ID === "docker" ? "host" : "bridge", ReservedPorts: port === 0 ? [] : [{ Label: "http", Value: port }] },
   ];
-  const TaskGroups = [{ Name: "g", Networks, Tasks: [{ Name: "t", Resources: { CPU: 500 }, ...task }] }];
-  const file = join(folder.path, "job.json");
-  writeFileSync(
-    file,
-    JSON.stringify({ Job: { ID, TaskGroups, ...(port === 0 && { Type: "batch", ParameterizedJob: {} }) } }),
-  );
+  const Job = nomadJob(ID, [Config.command, ...Config.args], {
+    job: port === 0 ? { Type: "batch", ParameterizedJob: {} } : {},
+    group: { Networks },
+    task: { Resources: { CPU: 500 }, ...(ID === "docker" && inDocker) },
+  });
+  const file = join(lab.folder.path, "job.json");
+  writeFileSync(file, JSON.stringify({ Job }));
   await nomad("job", "run", "-detach", "-json", file);
   await (port === 0 ? nomad("job", "dispatch", "-detach", ID) : eventually(() => call(port), WAIT));
 }
 
 beforeAll(async () => {
-  folder = testRunFolder();
-  network = await NamespaceNetwork.create(2, folder);
-  [host, world] = network.nodes as [Namespace, Namespace];
+  lab = await Lab.start(0, { spare: 2 });
+  [host, world] = [lab.space(0), lab.space(1)];
   await wireHosts();
   await host.start("web", "/usr/bin/python3", "-m", "http.server", "--bind=127.0.0.1", "8099");
-  const tarball = await packTarball(builtProject(), folder.path);
-  writeFileSync(join(folder.path, "ibrl.tar.gz"), tarball);
+  const tarball = await packTarball(builtProject(), lab.folder.path);
+  writeFileSync(join(lab.folder.path, "ibrl.tar.gz"), tarball);
   tarballSha256 = createHash("sha256").update(tarball).digest("hex");
-  engine = await DockerEngine.start(host, folder);
+  const engine = await lab.startDocker(0);
   await engine.makeImage(IMAGE, [process.execPath], []);
   await startAgents(engine);
   await deploySidecar(["eth0", "tundra"]);
@@ -229,10 +225,8 @@ beforeAll(async () => {
 }, 900_000);
 
 afterAll(async () => {
-  await stopTestCluster(cluster);
-  await engine?.stop();
   for (const tunnel of tunnels) await tunnel.stop();
-  await network?.remove();
+  await lab?.end();
 }, TIMEOUT_MS);
 
 test(

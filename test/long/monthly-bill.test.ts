@@ -14,6 +14,7 @@ import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { builtRelease, RELEASE_0_5, whyNoRelease } from "../harness/released.js";
 import { tariffFlags } from "../harness/tariffs.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 const WAIT = { timeoutMs: 180_000, everyMs: 3_000 };
 const TIMEOUT_MS = 600_000;
@@ -48,21 +49,12 @@ function setClocks(atMs: number): void {
 }
 
 async function runJob(host: Host, ID: string): Promise<void> {
-  const group = {
-    Name: "g",
-    Networks: [{ ReservedPorts: [{ Label: "http", Value: PORT }] }],
-    Tasks: [
-      {
-        Name: "t",
-        Resources: { CPU: 100, MemoryMB: 600 },
-        Driver: "raw_exec",
-        Config: { command: process.execPath, args: ["-e", SERVER] },
-      },
-    ],
-  };
-  const Constraints = [{ LTarget: "${node.unique.name}", RTarget: host.name, Operand: "=" }];
-  const job = JSON.stringify({ Job: { ID, Datacenters: ["*"], Constraints, TaskGroups: [group] } });
-  await aws.space.exec(...curl("-d", job, "http://127.0.0.1:4646/v1/jobs"));
+  const Job = nomadJob(ID, [process.execPath, "-e", SERVER], {
+    node: host.name,
+    group: { Networks: [{ ReservedPorts: [{ Label: "http", Value: PORT }] }] },
+    task: { Resources: { CPU: 100, MemoryMB: 600 } },
+  });
+  await aws.space.exec(...curl("-d", JSON.stringify({ Job }), "http://127.0.0.1:4646/v1/jobs"));
 }
 
 async function untilCounting(): Promise<void> {

@@ -15,6 +15,7 @@ import { testUnless } from "../harness/needs.js";
 import { metric } from "../harness/observe.js";
 import { shownRanks, waitForRanks } from "../harness/ranked-jobs.js";
 import { builtRelease, RELEASE_0_6 } from "../harness/released.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 const TIMEOUT_MS = 600_000;
 const WAIT = { timeoutMs: 180_000, everyMs: 2_000 };
@@ -52,14 +53,8 @@ async function moveDatabaseTo(zone: string): Promise<void> {
 }
 
 async function runSystemJob(script: string): Promise<void> {
-  const Tasks = [{ Name: "main", Driver: "raw_exec", Config: { command: "/bin/sh", args: ["-c", script] } }];
-  const group = {
-    Name: "logs",
-    Tasks,
-    Update: { MaxParallel: 1, MinHealthyTime: 3e9 },
-    RestartPolicy: { Attempts: 0, Mode: "fail" },
-  };
-  const Job = { ID: "logs", Type: "system", TaskGroups: [group] };
+  const group = { Update: { MaxParallel: 1, MinHealthyTime: 3e9 }, RestartPolicy: { Attempts: 0, Mode: "fail" } };
+  const Job = nomadJob("logs", ["/bin/sh", "-c", script], { job: { Type: "system" }, group });
   await nomad().request("/v1/jobs", { method: "PUT", body: JSON.stringify({ Job }) });
 }
 

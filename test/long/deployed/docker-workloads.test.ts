@@ -6,13 +6,12 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { UsageDocument } from "../../../src/cli/views/work/usage.js";
 import type { LocalCluster, LocalNode } from "../../../src/dev/local-cluster.js";
-import type { RunFolder } from "../../../src/dev/run-folder.js";
 import { detectHostRuntimes } from "../../../src/sidecar/measure/host.js";
 import { runCli } from "../../harness/built-cli.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../../harness/cluster.js";
-import { DockerEngine, whyNoDocker } from "../../harness/docker-engine.js";
-import { NamespaceNetwork } from "../../harness/netns.js";
+import { eventually } from "../../harness/cluster.js";
+import { type DockerEngine, whyNoDocker } from "../../harness/docker-engine.js";
 import { listedNode, sidecarOf } from "../../harness/observe.js";
+import { Lab } from "../../harness/lab.js";
 
 const PRICES = ["0.001", "0.002"]; // node-1 is the cheapest.
 const CHEAPEST = { version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } };
@@ -38,8 +37,7 @@ const IMAGE_CHANGES = [
 const TEST_TIMEOUT_MS = 120_000;
 const WITHIN = { timeoutMs: 60_000, everyMs: 250 };
 
-let folder: RunFolder;
-let network: NamespaceNetwork;
+let lab: Lab;
 let engines: DockerEngine[] = [];
 let cluster: LocalCluster;
 
@@ -47,21 +45,19 @@ const skipReason = await whyNoDocker();
 const withDocker = skipReason === null ? describe : describe.skip;
 withDocker(`docker driver${skipReason === null ? "" : ` (not run here: ${skipReason})`}`, () => {
   beforeAll(async () => {
-    folder = testRunFolder();
-    network = await NamespaceNetwork.create(2, folder);
-    engines = await Promise.all(network.nodes.map((namespace) => DockerEngine.start(namespace, folder)));
+    lab = await Lab.start(0, { spare: 2 });
+    engines = await Promise.all(lab.hosts.map((_, index) => lab.startDocker(index)));
     await Promise.all(
       engines.map(async (engine, index) => {
         for (const image of index === 0 ? [IMAGE_ON_BOTH] : [IMAGE_ON_BOTH, IMAGE_ON_NODE_2])
           await engine.makeImage(image, [process.execPath], IMAGE_CHANGES);
       }),
     );
-    writeFileSync(join(folder.path, "cheapest.json"), JSON.stringify(CHEAPEST));
-    cluster = await startTestCluster({
+    writeFileSync(join(lab.folder.path, "cheapest.json"), JSON.stringify(CHEAPEST));
+    cluster = await lab.startCluster({
       nodes: 2,
       nomad: true,
       drivers: ["docker"],
-      placement: (index) => ({ ...network.nodes[index]!.placement, prefix: engines[index]!.prefix }),
       nomadConfig: (index) => ({
         // Nomad binds host ports on this interface.
         client: { network_interface: "eth0" },
@@ -87,11 +83,7 @@ withDocker(`docker driver${skipReason === null ? "" : ` (not run here: ${skipRea
         );
     }, WITHIN);
   }, 300_000);
-  afterAll(async () => {
-    await stopTestCluster(cluster);
-    for (const engine of engines) await engine.stop();
-    await network?.remove();
-  }, 120_000);
+  afterAll(() => lab?.end(), 120_000);
 
   const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
   const nomad = <T>(path: string): Promise<T> => node(0).nomad?.getJson<T>(path) as Promise<T>;
@@ -103,7 +95,7 @@ withDocker(`docker driver${skipReason === null ? "" : ` (not run here: ${skipRea
     passedOver: { node: string; reason: string }[];
   }
   const cli = async (...args: string[]) => {
-    const grpc = await network.nodes[0]!.forward(node(0).ports.sidecarGrpc);
+    const grpc = await lab.space(0).forward(node(0).ports.sidecarGrpc);
     return runCli(args, { ...cluster.environment(), IBRL_GRPC_ADDR: grpc });
   };
   const spawn = (image: string, ...flags: string[]) =>
@@ -115,7 +107,7 @@ withDocker(`docker driver${skipReason === null ? "" : ` (not run here: ${skipRea
       "--cpu=1",
       "--mem=64",
       "--policy",
-      join(folder.path, "cheapest.json"),
+      join(lab.folder.path, "cheapest.json"),
       ...flags,
     );
   async function spawned(image: string, ...flags: string[]): Promise<SpawnOutput> {
@@ -125,7 +117,7 @@ withDocker(`docker driver${skipReason === null ? "" : ` (not run here: ${skipRea
   }
   /** Requests the URL from a node's namespace. */
   const fetchFrom = (from: number, url: string) =>
-    network.nodes[from]!.exec("curl", "--silent", "--show-error", "--fail", "--max-time", "5", url);
+    lab.space(from).exec("curl", "--silent", "--show-error", "--fail", "--max-time", "5", url);
   const containers = async (index: number) =>
     (await engines[index]!.docker("ps", "--all", "--format", "{{.Image}} {{.State}}"))
       .split("\n")
@@ -167,14 +159,7 @@ withDocker(`docker driver${skipReason === null ? "" : ` (not run here: ${skipRea
       );
       expect((await cli("cluster", "list")).stdout).toContain(`${answer.id}/work  running`);
       // Docker forwards the port to the container's address. The bytes are counted at the host's port.
-      await network.nodes[1]!.exec(
-        "curl",
-        "--silent",
-        "--fail",
-        "--output",
-        "/dev/null",
-        `${answer.url}/${String(4 * MB)}`,
-      );
+      await lab.space(1).exec("curl", "--silent", "--fail", "--output", "/dev/null", `${answer.url}/${String(4 * MB)}`);
       await eventually(async () => {
         const { total } = JSON.parse(
           (await cli("cluster", "usage", "--workload", answer.id, "--json")).stdout,

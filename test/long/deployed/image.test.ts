@@ -11,11 +11,11 @@ import { promisify } from "node:util";
 import type { LocalCluster, LocalNode } from "../../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../../src/dev/run-folder.js";
 import { builtProject, finished, plainEnvironment, runCli } from "../../harness/built-cli.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../../harness/cluster.js";
+import { eventually, testRunFolder } from "../../harness/cluster.js";
 import { addNode, makeDebianTree, whyNoDebianTree } from "../../harness/debian-tree.js";
 import { DockerEngine, whyNoDocker } from "../../harness/docker-engine.js";
-import { NamespaceNetwork } from "../../harness/netns.js";
 import { beaconIn, type Instance, type ListedState } from "../../harness/observe.js";
+import { Lab } from "../../harness/lab.js";
 
 const run = promisify(execFile);
 const BASE = "node:22-bookworm-slim";
@@ -29,7 +29,7 @@ const TOKEN = randomUUID();
 const WITHIN = { timeoutMs: 120_000, everyMs: 500 };
 const project = builtProject();
 let folder: RunFolder;
-let network: NamespaceNetwork;
+let lab: Lab;
 let engines: DockerEngine[] = [];
 let cluster: LocalCluster;
 let nodeVersion = "";
@@ -40,21 +40,20 @@ describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${
   beforeAll(async () => {
     folder = testRunFolder();
     const archive = await buildImage();
-    network = await NamespaceNetwork.create(NODES.length, folder);
-    engines = await Promise.all(network.nodes.map((namespace) => DockerEngine.start(namespace, folder)));
+    lab = await Lab.start(0, { spare: NODES.length, folder });
+    engines = await Promise.all(lab.hosts.map((_, index) => lab.startDocker(index)));
     for (const engine of engines) await engine.docker("load", "--quiet", "--input", archive);
     NODES.forEach((_, index) => makeVolumes(index));
-    cluster = await startTestCluster({
+    cluster = await lab.startCluster({
       nodes: NODES.length,
       nomad: true,
       drivers: ["docker"],
       sidecars: false,
       // The prefix is short because the task's socket is below it, and a socket path has at most 107 bytes.
       folderPrefix: "ibrl",
-      placement: (index) => ({ ...network.nodes[index]!.placement, prefix: engines[index]!.prefix }),
       // The job expects a Consul agent at 127.0.0.1 on every host.
       consulConfig: (index) => ({
-        addresses: { http: `${network.nodes[index]!.address} 127.0.0.1` },
+        addresses: { http: `${lab.space(index).address} 127.0.0.1` },
         acl: { enabled: true, default_policy: "deny", tokens: { initial_management: TOKEN, agent: TOKEN } },
       }),
       nomadConfig: (index) => ({
@@ -70,11 +69,7 @@ describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${
       }),
     });
   }, 600_000);
-  afterAll(async () => {
-    await stopTestCluster(cluster);
-    for (const engine of engines) await engine.stop();
-    await network?.remove();
-  }, 120_000);
+  afterAll(() => lab?.end(), 120_000);
 
   /**
    * Builds the image and returns the path of its archive. The build reaches npm's registry through this machine's
@@ -124,7 +119,7 @@ describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${
 
   const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
   const nomad = async (...args: string[]): Promise<string> => {
-    const address = await network.nodes[0]!.forward(node(0).ports.nomadHttp);
+    const address = await lab.space(0).forward(node(0).ports.nomadHttp);
     return (
       await run(cluster.nomadBinary?.path ?? "nomad", args, {
         cwd: project,
@@ -136,7 +131,7 @@ describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${
   const deploy = (...flags: string[]) => nomad("job", "run", "-detach", ...flags, "nomad/sidecar-docker.nomad.hcl");
 
   async function consul<T>(path: string, method = "GET"): Promise<T> {
-    const address = await network.nodes[0]!.forward(node(0).ports.consulHttp);
+    const address = await lab.space(0).forward(node(0).ports.consulHttp);
     const answer = await fetch(`http://${address}${path}`, { method, headers: { "x-consul-token": TOKEN } });
     if (!answer.ok) throw new Error(`Consul answers ${String(answer.status)}`);
     return (await answer.json()) as T;
@@ -160,8 +155,8 @@ describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${
   /** Returns the trust state of every node as each sidecar lists it. */
   async function trustStates(): Promise<string[]> {
     const views = await Promise.all(
-      network.nodes.map(async (namespace) => {
-        const { response } = JSON.parse(await namespace.exec("curl", "-sf", "http://127.0.0.1:8001/list")) as {
+      lab.hosts.map(async ({ space }) => {
+        const { response } = JSON.parse(await space.exec("curl", "-sf", "http://127.0.0.1:8001/list")) as {
           response: { states: ListedState[] };
         };
         return response.states.map(({ node: { name }, trust: judged }) => `${name} ${judged}`);
@@ -276,7 +271,8 @@ describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${
   test("after a manual run on each host, waits and prints the adopt command, then continues with the adopted key", async () => {
     chmodSync(folder.path, 0o711); // `identity adopt` writes to a volume as the volume's owner.
     await consul("/v1/kv/ibrl/?recurse", "DELETE");
-    const trials = network.nodes.map(({ prefix: [program = "", ...prefix] }, index) => {
+    const trials = lab.hosts.map(({ space }, index) => {
+      const [program = "", ...prefix] = space.prefix;
       for (const name of readdirSync(volume("state", index)))
         rmSync(join(volume("state", index), name), { recursive: true });
       const sidecar = [
@@ -302,9 +298,9 @@ describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${
     }
 
     await deploy();
-    for (const namespace of network.nodes)
+    for (const { space } of lab.hosts)
       await eventually(async () => {
-        const readiness = await namespace.exec("curl", "-s", "http://127.0.0.1:8001/readyz");
+        const readiness = await space.exec("curl", "-s", "http://127.0.0.1:8001/readyz");
         expect(readiness).toContain("run that program's `identity adopt` as root");
       }, WITHIN);
     expect(await instances()).toEqual([]);

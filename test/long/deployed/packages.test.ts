@@ -11,11 +11,11 @@ import { promisify } from "node:util";
 import type { LocalCluster, LocalNode } from "../../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../../src/dev/run-folder.js";
 import { builtProject } from "../../harness/built-cli.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../../harness/cluster.js";
+import { eventually, testRunFolder } from "../../harness/cluster.js";
 import { makeDebianTree, whyNoDebianTree } from "../../harness/debian-tree.js";
-import { NamespaceNetwork } from "../../harness/netns.js";
 import { beaconIn, type Instance } from "../../harness/observe.js";
 import { SystemdHost, whyNoSystemdHost } from "../../harness/systemd-host.js";
+import { Lab } from "../../harness/lab.js";
 
 const run = promisify(execFile);
 const NAME = "hypercore-ibrl";
@@ -25,7 +25,7 @@ const WITHIN = { timeoutMs: 60_000, everyMs: 250 };
 const ELF_MACHINE = { x64: 62, arm64: 183 };
 const packages = join(builtProject(), "packages");
 let folder: RunFolder;
-let network: NamespaceNetwork;
+let lab: Lab;
 let cluster: LocalCluster;
 let root = "";
 let host: SystemdHost;
@@ -45,26 +45,24 @@ describeIfPossible(`npm run package${skipReason === null ? "" : ` (not run here:
     folder = testRunFolder();
     root = join(folder.path, "root");
     await makeDebianTree(root, ["systemd", "curl"], "bullseye");
-    network = await NamespaceNetwork.create(1, folder);
-    cluster = await startTestCluster({
+    lab = await Lab.start(0, { spare: 1, folder });
+    cluster = await lab.startCluster({
       nodes: 1,
       sidecars: false,
-      placement: () => network.nodes[0]!.placement,
       consulConfig: () => ({
-        addresses: { http: `${network.nodes[0]!.address} 127.0.0.1` },
+        addresses: { http: `${lab.space(0).address} 127.0.0.1` },
         acl: { enabled: true, default_policy: "deny", tokens: { initial_management: TOKEN, agent: TOKEN } },
       }),
     });
-    host = await SystemdHost.boot(root, network.nodes[0]!, folder);
+    host = await SystemdHost.boot(root, lab.space(0), folder);
   }, 1_200_000);
   afterAll(async () => {
     await host?.stop();
-    await stopTestCluster(cluster);
-    await network?.remove();
+    await lab?.end();
   }, 120_000);
 
   async function instances(): Promise<Instance[]> {
-    const address = await network.nodes[0]!.forward((cluster.nodes[0] as LocalNode).ports.consulHttp);
+    const address = await lab.space(0).forward((cluster.nodes[0] as LocalNode).ports.consulHttp);
     const headers = { "x-consul-token": TOKEN };
     return (await (await fetch(`http://${address}/v1/health/service/ibrl-beacon`, { headers })).json()) as Instance[];
   }

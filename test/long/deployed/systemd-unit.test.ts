@@ -10,11 +10,11 @@ import { promisify } from "node:util";
 import type { LocalCluster, LocalNode } from "../../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../../src/dev/run-folder.js";
 import { builtProject } from "../../harness/built-cli.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../../harness/cluster.js";
+import { eventually, testRunFolder } from "../../harness/cluster.js";
 import { addNode, makeDebianTree, whyNoDebianTree } from "../../harness/debian-tree.js";
-import { NamespaceNetwork } from "../../harness/netns.js";
 import { beaconIn, type Instance } from "../../harness/observe.js";
 import { SystemdHost, whyNoSystemdHost } from "../../harness/systemd-host.js";
+import { Lab } from "../../harness/lab.js";
 
 const run = promisify(execFile);
 const UNIT = "hypercore-ibrl";
@@ -25,7 +25,7 @@ const DEVICE = "/dev/fuse";
 const WITHIN = { timeoutMs: 60_000, everyMs: 250 };
 const project = builtProject();
 let folder: RunFolder;
-let network: NamespaceNetwork;
+let lab: Lab;
 let cluster: LocalCluster;
 let root = "";
 let host: SystemdHost;
@@ -51,23 +51,21 @@ describeIfPossible(`hypercore-ibrl.service${skipReason === null ? "" : ` (not ru
       "--no-fund",
       ...readdirSync(packed).map((file) => join(packed, file)),
     ]);
-    network = await NamespaceNetwork.create(1, folder);
-    cluster = await startTestCluster({
+    lab = await Lab.start(0, { spare: 1, folder });
+    cluster = await lab.startCluster({
       nodes: 1,
       sidecars: false,
-      placement: () => network.nodes[0]!.placement,
       // The unit expects the Consul agent at 127.0.0.1.
       consulConfig: () => ({
-        addresses: { http: `${network.nodes[0]!.address} 127.0.0.1` },
+        addresses: { http: `${lab.space(0).address} 127.0.0.1` },
         acl: { enabled: true, default_policy: "deny", tokens: { initial_management: TOKEN, agent: TOKEN } },
       }),
     });
-    host = await SystemdHost.boot(root, network.nodes[0]!, folder);
+    host = await SystemdHost.boot(root, lab.space(0), folder);
   }, 400_000);
   afterAll(async () => {
     await host?.stop();
-    await stopTestCluster(cluster);
-    await network?.remove();
+    await lab?.end();
   }, 120_000);
 
   const unitFile = () => join(root, `etc/systemd/system/${UNIT}.service`);
@@ -84,7 +82,7 @@ describeIfPossible(`hypercore-ibrl.service${skipReason === null ? "" : ` (not ru
   const log = () => host.exec("journalctl", "--unit", UNIT, "--output=cat", "--no-pager");
 
   async function instances(): Promise<Instance[]> {
-    const address = await network.nodes[0]!.forward((cluster.nodes[0] as LocalNode).ports.consulHttp);
+    const address = await lab.space(0).forward((cluster.nodes[0] as LocalNode).ports.consulHttp);
     const answer = await fetch(`http://${address}/v1/health/service/ibrl-beacon`, {
       headers: { "x-consul-token": TOKEN },
     });
@@ -168,7 +166,7 @@ describeIfPossible(`hypercore-ibrl.service${skipReason === null ? "" : ` (not ru
     before = await expectRestarted(before);
     expect(await show("NRestarts")).toBe("1");
     await host.stop();
-    host = await SystemdHost.boot(root, network.nodes[0]!, folder);
+    host = await SystemdHost.boot(root, lab.space(0), folder);
     await expectRestarted(before);
     expect([await show("ActiveState"), await show("NRestarts")]).toEqual(["active", "0"]);
   }, 180_000);

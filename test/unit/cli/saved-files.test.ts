@@ -2,7 +2,7 @@
  * Feeds each kind of JSON file to its command in the forms in which editors and programs save it. Every form must give
  * the same result, or an error that names the file, the line and the cause. harness/saved-forms.ts makes the forms.
  */
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Config } from "@oclif/core";
 import fc from "fast-check";
@@ -97,7 +97,7 @@ const FILE_KINDS: Record<string, FileKind> = {
   "job template": {
     text: readFileSync(join(root, "nomad/templates/docker.json"), "utf8"),
     read: (path) => {
-      const own = mkdtempSync(join(folder, "templates-"));
+      const own = tempDir("ibrl-templates-");
       writeFileSync(join(own, "docker.json"), readFileSync(path));
       return loadTemplates(join(root, "nomad/templates"), own).get("docker");
     },

@@ -1,7 +1,7 @@
 /** Checks bandwidth tests: the transfer on loopback with honest and dishonest testers, and when tests run. */
 import { pino } from "pino";
 import { once } from "node:events";
-import { type AddressInfo, connect, createServer, Socket } from "node:net";
+import { connect, Socket } from "node:net";
 import { jest } from "@jest/globals";
 import { CONNECTION_LIMITS } from "../../../../src/runtime/limits/connections.js";
 import type { BandwidthTest } from "../../../../src/beacon/records/record.js";
@@ -22,6 +22,7 @@ import {
 import { allMetrics } from "../../../harness/all-metrics.js";
 import { NOW_MS } from "../../../harness/records.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
+import { freePort } from "../../../harness/free-port.js";
 
 const SHARED_KEY = Buffer.alloc(32, 7);
 const TESTER_PUBLIC_KEY = "ab".repeat(32);
@@ -37,14 +38,6 @@ const ALL_BUT_TIMEOUTS = [
   "setInterval",
   "clearInterval",
 ] as const;
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return port;
-}
 
 describe("BandwidthSender and receiveTestTraffic", () => {
   let port: number;

@@ -3,6 +3,7 @@ import { networkInterfaces } from "node:os";
 import type { Traffic } from "../../../../src/beacon/records/record.js";
 import { measured } from "../../../../src/sidecar/measure/reading.js";
 import { Uplink } from "../../../../src/features/bandwidth/uplink.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 /** The test uses a real interface, because Uplink looks the address up in the operating system. */
 const [[NAME, [{ address: ADDRESS } = { address: "" }] = []] = ["", []]] = Object.entries(networkInterfaces()).filter(
@@ -12,15 +13,15 @@ const S = 1_000;
 const MBIT = 1_000;
 const { signal } = new AbortController();
 
-let nowMs: number;
+const clock = manualClock();
 let sentBytes: number;
 let traffic: Map<string, Traffic>;
 let reads: number;
 let uplink: Uplink;
 beforeEach(() => {
-  [nowMs, sentBytes, traffic, reads] = [0, 1e6, new Map(), 0];
+  [clock.ms, sentBytes, traffic, reads] = [0, 1e6, new Map(), 0];
   uplink = new Uplink({
-    clock: { monoMs: () => nowMs },
+    clock,
     interfaces: async () => (
       (reads += 1),
       measured([
@@ -34,7 +35,7 @@ beforeEach(() => {
 
 /** Simulates sending at this rate for `seconds`, and returns the reading afterwards. */
 async function sending(mbit: number, seconds = 10, reserved: Record<string, number> = {}) {
-  nowMs += seconds * S;
+  clock.ms += seconds * S;
   sentBytes += (mbit * 1e6 * seconds) / 8;
   return uplink.used(ADDRESS, new Map(Object.entries(reserved)), signal);
 }
@@ -78,7 +79,7 @@ describe("Uplink", () => {
     traffic = new Map([["web", trafficOf(60, 20)]]);
     for (let i = 0; i < 30; i += 1) await sending(0, 10, {});
     uplink = new Uplink({
-      clock: { monoMs: () => nowMs },
+      clock,
       interfaces: async () => measured([{ name: NAME, receiveBytes: 7, transmitBytes: sentBytes }]),
       traffic: async () => new Map(traffic),
     });

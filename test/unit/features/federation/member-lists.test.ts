@@ -7,14 +7,15 @@ import { MemberLists } from "../../../../src/features/federation/member-lists.js
 import { identity, NOW_MS } from "../../../harness/records.js";
 import { keyOf } from "../../../harness/usage.js";
 import { tempDir } from "../../../harness/temp-dir.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 const operator = identity(77);
 let dir: string;
-let nowMs: number;
+const clock = manualClock(NOW_MS);
 let logged: string[];
 beforeEach(() => {
   dir = tempDir("member-lists-");
-  [nowMs, logged] = [NOW_MS, []];
+  [clock.ms, logged] = [0, []];
 });
 
 const path = () => join(dir, "dc1.list");
@@ -34,7 +35,7 @@ const lists = () =>
   new MemberLists({
     paths: [path()],
     operators: new Set([keyOf(operator)]),
-    clock: { nowMs: () => nowMs },
+    clock,
     logger: {
       info: (_, message) => logged.push(message),
       error: (fields, message) => logged.push(`${(fields as { reason: string }).reason} | ${message}`),
@@ -87,7 +88,7 @@ describe("MemberLists", () => {
   test("empties a list that expires while the server runs", () => {
     writeList({ expiresAtMs: NOW_MS + 1_000 });
     const members = lists();
-    nowMs += 2_000;
+    clock.ms += 2_000;
     expect([members.reload(), members.current[0]?.nodes, members.reload()]).toEqual([true, [], false]);
   });
 

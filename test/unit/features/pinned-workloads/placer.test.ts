@@ -15,6 +15,7 @@ import { KvStore } from "../../../harness/kv-store.js";
 import { fullView } from "../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
 import { selectionIn, partialDeps } from "../../../harness/selection.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 /** node-1 is the cheapest node. */
 const NODES = [1, 2, 3].map((key) =>
@@ -56,9 +57,8 @@ beforeEach(() => {
   refuses = {};
   ends = {};
   meanwhile = () => {};
-  let nowMs = NOW_MS;
-  const clock = { nowMs: () => nowMs, monoMs: () => nowMs };
-  deadline = { signal: new AbortController().signal, remainingMs: () => NOW_MS + 60_000 - nowMs };
+  const clock = manualClock(NOW_MS);
+  deadline = { signal: new AbortController().signal, remainingMs: () => 60_000 - clock.ms };
   const nomad = {
     job: async (id: string) =>
       job === undefined || id !== JOB
@@ -75,7 +75,7 @@ beforeEach(() => {
       answer: { planned: true },
     }),
     register: async (document: JobDocument) => run(document),
-    jobAllocations: async () => ((nowMs += 300), { value: allocations, index: "1" }),
+    jobAllocations: async () => ((clock.ms += 300), { value: allocations, index: "1" }),
     isQueued: async () => false,
     ports: async () => [],
     logs: async function* () {},

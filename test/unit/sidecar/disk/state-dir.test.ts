@@ -3,7 +3,6 @@ import {
   chmodSync,
   existsSync,
   mkdirSync,
-  mkdtempSync,
   readdirSync,
   readFileSync,
   rmSync,
@@ -124,7 +123,7 @@ describe("loadOrCreateIdentity", () => {
   });
 
   test("uses the key of a concurrent start instead of overwriting it", () => {
-    const other = loadOrCreateIdentity(mkdtempSync(join(dir, "other-")));
+    const other = loadOrCreateIdentity(tempDir("ibrl-other-"));
     const pem = other.privateKey.export({ format: "pem", type: "pkcs8" });
     const fs: FileSystem = {
       ...nodeFs,

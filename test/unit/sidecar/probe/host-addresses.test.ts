@@ -7,6 +7,7 @@ import {
   isAgentOnThisHost,
   isOnThisHost,
 } from "../../../../src/sidecar/probe/host-addresses.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 const MEMBER = "10.99.0.5";
 const at = (host: string, port = 8862) => ({ host, port });
@@ -97,12 +98,11 @@ describe("OwnProblems", () => {
   test("logs a problem when it begins, changes and ends, and lists it with its remedy while it lasts", () => {
     const logged: [string, string][] = [];
     const log = (level: string) => (_: object, text: string) => void logged.push([level, text]);
-    let nowMs = 5_000;
-    const clock = { nowMs: () => nowMs, monoMs: () => nowMs };
+    const clock = manualClock(5_000);
     const problems = new OwnProblems({ error: log("error"), info: log("info") }, clock);
     problems.set("port", undefined);
     problems.set("other-process", "");
-    nowMs = 8_000;
+    clock.ms += 3_000;
     problems.set("other-process", "");
     expect(problems.list()).toEqual([
       {

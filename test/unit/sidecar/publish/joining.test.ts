@@ -1,5 +1,3 @@
-import { mkdtempSync } from "node:fs";
-import { join as joinPath } from "node:path";
 import { pinKey, stateDocument, stateKey } from "../../../../src/beacon/records/consul-documents.js";
 import { formatPin, PinStore } from "../../../../src/beacon/trust/pins.js";
 import { DEFAULT_LIMITS } from "../../../../src/sidecar/self/cadence.js";
@@ -14,10 +12,9 @@ import { tempDir } from "../../../harness/temp-dir.js";
 
 const HERE = { nodeName: "web-1", nodeId: "a", datacenter: "dc1", address: "10.0.0.1" } as AgentSelf;
 const ELSEWHERE = { nodeName: "server-1", nodeId: "b", datacenter: "dc1", address: "10.0.0.2" } as AgentSelf;
-const folder = tempDir("ibrl-joining-");
 
 function sidecar(advertiseAddr?: string) {
-  const stateDir = mkdtempSync(joinPath(folder, "state-"));
+  const stateDir = tempDir("ibrl-state-");
   const self = loadSelf({ stateDir, ...DEFAULT_LIMITS }, { logger: {} as never });
   const [consul, trust] = [new KvStore(), new PinStore([])];
   const pin = new OwnPin({ consul, self, trust });

@@ -1,17 +1,18 @@
 import { LeftOutItems } from "../../../../src/sidecar/self/left-out.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 function create() {
-  const seen = { ms: 0, logged: [] as object[], counted: [] as string[] };
-  const clock = { nowMs: () => seen.ms, monoMs: () => seen.ms };
+  const seen = { logged: [] as object[], counted: [] as string[] };
+  const clock = manualClock();
   const logger = { warn: (fields: object) => void seen.logged.push(fields) };
-  return { seen, leftOut: new LeftOutItems(logger, clock, (part) => void seen.counted.push(part)) };
+  return { clock, seen, leftOut: new LeftOutItems(logger, clock, (part) => void seen.counted.push(part)) };
 }
 
 describe("LeftOutItems", () => {
   test("logs and counts an item once, and lists it with its latest reason", () => {
-    const { seen, leftOut } = create();
+    const { clock, seen, leftOut } = create();
     leftOut.add("nomad", "job\x1b a", new Error("first"));
-    seen.ms = 5;
+    clock.ms = 5;
     leftOut.add("nomad", "job\x1b a", "second");
     leftOut.add("placement", "job b", "own line", { isLogged: true });
     expect(seen.logged).toEqual([{ part: "nomad", item: "job a", reason: "first" }]);
@@ -20,13 +21,13 @@ describe("LeftOutItems", () => {
   });
 
   test("forgets an item that works again, or has not failed for 15 minutes", () => {
-    const { seen, leftOut } = create();
+    const { clock, leftOut } = create();
     for (const item of ["mended", "gone", "failing"]) leftOut.add("run-records", item, "why");
     leftOut.remove("run-records", "mended");
-    seen.ms = 900_000;
+    clock.ms = 900_000;
     leftOut.add("run-records", "failing", "why");
     expect(leftOut.list().map(({ item }) => item)).toEqual(["gone", "failing"]);
-    seen.ms += 1;
+    clock.ms += 1;
     expect(leftOut.list().map(({ item }) => item)).toEqual(["failing"]);
   });
 

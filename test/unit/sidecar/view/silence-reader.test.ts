@@ -4,6 +4,7 @@ import type { Silence } from "../../../../src/beacon/silence.js";
 import { readSilences, SilenceReader } from "../../../../src/sidecar/view/silence-reader.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { silence } from "../../../harness/silenced-cluster.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 const { signal } = new AbortController();
 const LOSS = silence({ node: "node-3" }, "loss", { upTo: 0.3, reason: "cable ordered" });
@@ -12,7 +13,8 @@ const { untilMs: _, ...SPOT } = silence({ meta: { lifecycle: "spot" } }, "no-ans
 async function fixture(...silences: Silence[]) {
   const kv = new KvStore();
   for (const one of silences) await kv.kvPut(silencesPrefix("dc1") + one.id, encodeSilence(one));
-  const world = { ms: 0, error: undefined as Error | undefined, lists: 0, entries: [] as string[] };
+  const clock = manualClock();
+  const world = { error: undefined as Error | undefined, lists: 0, entries: [] as string[] };
   const results: unknown[] = [];
   const reader = new SilenceReader({
     consul: {
@@ -22,11 +24,11 @@ async function fixture(...silences: Silence[]) {
         { node, nodeId: "", datacenter: "", address: "", modifyIndex: 1 }
       ),
     },
-    clock: { monoMs: () => world.ms },
+    clock,
     logger: { warn: () => void results.push("warning") },
     onRead: (error) => void results.push(error),
   });
-  const refreshAt = (ms: number) => ((world.ms = ms), reader.refresh("dc1", signal));
+  const refreshAt = (ms: number) => ((clock.ms = ms), reader.refresh("dc1", signal));
   return { kv, world, results, reader, refreshAt };
 }
 

@@ -11,6 +11,7 @@ import { retireInRoster } from "../../../../../src/sidecar/view/retire-node.js";
 import { rosterKey } from "../../../../../src/sidecar/view/roster.js";
 import { KvStore } from "../../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../../../../harness/records.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 /** A server that is `draining` has left and still runs. Names that begin with "s" are servers. */
 type Changes = Record<string, MemberStatus | "draining" | "forgotten">;
@@ -29,8 +30,7 @@ function fixture(servers: number, bootstrapExpect = servers) {
     members()
       .filter(({ status }) => status !== "left")
       .map(({ name }) => ({ node: name, nodeId: name, address: "", datacenter: "dc1" }));
-  let elapsedMs = 0;
-  const clock = { monoMs: () => elapsedMs, nowMs: () => NOW_MS + elapsedMs };
+  const clock = manualClock(NOW_MS);
   const consul = Object.assign(new KvStore(), { members: async () => members() });
   const lease = { isHeld: true, lapse: undefined as Lapse | undefined };
   const faultOf = (node: string) => (states[node] === "failed" ? ({ what: "node-down" } as const) : undefined);
@@ -57,7 +57,7 @@ function fixture(servers: number, bootstrapExpect = servers) {
   /** Returns the faults of the missing nodes by name, two rounds after the changes. */
   const after = async (changes: Changes, ms = 10_000) => {
     Object.assign(states, changes);
-    elapsedMs += ms;
+    clock.ms += ms;
     for (let round = 0; round < 2; round += 1) await keeper.round(new AbortController().signal);
     const missing = await new MissingReader({ consul, clock }).read(catalog(), "dc1", {});
     return Object.fromEntries(missing.map(({ node, fault }) => [node, fault]));

@@ -18,6 +18,7 @@ import {
   selectionOf as request,
   type DeepPartial,
 } from "../../../../harness/selection.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 const NODES = Array.from({ length: 5 }, (_, i) => {
   const [name, key] = [`node-${String(i + 1)}`, i + 1];
@@ -31,15 +32,14 @@ const NODES = Array.from({ length: 5 }, (_, i) => {
 const deadline = { signal: new AbortController().signal, remainingMs: () => 60_000 };
 
 let kv: KvStore;
-let nowMs: number;
+const clock = manualClock(NOW_MS);
 let down: string[];
 beforeEach(() => {
   kv = new KvStore();
-  nowMs = NOW_MS;
+  clock.ms = 0;
   down = [];
 });
 
-const clock = { nowMs: () => nowMs, monoMs: () => nowMs };
 const logger = {
   info: () => {},
   error: () => {},
@@ -142,7 +142,7 @@ describe("NodeSelection", () => {
     expect(kv.writes).toEqual([]);
     const first = await sidecar().select(request("ibrl-1"), deadline);
     expect((await sidecar().select(request("ibrl-1"), deadline))?.node.name).toBe(first?.node.name);
-    nowMs += 16_000;
+    clock.ms += 16_000;
     await sidecar().select(request("ibrl-2"), deadline);
     expect(JSON.parse(Buffer.from([...kv.entries.values()][0]?.value ?? []).toString())).toMatchObject([
       { job: "ibrl-2" },

@@ -1,16 +1,16 @@
 import { StopClaims } from "../../../../../src/features/pinned-workloads/job/stop-claims.js";
 import { KvStore } from "../../../../harness/kv-store.js";
 import { partialDeps } from "../../../../harness/selection.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 let consul: KvStore;
-let nowMs: number;
+const clock = manualClock();
 beforeEach(() => {
   consul = new KvStore();
-  nowMs = 1_000_000;
+  clock.ms = 1_000_000;
 });
 
-const sidecar = () =>
-  new StopClaims(partialDeps({ consul, clock: { nowMs: () => nowMs }, self: { nodeRef: { datacenter: "dc1" } } }));
+const sidecar = () => new StopClaims(partialDeps({ consul, clock, self: { nodeRef: { datacenter: "dc1" } } }));
 const claim = (by: StopClaims, job: string, nomadNodeId = "client", takenMs: number[] = []) =>
   by.claim({ job, nomadNodeId }, 25_000, takenMs, new AbortController().signal);
 
@@ -28,7 +28,7 @@ describe("StopClaims", () => {
     ]);
     await by.release("b");
     expect(await claim(by, "c")).toBe(25_000);
-    nowMs += 60_000;
+    clock.ms += 60_000;
     expect(await claim(by, "d")).toBe(25_000);
   });
 

@@ -10,20 +10,21 @@ import {
 } from "../../../../../src/features/pinned-workloads/move/placement-outcomes.js";
 import { keyOf } from "../../../../harness/links.js";
 import { state } from "../../../../harness/records.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 const DAY_MS = 86_400_000;
 const sorted = (...seeds: number[]) => seeds.map(keyOf).sort();
 
 describe("PlacementOutcomes", () => {
-  let monoMs: number;
+  const clock = manualClock();
   let outcomes: PlacementOutcomes;
   beforeEach(() => {
-    monoMs = 1_000;
+    clock.ms = 1_000;
     const keys = new Map([1, 2, 3].map((seed) => [`node-${String(seed)}`, keyOf(seed)]));
     outcomes = new PlacementOutcomes({
       keyOf: (node) => keys.get(node),
       ownKey: () => keyOf(3),
-      clock: { monoMs: () => monoMs },
+      clock,
     });
   });
   const of = (seed: number) => outcomes.list().find(({ peerKey }) => peerKey === keyOf(seed));
@@ -45,11 +46,11 @@ describe("PlacementOutcomes", () => {
 
   test("forgets outcomes after a day, and keeps 64 per node", () => {
     outcomes.recordRun("node-2", ["node-1"]);
-    monoMs += DAY_MS;
+    clock.ms += DAY_MS;
     for (let i = 0; i < 64; i += 1) outcomes.recordRun("node-1", []);
     expect(of(1)).toEqual({ peerKey: keyOf(1), ran: 64, failed: 0 });
     expect(of(2)).toBeDefined();
-    monoMs += 1;
+    clock.ms += 1;
     expect(of(2)).toBeUndefined();
   });
 });

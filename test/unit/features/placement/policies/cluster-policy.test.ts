@@ -1,5 +1,5 @@
 /** Tests how the cluster's policy is read at start-up, published in the signed node record, and shown. */
-import { mkdtempSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { decodeState, encodeState } from "../../../../../src/beacon/records/codecs/state-codec.js";
 import { metricsDocument, listDocument } from "../../../../../src/cli/views/nodes/documents.js";
@@ -133,7 +133,7 @@ describe("readClusterPolicy", () => {
       /"rules" is there twice/,
     ],
   ])("accepts a file with %s only if an earlier release used it, and marks it as faulty", (_, text, fault) => {
-    const state = mkdtempSync(join(directory, "state-"));
+    const state = tempDir("ibrl-state-");
     const path = join(state, "policy.json");
     const start = (content: string) => {
       writeFileSync(path, content);

@@ -5,6 +5,7 @@ import { AddressBook } from "../../../../../src/features/traffic/meter/address-b
 import { type AddressRange, parseTariff } from "../../../../../src/sidecar/measure/tariff.js";
 import { awsFlagsWithRanges } from "../../../../harness/tariffs.js";
 import { row } from "../../../../harness/usage.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 const addressOf = (n: number) => `10.0.${n >> 8}.${n % 256}`;
 const MEMBERS = Array.from({ length: 1_000 }, (_, n): Member => ({
@@ -15,20 +16,20 @@ const MEMBERS = Array.from({ length: 1_000 }, (_, n): Member => ({
 const ZONES: Record<string, string> = { n998: "a", n999: "b" };
 
 function setUp(prices: Prices = { "same-zone": 0 }, ranges: AddressRange[] = []) {
-  const time = { ms: 0 };
+  const clock = manualClock();
   const consul = {
     members: jest.fn(async () => MEMBERS),
     nodeEntry: jest.fn(async (node: string) => ({ nodeMeta: { zone: ZONES[node] } })),
     kvGet: async () => ({ value: null }),
   };
   const own = () => ({ node: "n0", zone: "a", prices });
-  const book = new AddressBook({ consul: consul as never, clock: { monoMs: () => time.ms }, own, ranges });
+  const book = new AddressBook({ consul: consul as never, clock, own, ranges });
   const locate = async (...others: string[]) => {
     await book.refresh([], ["172.26.64.1"]);
     await book.readZones(others);
     return others.map((other) => book.locate(other).to);
   };
-  return { time, consul, book, locate };
+  return { clock, consul, book, locate };
 }
 
 describe("AddressBook", () => {
@@ -92,10 +93,10 @@ describe("AddressBook", () => {
   });
 
   test("asks once for each node with traffic, and keeps its zone while Consul is down", async () => {
-    const { time, consul, locate } = setUp();
-    for (time.ms of [0, 3_600_000]) await locate(addressOf(999));
+    const { clock, consul, locate } = setUp();
+    for (clock.ms of [0, 3_600_000]) await locate(addressOf(999));
     expect(consul.nodeEntry).toHaveBeenCalledTimes(1);
-    time.ms = 86_400_000;
+    clock.ms = 86_400_000;
     consul.members.mockRejectedValue(new Error("down"));
     consul.nodeEntry.mockRejectedValue(new Error("down"));
     expect(await locate(addressOf(999), addressOf(998))).toEqual(["other-zone", "unknown"]);

@@ -1,21 +1,22 @@
 import type { RecordDigest } from "../../../../../src/beacon/records/record-digest.js";
 import { ClockClaims } from "../../../../../src/sidecar/watch/clocks/clock-claims.js";
 import { NOW_MS } from "../../../../harness/records.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 /** Returns a function that lets time pass, while records of the peers n0, n1… arrive with these offsets in seconds. */
 function nodeWith(peers: number, isBacklog = false) {
-  let monoMs = 0;
+  const clock = manualClock(NOW_MS);
   const names = ["own", ...Array.from({ length: peers }, (_, i) => `n${i}`)];
   const claims = new ClockClaims({
-    clock: { nowMs: () => NOW_MS + monoMs, monoMs: () => monoMs },
+    clock,
     self: { nodeRef: { node: "own", datacenter: "dc1" } },
     peerRecords: { nodes: new Map(names.map((name) => [name, {} as RecordDigest])), isAlive: () => true },
   });
   return (offsetsS: readonly number[], forS = 20): string[] => {
-    for (const endMs = monoMs + 1_000 * forS; monoMs < endMs; monoMs += 5_000) {
-      const header = { datacenter: "dc1", epoch: 1, sequence: monoMs, validityMs: 300_000 };
+    for (const endMs = clock.ms + 1_000 * forS; clock.ms < endMs; clock.ms += 5_000) {
+      const header = { datacenter: "dc1", epoch: 1, sequence: clock.ms, validityMs: 300_000 };
       for (const [i, offsetS] of offsetsS.entries())
-        claims.observe({ node: `n${i}`, issuedAtMs: NOW_MS + monoMs + 1_000 * offsetS, ...header }, isBacklog);
+        claims.observe({ node: `n${i}`, issuedAtMs: clock.nowMs() + 1_000 * offsetS, ...header }, isBacklog);
       claims.stateFields();
     }
     return (claims.stateFields().clockClaims ?? []).map(({ node, offsetMs }) => `${node} ${offsetMs / 1_000}`);
