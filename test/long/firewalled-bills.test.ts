@@ -43,7 +43,7 @@ const PROGRAM = `const http = require("http"), udp = require("dgram").createSock
     if (request.url !== "/") await exchange(request.url.slice(1));
     reply.end();
   }).listen(port);`;
-const FIREWALL = `table inet firewall {
+const FIREWALL = `table inet filter {
   chain first { type filter hook forward priority 10; udp dport 514 drop; }
   chain last { type filter hook postrouting priority 0; udp dport { 514, 515 } drop; }
 }`;
@@ -290,7 +290,8 @@ test(
       "sed -i 's/514, 515/514, 515, 999/' saved.nft",
       "nft -f saved.nft",
     );
-    expect(await host.exec("nft", "list", "table", "inet", "firewall")).toContain("999");
+    expect(await host.exec("nft", "list", "table", "inet", "filter")).toContain("999");
+    expect(await host.exec("iptables", "-t", "nat", "-S")).toContain("CNI-");
     await call(PORTS.host, FAR.internet);
     await expectBill([]);
   },

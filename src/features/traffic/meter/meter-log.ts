@@ -3,8 +3,12 @@ import type { Logger } from "pino";
 import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
 import { NftError } from "./nft-table.js";
 
-/** Only their owner may change the meter's tables, so nft refuses a whole file that contains them. */
-export const SAVE_FIREWALL_COMMAND = "{ echo 'flush ruleset'; nft list ruleset | sed '/^table [a-z]* ibrl_/,/^}/d'; }";
+/**
+ * Only their owner may change the meter's tables, so nft refuses a whole file that contains them. The tables of Docker
+ * and CNI must stay out too, because iptables cannot read them once nft has reloaded them.
+ */
+export const SAVE_FIREWALL_COMMAND =
+  "for t in 'inet filter'; do echo table $t; echo delete table $t; nft list table $t; done";
 /** Before 1.1.0, nft uses freed memory when it prints a table with an owner as JSON. A trial could dump core. */
 const VERSION_WITH_JSON_BUG = /^(0|1\.0)\./;
 
@@ -24,7 +28,7 @@ export class MeterLog {
     const { logger } = this.deps;
     logger.info(
       { saveWith: SAVE_FIREWALL_COMMAND },
-      "leave the tables ibrl_* out when you save the firewall, or nft cannot reload it while traffic is counted",
+      "save only your firewall's own tables, such as inet filter: nft cannot reload a file with the tables ibrl_*",
     );
     if (nftVersion !== undefined && VERSION_WITH_JSON_BUG.test(nftVersion))
       logger.warn(
