@@ -85,6 +85,7 @@ export class SimulatedProber {
   makeReport(): void {
     const atMs = this.network.time.nowMs();
     const scans = this.scans.scanner.results();
+    for (const [id, link] of this.#links) if (this.reach.of(id).silentSinceMs) link.linkSummary = undefined;
     const outgoing = [...this.#links].map(([id, link]) => new LinkMeasurements(id, link, scans.get(id), atMs));
     const seenWithin = (ms: number) => [...this.#incoming].filter(([, seen]) => atMs - seen.atMs < ms);
     const dropped = { "unknown-peer": this.#unknownSenderProbes };

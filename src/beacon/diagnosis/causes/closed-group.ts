@@ -6,6 +6,7 @@
  * their links away. A node belongs to the group only by its own word, and its published word shows that it reaches a server.
  */
 import type { LinkFault, NodeState, SignedLinkReport } from "../../records/record.js";
+import { listText } from "../../text/figure-text.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import type { FindingKind } from "../kinds.js";
 import type { CauseWords } from "./words.js";
@@ -25,7 +26,7 @@ const MAX_ANSWERED_PER_SILENT = 1 / 10;
 const MAX_AGE_PER_VALIDITY = 1 / 2;
 /** Even a link that loses half of its probes rarely loses this many in a row. */
 const MIN_SILENT_PROBES = 10;
-const MAX_NAMED_NODES = 3;
+const MAX_NAMED_NODES = 4;
 
 export const GOSSIP_PORT_TEXT = "the gossip port (8301 by default) for TCP and UDP";
 const PROBE_PORT_TEXT = "the probe port (UDP 8862 by default)";
@@ -74,11 +75,12 @@ function isLastingOutage({ what, untilMs }: LinkFault): boolean {
 }
 
 export function groupHintOf(group: ReadonlySet<string>): GroupHint {
-  return { type: "group", size: group.size, named: [...group].sort().slice(0, MAX_NAMED_NODES) };
+  const count = group.size <= MAX_NAMED_NODES ? group.size : MAX_NAMED_NODES - 1;
+  return { type: "group", size: group.size, named: [...group].sort().slice(0, count) };
 }
 
 export function groupWords(kind: FindingKind, { size, named }: GroupHint): CauseWords {
-  const names = `${named.join(", ")}${size > named.length ? ` and ${size - named.length} more` : ""}`;
+  const names = listText(size > named.length ? [...named, `${size - named.length} more`] : named);
   const cure = (ports: string): string => `In the firewall or security group between ${names}, open ${ports}.`;
   if (kind === "probe-port")
     return {

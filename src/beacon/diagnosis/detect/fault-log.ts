@@ -15,7 +15,7 @@ import { isDelay, lastBadProbeMs } from "./delay.js";
 import { seriesOfSavedFault } from "./flapping.js";
 import { isActive, judgeLink, type LinkMemory, type ProbedLink } from "./link-judge.js";
 import { BAD_LINK_LOSS_RATIO, type EarlierLoss } from "./loss.js";
-import type { Interruption } from "./outages.js";
+import { hasFallenSilent, type Interruption } from "./outages.js";
 import { MIN_PROBES } from "./probes.js";
 
 export interface SavedLink extends LinkMemory {
@@ -133,7 +133,9 @@ export class FaultLog {
       return { link, known, ...judgeLink(link, links, entry?.memory, known, nowMs) };
     });
     const live = judged.filter(({ link }) => link.isDead !== true);
-    const isWidespread = live.filter(({ faults }) => faults.some(isAlarm)).length > Math.max(1, live.length / 2);
+    // The outages of one event become long enough a few seconds apart, and the first must not pass for the only one.
+    const affected = live.filter(({ link, faults }) => faults.some(isAlarm) || hasFallenSilent(link.probes));
+    const isWidespread = affected.length > Math.max(1, live.length / 2);
     for (const { link, known, memory, baseline, faults, interruptions } of judged) {
       const isHeldBack = (fault: LinkFault): boolean =>
         isWidespread &&

@@ -35,6 +35,12 @@ export function detectOutage(probes: readonly CountedProbe[]): LinkFault | undef
   return last.sentAtMs - sinceMs < MIN_OUTAGE_MS ? undefined : { what: "no-answer", sinceMs, lossRatio: 1 };
 }
 
+/** Returns whether an outage may have begun. A new link whose peer has never replied does not count. */
+export function hasFallenSilent(probes: readonly CountedProbe[]): boolean {
+  const lastReply = probes.findLastIndex((probe) => !isLost(probe));
+  return lastReply >= 0 && probes.length - 1 - lastReply >= MIN_OUTAGE_PROBES;
+}
+
 /** Returns the first probe that got a reply after the outage, or undefined if the outage continues. */
 export function firstProbeAfterOutage(probes: readonly CountedProbe[]): CountedProbe | undefined {
   return findChangePoint(probes, (probe) => (isLost(probe) ? -1 : 1)).since[0];

@@ -172,14 +172,17 @@ export class ProbeEngine {
     const scans = this.scanner.results();
     const outgoing = [...this.windows].map(([id, windows]) => {
       const exchanges = sessions.get(id)?.exchanges.record();
+      const summary = windows.window.summary(atMs);
+      // An outage that is held back is published only once, and readers need its true length (causes/closed-group.ts).
       if (
+        isPeerUnresponsive(summary) ||
         windows.linkSummary?.rtt === undefined ||
         atMs - windows.linkSummary.endMs > (REPORTS_PER_LINK_SUMMARY - 0.5) * this.settings.reportMs
       )
         windows.linkSummary = windows.link.summary(atMs);
       return {
         id,
-        summary: windows.window.summary(atMs),
+        summary,
         link: windows.linkSummary,
         ...omitUndefined({ exchanges, scan: scans.get(id) }),
       };

@@ -109,7 +109,7 @@ describe("clusterHealthOf: firewalls", () => {
 
   test("a group in which TCP passes is told to open only the probe port", () => {
     expect(findingsIn(mesh("abcx", among("abc", { ...DEAD, tcpPasses: true }))).map((one) => adviceText(one))).toEqual([
-      "In the firewall or security group between a, b, c, open the probe port (UDP 8862 by default).",
+      "In the firewall or security group between a, b and c, open the probe port (UDP 8862 by default).",
     ]);
   });
 

@@ -59,6 +59,24 @@ describe("ProbeEngine", () => {
     }
   }, 60_000);
 
+  test("reports the present length of an outage, although it reuses the summary of a working link", async () => {
+    const { engine: peer, port } = await listening();
+    const node = new ProbeEngine(
+      { ...FAST_PROBING, timeoutMs: 250, reportMs: 60_000, listen: [] },
+      { onSample: () => {}, onReport: () => {} },
+    );
+    const link = () => node.report().outgoing[0]?.link;
+    try {
+      await node.start({ targets: [{ id: "b", address: "127.0.0.1", port, reflector: "stateless" }], senders: [] });
+      await eventually(() => expect(link()?.rtt).toBeDefined());
+      expect(link()).toBe(link());
+      await peer.stop();
+      await eventually(() => expect(link()?.bursts.longest).toBeGreaterThan(10));
+    } finally {
+      await Promise.all([node.stop(), peer.stop()]);
+    }
+  }, 60_000);
+
   test("skips the targets of an address family whose socket cannot be opened, and says why", async () => {
     const { engine: holder, port } = await listening();
     const node = new ProbeEngine(
