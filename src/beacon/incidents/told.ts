@@ -101,6 +101,11 @@ function nextTold(incident: IncidentState, nowMs: number): Told | undefined {
   return isDue ? append({ ...rest, unsilencedAtMs: nowMs }, "firing") : told;
 }
 
+/** The fault of a node that was retired will not return, so its `resolved` need not wait. */
+export function withoutQuietTime({ hasReturned: _, ...told }: Told): Told {
+  return told;
+}
+
 /** Removes the due messages among the first `sent`. Returns the same object if there are none. */
 export function withSentCount(told: Told, sent: number): Told {
   const count = Math.min(sent - told.sent, told.due.length);

@@ -14,6 +14,7 @@ import { causeWordsOf } from "../../beacon/diagnosis/wording.js";
 import { type Gap, isGap } from "../../beacon/incidents/gaps.js";
 import { type Incident, type IncidentAction, isSettled, RETURN_WINDOW_MS } from "../../beacon/incidents/incident.js";
 import { accountsFor, relationOf, signedEndOf } from "../../beacon/incidents/relation.js";
+import { withoutQuietTime } from "../../beacon/incidents/told.js";
 import { HISTORY_FINAL_AFTER_MS, LOCATING_MS } from "../../beacon/incidents/waits.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { DAY_MS } from "../../beacon/text/time-text.js";
@@ -187,7 +188,9 @@ class Round {
     const isUnmeasured = (scope === "host" || scope === "link") && !nodes.every(isBack);
     const untilMs = Math.max(incident.lastSinceMs, Math.min(signed?.untilMs ?? Infinity, narrowedAtMs));
     const isCutShort = isUnmeasured ? true : signed?.isCutShort;
-    return withInterruptions({ ...rest, untilMs, ...omitUndefined({ isCutShort }) }, signed);
+    const hasLeft = incident.condition !== undefined && !nodes.some(isMember);
+    const told = hasLeft ? rest.told && withoutQuietTime(rest.told) : undefined;
+    return withInterruptions({ ...rest, untilMs, ...omitUndefined({ isCutShort, told }) }, signed);
   }
 
   #create({ finding, condition, silence }: Fault, sinceMs: number): Incident {
@@ -210,7 +213,7 @@ class Round {
 
   #atPlaceOf(fault: Fault): Incident | undefined {
     const same = this.#related(fault, "same").filter(({ partOf }) => partOf === undefined);
-    return same.find(isOngoing) ?? same.at(-1);
+    return same.find(isOngoing) ?? same.findLast((one) => !isPortClosedAfter(one, fault));
   }
 
   #related(fault: Fault, relation: ReturnType<typeof relationOf>): Incident[] {
@@ -266,6 +269,11 @@ function isOngoing({ untilMs }: Incident): boolean {
 /** A node's fault can show first on a link whose own incident is mild or over. That link waits like any other. */
 function hasLinkTurnedBad(incident: Incident, { finding }: Fault): boolean {
   return finding.scope === "link" && finding.level === "bad" && (incident.level !== "bad" || !isOngoing(incident));
+}
+
+/** A port that is closed after a node's outage has another cure, so it is no return of that outage. */
+function isPortClosedAfter({ condition, untilMs = Infinity }: Incident, { finding }: Fault): boolean {
+  return condition !== undefined && finding.kind === "probe-port" && (finding.sinceMs ?? 0) > untilMs;
 }
 
 function isWithin(ms: number, limitMs: number): boolean {

@@ -1,6 +1,7 @@
 import fc from "fast-check";
 import type { Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import { type Incident, isSettled } from "../../../../src/beacon/incidents/incident.js";
+import { withDueMessage } from "../../../../src/beacon/incidents/told.js";
 import { incidentText, returnsText } from "../../../../src/beacon/incidents/wording.js";
 import { keptOf, MAX_SETTLED_INCIDENTS } from "../../../../src/features/incidents/limits.js";
 import { type Observation, trackIncidents } from "../../../../src/features/incidents/tracker.js";
@@ -79,6 +80,25 @@ describe("trackIncidents", () => {
     };
     const night = new Night().pass(20, group(5)).pass(60, group(9)).pass(10, group(3)).pass(15);
     expect(night.texts).toEqual([expect.stringMatching(/^9 nodes did not reach each other/)]);
+  });
+
+  test.each([
+    ["after a node's outage is a new incident", 200, ["no-answer", "probe-port"]],
+    ["since a node's outage belongs to it", 0, ["no-answer"]],
+  ])("a probe port that is closed %s", (_, sinceS, kinds) => {
+    const night = new Night().pass(60, down("a", 0)).pass(140);
+    night.pass(60, fault(["a"], sinceS, { kind: "probe-port" }));
+    expect(night.incidents.map(({ finding }) => finding.kind).sort()).toEqual(kinds);
+  });
+
+  test.each([
+    ["at once if it is retired", false, ["resolved"]],
+    ["only after the quiet time if it is back", true, []],
+  ])("lets the second outage of a node be resolved %s", (_, isMember, due) => {
+    const night = new Night().pass(60, down("a", 0));
+    night.incidents[0]!.told = { status: "firing", sent: 3, due: [], hasReturned: true };
+    night.rest.isMember = () => isMember;
+    expect(withDueMessage(night.pass(15).incidents[0]!, at(night.seconds))?.due).toEqual(due);
   });
 
   test("keeps a dead link apart from the later stop of a sidecar at its end", () => {
