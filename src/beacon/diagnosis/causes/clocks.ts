@@ -99,7 +99,7 @@ export function clockWords({ scope, nodes }: Place, { offsetMs }: ClockHint): Ca
 }
 
 /** An offset is measured a few seconds too small, and a day must not read as `23 h`. */
-function offsetText(ms: number): string {
+export function offsetText(ms: number): string {
   const stepMs = ms < 150_000 ? 10_000 : ms < 5 * HOUR_MS ? 60_000 : HOUR_MS;
   return `about ${formatTimeSpan(Math.round(ms / stepMs) * stepMs)}`;
 }

@@ -107,7 +107,8 @@ function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: n
   const isNamed = scope === "host" || verdict.findings.length > 1;
   const { sinceMs } = worst ?? first;
   const since = sinceMs === undefined ? "" : ` ${formatSinceUtc(sinceMs, nowMs)}`;
-  const figures = `${linkIssueText(worst ?? { kind, lossRatio: 1 })}${since}.`;
+  const areSeveralBusy = kind === "too-busy" && places.length > 1;
+  const figures = `${areSeveralBusy ? "their sidecars stall" : linkIssueText(worst ?? { kind, lossRatio: 1 })}${since}.`;
   const link = worst && linkNameText(worst);
   const isFailed =
     scope === "host" &&
@@ -283,9 +284,9 @@ function outageProblem(
   const [first, ...others] = lost;
   const { downServers } = outage;
   // Servers that were dead before the quorum was lost are not the news.
-  const areAllKnownDead =
-    downServers !== undefined &&
-    lost.every(({ failureTolerance, observers }) => failureTolerance !== undefined && observers === 0);
+  const areAllKnownDead = lost.every(
+    ({ failureTolerance, observers }) => failureTolerance !== undefined && observers === 0,
+  );
   if (first === undefined || areAllKnownDead) {
     const oldest = formatDuration(Math.max(...verdict.silent.map(({ forMs }) => forMs)));
     const age = verdict.reached > 0 ? `Other values are up to ${oldest} old.` : undefined;

@@ -1,4 +1,5 @@
 /** Reports wrong clocks in the cluster as metrics, and logs each change. */
+import { offsetText } from "../../../beacon/diagnosis/causes/clocks.js";
 import type { Logger } from "pino";
 import type { OwnProblems } from "../../self/own-problems.js";
 import type { ClockFaults, ClockWatch } from "./clock-watch.js";
@@ -38,7 +39,7 @@ export class ClockTelemetry {
   #log({ whose, medianMs = 0, peers }: ClockFaults): void {
     const { logger, problems } = this.deps;
     const aheadMs = Object.fromEntries([...peers].map(([node, ms]) => [node, Math.round(ms)]));
-    const offset = `${Math.round(Math.abs(medianMs) / 1_000)} s ${medianMs > 0 ? "behind" : "ahead of"}`;
+    const offset = `${offsetText(Math.abs(medianMs))} ${medianMs > 0 ? "behind" : "ahead of"}`;
     problems.set("clock", whose === "own" ? offset : undefined, { peersAheadMs: Math.round(medianMs) });
     if (whose === "fleet")
       logger.error(

@@ -502,6 +502,17 @@ describe("clusterHealthOf: a node that has stopped publishing", () => {
   });
 });
 
+describe("statusLineOf: servers that die in turn", () => {
+  test.each([
+    [{}, "Consul has no leader."],
+    [{ downServers: ["node-4"] }, "Consul has no leader: the server node-4 is down or cut off."],
+  ])("names the first as an earlier failure, with the outage %j", (known, suspect) => {
+    const dead: Partial<NodeView> = { alive: false, fault: { what: "node-down", failureTolerance: 0 } };
+    const inputs = cluster({ nodes: { 5: dead }, silent: [{ ...noLeader("03:12:13"), ...known }] });
+    expect(lineFor(inputs)).toMatchObject({ suspect, proof: expect.stringContaining("node-5 had failed before.") });
+  });
+});
+
 describe("statusLineOf: links without a result", () => {
   const undecided = (of: Cluster): ClusterHealthInputs => {
     const inputs = cluster(of);
@@ -539,7 +550,7 @@ describe("statusLineOf: links without a result", () => {
     const busy = busyWith({ rtt, isUndecided: true });
     expect(lineFor(undecided({ nodes: { 1: busy, 2: busy } }))).toMatchObject({
       suspect: "node-1 and node-2 are too busy to judge their links.",
-      proof: "Its sidecar stalls. 4 of 10 links show signs of a fault.",
+      proof: "Their sidecars stall. 4 of 10 links show signs of a fault.",
       look: "degraded",
     });
   });

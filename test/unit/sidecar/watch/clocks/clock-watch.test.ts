@@ -162,7 +162,7 @@ describe("ClockTelemetry", () => {
   });
 
   test.each([
-    ["own", "It is 90 s behind most others.", { own: 1, fleet: 0, peer: 0 }],
+    ["own", "It is about 1 min 30 s behind most others.", { own: 1, fleet: 0, peer: 0 }],
     ["fleet", "the clocks of most other nodes changed together", { own: 0, fleet: 1, peer: 0 }],
   ] as const)("reports peers that are 90 s ahead if the wrong clock is %s", (whose, message, expectedCounts) => {
     const reported: unknown[] = [];
