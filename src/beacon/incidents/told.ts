@@ -102,8 +102,9 @@ function nextTold(incident: IncidentState, nowMs: number): Told | undefined {
 }
 
 /** The fault of a node that was retired will not return, so its `resolved` need not wait. */
-export function withoutQuietTime({ hasReturned: _, ...told }: Told): Told {
-  return told;
+export function withoutQuietTime(told: Told): Told {
+  const { hasReturned: _, ...rest } = told;
+  return rest;
 }
 
 /** Removes the due messages among the first `sent`. Returns the same object if there are none. */

@@ -160,7 +160,7 @@ class Round {
   }
 
   #continue(incident: Incident, fault: Fault): void {
-    const { kind, level, sinceMs = this.nowMs } = fault.finding;
+    const { kind, level, hint, sinceMs = this.nowMs } = fault.finding;
     if (!isOngoing(incident) && !this.#isSteady(fault)) return;
     // Two faults of one family can show at one place. The worse one sets the level.
     if (this.#continued.has(incident.id) && !hasLinkTurnedBad(incident, fault))
@@ -175,7 +175,9 @@ class Round {
       silence: __,
       ...rest
     } = isOngoing(incident) && !isNewOutage ? incident : returned(incident, atMs);
-    const continued = withWorst({ ...rest, level, ...omitUndefined({ silence: fault.silence }) }, fault);
+    // A closed group that returns can have other nodes.
+    const finding = !isOngoing(incident) && hint?.type === "group" ? { ...rest.finding, hint } : rest.finding;
+    const continued = withWorst({ ...rest, finding, level, ...omitUndefined({ silence: fault.silence }) }, fault);
     this.#put(withInterruptions(withTraces(continued, [fault, incident]), fault), true);
   }
 

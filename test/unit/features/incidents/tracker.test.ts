@@ -73,13 +73,14 @@ describe("trackIncidents", () => {
     expect(night.pass(15).incidents).toMatchObject([{ untilMs: at(200), finding: { worst: { interruptions: 7 } } }]);
   });
 
-  test("keeps the largest size of a closed group", () => {
+  test("keeps the largest size of a closed group, until it returns", () => {
     const group = (size: number): Fault => {
       const { finding } = fault([], 0, { kind: "no-answer" });
       return { finding: { ...finding, scope: "cluster", hint: { type: "group", size, named: ["a", "b", "c"] } } };
     };
     const night = new Night().pass(20, group(5)).pass(60, group(9)).pass(10, group(3)).pass(15);
     expect(night.texts).toEqual([expect.stringMatching(/^9 nodes did not reach each other/)]);
+    expect(night.pass(20, group(4)).texts).toEqual([expect.stringMatching(/^4 nodes reach/)]);
   });
 
   test.each([
