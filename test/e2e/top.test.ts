@@ -70,3 +70,18 @@ test("cluster top: prints everything once if the output is not a terminal", asyn
   expect(stdout).toMatch(/^All 3 links are good\. /);
   expect(stdout).toMatch(/^node-1 +node-2 /m);
 });
+
+testUnless(missing("tmux"))(
+  "cluster metrics --watch: replaces the good status while its reads fail",
+  async () => {
+    const sidecar = cluster.nodes[2]!.sidecar!;
+    const command = `${process.execPath} ${PROGRAM} cluster metrics --watch --interval 1s --grpc-addr ${sidecar.grpcAddr}`;
+    await tmux("-f", "/dev/null", "new-session", "-d", "-s", "watch", command);
+    const shown = () => tmux("capture-pane", "-p", "-t", "watch");
+    await eventually(async () => expect(await shown()).toContain("All 3 links are good."), { timeoutMs: 60_000 });
+    await sidecar.stop();
+    await eventually(async () => expect(await shown()).toMatch(/These are the last values[\s\S]*^node-1 /m));
+    expect(await shown()).not.toContain("are good");
+  },
+  120_000,
+);
