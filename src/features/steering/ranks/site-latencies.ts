@@ -38,7 +38,7 @@ interface Site {
 export interface Sites {
   /** Returns undefined if none of the node's links is probed. */
   of(node: string): Site | undefined;
-  /** Returns the nodes of the zone's largest site. */
+  /** Returns the nodes of the zone's largest site, or of all that tie, because nothing tells which is the odd one. */
   largestIn(zone: string): readonly string[];
   /** Returns undefined if no link between the nodes' two sites is probed. */
   betweenUs(a: string, b: string): number | undefined;
@@ -79,7 +79,10 @@ export function findSites(
   for (const site of sites) site.medianUs = withDeadband(weightedMedianUs(site, weights), site, before);
   return {
     of: (node) => byNode.get(node),
-    largestIn: (zone) => sites.find((site) => site.zone === zone)?.nodes ?? [],
+    largestIn: (zone) => {
+      const parts = sites.filter((site) => site.zone === zone).map(({ nodes }) => nodes);
+      return parts.filter(({ length }) => length === parts[0]?.length).flat();
+    },
     betweenUs: (a, b) => {
       const other = byNode.get(b);
       const usualUs = other && byNode.get(a)?.rttUsTo.get(other);

@@ -27,6 +27,14 @@ describe("findSites", () => {
     expect(sites.betweenUs("a2", "a1")).toBe(expectedUs);
   });
 
+  test.each([
+    ["a1 a9 b1", ["a1", "a9"]],
+    ["a1 a2 a9 b1", ["a1", "a2"]],
+  ])("lets the largest sites of %s stand for their zone if a9 is 4 ms away", (names, expected) => {
+    const sites = sitesOf(names, (a, b) => (a + b === "a1a2" ? 0.2 : 4));
+    expect(sites.largestIn("a")).toEqual(expected);
+  });
+
   test("joins nodes below 2 ms, and parts them from 3 ms", () => {
     let sites: Sites | undefined;
     const sizes = [2.4, 1.9, 2.9, 3.1, 2.4].map(
