@@ -1,6 +1,6 @@
 /** Decodes what a Nomad client says about its servers in `GET /v1/agent/self`. What is malformed counts as unknown. */
 import { isIP } from "node:net";
-import type { JsonObject } from "../../beacon/json/json-fields.js";
+import * as json from "../../beacon/json/json-fields.js";
 
 export interface ServerContact {
   /** These are the RPC addresses of the client's servers. Those given by name are left out. */
@@ -12,26 +12,33 @@ export interface ServerContact {
 const DEFAULT_RPC_PORT = 4_647;
 const MS_PER_UNIT: Readonly<Record<string, number>> = { h: 3_600_000, m: 60_000, s: 1_000, ms: 1 };
 
-export function serverContactOf(stats: JsonObject, config: JsonObject): ServerContact {
-  const known = typeof stats["known_servers"] === "string" ? stats["known_servers"].split(",").filter(Boolean) : [];
+const clientStats = json.object({
+  known: json.at("known_servers", json.stringOrEmpty),
+  ageMs: json.at("last_heartbeat", json.mapped(json.stringOrEmpty, durationMs)),
+  ttlMs: json.at("heartbeat_ttl", json.mapped(json.stringOrEmpty, durationMs)),
+});
+const configuredServers = ["Servers", "ServerJoin.RetryJoin"].map((path) =>
+  json.lenient(json.property(path, json.validItems(json.string))),
+);
+
+export function serverContactOf(stats: json.JsonObject, config: json.JsonObject): ServerContact {
+  const { known, ageMs, ttlMs } = clientStats.read(stats);
   // A client knows only the servers that it has reached.
-  const configured = [config["Servers"], (config["ServerJoin"] as JsonObject | null | undefined)?.["RetryJoin"]].flat();
-  const servers = [...new Set(known.length > 0 ? known : configured)].flatMap(parseEndpoint);
-  const [ageMs, ttlMs] = [durationMs(stats["last_heartbeat"]), durationMs(stats["heartbeat_ttl"])];
+  const given = known === "" ? configuredServers.flatMap((list) => list.read(config) ?? []) : known.split(",");
+  const servers = [...new Set(given)].flatMap(parseEndpoint);
   return {
     ...(servers.length > 0 && { servers }),
     ...(ageMs > ttlMs && { heartbeatOverdueMs: ttlMs === 0 ? 0 : ageMs - ttlMs }),
   };
 }
 
-function parseEndpoint(given: unknown): { address: string; port: number }[] {
-  if (typeof given !== "string") return [];
+function parseEndpoint(given: string): { address: string; port: number }[] {
   const [, address = given, port = DEFAULT_RPC_PORT] = isIP(given) ? [] : (/^\[?(.*?)\]?:(\d+)$/.exec(given) ?? []);
   return isIP(address) !== 0 && Number(port) >= 1 && Number(port) <= 65_535 ? [{ address, port: Number(port) }] : [];
 }
 
 /** Reads a Go duration such as `1m2.5s`. */
-function durationMs(text: unknown): number {
-  const parts = typeof text === "string" ? [...text.matchAll(/([\d.]+)(ms|h|m|s)/g)] : [];
+function durationMs(text: string): number {
+  const parts = [...text.matchAll(/([\d.]+)(ms|h|m|s)/g)];
   return parts.reduce((sum, [, count, unit = ""]) => sum + Number(count) * (MS_PER_UNIT[unit] ?? 0), 0);
 }
