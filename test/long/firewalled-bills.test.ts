@@ -75,6 +75,12 @@ async function bill() {
   return { total, key: statements[0]!.publicKey, of: (name: string | null) => rows.find(({ job }) => job === name)! };
 }
 
+async function verifiedChains(job: string, key: string) {
+  await hypercore("proof", "export", job, "-o", "/tmp/proof.json");
+  const verified = await hypercore("proof", "verify", "/tmp/proof.json", "--trust", key, "--json");
+  return (JSON.parse(verified) as ReturnType<typeof proofVerifyDocument>).chains;
+}
+
 /** Returns the IP bytes of both uplinks, which are their frames without the 14 bytes of an Ethernet header. */
 async function uplinkBytes(): Promise<number> {
   const links = JSON.parse(await host.exec("ip", "-json", "-stats", "link")) as {
@@ -192,7 +198,7 @@ async function deploySidecar(trafficUplinks: string[], settings = {}): Promise<v
 }
 
 /** A job without a port makes one exchange with the internet when it is dispatched. */
-async function runJob(ID: "docker" | "bridge" | "batch", port = 0): Promise<void> {
+async function runJob(ID: "docker" | "bridge" | "batch" | "late", port = 0): Promise<void> {
   const Config = { command: process.execPath, args: ["-e", PROGRAM, String(port)] };
   const inDocker = { Driver: "docker", Config: { image: IMAGE, ports: ["http"], ...Config } };
   const Networks = [
@@ -271,9 +277,7 @@ test(
       await eventually(async () => {
         const { of, key } = await bill();
         const { bytesIn, bytesOut, partial, portsOnly } = of(job);
-        await hypercore("proof", "export", job, "-o", "/tmp/proof.json");
-        const verified = await hypercore("proof", "verify", "/tmp/proof.json", "--trust", key, "--json");
-        const { chains } = JSON.parse(verified) as ReturnType<typeof proofVerifyDocument>;
+        const chains = await verifiedChains(job, key);
         expect(chains).toMatchObject([{ ended: "complete", traffic: { bytesIn, bytesOut, partial, portsOnly } }]);
       }, WAIT);
   },
@@ -294,6 +298,21 @@ test(
     expect(await host.exec("iptables", "-t", "nat", "-S")).toContain("CNI-");
     await call(PORTS.host, FAR.internet);
     await expectBill([]);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "run record: has the bytes that were sent between the last sample and the sidecar's stop",
+  async () => {
+    await deploySidecar(["eth0"], { IBRL_TRAFFIC_UPLINKS: "eth0", IBRL_PROOF_INTERVAL: "5m" });
+    await runJob("late", PORTS.bridge);
+    await call(PORTS.bridge, FAR.internet);
+    await deploySidecar(["eth0", "tundra"]);
+    await eventually(async () => {
+      const [chain] = await verifiedChains("late", (await bill()).key);
+      expectWithinOnePercent("record", chain?.traffic?.bytesOut ?? 0, UPLOAD_BYTES);
+    }, WAIT);
   },
   TIMEOUT_MS,
 );

@@ -39,6 +39,9 @@ export interface RunRecorderDeps {
   logger: Pick<Logger, "error">;
 }
 
+/** A Nomad agent that hangs must not hold up the sidecar's stop. */
+const LAST_SAMPLE_TIMEOUT_MS = 1_500;
+
 export class RunRecorder {
   readonly #chains = new Map<string, AllocationChain>();
   /** This is the last logged error that affected all allocations. The same error is not logged twice in a row. */
@@ -50,7 +53,7 @@ export class RunRecorder {
 
   constructor(private readonly deps: RunRecorderDeps) {}
 
-  /** Samples until the signal aborts, then signs the remaining samples. Never rejects. */
+  /** Samples until the signal aborts and once more, then signs the remaining samples. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock } = this.deps;
     await every(clock, this.deps.sampleIntervalMs, async () => {
@@ -60,6 +63,9 @@ export class RunRecorder {
       await this.#sampleAll(signal).catch((error: unknown) => this.#logErrorOnce(error, signal));
       await this.deps.rootPublisher.publishIfDue(signing, signal);
     })(signal);
+    // A drain stops the sidecar seconds after the jobs, whose ends and last bytes would otherwise be lost.
+    const deadline = AbortSignal.timeout(LAST_SAMPLE_TIMEOUT_MS);
+    if (this.#currentSigner !== undefined) await this.#sampleAll(deadline).catch(() => {});
     const signing = this.#currentSigner;
     if (signing !== undefined)
       for (const [allocation, chain] of this.#chains)

@@ -98,7 +98,8 @@ export class TrafficMeter {
    */
   async totals(signal: AbortSignal, listed?: Indexed<NodeAllocation[]>): Promise<ReadonlyMap<string, MarkedTraffic>> {
     if (listed !== undefined && Number(listed.index) > this.#allocationsIndex) this.#setAllocations(listed);
-    await this.#queueCounterRead(signal);
+    // A read after the last one would create the table again.
+    await (this.#isStopping ? this.#readQueue : this.#queueCounterRead(signal));
     return this.#totals.snapshot();
   }
 

@@ -98,10 +98,15 @@ interface Sample {
 async function runRecorder(allocations: NodeAllocation[], stats: object = {}, timeline?: readonly Sample[]) {
   const stop = new AbortController();
   let samples = 0;
+  // The last sample is the one that the recorder takes when it stops.
+  const lastSample = (timeline?.length ?? 2) - 1;
   const clock = {
     nowMs: () => NOW_MS + samples * 30_000,
     monoMs: () => samples * 30_000,
-    sleep: async () => void (++samples === (timeline?.length ?? 2) && stop.abort()),
+    sleep: async () => {
+      samples = Math.min(samples + 1, lastSample);
+      if (samples === lastSample) stop.abort();
+    },
   };
   const logger = pino({ level: "silent" });
   const leftOut = new LeftOutItems(logger, clock, () => {});
@@ -326,6 +331,11 @@ describe("RunRecorder with late or stale lists from Nomad", () => {
       portsOnly: true,
       totals: { traffic: sent(60) },
     });
+  });
+
+  test("has the bytes between the last regular sample and the sidecar's stop", async () => {
+    await runRecorder(running, {}, [{ total: sent(1) }, { total: sent(20) }, { total: sent(7_000) }]);
+    expect(chainOf(idOf(1)).at(-1)?.totals.traffic).toEqual(sent(7_000));
   });
 
   test("marks the traffic as partial after a restart of the sidecar", async () => {
