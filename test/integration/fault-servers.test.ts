@@ -194,7 +194,9 @@ test("Consul without quorum: every output reports it, the log has one line per c
   );
   const before = (await writes(survivor, "kv")) ?? Number.NaN;
   const [text, json] = await Promise.all([cli(survivor, "list"), cli(halted, "metrics", "--json", "--strict")]);
-  expect(text.stdout).toMatch(
+  // The first line gains this advice once gossip has called both servers failed, which can be before or after now.
+  const advice = ` Start Consul on ${halted.name} and ${dead.name}. If it runs there, look at the network in between.`;
+  expect(text.stdout.replace(advice, "")).toMatch(
     /^No Consul leader has been reachable since .* ago\)\.\nConsul cannot say which nodes are alive\./,
   );
   expect(text).toMatchObject({
