@@ -305,12 +305,15 @@ test(
 test(
   "run record: has the bytes that were sent between the last sample and the sidecar's stop",
   async () => {
-    await deploySidecar(["eth0"], { IBRL_TRAFFIC_UPLINKS: "eth0", IBRL_PROOF_INTERVAL: "5m" });
     await runJob("late", PORTS.bridge);
+    await deploySidecar(["eth0"], { IBRL_TRAFFIC_UPLINKS: "eth0", IBRL_PROOF_INTERVAL: "5m" });
+    await eventually(() => hypercore("proof", "export", "late", "-o", "/tmp/proof.json"), WAIT);
     await call(PORTS.bridge, FAR.internet);
     await deploySidecar(["eth0", "tundra"]);
+    await nomad("job", "stop", "-detach", "late");
     await eventually(async () => {
       const [chain] = await verifiedChains("late", (await bill()).key);
+      expect(chain?.ended).toBe("complete");
       expectWithinOnePercent("record", chain?.traffic?.bytesOut ?? 0, UPLOAD_BYTES);
     }, WAIT);
   },

@@ -126,10 +126,17 @@ export class AllocationChain {
       this.#signSegments(run, nowMs, signing);
   }
 
-  /** Signs the usage samples that are not in a run record yet. */
-  flush(nowMs: number, signing: SignerWithBeacon): void {
-    if (this.#run !== undefined && !this.ended && this.#unsignedUsageSpans.length > 0)
-      this.#signSegments(this.#run, nowMs, signing);
+  /**
+   * Signs the usage samples that are not in a run record yet. The traffic since the last one gets a span of 1 ms, because
+   * the allocation may have ended meanwhile.
+   */
+  flush(nowMs: number, signing: SignerWithBeacon, traffic?: Traffic): void {
+    const run = this.#run;
+    if (run === undefined || this.ended) return;
+    this.#pendingTraffic = addTraffic(this.#pendingTraffic, traffic);
+    const { bytesIn = 0, bytesOut = 0 } = this.#pendingTraffic ?? {};
+    if (bytesIn + bytesOut > 0) this.#addUsageSpan(run, (this.#endMs ?? firstTaskStartMs(run)) + 1, {}, true);
+    if (this.#unsignedUsageSpans.length > 0) this.#signSegments(run, nowMs, signing);
   }
 
   get #endMs(): number | undefined {

@@ -29,7 +29,7 @@ export interface RunRecorderDeps {
    * Returns the traffic since this process started, keyed by allocation ID. The map is empty if traffic is not counted.
    * Must not reject.
    */
-  traffic: (signal: AbortSignal, listed: Indexed<NodeAllocation[]>) => Promise<ReadonlyMap<string, MarkedTraffic>>;
+  traffic: (signal: AbortSignal, listed?: Indexed<NodeAllocation[]>) => Promise<ReadonlyMap<string, MarkedTraffic>>;
   self: Pick<Self, "signing" | "newest" | "nomadNode" | "isOwnKey">;
   nomad: Pick<NomadApi, "allocations" | "usage">;
   consul: Pick<ConsulApi, "kvGet" | "kvList">;
@@ -38,9 +38,6 @@ export interface RunRecorderDeps {
   clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
   logger: Pick<Logger, "error">;
 }
-
-/** A Nomad agent that hangs must not hold up the sidecar's stop. */
-const LAST_SAMPLE_TIMEOUT_MS = 1_500;
 
 export class RunRecorder {
   readonly #chains = new Map<string, AllocationChain>();
@@ -53,7 +50,7 @@ export class RunRecorder {
 
   constructor(private readonly deps: RunRecorderDeps) {}
 
-  /** Samples until the signal aborts and once more, then signs the remaining samples. Never rejects. */
+  /** Samples until the signal aborts, then signs the remaining samples and traffic. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock } = this.deps;
     await every(clock, this.deps.sampleIntervalMs, async () => {
@@ -63,15 +60,16 @@ export class RunRecorder {
       await this.#sampleAll(signal).catch((error: unknown) => this.#logErrorOnce(error, signal));
       await this.deps.rootPublisher.publishIfDue(signing, signal);
     })(signal);
-    // A drain stops the sidecar seconds after the jobs, whose ends and last bytes would otherwise be lost.
-    const deadline = AbortSignal.timeout(LAST_SAMPLE_TIMEOUT_MS);
-    if (this.#currentSigner !== undefined) await this.#sampleAll(deadline).catch(() => {});
+    // Only the meter is asked again, because Nomad refuses the identity of an allocation that is stopping.
+    const totals = await this.deps.traffic(new AbortController().signal);
     const signing = this.#currentSigner;
-    if (signing !== undefined)
-      for (const [allocation, chain] of this.#chains)
-        await this.#isolateFailure(allocation, () =>
-          this.#updateChain(allocation, chain, () => chain.flush(clock.nowMs(), signing)),
-        );
+    if (signing === undefined) return;
+    for (const [allocation, chain] of this.#chains) {
+      const traffic = this.#takeTraffic(allocation, chain, totals.get(allocation));
+      await this.#isolateFailure(allocation, () =>
+        this.#updateChain(allocation, chain, () => chain.flush(clock.nowMs(), signing, traffic)),
+      );
+    }
   }
 
   get #currentSigner(): SignerWithBeacon | undefined {
@@ -126,12 +124,17 @@ export class RunRecorder {
     }
     const signing = this.#currentSigner; // the key can have changed during the requests above
     if (signing === undefined || signal.aborted) return;
-    const traffic = counted && trafficSince(this.#sampledTraffic.get(allocation), counted);
-    if (counted !== undefined) {
-      this.#sampledTraffic.set(allocation, counted);
-      chain.markTraffic(counted);
-    }
+    const traffic = this.#takeTraffic(allocation, chain, counted);
     this.#updateChain(allocation, chain, () => chain.addSample(run, usage, this.deps.clock.nowMs(), signing, traffic));
+  }
+
+  /** Returns the traffic since the allocation's last sample, and gives the chain its marks. */
+  #takeTraffic(allocation: string, chain: AllocationChain, total: MarkedTraffic | undefined): Traffic | undefined {
+    if (total === undefined) return undefined;
+    const traffic = trafficSince(this.#sampledTraffic.get(allocation), total);
+    this.#sampledTraffic.set(allocation, total);
+    chain.markTraffic(total);
+    return traffic;
   }
 
   /**

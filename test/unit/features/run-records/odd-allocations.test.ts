@@ -92,21 +92,18 @@ interface Sample {
   listed?: NodeAllocation[];
   /** The meter's total for allocation 1. */
   total?: MarkedTraffic;
+  /** Its total when the sidecar stops after this sample. */
+  totalAtStop?: MarkedTraffic;
 }
 
 /** Runs the recorder for two samples or those of `timeline`, and returns it with the allocations that it skipped. */
 async function runRecorder(allocations: NodeAllocation[], stats: object = {}, timeline?: readonly Sample[]) {
   const stop = new AbortController();
   let samples = 0;
-  // The last sample is the one that the recorder takes when it stops.
-  const lastSample = (timeline?.length ?? 2) - 1;
   const clock = {
     nowMs: () => NOW_MS + samples * 30_000,
     monoMs: () => samples * 30_000,
-    sleep: async () => {
-      samples = Math.min(samples + 1, lastSample);
-      if (samples === lastSample) stop.abort();
-    },
+    sleep: async () => void (++samples === (timeline?.length ?? 2) && stop.abort()),
   };
   const logger = pino({ level: "silent" });
   const leftOut = new LeftOutItems(logger, clock, () => {});
@@ -126,7 +123,7 @@ async function runRecorder(allocations: NodeAllocation[], stats: object = {}, ti
     runLogs,
     rootPublisher,
     traffic: async () => {
-      const total = timeline?.[samples]?.total;
+      const total = stop.signal.aborted ? timeline?.at(-1)?.totalAtStop : timeline?.[samples]?.total;
       return new Map(total && [[idOf(1), total]]);
     },
     self: {
@@ -333,8 +330,8 @@ describe("RunRecorder with late or stale lists from Nomad", () => {
     });
   });
 
-  test("has the bytes between the last regular sample and the sidecar's stop", async () => {
-    await runRecorder(running, {}, [{ total: sent(1) }, { total: sent(20) }, { total: sent(7_000) }]);
+  test("has the bytes between the last sample and the sidecar's stop", async () => {
+    await runRecorder(running, {}, [{ total: sent(1) }, { total: sent(20), totalAtStop: sent(7_000) }]);
     expect(chainOf(idOf(1)).at(-1)?.totals.traffic).toEqual(sent(7_000));
   });
 
