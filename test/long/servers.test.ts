@@ -18,6 +18,8 @@ const test = testUnless(whyNoLab ?? whyNoRelease(RELEASE_0_6));
 const TIMEOUT_MS = 840_000;
 /** A message about a dead node is sent within this time. */
 const QUIET_MS = 30_000;
+/** A node that has not published for this long counts as cut off from the servers. */
+const OVERDUE_MS = 160_000;
 /** These are Consul's defaults, which the lab shortens. */
 const DEFAULT_TIMINGS = { performance: { raft_multiplier: 5, leave_drain_time: "5s" } };
 const AGENTS = {
@@ -69,10 +71,10 @@ async function doctor(): Promise<string[]> {
 }
 
 describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
-  async function start(servers: number, clients: number): Promise<void> {
+  async function start(servers: number, clients: number, oldHost = servers + clients): Promise<void> {
     const old = await (release ??= builtRelease((releaseFolder = testRunFolder()), RELEASE_0_6));
     const before = (host: Host): void => {
-      if (host.number === servers + clients) host.project = old;
+      if (host.number === oldHost) host.project = old;
     };
     const agentsEnv = { ...process.env, ...choice };
     cluster = await UsualCluster.start({ servers, clients, spare: 1, consul: DEFAULT_TIMINGS, agentsEnv, before });
@@ -132,6 +134,24 @@ describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
       await soon(async () => expect(await reader().run("cluster", "retire", second.name)).toMatchObject({ code: 0 }));
       await expectNoneDown();
       await soon(async () => expect(await reader().agent.getText("/v1/agent/members")).not.toContain(second.name));
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
+    "after minutes without a quorum, no client is blamed while it retries its writes",
+    async () => {
+      await start(3, 4, 0);
+      await expectStatusLine(/^All 6 links are good/);
+      const lost = cluster.servers.slice(1);
+      await powerOff(...lost);
+      await sleep(OVERDUE_MS);
+      await Promise.all(lost.map((host) => host.start()));
+      const headlines = new Set<string>();
+      for (const endMs = performance.now() + 60_000; performance.now() < endMs; await sleep(500))
+        for (const client of cluster.clients) headlines.add((await cluster.statusLine(client)).suspect);
+      expect([...headlines].filter((headline) => /host-[4-7]/.test(headline))).toEqual([]);
+      await expectStatusLine(/^All 6 links are good/);
     },
     TIMEOUT_MS,
   );

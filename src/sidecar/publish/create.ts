@@ -114,6 +114,7 @@ export function createPublishing(
   const stateFields = async (agent: AgentSelf | undefined): Promise<ContributedStateFields> => ({
     ...(await networkFields(agent)),
     ...omitUndefined({ version, unreachedNomadServer: agents.serverPorts.nomad.unreached }),
+    ...(consulHealth.hasLackedServers && { hasLackedServers: true }),
     ...agents.witness.stateFields(),
     ...watch.clockClaims.stateFields(),
     ...(Object.keys(prices).length > 0 && { prices }),

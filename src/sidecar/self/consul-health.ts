@@ -31,6 +31,10 @@ const REQUEST_OVERDUE_MS = 1_500;
 const OUTAGE_POLL_INTERVAL_MS = 1_000;
 /** A server whose last contact with the leader is older than this counts as having no leader. */
 const MAX_LEADER_LAG_MS = 10_000;
+/** An election is over within this time, and makes no node's records overdue. */
+const ELECTION_MS = 10_000;
+/** Every node has retried its writes within this time of the servers' return (runtime/limits/backoff.ts). */
+const RETRY_WINDOW_MS = 30_000;
 
 /**
  * ConsulHealth does not make these reads of Consul itself, but is told their results through `reportRead`. `list` is
@@ -78,6 +82,8 @@ export class ConsulHealth {
   #leaderLagMs = 0;
   /** The agent last sent any response, even an error, at this monotonic time. */
   #agentRespondedAtMs = Number.NEGATIVE_INFINITY;
+  /** At this monotonic time, a poll last found that the servers had been away for longer than an election. */
+  #lackedServersAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: ConsulHealthDeps) {
     const { clock, logger } = deps;
@@ -164,6 +170,11 @@ export class ConsulHealth {
     return isLost ? this.#servers.lastSuccess.atMs : undefined;
   }
 
+  /** Returns true during a long outage of the servers, and until the other nodes have had the time to write again. */
+  get hasLackedServers(): boolean {
+    return this.deps.clock.monoMs() - this.#lackedServersAtMs < RETRY_WINDOW_MS;
+  }
+
   #consulOutages(): DependencyOutage[] {
     const agent = this.#currentOutage("consul-agent", this.#agent);
     if (agent?.reason === "no-answer") return [agent];
@@ -226,7 +237,7 @@ export class ConsulHealth {
    * see consul #3700 and #6184). A response to the leader query therefore also counts as proof that the agent is up.
    */
   async #poll(signal: AbortSignal): Promise<void> {
-    const { consul, clock, onPoll, onError } = this.deps;
+    const { consul, clock, measureIntervalMs, onPoll, onError } = this.deps;
     const options = { signal, timeoutMs: POLL_TIMEOUT_MS };
     const [self, leader] = await Promise.all([
       this.#request(this.#agent, () => consul.self(options)),
@@ -234,6 +245,8 @@ export class ConsulHealth {
     ]);
     if (signal.aborted) return;
     this.#polledAtMs = clock.monoMs();
+    if (this.#polledAtMs - this.#servers.lastSuccess.monoMs > measureIntervalMs + ELECTION_MS)
+      this.#lackedServersAtMs = this.#polledAtMs;
     this.#agentSelf = "value" in self ? self.value : undefined;
     if ("value" in self) this.bindAddress = self.value.bindAddress;
     this.deps.ownAgent?.observe(this.#agentSelf, "error" in leader ? leader.error : undefined);

@@ -33,6 +33,7 @@ export function notPublishingFindings(
     view.beacon !== undefined &&
     nowMs - lastSignedMs(view) > view.beacon.record.validityMs * MAX_PUBLISH_INTERVAL_PER_VALIDITY + PUBLISH_GRACE_MS;
   const late = [...present.values()].filter((view) => view.alive && (view.trust === "expired" || isOverdue(view)));
+  if (late.length === 0 || isJustAfterOutage([...present.values()], nowMs)) return [];
   const clocks = findings.filter(isAboutClock);
   // To a reader whose own clock is the fast one, all other nodes seem late.
   if (clocks.length > 0 && late.length * 2 >= present.size) return [];
@@ -43,6 +44,13 @@ export function notPublishingFindings(
     const answers = reports.get(view.name)?.some((one) => !getsNoReply(one) && !isOverdue(one.signer));
     return answers === true ? { sinceMs: lastSignedMs(view), ...degradedNode("not-publishing", view) } : [];
   });
+}
+
+/** If most nodes that have just published had lacked Consul's servers too, the late ones only wait for their retry. */
+function isJustAfterOutage(nodes: readonly NodeView[], nowMs: number): boolean {
+  const states = nodes.flatMap(({ state }) => state?.record ?? []);
+  const recent = states.filter(({ issuedAtMs }) => nowMs - issuedAtMs < PUBLISH_GRACE_MS);
+  return recent.filter(({ hasLackedServers }) => hasLackedServers).length * 2 > recent.length;
 }
 
 /**

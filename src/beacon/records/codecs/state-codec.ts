@@ -308,6 +308,8 @@ const nodeStateFields = {
   watchesRaft: trueOrAbsent,
   /** The list has this node if it is behind most of its peers, and otherwise the peers that are ahead. */
   clockClaims: nonEmpty(list(message(clockClaimFields), MAX_CLOCK_CLAIMS)),
+  /** The field is true during a long outage of Consul's servers, as this node sees them, and for 30 s after it. */
+  hasLackedServers: trueOrAbsent,
   /** These are the traces of links that are dead or have dead paths. The list is absent rather than empty. */
   traces: nonEmpty(list(pathTraceField, MAX_TRACES)),
   /** In the minute before `stalledAtMs`, this share of the sidecar's timers fired late, with this median delay. */

@@ -485,6 +485,25 @@ describe("clusterHealthOf: a node that has stopped publishing", () => {
       });
   });
 
+  describe("after an outage of Consul", () => {
+    const hasLacked = (agoMs = 0) =>
+      signed({ ...probing().state?.record, issuedAtMs: NOW_MS - agoMs, hasLackedServers: true });
+    const blamed = (inputs: ClusterHealthInputs) => clusterHealthOf(inputs).findings.flatMap(({ nodes }) => nodes);
+
+    test.each<[string, Cluster["nodes"], string[]]>([
+      ["the first node has just written again", { 1: hasLacked() }, []],
+      ["most of those that have just written lacked the servers", { 1: probing(), 2: hasLacked(), 4: hasLacked() }, []],
+      ["only one of two lacked them", { 1: probing(), 2: hasLacked() }, ["node-3"]],
+      ["the others wrote a minute ago", { 1: hasLacked(60_000), 2: hasLacked(55_000) }, ["node-3"]],
+    ])("judges a late node if %s", (_, nodes, names) => {
+      expect(blamed(cluster({ nodes: { ...nodes, 3: lastSigned(200_000) } }))).toEqual(names);
+    });
+
+    test("does not blame a node whose records expired meanwhile", () => {
+      expect(blamed(withExpired(hasLacked()))).toEqual([]);
+    });
+  });
+
   test("still names the fault of its links after its records expire", () => {
     expect(lineFor(withExpired(probing({ ...mtu(1_380), sinceMs: SINCE_MS })))).toMatchObject({
       suspect: "node-3 drops large packets.",

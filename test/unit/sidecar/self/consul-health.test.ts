@@ -65,6 +65,21 @@ describe("ConsulHealth", () => {
     ]);
   });
 
+  test.each([
+    [10, [false, false, false]],
+    [45, [true, true, false]],
+  ])("after %i s without a leader, says for 30 s whether it has lacked the servers", async (seconds, expected) => {
+    const { sources, clock, agent } = fixture();
+    const hasLackedAfter = async (forS: number, knownLeader: boolean) => {
+      agent.leader = { knownLeader, lastContactMs: 0 };
+      for (const endMs = clock.ms + forS * 1_000; clock.ms < endMs; clock.ms += 5_000) await sources.poll(never);
+      return sources.hasLackedServers;
+    };
+    expect(await hasLackedAfter(5, true)).toBe(false);
+    const during = await hasLackedAfter(seconds, false);
+    expect([during, await hasLackedAfter(25, true), await hasLackedAfter(5, true)]).toEqual(expected);
+  });
+
   test("names a closed RPC port, and dates the outage from the loss of the servers although the agent responded later", async () => {
     const server = { address: "192.0.2.1", port: 8300, failure: "blocked" as const, sinceMs: STARTED_AT_MS };
     const { sources, clock, agent, failing } = fixture({ unreachedServer: () => server });
