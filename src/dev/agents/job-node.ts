@@ -12,7 +12,7 @@ import type { NodeEndpoints } from "../ports.js";
 import { projectRoot } from "../project-root.js";
 import { execChroot, nodeJsLibraries } from "./exec-chroot.js";
 import { packTarball, serveTarball } from "./job-tarball.js";
-import { UNSET_NOMAD_ACCESS } from "./nomad-command.js";
+import { shellQuote, UNSET_NOMAD_ACCESS } from "./nomad-command.js";
 import { waitFor } from "./readiness.js";
 
 /** The node on which the sidecar's Nomad job is to run. */
@@ -97,8 +97,4 @@ export async function runSidecarJob(
   const isReady = async (attempt: AbortSignal) => (await fetch(url, { signal: attempt })).ok || undefined;
   await waitFor("the job's sidecar ready", isReady, { timeoutMs: JOB_READY_TIMEOUT_MS, signal });
   return file;
-}
-
-function shellQuote(text: string): string {
-  return `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -12,7 +12,10 @@ export function nomadCommandPath(runFolder: string): string {
 
 /** The script sets the address itself, so that it cannot reach a real cluster that the user's shell points to. */
 export function writeNomadCommand(runFolder: string, binary: string, url: string): void {
-  const quoted = `'${binary.replaceAll("'", "'\\''")}'`;
-  const lines = ["#!/bin/sh", UNSET_NOMAD_ACCESS, `NOMAD_ADDR=${url} exec ${quoted} "$@"`];
+  const lines = ["#!/bin/sh", UNSET_NOMAD_ACCESS, `NOMAD_ADDR=${url} exec ${shellQuote(binary)} "$@"`];
   writeFileSync(nomadCommandPath(runFolder), `${lines.join("\n")}\n`, { mode: 0o755 });
+}
+
+export function shellQuote(text: string): string {
+  return `'${text.replaceAll("'", "'\\''")}'`;
 }
