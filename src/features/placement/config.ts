@@ -3,7 +3,6 @@ import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 import type { Runtime } from "../../runtime/runtime.js";
 import { SettingsError } from "../../runtime/settings/settings.js";
 import { type ClusterPolicy, readClusterPolicy } from "./policies/cluster-policy.js";
-import { wasmObserver } from "./policies/policy-telemetry.js";
 import { wasLastClusterPolicy } from "./earlier-releases.js";
 import { createPlacementMetrics, type PlacementMetrics } from "./metrics.js";
 import type { PlacementSettings } from "./settings.js";
@@ -30,7 +29,7 @@ export function loadPlacementConfig(
         "or its beginning followed by *",
     );
   const metrics = createPlacementMetrics(runtime.metrics.registry);
-  const clusterPolicy = readClusterPolicy(settings.clusterPolicy, wasmObserver(metrics), (hash) =>
+  const clusterPolicy = readClusterPolicy(settings.clusterPolicy, metrics.wasmObserver, (hash) =>
     wasLastClusterPolicy(stateDir, hash),
   );
   return { settings, metrics, clusterPolicy };

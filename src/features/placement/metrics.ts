@@ -1,7 +1,7 @@
 /** Defines the metrics of policies. They are registered even while the feature is off. */
 import type { Registry } from "prom-client";
 import { RULE_KINDS } from "../../policy/evaluate/rules.js";
-import type { WasmFault } from "../../policy/wasm/wasm-host.js";
+import type { WasmFault, WasmHostObserver } from "../../policy/wasm/wasm-host.js";
 import { keysOf, metricFactories } from "../../runtime/telemetry/metric-factories.js";
 
 /** The result is `failed` if the policy could not be evaluated. */
@@ -12,6 +12,17 @@ export type PlacementMetrics = ReturnType<typeof createPlacementMetrics>;
 
 export function createPlacementMetrics(registry: Registry) {
   const { counter, countBy, histogram } = metricFactories(registry);
+  const wasmTime = histogram("hypercore_ibrl_policy_wasm_seconds", "Duration of one call to a WebAssembly policy.");
+  const countWasmFault = countBy(
+    "hypercore_ibrl_policy_wasm_faults_total",
+    "Calls to a WebAssembly policy that returned no valid result, by kind of failure.",
+    "fault",
+    WASM_FAULTS,
+  );
+  const wasmKills = counter(
+    "hypercore_ibrl_policy_wasm_kills_total",
+    "Calls to a WebAssembly policy that the sidecar terminated because they exceeded their time limit.",
+  );
   return {
     policyEvaluation: countBy(
       "hypercore_ibrl_policy_evaluations_total",
@@ -31,16 +42,12 @@ export function createPlacementMetrics(registry: Registry) {
       "hypercore_ibrl_policy_decision_seconds",
       "Time to compute a placement decision, excluding the time to read its inputs and to store it.",
     ),
-    policyWasm: histogram("hypercore_ibrl_policy_wasm_seconds", "Duration of one call to a WebAssembly policy."),
-    policyWasmFault: countBy(
-      "hypercore_ibrl_policy_wasm_faults_total",
-      "Calls to a WebAssembly policy that returned no valid result, by kind of failure.",
-      "fault",
-      WASM_FAULTS,
-    ),
-    policyWasmKills: counter(
-      "hypercore_ibrl_policy_wasm_kills_total",
-      "Calls to a WebAssembly policy that the sidecar terminated because they exceeded their time limit.",
-    ),
+    wasmObserver: {
+      evaluated: (elapsedMs, fault) => {
+        wasmTime.observe(elapsedMs / 1_000);
+        if (fault !== undefined) countWasmFault(fault);
+      },
+      killed: () => wasmKills.inc(),
+    } satisfies WasmHostObserver,
   };
 }

@@ -3,7 +3,6 @@ import type { Core } from "../../../feature.js";
 import type { PolicyService } from "../api/policy-calls.js";
 import { storeClusterPolicyHash } from "../earlier-releases.js";
 import type { PlacementConfig } from "../config.js";
-import { wasmObserver } from "./policy-telemetry.js";
 import { Decisions } from "./decisions.js";
 import { PolicyQueries } from "./policy-queries.js";
 import { PolicyRequestHandler } from "./policy-requests.js";
@@ -28,7 +27,7 @@ export function createPolicyComponents({ settings, runtime, agents, self, view }
     self.problems.set("policy", clusterPolicy.fault);
   }
   const nodes = () => view.list();
-  const wasm = { observer: wasmObserver(metrics) };
+  const wasm = { observer: metrics.wasmObserver };
   const stored = storedRecordsInConsul(consul);
   const decisions = new Decisions({ consul, nomad, userJobs, self, stateDir, clusterPolicy, clock, metrics, logger });
   return {

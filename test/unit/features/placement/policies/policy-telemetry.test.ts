@@ -4,7 +4,6 @@ import type { Evaluator } from "../../../../../src/policy/evaluate/evaluator.js"
 import { ruleKindOf, RULE_KINDS, buildRules } from "../../../../../src/policy/evaluate/rules.js";
 import { WasmEvaluator } from "../../../../../src/policy/wasm/wasm-evaluator.js";
 import { Decisions } from "../../../../../src/features/placement/policies/decisions.js";
-import { wasmObserver } from "../../../../../src/features/placement/policies/policy-telemetry.js";
 import { allMetrics } from "../../../../harness/all-metrics.js";
 import { evaluator } from "../../../../harness/candidates.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";
@@ -46,7 +45,7 @@ function sidecar() {
           value,
         ]),
     );
-  return { decide, sample, lines, wasm: wasmObserver(metrics) };
+  return { decide, sample, lines, wasm: metrics.wasmObserver };
 }
 const NODES = [
   fullView({ name: "node-1", key: 1 }),
