@@ -122,12 +122,7 @@ export class LeaderLock {
     if (this.#session === undefined || clock.monoMs() - this.#session.renewedAtMs > RENEW_INTERVAL_MS)
       await this.stillHeld(signal);
     if (this.#state.role !== "leader" && this.#session !== undefined) {
-      const value = JSON.stringify({
-        node: nodeRef.node,
-        eligibility: this.deps.eligibility,
-        ranks: this.deps.ranks?.(),
-        withoutNode: [],
-      });
+      const value = this.#lockValue(nodeRef.node, new Map());
       if (await consul.acquireLock(key, this.#session.id, value, { signal })) this.#state = { role: "leader", value };
     }
     return this.#state.role === "leader";
@@ -141,14 +136,7 @@ export class LeaderLock {
     const nodeRef = this.deps.self.nodeRef;
     const state = this.#state;
     if (state.role !== "leader" || this.#session === undefined || nodeRef === undefined) return;
-    const value = JSON.stringify({
-      node: nodeRef.node,
-      eligibility: this.deps.eligibility,
-      ranks: this.deps.ranks?.(),
-      withoutNode: [...withoutNode]
-        .slice(0, MAX_PUBLISHED_BLOCKED_JOBS)
-        .map(([job, reason]) => [job, reason.slice(0, MAX_REASON_LENGTH)]),
-    });
+    const value = this.#lockValue(nodeRef.node, withoutNode);
     if (
       value !== state.value &&
       (await this.deps.consul.acquireLock(leaderLockKey(nodeRef.datacenter), this.#session.id, value, { signal }))
@@ -173,6 +161,17 @@ export class LeaderLock {
     this.#session = undefined;
     this.#state = { role: "candidate" };
     if (session !== undefined) await this.deps.consul.destroySession(session.id, { signal });
+  }
+
+  #lockValue(node: string, withoutNode: ReadonlyMap<string, string>): string {
+    return JSON.stringify({
+      node,
+      eligibility: this.deps.eligibility,
+      ranks: this.deps.ranks?.(),
+      withoutNode: [...withoutNode]
+        .slice(0, MAX_PUBLISHED_BLOCKED_JOBS)
+        .map(([job, reason]) => [job, reason.slice(0, MAX_REASON_LENGTH)]),
+    });
   }
 
   #stepDown(): void {
