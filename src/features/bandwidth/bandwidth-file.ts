@@ -4,9 +4,7 @@
 import { join } from "node:path";
 import * as json from "../../beacon/json/json-fields.js";
 import { MAX_U32, name, type RecordOf } from "../../beacon/records/fields.js";
-import type { BandwidthTest } from "../../beacon/records/record.js";
 import { bandwidthTestFields } from "../../beacon/records/codecs/state-codec.js";
-import type { ScheduledTest } from "./schedule.js";
 import { readDocument, writeDocument } from "../../sidecar/disk/atomic-file.js";
 
 export const BANDWIDTH_FILE = "bandwidth-tests.json";
@@ -27,19 +25,14 @@ export interface TestTransfer extends RecordOf<typeof transferFields> {}
 const scheduledTest = json.object({ dueMs: json.signedNumber, triedSinceMs: json.optional(json.signedNumber) });
 const turn = json.mapped(json.anyArray, ([peer, test]) => [name.read(peer), scheduledTest.read(test)] as const);
 
+export type StoredTests = ReturnType<typeof storedTests.read>;
 const storedTests = json.object({
   tests: json.validItems(storedTest),
+  /** Each entry pairs a peer's node name with the time of its next bandwidth test. */
   turns: json.validItems(turn),
+  /** The bytes that recent tests sent and received count against the daily budget. */
   transfers: json.validItems(json.object(transferFields)),
 });
-
-export interface StoredTests {
-  tests: readonly BandwidthTest[];
-  /** Each entry pairs a peer's node name with the time of its next bandwidth test. */
-  turns: readonly (readonly [string, ScheduledTest])[];
-  /** The bytes that recent tests sent and received count against the daily budget. */
-  transfers: readonly TestTransfer[];
-}
 
 /**
  * Returns an empty state if the file is missing or invalid, so the peers are soon tested again. Throws StateError if

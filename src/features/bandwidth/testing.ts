@@ -71,8 +71,8 @@ const MIN_BUDGET_OCTETS = 5_000_000;
 export class BandwidthTesting {
   readonly #quietHours = new QuietHours();
   readonly #schedule: TestSchedule;
-  #tests: readonly BandwidthTest[];
-  #transfers: readonly TestTransfer[];
+  #tests: BandwidthTest[];
+  #transfers: TestTransfer[];
   #listener: { at: HostPort; sender: ReturnType<BandwidthTestingDeps["sender"]> } | undefined;
   #isTestRunning = false;
 

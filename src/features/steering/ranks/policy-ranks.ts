@@ -2,6 +2,7 @@
 import { AgentError } from "../../../agents/agent-error.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import type { Policies } from "../../../policy/decide.js";
+import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { serviceWarnings, zoneHints } from "../../../policy/target-warnings.js";
 import {
   findServiceNodes,
@@ -28,7 +29,7 @@ export class PolicyRanks {
   readonly held: HeldRanks;
   #isTargetMissing = false;
   /** Nomad has not yet shown these clients' ranks by the policy with this hash. */
-  #pending: { hash: string | undefined; ids: ReadonlySet<string> } | undefined;
+  #pending: { hash: string; ids: ReadonlySet<string> } | undefined;
 
   constructor(
     private readonly policy: string,
@@ -47,10 +48,10 @@ export class PolicyRanks {
   }
 
   /** Rejects with WasmPolicyError. */
-  async update(policies: Policies, view: RoundView, signal: AbortSignal): Promise<RankStatus> {
+  async update(policies: Policies & { spawn: Evaluator }, view: RoundView, signal: AbortSignal): Promise<RankStatus> {
     const { policy, held } = this;
     const { atMs, nowMs, nodes, warned, clients, sites } = view;
-    const hash = policies.spawn?.identity.hash;
+    const { hash } = policies.spawn.identity;
     const { services, missing } = await this.#findTargets(policies, view, signal);
     this.#isTargetMissing = missing.length > 0;
     if (this.#isTargetMissing) {
@@ -76,8 +77,8 @@ export class PolicyRanks {
   }
 
   /** The count only falls until the policy is replaced, so that later changes of rank cause no write of the status. */
-  #countPending(hash: string | undefined, clients: readonly RankedClient[]): number {
-    const before = this.#pending?.hash === hash ? this.#pending?.ids : undefined;
+  #countPending(hash: string, clients: readonly RankedClient[]): number {
+    const before = this.#pending?.hash === hash ? this.#pending.ids : undefined;
     const pending = clients.filter(
       (one) => one.isSchedulable && before?.has(one.id) !== false && !this.held.confirms(one),
     );

@@ -2,18 +2,19 @@
 import * as json from "../../../beacon/json/json-fields.js";
 import { matchesPattern } from "./policies/ranked-names.js";
 
-export interface RankStatus {
+export type RankStatus = ReturnType<typeof rankStatus.read>;
+const rankStatus = json.object({
   /** This is a policy's name, or a pattern of --nomad-policies. */
-  policy: string;
+  policy: json.stringOrEmpty,
   /** The status is about the policy with this SHA-256. Release 0.6 does not report it. */
-  hash?: string | undefined;
+  hash: json.lenient(json.string),
   /** Nomad has yet to show this many clients' first rank by that version of the policy. */
-  pendingClients?: number;
+  pendingClients: json.lenient(json.number),
   /** The leader cannot keep the ranks up to date, for this reason. */
-  problem?: string;
+  problem: json.lenient(json.string),
   /** Each sentence names something that makes the ranks less useful. */
-  warnings: readonly string[];
-}
+  warnings: json.mapped(json.lenient(json.validItems(json.string)), (warnings): readonly string[] => warnings ?? []),
+});
 
 /** Returns undefined if the leader does not rank by the policy, and reports no problem with a pattern for it. */
 export function parseRankStatus(lockValue: Uint8Array, name: string): RankStatus | undefined {
@@ -23,14 +24,6 @@ export function parseRankStatus(lockValue: Uint8Array, name: string): RankStatus
     all.find(({ policy, problem }) => problem !== undefined && matchesPattern(policy, name))
   );
 }
-
-const rankStatus = json.object({
-  policy: json.stringOrEmpty,
-  hash: json.lenient(json.string),
-  pendingClients: json.lenient(json.number),
-  problem: json.lenient(json.string),
-  warnings: json.mapped(json.lenient(json.validItems(json.string)), (warnings) => warnings ?? []),
-});
 
 /** The lock is not signed, and can hold anything. */
 export function parseRankStatuses(lockValue: Uint8Array): RankStatus[] {
