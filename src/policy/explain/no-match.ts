@@ -1,6 +1,7 @@
 /**
  * Builds the error for a decision in which no node satisfies the policies. It names the rules that each node breaks.
  */
+import { groupByKey } from "../../beacon/group-by.js";
 import { listText } from "../../beacon/text/figure-text.js";
 import type { Decision, LeftOutNode, PolicyRole } from "../decide.js";
 import { isBroken, type RuleResult } from "../evaluate/evaluator.js";
@@ -39,9 +40,8 @@ const MAX_LISTED_NODES = 5;
  * docker`.
  */
 export function linesByReason(all: readonly LeftOutNode[], nodes = "nodes"): string[] {
-  const byText = new Map<string, string[]>();
-  for (const { node, reason } of all) byText.set(reason, [...(byText.get(reason) ?? []), node]);
-  return [...byText].map(([reason, names]) => {
+  return [...groupByKey(all, ({ reason }) => reason)].map(([reason, group]) => {
+    const names = group.map(({ node }) => node);
     if (names.length > 2 && names.length === all.length) return `all ${names.length} ${nodes}: ${reason}`;
     const more = names.length - MAX_LISTED_NODES;
     const shown = more > 0 ? [...names.slice(0, MAX_LISTED_NODES), `${more} more`] : names;

@@ -11,7 +11,7 @@ import { isNotInFuture } from "../../../beacon/records/record.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
 import type { Self } from "../../../sidecar/self/self.js";
-import { array, count, jsonString, lenient, object, string } from "../../../beacon/json/json-fields.js";
+import { count, jsonString, lenient, object, string, validItems } from "../../../beacon/json/json-fields.js";
 
 const reservationFields = {
   job: string,
@@ -24,8 +24,8 @@ const reservationFields = {
   atMs: count,
 };
 export interface Reservation extends RecordOf<typeof reservationFields> {}
-/** The codec reads the KV document, and yields undefined for each malformed row. */
-const RESERVATIONS_CODEC = lenient(jsonString(array(lenient(object(reservationFields)))));
+/** The codec reads the KV document, and leaves out each malformed row. */
+const RESERVATIONS_CODEC = lenient(jsonString(validItems(object(reservationFields))));
 
 /**
  * A snapshot holds the reservations as they were read from KV. `add` and `remove` succeed only if nobody has written
@@ -69,7 +69,7 @@ export class ReservationStore {
       const { value } = await consul.kvGet(key, { signal, consistency: "consistent" });
       const nowMs = clock.nowMs();
       const rows = RESERVATIONS_CODEC.read(value === null ? "[]" : Buffer.from(value.value).toString()) ?? [];
-      const stored = rows.filter((row) => row !== undefined).filter(({ atMs }) => atMs >= nowMs - RESERVATION_TTL_MS);
+      const stored = rows.filter(({ atMs }) => atMs >= nowMs - RESERVATION_TTL_MS);
       const all = stored.filter(({ atMs }) => isNotInFuture(atMs, nowMs));
       health.up();
       const write = (next: readonly Reservation[]) =>

@@ -3,7 +3,7 @@
  * Nodes are grouped by single-linkage clustering, and each group is divided by zone into sites. A zone never joins
  * nodes, so a slow node stays a site of its own. A pair gets the median of the probed links between its two sites.
  */
-import { groupBy } from "../../../beacon/group-by.js";
+import { groupBy, groupByKey } from "../../../beacon/group-by.js";
 import { median } from "../../../beacon/quality/statistics.js";
 
 /** A link that is faster than this joins its ends into one group. */
@@ -111,15 +111,11 @@ function linkedGroups(probed: ProbedPairs, before: Sites | undefined): Set<strin
 }
 
 function measureSite(site: Site, byNode: ReadonlyMap<string, Site>, probed: ProbedPairs): void {
-  const samples = new Map<Site, number[]>([[site, []]]);
-  for (const node of site.nodes) {
-    for (const [peer, rttUs] of probed.get(node) ?? []) {
-      const other = byNode.get(peer) as Site;
-      if (!samples.has(other)) samples.set(other, []);
-      samples.get(other)?.push(rttUs);
-    }
-  }
-  for (const [other, rttsUs] of samples) site.rttUsTo.set(other, median(rttsUs) ?? 0);
+  const links = site.nodes.flatMap((node) => [...(probed.get(node) ?? [])]);
+  // A site of one node has no link within itself.
+  site.rttUsTo.set(site, 0);
+  for (const [other, toOther] of groupByKey(links, ([peer]) => byNode.get(peer) as Site))
+    site.rttUsTo.set(other, median(toOther.map(([, rttUs]) => rttUs)) ?? 0);
 }
 
 /** Sites of nearly equal size weigh the same, so that a node that comes or goes makes none of them the majority. */
