@@ -1,15 +1,17 @@
 /** Builds the feature that steers Nomad's scheduler, by the ranks and the eligibility of its clients. */
-import { healthForWorkOf } from "../../beacon/diagnosis/verdict.js";
+import { healthForWorkOf, outageHidesNodeStates } from "../../beacon/diagnosis/verdict.js";
 import type { Core, Feature } from "../../feature.js";
 import type { Loops } from "../../runtime/loops.js";
 import { EligibilityKeeper } from "./eligibility/eligibility-keeper.js";
 import { RankFollower } from "./follow/rank-follower.js";
 import { classifyNodes } from "./eligibility/node-conditions.js";
-import { createRankKeeper } from "./ranks/create.js";
+import { ClientMetadata } from "./ranks/client-metadata.js";
+import { NamedPolicies } from "./ranks/policies/named-policies.js";
 import { removePolicy } from "./ranks/policies/remove-policy.js";
+import { RankKeeper } from "./ranks/rank-keeper.js";
 import type { Placement, SteeringReports } from "../placement/create.js";
 import { findServiceNodes } from "../placement/policies/service-nodes.js";
-import { SharedReadQueue } from "../placement/stored-records.js";
+import { SharedReadQueue, storedRecordsInConsul } from "../placement/stored-records.js";
 import { nomadRoute } from "./api/nomad-route.js";
 import { rankingRoutes } from "./api/ranking-routes.js";
 import { RANKED_JOB_DOCUMENT, type RankedJob, readClientRanks, readRankedJob } from "./follow/ranked-job.js";
@@ -22,20 +24,38 @@ export type Steering = Feature & SteeringReports;
 export function createSteering(core: Core, placement: Placement, isLeading: () => boolean): Steering {
   const { agents, self, view, runtime } = core;
   const { clock, logger } = runtime;
-  const { consul, consulHealth } = agents;
-  const { settings, nodes, lock } = placement;
+  const { consul, nomad, consulHealth } = agents;
+  const { settings, clusterPolicy, nodes, wasm, lock } = placement;
   if (!settings.placer) {
     if (settings.eligibility !== "off")
       logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it lacks --enable-placement");
     if (settings.rankedPolicies.length > 0)
       logger.warn({}, "--nomad-policies has no effect on this sidecar, because it lacks --enable-placement");
   }
-  const metrics = createSteeringMetrics(runtime.metrics.registry);
   const leads = () => (isLeading() ? self.nodeRef?.datacenter : undefined);
   const stillLeads = (signal: AbortSignal) => lock.stillHeld(signal);
-  const ranks = createRankKeeper(core, placement, { metrics, leads, stillLeads });
+  const ranks = new RankKeeper({
+    names: settings.rankedPolicies,
+    policies: new NamedPolicies({ stored: storedRecordsInConsul(consul), wasm }),
+    clusterPolicy,
+    metadata: new ClientMetadata({ nomad, clock }),
+    consul,
+    userJobs: nomad.userJobs,
+    nodes: async () => {
+      const views = await nodes();
+      const outages = view.outages();
+      return outages.some((outage) => outageHidesNodeStates(outage, outages)) ? undefined : views;
+    },
+    cache: view.cache,
+    leads,
+    stillLeads,
+    onRound: consulHealth.health("nomad ranks").onResult,
+    clock,
+    metrics: createSteeringMetrics(runtime.metrics.registry),
+    logger,
+  });
   const follower = new RankFollower({
-    nomad: agents.nomad.eligibility,
+    nomad: nomad.eligibility,
     ranks: () => ranks.current(),
     isRankedByDatacenter: (policy) => ranks.isRankedByDatacenter(policy),
     followAfterMs: settings.followAfterMs,
@@ -46,7 +66,7 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
     mode: settings.eligibility,
     follower: settings.rankedPolicies.length > 0 ? follower : undefined,
     consul,
-    nomad: agents.nomad.eligibility,
+    nomad: nomad.eligibility,
     clock,
     logger,
     onRound: consulHealth.health("nomad eligibility").onResult,
@@ -66,9 +86,9 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
     calls: [{ routes: pageRoutes(core, placement) }],
     rankStatus: () => ranks.status(),
     removePolicy: (name, signal) =>
-      removePolicy({ consul, userJobs: agents.nomad.userJobs, names: settings.rankedPolicies }, name, signal),
+      removePolicy({ consul, userJobs: nomad.userJobs, names: settings.rankedPolicies }, name, signal),
     rankedJob: async (name, signal) => {
-      const job = await jobReads.read(jobKey(name), () => readRankedJob(agents.nomad.eligibility, name), signal);
+      const job = await jobReads.read(jobKey(name), () => readRankedJob(nomad.eligibility, name), signal);
       return job && { name: RANKED_JOB_DOCUMENT, value: Buffer.from(JSON.stringify(job)) };
     },
   };

@@ -55,7 +55,7 @@ export function rankingRoutes(deps: RankingRouteDeps): Routes {
   };
 }
 
-function forPage(read: (context: PageContext, request: HttpRequest) => Promise<object>) {
+export function forPage(read: (context: PageContext, request: HttpRequest) => Promise<object>) {
   return async ({ page, reader }: RouteContext, request: HttpRequest) =>
     page === undefined
       ? WEB_UI_NOT_FOUND
