@@ -8,7 +8,7 @@ import { errorMessage } from "../../runtime/error-message.js";
 import { measured, type Reading, unmeasured } from "./reading.js";
 
 const PROC_NET_DEV = "/proc/net/dev";
-/** Loopback traffic is left out by default, because it uses no network bandwidth. */
+/** Loopback traffic is left out, because it uses no network bandwidth. */
 const LOOPBACK = "lo";
 /** Each line has eight receive columns and eight transmit columns, and both groups begin with bytes (proc(5)). */
 const RECEIVED_BYTES_COLUMN = 0;
@@ -16,7 +16,7 @@ const SENT_BYTES_COLUMN = 8;
 const COUNTERS_PER_LINE = 16;
 
 /** Ignores lines that do not describe an interface. Names can contain anything except spaces and slashes. */
-export function parseNetDev(text: string, { loopback = false } = {}): InterfaceCounters[] {
+export function parseNetDev(text: string): InterfaceCounters[] {
   return text.split("\n").flatMap((line) => {
     // The name runs to the last colon, because it can contain one, as in `eth0:1`.
     const [, name, numbers] = /^\s*(\S+):\s*([\d\s]+)$/.exec(line) ?? [];
@@ -29,7 +29,7 @@ export function parseNetDev(text: string, { loopback = false } = {}): InterfaceC
       transmitBytes === undefined
     )
       return [];
-    return name === LOOPBACK && !loopback ? [] : [{ name, receiveBytes, transmitBytes }];
+    return name === LOOPBACK ? [] : [{ name, receiveBytes, transmitBytes }];
   });
 }
 

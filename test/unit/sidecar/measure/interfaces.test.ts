@@ -14,17 +14,12 @@ eth0:1:  10 1 0 0 0 0 0 0 20 1 0 0 0 0 0 0
 `;
 
 describe("parseNetDev", () => {
-  test("returns each interface's received and sent bytes, and loopback only on request", () => {
+  test("returns each interface's received and sent bytes, without loopback", () => {
     expect(parseNetDev(NET_DEV)).toEqual([
       { name: "eth0", receiveBytes: 1_215_645, transmitBytes: 1_782_404 },
       { name: "wlp0s20f3", receiveBytes: 2 ** 64, transmitBytes: 7 },
       { name: "eth0:1", receiveBytes: 10, transmitBytes: 20 },
     ]);
-    expect(parseNetDev(NET_DEV, { loopback: true })[0]).toEqual({
-      name: "lo",
-      receiveBytes: 2_776_770,
-      transmitBytes: 2_776_770,
-    });
   });
 
   test("ignores incomplete lines and never returns NaN, for any text", () => {
