@@ -2,11 +2,10 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { ConsulAgent } from "./agents/consul-agent.js";
-import type { ConsulRules, ConsulSecurity } from "./agents/consul-security.js";
-import type { HttpsAccess } from "./agents/https-access.js";
 import { prepareJobClient } from "./agents/job-node.js";
 import type { NodeHost } from "./agents/managed-service.js";
 import { NO_DOCKER_HOST, NomadAgent, type OptionalDriver } from "./agents/nomad-agent.js";
+import type { ClusterSecurity, SecuredFetch } from "./agents/security.js";
 import type { Program } from "./binaries/program.js";
 import type { NodeEndpoints } from "./ports.js";
 import type { RunFolder } from "./run-folder.js";
@@ -35,8 +34,8 @@ export interface NodeSettings {
   nomad?: boolean | "later";
   /** The task drivers that Nomad may use besides exec and raw_exec. */
   drivers?: readonly OptionalDriver[];
-  /** Turns on TLS and default-deny ACLs in Consul, with these rules for the tokens of the sidecars and the reader. */
-  secured?: ConsulRules;
+  /** Turns on TLS and ACLs in Consul. The function keeps the certificates and tokens in a new `directory`. */
+  secured?: (consul: Program, directory: string, datacenter: string) => Promise<ClusterSecurity>;
   /** The datacenter's name, "dc1" by default. */
   datacenter?: string;
   /** Names each node. The default names are "node-1", "node-2" and so on. */
@@ -44,8 +43,8 @@ export interface NodeSettings {
   /** Returns settings that are merged one level deep over the Consul agent's configuration. */
   consulConfig?: (index: number) => Readonly<Record<string, unknown>>;
   nomadConfig?: (index: number) => Readonly<Record<string, unknown>>;
-  /** The credentials to use if `nomadConfig` enables TLS for Nomad's HTTP API. */
-  nomadAccess?: HttpsAccess;
+  /** Requests to Nomad go through this function if `nomadConfig` enables TLS for Nomad's HTTP API. */
+  nomadAccess?: SecuredFetch;
   /** Returns additional flags for `hypercore sidecar`. `sidecarEnv` returns additional environment variables. */
   sidecarArgs?: (index: number) => readonly string[];
   sidecarEnv?: (index: number) => Readonly<Record<string, string>>;
@@ -84,7 +83,7 @@ export interface NodeContext {
   consulBinary: Program;
   gossipKey: string;
   /** The issuer of certificates and tokens. It is null unless the cluster is secured. */
-  security: ConsulSecurity | null;
+  security: ClusterSecurity | null;
 }
 
 /** The local cluster also allows raw_exec, because that driver works without root. */

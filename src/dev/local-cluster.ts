@@ -13,7 +13,7 @@ import { type Binary, findBinary } from "./binaries/binaries.js";
 import { isVersionAtLeast } from "./binaries/program.js";
 import { areSharedCgroupsInUse } from "./agents/nomad-leftovers.js";
 import { DevError } from "./dev-error.js";
-import { ConsulSecurity } from "./agents/consul-security.js";
+import type { ClusterSecurity } from "./agents/security.js";
 import { assembleNode, type LocalNode, type NodeSettings } from "./cluster-nodes.js";
 export { type LocalNode, withoutClusterVariables } from "./cluster-nodes.js";
 import { type UnexpectedExit, ExitWatcher, programsOf } from "./exit-watcher.js";
@@ -58,8 +58,7 @@ export async function startLocalCluster(options: LocalClusterOptions): Promise<L
   let cluster: LocalCluster | undefined;
   try {
     const { secured, datacenter = "dc1" } = options;
-    const security = secured ? new ConsulSecurity(consulBinary, join(run.path, "security"), datacenter, secured) : null;
-    await security?.create();
+    const security = secured ? await secured(consulBinary, join(run.path, "security"), datacenter) : null;
     const { endpoints } = portSet;
     const context = { endpoints, run, env, consulBinary, security, gossipKey: randomBytes(32).toString("base64") };
     const nodes = await Promise.all(endpoints.map((_, index) => assembleNode(options, context, index)));
@@ -97,7 +96,7 @@ export class LocalCluster {
     /** The Nomad program. It is null if the cluster has no Nomad, or until Nomad is ready. */
     public nomadBinary: Binary | null,
     /** The issuer of certificates and tokens. It is null if Consul runs without ACLs and TLS. */
-    readonly security: ConsulSecurity | null,
+    readonly security: ClusterSecurity | null,
     private readonly env: NodeJS.ProcessEnv,
   ) {}
 

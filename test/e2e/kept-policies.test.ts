@@ -11,6 +11,7 @@ import { callSidecar } from "../../src/api/client/client.js";
 import { EventsDefinition } from "../../src/api/messages/service-definition.js";
 import { builtProject, type Finished, runCli } from "../harness/built-cli.js";
 import { eventually, policyOf, runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { securedBy } from "../harness/consul-security.js";
 import { listed, metric, sidecarOf } from "../harness/observe.js";
 import { LOOP_FOREVER, singleCandidateModule, wasmModule } from "../harness/wasm-bytes.js";
 import { tempDir } from "../harness/temp-dir.js";
@@ -32,7 +33,9 @@ beforeAll(async () => {
   cluster = await startTestCluster({
     nodes: 3,
     sidecarArgs: (index) => args(index === 2 ? "0.05" : "0.01"),
-    ...(runsSecured && { secured: { sidecar, reader: `${policyOf("reader")}\nservice "db" { policy = "read" }` } }),
+    ...(runsSecured && {
+      secured: securedBy({ sidecar, reader: `${policyOf("reader")}\nservice "db" { policy = "read" }` }),
+    }),
   });
   await eventually(
     async () => {

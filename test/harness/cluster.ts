@@ -6,12 +6,12 @@
 import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { aclPolicy, type AclRole } from "../../src/commands/acl/render.js";
-import type { ConsulRules } from "../../src/dev/agents/consul-security.js";
 import { type LocalCluster, type LocalClusterOptions, startLocalCluster } from "../../src/dev/local-cluster.js";
 import type { Progress } from "../../src/dev/progress.js";
 import { RunFolder } from "../../src/dev/run-folder.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
 import { localEnvironment } from "./built-cli.js";
+import { type ConsulRules, securedBy } from "./consul-security.js";
 
 /** Tests search for free ports from this offset, which keeps them clear of `hypercore dev` at offset 0. */
 export const TEST_FIRST_SHIFT = 5;
@@ -27,7 +27,7 @@ export function policyOf(role: AclRole, node?: string, datacenter = "dc1"): stri
   return aclPolicy(role, { node, datacenter });
 }
 
-/** Pass these rules as the `secured` option to run a cluster with the shipped ACL policies. */
+/** Pass these rules to securedBy() to run a cluster with the shipped ACL policies. */
 export const SHIPPED_RULES: ConsulRules = {
   sidecar: (node, datacenter) => policyOf("sidecar", node, datacenter),
   reader: policyOf("reader"),
@@ -49,7 +49,7 @@ export function startTestCluster(options: Partial<LocalClusterOptions> = {}): Pr
     folderPrefix: TEST_FOLDER_PREFIX,
     env: localEnvironment(),
     progress: quiet,
-    ...(runsSecured && { secured: options.nomad === true ? PLACER_RULES : SHIPPED_RULES }),
+    ...(runsSecured && { secured: securedBy(options.nomad === true ? PLACER_RULES : SHIPPED_RULES) }),
     ...options,
   });
 }

@@ -7,7 +7,6 @@ import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { ConsulRules } from "../../src/dev/agents/consul-security.js";
 import { execChroot, nodeJsLibraries } from "../../src/dev/agents/exec-chroot.js";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { isCondaPlatform } from "../../src/dev/binaries/conda.js";
@@ -16,6 +15,7 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject, type Finished, finished, plainEnvironment } from "./built-cli.js";
 import { failureDiagnostics, SHIPPED_RULES, testRunFolder } from "./cluster.js";
+import { type ConsulRules, securedBy } from "./consul-security.js";
 import type { Namespace } from "./netns.js";
 import { nomadTls } from "./nomad-tls.js";
 import { beaconIn, instances, type ListedState } from "./observe.js";
@@ -106,7 +106,7 @@ export class JobLab {
       nomad: "later",
       sidecars: false,
       folderPrefix: FOLDER_PREFIX,
-      ...(this.secured && { secured: rules }),
+      ...(this.secured && { secured: securedBy(rules) }),
       consulConfig: (index) => ({
         ...(zones && { node_meta: { zone: zones[index] } }),
         client_addr: "0.0.0.0",

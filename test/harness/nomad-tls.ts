@@ -3,14 +3,15 @@ import { execFile } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import type { HttpsAccess } from "../../src/dev/agents/https-access.js";
+import type { SecuredFetch } from "../../src/dev/agents/security.js";
+import { fetchOverTls } from "./https-access.js";
 
 export interface NomadTls {
   /** This is the `tls` block for each agent. It enables mTLS for both HTTP and RPC. */
   config: Readonly<Record<string, unknown>>;
   /** An API client needs these NOMAD_* variables in addition to NOMAD_ADDR. */
   env: Readonly<Record<string, string>>;
-  access: HttpsAccess;
+  access: SecuredFetch;
 }
 
 /** Writes the certificates into `folder`, which must exist. The agents' certificate is valid for `addresses`. */
@@ -42,6 +43,6 @@ export async function nomadTls(binary: string, folder: string, addresses: readon
       NOMAD_CLIENT_KEY: pem("global-cli-nomad-key"),
       NOMAD_TLS_SERVER_NAME: "server.global.nomad",
     },
-    access: { ca: ca ?? "", cert: cert ?? "", key: key ?? "", token: "" },
+    access: fetchOverTls({ ca: ca ?? "", cert: cert ?? "", key: key ?? "", token: "" }),
   };
 }

@@ -9,6 +9,7 @@ import type { LocalCluster, LocalClusterOptions, LocalNode } from "../../src/dev
 import type { Message } from "../../src/features/incidents/notify/messages.js";
 import { builtProject, type Finished, finished, plainEnvironment } from "./built-cli.js";
 import { eventually, policyOf, SHIPPED_RULES, testRunFolder } from "./cluster.js";
+import { securedBy } from "./consul-security.js";
 import { type Host, Lab } from "./lab.js";
 import type { Namespace } from "./netns.js";
 import { sidecarOf } from "./observe.js";
@@ -59,7 +60,7 @@ export class NotifiedCluster {
     const role = options.nomad === true ? "placer" : "sidecar";
     this.#cluster = await this.#lab.startCluster({
       nodes: NODES,
-      secured: { ...SHIPPED_RULES, sidecar: (node, datacenter) => policyOf(role, node, datacenter) },
+      secured: securedBy({ ...SHIPPED_RULES, sidecar: (node, datacenter) => policyOf(role, node, datacenter) }),
       sidecarArgs: (index) => ["--insecure-bind", ...(index === 0 ? [] : [`--notify-url-file=${this.path("url")}`])],
       ...options,
     });

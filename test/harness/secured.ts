@@ -6,6 +6,7 @@ import { readFileSync } from "node:fs";
 import { rename, writeFile } from "node:fs/promises";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { policyOf } from "./cluster.js";
+import { securityOf } from "./consul-security.js";
 import { sidecarOf } from "./observe.js";
 
 /** Returns the rules of the shipped ACL policy for the node's sidecar, one string per rule. */
@@ -33,7 +34,7 @@ function serverOf(cluster: LocalCluster): LocalNode {
   return cluster.nodes[0] as LocalNode;
 }
 
-const policyName = (cluster: LocalCluster, node: LocalNode): string => cluster.security?.policyName(node.name) ?? "";
+const policyName = (cluster: LocalCluster, node: LocalNode): string => securityOf(cluster)?.policyName(node.name) ?? "";
 
 /** Replaces the rules of the node's ACL policy. Consul agents cache the old policy for up to acl.policy_ttl. */
 export async function setRules(cluster: LocalCluster, node: LocalNode, rules: readonly string[]): Promise<void> {
@@ -79,7 +80,7 @@ export async function revoke(cluster: LocalCluster, { AccessorID }: AclToken): P
 
 /** Replaces the node's token file atomically, as an operator's tooling would. */
 export async function replaceTokenFile(cluster: LocalCluster, node: LocalNode, secret: string): Promise<void> {
-  const file = cluster.security?.tokenFile(node.name) ?? "";
+  const file = securityOf(cluster)?.tokenFile(node.name) ?? "";
   await writeFile(`${file}.new`, `${secret}\n`, { mode: 0o600 });
   await rename(`${file}.new`, file);
 }

@@ -28,6 +28,7 @@ import {
   TEST_FOLDER_PREFIX,
   testRunFolder,
 } from "../harness/cluster.js";
+import { securedBy } from "../harness/consul-security.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { listed, metric, sidecarOf } from "../harness/observe.js";
 import { identity } from "../harness/records.js";
@@ -60,7 +61,7 @@ beforeAll(async () => {
         folderPrefix: TEST_FOLDER_PREFIX,
         env: process.env,
         progress: quiet,
-        ...(datacenter === "dc1" && { secured: { ...SHIPPED_RULES, reader: policyOf("network") } }),
+        ...(datacenter === "dc1" && { secured: securedBy({ ...SHIPPED_RULES, reader: policyOf("network") }) }),
         sidecarArgs: () => [
           "--measure-interval=1s",
           `--beacon-endpoint=grpcs://127.0.0.1:${String(grpc)}`,

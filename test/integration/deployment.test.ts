@@ -38,6 +38,7 @@ import {
   stopTestCluster,
   testRunFolder,
 } from "../harness/cluster.js";
+import { securedBy, securityOf } from "../harness/consul-security.js";
 import { missing, notRoot, testUnless } from "../harness/needs.js";
 import { nomadTls, type NomadTls } from "../harness/nomad-tls.js";
 import { beaconIn, instances, type ListedState } from "../harness/observe.js";
@@ -82,7 +83,7 @@ function fillConfig({ index, name, ports }: LocalNode): void {
   const env = cluster.environment(index);
   const config = volume("config", index);
   const files = {
-    "consul-token": cluster.security?.tokenFile(name),
+    "consul-token": securityOf(cluster)?.tokenFile(name),
     "ca.pem": env["CONSUL_CACERT"],
     "client.pem": env["CONSUL_CLIENT_CERT"],
     "client-key.pem": env["CONSUL_CLIENT_KEY"],
@@ -223,7 +224,7 @@ async function runByHand(node: LocalNode, release: string): Promise<string> {
   const bound = Object.entries({ grpc: ports.sidecarGrpc, http: ports.sidecarHttp, probe: ports.sidecarProbe });
   const trial = startCli(
     ["sidecar", `--state-dir=${folder}`, ...bound.map(([port, at]) => `--${port}-bind-addr=${address}:${String(at)}`)],
-    { ...cluster.environment(index), CONSUL_HTTP_TOKEN_FILE: cluster.security?.tokenFile(name) ?? "" },
+    { ...cluster.environment(index), CONSUL_HTTP_TOKEN_FILE: securityOf(cluster)?.tokenFile(name) ?? "" },
     release,
   );
   const ended = finished(trial);
@@ -276,7 +277,7 @@ describe("Nomad system job", () => {
       sidecars: false,
       // The prefix is short because the task's socket is below it, and a socket path has at most 107 bytes.
       folderPrefix: "ibrl",
-      secured: SHIPPED_RULES,
+      secured: securedBy(SHIPPED_RULES),
       nomadConfig: (index) => ({
         acl: { enabled: true },
         tls: tls.config,

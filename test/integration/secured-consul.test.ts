@@ -8,6 +8,7 @@ import { join } from "node:path";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { builtProject, type Finished, runCli } from "../harness/built-cli.js";
 import { eventually, SHIPPED_RULES, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { securedBy, securityOf } from "../harness/consul-security.js";
 import { listed, metric, sidecarOf } from "../harness/observe.js";
 import {
   environmentWithRules,
@@ -34,7 +35,7 @@ beforeAll(async () => {
   builtProject();
   cluster = await startTestCluster({
     nodes: 5,
-    secured: SHIPPED_RULES,
+    secured: securedBy(SHIPPED_RULES),
     // Agents cache tokens and policies for 30 s by default. The tests must see a removed rule sooner.
     consulConfig: () => ({ acl: { token_ttl: "1s", policy_ttl: "1s" } }),
     sidecarArgs: () => ["--measure-interval=1s", "--publish-interval-min=3s", "--validity-min=300s"],
@@ -346,7 +347,7 @@ test("secrets: none appears in a sidecar's log, command line, metrics or listing
   const { stateFolder, apiTokenFile, pid } = sidecarOf(node);
   const env: Record<string, string> = { ...cluster.environment(OBSERVER_INDEX), IBRL_STATE_DIR: stateFolder };
   const files = [
-    cluster.security?.tokenFile(node.name) ?? "",
+    securityOf(cluster)?.tokenFile(node.name) ?? "",
     apiTokenFile,
     join(stateFolder, "identity.pem"),
     join(stateFolder, "probe.key"),

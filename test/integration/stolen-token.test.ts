@@ -8,6 +8,7 @@ import type { RejectReason } from "../../src/beacon/records/rejection.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, SHIPPED_RULES, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { securedBy, securityOf } from "../harness/consul-security.js";
 import { type Instance, instances, listed, listedNode, metric, sidecarOf } from "../harness/observe.js";
 import { kvText } from "../harness/tampering.js";
 
@@ -21,11 +22,11 @@ let victimsBeaconId: unknown;
 
 beforeAll(async () => {
   cluster = await startTestCluster({
-    secured: SHIPPED_RULES,
+    secured: securedBy(SHIPPED_RULES),
     sidecarArgs: () => ["--measure-interval=1s", "--publish-interval-min=3s", "--validity-min=300s"],
   });
   [reader, thief, victim] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
-  token = readFileSync(cluster.security?.tokenFile(thief.name) ?? "", "utf8");
+  token = readFileSync(securityOf(cluster)?.tokenFile(thief.name) ?? "", "utf8");
   await eventually(async () => {
     const states = await listed(sidecarOf(reader));
     expect(states.map(({ node, trust, sealed_state }) => [node.name, trust, sealed_state !== undefined])).toEqual(

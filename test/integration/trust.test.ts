@@ -14,6 +14,7 @@ import {
   startTestCluster,
   stopTestCluster,
 } from "../harness/cluster.js";
+import { securedBy } from "../harness/consul-security.js";
 import { listed, listedNode, metric, sidecarOf } from "../harness/observe.js";
 import { deleteByHand, kvText, putByHand } from "../harness/tampering.js";
 import { tempDir } from "../harness/temp-dir.js";
@@ -64,7 +65,7 @@ beforeAll(async () => {
   const modes = [["--trust-mode=allow-list", `--operator-key=${operatorKey}`], [], ["--trust-mode=open"]];
   cluster = await startTestCluster({
     sidecarArgs: (index) => ["--measure-interval=2s", "--publish-interval-min=6s", ...(modes[index] ?? [])],
-    ...(runsSecured && { secured: { ...SHIPPED_RULES, reader: policyOf("operator") } }),
+    ...(runsSecured && { secured: securedBy({ ...SHIPPED_RULES, reader: policyOf("operator") }) }),
   });
   [allowListReader, pinningReader, openReader] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
   await eventually(

@@ -4,9 +4,9 @@
  */
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { fetchOverTls, type HttpsAccess, type HttpsRequest } from "./https-access.js";
 import { ManagedProcess } from "./managed-process.js";
 import { waitFor, type WaitOptions } from "./readiness.js";
+import type { SecuredFetch, ServiceRequest } from "./security.js";
 import type { RunFolder } from "../run-folder.js";
 
 /** Says how a node's programs are started and reached. Only nodes in network namespaces need `prefix` and `forward`. */
@@ -47,8 +47,8 @@ export interface ServiceSpec extends Pick<NodeSpec, "folder" | "host"> {
   /** Returns the program and its arguments. */
   command: () => readonly [string, ...string[]];
   env?: Readonly<Record<string, string>>;
-  /** The credentials, if the service's HTTP address needs TLS and a token. */
-  access?: HttpsAccess | undefined;
+  /** Requests go through this function if the service's HTTP address needs TLS and a token. */
+  access?: SecuredFetch | undefined;
 }
 
 type ReadyOptions = Partial<Pick<WaitOptions, "timeoutMs" | "signal">>;
@@ -130,11 +130,9 @@ export abstract class ManagedService extends ManagedProcess {
   }
 
   /** Sends a request to the service, with the management token if it has ACLs. Rejects if there is no response. */
-  async request(path: string, init: HttpsRequest = {}): Promise<Response> {
+  async request(path: string, init: ServiceRequest = {}): Promise<Response> {
     const { access, host } = this.service;
     const address = host.forward === undefined ? this.httpAddr : await host.forward(this.httpAddr);
-    return access === undefined
-      ? fetch(`http://${address}${path}`, init)
-      : fetchOverTls(`https://${address}${path}`, init, access);
+    return access === undefined ? fetch(`http://${address}${path}`, init) : access(`https://${address}${path}`, init);
   }
 }

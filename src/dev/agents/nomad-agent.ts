@@ -4,7 +4,7 @@
  */
 import { cpus } from "node:os";
 import { join } from "node:path";
-import type { HttpsAccess } from "./https-access.js";
+import type { SecuredFetch } from "./security.js";
 import { type AgentSpec, ManagedService } from "./managed-service.js";
 import { cgroupParent } from "./nomad-leftovers.js";
 import type { NodePorts } from "../ports.js";
@@ -24,8 +24,8 @@ export interface NomadAgentSpec extends AgentSpec {
   chroot?: Readonly<Record<string, string>> | undefined;
   /** The task drivers to allow besides exec and raw_exec. */
   drivers?: readonly OptionalDriver[] | undefined;
-  /** The credentials to use if `extraConfig` enables TLS for HTTP. */
-  access?: HttpsAccess | undefined;
+  /** Requests go through this function if `extraConfig` enables TLS for HTTP. */
+  access?: SecuredFetch | undefined;
 }
 
 export const OPTIONAL_DRIVERS = ["docker", "java", "qemu"] as const;

@@ -9,6 +9,7 @@ import { faultyPeersKey } from "../../../src/beacon/records/record-digest.js";
 import type { LocalCluster, LocalNode } from "../../../src/dev/local-cluster.js";
 import { type Identity, readIdentity } from "../../../src/sidecar/disk/identity.js";
 import { eventually, SHIPPED_RULES, startTestCluster, stopTestCluster } from "../../harness/cluster.js";
+import { securedBy } from "../../harness/consul-security.js";
 import { disturb, networkOf } from "../../harness/network-check.js";
 import { sidecarCheck, sidecarOf } from "../../harness/observe.js";
 import { kvText, putByHand } from "../../harness/tampering.js";
@@ -18,7 +19,7 @@ const TEST_TIMEOUT_MS = 400_000;
 
 let cluster: LocalCluster;
 beforeAll(async () => {
-  cluster = await startTestCluster({ nodes: 4, secured: SHIPPED_RULES, packetFaults: true });
+  cluster = await startTestCluster({ nodes: 4, secured: securedBy(SHIPPED_RULES), packetFaults: true });
   await expectAllPassing();
 }, 600_000);
 afterAll(() => stopTestCluster(cluster), 60_000);

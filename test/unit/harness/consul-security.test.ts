@@ -1,5 +1,5 @@
 /** Tests the version-dependent configuration of a secured Consul, which refuses to start with an unknown key. */
-import { dnsTokenConfigKey } from "../../../../src/dev/agents/consul-security.js";
+import { dnsTokenConfigKey } from "../../harness/consul-security.js";
 
 describe("dnsTokenConfigKey", () => {
   test("returns `dns` from Consul 1.17 on, and `default` before", () => {

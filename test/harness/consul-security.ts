@@ -2,14 +2,14 @@
  * Secures the Consul of a local cluster as in production: ACLs that deny by default, a token for each agent and each
  * sidecar, and mTLS for RPC and HTTPS, with certificates from `consul tls`. The caller provides the ACL rules. Tokens
  * are stored in files that only this user can read.
- *
- * The caller runs `create`, then `issue` for each node, starts the servers, runs `provision`, and then starts the rest.
  */
 import { randomUUID } from "node:crypto";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { execute, isVersionAtLeast, type Program } from "../binaries/program.js";
-import type { HttpsAccess, HttpsRequest } from "./https-access.js";
+import type { ClusterSecurity, ConsulServer, NodeSecurity } from "../../src/dev/agents/security.js";
+import { execute, isVersionAtLeast, type Program } from "../../src/dev/binaries/program.js";
+import type { LocalCluster, LocalClusterOptions } from "../../src/dev/local-cluster.js";
+import { fetchOverTls, type HttpsAccess } from "./https-access.js";
 
 /** The rules of the Consul ACL policies that IBRL needs, in HCL. */
 export interface ConsulRules {
@@ -17,24 +17,6 @@ export interface ConsulRules {
   sidecar(node: string, datacenter: string): string;
   /** The rules for the token with which commands read the cluster from Consul. */
   reader: string;
-}
-
-/** The certificates and tokens that one node's programs need in a secured cluster. */
-export interface NodeSecurity {
-  /** The `acl` and `tls` blocks for the Consul agent's configuration. */
-  agentConfig: Readonly<Record<string, unknown>>;
-  /** A client certificate and the management token, for requests to the agent. */
-  access: HttpsAccess;
-  /** The CONSUL_* variables for the node's sidecar, except the address. */
-  sidecarEnv: Readonly<Record<string, string>>;
-  /** The `consul` block for the node's Nomad agent, except the address. */
-  nomadConsul: Readonly<Record<string, unknown>>;
-}
-
-/** A running Consul server, through which policies and tokens are created. */
-interface ConsulServer {
-  readonly nodeName: string;
-  request(path: string, init: HttpsRequest): Promise<Response>;
 }
 
 interface NodeTokens {
@@ -48,7 +30,21 @@ const NOMAD_RULES =
   `${DNS_RULES} agent_prefix "" { policy = "read" } ` +
   `service_prefix "" { policy = "write" } key_prefix "" { policy = "read" }`;
 
-export class ConsulSecurity {
+/** Returns the option `secured` of a local cluster whose sidecars and reader have tokens with these rules. */
+export function securedBy(rules: ConsulRules): NonNullable<LocalClusterOptions["secured"]> {
+  return async (consul, directory, datacenter) => {
+    const security = new ConsulSecurity(consul, directory, datacenter, rules);
+    await security.create();
+    return security;
+  };
+}
+
+/** Returns undefined if the cluster is not secured. */
+export function securityOf({ security }: LocalCluster): ConsulSecurity | undefined {
+  return security instanceof ConsulSecurity ? security : undefined;
+}
+
+class ConsulSecurity implements ClusterSecurity {
   readonly #tokens = new Map<string, NodeTokens>();
   readonly #sharedTokens = { management: randomUUID(), reader: randomUUID(), dns: randomUUID(), nomad: randomUUID() };
 
@@ -112,18 +108,17 @@ export class ConsulSecurity {
           internal_rpc: { verify_server_hostname: true },
         },
       },
-      access: {
+      access: fetchOverTls({
         ca: await read(ca),
         cert: await read(cert),
         key: await read(key),
         token: this.#sharedTokens.management,
-      },
+      }),
       sidecarEnv: this.#clientEnvironment(this.tokenFile(node)),
       nomadConsul: { ssl: true, ca_file: ca, cert_file: cert, key_file: key, token: this.#sharedTokens.nomad },
     };
   }
 
-  /** The CONSUL_* variables for a program that reads the cluster, except the address. */
   get readerEnv(): Record<string, string> {
     return this.#clientEnvironment(this.#filePath("reader.token"));
   }
