@@ -225,7 +225,9 @@ export class PinStore {
         ...steps.map(({ oldKey }) => oldKey),
       ];
       if (entry.fork?.[0].newKey !== fork?.[0].newKey) this.#version += 1;
-      Object.assign(entry, { rotations: own, followed: storedPin, fork });
+      entry.rotations = own;
+      entry.pinAfterRotations = storedPin;
+      entry.fork = fork;
       for (const key of [...formerKeys, end]) {
         const pair = findRotationFork(key, own);
         if (pair !== undefined) followed.forks.push(pair);

@@ -242,6 +242,14 @@ describe("PinStore.applyRotations", () => {
     }
   });
 
+  test("skips a node whose pin and rotations are unchanged, even if its pin did not move", () => {
+    const store = new PinStore([pin(1)]);
+    const pair = [rotation(1, 2, 5), rotation(1, 3, 5)];
+    expect(store.applyRotations(pair).forks).toHaveLength(1);
+    expect(store.applyRotations(pair)).toEqual({ moved: [], forks: [] });
+    expect(store.trustOf(claim(1))).toMatchObject({ refused: "equivocation" });
+  });
+
   test("ends the trust in a stored record if a fork appears later", () => {
     const store = new PinStore([pin(1)]);
     const registry = new Registry(store);
