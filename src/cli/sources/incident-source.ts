@@ -4,10 +4,13 @@ import { type IncidentListing, type IncidentQuery, listingOf } from "../../featu
 import {
   type IncidentRecord,
   INCIDENTS_PREFIX,
+  leaseKey,
   MAX_DOCUMENT_BYTES,
   verifyIncident,
   verifyLease,
 } from "../../features/incidents/store/documents.js";
+import { clientsKey } from "../../features/incidents/store/roster-keeper.js";
+import { rosterKey } from "../../sidecar/view/roster.js";
 import type { ClusterSource } from "./source.js";
 import { errorMessage } from "../../runtime/error-message.js";
 
@@ -38,9 +41,13 @@ export async function readIncidents(
     documents: [],
     problem: errorMessage(error),
   }));
-  const [lease] = documents.flatMap(({ key, value }) => (isLease(key) && verifyLease(key, value)?.record) || []);
+  const [lease] = documents.flatMap(
+    ({ key, value }) => (isKey(leaseKey, key) && verifyLease(key, value)?.record) || [],
+  );
   const verified = documents.flatMap(({ key, value }) =>
-    isLease(key) || isRoster(key) ? [] : { key, signed: verifyIncident(key, value) },
+    [leaseKey, rosterKey, clientsKey].some((keyOf) => isKey(keyOf, key))
+      ? []
+      : { key, signed: verifyIncident(key, value) },
   );
   const records = verified.flatMap(({ signed }) => signed ?? []);
   // A sidecar that has lost Consul has an old lease, which does not show that the writer is gone.
@@ -53,12 +60,9 @@ export async function readIncidents(
   };
 }
 
-function isLease(key: string): boolean {
-  return key.endsWith("/writer");
-}
-
-function isRoster(key: string): boolean {
-  return key.endsWith("/roster") || key.endsWith("/roster-clients");
+/** Returns whether the key is the one that `keyOf` gives for its datacenter. */
+function isKey(keyOf: (datacenter: string) => string, key: string): boolean {
+  return key === keyOf(key.split("/").at(-2) ?? "");
 }
 
 async function readDocuments(

@@ -176,7 +176,7 @@ function sortClients(before: readonly string[], sidecars: SidecarNodes, { member
   };
 }
 
-function clientsKey(datacenter: string): string {
+export function clientsKey(datacenter: string): string {
   return `${rosterKey(datacenter)}-clients`;
 }
 
