@@ -60,14 +60,12 @@ export async function listCluster(options: ListOptions): Promise<Listing> {
     if (signal?.aborted === true) throw new ApiError("cancelled", address, `the listing from ${address} was cancelled`);
     views.push(verifyNodeMessageInPool(message, nowMs()));
   }
-  const listing = {
+  return {
     views: withPeerMeasurements(await Promise.all(views), nowMs(), options.cache),
     silent: readDependencyOutages(response),
     ...(warnings?.length ? { warnings: warnings.map(sanitizeServerText) } : {}),
+    ...(served ? { servedReputationSha256: served } : {}),
   };
-  return served === undefined || served === null || served === ""
-    ? listing
-    : { ...listing, servedReputationSha256: served };
 }
 
 /** Makes one call on a connection of its own. Rejects with ApiError. */

@@ -65,11 +65,10 @@ export class GrpcConnection {
         if (error === null) resolve(response as S);
         else void this.failure(error).then(reject);
       };
-      const [serialize, deserialize] = [requestSerialize, responseDeserialize];
       const pending = this.client.makeUnaryRequest(
         path,
-        serialize,
-        deserialize,
+        requestSerialize,
+        responseDeserialize,
         request,
         this.#metadata,
         { deadline },
@@ -120,7 +119,7 @@ export class GrpcConnection {
 
   protected failure(error: ServiceError): Promise<Error> {
     const { address, tls } = this.options;
-    return diagnoseWrongPort(toApiError(address, error, error), tls !== undefined);
+    return diagnoseWrongPort(toApiError(address, error), tls !== undefined);
   }
 }
 
@@ -131,7 +130,8 @@ function onAbort(signal: AbortSignal | undefined, listener: () => void): () => v
   return () => signal?.removeEventListener("abort", listener);
 }
 
-const API_ERROR_CODE_BY_STATUS: Readonly<Record<Exclude<status, status.OK>, ApiErrorCode>> = {
+const API_ERROR_CODE_BY_STATUS: Readonly<Record<status, ApiErrorCode>> = {
+  [status.OK]: "protocol",
   [status.CANCELLED]: "cancelled",
   [status.UNKNOWN]: "server",
   [status.INVALID_ARGUMENT]: "invalid",
@@ -154,27 +154,14 @@ const API_ERROR_CODE_BY_STATUS: Readonly<Record<Exclude<status, status.OK>, ApiE
  * Converts a failed call's gRPC status to an ApiError. `details` is absent if grpc-js could not decompress the
  * response.
  */
-function toApiError(
-  address: string,
-  failure: { code: status; details?: string; metadata?: Metadata },
-  cause?: unknown,
-): ApiError {
+function toApiError(address: string, failure: { code: status; details?: string; metadata?: Metadata }): ApiError {
   const isOverLimit =
     failure.code === status.RESOURCE_EXHAUSTED && failure.metadata?.get(OVER_LIMIT_TRAILER)[0] !== undefined;
-  const code = isOverLimit
-    ? "busy"
-    : failure.code === status.OK
-      ? "protocol"
-      : (API_ERROR_CODE_BY_STATUS[failure.code] ?? "protocol");
+  const code = isOverLimit ? "busy" : (API_ERROR_CODE_BY_STATUS[failure.code] ?? "protocol");
   // grpc-js wraps the cause: "No connection established. Last error: Error: connect ECONNREFUSED 127.0.0.1:1. Resolution note: "
   const details = (failure.details ?? "unreadable response").replace(
     /^No connection established\. Last error: (?:Error: )?(.*?)\.? Resolution note: ?/,
     "$1",
   );
-  return new ApiError(
-    code,
-    address,
-    `${apiErrorMessage(code, address)} (${details})`,
-    cause === undefined ? undefined : { cause },
-  );
+  return new ApiError(code, address, `${apiErrorMessage(code, address)} (${details})`, { cause: failure });
 }

@@ -148,23 +148,19 @@ function readNodeFault(message: NodeStateMessage): NodeFault | undefined {
  * throws.
  */
 export function readDependencyOutages({ silent_sources: outages }: NodesStateMessage): DependencyOutage[] {
-  return (outages ?? []).flatMap(
-    ({ source, reason, detail, since_ms: sinceMs, for_ms: forMs, down_servers: servers }) => {
-      const name = DEPENDENCY_NAMES.find((known) => known === source);
-      const knownReason = OUTAGE_REASONS.find((known) => known === reason) ?? "no-answer";
-      if (name === undefined) return [];
-      return [
-        {
-          source: name,
-          reason: knownReason,
-          sinceMs: Number(sinceMs ?? 0),
-          forMs: Math.max(0, Number(forMs ?? 0)),
-          ...(detail ? { detail: sanitizeServerText(detail) } : {}),
-          ...(servers?.length ? { downServers: servers.map((server) => sanitizeServerText(server)) } : {}),
-        },
-      ];
-    },
-  );
+  return (outages ?? []).flatMap((outage) => {
+    const { detail, down_servers: servers } = outage;
+    const source = DEPENDENCY_NAMES.find((known) => known === outage.source);
+    if (source === undefined) return [];
+    return {
+      source,
+      reason: OUTAGE_REASONS.find((known) => known === outage.reason) ?? "no-answer",
+      sinceMs: Number(outage.since_ms ?? 0),
+      forMs: Math.max(0, Number(outage.for_ms ?? 0)),
+      ...(detail ? { detail: sanitizeServerText(detail) } : {}),
+      ...(servers?.length ? { downServers: servers.map(sanitizeServerText) } : {}),
+    };
+  });
 }
 
 function readNodeIdentity(message: NodeStateMessage): NodeIdentity {
@@ -247,10 +243,7 @@ function verifyRecords(
       return reject("readable-mismatch", "workloads differ from the signed record");
     }
     const { policy } = state.verified.record;
-    if (
-      canonicalPolicyText(message.policy) !==
-      canonicalPolicyText(policy === undefined ? undefined : policyMessage(policy))
-    ) {
+    if (canonicalPolicyText(message.policy) !== canonicalPolicyText(policy && policyMessage(policy))) {
       return reject("readable-mismatch", "policy differs from the signed record");
     }
   }
