@@ -60,8 +60,6 @@ export interface HttpResponse {
   body: string | Uint8Array;
   contentType?: string;
   headers?: Readonly<Record<string, string>>;
-  /** The field is the Allow header of a 405 response. */
-  allow?: string;
   /**
    * If the field is set, the response is a stream that ends when this function resolves. `send` waits while the client
    * does not read. `sleep` resolves with false once the client has disconnected.

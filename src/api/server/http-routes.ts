@@ -49,7 +49,7 @@ export function findRoute(
   if (route.methods.some((allowed) => allowed === method)) return { route };
   const allow = route.methods.join(", ");
   const reason = route.methodNotAllowedReason === undefined ? "" : `: ${route.methodNotAllowedReason}`;
-  return { refusal: { ...errorResponse(405, `${path} needs ${allow}${reason}`), allow } };
+  return { refusal: { ...errorResponse(405, `${path} needs ${allow}${reason}`), headers: { Allow: allow } } };
 }
 
 async function serveList({ reader }: RouteContext, { signal }: HttpRequest): Promise<HttpResponse> {

@@ -237,7 +237,6 @@ export class HttpApi {
   #sendResponse(request: IncomingMessage, response: ServerResponse, result: HttpResponse): void {
     setHeaders(response, result);
     if (result.status === 429) response.setHeader("Retry-After", "1");
-    if (result.allow !== undefined) response.setHeader("Allow", result.allow);
     // The connection is closed if the request's body is unread, because the rest would look like the next request. It
     // is also closed at shutdown, which it would delay.
     if (!request.complete || this.#isShuttingDown) response.setHeader("Connection", "close");
