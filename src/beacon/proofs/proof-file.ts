@@ -5,9 +5,10 @@
  * Verification needs only the file and the pinned keys.
  */
 import { isDeepStrictEqual } from "node:util";
+import * as json from "../json/json-fields.js";
 import { omitUndefined } from "../omit-undefined.js";
 import { BEACON, readUnverifiedKey, type Purpose, verifyStatement, type Signed } from "../records/envelope.js";
-import { type Field, int, list, matching, message, type RecordOf, optional, RecordError } from "../records/fields.js";
+import { type Field, int, list, matching, message, type RecordOf, optional, toBase64 } from "../records/fields.js";
 import { verifyInclusion } from "../merkle.js";
 import { checkChain } from "./proof-chain.js";
 import { PROOF, PROOF_AGGREGATE, type ProofAggregate, type ProofSegment } from "./proof-record.js";
@@ -15,14 +16,7 @@ import type { Beacon } from "../records/record.js";
 import { verifyRotation, ROTATION, type Rotation } from "../records/rotation.js";
 import { followRotations, findEarlierKeys } from "../trust/rotation-chain.js";
 
-/** This field accepts only canonical base64. */
-const base64Field: Field<string> = {
-  read(value) {
-    if (typeof value === "string" && Buffer.from(value, "base64").toString("base64") === value) return value;
-    throw new RecordError("", "is not base64");
-  },
-  write: (value) => value,
-};
+const base64Field = json.checked<string>("canonical base64", (value) => toBase64(json.bytes.read(value)) === value);
 /** This field holds a SHA-256 in lower-case hex. */
 export const sha256HexField = matching(/^[0-9a-f]{64}$/);
 export const formatVersionField = int(1, 1);
@@ -62,12 +56,8 @@ export const PROOF_FILE_CODEC = message(proofFileFields);
  * or invalid values.
  */
 export function parseStrictly<T>(field: Field<T>, content: unknown): T | undefined {
-  try {
-    const read = field.read(content);
-    return isDeepStrictEqual(read, content) ? read : undefined;
-  } catch {
-    return undefined;
-  }
+  const read = json.lenient(field).read(content);
+  return isDeepStrictEqual(read, content) ? read : undefined;
 }
 
 export type VerifiedChain = ReturnType<typeof verifyChain>;
