@@ -19,13 +19,9 @@ export function merkleRoot(leaves: readonly Uint8Array[]): Uint8Array {
 
 /** Returns the sibling hashes on the path from leaf `index` to the root. Throws RangeError if there is no such leaf. */
 export function inclusionProof(leaves: readonly Uint8Array[], index: number): Uint8Array[] {
-  if (!(index >= 0 && index < leaves.length)) throw new RangeError(`no leaf ${index} of ${leaves.length}`);
-  if (leaves.length === 1) return [];
-  const at = splitPoint(leaves.length);
-  const [left, right] = [leaves.slice(0, at), leaves.slice(at)];
-  return index < at
-    ? [...inclusionProof(left, index), merkleRoot(right)]
-    : [...inclusionProof(right, index - at), merkleRoot(left)];
+  const proof = merkleTree(leaves).proofs[index];
+  if (proof === undefined) throw new RangeError(`no leaf ${index} of ${leaves.length}`);
+  return proof;
 }
 
 /** Computes the root and the inclusion proof of every leaf in one pass over the tree. */
