@@ -26,7 +26,8 @@ import { createFirstKeyLookup } from "../trust/rotation-chain.js";
 import { RELEASE_0_1_RTT_COMPARISON } from "../earlier-releases.js";
 import { groupByKey } from "../group-by.js";
 import { omitUndefined } from "../omit-undefined.js";
-import { keyIdOf, medianUptime } from "./uptime.js";
+import { medianUptime } from "./uptime.js";
+import { keyIdOf } from "../records/keys.js";
 import { PPM } from "../records/fields.js";
 
 /** An observer votes on a link only after it has sent this many probes. */

@@ -11,11 +11,6 @@ const DEPENDABLE_DOWN_RATIO = 0.002;
 /** The plain uptime has this weight. Among short histories, the assumed outage would otherwise hide the real ones. */
 const UPTIME_WEIGHT = 0.25;
 
-/** Returns the first 8 bytes of a public key. Both are in hex. */
-export function keyIdOf(key: string): string {
-  return key.slice(0, 16);
-}
-
 /**
  * Returns the lower medians of the `count` reports that cover the longest time, so that young observers do not outvote
  * those that remember. There must be at least one report.

@@ -21,6 +21,11 @@ export function beaconId(publicKey: Uint8Array): string {
   return Buffer.from(publicKey.subarray(0, 8)).toString("hex");
 }
 
+/** Works like beaconId() for a key in hex. */
+export function keyIdOf(publicKeyHex: string): string {
+  return publicKeyHex.slice(0, 16);
+}
+
 /** Returns the key as SubjectPublicKeyInfo in PEM, which OpenSSL reads. Throws if the bytes are not an Ed25519 key. */
 export function publicKeyPem(publicKey: Uint8Array): string {
   const der = Buffer.concat([SPKI_PREFIX, publicKey]);

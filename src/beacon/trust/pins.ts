@@ -11,7 +11,7 @@
  */
 import * as json from "../json/json-fields.js";
 import { matching, name } from "../records/fields.js";
-import { beaconId } from "../records/keys.js";
+import { keyIdOf } from "../records/keys.js";
 import type { Rotation } from "../records/rotation.js";
 import type { RejectReason } from "../records/rejection.js";
 import { type TrustDecision, trustStateForRejection } from "./trust-state.js";
@@ -129,7 +129,7 @@ export class PinStore {
       );
     }
     if (pin !== undefined && pin.publicKey !== key.hex) return pinConflict(pin.publicKey, accept);
-    const idOwner = this.#ownerByKeyId.get(shortId(key.hex));
+    const idOwner = this.#ownerByKeyId.get(keyIdOf(key.hex));
     if (idOwner !== undefined && idOwner.publicKey !== key.hex) {
       const detail = `key ${key.hex} has the 8-byte ID of ${idOwner.node}'s key ${idOwner.publicKey}`;
       return { ...createRejectionDecision("id-collision", detail), expected: idOwner.publicKey };
@@ -158,7 +158,7 @@ export class PinStore {
 
   /** Reserves the key's 8-byte ID after its record was accepted, so that other keys with this ID are rejected. */
   claimId(node: string, publicKeyHex: string): void {
-    const id = shortId(publicKeyHex);
+    const id = keyIdOf(publicKeyHex);
     if (!this.#ownerByKeyId.has(id)) this.#ownerByKeyId.set(id, { node, publicKey: publicKeyHex });
   }
 
@@ -370,8 +370,4 @@ export function parsePin(text: string, expected: { node: string; datacenter: str
 
 function nodeKey(node: string, datacenter: string): string {
   return `${datacenter}/${node}`;
-}
-
-function shortId(publicKeyHex: string): string {
-  return beaconId(Buffer.from(publicKeyHex.slice(0, 16), "hex"));
 }

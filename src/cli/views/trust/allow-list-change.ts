@@ -1,10 +1,8 @@
 /** Formats the changes that `trust allow` makes to the allow-list, as text and as JSON. */
-import { beaconId } from "../../../beacon/records/keys.js";
+import { keyIdOf } from "../../../beacon/records/keys.js";
 import type { EditedAllowList } from "../../../beacon/trust/allow-list.js";
 import { undefinedToNull, joinLines } from "../../terminal/printable.js";
 import { pluralize, formatIsoTime } from "../../terminal/format-values.js";
-
-const keyIdOf = (publicKey: string): string => beaconId(Buffer.from(publicKey, "hex"));
 
 /** Builds the JSON output. `written` is false with --dry-run or if nothing changed. */
 export function allowListChangeDocument(

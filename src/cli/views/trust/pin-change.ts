@@ -1,5 +1,5 @@
 /** Formats what `trust pin` and `trust unpin` changed in Consul KV and on this host. */
-import { beaconId } from "../../../beacon/records/keys.js";
+import { keyIdOf } from "../../../beacon/records/keys.js";
 import type { PinChange } from "../../sources/trust-records.js";
 import type { HostStateDir } from "../../local/find-state-dir.js";
 import type { LocalPinChange } from "../../local/local-pins.js";
@@ -25,7 +25,7 @@ export function pinChangeText(
   const [set, which, more] =
     publicKey === null
       ? ["deleted", "the old", " If the node's sidecar runs, it stores its key again: stop it first."]
-      : [`set to ${publicKey} (key ID ${beaconId(Buffer.from(publicKey, "hex"))})`, "another", ""];
+      : [`set to ${publicKey} (key ID ${keyIdOf(publicKey)})`, "another", ""];
   return joinLines(
     `${node} in ${datacenter}: expected key ${set}`,
     kv && `  KV: ${kv.change}${was(kv.before)}`,

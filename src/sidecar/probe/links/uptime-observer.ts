@@ -6,7 +6,7 @@
  * A sidecar that stops gracefully deletes its record. An outage therefore counts only once a later list of the
  * sidecars still has the node, and then it counts from its start.
  */
-import { keyIdOf } from "../../../beacon/quality/uptime.js";
+import { keyIdOf } from "../../../beacon/records/keys.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
 import type { KnownPeers } from "../peers/known-peers.js";

@@ -1,7 +1,8 @@
 import fc from "fast-check";
 import { reputationBytes } from "../../../../src/beacon/quality/reputation-document.js";
 import { reputationOf, reputationsOf, withReputations } from "../../../../src/beacon/quality/reputation.js";
-import { dependabilityOf, keyIdOf } from "../../../../src/beacon/quality/uptime.js";
+import { dependabilityOf } from "../../../../src/beacon/quality/uptime.js";
+import { keyIdOf } from "../../../../src/beacon/records/keys.js";
 import type { UptimeReport } from "../../../../src/beacon/records/record.js";
 import { encodeState } from "../../../../src/beacon/records/codecs/state-codec.js";
 import { DAY_MS } from "../../../../src/beacon/text/time-text.js";
