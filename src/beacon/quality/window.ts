@@ -16,11 +16,10 @@ import { isNotInFuture } from "../records/record.js";
 export interface ProbeWindowSettings {
   windowMs: number;
   reflector: ReflectorMode;
-  /** If the window has more samples than this, the oldest are dropped. */
-  maxSamples?: number;
 }
 
-const DEFAULT_MAX_SAMPLES = 8192;
+/** If a window has more samples than this, the oldest are dropped. */
+const MAX_SAMPLES = 8192;
 
 export class ProbeWindow {
   private samples: ProbeSample[] = [];
@@ -31,7 +30,7 @@ export class ProbeWindow {
   /** Samples must be added in order of arrival. */
   add(sample: ProbeSample): void {
     this.samples.push(sample);
-    if (this.samples.length > (this.settings.maxSamples ?? DEFAULT_MAX_SAMPLES)) this.dropOldestSamples(1);
+    if (this.samples.length > MAX_SAMPLES) this.dropOldestSamples(1);
   }
 
   /** Summarizes the probes that were sent in the `windowMs` before `nowMs`, and drops older ones. */

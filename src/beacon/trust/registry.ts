@@ -243,10 +243,6 @@ export class Registry {
     return this.trust.trustOf(claim).by !== undefined;
   }
 
-  get size(): number {
-    return this.#entries.size;
-  }
-
   #decideKeyTrust(verified: Verified<Beacon>, carrier: Carrier): KeyTrustDecision {
     const { version } = this.trust;
     if (this.#keyDecisionCache.version !== version) this.#keyDecisionCache = { version, of: new WeakMap() };

@@ -145,10 +145,10 @@ describe("ProbeWindow", () => {
     );
   });
 
-  test("holds at most maxSamples samples", () => {
-    const window = new ProbeWindow({ windowMs: 1e9, reflector: "stateless", maxSamples: 50 });
-    for (const sample of series(Array.from({ length: 200 }, () => 5))) window.add(sample);
-    expect(window.summary(200_000).sent).toBe(50);
+  test("holds at most 8,192 samples", () => {
+    const window = new ProbeWindow({ windowMs: 1e9, reflector: "stateless" });
+    for (const sample of series(Array.from({ length: 9_000 }, () => 5))) window.add(sample);
+    expect(window.summary(9_000_000).sent).toBe(8_192);
   });
 });
 

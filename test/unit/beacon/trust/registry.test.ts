@@ -33,7 +33,7 @@ describe("Registry: events for nodes that are not in the catalog", () => {
         reason: "unknown-node",
       });
     }
-    expect([registry.size, pins.all()]).toEqual([0, []]);
+    expect([[...registry.entries()].length, pins.all()]).toEqual([0, []]);
     expect(registry.admit(n1(1), "event", 0)).toMatchObject({ ok: true, change: "new" });
   });
 
@@ -299,7 +299,7 @@ describe("Registry: expiry", () => {
     registry.admit(n1(1), "meta", 0);
     registry.sidecars = new Map();
     expect(registry.sweep(300_001)).toEqual({ expired: ["n1"], forgotten: ["n1"] });
-    expect(registry.size).toBe(0);
+    expect([...registry.entries()].length).toBe(0);
     expect(registry.byNode("n1")).toBeUndefined();
   });
 

@@ -97,7 +97,7 @@ describe("TrustPolicy: allow-list mode", () => {
     expect(trust()[0]).toBe("pin-conflict");
     expect(registry.admit(n1(10, b), "meta", 0).ok).toBe(true);
     expect(trust()[0]).toBe("pinned");
-    expect(registry.size).toBe(1);
+    expect([...registry.entries()].length).toBe(1);
   });
 
   test("ignores a changed pin in KV for a listed node", () => {
@@ -134,7 +134,7 @@ describe("TrustPolicy: open mode", () => {
     registry.admit(n1(1), "meta", 0);
     expect(trust()).toEqual(["unverified", expect.stringMatching(/^open mode: /)]);
     expect(trustedNodes(registry, 0)).toEqual([]);
-    expect(registry.size).toBe(1);
+    expect([...registry.entries()].length).toBe(1);
     const nodes = [{ node: "n1", nodeId: "id", datacenter: "dc1", address: "192.0.2.1" }];
     registry.sidecars = new Map([["n1", undefined]]);
     const [view] = buildNodeViews({
@@ -203,7 +203,7 @@ describe("TrustPolicy: first-use mode", () => {
     expect(registry.admit(n1(10, b), "meta", 2).ok).toBe(true);
     expect(trust()[0]).toBe("first-use");
     expect(registry.byNode("n1")?.verified.key.hex).toBe(hex(b.publicKey));
-    expect(registry.size).toBe(1);
+    expect([...registry.entries()].length).toBe(1);
   });
 });
 

@@ -157,7 +157,7 @@ describe("RecordIntake", () => {
       await ingestInstances([instance(verified.record.node, carried)], "dc1", registry, intake, NOW_MS);
       expect(intake.accept(flipped, event)?.ok).toBe(false);
     }
-    expect(registry.size).toBe(0);
+    expect([...registry.entries()].length).toBe(0);
   });
 
   test("accepts the other instances if one is foreign or malformed", async () => {
