@@ -112,7 +112,7 @@ export async function readPolicyFromStdin(): Promise<RawPolicy> {
   return { bytes: unpackIfBundle(Buffer.concat(parts), "standard input"), name: "stdin" };
 }
 
-function singleProblemError(what: string, message: string): UsageError {
+export function singleProblemError(what: string, message: string): UsageError {
   return invalidPolicyError(what, [{ path: what, message }]);
 }
 

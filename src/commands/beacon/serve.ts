@@ -4,6 +4,7 @@ import { BaseCommand } from "../../cli/command/base-command.js";
 import { defaultStateDir } from "../../runtime/settings/settings.js";
 import { resolveSettings, SETTINGS } from "../../settings.js";
 import { runDaemon, settingFlags } from "../../cli/command/daemon.js";
+import { repeatable } from "../../cli/flags/flags.js";
 
 /** The federation server accepts these sidecar settings too. */
 const SHARED_SETTING_NAMES: ReadonlySet<string> = new Set([
@@ -38,8 +39,7 @@ export default class BeaconServe extends BaseCommand {
     admit: Flags.string({
       summary: "Signed allow-list of a member cluster. Repeatable.",
       helpValue: "FILE",
-      multiple: true,
-      multipleNonGreedy: true,
+      ...repeatable,
       required: true,
     }),
     "grpc-bind-addr": Flags.string({

@@ -13,7 +13,7 @@ import { withLiveDecision } from "../../cli/sources/live-decision.js";
 import { printable, printableLines } from "../../cli/terminal/printable.js";
 import { NoMatchError, requireMatch } from "../../policy/explain/no-match.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { checkPolicy, invalidPolicyError } from "../../cli/sources/policy-source.js";
+import { checkPolicy, singleProblemError } from "../../cli/sources/policy-source.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import { awaitRanks } from "../../cli/sources/ranks/await-ranks.js";
 import { existingNearPolicy, nearPolicy, parseNear } from "../../cli/sources/ranks/near-policy.js";
@@ -101,13 +101,10 @@ export default class PolicyPut extends PlainCommand {
     const { putPolicy: askToPut } = await import("../../features/placement/api/policy-client.js");
     const { value } = await askToPut(name, bytes, callOptionsFromFlags(flags));
     const opened = verifyStoredPolicy(name, value);
-    if (!opened.ok || opened.signed.record.hash !== policyHash(bytes))
-      throw invalidPolicyError(name, [
-        {
-          path: name,
-          message: `the sidecar's answer fails verification: ${opened.ok ? "another hash" : opened.detail}`,
-        },
-      ]);
+    if (!opened.ok || opened.signed.record.hash !== policyHash(bytes)) {
+      const detail = opened.ok ? "another hash" : opened.detail;
+      throw singleProblemError(name, `the sidecar's answer fails verification: ${detail}`);
+    }
     this.log(storedPolicyText(opened.signed));
     return opened.signed;
   }

@@ -6,6 +6,7 @@ import { consulFlags, TrustCommand } from "../../cli/command/trust-command.js";
 import { parseFor, parseKind, parseMeta, parseReason, parseUpTo } from "../../cli/flags/silence-flags.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { addedSilenceText, silenceJson } from "../../cli/views/silences.js";
+import { repeatable } from "../../cli/flags/flags.js";
 
 export default class SilenceAdd extends TrustCommand {
   static override summary = "Stop the alarms for one kind of fault at one place.";
@@ -26,8 +27,7 @@ export default class SilenceAdd extends TrustCommand {
     meta: Flags.string({
       summary: "Silence all nodes with this Consul metadata. If you repeat the flag, a node must match all.",
       helpValue: "KEY=VALUE",
-      multiple: true,
-      multipleNonGreedy: true,
+      ...repeatable,
     }),
     cluster: Flags.boolean({ summary: "Silence this kind of fault everywhere in the cluster." }),
     kind: Flags.string({
