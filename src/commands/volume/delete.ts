@@ -1,10 +1,8 @@
 import { Flags } from "@oclif/core";
 import { CommandError } from "../../cli/command/command-error.js";
 import { VolumeCommand } from "../../cli/command/volume-command.js";
-import { deleteStateVolumes } from "../../cli/sources/volumes/state-volumes.js";
+import { deleteStateVolumes, JOB_ID } from "../../cli/sources/volumes/state-volumes.js";
 import { systemClock } from "../../runtime/clock.js";
-
-const JOB_ID = "hypercore-ibrl";
 
 export default class VolumeDelete extends VolumeCommand {
   static override summary = "Delete the sidecars' dynamic host volumes, with the nodes' keys.";

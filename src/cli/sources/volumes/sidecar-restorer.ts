@@ -4,9 +4,8 @@
  */
 import type { NomadVolumes } from "../../../agents/nomad/volumes.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { VOLUME_NAME } from "./state-volumes.js";
+import { JOB_ID, VOLUME_NAME } from "./state-volumes.js";
 
-const JOB_ID = "hypercore-ibrl";
 /** One evaluation serves all clients, so this interval also limits the rate of evaluations. */
 const CHECK_INTERVAL_MS = 30_000;
 /** A client that still has no sidecar after this many evaluations is excluded from the job, drained or full. */

@@ -5,6 +5,7 @@ import type { NomadVolumes, VolumeClient } from "../../../agents/nomad/volumes.j
 import { isVersionAtLeast } from "../../../dev/binaries/program.js";
 import type { Clock } from "../../../runtime/clock.js";
 
+export const JOB_ID = "hypercore-ibrl";
 export const VOLUME_NAME = "hypercore-ibrl-state";
 const MAX_CONCURRENT_CHANGES = 4;
 /** `nomad job stop` returns before the sidecars have exited, and they use their volumes until then. */
