@@ -1,4 +1,7 @@
-/** Measures `cluster usage` on a real Consul whose KV has the traffic data of many nodes, and of ten times fewer. */
+/**
+ * Measures `cluster usage` on a real Consul whose KV has the traffic data of many nodes, and of ten times fewer.
+ * `--release COMMIT` instead runs the largest query in turns with that release.
+ */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { connectConsul } from "../src/agents/consul/connect.js";
@@ -16,22 +19,31 @@ import { addPeriod, monthlyDocument } from "../src/features/traffic/bill/monthly
 import { TrafficReportPublisher } from "../src/features/traffic/reports/traffic-report-publisher.js";
 import { systemClock } from "../src/runtime/clock.js";
 import { computeCadence, TYPICAL_BEACON_BYTES } from "../src/sidecar/self/cadence.js";
-import { finished, startCli } from "../test/harness/built-cli.js";
-import { startTestCluster, stopTestCluster } from "../test/harness/cluster.js";
+import { builtProject, finished, startCli } from "../test/harness/built-cli.js";
+import { startTestCluster, stopTestCluster, testRunFolder } from "../test/harness/cluster.js";
 import { identity } from "../test/harness/records.js";
+import { builtRelease } from "../test/harness/released.js";
 import { keyOf, row, seenOf, statement } from "../test/harness/usage.js";
 import { runBench } from "./report.js";
 
 const HOURS = 26;
 const PEERS = 8;
-const QUERIES = ["--since last-month --by job", "--since 3h --node made-1", "--by job"];
+const LARGEST_QUERY = "--by job";
+const QUERIES = ["--since last-month --by job", "--since 3h --node made-1", LARGEST_QUERY];
 
-await runBench({ nodes: 200, jobs: 30 }, async ({ nodes, jobs }, signal) => {
-  const few = await measure(Math.ceil(nodes / 10), jobs, signal);
-  const many = await measure(nodes, jobs, signal);
+await runBench({ nodes: 200, jobs: 30, release: "", runs: 3 }, async ({ nodes, jobs, release, runs }, signal) => {
+  const { method, baseline, measured } =
+    release === ""
+      ? await againstFewerNodes(nodes, jobs, signal)
+      : await againstRelease(release, runs, nodes, jobs, signal);
+  const compared = measured.map((one, i) => ({
+    ratio: one.seconds / baseline[i]!.seconds,
+    peakRatio: one.peakMb / baseline[i]!.peakMb,
+    ...one,
+  }));
   return {
     title: `cluster usage with ${jobs} jobs on each node`,
-    method: "Each query runs once through a sidecar. The baseline is the same query with ten times fewer nodes.",
+    method,
     columns: [
       { key: "query", heading: "query" },
       { key: "nodes", heading: "nodes" },
@@ -39,13 +51,41 @@ await runBench({ nodes: 200, jobs: 30 }, async ({ nodes, jobs }, signal) => {
       { key: "readMb", heading: "MB of records read", digits: 2 },
       { key: "seconds", heading: "CPU s of the command", digits: 1 },
       { key: "peakMb", heading: "peak MB" },
-      { key: "ratio", heading: "× baseline", digits: 1 },
+      { key: "ratio", heading: "CPU × baseline", digits: 2 },
+      { key: "peakRatio", heading: "peak × baseline", digits: 2 },
     ],
-    rows: [...few, ...many.map((one, i) => ({ ...one, ratio: one.seconds / few[i]!.seconds }))],
+    rows: [...baseline, ...compared],
   };
 });
 
-async function measure(nodes: number, jobs: number, signal: AbortSignal) {
+async function againstFewerNodes(nodes: number, jobs: number, signal: AbortSignal) {
+  const trials = QUERIES.map((query) => ({ query, project: builtProject() }));
+  return {
+    method: "Each query runs once through a sidecar. The baseline is the same query with ten times fewer nodes.",
+    baseline: await measure(trials, Math.ceil(nodes / 10), jobs, signal),
+    measured: await measure(trials, nodes, jobs, signal),
+  };
+}
+
+async function againstRelease(commit: string, runs: number, nodes: number, jobs: number, signal: AbortSignal) {
+  const folder = testRunFolder();
+  try {
+    const pair = [await builtRelease(folder, commit), builtProject()].map((project) => ({
+      query: LARGEST_QUERY,
+      project,
+    }));
+    const rows = await measure(Array.from({ length: runs }, () => pair).flat(), nodes, jobs, signal);
+    return {
+      method: `The commands of both releases read from one sidecar in turns. The first rows are of ${commit}, the baseline.`,
+      baseline: rows.filter((_, i) => i % 2 === 0),
+      measured: rows.filter((_, i) => i % 2 === 1),
+    };
+  } finally {
+    await folder.remove();
+  }
+}
+
+async function measure(trials: { query: string; project: string }[], nodes: number, jobs: number, signal: AbortSignal) {
   const cluster = await startTestCluster({ nodes: 1, signal });
   const consul = connectConsul(consulSettingsFrom(cluster.environment()));
   try {
@@ -57,10 +97,10 @@ async function measure(nodes: number, jobs: number, signal: AbortSignal) {
       for (const { value } of (await consul.kvList(usagePrefix("dc1", `made-${i}`))).value) storedBytes += value.length;
     }
     const rows = [];
-    for (const query of QUERIES) {
+    for (const { query, project } of trials) {
       const file = join(cluster.folder, "usage.json");
       const args = ["cluster", "usage", ...query.split(" "), "--json", "-o", file];
-      const cost = await costOf(args, cluster.environment());
+      const cost = await costOf(args, cluster.environment(), project);
       const { statements, months } = JSON.parse(readFileSync(file, "utf8")) as UsageDocument;
       const readBytes = [...statements, ...months].reduce((bytes, { sealed }) => bytes + sealed.length, 0);
       rows.push({ query, nodes, storedMb: storedBytes / 1e6, readMb: readBytes / 1e6, ...cost });
@@ -133,10 +173,10 @@ async function publishNode(
 }
 
 /** Runs the command, which prints its own CPU time and peak memory when it exits. */
-async function costOf(args: string[], env: Record<string, string>) {
+async function costOf(args: string[], env: Record<string, string>, project: string) {
   const report = 'process.on("exit", () => console.log(JSON.stringify(process.resourceUsage())))';
   const NODE_OPTIONS = `--import=data:text/javascript,${encodeURIComponent(report)}`;
-  const { code, stdout, stderr } = await finished(startCli(args, { ...env, NODE_OPTIONS }));
+  const { code, stdout, stderr } = await finished(startCli(args, { ...env, NODE_OPTIONS }, project));
   if (code !== 0) throw new Error(`${args.join(" ")}: ${stderr}`);
   const { userCPUTime, systemCPUTime, maxRSS } = JSON.parse(stdout) as NodeJS.ResourceUsage;
   return { seconds: (userCPUTime + systemCPUTime) / 1e6, peakMb: (maxRSS * 1_024) / 1e6 };
