@@ -2,6 +2,7 @@
  * Combines verified traffic reports. For each period, node and allocation it gives the node's own byte counts, their
  * cost at the node's price, and what the peers counted at their end. Pure.
  */
+import { groupBy, groupByKey } from "../group-by.js";
 import type { Signed } from "../records/envelope.js";
 import { chargesOfRow, sumChargesByDestination } from "./charges.js";
 import {
@@ -49,23 +50,18 @@ export function summarizeUsage(statements: readonly Signed<UsageStatement>[], no
   // A report that a restart left incomplete is final once the node has signed a later period.
   const isFinal = (key: string, { periodStartMs, periodMs }: Period, untilMs: number): boolean =>
     coversWholePeriod({ untilMs, periodStartMs, periodMs }) || (latest.get(key) ?? 0) > periodStartMs;
-  const witnesses = collectPeerTrafficCounts(newest);
-  const found = new Map<string, ReportRow[]>();
-  for (const { record, key, hash } of newest) {
-    const { periodStartMs, periodMs, datacenter, node } = record;
-    for (const row of record.rows) {
-      const id = JSON.stringify([periodStartMs, periodMs, datacenter, node, key.hex, row.allocation]);
-      const parts = found.get(id) ?? [];
-      parts.push({ record, key: key.hex, hash, row });
-      found.set(id, parts);
-    }
-  }
+  const reports = groupByKey(newest, ({ key, record }) => reportId(key.hex, record));
+  const rowsByAllocation = groupBy(
+    newest.flatMap(({ record, key, hash }) => record.rows.map((row) => ({ record, key: key.hex, hash, row }))),
+    ({ record: { periodStartMs, periodMs, datacenter, node }, key, row }) =>
+      JSON.stringify([periodStartMs, periodMs, datacenter, node, key, row.allocation]),
+  );
   const reportedUntilMs = new Map<string, number>();
-  const usages = [...found.values()].map((parts) => {
+  const usages = rowsByAllocation.map((parts) => {
     const usage = sumAllocationRows(parts);
     const { allocation, periodStartMs, periodMs } = usage;
     // A later part of the report may cover more of the period than the parts that have this allocation.
-    const { untilMs } = witnesses.get(peerCountsKey(usage.key, usage)) ?? usage;
+    const untilMs = endOf(reports.get(reportId(usage.key, usage)));
     const endMs = periodStartMs + periodMs;
     // A node signs only the part of a gap that is in the period in which it resumes counting.
     const skippedMs = Math.max(0, periodStartMs - (reportedUntilMs.get(allocation) ?? periodStartMs));
@@ -76,11 +72,10 @@ export function summarizeUsage(statements: readonly Signed<UsageStatement>[], no
     for (const { key, node, ...more } of parts.flatMap(({ row }) => row.peers))
       sums.set(key, { key, node, ...addBytes(sums.get(key), more) });
     const peers = [...sums.values()].map((peer) => {
-      const witness = witnesses.get(peerCountsKey(peer.key, usage));
+      const witness = reports.get(reportId(peer.key, usage));
       const seen = witness && countedBy(witness, usage);
       const areFinal =
-        isFinal(usage.key, usage, usage.untilMs) &&
-        (seen === undefined || isFinal(peer.key, usage, witness?.untilMs ?? 0));
+        isFinal(usage.key, usage, usage.untilMs) && (seen === undefined || isFinal(peer.key, usage, endOf(witness)));
       const verdict = areFinal ? compareCounts(peer, seen, usage) : "open";
       /**
        * `seen` has the peer's own counts and metering time. It is absent if the peer reports nothing about the
@@ -118,8 +113,8 @@ interface ReportRow {
   row: UsageRow;
 }
 
-function sumAllocationRows(parts: readonly ReportRow[]) {
-  const [{ record, key, row }] = parts as [ReportRow];
+function sumAllocationRows(parts: readonly [ReportRow, ...ReportRow[]]) {
+  const [{ record, key, row }] = parts;
   const { periodStartMs, periodMs, node, datacenter } = record;
   const { job, namespace, allocation } = row;
   const rows = parts.map((part) => part.row);
@@ -168,29 +163,16 @@ export function dropSupersededReports(statements: readonly Signed<UsageStatement
 
 type Period = Pick<UsageStatement, "periodStartMs" | "periodMs">;
 
-interface PeerTrafficCounts {
-  untilMs: number;
-  parts: UsageStatement[];
-}
-
-/** Collects what each node counted for its peers' workloads, keyed by the counting node's key and the period. */
-function collectPeerTrafficCounts(statements: readonly Signed<UsageStatement>[]): Map<string, PeerTrafficCounts> {
-  const witnesses = new Map<string, PeerTrafficCounts>();
-  for (const { record, key } of statements) {
-    const id = peerCountsKey(key.hex, record);
-    const witness = witnesses.get(id) ?? { untilMs: 0, parts: [] };
-    witness.untilMs = Math.max(witness.untilMs, record.untilMs);
-    witness.parts.push(record);
-    witnesses.set(id, witness);
-  }
-  return witnesses;
+/** Returns the time up to which the parts of a report cover their period. */
+function endOf(parts: readonly Signed<UsageStatement>[] = []): number {
+  return parts.reduce((ms, { record }) => Math.max(ms, record.untilMs), 0);
 }
 
 type PeerWorkload = Pick<PeerWorkloadTraffic, "key" | "allocation">;
 
 /** Returns undefined if the peer reports nothing about the workload. */
-function countedBy({ parts }: PeerTrafficCounts, workload: PeerWorkload): MeteredByteCounts | undefined {
-  const counts = parts.flatMap(({ seen }) => binarySearch(seen, workload) ?? []);
+function countedBy(parts: readonly Signed<UsageStatement>[], workload: PeerWorkload): MeteredByteCounts | undefined {
+  const counts = parts.flatMap(({ record }) => binarySearch(record.seen, workload) ?? []);
   if (counts.length === 0) return undefined;
   return {
     meteredMs: counts.reduce((ms, { meteredMs }) => ms + meteredMs, 0),
@@ -234,7 +216,8 @@ function compareCounts(
   return startedLater ? "unconfirmed" : "differs";
 }
 
-function peerCountsKey(key: string, { periodStartMs, periodMs }: Period): string {
+/** All parts of the report that a key signed for a period have the same ID. */
+function reportId(key: string, { periodStartMs, periodMs }: Period): string {
   return `${key} ${periodStartMs} ${periodMs}`;
 }
 
