@@ -18,12 +18,6 @@ export interface LossDirection {
   undetermined: number;
 }
 
-/** This is the last reply before the measurement window. The first lost probes in the window are counted from it. */
-export interface LastReplyBeforeWindow {
-  sequence: number;
-  reflectorSequence: number;
-}
-
 /** This describes a probe that counted as lost or a reply that arrived. A late reply is both. */
 export interface DirectionEvidence {
   sequence: number;
@@ -41,14 +35,14 @@ export type ReflectorMode = "stateful" | "stateless" | "detect";
 export function lossDirection(
   evidence: readonly DirectionEvidence[],
   mode: ReflectorMode,
-  anchor?: LastReplyBeforeWindow,
+  reflectorSequenceBefore?: number,
 ): LossDirection | undefined {
   if (mode === "stateless") return undefined;
   const probes = mergeBySequence(evidence);
   if (mode === "detect" && !probes.some(hasReflectorOwnSequence)) return undefined;
 
   const direction: LossDirection = { forwardLost: 0, backwardLost: 0, undetermined: 0 };
-  let previous = anchor?.reflectorSequence;
+  let previous = reflectorSequenceBefore;
   let lostInGap = 0;
   for (const { lost, reflectorSequence } of probes) {
     if (reflectorSequence === undefined) {

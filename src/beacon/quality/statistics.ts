@@ -6,13 +6,7 @@
  * Percentiles use the nearest rank (RFC 2330, 11.3). Delay variation is the PDV of RFC 5481: a percentile of the
  * round-trip time minus the window's minimum. A loss burst is a run of lost probes with consecutive sequence numbers.
  */
-import {
-  type LastReplyBeforeWindow,
-  type DirectionEvidence,
-  lossDirection,
-  type LossDirection,
-  type ReflectorMode,
-} from "./direction.js";
+import { type DirectionEvidence, lossDirection, type LossDirection, type ReflectorMode } from "./direction.js";
 
 interface ProbeBase {
   /** The sender numbers the probes of a session from 0. */
@@ -95,7 +89,8 @@ export interface LinkSummary {
 /** This state is carried over from the samples before the window, so that jitter and loss direction have no gap. */
 export interface StateBeforeWindow {
   jitter?: JitterState | undefined;
-  direction?: LastReplyBeforeWindow;
+  /** This is from the last reply before the window. The first lost probes in the window are counted from it. */
+  reflectorSequence?: number;
 }
 
 export interface WindowBounds {
@@ -130,7 +125,7 @@ export function summarizeProbes(
   const { reflector = "detect" } = bounds;
   // Without loss, a stateful reflector's replies add no evidence, so collecting them is skipped.
   const evidence = lost === 0 && reflector === "stateful" ? [] : samples.flatMap(directionEvidence);
-  const direction = lossDirection(evidence, reflector, carry.direction);
+  const direction = lossDirection(evidence, reflector, carry.reflectorSequence);
 
   const summary: LinkSummary = {
     startMs: bounds.startMs,

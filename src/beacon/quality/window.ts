@@ -48,7 +48,7 @@ export class ProbeWindow {
       if (sample.outcome !== "received" && sample.outcome !== "discarded") continue;
       if (sample.outcome === "received")
         this.stateBeforeWindow.jitter = updateJitter(this.stateBeforeWindow.jitter, [sample.rttUs]);
-      this.stateBeforeWindow.direction = { sequence: sample.sequence, reflectorSequence: sample.reflectorSequence };
+      this.stateBeforeWindow.reflectorSequence = sample.reflectorSequence;
     }
   }
 }

@@ -23,7 +23,7 @@ describe("lossDirection", () => {
       backwardLost: 0,
       undetermined: 2,
     });
-    expect(lossDirection([lost(8), got(9, 8)], "stateful", { sequence: 7, reflectorSequence: 7 })).toEqual({
+    expect(lossDirection([lost(8), got(9, 8)], "stateful", 7)).toEqual({
       forwardLost: 1,
       backwardLost: 0,
       undetermined: 0,
