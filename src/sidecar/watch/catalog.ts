@@ -135,18 +135,20 @@ export async function syncPins(
   { pins, rotations, ...scope }: { pins: PinStore; rotations: RotationReader } & PinScope,
   options: ReadOptions = {},
 ): Promise<{ followed: RotationResult; lacks?: ConsulError }> {
+  // A pin that is learned meanwhile, such as a new node's own, can be newer than this read, and is not deleted.
+  const known = pins.deletedPins(datacenter, [], scope.nodes).map(({ node }) => node);
   let read = await catchMissingPermission(readPins(consul, datacenter, options, scope), (lacks) => ({
     pins: [],
     lacks,
   }));
-  if (read.lacks === undefined && pins.deletedPins(datacenter, read.pins, scope.nodes).length > 0) {
+  if (read.lacks === undefined && pins.deletedPins(datacenter, read.pins, known).length > 0) {
     // A stale server may lack a new pin, so only the leader can confirm that a pin is gone.
     read = await readPins(consul, datacenter, { ...options, consistency: "consistent" }, scope);
   }
   // Rotations are read after the pins, because a node writes its rotation before its new pin.
   const steps = await catchMissingPermission(rotations.read(consul, datacenter, options), () => []);
   // A pin that the token may not read must not count as deleted.
-  if (read.lacks === undefined) pins.reconcileAll(datacenter, read.pins, scope.nodes);
+  if (read.lacks === undefined) pins.reconcileAll(datacenter, read.pins, known);
   else pins.reconcileVisible(datacenter, read.pins);
   return { followed: pins.applyRotations(steps), ...(read.lacks === undefined ? {} : { lacks: read.lacks }) };
 }

@@ -3,6 +3,7 @@ import { CHECK_ID, SERVICE_NAME } from "../../../../src/beacon/records/consul-do
 import { PinStore } from "../../../../src/beacon/trust/pins.js";
 import { sidecarFaultsByNode, syncNodePin, syncPins } from "../../../../src/sidecar/watch/catalog.js";
 import { RotationReader } from "../../../../src/sidecar/watch/trust/rotation-reader.js";
+import { KvStore } from "../../../harness/kv-store.js";
 import { keyHex } from "../../../harness/rotations.js";
 
 const instance = (id: string, status: string) =>
@@ -30,6 +31,17 @@ describe("sidecarFaultsByNode", () => {
       isMaintenance: true,
     });
   });
+});
+
+test("syncPins: reports a deleted pin, and not one that was written during the read", async () => {
+  const pinOf = (node: string, n: number) =>
+    ({ node, datacenter: "dc1", publicKey: keyHex(n), origin: "cluster" }) as const;
+  const pins = new PinStore([pinOf("deleted", 1)]);
+  const rotations = new RotationReader();
+  rotations.read = async () => (pins.addMissingPins([pinOf("new", 2)]), []);
+  await syncPins(new KvStore(), "dc1", { pins, rotations });
+  const conflicts = ["deleted", "new"].map((node) => pins.describeKvConflict(node, "dc1"));
+  expect(conflicts).toEqual(["its pin is gone from KV", undefined]);
 });
 
 type Sync = (consul: Record<"kvGet" | "kvList" | "kvKeys", () => Promise<never>>, pins: PinStore) => Promise<unknown>;
