@@ -8,7 +8,7 @@ import { median } from "../quality/statistics.js";
 import type { PathTrace, UnreachedServer } from "../records/codecs/link-codec.js";
 import type { NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../omit-undefined.js";
-import type { BusyPeriod } from "../records/record.js";
+import type { BusyPeriod, NodeState } from "../records/record.js";
 import type { AgentHint } from "./causes/agent-causes.js";
 import { busyPeriodOf, isInGracePeriod } from "./causes/busy.js";
 import { type ClockHint, isCausedByClock } from "./causes/clocks.js";
@@ -166,10 +166,20 @@ function hasSidecarRunSince(view: NodeView | undefined, sinceMs: number, nowMs: 
     isFailedInConsul(view)
   )
     return false;
-  const { issuedAtMs, stalledAtMs = 0, links = [] } = view.state.record;
-  const startedMs = Math.min(issuedAtMs, ...links.map(({ watchedSinceMs = Infinity }) => watchedSinceMs));
+  const { issuedAtMs, stalledAtMs = 0 } = view.state.record;
+  const startedMs = startOf(view.state.record);
   const hasSignedSince = issuedAtMs - sinceMs > MIN_UPTIME_MS / 2;
   return nowMs - Math.max(startedMs, stalledAtMs, hasSignedSince ? 0 : sinceMs) > MIN_UPTIME_MS;
+}
+
+/** Returns whether the node's sidecar is so new that its peers' records can still show the time without it. */
+export function hasJustStarted({ state }: NodeView, nowMs: number): boolean {
+  const isStartKnown = state?.record.links?.some(({ watchedSinceMs }) => watchedSinceMs !== undefined);
+  return state !== undefined && isStartKnown === true && nowMs - startOf(state.record) <= MIN_UPTIME_MS;
+}
+
+function startOf({ issuedAtMs, links = [] }: NodeState): number {
+  return Math.min(issuedAtMs, ...links.map(({ watchedSinceMs = Infinity }) => watchedSinceMs));
 }
 
 function buildFinding(placed: PlacedFault, nodes: SignedLinks["nodes"], nowMs: number): Finding {

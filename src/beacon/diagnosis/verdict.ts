@@ -9,7 +9,7 @@ import type { SlowPort } from "../records/record.js";
 import { isAboutClock } from "./causes/clocks.js";
 import { withCounters } from "./causes/counters.js";
 import { diagnoseCluster, type Diagnosis, type DiagnosisInputs } from "./diagnosis.js";
-import { compareFindings, type Finding } from "./findings.js";
+import { compareFindings, type Finding, hasJustStarted } from "./findings.js";
 import { historyOf, type History } from "./history/past.js";
 import type { FaultLevel } from "./kinds.js";
 import { agentFindings, agentHintsOf, withAgentHint, withAgentHints } from "./summary/agent-findings.js";
@@ -89,6 +89,8 @@ export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "fa
   areLinksDenied?: true;
   /** The sidecar of Consul's leader would report a server that Raft does not reach. */
   isRaftWatched?: true;
+  /** These ends of bad links have just started their sidecar. The field is absent if there is none. */
+  justStarted?: readonly string[];
   /** These nodes have no link yet. */
   unlinked: readonly string[];
   /** These faults ended in the last day, newest first. Only the bad ones affect the state. */
@@ -163,6 +165,8 @@ function summaryOf(
     ({ name, state }) => state?.record.slowPorts?.map((port) => ({ node: name, ...port })) ?? [],
   );
   const stuckSender = [...present.values()].find(({ state }) => state?.record.hasOverdueMessage)?.name;
+  const ends = new Set(bad.flatMap(endsOf));
+  const justStarted = [...present.values()].filter((view) => ends.has(view.name) && hasJustStarted(view, nowMs));
   const isAlone =
     present.size === 1 && missed.length > 1 && (isConsulSilent || missed.some(({ isCutOff }) => isCutOff));
   const [isolated] = isAlone ? present.keys() : (own?.nodes ?? []);
@@ -202,6 +206,7 @@ function summaryOf(
       finding: withAgentHint(fault.finding, hints),
     })),
     ...(slowPorts.length > 0 && { slowPorts }),
+    ...(justStarted.length > 0 && { justStarted: justStarted.map(({ name }) => name) }),
     ...(stuckSender !== undefined && { stuckSender }),
     ...(nodes.every(({ trust }) => trust === "no-sidecar" || trust === "federated") && { hasNoSidecar: true }),
     ...(downWorkloads && { downWorkloads }),

@@ -124,9 +124,17 @@ function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: n
     text: places.length === 1 ? findingText(first) : `${subject} ${KINDS[kind].words.several}.`,
     proof,
     brief: `${link ?? subject}: ${figures}`,
-    cure: (order) => adviceText(first, { subject: isNamed ? named : undefined, order }),
+    cure: (order) => startAdvice(group, verdict) ?? adviceText(first, { subject: isNamed ? named : undefined, order }),
     workloads: workloadsText(hosts, "run"),
   };
+}
+
+/** Returns the advice for outages of a node that has just returned, which its peers' next records will end. */
+function startAdvice(group: Group<Finding>, { justStarted = [] }: ClusterHealth): string | undefined {
+  const node = justStarted.find((name) =>
+    group.every(({ kind, hint, nodes }) => kind === "no-answer" && hint === undefined && nodes.includes(name)),
+  );
+  return node && `The sidecar on ${node} has just started. Look again in half a minute.`;
 }
 
 /** Returns a sentence such as `4 of 10 links are bad, all with node-3 at one end.` */

@@ -521,6 +521,17 @@ describe("clusterHealthOf: a node that has stopped publishing", () => {
   });
 });
 
+describe("statusLineOf: a node that has rebooted", () => {
+  test.each([
+    [5_000, /^The sidecar on node-2 has just started\./],
+    [25_000, /^Look at the path between them/],
+  ])("%i ms after its start, a peer that still signs the outage gets the advice %s", (agoMs, advice) => {
+    const started = signed({ issuedAtMs: NOW_MS, links: [{ peer: "node-1", watchedSinceMs: NOW_MS - agoMs }] });
+    const line = lineFor({ faults: { "1-2": { what: "no-answer" } }, nodes: { 2: started } });
+    expect(line).toMatchObject({ suspect: "node-1 ↔ node-2 does not answer.", advice: expect.stringMatching(advice) });
+  });
+});
+
 describe("statusLineOf: servers that die in turn", () => {
   test.each([
     [{}, "Consul has no leader."],
