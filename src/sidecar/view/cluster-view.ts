@@ -160,10 +160,10 @@ export class ClusterView {
   }
 
   outages(): DependencyOutage[] {
-    const { consulHealth, peerRecords, self } = this.deps;
+    const { consulHealth, peerRecords } = this.deps;
     return consulHealth.outages().map((outage) => {
       if (outage.source === "this-host" || outage.reason === "refused") return outage;
-      const downServers = serversMissingFromQuorum(peerRecords.members, self.node?.node);
+      const downServers = serversMissingFromQuorum(peerRecords.members);
       return downServers.length === 0 ? outage : { downServers, ...outage };
     });
   }

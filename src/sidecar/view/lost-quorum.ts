@@ -15,11 +15,11 @@ export async function withDownServers(
 ): Promise<unknown> {
   if (!(error instanceof ConsulError) || !["no-leader", "server", "timeout"].includes(error.code)) return error;
   const options = { signal, timeoutMs: TIMEOUT_MS };
-  const known = await Promise.all([consul.self(options), consul.members(options)]).catch(() => undefined);
-  if (known === undefined) return error;
-  const [agent, members] = known;
-  const servers = serversMissingFromQuorum(members, agent.nodeName);
-  if (servers.length === 0 || (datacenter ?? agent.datacenter) !== agent.datacenter) return error;
+  const servers = serversMissingFromQuorum(await consul.members(options).catch(() => []));
+  if (servers.length === 0) return error;
+  // Without a leader, an agent can take a minute to describe itself, so it is asked only if that is needed.
+  const agent = datacenter === undefined ? undefined : await consul.self(options).catch(() => undefined);
+  if (agent?.datacenter !== datacenter) return error;
   const { clause, cure } = lostQuorumWords(servers);
   const message = `Consul has no leader: ${clause}. ${cure}\n${error.message}`;
   return new ConsulError(error.code, error.operation, message, error.fields, { cause: error });

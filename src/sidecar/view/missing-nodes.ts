@@ -91,12 +91,12 @@ export function missingClientsOf({ catalog, roster, nowMs }: Membership): Roster
 }
 
 /** Returns the names of the failed servers if too few are left for a quorum, unless this node seems cut off itself. */
-export function serversMissingFromQuorum(members: readonly Member[], self: string | undefined): string[] {
+export function serversMissingFromQuorum(members: readonly Member[]): string[] {
   const withStatus = (wanted: MemberStatus) => members.filter(({ status }) => status === wanted);
   const [alive, failed] = [withStatus("alive"), withStatus("failed")];
   const [liveServers, failedServers] = [alive.filter(isVoter), failed.filter(isVoter)];
   if (liveServers.length >= quorumOf(liveServers.length + failedServers.length)) return [];
-  const reachesNoOther = alive.every(({ name }) => name === self);
+  const reachesNoOther = alive.length <= 1;
   const hasOnlyServers = alive.every(isVoter) && failed.every(isVoter);
   return reachesNoOther && !hasOnlyServers ? [] : failedServers.map(({ name }) => name).sort();
 }

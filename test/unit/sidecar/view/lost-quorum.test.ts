@@ -2,6 +2,7 @@ import { type AgentSelf, ConsulError, type Member } from "../../../../src/agents
 import { withDownServers } from "../../../../src/sidecar/view/lost-quorum.js";
 
 const NO_LEADER = new ConsulError("no-leader", "catalog.nodes", "No cluster leader");
+const HUNG = new ConsulError("timeout", "agent.self", "no complete answer");
 
 function explain(error: ConsulError, failed: readonly string[], datacenter?: string) {
   const members = ["s1", "s2", "s3"].map((name) => ({
@@ -10,7 +11,7 @@ function explain(error: ConsulError, failed: readonly string[], datacenter?: str
     status: failed.includes(name) ? "failed" : "alive",
   }));
   const consul = {
-    self: () => Promise.resolve({ nodeName: "s1", datacenter: "fra" } as AgentSelf),
+    self: () => (error === HUNG ? Promise.reject(HUNG) : Promise.resolve({ datacenter: "fra" } as AgentSelf)),
     members: () => Promise.resolve(members as Member[]),
   };
   return withDownServers(error, consul, datacenter, new AbortController().signal);
@@ -21,6 +22,11 @@ describe("withDownServers", () => {
     const error = (await explain(NO_LEADER, ["s2", "s3"])) as ConsulError;
     expect(error.code).toBe("no-leader");
     expect(error.message).toMatch(/^Consul has no leader: the servers s2 and s3 are down/);
+  });
+
+  test("names them also if the agent does not describe itself, or its datacenter is named", async () => {
+    for (const error of [await explain(HUNG, ["s1", "s3"]), await explain(NO_LEADER, ["s1", "s3"], "fra")])
+      expect((error as ConsulError).message).toMatch(/^Consul has no leader: the servers s1 and s3 are down/);
   });
 
   test("keeps the error of an election, of another datacenter and of a refused token", async () => {
