@@ -99,6 +99,8 @@ export async function simulateDoctor(
     isInterrupted: false,
     servers: [],
     deadServers: [],
+    quorumLacks: [],
+    missingClients: [],
     nomad: "absent",
     sidecars: [],
     ports: [{ protocol: "UDP", port: 8862, isFree: true }],

@@ -11,7 +11,12 @@ import { DEFAULT_PROBE_PORT, type ProbeEndpoint } from "../../sidecar/probe/prob
 import { ANY_ADDRESS, familyOf, UdpSocket } from "../../sidecar/probe/stamp/udp-socket.js";
 import { findNomadAdvertiser } from "../../sidecar/self/agent-faults/addresses.js";
 import { type TcpResult, testTcpPort } from "../../sidecar/self/tcp-test.js";
-import { deadServersOf, type MissingNode } from "../../sidecar/view/missing-nodes.js";
+import {
+  deadServersOf,
+  missingClientsOf,
+  type MissingNode,
+  serversMissingFromQuorum,
+} from "../../sidecar/view/missing-nodes.js";
 import { readRoster } from "../../sidecar/view/roster.js";
 import { type LocalAgent, readAgentState } from "./local-agent.js";
 import { COUNTER_SOURCES, DEFAULT_MIN_COUNT } from "../../beacon/diagnosis/causes/sources.js";
@@ -36,6 +41,10 @@ export interface Surroundings {
   servers: ServerPort[];
   /** These Consul servers are dead. Autopilot may have removed them from the members. */
   deadServers: MissingNode[];
+  /** Gossip reports these servers as failed, and the others are too few for a quorum. */
+  quorumLacks: string[];
+  /** These clients have not returned from an outage of the cluster, and are not members. */
+  missingClients: string[];
   agentState: OwnAgentState | undefined;
   /** These servers are failed in the WAN gossip. Only a server knows them. */
   failedWanMembers: string[];
@@ -104,9 +113,14 @@ export async function lookAround(deps: SurroundingsDeps, signal: AbortSignal): P
   const evidence = { members, registered: registered?.value ?? [], isCutOff: failing.length === nomadServers.length };
   for (const server of failing) server.advertiser = await findNomadAdvertiser(server, evidence, { signal });
   const isAbsent = self instanceof Error && ["ECONNREFUSED", "ENOENT"].includes(self.fields.errno ?? "");
+  const membership = { members, catalog: [], roster, nowMs: deps.clock.nowMs() };
   return {
     servers: [...consulServers, ...nomadServers],
-    deadServers: deadServersOf({ members, catalog: [], roster, nowMs: deps.clock.nowMs() }),
+    deadServers: deadServersOf(membership),
+    quorumLacks: serversMissingFromQuorum(members),
+    missingClients: missingClientsOf(membership)
+      .map(({ node }) => node)
+      .filter((node) => members.every(({ name }) => name !== node)),
     agentState,
     failedWanMembers: wan.flatMap(({ name, status }) => (status === "failed" ? name : [])),
     nomad: isAbsent ? "absent" : self instanceof Error ? "unreadable" : "found",

@@ -5,7 +5,7 @@ import { type FaultLevel, type FindingKind, KINDS } from "../../../beacon/diagno
 import { retireAdvice } from "../../../beacon/diagnosis/summary/quorum.js";
 import { nomadAddressAdvice, tcpFailureText } from "../../../beacon/diagnosis/summary/servers.js";
 import { NEVER_TESTED } from "../../../beacon/diagnosis/summary/test-coverage.js";
-import { bytesText, percentText, timeText } from "../../../beacon/text/figure-text.js";
+import { bytesText, listText, percentText, timeText } from "../../../beacon/text/figure-text.js";
 import { groupBy } from "../../../beacon/group-by.js";
 import type { TcpFailure } from "../../../beacon/records/codecs/link-codec.js";
 import { MAX_PEERS_FOR_UDP_WARNINGS } from "../../../sidecar/self/agent-faults/warnings.js";
@@ -48,7 +48,7 @@ export function doctorVerdict(examination: Examination): DoctorVerdict {
     ...findings.map((finding) => findingStatement(finding, examination)),
     ...serverStatements(examination),
   ];
-  const statements = withDeadServers([...causeStatements(examination, measured), ...measured], examination).sort(
+  const statements = withMissingNodes([...causeStatements(examination, measured), ...measured], examination).sort(
     (a, b) => Number(a.level !== "bad") - Number(b.level !== "bad"),
   );
   const named = new Set([
@@ -80,24 +80,36 @@ export function doctorVerdict(examination: Examination): DoctorVerdict {
   };
 }
 
-/** Says how many more servers can fail, and adds the dead servers that were not tested because they are no members. */
-function withDeadServers(
+/** Says what the dead servers mean for Consul, and adds the dead nodes that were not tested because they are no members. */
+function withMissingNodes(
   statements: Statement[],
-  { deadServers, members, choice, hiddenMembers }: Examination,
+  { deadServers, quorumLacks, missingClients, members, choice, hiddenMembers }: Examination,
 ): Statement[] {
-  // Servers that the token may not read would count as dead.
+  // Nodes that the token may not read would count as dead.
   if (hiddenMembers > 0) return statements;
   const dead = deadServers.map(({ node, fault }) => ({ node, ...fault }));
   const completed = statements.map((statement) => ({
     ...statement,
-    proof: sentences(statement.proof, deadServersText(dead.filter(({ node }) => statement.nodes.includes(node)))),
+    proof: sentences(
+      statement.proof,
+      deadServersText(dead.filter(({ node }) => statement.nodes.includes(node))),
+      quorumLacks.some((node) => statement.nodes.includes(node)) &&
+        `Without ${listText(quorumLacks)}, too few servers are left for Consul's quorum.`,
+    ),
   }));
+  if (choice.by === "name") return completed;
   const untested = dead.filter(({ node }) => members.every(({ name }) => name !== node));
-  if (untested.length === 0 || choice.by === "name") return completed;
-  const nodes = untested.map(({ node }) => node);
-  const { text, advice } = lostHostsWords("down", untested);
-  const words = { text, proof: sentences(deadServersText(untested)), advice: sentences(advice, retireAdvice(nodes)) };
-  return [...completed, { kind: "no-answer", level: "bad", place: "peer", nodes, ...words }];
+  const clients = missingClients.map((node) => ({ node }));
+  const notReturned = `${clients.length === 1 ? "It has" : "They have"} not returned since an outage of the cluster.`;
+  return [...completed, ...downStatement(untested, deadServersText(untested)), ...downStatement(clients, notReturned)];
+}
+
+function downStatement(hosts: readonly { node: string }[], proof = ""): Statement[] {
+  if (hosts.length === 0) return [];
+  const nodes = hosts.map(({ node }) => node);
+  const { text, advice } = lostHostsWords("down", hosts);
+  const words = { text, proof, advice: sentences(advice, retireAdvice(nodes)) };
+  return [{ kind: "no-answer", level: "bad", place: "peer", nodes, ...words }];
 }
 
 function goodLinksText(good: number, { members, node }: Examination): string {

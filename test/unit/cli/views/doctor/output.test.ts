@@ -24,6 +24,22 @@ function findingsOf(examination: Examination): string[] {
 }
 
 describe("doctorDocument", () => {
+  test("says that Consul's quorum lacks the servers that do not answer", async () => {
+    const failed = { ...DEAD, isFailed: true };
+    const examination = { ...(await examined(six([failed, failed]))), quorumLacks: ["node-2", "node-3"] };
+    expect(findingsOf(examination)).toEqual([
+      expect.stringContaining("failed. Without node-2 and node-3, too few servers are left for Consul's quorum."),
+    ]);
+  });
+
+  test("is bad if a client has not returned from a power cut, although all members are good", async () => {
+    const examination = { ...(await examined(six([]))), missingClients: ["birch"] };
+    expect(doctorDocument(examination).verdict.level).toBe("bad");
+    expect(findingsOf(examination)).toEqual([
+      expect.stringMatching(/^birch is down\. It has not returned since an outage.*cluster retire birch/),
+    ]);
+  });
+
   test.each<[string, SimulatedMember[], RegExp]>([
     [
       "loss",
