@@ -14,10 +14,13 @@ export interface MissingReaderDeps {
 
 /** A planned leave must show before the writer's second round opens an incident. Otherwise only a power cut is news. */
 const READ_INTERVAL_MS = { whileMissing: 2_000, atRest: 20_000 };
+/** After a power cut, a new writer has listed the missing nodes within this time of the sidecars' start. */
+const STARTUP_MS = 120_000;
 
 export class MissingReader {
   #roster: Roster | undefined;
   #readAtMs = Number.NEGATIVE_INFINITY;
+  #firstReadAtMs: number | undefined;
 
   constructor(private readonly deps: MissingReaderDeps) {}
 
@@ -31,7 +34,9 @@ export class MissingReader {
       roster: this.#roster,
       nowMs: clock.nowMs(),
     });
-    const intervalMs = READ_INTERVAL_MS[missingNodesOf(membership(known)).length > 0 ? "whileMissing" : "atRest"];
+    const isStarting = clock.monoMs() - (this.#firstReadAtMs ??= clock.monoMs()) < STARTUP_MS;
+    const mayChange = isStarting || missingNodesOf(membership(known)).length > 0;
+    const intervalMs = READ_INTERVAL_MS[mayChange ? "whileMissing" : "atRest"];
     if (clock.monoMs() - this.#readAtMs >= intervalMs) {
       this.#roster = await undefinedOnError("permission", readRoster(consul, datacenter, options));
       this.#readAtMs = clock.monoMs();

@@ -51,6 +51,8 @@ export class RosterKeeper {
   #stored: { roster: KvEntry | null; clients: string[]; atMs: number } | undefined;
   #listedAtMs = Number.NEGATIVE_INFINITY;
   #grownAtMs: number | undefined;
+  /** The roster was last brought up to date after this lapse of the lease. */
+  #recordedLapse: Lease["lapse"];
 
   constructor(private readonly deps: RosterKeeperDeps) {}
 
@@ -77,6 +79,7 @@ export class RosterKeeper {
       const cas = stored.roster?.modifyIndex ?? "0";
       if (!(await consul.kvPut(rosterKey(datacenter), JSON.stringify(roster), { cas, signal }))) return;
     }
+    this.#recordedLapse = lease.lapse;
     const isDue =
       forgotten.length > 0 || clock.monoMs() - this.#listedAtMs >= running.length * LIST_INTERVAL_PER_CLIENT_MS;
     if (!isDue || isDeepStrictEqual(running, stored.clients)) return;
@@ -96,16 +99,18 @@ export class RosterKeeper {
 
   #entriesOf({ live, absent, dead }: Servers): RosterEntry[] {
     const nowMs = this.deps.clock.nowMs();
+    const isFirstAfterOutage = this.deps.lease.lapse !== this.#recordedLapse;
     const remembered = absent.filter(({ entry, status }) => status !== undefined || isRecent(entry, nowMs));
     return [
       ...live.map(({ entry: { node, nodeId, address } }) => ({ node, nodeId, address })),
       ...remembered.map((server) => {
         const { entry, status } = server;
-        const outageSinceMs = status === undefined ? this.#outageSinceMs() : undefined;
+        // A server that is absent when an outage ends has failed before that, and has often caused it.
+        const outageSinceMs = status === undefined || isFirstAfterOutage ? this.#outageSinceMs() : undefined;
         const absence = {
           sinceMs: outageSinceMs ?? nowMs,
           noticedAtMs: nowMs,
-          hasNotReturned: trueIf(outageSinceMs !== undefined),
+          hasNotReturned: trueIf(status === undefined && outageSinceMs !== undefined),
         };
         const isRetired = trueIf(!dead.includes(server));
         return omitUndefined({ ...(entry.sinceMs === undefined && absence), ...entry, isRetired });

@@ -69,7 +69,7 @@ function fixture(servers: number, bootstrapExpect = servers) {
   };
   const storeState = (node: string) =>
     consul.kvPut(stateKey(node), stateDocument(verifiedState({ node }, identity(2))));
-  return { consul, lease, members, after, afterPowerCut, storeState };
+  return { consul, clock, lease, members, after, afterPowerCut, storeState };
 }
 
 const down = (failureTolerance: number): unknown => expect.objectContaining({ what: "node-down", failureTolerance });
@@ -138,6 +138,25 @@ describe("RosterKeeper with MissingReader", () => {
     },
   );
 
+  test("dates a server that stays dead from the loss of the quorum, and a later death from itself", async () => {
+    const { after, lease } = fixture(5);
+    await after({}, 0);
+    lease.lapse = { sinceMs: NOW_MS, untilMs: NOW_MS + 200_000 };
+    const s4 = { what: "node-down", sinceMs: NOW_MS, failureTolerance: 1 };
+    expect(await after({ s4: "failed" }, 200_000)).toEqual({ s4 });
+    expect(await after({ s2: "failed" }, 30_000)).toMatchObject({ s2: { sinceMs: NOW_MS + 230_000 } });
+  });
+
+  test("shows a node that the writer misses within seconds if the reader has just started", async () => {
+    const { after, afterPowerCut, storeState, consul, clock, members } = fixture(3);
+    await storeState("c2");
+    await after({}, 0);
+    const reader = new MissingReader({ consul, clock, peerRecords: { members: members() } });
+    expect(await reader.read([], "dc1", {})).toEqual([]);
+    await afterPowerCut({ c2: "forgotten" }, 3_000);
+    expect(await reader.read([], "dc1", {})).toMatchObject([{ node: "c2" }]);
+  });
+
   test.each(["left", "failed"] as const)("does not miss a client that was %s before Consul forgot it", async (c2) => {
     const { after, storeState } = fixture(3);
     await storeState("c2");
@@ -171,6 +190,6 @@ describe("serversMissingFromQuorum", () => {
   ])("of %i servers, with %j failed, names %j", async (servers, failed, named) => {
     const { after, members } = fixture(servers);
     await after(Object.fromEntries(failed.map((name) => [name, "failed"])));
-    expect(serversMissingFromQuorum(members(), "c1")).toEqual(named);
+    expect(serversMissingFromQuorum(members())).toEqual(named);
   });
 });
