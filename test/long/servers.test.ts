@@ -64,10 +64,10 @@ async function leader(): Promise<Host> {
   return cluster.lab.hosts.find(({ address }) => endpoint.startsWith(`${address}:`)) as Host;
 }
 
-/** Returns what the doctor says of Consul's servers. */
+/** Returns what the doctor says of Consul's servers, and of the nodes that have not returned. */
 async function doctor(): Promise<string[]> {
   const { verdict } = await reader().json<ReturnType<typeof doctorDocument>>("doctor", "--for=10s");
-  return verdict.findings.map(({ proof }) => proof).filter((proof) => proof.includes("Consul server"));
+  return verdict.findings.map(({ proof }) => proof).filter((proof) => /Consul server|quorum|returned/.test(proof));
 }
 
 describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
@@ -172,6 +172,8 @@ describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
       await expectStatusLine(/^Consul has no leader: the servers host-1 and host-3 are down/);
       await expectMessage(/^FIRING.*the servers host-1 and host-3 are down/);
       expect((await four.run("cluster", "top")).stdout).toContain("the servers host-1 and host-3");
+      expect(await doctor()).toEqual([expect.stringContaining("Without host-1 and host-3, too few servers are left")]);
+      expect((await four.run("cluster", "top", "--consul")).stderr).toContain("the servers host-1 and host-3");
       await Promise.all([one.start(), three.start()]);
       await expectMessage(/^RESOLVED.*reaches Consul again/);
       await expectInHistory(/^Consul had no quorum without host-1 and host-3 for /);
@@ -187,11 +189,17 @@ describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
       await expectInHistory(/^The cluster was not observed for /);
       for (const { name } of [two, five]) await expectMessage(new RegExp(`FIRING.*${name} is down`));
       expect((await four.run("cluster", "top", "--consul")).stdout).toMatch(/^host-2 and host-5 are down/);
-      expect(await doctor()).toEqual(["host-2 is a Consul server: one more failure stops Consul."]);
+      expect(await doctor()).toEqual([
+        "host-2 is a Consul server: one more failure stops Consul.",
+        "It has not returned since an outage of the cluster.",
+      ]);
       const idsOn = async (host: Host) => new Set((await faultsOn(host)).flatMap(({ id }) => id ?? []));
       await soon(async () => expect(await idsOn(old)).toEqual(await idsOn(four)));
 
-      expect(await four.run("cluster", "retire", "host-5")).toMatchObject({ code: 0 });
+      expect(await four.run("cluster", "retire", "host-5")).toMatchObject({
+        code: 0,
+        stdout: expect.stringContaining("Consul has only two servers"),
+      });
       await expectStatusLine(/^host-2 is down\./);
       await expectMessage(/RESOLVED.*host-5 was down/);
       expect(await kv("pins/dc1/host-5")).toContain("host-5");

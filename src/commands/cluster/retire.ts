@@ -39,6 +39,8 @@ export default class ClusterRetire extends TrustCommand {
           `${node} is unknown, or retired already. \`hypercore cluster top\` lists the nodes.`,
         );
       this.log(`Retired ${node}. Its pinned key and its traffic reports are kept.`);
+      const servers = (await consul.members()).filter(({ serverId, status }) => serverId && status === "alive");
+      if (servers.length === 2) this.log("Consul has only two servers, so one more failure stops it. Add a third.");
       return { schemaVersion: 1, datacenter, node };
     });
   }
