@@ -31,6 +31,8 @@ const RENEW_INTERVAL_MS = 5_000;
 /** Each waiting sidecar polls twice in this time multiplied by their number, which is ten reads a second in all. */
 const POLL_INTERVAL_PER_NODE_MS = 200;
 const RETRY_AFTER_REFUSAL_MS = 300_000;
+/** During an outage of Consul, a waiting sidecar tries to take the lease again within this time. */
+const RETRY_WINDOW_MS = 4 * LEASE_TTL_MS;
 
 export class Lease {
   /** Another sidecar held the lease when it was last read. */
@@ -44,6 +46,8 @@ export class Lease {
   #seen: { index: string; atMs: number } | undefined;
   /** This sidecar last read its own lease with this index. */
   #ownIndex = 0;
+  /** The last write of the lease began at `atMs` on the monotonic clock, and has had no response. */
+  #attempt: { atMs: number; renewedAtMs: number | undefined } | undefined;
   #isWriter = false;
   #isRefused = false;
 
@@ -87,11 +91,12 @@ export class Lease {
     if (entry === null || isOwn || this.#hasExpired(entry) || (holder && rankOf(offer) > rankOf(holder))) {
       const startedMs = clock.monoMs();
       const value = leaseDocument(offer, signing, clock.nowMs());
+      const sinceMs = this.#beginAttempt(holder?.writtenAtMs);
       const isWritten = await consul.kvPut(key, value, { ...options, cas: entry?.modifyIndex ?? "0" });
       const hasLapsed = isOwn ? !this.isHeld : entry !== null && this.#hasExpired(entry);
-      [this.#isRefused, this.#seen] = [false, undefined];
+      [this.#isRefused, this.#seen, this.#attempt] = [false, undefined, undefined];
       if (isWritten) {
-        if (holder !== undefined && hasLapsed) this.lapse = { sinceMs: holder.writtenAtMs, untilMs: clock.nowMs() };
+        if (sinceMs !== undefined && hasLapsed) this.lapse = { sinceMs, untilMs: clock.nowMs() };
         this.#heldUntilMs = startedMs + LEASE_TTL_MS;
         this.#setWriter(true);
       }
@@ -107,6 +112,17 @@ export class Lease {
     }
     if (this.#seen?.index !== entry.modifyIndex) this.#seen = { index: entry.modifyIndex, atMs: clock.monoMs() };
     return this.#untilTickAfter(LEASE_TTL_MS);
+  }
+
+  /**
+   * Returns when the lease was last renewed. Consul can store a write that has timed out once it has a leader again.
+   * That write is no renewal, so the time from before the failed attempts counts.
+   */
+  #beginAttempt(writtenAtMs: number | undefined): number | undefined {
+    const atMs = this.deps.clock.monoMs();
+    const isRetry = this.#attempt !== undefined && atMs - this.#attempt.atMs < RETRY_WINDOW_MS;
+    this.#attempt = { atMs, renewedAtMs: isRetry ? this.#attempt?.renewedAtMs : writtenAtMs };
+    return this.#attempt.renewedAtMs;
   }
 
   /** Returns the time until the first tick after the pause. An idle sidecar wakes up at that tick anyway. */

@@ -125,6 +125,25 @@ describe("Lease", () => {
     expect(cluster.kv.writes).toHaveLength(25);
   });
 
+  test.each([50, 170])(
+    "knows a lapse of %i s, although a write that timed out is stored at its end",
+    async (outageS) => {
+      const cluster = new Cluster();
+      const [first, second] = [cluster.start(1), cluster.start(2)];
+      await cluster.pass(60);
+      first.stop();
+      const { kv } = cluster;
+      const put = kv.kvPut.bind(kv);
+      let held: Parameters<typeof put> | undefined;
+      kv.kvPut = (...args) => ((held = args), Promise.reject(new ConsulError("timeout", "kv.put", "")));
+      await cluster.pass(outageS);
+      kv.kvPut = put;
+      expect(await put(...held!)).toBe(true);
+      await cluster.pass(25);
+      expect(second.lease.lapse?.sinceMs).toBe(NOW_MS + 60_000);
+    },
+  );
+
   test("prefers a sidecar that can notify, and among those one without a finding", async () => {
     const cluster = new Cluster();
     cluster.start(1);
