@@ -26,11 +26,16 @@ export async function listedNode(sidecar: SidecarProcess, name: string): Promise
   return state;
 }
 
-/** Returns whether the node has signed that it stalls too much to measure. It then publishes no latency or loss. */
-export function isTooBusy({ node, sealed_state: sealed = "" }: ListedState): boolean {
+/** Returns the node's signed state, or undefined if it has no valid one. */
+export function stateIn({ node, sealed_state: sealed = "" }: ListedState) {
   const context = { node: node.name, datacenter: node.datacenter, nowMs: Date.now(), skewMs: 60_000 };
   const opened = verifyRecord(STATE, Buffer.from(sealed, "base64"), context);
-  return opened.ok && opened.verified.record.isTooBusy === true;
+  return opened.ok ? opened.verified.record : undefined;
+}
+
+/** Returns whether the node has signed that it stalls too much to measure. It then publishes no latency or loss. */
+export function isTooBusy(listedState: ListedState): boolean {
+  return stateIn(listedState)?.isTooBusy === true;
 }
 
 export interface Instance {

@@ -7,7 +7,7 @@ import { listCluster } from "../../src/api/client/client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
-import { listed, metric, sidecarOf } from "../harness/observe.js";
+import { listed, listedNode, metric, sidecarOf, stateIn } from "../harness/observe.js";
 
 /** This many failed requests and ticks show that the loops keep retrying while their backoff grows. */
 const FAILED_REQUESTS = 5;
@@ -167,6 +167,15 @@ test("Consul without quorum: every output reports it, the log has one line per c
     { timeoutMs: 60_000 },
   );
   const [survivor, halted, dead] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
+  // A young link that gets its first measurement after the outage would rightly cause one more write.
+  await eventually(
+    async () => {
+      const { links } = stateIn(await listedNode(sidecarOf(survivor), survivor.name)) ?? {};
+      const measured = links?.filter(({ rtt, scanned, outgoing, incoming }) => rtt && scanned && outgoing && incoming);
+      expect(measured).toHaveLength(2);
+    },
+    { timeoutMs: 120_000 },
+  );
   const linesBefore = sidecarOf(survivor).tail(10_000).split("\n").length;
   const cutAtMs = performance.now();
   for (const { consul } of [halted, dead]) consul.pause();
