@@ -7,7 +7,9 @@ import { Registry } from "prom-client";
 import { HttpApi } from "../../src/api/server/http-server.js";
 import { jsonResponse } from "../../src/api/server/http-route.js";
 import type { Incident, IncidentAction } from "../../src/beacon/incidents/incident.js";
+import { ClusterCache } from "../../src/beacon/quality/cluster-cache.js";
 import { withPeerMeasurements } from "../../src/beacon/quality/peer-measurements.js";
+import { reputationsFrom } from "../../src/beacon/quality/reputation.js";
 import type { LinkFault, NodeState, SignedLinkReport } from "../../src/beacon/records/record.js";
 import type { Silence } from "../../src/beacon/silence.js";
 import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
@@ -170,9 +172,12 @@ export async function servePage(first: ShownCluster, speed = 1) {
   };
   fillHistory();
   let [states, isStill] = [0, false];
+  // A real sidecar shares the links of a listing with the page. Its records change, so it cannot reuse reputations.
+  const cache = Object.assign(new ClusterCache(), { reputations: reputationsFrom });
   const live = new PageStateCache({
     // A real sidecar also returns new view objects on each call.
-    nodes: async () => withPeerMeasurements(views, NOW_MS),
+    nodes: async () => withPeerMeasurements(views, NOW_MS, cache),
+    cache,
     outages: () => [...(shown.silent ?? [])],
     history,
     self: () => views[0]?.name ?? "",
