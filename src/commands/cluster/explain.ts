@@ -15,7 +15,7 @@ import { jobExplanationText } from "../../cli/views/work/job-explanation.js";
 export default class ClusterExplain extends PlainCommand {
   static override summary = "Explain why a job or a workload runs on its nodes.";
   static override description =
-    "For a Nomad job with the blocks of `policy render`, the output shows each copy's node and rank, and the better nodes. " +
+    "For a Nomad job with the affinities of `policy render`, the output shows each allocation's node and rank, and the better nodes. " +
     "With --consul, the job is read from NOMAD_ADDR.\n\n" +
     "For a spawned workload, the output shows why the other nodes were not chosen. " +
     "The command verifies the decision's signature, and recomputes the decision from the inputs that are stored with it. " +

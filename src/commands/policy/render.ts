@@ -8,9 +8,9 @@ import { rankAffinities, rankBlocks, rankConstraint, zoneLimitComment } from "..
 import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 
 export default class PolicyRender extends PlainCommand {
-  static override summary = "Print the blocks that place your Nomad job by a policy.";
+  static override summary = "Print the affinities that place your Nomad job by a policy.";
   static override description =
-    "Paste the blocks into a job or a group. Nomad then prefers the nodes that the policy ranks best, " +
+    "Paste them into a job or a group. Nomad then prefers the nodes that the policy ranks best, " +
     "if the sidecars run with --enable-placement and --nomad-policies NAME. Warnings go to standard error.";
   static override examples = this.examplesWith("cost-optimized", "near-db --count 3", "low-latency --hard");
   static override args = {
@@ -19,7 +19,7 @@ export default class PolicyRender extends PlainCommand {
   static override flags = {
     ...sourceFlags,
     count: Flags.integer({
-      summary: "Number of copies in the group, to tune the weights. Default: weights for any number.",
+      summary: "Number of allocations in the group, to tune the weights. Default: weights for any number.",
       helpValue: "N",
       min: 1,
     }),

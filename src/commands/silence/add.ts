@@ -9,7 +9,7 @@ import { addedSilenceText, silenceJson } from "../../cli/views/silences.js";
 import { repeatable } from "../../cli/flags/flags.js";
 
 export default class SilenceAdd extends TrustCommand {
-  static override summary = "Stop the alarms for one kind of fault at one place.";
+  static override summary = "Stop the alarms for one kind of fault on a node, link or group.";
   static override description =
     "Name a node, both ends of a link, --meta or --cluster. The fault stays listed, and work still avoids the node. " +
     "A fault of another kind, or one above --up-to, raises its alarm. " +

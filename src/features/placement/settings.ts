@@ -31,7 +31,7 @@ export const PLACEMENT_SETTINGS = [
     "nomad-policies",
     "list",
     "Names of stored or shipped policies by which the placement leader ranks the Nomad clients. It writes the ranks " +
-      "into their metadata, for the blocks of `hypercore policy render`. This requires --enable-placement and the " +
+      "into their metadata, for the affinities of `hypercore policy render`. This requires --enable-placement and the " +
       "Nomad ACL policy nomad-metadata.hcl. Patterns such as `near-*` match up to 16 stored policies, without a restart.",
   ),
   placementSetting(

@@ -175,7 +175,7 @@ export const VERSION_2_FIELDS = {
   ),
   traffic: list(
     "Destinations of the workload's traffic, for nodes whose price depends on the destination. " +
-      "By default, each node's general price is used.",
+      "By default, each node's base price is used.",
     8,
     {
       ...object("One destination and its share of the traffic.", {
