@@ -1,6 +1,6 @@
 /** Diagnoses the present state of the cluster from its members and the faults that they signed. Pure. */
 import { hasEnoughProbesToJudge } from "../quality/peer-measurements.js";
-import { type LinkView, measuredLinks, oneSidedLinks } from "../quality/links.js";
+import { type LinkEnd, type LinkView, measuredLinks, oneSidedLinks } from "../quality/links.js";
 import { isTrusted, type NodeView } from "../trust/node-view.js";
 import { clockFindings, wrongClocksOf } from "./causes/clocks.js";
 import { findClosedGroup } from "./causes/closed-group.js";
@@ -83,7 +83,7 @@ export function diagnoseCluster(inputs: DiagnosisInputs): Diagnosis {
     degraded: issues.filter(({ level }) => level === "degraded"),
     faults,
     links,
-    judged: links.filter((link) => faults.has(link) || isDecided(link)),
+    judged: links.filter((link) => faults.has(link) || (isDecided(link) && !predatesOutage(link, byName))),
   };
 }
 
@@ -115,6 +115,19 @@ function linksBetween(links: readonly LinkView[], isIncluded: (node: string) => 
 /** Returns whether the link has enough probes and neither end is still confirming a suspected fault. */
 function isDecided(link: LinkView): boolean {
   return hasEnoughProbesToJudge(link) && link.fromA?.half.isUndecided !== true && link.fromB?.half.isUndecided !== true;
+}
+
+/**
+ * Returns whether an end's report is older than an outage that the other end still signs. After a reboot, Consul calls
+ * a node healthy for some seconds before it notices that the sidecar has not started.
+ */
+function predatesOutage({ a, b, fromA, fromB }: LinkView, nodes: SignedLinks["nodes"]): boolean {
+  const isOutdated = (end: LinkEnd | undefined, signer: string, witness: string): boolean =>
+    (nodes.get(witness)?.state?.record.otherFaults ?? []).some(
+      ({ peer, fault: { what, sinceMs, untilMs } }) =>
+        peer === signer && what === "no-answer" && untilMs === undefined && (end?.half.endMs ?? Infinity) <= sinceMs,
+    );
+  return isOutdated(fromA, a.name, b.name) || isOutdated(fromB, b.name, a.name);
 }
 
 /**

@@ -523,6 +523,15 @@ describe("clusterHealthOf: a node that has stopped publishing", () => {
 
 describe("statusLineOf: a node that has rebooted", () => {
   test.each([
+    ["before", 1_000, "unknown"],
+    ["after", -1_000, "good"],
+  ])("with reports from %s the outage that a peer signs (%i ms), the level is %s", (_, laterMs, level) => {
+    const otherFaults = [{ peer: "node-2", fault: { what: "no-answer", sinceMs: NOW_MS + laterMs } }];
+    const inputs = cluster({ nodes: { 1: signed({ issuedAtMs: NOW_MS, otherFaults }) } });
+    expect(clusterHealthOf(inputs)).toMatchObject({ level, findings: [] });
+  });
+
+  test.each([
     [5_000, /^The sidecar on node-2 has just started\./],
     [25_000, /^Look at the path between them/],
   ])("%i ms after its start, a peer that still signs the outage gets the advice %s", (agoMs, advice) => {
