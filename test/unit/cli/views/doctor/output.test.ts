@@ -25,7 +25,7 @@ function findingsOf(examination: Examination): string[] {
 
 describe("doctorDocument", () => {
   test("says that Consul's quorum lacks the servers that do not answer", async () => {
-    const failed = { ...DEAD, isFailed: true };
+    const failed = { ...DEAD, isFailed: true } as const;
     const examination = { ...(await examined(six([failed, failed]))), quorumLacks: ["node-2", "node-3"] };
     expect(findingsOf(examination)).toEqual([
       expect.stringContaining("failed. Without node-2 and node-3, too few servers are left for Consul's quorum."),
