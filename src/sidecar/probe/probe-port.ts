@@ -19,6 +19,7 @@ export interface ProbePortDeps {
   advertiseAddr: string | undefined;
   /** Reads the MTU at the first of these addresses that the host has. It is absent if scans are off. */
   readMtu?: ((addresses: readonly string[]) => number) | undefined;
+  /** Logs when binding the reflector's port starts or stops failing. */
   portHealth: Pick<HealthLog, "onResult">;
 }
 

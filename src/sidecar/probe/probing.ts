@@ -12,8 +12,6 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/telemetry/health-log.js";
 import { every } from "../../runtime/loops.js";
-import type { Cadence } from "../self/cadence.js";
-import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import { choosePeers } from "./peers/choose-peers.js";
 import { KnownPeers, type KnownPeersDeps, type ProbePeer } from "./peers/known-peers.js";
@@ -23,41 +21,18 @@ import { ProbePort, type ProbePortDeps } from "./probe-port.js";
 import type { Prober } from "./thread/prober.js";
 import type { ScanTarget } from "./scan/scan-network.js";
 
-/** Everything that the loop and its three parts (ProbePort, KnownPeers and SignedLinks) need. */
-export interface ProbingDeps {
-  prober: Pick<Prober, "start" | "stop" | "setPeers" | "report" | "reach">;
-  peerRecords: Pick<
-    PeerRecords,
-    "nodes" | "records" | "servers" | "isAlive" | "hasLeft" | "gossipEndpointOf" | "list" | "read" | "retry"
-  >;
-  self: ProbingSelf;
+/** Everything that the loop and its three parts need. */
+export type ProbingDeps = LoopDeps & ProbePortDeps & KnownPeersDeps & SignedLinksDeps;
+
+interface LoopDeps {
+  prober: Pick<Prober, "setPeers">;
+  peerRecords: Pick<PeerRecords, "hasLeft" | "gossipEndpointOf">;
   clock: Clock;
   logger: Pick<Logger, "debug">;
-  /** The time between two probes to one peer. */
-  intervalMs: number;
-  /** How many peers this node probes continuously (--probe-peers). */
-  peers: number;
-  bind: ProbePortDeps["bind"];
-  advertiseAddr: ProbePortDeps["advertiseAddr"];
-  readMtu?: ProbePortDeps["readMtu"];
-  publicKey: ProbePortDeps["publicKey"];
-  deriveKeys: KnownPeersDeps["deriveKeys"];
-  baselineOf: SignedLinksDeps["baselineOf"];
-  saved: SignedLinksDeps["saved"];
-  onJudged?: SignedLinksDeps["onJudged"];
   /** Returns whether the local Consul agent responds, so that its list of members is current. */
   hasAgent?: () => boolean;
-  /** Logs when binding the reflector's port starts or stops failing. */
-  portHealth: Pick<HealthLog, "onResult">;
   /** Logs when reading the peers' records from Consul starts or stops failing. */
   recordsHealth: Pick<HealthLog, "onResult">;
-  /** Logs when saving the observations to disk starts or stops failing. */
-  diskHealth: Pick<HealthLog, "onResult">;
-}
-
-/** The facts about this node that probing reads. */
-interface ProbingSelf extends Pick<Self, "nodeRef" | "memberAddress" | "newest" | "published" | "problems"> {
-  cadence: Pick<Cadence, "publishIntervalMs">;
 }
 
 export class Probing {
@@ -77,12 +52,12 @@ export class Probing {
   /** Runs the probing loop until the signal aborts. It never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock, prober } = this.deps;
-    const { stallMonitor: standstill } = this.links;
+    const { stallMonitor } = this.links;
     await every(
       clock,
-      () => standstill.beginSleep(clock.monoMs()),
+      () => stallMonitor.beginSleep(clock.monoMs()),
       async () => {
-        standstill.endSleep(clock.monoMs());
+        stallMonitor.endSleep(clock.monoMs());
         await this.port.bind();
         if (this.port.isPublished) await this.refreshPeers(signal);
       },

@@ -43,6 +43,7 @@ export interface SignedLinksDeps {
   saved: SavedObservations & { write: (observed: SavedObservations) => void };
   /** Receives the last day's faults after each evaluation of the links. */
   onJudged?: ((faults: readonly PeerFault[], nowMs: number) => void) | undefined;
+  /** Logs when saving the observations to disk starts or stops failing. */
   diskHealth: Pick<HealthLog, "onResult">;
 }
 
