@@ -1,7 +1,14 @@
 /** Puts faults and incidents into words for all outputs. Pure. */
 import { type FindingKind, KINDS } from "../diagnosis/kinds.js";
 import { isInterruption, type NodeCondition, type Fault } from "../diagnosis/summary/faults.js";
-import { causeWordsOf, busyNodeOf, findingText, locationText, subjectText } from "../diagnosis/wording.js";
+import {
+  busyNodeOf,
+  causeWordsOf,
+  findingText,
+  linkIssueText,
+  locationText,
+  subjectText,
+} from "../diagnosis/wording.js";
 import { formatDuration, formatTimeSpan } from "../text/time-text.js";
 import type { Incident } from "./incident.js";
 
@@ -67,6 +74,16 @@ export function incidentText(fault: Fault & Partial<Incident>): string {
   const time = `${isCutShort ? "at least " : ""}${formatTimeSpan(untilMs - sinceMs)}`;
   const usual = finding.worst?.becameUsual ? ", which is usual now" : "";
   return `${pastClause(fault)} ${occurrences > 1 ? `${occurrences} times in` : "for"} ${time}${usual}.`;
+}
+
+/** Works like incidentText(), and adds a sentence such as `At worst: 12 % loss.` if the fault has figures. */
+export function textWithWorst(incident: Incident): string {
+  const worst = worstText(incident);
+  return `${incidentText(incident)}${worst === "" ? "" : ` At worst: ${worst}.`}`;
+}
+
+export function worstText({ finding: { worst } }: Incident): string {
+  return worst === undefined || worst.kind === "no-answer" ? "" : linkIssueText(worst);
 }
 
 /** Returns a text such as `14 outages, the last 9 min ago`, or undefined if the fault has not returned. */

@@ -13,18 +13,10 @@ import { Semaphore } from "../../runtime/limits/semaphore.js";
 import type { SigningContext } from "../../sidecar/self/self.js";
 import type { Lease } from "./lease.js";
 import { needsMessage } from "./limits.js";
+import type { Notifier } from "./notify/notifier.js";
 import { fitIncident } from "./store/documents.js";
 import type { IncidentStore } from "./store/incident-store.js";
 import { type Observation, trackIncidents } from "./tracker.js";
-
-/** The notifier keeps its state in the incidents, so that the next writer knows what remains to be told. */
-export interface WriterNotifier {
-  /** Returns what to store as the incident's `told`. It is the same object if nothing has changed. */
-  toldOf(incident: Incident): Incident["told"];
-  /** Takes the incidents as they are stored, and the bad faults that have none. */
-  offer(stored: readonly Incident[], leftOut: readonly Fault[]): void;
-  standBy(): void;
-}
 
 export interface WriterDeps {
   lease: Pick<Lease, "isHeld" | "isHeldByOther" | "term">;
@@ -34,7 +26,8 @@ export interface WriterDeps {
   signing: () => SigningContext | undefined;
   /** Resolves with undefined if the cluster's records are not current. Rejects with ConsulError. */
   observe: (signal: AbortSignal) => Promise<Omit<Observation, "previous"> | undefined>;
-  notifier: WriterNotifier | undefined;
+  /** The notifier keeps its state in the incidents, so that the next writer knows what remains to be told. */
+  notifier: Pick<Notifier, "toldOf" | "offer" | "standBy"> | undefined;
 }
 
 /** The stored incidents are read again at this interval, in case somebody has deleted or restored them. */

@@ -1,6 +1,6 @@
 /** Builds the JSON that the receiver gets (docs/how-to/get-notified.md). Pure. */
 import { lostQuorumWords, retireAdvice } from "../../../beacon/diagnosis/summary/quorum.js";
-import { adviceText, causeWordsOf, linkIssueText } from "../../../beacon/diagnosis/wording.js";
+import { adviceText, causeWordsOf } from "../../../beacon/diagnosis/wording.js";
 import { faultMeasurementsJson, faultSidesJson } from "../../../beacon/incidents/figures-json.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
 import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
@@ -9,6 +9,8 @@ import {
   incidentText,
   listedKindOf,
   returnsText,
+  textWithWorst,
+  worstText,
 } from "../../../beacon/incidents/wording.js";
 import { formatSinceUtc, formatUtcTime } from "../../../beacon/text/time-text.js";
 import { escapeCharacter, UNSAFE_CHARACTERS } from "../../../runtime/unsafe-text.js";
@@ -99,7 +101,7 @@ export function incidentMessage({ incident, status }: DueMessage, from: Sender, 
       ? "it was replaced or retired, or a day has passed"
       : "its links are not probed any more";
   const lines = [
-    `${heading(status, from)} ${faultText(incident)}`,
+    `${heading(status, from)} ${textWithWorst(incident)}`,
     // The advice marks commands with backticks, which would be escaped.
     status === "firing" ? adviceOn(incident).replaceAll("`", "") : "",
     status === "resolved" && isCutShort ? `No recovery was seen: ${whyUnseen}.` : "",
@@ -132,7 +134,7 @@ export function summaryMessage(due: readonly DueMessage[], from: Sender): Messag
 /** Many unresponsive nodes share a line, so that they leave room for the other faults. */
 function summaryLines(due: readonly DueMessage[], status: MessageStatus): string[] {
   const lineOf = ({ incident }: DueMessage): string => {
-    const line = `${status.toUpperCase()} ${incident.id}: ${faultText(incident)}`;
+    const line = `${status.toUpperCase()} ${incident.id}: ${textWithWorst(incident)}`;
     return status === "firing" && incident.finding.hint?.type === "quorum"
       ? `${line} ${adviceText(incident.finding)}`
       : line;
@@ -207,15 +209,6 @@ function message(
 
 function heading(status: Message["status"], { datacenter }: Sender): string {
   return `${status.toUpperCase()}${datacenter === undefined ? "" : ` in ${datacenter}`}:`;
-}
-
-function faultText(incident: Incident): string {
-  const worst = worstText(incident);
-  return `${incidentText(incident)}${worst === "" ? "" : ` At worst: ${worst}.`}`;
-}
-
-function worstText({ finding: { worst } }: Incident): string {
-  return worst === undefined || worst.kind === "no-answer" ? "" : linkIssueText(worst);
 }
 
 /** The fields have the names and values that they have in `cluster faults --json`. */

@@ -102,7 +102,10 @@ export class Notifier {
     return withDueMessage(told === incident.told ? incident : { ...incident, told }, this.deps.clock.nowMs());
   }
 
-  /** Takes the incidents as they are stored, so that a message has an ID that the next sender knows too. */
+  /**
+   * Takes the incidents as they are stored, so that a message has an ID that the next sender knows too. `leftOut` has
+   * the bad faults without an incident.
+   */
   offer(stored: readonly Incident[], leftOut: readonly Fault[] = []): void {
     this.#stored = stored.filter(({ told }) => told !== undefined && told.due.length > 0);
     this.#leftOut = leftOut;

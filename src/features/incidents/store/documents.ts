@@ -2,9 +2,8 @@
  * Defines how incidents and the writer's lease are stored in Consul KV. Each value has the signed bytes for programs
  * and a readable copy for people. The signed payload is JSON, so a later release can add fields.
  */
-import { linkIssueText } from "../../../beacon/diagnosis/wording.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
-import { incidentText } from "../../../beacon/incidents/wording.js";
+import { textWithWorst } from "../../../beacon/incidents/wording.js";
 import * as json from "../../../beacon/json/json-fields.js";
 import { signedDocument, verifyDocument } from "../../../beacon/records/consul-documents.js";
 import { type Purpose, type Signed, signRecord } from "../../../beacon/records/envelope.js";
@@ -68,9 +67,7 @@ const INCIDENT = jsonPurpose<IncidentRecord>("ibrl/v1/incident", ibrl.v1.Payload
 const LEASE = jsonPurpose<LeaseRecord>("ibrl/v1/incident-writer", ibrl.v1.PayloadType.INCIDENT_WRITER, leaseRecord);
 
 export function incidentDocument(incident: Incident, { node, datacenter, identity }: SigningContext, nowMs: number) {
-  const { worst } = incident.finding;
-  const figures = worst === undefined || worst.kind === "no-answer" ? "" : ` At worst: ${linkIssueText(worst)}.`;
-  const record = { node, datacenter, writtenAtMs: nowMs, text: `${incidentText(incident)}${figures}`, incident };
+  const record = { node, datacenter, writtenAtMs: nowMs, text: textWithWorst(incident), incident };
   return signedDocument("incident", readableIncident(record), signRecord(INCIDENT, record, identity));
 }
 
