@@ -2,6 +2,7 @@
  * Finds a fault between two groups of nodes, such as a rack's uplink. It tries each zone and rack against all other
  * nodes, and the two groups into which the faulty links themselves split the nodes. Pure.
  */
+import { groupByKey } from "../group-by.js";
 import type { LinkState } from "./evidence/link-state.js";
 import type { HostLabels, ReportedLink } from "./evidence/network.js";
 import type { Round } from "./evidence/round.js";
@@ -76,20 +77,13 @@ export function findBoundary(round: Round): Boundary | undefined {
 
 /** Returns a cut around each zone and rack that has faults at several of its nodes. */
 function cutsByLabel({ faultyLinksByNode, linksByNode, labelsOf }: Round): Cut[] {
-  const groupsOf = (nodes: Iterable<string>, type: keyof HostLabels): Map<string, Set<string>> => {
-    const groups = new Map<string, Set<string>>();
-    for (const node of nodes) {
-      const name = labelsOf(node)[type];
-      if (name !== undefined) groups.set(name, (groups.get(name) ?? new Set<string>()).add(node));
-    }
-    return groups;
-  };
   return LABEL_TYPES.flatMap((type) => {
-    const affected = [...groupsOf(faultyLinksByNode.keys(), type)].filter(
-      ([, nodes]) => nodes.size >= MIN_NODES_PER_SIDE,
+    const labelOf = (node: string) => labelsOf(node)[type];
+    const affected = [...groupByKey([...faultyLinksByNode.keys()], labelOf)].filter(
+      ([label, nodes]) => label !== undefined && nodes.length >= MIN_NODES_PER_SIDE,
     );
-    const whole = groupsOf(affected.length === 0 ? [] : linksByNode.keys(), type);
-    return affected.map(([name, nodes]) => ({ group: whole.get(name) ?? nodes }));
+    const whole = groupByKey(affected.length === 0 ? [] : [...linksByNode.keys()], labelOf);
+    return affected.map(([label, nodes]) => ({ group: new Set(whole.get(label) ?? nodes) }));
   });
 }
 

@@ -5,7 +5,7 @@
  * The worst fault that no episode covers yet gives a moment, and the faults of that moment are placed as present ones
  * are (places.ts). Each fault that remains in the end is an episode of its link.
  */
-import { groupBy } from "../../group-by.js";
+import { groupBy, groupByKey } from "../../group-by.js";
 import { commonStartMs, DETECTION_SPREAD_MS, type ReportedLink, type Network } from "../evidence/network.js";
 import { compareKinds, type KindAndLevel, type FaultLevel } from "../kinds.js";
 import { endsOf, mergeClaims } from "../link-issue.js";
@@ -162,7 +162,7 @@ export interface PastPlace {
 
 /** Returns the nodes, boundaries or the cluster that explain the faults that were all active at `atMs`. */
 function placeMoment(active: readonly SignedFault[], network: Network, atMs: number): PastPlace[] {
-  const claims = new Map(groupBy(active, ({ link }) => link).map((ofLink) => [ofLink[0].link, ofLink]));
+  const claims = groupByKey(active, ({ link }) => link);
   const faults = new Map([...claims].map(([link, ofLink]) => [link, mergeClaims(ofLink)]));
   const placesWithout = (alreadyBlamed: readonly string[]): PastPlace[] =>
     placeFaults({ ...network, faults, atMs }, alreadyBlamed)

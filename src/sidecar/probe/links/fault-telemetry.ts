@@ -4,6 +4,7 @@
  */
 import type { Logger } from "pino";
 import { FAULT_CLASSIFICATION } from "../../../beacon/diagnosis/kinds.js";
+import { groupBy } from "../../../beacon/group-by.js";
 import type { LinkFault, PeerFault } from "../../../beacon/records/record.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 
@@ -80,10 +81,8 @@ export class FaultTelemetry {
 
 /** Groups the entries that share a log line, and returns the groups whose oldest entry has waited long enough. */
 function groupsDueForLogging(entries: readonly FaultEntry[], nowMs: number): FaultEntry[][] {
-  const keyOf = ({ fault }: FaultEntry): string => `${fault.what} ${fault.isCutShort}`;
-  return [...new Set(entries.map(keyOf))]
-    .map((key) => entries.filter((entry) => keyOf(entry) === key))
-    .filter((alike) => alike.some(({ changedMs }) => nowMs - changedMs >= BATCH_DELAY_MS));
+  const groups = groupBy(entries, ({ fault }) => `${fault.what} ${fault.isCutShort}`);
+  return groups.filter((alike) => alike.some(({ changedMs }) => nowMs - changedMs >= BATCH_DELAY_MS));
 }
 
 /** Returns the log fields for a group of links, with the figures of the worst link. */
