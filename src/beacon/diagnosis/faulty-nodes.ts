@@ -34,7 +34,7 @@ interface Inquiry extends Round {
 }
 
 /** One witness could be lying, or be the faulty end itself. */
-const MIN_WITNESSES = 2;
+export const MIN_WITNESSES = 2;
 /** One lie and one faulty link give a healthy node two faulty links. */
 const MIN_FAULTY_LINKS = 3;
 /** Up to this size of the cluster, a node has no third link that could show its fault. */

@@ -10,7 +10,7 @@ import { wrongClocksOf } from "./causes/clocks.js";
 import { findClosedGroup } from "./causes/closed-group.js";
 import type { Network } from "./evidence/network.js";
 import { faultsByLink, type Finding, findingsOf, linksDespiteClocks } from "./findings.js";
-import { compareIssues, endsOf, type LinkIssue } from "./link-issue.js";
+import { compareIssues, endsOf, isOutage, type LinkIssue } from "./link-issue.js";
 import {
   applySilences,
   countsForWork,
@@ -66,8 +66,7 @@ export function diagnoseHost(input: OwnHostDiagnosisInput): HostDiagnosis {
   const ownFaults = [...faults.values()].filter(([worst]) => endsOf(worst).includes(own.name));
   const troubles = ownFaults.flatMap((all) => all.find((one) => !isAccepted(one)) ?? []).sort(compareIssues);
   const isSigned = ({ signers }: LinkIssue): boolean => signers.some(({ node }) => node === own.name);
-  const isOwnDowntime = ({ scope, kind }: Finding): boolean =>
-    hasJustResumed && scope === "host" && (kind === "no-answer" || kind === "probe-port");
+  const isOwnDowntime = (finding: Finding): boolean => hasJustResumed && finding.scope === "host" && isOutage(finding);
   const isOwn = (finding: Finding): boolean =>
     finding.scope === "cluster"
       ? ownFaults.some(([worst]) => isSigned(worst))

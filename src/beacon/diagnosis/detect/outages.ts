@@ -1,14 +1,12 @@
 /** Detects outages and interruptions in the newest regular probes of one link. Pure. */
 import type { LinkFault } from "../../records/record.js";
+import { MIN_INTERRUPTION_PROBES } from "./loss-window.js";
 import { type CountedProbe, findChangePoint, isLost } from "./probes.js";
 
 /** An outage needs both this time and this many probes without a reply. A sidecar restarts faster than that. */
 const MIN_OUTAGE_MS = 12_000;
 export const MIN_OUTAGE_PROBES = 5;
-/**
- * An interruption is a run of at least this many lost probes, after at least MIN_REPLIES_BEFORE_INTERRUPTION replies.
- */
-const MIN_INTERRUPTION_PROBES = 3;
+/** A run of lost probes counts as an interruption only after this many replies. */
 const MIN_REPLIES_BEFORE_INTERRUPTION = 10;
 /** While a link is down, ARP or a Wi-Fi driver queues a few probes. The socket of a stalled peer keeps many more. */
 const MAX_PROBES_QUEUED_BY_LINK = 7;

@@ -4,6 +4,7 @@
  */
 import { isActive, type Silence } from "../../silence.js";
 import type { NodeView } from "../../trust/node-view.js";
+import { MAX_INTERRUPTION_MS } from "../detect/flapping.js";
 import { compareFindings, type FaultsByLink, type Finding, findingsOf, type SignedLinks } from "../findings.js";
 import { endsOf, type LinkIssue, compareIssues } from "../link-issue.js";
 import { type UnresponsiveHost, unresponsiveNodeFindings, outageFinding } from "../summary/members.js";
@@ -23,8 +24,6 @@ export type SilenceFilter = (silence: Silence, finding: Finding) => boolean;
 /** Returns the silence that covers a finding. */
 export type SilenceLookup = (finding: Finding) => Silence | undefined;
 
-/** An outage that is no longer than this is a part of flapping (detect/flapping.ts). */
-const MAX_INTERRUPTION_MS = 60_000;
 /** If several silences cover a finding, the one that says the most applies. */
 const MODE_ORDER: readonly Silence["mode"][] = ["accepted", "silenced", "known"];
 

@@ -7,6 +7,7 @@ import type { SignedLinkReport } from "../../records/record.js";
 import type { NodeView } from "../../trust/node-view.js";
 import { isAboutClock } from "../causes/clocks.js";
 import type { Diagnosis } from "../diagnosis.js";
+import { MIN_WITNESSES } from "../faulty-nodes.js";
 import type { Finding } from "../findings.js";
 import { faultsByPeer } from "../history/signed-faults.js";
 import { endsOf, issueFromFault, type LinkIssue } from "../link-issue.js";
@@ -16,8 +17,6 @@ import { getsNoReply, reportsAbout } from "./members.js";
 const MAX_PUBLISH_INTERVAL_PER_VALIDITY = 1.1 / 3;
 /** This allows for a slow write, for the reader's lag, and for clocks that differ. */
 const PUBLISH_GRACE_MS = 40_000;
-/** One witness could be lying, or be the faulty end itself. */
-const MIN_WITNESSES = 2;
 
 /**
  * Returns a finding for each node that is alive in Consul and whose records are overdue. Call it only while Consul is
