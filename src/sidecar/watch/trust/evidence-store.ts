@@ -25,12 +25,10 @@ export interface EvidenceStoreDeps {
 export class EvidenceStore {
   readonly #cases: Evidence[];
   readonly #seenIds: Set<string>;
-  #sizeBytes: number;
 
   constructor(private readonly deps: EvidenceStoreDeps) {
     this.#cases = [...deps.kept];
     this.#seenIds = new Set(this.#cases.map(caseId));
-    this.#sizeBytes = this.#cases.reduce((sum, evidence) => sum + recordsSizeBytes(evidence), 0);
   }
 
   all(): readonly Evidence[] {
@@ -45,14 +43,13 @@ export class EvidenceStore {
     this.#seenIds.add(id);
     const logNotStored = (reason: string) =>
       logger.error({ kind, node, reason }, "found signed records that contradict each other, but could not store them");
-    if (this.#cases.length >= MAX_STORED_CASES || this.#sizeBytes + recordsSizeBytes(found) > MAX_BYTES) {
+    if (this.#cases.length >= MAX_STORED_CASES || recordsSizeBytes([...this.#cases, found]) > MAX_BYTES) {
       logNotStored("the limit is reached: move evidence.json away");
       // The set of seen cases is bounded, so a case beyond the bound is logged each time that it occurs.
       if (this.#seenIds.size > 4 * MAX_STORED_CASES) this.#seenIds.delete(id);
       return;
     }
     this.#cases.push({ ...found, seenAtMs: clock.nowMs() });
-    this.#sizeBytes += recordsSizeBytes(found);
     try {
       write(this.#cases);
       metrics.evidenceKept(kind);
@@ -74,6 +71,6 @@ function caseId({ kind, node, records, pinnedKey }: Contradiction): string {
   return `${kind} ${node} ${key} ${pinnedKey ?? ""} ${kind === "equivocation" ? (last?.purpose ?? "") : ""}`;
 }
 
-function recordsSizeBytes({ records }: Contradiction): number {
-  return records.reduce((sum, { sealed }) => sum + sealed.length, 0);
+function recordsSizeBytes(cases: readonly Contradiction[]): number {
+  return cases.flatMap(({ records }) => records).reduce((sum, { sealed }) => sum + sealed.length, 0);
 }
