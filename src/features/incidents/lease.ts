@@ -28,7 +28,10 @@ export interface LeaseDeps {
 }
 
 const RENEW_INTERVAL_MS = 5_000;
-/** Each waiting sidecar polls twice in this time multiplied by their number, which is ten reads a second in all. */
+/**
+ * Waiting sidecars poll less often as the cluster grows, to keep their total near ten reads a second. Each one reads the
+ * lease twice per interval, and each sidecar of the cluster adds this much to that interval.
+ */
 const POLL_INTERVAL_PER_NODE_MS = 200;
 const RETRY_AFTER_REFUSAL_MS = 300_000;
 /** During an outage of Consul, a waiting sidecar tries to take the lease again within this time. */

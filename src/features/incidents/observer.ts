@@ -49,7 +49,10 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
   };
 }
 
-/** If all others seem out of date, this node's clock is wrong, or they have not yet written after Consul's outage. */
+/**
+ * Returns true if no other node has a fresh record. Either this node's clock is wrong, or the others have not written
+ * yet after an outage of Consul.
+ */
 function isViewOutOfDate(nodes: readonly NodeView[], self: Core["self"], nowMs: number): boolean {
   const others = nodes.filter(
     ({ name, alive, fault }) => name !== self.nodeRef?.node && alive && fault?.what !== "sidecar-down",

@@ -24,7 +24,10 @@ export const QUEUE_FILL_MS = 60_000;
 /** After the traffic has ended, the links need up to this long to end their faults. */
 const RECOVERY_MS = 90_000;
 
-/** Returns the node's busy period with which a delay began, unless the delay has outlasted it. */
+/**
+ * Returns the node's busy period with which a delay began, unless the delay has outlasted it. With `canBeginLater`, the
+ * delay can also have begun at any later time of the period.
+ */
 export function busyPeriodOf(
   state: NodeState | undefined,
   { sinceMs, untilMs }: { sinceMs: number; untilMs: number },
@@ -48,9 +51,11 @@ export function isInGracePeriod(fault: LinkFault, { signer, peer, peerState }: S
   const delays = [fault, ...delaysBefore(fault, signer, peer)];
   const hasGrace = (node: NodeState | undefined, otherEnd: NodeState | undefined): boolean => {
     const isStillBusy = delays.some(({ sinceMs }) => busyPeriodOf(node, { sinceMs, untilMs }) !== undefined);
-    // Any bad delay starts the node's grace period of the hour, unless only the other end's traffic caused it.
-    const isOtherEndsAlone = (delay: LinkFault) => wasBusyAtStart(otherEnd, delay) && !wasBusyAtStart(node, delay);
-    const counted = delays.filter((delay) => delay.what === "slow" && !isOtherEndsAlone(delay));
+    // A busy node gets one grace period per hour, which starts with the link's first bad delay of that hour. Delays
+    // that only the other end's traffic caused do not count.
+    const isCausedOnlyByOtherEnd = (delay: LinkFault) =>
+      wasBusyAtStart(otherEnd, delay) && !wasBusyAtStart(node, delay);
+    const counted = delays.filter((delay) => delay.what === "slow" && !isCausedOnlyByOtherEnd(delay));
     return isStillBusy && counted.every(isWithinGrace);
   };
   return hasGrace(signer, peerState) || hasGrace(peerState, signer);

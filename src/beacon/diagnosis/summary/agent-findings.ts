@@ -47,7 +47,7 @@ function isOutOfService({ fault }: NodeView): boolean {
 function mayReport(signer: NodeView, cause: AgentCauseName, subject: NodeView): boolean {
   const { signedBy } = AGENT_CAUSES[cause];
   if (signer.name === subject.name) return signedBy === "itself";
-  // No signer can explain away that another node is down, and the last report of a dead one is out of date.
+  // Both nodes must be up. A peer's report must not hide that a node is down, and a dead peer's report is out of date.
   return signedBy === "peer" && subject.alive !== false && signer.alive !== false;
 }
 
@@ -111,7 +111,8 @@ function findingOf(dated: DatedHint, others: readonly Finding[]): Finding {
   const { hint } = dated;
   const links = others.filter((other) => explainsLink(hint, other)).length;
   const finding = { scope: "host" as const, nodes: [hint.node], links, ...dated };
-  // With dead links it is the same fault as in the moments in which Consul calls the node failed.
+  // Consul reports a node with dead links as failed on and off. So this finding gets the kind and the level of a failed
+  // node, and both count as one fault.
   if (links > 0) return { kind: "no-answer", level: "bad", ...finding };
   return { kind: AGENT_CAUSES[hint.cause].kind, level: "degraded", ...finding };
 }

@@ -433,7 +433,7 @@ describe("statusLineOf: a node that cannot read its peers", () => {
     silent: [{ source: "consul-agent", reason: "no-answer", sinceMs: SINCE_MS, forMs: 60_000 }],
   });
 
-  test("looks at itself first if all its links are bad", () => {
+  test("advises checking the local network if Consul is unreachable and all local links are bad", () => {
     const health = clusterHealthOf(cluster(cutFromConsul(linksOf(4))));
     expect(health).toMatchObject({ state: "consul-silent", findings: [{ scope: "host", nodes: ["node-4"] }] });
     expect(statusLineOf(health, NOW_MS)).toMatchObject({
@@ -442,7 +442,7 @@ describe("statusLineOf: a node that cannot read its peers", () => {
     });
   });
 
-  test("looks at Consul if one of its links is good", () => {
+  test("advises checking the Consul agent if Consul is unreachable and a local link is good", () => {
     expect(lineFor(cutFromConsul(linksOf(4).slice(1))).advice).toMatch(/^Look at this node's Consul agent/);
   });
 });
