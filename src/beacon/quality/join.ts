@@ -9,8 +9,6 @@
 import type { SignedLinkReport } from "../records/record.js";
 import { compareExchanges, type LossFromBothEnds } from "./exchange.js";
 
-export type { LossFromBothEnds };
-
 /**
  * `outgoing` records the probes that this node sent and got replies to, and `incoming` the peer's probes that it
  * replied to.

@@ -59,8 +59,6 @@ export class Self {
   published: NodeState | undefined;
   /** The field is true once this process has written its state to KV, and stays true during an outage. */
   hasPublished = false;
-  /** This chain of rotations leads from the node's first key to its current one. */
-  rotations: readonly Rotation[];
   /** This token bucket limits the Raft writes that the node causes in Consul. */
   readonly writeBudget: TokenBucket;
   #cadence: Cadence;
@@ -69,11 +67,11 @@ export class Self {
     /** A key rotation replaces the identity while the sidecar runs, so callers must not cache it. */
     public identity: Identity,
     readonly epoch: EpochCounter,
-    rotations: readonly Rotation[],
+    /** This chain of rotations leads from the node's first key to its current one. */
+    public rotations: readonly Rotation[],
     limits: CadenceLimits,
     readonly problems = new OwnProblems(),
   ) {
-    this.rotations = rotations;
     this.#cadence = computeCadence(1, TYPICAL_BEACON_BYTES, limits);
     this.writeBudget = new TokenBucket(this.#cadence.writesPerS, this.#cadence.writeBurst);
   }
