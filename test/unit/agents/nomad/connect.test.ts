@@ -1,6 +1,5 @@
 /** Tests the Nomad client against a local server that misbehaves in many ways, over TCP and over a Unix socket. */
 import { getEventListeners } from "node:events";
-import { rm } from "node:fs/promises";
 import { createServer, type RequestListener } from "node:http";
 import { type AddressInfo, createServer as createTcpServer, type Server, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
@@ -11,6 +10,7 @@ import { nomadSettingsFrom } from "../../../../src/agents/nomad/settings.js";
 import type { AgentErrorCode } from "../../../../src/agents/agent-error.js";
 import { NomadError } from "../../../../src/agents/nomad/api.js";
 import { tempDir } from "../../../harness/temp-dir.js";
+import { cleanupsAfterEach } from "../../../harness/cleanups.js";
 
 type Options = Parameters<typeof connectNomad>[1];
 
@@ -38,10 +38,7 @@ const ALLOCATION = {
   },
 };
 
-const closing: (() => Promise<void>)[] = [];
-afterEach(async () => {
-  await Promise.all(closing.splice(0).map((close) => close()));
-});
+const cleanups = cleanupsAfterEach();
 
 /**
  * Starts the server and returns its address. The cleanup also destroys open connections, which many tests leave
@@ -55,7 +52,7 @@ async function listen(server: Server, path?: string): Promise<string> {
   await new Promise<void>((resolve) =>
     path === undefined ? server.listen(0, "127.0.0.1", resolve) : server.listen(path, resolve),
   );
-  closing.push(async () => {
+  cleanups.push(async () => {
     for (const socket of sockets) socket.destroy();
     await new Promise((resolve) => server.close(resolve));
   });
@@ -101,7 +98,6 @@ describe("connectNomad", () => {
 
   test("connects over a Unix socket", async () => {
     const folder = tempDir("ibrl-nomad-");
-    closing.push(() => rm(folder, { recursive: true, force: true }));
     const nomad = client(await listen(createServer(json(SELF)), join(folder, "nomad.sock")));
     expect(await nomad.self()).toMatchObject({ nodeId: "n1" });
   });
@@ -376,7 +372,7 @@ describe("connectNomad", () => {
   test("reports Nomad as absent if nothing listens on the port or the socket is missing", async () => {
     const server = createTcpServer();
     const address = await listen(server);
-    await Promise.all(closing.splice(0).map((close) => close()));
+    await cleanups.pop()?.();
     for (const nomad of [client(address), client(`unix://${join(tmpdir(), "ibrl-no-such.sock")}`)]) {
       const error = await failure(nomad.self());
       expect([error.code, error.absent, error.transient]).toEqual(["unreachable", true, true]);

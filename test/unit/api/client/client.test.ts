@@ -2,17 +2,14 @@
 import { createServer as createHttpServer } from "node:http";
 import { constants, createServer as createHttp2Server, type ServerHttp2Stream } from "node:http2";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
-import { pino } from "pino";
 import { callSidecar, listCluster, requestAttestation } from "../../../../src/api/client/client.js";
 import { GrpcConnection } from "../../../../src/api/client/grpc-call.js";
 import type { ApiErrorCode } from "../../../../src/api/messages/api-error.js";
 import { ClusterServiceDefinition, EventsDefinition } from "../../../../src/api/messages/service-definition.js";
 import { GrpcApi } from "../../../../src/api/server/grpc-server.js";
 import type { DependencyOutage, NodeView } from "../../../../src/beacon/trust/node-view.js";
-import { workloadApi } from "../../../../src/features/pinned-workloads/api/calls.js";
 import { NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
-import { someGuard } from "../../../harness/some-guard.js";
-import { someWorkloads } from "../../../harness/some-workloads.js";
+import { grpcOptions } from "../../../harness/api-options.js";
 
 const place = { id: "id", address: "192.0.2.1", datacenter: "dc1" };
 const few: NodeView[] = [
@@ -39,15 +36,12 @@ async function listening(server: Server, port = 0): Promise<string> {
 /** Starts a sidecar's gRPC server. `calls` records the method and the status of each call to it. */
 async function sidecar(views = few, outages: DependencyOutage[] = []): Promise<{ address: string; calls: string[] }> {
   const calls: string[] = [];
-  const api = new GrpcApi({
-    bind: { host: "127.0.0.1", port: 0 },
-    insecureBind: false,
-    guard: someGuard(),
-    calls: [workloadApi(someWorkloads())],
-    logger: pino({ level: "silent" }),
-    reader: { list: async () => views, outages: () => outages },
-    onResponse: (path, code) => calls.push(`${path.split("/")[2] ?? ""} ${String(code)}`),
-  });
+  const api = new GrpcApi(
+    grpcOptions({
+      reader: { list: async () => views, outages: () => outages },
+      onResponse: (path, code) => calls.push(`${path.split("/")[2] ?? ""} ${String(code)}`),
+    }),
+  );
   const { host, port } = await api.start();
   open.push({ close: () => api.close(0) });
   return { address: `${host}:${String(port)}`, calls };

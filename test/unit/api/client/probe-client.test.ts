@@ -1,5 +1,4 @@
 /** Tests the gRPC service Probes from the client to the handler and back. The probe events are scripted. */
-import { pino } from "pino";
 import { streamOverGrpc } from "../../../../src/api/client/grpc-call.js";
 import { requestProbes, requestScan } from "../../../../src/api/client/probe-client.js";
 import { ProbesDefinition } from "../../../../src/api/messages/service-definition.js";
@@ -7,7 +6,7 @@ import { GrpcApi } from "../../../../src/api/server/grpc-server.js";
 import type { ProbeSample } from "../../../../src/beacon/quality/statistics.js";
 import type { OnDemandEvent, ProbedNode } from "../../../../src/sidecar/probe/on-demand-probes.js";
 import type { ScanFigures } from "../../../../src/sidecar/probe/scan/on-demand-scan.js";
-import { someGuard } from "../../../harness/some-guard.js";
+import { grpcOptions } from "../../../harness/api-options.js";
 
 const TARGET = { host: "node-2", port: 862 };
 const REQUEST = { ...TARGET, count: 5, intervalMs: 10, timeoutMs: 20, sizeBytes: 200, giveUpAfter: 3 };
@@ -29,20 +28,17 @@ afterEach(() => api.close(0));
 /** Starts a server that sends `events` for every run. With `staysOpen`, a run ends only when the client cancels it. */
 async function serve(events: OnDemandEvent[], { staysOpen = false } = {}) {
   const requests: unknown[] = [];
-  api = new GrpcApi({
-    bind: { host: "127.0.0.1", port: 0 },
-    insecureBind: false,
-    guard: someGuard(),
-    logger: pino({ level: "silent" }),
-    reader: { list: async () => [] },
-    probes: {
-      run: async (request, send, signal) => {
-        requests.push(request);
-        for (const event of events) send(event);
-        if (staysOpen && !signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve));
+  api = new GrpcApi(
+    grpcOptions({
+      probes: {
+        run: async (request, send, signal) => {
+          requests.push(request);
+          for (const event of events) send(event);
+          if (staysOpen && !signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve));
+        },
       },
-    },
-  });
+    }),
+  );
   return { address: `127.0.0.1:${(await api.start()).port}`, requests };
 }
 

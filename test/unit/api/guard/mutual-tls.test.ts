@@ -9,11 +9,9 @@ import { join } from "node:path";
 import { connect as connectTls } from "node:tls";
 import { jest } from "@jest/globals";
 import { pino } from "pino";
-import { Registry } from "prom-client";
 import type { ClientTls } from "../../../../src/api/client/client-tls.js";
 import { callSidecar, listNodes } from "../../../../src/api/client/client.js";
 import { beaconAttestEvent } from "../../../../src/api/server/event-calls.js";
-import { workloadApi } from "../../../../src/features/pinned-workloads/api/calls.js";
 import { createPeerCheck } from "../../../../src/features/pinned-workloads/api/peer-call.js";
 import { Attestor } from "../../../../src/sidecar/view/attestor.js";
 import { eventually } from "../../../harness/cluster.js";
@@ -23,14 +21,15 @@ import { HttpApi } from "../../../../src/api/server/http-server.js";
 import { ClusterServiceDefinition } from "../../../../src/api/messages/service-definition.js";
 import { TlsFiles } from "../../../../src/api/guard/tls-files.js";
 import { missing, testUnless } from "../../../harness/needs.js";
-import { someWorkloads } from "../../../harness/some-workloads.js";
 import { type Certificate, TestCa } from "../../../harness/certificates.js";
 import { BEARER, someGuard } from "../../../harness/some-guard.js";
 import { tempDir } from "../../../harness/temp-dir.js";
 import { manualClock } from "../../../harness/manual-clock.js";
+import { grpcOptions, httpOptions } from "../../../harness/api-options.js";
+import { silentLogger } from "../../../harness/loggers.js";
+import { cleanupsAfterEach } from "../../../harness/cleanups.js";
 
 const OPS = "spiffe://11111111-2222.consul/ns/default/dc/dc1/svc/ops";
-const silent = pino({ level: "silent" });
 let directory: string;
 let ca: TestCa;
 let otherCa: TestCa;
@@ -65,10 +64,7 @@ function install(certificate: Certificate, clients: TestCa): void {
   copyFileSync(clients.caFile, paths().clientCaFile);
 }
 
-const cleanups: (() => unknown)[] = [];
-afterEach(async () => {
-  for (const end of cleanups.splice(0).reverse()) await end();
-});
+const cleanups = cleanupsAfterEach();
 
 async function serve(options: { allowed?: string[]; plain?: boolean } = {}) {
   install(server, ca);
@@ -78,20 +74,11 @@ async function serve(options: { allowed?: string[]; plain?: boolean } = {}) {
     pino({ level: "info" }, { write: (line: string) => void lines.push(JSON.parse(line) as Record<string, unknown>) }),
   );
   const common = {
-    bind: { host: "127.0.0.1", port: 0 },
-    insecureBind: false,
-    logger: silent,
-    reader: { list: async () => [] },
-    calls: [workloadApi(someWorkloads())],
     guard: someGuard({ allowed: options.allowed ?? [] }),
     ...(options.plain === true ? {} : { tls }),
   };
-  const grpc = new GrpcApi(common);
-  const http = new HttpApi({
-    ...common,
-    registry: new Registry(),
-    readiness: { status: () => ({ ready: true, consul: "connected", standalone: false }) },
-  });
+  const grpc = new GrpcApi(grpcOptions(common));
+  const http = new HttpApi(httpOptions(common));
   const [{ port }, { port: httpPort }] = [await grpc.start(), await http.start()];
   cleanups.push(
     () => grpc.close(0),
@@ -138,16 +125,8 @@ describe("createPeerCheck", () => {
     });
   async function peer(by: number): Promise<{ host: string; port: number }> {
     install(server, ca);
-    const grpc = new GrpcApi({
-      bind: { host: "127.0.0.1", port: 0 },
-      insecureBind: false,
-      logger: silent,
-      reader: { list: async () => [] },
-      calls: [workloadApi(someWorkloads())],
-      guard: someGuard(),
-      tls: new TlsFiles(paths(), silent),
-      events: [beaconAttestEvent(attestor(by))],
-    });
+    const tls = new TlsFiles(paths(), silentLogger);
+    const grpc = new GrpcApi(grpcOptions({ tls, events: [beaconAttestEvent(attestor(by))] }));
     cleanups.push(() => grpc.close(0));
     return { host: "127.0.0.1", port: (await grpc.start()).port };
   }
@@ -411,7 +390,7 @@ describe("TlsFiles", () => {
   test("throws a SettingsError that names the flag if a file is missing at startup", () => {
     install(server, ca);
     rmSync(paths().clientCaFile);
-    expect(() => new TlsFiles(paths(), silent)).toThrow(
+    expect(() => new TlsFiles(paths(), silentLogger)).toThrow(
       expect.objectContaining({ name: "SettingsError", where: "--tls-client-ca-file" }),
     );
   });

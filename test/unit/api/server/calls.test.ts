@@ -1,7 +1,5 @@
 /** Tests the responses of the workload calls over HTTP, and the status and text of each error over HTTP and gRPC. */
 import { status } from "@grpc/grpc-js";
-import { pino } from "pino";
-import { Registry } from "prom-client";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { NomadError } from "../../../../src/agents/nomad/api.js";
 import { callSidecar } from "../../../../src/api/client/client.js";
@@ -30,23 +28,16 @@ import { PlacementError, type PlacementErrorCode } from "../../../../src/feature
 import type { WorkloadCallOptions, Workloads } from "../../../../src/features/pinned-workloads/workloads.js";
 import { AttestError } from "../../../../src/sidecar/view/attestor.js";
 import { ProofCheckError } from "../../../../src/features/run-records/run-record-checker.js";
-import { BEARER, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
+import { BEARER, NOMAD_TOKEN } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
 import { policyApi } from "../../../../src/features/placement/api/calls.js";
+import { grpcOptions, httpOptions } from "../../../harness/api-options.js";
+import { cleanupsAfterEach } from "../../../harness/cleanups.js";
 
-const common = {
-  bind: { host: "127.0.0.1", port: 0 },
-  insecureBind: false,
-  guard: someGuard(),
-  calls: [workloadApi(someWorkloads())],
-  logger: pino({ level: "silent" }),
-  reader: { list: async () => [] },
-};
 /** Prepends a short title to each row, because jest would print an error with its stack. */
 const withTitles = (rows: [Error, string, string][]) =>
   rows.map(([error, ...expected]) => [`${error.name}: ${error.message}`, error, ...expected] as const);
-const open: { close(graceMs: number): Promise<void> }[] = [];
-afterEach(async () => void (await Promise.all(open.splice(0).map((api) => api.close(0)))));
+const cleanups = cleanupsAfterEach();
 
 describe("HttpApi: workload calls", () => {
   async function request(
@@ -55,13 +46,8 @@ describe("HttpApi: workload calls", () => {
     body?: string,
     headers: Record<string, string> = BEARER,
   ) {
-    const api = new HttpApi({
-      ...common,
-      calls: [workloadApi(someWorkloads(workloads))],
-      registry: new Registry(),
-      readiness: { status: () => ({ ready: true, consul: "connected", standalone: false }) },
-    });
-    open.push(api);
+    const api = new HttpApi(httpOptions({ calls: [workloadApi(someWorkloads(workloads))] }));
+    cleanups.push(() => api.close(0));
     const answer = await fetch(`http://${formatHostPort(await api.start())}${path}`, {
       headers: { "Content-Type": "application/json", ...headers },
       ...(body === undefined ? {} : { method: "POST", body }),
@@ -136,8 +122,8 @@ describe("HttpApi: workload calls", () => {
 describe("GrpcApi: statuses and responses", () => {
   const headers = { authorization: BEARER.Authorization };
   async function serve(options: Partial<GrpcApiOptions>): Promise<CallOptions> {
-    const api = new GrpcApi({ ...common, ...options });
-    open.push(api);
+    const api = new GrpcApi(grpcOptions(options));
+    cleanups.push(() => api.close(0));
     return { address: formatHostPort(await api.start()), headers };
   }
   /** Resolves with the name of the call's gRPC status and its details. */

@@ -1,6 +1,5 @@
 /** Tests each event of Events.Dispatch over a real gRPC connection, and the status of requests that are rejected. */
 import { createHash } from "node:crypto";
-import { pino } from "pino";
 import { type NodeView, registryHash } from "../../../../src/beacon/trust/node-view.js";
 import { checkAttestation } from "../../../../src/beacon/trust/attestation.js";
 import { workloadApi } from "../../../../src/features/pinned-workloads/api/calls.js";
@@ -20,15 +19,16 @@ import { PolicyQueries } from "../../../../src/features/placement/policies/polic
 import { evaluator } from "../../../harness/candidates.js";
 import { bareView, fullView } from "../../../harness/node-views.js";
 import { context, identity, NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
-import { someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
 import { partialDeps } from "../../../harness/selection.js";
 import { manualClock } from "../../../harness/manual-clock.js";
+import { grpcOptions } from "../../../harness/api-options.js";
+import { proofReference, workloadSource } from "../../../harness/workload-parts.js";
 
 const { BeaconAttestation, ClusterEvent, PolicyContext, PolicyQuery, ProofVerification } = cluster.services.api;
-const logger = pino({ level: "silent" });
 const OWN = { id: "base@0123456789abcdef", tags: ["eu"], enforcement: "enforce" } as const;
 const THEIRS = { ...OWN, id: "other@0123456789abcdef" };
+const PROOF = proofReference({ hash: "c0".repeat(32), signature: "ab".repeat(64) });
 const spawnPolicy = evaluator({ name: "near", mode: "permissive", tags: ["fast"] });
 const storedDecisions = new Map<string, Uint8Array>();
 const attested = verifiedState({ node: "node-1", workloads: [workload(3)] }, identity(1));
@@ -53,31 +53,13 @@ async function nodes() {
   ];
   for (const { id, document } of [first, last])
     if (!storedDecisions.has(id)) storedDecisions.set(id, Buffer.from(document));
-  const by = (decisionId: string, generation: number) => ({
-    requestId: "r",
-    decisionId,
-    generation,
-    imageRef: "i",
-    cores: 1,
-    memoryMb: 1,
-    ports: [],
-    allowOverlap: false,
-  });
+  const by = (decisionId: string, generation: number) =>
+    workloadSource({ decisionId, generation, imageRef: "i", memoryMb: 1 });
   const workloads = [
     { ...workload(1), job: "ibrl-1", source: by(last.id, 2) },
     { ...workload(2), job: "ibrl-1", source: by(first.id, 1) },
     workload(3),
-    {
-      ...workload(4),
-      job: "proved",
-      proof: {
-        hash: "c0".repeat(32),
-        signature: "ab".repeat(64),
-        issuedAtMs: NOW_MS,
-        driver: "exec",
-        totals: { watchedMs: 1, gapMs: 0, restarts: 0 },
-      },
-    },
+    { ...workload(4), job: "proved", proof: PROOF },
   ];
   return [
     { ...plain, state: verifiedState({ node: "node-1", policy: THEIRS, workloads }, identity(1)) },
@@ -101,24 +83,22 @@ beforeAll(async () => {
       stored: { decision: async (id) => storedDecisions.get(id) },
     }),
   );
-  api = new GrpcApi({
-    bind: { host: "127.0.0.1", port: 0 },
-    insecureBind: false,
-    guard: someGuard(),
-    reader: { list: async () => views },
-    events: [beaconAttestEvent(attestor), policyQueryEvent(queries)],
-    calls: [
-      workloadApi(someWorkloads()),
-      runRecordCalls(
-        new RunRecordChecker(
-          async () => views,
-          manualClock(),
-          () => {},
+  api = new GrpcApi(
+    grpcOptions({
+      reader: { list: async () => views },
+      events: [beaconAttestEvent(attestor), policyQueryEvent(queries)],
+      calls: [
+        workloadApi(someWorkloads()),
+        runRecordCalls(
+          new RunRecordChecker(
+            async () => views,
+            manualClock(),
+            () => {},
+          ),
         ),
-      ),
-    ],
-    logger,
-  });
+      ],
+    }),
+  );
   address = `127.0.0.1:${String((await api.start()).port)}`;
 });
 afterAll(() => api.close(100));
@@ -256,14 +236,6 @@ describe("Events.Dispatch", () => {
 });
 
 describe("Events.Dispatch: PROOF_VERIFY", () => {
-  const PROOF = {
-    hash: "c0".repeat(32),
-    signature: "ab".repeat(64),
-    issuedAtMs: NOW_MS,
-    driver: "exec",
-    totals: { watchedMs: 1, gapMs: 0, restarts: 0 },
-  };
-
   async function verify(request: cluster.services.api.ProofVerification.$Properties) {
     const { wrappedMessage } = await dispatch({
       event: ClusterEvent.PROOF_VERIFY,

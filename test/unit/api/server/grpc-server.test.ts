@@ -7,7 +7,6 @@ import { join } from "node:path";
 import * as grpc from "@grpc/grpc-js";
 import { loadSync } from "@grpc/proto-loader";
 import { service as healthService } from "grpc-health-check";
-import { pino } from "pino";
 import descriptor, { type IFileDescriptorProto } from "protobufjs/ext/descriptor.js";
 import { projectRoot } from "../../../../src/dev/project-root.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
@@ -16,14 +15,15 @@ import { callSidecar, listNodes } from "../../../../src/api/client/client.js";
 import { sendGrpcLogTo } from "../../../../src/api/client/grpc-log.js";
 import { GrpcApi, type GrpcApiOptions } from "../../../../src/api/server/grpc-server.js";
 import { ClusterServiceDefinition, PoliciesDefinition } from "../../../../src/api/messages/service-definition.js";
-import { workloadApi } from "../../../../src/features/pinned-workloads/api/calls.js";
 import { bareView } from "../../../harness/node-views.js";
-import { BEARER, NOMAD_ACCESSOR, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
-import { someWorkloads } from "../../../harness/some-workloads.js";
+import { BEARER, NOMAD_ACCESSOR, NOMAD_TOKEN } from "../../../harness/some-guard.js";
 import { NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
 import { sampledCount } from "../../../harness/sampling.js";
 import { policyApi } from "../../../../src/features/placement/api/calls.js";
 import { tempDir } from "../../../harness/temp-dir.js";
+import { blockingReader, grpcOptions } from "../../../harness/api-options.js";
+import { silentLogger } from "../../../harness/loggers.js";
+import { cleanupsAfterEach } from "../../../harness/cleanups.js";
 
 /** A Vistara Hypercore client knows only these messages of ClusterService, without the fields that IBRL adds. */
 const VISTARA_PROTO = `syntax = "proto3"; package cluster.services.api;
@@ -52,7 +52,6 @@ type Call = (
 type Stream = (request?: object) => grpc.ClientDuplexStream<object, Record<string, unknown>>;
 type Loaded = grpc.Client & Record<string, Call & Stream>;
 
-const silent = pino({ level: "silent" });
 const nodeRef = { id: "5f3c2d1e-0a9b-4c8d-8e7f-112233445566", address: "192.0.2.17", datacenter: "dc1" };
 const measured: NodeView = {
   ...nodeRef,
@@ -70,23 +69,12 @@ const partly: NodeView = {
 };
 const bare: NodeView = { ...nodeRef, name: "node-c", trust: "no-sidecar" };
 
-sendGrpcLogTo(silent);
+sendGrpcLogTo(silentLogger);
 
-const cleanups: (() => unknown)[] = [];
-afterEach(async () => {
-  for (const end of cleanups.splice(0).reverse()) await end();
-});
+const cleanups = cleanupsAfterEach();
 
 async function serve(options: Partial<GrpcApiOptions> = {}) {
-  const api = new GrpcApi({
-    bind: { host: "127.0.0.1", port: 0 },
-    insecureBind: false,
-    guard: someGuard(),
-    calls: [workloadApi(someWorkloads())],
-    logger: silent,
-    reader: { list: async () => [measured, partly, bare] },
-    ...options,
-  });
+  const api = new GrpcApi(grpcOptions({ reader: { list: async () => [measured, partly, bare] }, ...options }));
   const { port } = await api.start();
   cleanups.push(() => api.close(0));
   return { api, address: `127.0.0.1:${String(port)}` };
@@ -125,32 +113,6 @@ const statusOf = (
   stream.on("data", onMessage).on("error", () => {});
   return new Promise<grpc.StatusObject>((resolve) => stream.on("status", resolve));
 };
-
-/** Returns a reader whose list() blocks until `finish` is called. Its promises report the call and its abort. */
-function blockingReader() {
-  const held = {
-    asked: Promise.resolve(),
-    finish: () => {},
-    aborted: Promise.resolve(),
-    list: async (): Promise<NodeView[]> => [],
-  } as {
-    asked: Promise<void>;
-    aborted: Promise<void>;
-    finish: () => void;
-    list: GrpcApiOptions["reader"]["list"];
-  };
-  held.asked = new Promise((asked) => {
-    held.aborted = new Promise((aborted) => {
-      held.list = (options) =>
-        new Promise((resolve) => {
-          held.finish = () => resolve([bare]);
-          options?.signal?.addEventListener("abort", () => aborted());
-          asked();
-        });
-    });
-  });
-  return held;
-}
 
 describe("GrpcApi with a Vistara Hypercore client", () => {
   test("lists the nodes, with 0 for unknown values and no beacon for a node without a sidecar", async () => {
@@ -342,14 +304,14 @@ describe("listNodes", () => {
   });
 
   test("rejects with `deadline` after its timeout, and the server aborts its reader", async () => {
-    const held = blockingReader();
+    const held = blockingReader([bare]);
     const { address } = await serve({ reader: held });
     await expect(listNodes({ address, ...at, timeoutMs: 1_500 })).rejects.toMatchObject({ code: "deadline" });
     await held.aborted;
   });
 
   test("rejects with `cancelled` if the signal aborts during or before the call", async () => {
-    const held = blockingReader();
+    const held = blockingReader([bare]);
     const { address } = await serve({ reader: held });
     const stop = new AbortController();
     const listing = listNodes({ address, ...at, signal: stop.signal });
@@ -532,7 +494,7 @@ describe("GrpcApi: limits", () => {
 
 describe("GrpcApi.close", () => {
   test("ends streams with UNAVAILABLE, and aborts a call that outlasts the grace period", async () => {
-    const held = blockingReader();
+    const held = blockingReader([bare]);
     const { api, address } = await serve({ reader: held });
     let watching: () => void = () => {};
     const begun = new Promise<void>((resolve) => (watching = resolve));
@@ -546,7 +508,7 @@ describe("GrpcApi.close", () => {
   });
 
   test("lets a call finish within the grace period", async () => {
-    const held = blockingReader();
+    const held = blockingReader([bare]);
     const { api, address } = await serve({ reader: held });
     const listing = listNodes({ address });
     await held.asked;
@@ -557,14 +519,7 @@ describe("GrpcApi.close", () => {
   });
 
   test("resolves if the server was never started, and if it is called twice", async () => {
-    const api = new GrpcApi({
-      bind: { host: "127.0.0.1", port: 0 },
-      insecureBind: false,
-      guard: someGuard(),
-      calls: [workloadApi(someWorkloads())],
-      logger: silent,
-      reader: { list: async () => [] },
-    });
+    const api = new GrpcApi(grpcOptions());
     await api.close(0);
     await api.close(0);
   });

@@ -1,7 +1,5 @@
 /** Tests the routes that the web UI uses, over real sockets. test/e2e/page.test.ts tests the web UI itself. */
 import { readFileSync } from "node:fs";
-import { pino } from "pino";
-import { Registry } from "prom-client";
 import { streamLiveState } from "../../../../src/api/server/http-routes.js";
 import type { RouteContext } from "../../../../src/api/server/http-route.js";
 import { HttpApi } from "../../../../src/api/server/http-server.js";
@@ -21,8 +19,9 @@ import { signDecision } from "../../../../src/policy/decision/decision-document.
 import { linkReportAbout, linkedView } from "../../../harness/links.js";
 import { bareView } from "../../../harness/node-views.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
-import { someGuard } from "../../../harness/some-guard.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
+import { httpOptions } from "../../../harness/api-options.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 const views: NodeView[] = [
   linkedView(1, [
@@ -44,14 +43,14 @@ const decision = async () => {
   );
 };
 
-let nowMs: number;
+const clock = manualClock(NOW_MS);
 const kv = new KvStore();
 let api: HttpApi;
 let url: string;
 let live: PageStateCache;
 let shutdown: AbortController;
 beforeEach(async () => {
-  nowMs = NOW_MS;
+  clock.ms = 0;
   const history = new LinkHistory();
   history.add(NOW_MS, [["node-1", "node-3", { p50Us: 400, p95Us: 500, toLossRatio: 0.2, fromLossRatio: 0 }]]);
   const stored = await decision();
@@ -63,37 +62,29 @@ beforeEach(async () => {
     history,
     self: () => "node-1",
     evidence: () => [{ kind: "equivocation", node: "node-2", datacenter: "dc1", records: [], seenAtMs: 7 }],
-    clock: { nowMs: () => nowMs, monoMs: () => nowMs },
+    clock,
   });
-  api = new HttpApi({
-    bind: { host: "127.0.0.1", port: 0 },
-    insecureBind: false,
-    guard: someGuard(),
-    calls: [
-      workloadApi(someWorkloads()),
-      {
-        routes: rankingRoutes({
-          services: async () => new Map(),
-          stored: storedRecordsInConsul(kv),
-          clientRanks: async () => [],
-        }),
-      },
-      {
-        routes: pageRoutes({
-          stored: { decision: async (id) => (id === stored.id ? Buffer.from(stored.document) : undefined) },
-        }),
-      },
-    ],
-    logger: pino({ level: "silent" }),
-    registry: new Registry(),
-    reader: { list: async () => views },
-    readiness: { status: () => ({ ready: true, consul: "connected", standalone: false }) },
-    page: {
-      live,
-      history,
-      nowMs: () => nowMs,
-    },
-  });
+  api = new HttpApi(
+    httpOptions({
+      calls: [
+        workloadApi(someWorkloads()),
+        {
+          routes: rankingRoutes({
+            services: async () => new Map(),
+            stored: storedRecordsInConsul(kv),
+            clientRanks: async () => [],
+          }),
+        },
+        {
+          routes: pageRoutes({
+            stored: { decision: async (id) => (id === stored.id ? Buffer.from(stored.document) : undefined) },
+          }),
+        },
+      ],
+      reader: { list: async () => views },
+      page: { live, history, nowMs: clock.nowMs },
+    }),
+  );
   url = `http://127.0.0.1:${String((await api.start()).port)}`;
 });
 afterEach(() => api.close(0));
@@ -155,15 +146,15 @@ describe("HttpApi: web UI", () => {
 
   test("PageStateCache keeps its last state while the sidecar shuts down", async () => {
     const last = await live.state();
-    nowMs += 60_000;
+    clock.ms += 60_000;
     expect(await live.state()).not.toBe(last);
     shutdown.abort();
-    nowMs += 60_000;
+    clock.ms += 60_000;
     expect((await live.state()).nodes).toHaveLength(views.length);
   });
 
   test("/page/day returns a link's last 24 hours from its history, in five-minute steps", async () => {
-    nowMs += 600_000;
+    clock.ms += 600_000;
     const { moments } = (await (await fetch(`${url}/page/day?a=node-3&b=node-1`)).json()) as {
       moments: ({ fromLossRatio: number } | null)[];
     };

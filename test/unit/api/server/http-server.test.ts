@@ -10,13 +10,12 @@ import { ClusterServiceDefinition } from "../../../../src/api/messages/service-d
 import type { ReadyStatus } from "../../../../src/api/server/cluster-reader.js";
 import type { HttpResponse } from "../../../../src/api/server/http-route.js";
 import { HttpApi, type HttpApiOptions } from "../../../../src/api/server/http-server.js";
-import { workloadApi } from "../../../../src/features/pinned-workloads/api/calls.js";
 import type { HostPort } from "../../../../src/runtime/settings/settings.js";
-import { BEARER, NOMAD_TOKEN, someGuard } from "../../../harness/some-guard.js";
-import { someWorkloads } from "../../../harness/some-workloads.js";
+import { BEARER, NOMAD_TOKEN } from "../../../harness/some-guard.js";
 import { identity, NOW_MS, verifiedBeacon, verifiedState, workload } from "../../../harness/records.js";
+import { blockingReader, httpOptions } from "../../../harness/api-options.js";
+import { cleanupsAfterEach } from "../../../harness/cleanups.js";
 
-const silent = pino({ level: "silent" });
 const nodeRef = { id: "5f3c2d1e-0a9b-4c8d-8e7f-112233445566", address: "192.0.2.17", datacenter: "dc1" };
 const views: NodeView[] = [
   {
@@ -35,24 +34,11 @@ const ready: ReadyStatus = { ready: true, consul: "connected", standalone: false
 const rebindingLookup: LookupFunction = (_name, { all }, done) =>
   all === true ? done(null, [{ address: "127.0.0.1", family: 4 }]) : done(null, "127.0.0.1", 4);
 
-const started: HttpApi[] = [];
-afterEach(async () => {
-  await Promise.all(started.splice(0).map((api) => api.close(0)));
-});
+const cleanups = cleanupsAfterEach();
 
 async function serve(options: Partial<HttpApiOptions> = {}): Promise<HostPort & { url: string; api: HttpApi }> {
-  const api = new HttpApi({
-    bind: { host: "127.0.0.1", port: 0 },
-    insecureBind: false,
-    guard: someGuard(),
-    calls: [workloadApi(someWorkloads())],
-    logger: silent,
-    registry: new Registry(),
-    reader: { list: async () => views },
-    readiness: { status: () => ready },
-    ...options,
-  });
-  started.push(api);
+  const api = new HttpApi(httpOptions({ reader: { list: async () => views }, ...options }));
+  cleanups.push(() => api.close(0));
   const bound = await api.start();
   return { ...bound, url: `http://127.0.0.1:${String(bound.port)}`, api };
 }
@@ -146,25 +132,14 @@ describe("HttpApi: /list", () => {
   });
 
   test("aborts the reader if the client disconnects", async () => {
-    let onAbort: () => void = () => {};
-    let onList: () => void = () => {};
-    const aborted = new Promise<void>((resolve) => (onAbort = resolve));
-    const reached = new Promise<void>((resolve) => (onList = resolve));
-    const { url } = await serve({
-      reader: {
-        list: (options) =>
-          new Promise((_resolve, reject) => {
-            options?.signal?.addEventListener("abort", () => (onAbort(), reject(new Error("aborted"))));
-            onList();
-          }),
-      },
-    });
+    const reader = blockingReader(views);
+    const { url } = await serve({ reader });
     const client = new AbortController();
     const response = fetch(`${url}/list`, { signal: client.signal }).catch(() => "gone");
-    await reached;
+    await reader.asked;
     client.abort();
     expect(await response).toBe("gone");
-    await aborted;
+    await reader.aborted;
   });
 });
 
@@ -400,36 +375,26 @@ describe("HttpApi: Host header and limits", () => {
   });
 
   test("evicts an idle connection at the connection limit, but not one with a request in progress", async () => {
-    let onList: () => void = () => {};
-    let finish: () => void = () => {};
-    const reached = new Promise<void>((resolve) => (onList = resolve));
-    const bound = await serve({
-      limits: { total: 1 },
-      reader: { list: () => new Promise((resolve) => ((finish = () => resolve(views)), onList())) },
-    });
+    const reader = blockingReader(views);
+    const bound = await serve({ limits: { total: 1 }, reader });
     const idle = connect(bound.port, bound.host);
     idle.on("error", () => {});
     await new Promise((resolve) => idle.once("connect", resolve));
     const cut = new Promise((resolve) => idle.once("close", resolve));
     const worked = sendRaw(bound, get("Host: localhost\r\n"));
     await cut;
-    await reached;
+    await reader.asked;
     expect(await sendRaw(bound, get("Host: localhost\r\n", "/healthz"))).toBe("");
-    finish();
+    reader.finish();
     expect(await worked).toMatch(/^HTTP\/1\.1 200 /);
     expect(await sendRaw(bound, get("Host: localhost\r\n", "/healthz"))).toMatch(/^HTTP\/1\.1 200 /);
   });
 
   test("responds 429 while a client is at its limit of open calls, except to health checks", async () => {
-    let onList: () => void = () => {};
-    let finish: () => void = () => {};
-    const reached = new Promise<void>((resolve) => (onList = resolve));
-    const { url } = await serve({
-      limits: { openPerClient: 1 },
-      reader: { list: () => new Promise((resolve) => ((finish = () => resolve(views)), onList())) },
-    });
+    const reader = blockingReader(views);
+    const { url } = await serve({ limits: { openPerClient: 1 }, reader });
     const first = fetch(`${url}/list`);
-    await reached;
+    await reader.asked;
     const over = await fetch(`${url}/logs`);
     expect([over.status, over.headers.get("retry-after"), await over.json()]).toEqual([
       429,
@@ -437,7 +402,7 @@ describe("HttpApi: Host header and limits", () => {
       { error: expect.stringMatching(/too many calls/) as string },
     ]);
     expect((await fetch(`${url}/healthz`)).status).toBe(200);
-    finish();
+    reader.finish();
     expect((await first).status).toBe(200);
     expect((await fetch(`${url}/logs`)).status).toBe(401);
   });
@@ -507,16 +472,7 @@ describe("HttpApi: streams", () => {
 describe("HttpApi: start and close", () => {
   test("rejects with `in-use` if the port is taken", async () => {
     const { host, port } = await serve();
-    const second = new HttpApi({
-      bind: { host, port },
-      insecureBind: false,
-      guard: someGuard(),
-      calls: [workloadApi(someWorkloads())],
-      logger: silent,
-      registry: new Registry(),
-      reader: { list: async () => [] },
-      readiness: { status: () => ready },
-    });
+    const second = new HttpApi(httpOptions({ bind: { host, port } }));
     await expect(second.start()).rejects.toMatchObject({ name: "BindError", code: "in-use" });
   });
 
@@ -525,35 +481,26 @@ describe("HttpApi: start and close", () => {
   });
 
   test("disconnects a request that outlasts the grace period, and aborts its reader", async () => {
-    let onList: () => void = () => {};
-    const reached = new Promise<void>((resolve) => (onList = resolve));
+    const reader = blockingReader(views);
     let aborted = false;
-    const { url, api } = await serve({
-      reader: {
-        list: (options) =>
-          new Promise(() => (options?.signal?.addEventListener("abort", () => (aborted = true)), onList())),
-      },
-    });
+    void reader.aborted.then(() => (aborted = true));
+    const { url, api } = await serve({ reader });
     const response = fetch(`${url}/list`).then(
       () => "answered",
       () => "cut",
     );
-    await reached;
+    await reader.asked;
     await api.close(1);
     expect([await response, aborted]).toEqual(["cut", true]);
   });
 
   test("lets a request finish within the grace period", async () => {
-    let onList: () => void = () => {};
-    let finish: () => void = () => {};
-    const reached = new Promise<void>((resolve) => (onList = resolve));
-    const { url, api } = await serve({
-      reader: { list: () => new Promise((resolve) => ((finish = () => resolve(views)), onList())) },
-    });
+    const reader = blockingReader(views);
+    const { url, api } = await serve({ reader });
     const response = fetch(`${url}/list`);
-    await reached;
+    await reader.asked;
     const closed = api.close(60_000);
-    finish();
+    reader.finish();
     expect((await response).status).toBe(200);
     await closed;
   });

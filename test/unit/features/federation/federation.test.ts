@@ -6,7 +6,6 @@ import { once } from "node:events";
 import http2 from "node:http2";
 import { Metadata, Client, credentials, type ServiceError, status } from "@grpc/grpc-js";
 import { jest } from "@jest/globals";
-import { pino } from "pino";
 import { grpcService } from "../../../../src/api/server/calls.js";
 import { verifyDecision } from "../../../../src/policy/decision/decision-document.js";
 import { inclusionProof, verifyInclusion, merkleRoot, merkleTree } from "../../../../src/beacon/merkle.js";
@@ -17,7 +16,7 @@ import { GrpcPort } from "../../../../src/api/server/grpc-port.js";
 import { connectFederation, type FederationListing } from "../../../../src/features/federation/client.js";
 import { BeaconNetworkDefinition, FEDERATION_SERVICE_NAME } from "../../../../src/api/messages/service-definition.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
-import type { ConsulApi, KvEntry } from "../../../../src/agents/consul/api.js";
+import type { ConsulApi } from "../../../../src/agents/consul/api.js";
 import { FederationMember } from "../../../../src/features/federation/member.js";
 import type { MemberStore } from "../../../../src/features/federation/member-store.js";
 import { FederationKvStore } from "../../../../src/features/federation/store.js";
@@ -25,11 +24,13 @@ import { allMetrics } from "../../../harness/all-metrics.js";
 import { identity, NOW_MS, beacon } from "../../../harness/records.js";
 import { BEACON, signRecord } from "../../../../src/beacon/records/envelope.js";
 import { MEMBER_LISTS, NETWORK_IDENTITY, someNetwork, statement } from "../../../harness/network.js";
-import { someGuard } from "../../../harness/some-guard.js";
 import { chainOf, fileOf } from "../../../harness/proofs.js";
 import { serializeProofFile } from "../../../../src/beacon/proofs/proof-file.js";
 import { registryHash } from "../../../../src/beacon/trust/node-view.js";
 import { manualClock } from "../../../harness/manual-clock.js";
+import { grpcOptions } from "../../../harness/api-options.js";
+import { cleanupsAfterEach } from "../../../harness/cleanups.js";
+import { KvStore } from "../../../harness/kv-store.js";
 
 const { signal } = new AbortController();
 const outcomeOf = (result: ReturnType<MemberStore["accept"]>) => (result.ok ? "taken" : result.reason);
@@ -117,26 +118,6 @@ describe("merkleTree", () => {
 });
 
 describe("FederationKvStore", () => {
-  /** Implements in memory the two KV calls that the store uses. */
-  function someKv() {
-    const documents = new Map<string, string>();
-    const consul = {
-      kvPut: async (key: string, value: string | Uint8Array) => {
-        documents.set(key, value.toString());
-        return true;
-      },
-      kvList: async (prefix: string) => ({
-        value: [...documents]
-          .filter(([key]) => key.startsWith(prefix))
-          .map(([key, value]): KvEntry => ({ key, value: Buffer.from(value), modifyIndex: "1" })),
-        index: "1",
-        lastContactMs: 0,
-        knownLeader: true,
-        oversized: [],
-      }),
-    } as Pick<ConsulApi, "kvPut" | "kvList">;
-    return { documents, consul };
-  }
   const storeOf = (
     consul: Pick<ConsulApi, "kvPut" | "kvList">,
     { memberStore, clock }: ReturnType<typeof someNetwork>,
@@ -148,14 +129,16 @@ describe("FederationKvStore", () => {
     });
 
   test("writes a new node at once and then once a minute; another server adopts it unless it was tampered with", async () => {
-    const { consul, documents } = someKv();
+    const consul = new KvStore();
+    const key = "ibrl/v1/network/nodes/dc1/node-1";
+    const document = () => Buffer.from(consul.entries.get(key)?.value ?? "{}").toString();
     const one = someNetwork();
     const store = storeOf(consul, one);
     const tell = async (sequence: number) => {
       const result = one.memberStore.accept(statement(one.nonces.issue(), 1, { sequence }));
       if (result.ok) store.enqueue(result.member);
       await store.write(signal);
-      return JSON.parse(documents.get("ibrl/v1/network/nodes/dc1/node-1") ?? "{}") as { sequence?: number };
+      return JSON.parse(document()) as { sequence?: number };
     };
     expect(await tell(1)).toMatchObject({ sequence: 1, node: "node-1" });
     expect(await tell(2)).toMatchObject({ sequence: 1 });
@@ -166,9 +149,8 @@ describe("FederationKvStore", () => {
     await storeOf(consul, other).read(signal);
     expect(other.memberStore.list().members.map(({ member }) => member.beacon.record.sequence)).toEqual([3]);
 
-    const [key = "", document = ""] = [...documents][0] ?? [];
-    const { beacon: sealed, ...rest } = JSON.parse(document) as { beacon: string };
-    documents.set(
+    const { beacon: sealed, ...rest } = JSON.parse(document()) as { beacon: string };
+    await consul.kvPut(
       key,
       JSON.stringify({
         ...rest,
@@ -181,7 +163,7 @@ describe("FederationKvStore", () => {
   });
 
   test("verifies an unchanged document once, and again after the allow-lists have changed", async () => {
-    const { consul } = someKv();
+    const consul = new KvStore();
     const one = someNetwork();
     const result = one.memberStore.accept(statement(one.nonces.issue()));
     if (!result.ok) throw new Error(result.reason);
@@ -266,10 +248,7 @@ describe("FederationMember", () => {
 });
 
 describe("federationCalls", () => {
-  const cleanups: (() => unknown)[] = [];
-  afterEach(async () => {
-    for (const end of cleanups.splice(0).reverse()) await end();
-  });
+  const cleanups = cleanupsAfterEach();
 
   async function serve() {
     const server = someNetwork();
@@ -281,15 +260,7 @@ describe("federationCalls", () => {
       onRefused: (reason) => refused.push(reason),
     });
     const port = new GrpcPort(
-      {
-        bind: { host: "127.0.0.1", port: 0 },
-        insecureBind: false,
-        guard: someGuard(),
-        logger: pino({ level: "silent" }),
-        maxRequestBytes: 128 * 1024,
-        limits: { open: 2 },
-        streams: { open: 5, openPerClient: 5 },
-      },
+      grpcOptions({ maxRequestBytes: 128 * 1024, limits: { open: 2 }, streams: { open: 5, openPerClient: 5 } }),
       FEDERATION_SERVICE_NAME,
     );
     port.serve(grpcService(FederationCallsDefinition, calls));

@@ -4,6 +4,7 @@
 import type { WasmCandidate } from "../../../../src/policy/wasm/wasm-abi.js";
 import { type WasmFault, WasmHost, WasmPolicyError } from "../../../../src/policy/wasm/wasm-host.js";
 import { LOOP_FOREVER, type ModuleParts, OP, packed, wasmModule } from "../../../harness/wasm-bytes.js";
+import { cleanupsAfterEach } from "../../../harness/cleanups.js";
 
 const CANDIDATES: WasmCandidate[] = [
   {
@@ -17,10 +18,7 @@ const CANDIDATES: WasmCandidate[] = [
   },
   { node: "node-2", datacenter: "dc1", verified: false, capabilities: [] },
 ];
-const hosts: WasmHost[] = [];
-afterEach(async () => {
-  await Promise.all(hosts.splice(0).map((host) => host.close()));
-});
+const cleanups = cleanupsAfterEach();
 
 function hostOf(
   parts: ModuleParts,
@@ -33,7 +31,7 @@ function hostOf(
     killed: () => (killed += 1),
   };
   const host = new WasmHost(wasmModule(parts), { deadlineMs, observer });
-  hosts.push(host);
+  cleanups.push(() => host.close());
   return { host, ends, kills: () => killed };
 }
 

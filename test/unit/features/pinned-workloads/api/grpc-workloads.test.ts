@@ -1,6 +1,5 @@
 /** Tests Spawn, Stop, Logs and FollowLogs over real gRPC, with a fake placement behind the server. */
 import { status } from "@grpc/grpc-js";
-import { pino } from "pino";
 import { CALL_BUDGET } from "../../../../../src/api/guard/call-limits.js";
 import { formatHostPort } from "../../../../../src/api/guard/bind-address.js";
 import { GrpcApi } from "../../../../../src/api/server/grpc-server.js";
@@ -15,26 +14,18 @@ import type {
   Workloads,
 } from "../../../../../src/features/pinned-workloads/workloads.js";
 import { eventually } from "../../../../harness/cluster.js";
-import { API_TOKEN, NOMAD_TOKEN, someGuard } from "../../../../harness/some-guard.js";
+import { API_TOKEN, NOMAD_TOKEN } from "../../../../harness/some-guard.js";
 import { someWorkloads } from "../../../../harness/some-workloads.js";
+import { grpcOptions } from "../../../../harness/api-options.js";
+import { cleanupsAfterEach } from "../../../../harness/cleanups.js";
 
-const cleanups: (() => unknown)[] = [];
-afterEach(async () => {
-  for (const end of cleanups.splice(0).reverse()) await end();
-});
+const cleanups = cleanupsAfterEach();
 
 async function startServer(
   workloads: Partial<Workloads>,
   credentials: ConstructorParameters<typeof WorkloadClient>[1] = { apiToken: API_TOKEN },
 ): Promise<WorkloadClient> {
-  const api = new GrpcApi({
-    bind: { host: "127.0.0.1", port: 0 },
-    insecureBind: false,
-    guard: someGuard(),
-    calls: [workloadApi(someWorkloads(workloads))],
-    logger: pino({ level: "silent" }),
-    reader: { list: async () => [] },
-  });
+  const api = new GrpcApi(grpcOptions({ calls: [workloadApi(someWorkloads(workloads))] }));
   const client = new WorkloadClient(formatHostPort(await api.start()), credentials);
   cleanups.push(
     () => api.close(0),
