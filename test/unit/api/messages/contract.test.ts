@@ -24,6 +24,7 @@ import {
 } from "../../../harness/records.js";
 import { silence } from "../../../harness/silenced-cluster.js";
 import { rotation } from "../../../harness/rotations.js";
+import { proofReference } from "../../../harness/workload-parts.js";
 
 const wire = cluster.services.api.NodeStateResponse;
 const nodeRef = {
@@ -132,14 +133,7 @@ describe("buildNodeMessage", () => {
   });
 
   test("sends a workload's latest proof without unknown metrics, and a client detects changes to it", () => {
-    const proof = {
-      hash: "ab".repeat(32),
-      signature: "cd".repeat(64),
-      issuedAtMs: NOW_MS,
-      driver: "exec",
-      totals: { watchedMs: 60_000, gapMs: 0, restarts: 2 },
-      memoryBytes: 4_096,
-    };
+    const proof = proofReference({ totals: { watchedMs: 60_000, gapMs: 0, restarts: 2 }, memoryBytes: 4_096 });
     const view = {
       ...full,
       state: verifiedState({ node: "node-a", workloads: [{ ...workload(1), proof }, workload(2)] }),

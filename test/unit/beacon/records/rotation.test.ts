@@ -22,15 +22,11 @@ import { beacon, identity, NOW_MS, verifiedBeacon } from "../../../harness/recor
 import { keyHex, rotation } from "../../../harness/rotations.js";
 import { flipped } from "../../../harness/tampering.js";
 import { RecordError } from "../../../../src/beacon/records/fields.js";
+import { clusterPin } from "../../../harness/pins.js";
 
 const place = { node: "n1", datacenter: "dc1" };
 const statement = { ...place, epoch: 5, issuedAtMs: NOW_MS };
-const pin = (seed: number, more: Partial<Pin> = {}): Pin => ({
-  ...place,
-  publicKey: keyHex(seed),
-  origin: "cluster",
-  ...more,
-});
+const pin = (seed: number, more: Partial<Pin> = {}) => clusterPin("n1", seed, more);
 const n1 = (by: number, epoch = 12, sequence = 1) => verifiedBeacon({ node: "n1", epoch, sequence }, identity(by));
 
 describe("signRotation and verifyRotation", () => {

@@ -1,19 +1,11 @@
 /** Tests a workload's display name, and its way from the Nomad job's metadata into the signed state. */
 import { encodeJobMeta, decodeJobMeta } from "../../../../src/agents/nomad/job-meta.js";
-import type { Workload, WorkloadSource } from "../../../../src/beacon/records/record.js";
+import type { Workload } from "../../../../src/beacon/records/record.js";
 import { workloadField as table } from "../../../../src/beacon/records/codecs/workload-codec.js";
 import { workloadName } from "../../../../src/beacon/records/workload-name.js";
+import { workloadSource } from "../../../harness/workload-parts.js";
 
-const SOURCE: WorkloadSource = {
-  requestId: "r",
-  decisionId: "0".repeat(32),
-  generation: 1,
-  imageRef: "nginx:1.27",
-  cores: 1,
-  memoryMb: 64,
-  ports: [],
-  allowOverlap: false,
-};
+const SOURCE = workloadSource({ imageRef: "nginx:1.27" });
 
 describe("workloadName", () => {
   test.each([

@@ -1,14 +1,9 @@
 import { formatPin, parsePin, type Pin, PinStore } from "../../../../src/beacon/trust/pins.js";
 import { identity, verifiedBeacon } from "../../../harness/records.js";
 import { keyHex, rotation } from "../../../harness/rotations.js";
+import { clusterPin } from "../../../harness/pins.js";
 
-const pin = (seed: number, more: Partial<Pin> = {}): Pin => ({
-  node: "n1",
-  datacenter: "dc1",
-  publicKey: keyHex(seed),
-  origin: "cluster",
-  ...more,
-});
+const pin = (seed: number, more: Partial<Pin> = {}) => clusterPin("n1", seed, more);
 
 describe("PinStore.rotationsOf", () => {
   test("returns nothing for a node without a pin", () => {

@@ -15,18 +15,13 @@ import { BEACON } from "../../../../src/beacon/records/envelope.js";
 import { beacon, firstUsePins, identity, NOW_MS, trustedNodes, verifiedBeacon } from "../../../harness/records.js";
 import { rotation } from "../../../harness/rotations.js";
 import { manualClock } from "../../../harness/manual-clock.js";
+import { clusterPin } from "../../../harness/pins.js";
 
 const a = identity(1);
 const b = identity(2);
 const operator = identity(200);
 const hex = (key: Uint8Array) => Buffer.from(key).toString("hex");
 const n1 = (sequence: number, by = a) => verifiedBeacon({ node: "n1", sequence }, by);
-const pinOf = (node: string, by: typeof a): Pin => ({
-  node,
-  datacenter: "dc1",
-  publicKey: hex(by.publicKey),
-  origin: "cluster",
-});
 
 function reader(mode: TrustMode, pins: readonly Pin[] = []) {
   const clock = { wallMs: NOW_MS };
@@ -56,7 +51,7 @@ function reader(mode: TrustMode, pins: readonly Pin[] = []) {
 
 describe("TrustPolicy: allow-list mode", () => {
   test("trusts the key that a listed key was rotated to, and rejects the old one", () => {
-    const { pinStore, registry, allow, trust } = reader("allow-list", [pinOf("n1", a)]);
+    const { pinStore, registry, allow, trust } = reader("allow-list", [clusterPin("n1", 1)]);
     allow(1, { n1: a });
     pinStore.applyRotations([rotation(1, 2, 13)]);
     expect(registry.admit(verifiedBeacon({ node: "n1", epoch: 13 }, b), "meta", 0).ok).toBe(true);
@@ -67,7 +62,7 @@ describe("TrustPolicy: allow-list mode", () => {
   });
 
   test("trusts no node without a valid list, even a pinned one", () => {
-    const { registry, lists, trust } = reader("allow-list", [pinOf("n1", a)]);
+    const { registry, lists, trust } = reader("allow-list", [clusterPin("n1", 1)]);
     expect(registry.admit(n1(1), "meta", 0).ok).toBe(true);
     expect(trust()).toEqual(["unlisted", "no valid allow-list was read"]);
     lists.offer(Buffer.from("{}"), "dc1");
@@ -101,9 +96,9 @@ describe("TrustPolicy: allow-list mode", () => {
   });
 
   test("ignores a changed pin in KV for a listed node", () => {
-    const { registry, allow, pinStore, trust } = reader("allow-list", [pinOf("n1", a)]);
+    const { registry, allow, pinStore, trust } = reader("allow-list", [clusterPin("n1", 1)]);
     allow(1, { n1: a });
-    pinStore.reconcileAll("dc1", [pinOf("n1", b)]);
+    pinStore.reconcileAll("dc1", [clusterPin("n1", 2)]);
     registry.admit(n1(1), "meta", 0);
     expect(trust()[0]).toBe("pinned");
   });
@@ -130,7 +125,7 @@ describe("TrustPolicy: allow-list mode", () => {
 
 describe("TrustPolicy: open mode", () => {
   test("shows any validly signed record as unverified, and trusts none", () => {
-    const { registry, pinStore, trust } = reader("open", [pinOf("n1", b)]);
+    const { registry, pinStore, trust } = reader("open", [clusterPin("n1", 2)]);
     registry.admit(n1(1), "meta", 0);
     expect(trust()).toEqual(["unverified", expect.stringMatching(/^open mode: /)]);
     expect(trustedNodes(registry, 0)).toEqual([]);
@@ -146,7 +141,7 @@ describe("TrustPolicy: open mode", () => {
       clock: manualClock(NOW_MS),
     });
     expect(view).toMatchObject({ trust: "unverified", beacon: { record: { sequence: 1 } } });
-    expect(pinStore.all()).toEqual([pinOf("n1", b)]);
+    expect(pinStore.all()).toEqual([clusterPin("n1", 2)]);
   });
 
   test("expires a record after its validity", () => {
@@ -159,7 +154,7 @@ describe("TrustPolicy: open mode", () => {
 
 describe("TrustPolicy: first-use mode", () => {
   test("uses the allow-list for listed nodes and the pins for all others", () => {
-    const { registry, allow, trust } = reader("first-use", [pinOf("n1", b), pinOf("n2", b)]);
+    const { registry, allow, trust } = reader("first-use", [clusterPin("n1", 2), clusterPin("n2", 2)]);
     expect(registry.admit(n1(1), "meta", 0)).toMatchObject({ reason: "pin-conflict" });
     allow(1, { n1: a });
     expect(registry.admit(n1(2), "meta", 0).ok).toBe(true);
@@ -169,14 +164,14 @@ describe("TrustPolicy: first-use mode", () => {
 
   test("shows a conflict while a pin is deleted from KV, and trusts the node again when it is restored", () => {
     const { registry, pinStore, trust } = reader("first-use");
-    pinStore.reconcileAll("dc1", [pinOf("n1", a), pinOf("n2", b)]);
+    pinStore.reconcileAll("dc1", [clusterPin("n1", 1), clusterPin("n2", 2)]);
     registry.admit(n1(1), "meta", 0);
-    pinStore.reconcileAll("dc1", [pinOf("n2", b)]);
+    pinStore.reconcileAll("dc1", [clusterPin("n2", 2)]);
     registry.sweep(1);
     expect(trust()).toEqual(["pin-conflict", "its pin is gone from KV"]);
     // Deleting the pin does not bring back trust on first use.
     expect(registry.admit(n1(9, b), "meta", 2)).toMatchObject({ reason: "pin-conflict" });
-    pinStore.reconcileAll("dc1", [pinOf("n1", a), pinOf("n2", b)]);
+    pinStore.reconcileAll("dc1", [clusterPin("n1", 1), clusterPin("n2", 2)]);
     registry.sweep(3);
     expect(trust()).toEqual(["pinned", undefined]);
   });
@@ -190,13 +185,13 @@ describe("TrustPolicy: first-use mode", () => {
   });
 
   test("sees no conflict if a pin is missing from another datacenter's list", () => {
-    const pinStore = new PinStore([pinOf("n1", a)]);
+    const pinStore = new PinStore([clusterPin("n1", 1)]);
     pinStore.reconcileAll("dc2", []);
     expect(pinStore.describeKvConflict("n1", "dc1")).toBeUndefined();
   });
 
   test("accepts another key after the operator removed the pin", () => {
-    const { registry, pinStore, trust } = reader("first-use", [pinOf("n1", a)]);
+    const { registry, pinStore, trust } = reader("first-use", [clusterPin("n1", 1)]);
     registry.admit(n1(1), "meta", 0);
     expect(registry.admit(n1(9, b), "meta", 1).ok).toBe(false);
     pinStore.replace([]);
@@ -209,7 +204,7 @@ describe("TrustPolicy: first-use mode", () => {
 
 describe("RecordIntake", () => {
   test("checks a rejected record again only after the pins or the allow-list change", () => {
-    const { registry, allow, pinStore } = reader("first-use", [pinOf("n1", b)]);
+    const { registry, allow, pinStore } = reader("first-use", [clusterPin("n1", 2)]);
     const counted: string[] = [];
     const clock = manualClock(NOW_MS);
     const intake = new RecordIntake(registry, clock, {
@@ -224,7 +219,7 @@ describe("RecordIntake", () => {
     expect(counted).toEqual(["pin-conflict", "accepted"]);
     const other = signRecord(BEACON, beacon({ node: "n2" }), a);
     const offerOther = () => intake.accept(other, { carrier: "meta", datacenter: "dc1", node: "n2" })?.ok;
-    pinStore.addMissingPins([pinOf("n2", b)]);
+    pinStore.addMissingPins([clusterPin("n2", 2)]);
     expect([offerOther(), offerOther()]).toEqual([false, false]);
     pinStore.replace([]); // Removing the last pins also counts as a change.
     expect(offerOther()).toBe(true);

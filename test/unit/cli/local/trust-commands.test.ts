@@ -3,7 +3,7 @@ import { chmodSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { AllowListStore } from "../../../../src/beacon/trust/allow-list.js";
 import { pinKey } from "../../../../src/beacon/records/consul-documents.js";
-import { formatPin, type Pin } from "../../../../src/beacon/trust/pins.js";
+import { formatPin } from "../../../../src/beacon/trust/pins.js";
 import {
   nodesToAllow,
   signAllowList,
@@ -26,17 +26,12 @@ import { deletePin, putAllowListDocument, putPin } from "../../../../src/cli/sou
 import { bareView, fullView } from "../../../harness/node-views.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
 import { tempDir } from "../../../harness/temp-dir.js";
+import { clusterPin } from "../../../harness/pins.js";
+import { keyHex } from "../../../harness/rotations.js";
 
 const hex = (key: Uint8Array) => Buffer.from(key).toString("hex");
-const keyOf = (seed: number) => hex(identity(seed).publicKey);
-const idOf = (seed: number) => keyOf(seed).slice(0, 16);
+const idOf = (seed: number) => keyHex(seed).slice(0, 16);
 const operator = identity(200);
-const pin = (node: string, seed: number): Pin => ({
-  node,
-  datacenter: "dc1",
-  publicKey: keyOf(seed),
-  origin: "cluster",
-});
 
 const sign = (more: Partial<AllowListSigningRequest> = {}) =>
   signAllowList({
@@ -51,7 +46,7 @@ const sign = (more: Partial<AllowListSigningRequest> = {}) =>
     ...more,
   });
 const add = (...nodes: [string, number][]) => ({
-  add: nodes.map(([node, seed]) => ({ node, publicKey: keyOf(seed) })),
+  add: nodes.map(([node, seed]) => ({ node, publicKey: keyHex(seed) })),
   remove: [],
 });
 const bytes = (document: string | null) => Buffer.from(document ?? "");
@@ -69,17 +64,17 @@ describe("signAllowList", () => {
     const next = sign({ inCluster: bytes(first.document), edit: { ...add(["n1", 9], ["n3", 3]), remove: ["n2"] } });
     expect(next.list.serial).toBe(2);
     expect(next.changes).toEqual([
-      { node: "n1", before: keyOf(1), after: keyOf(9) },
-      { node: "n2", before: keyOf(2) },
-      { node: "n3", after: keyOf(3) },
+      { node: "n1", before: keyHex(1), after: keyHex(9) },
+      { node: "n2", before: keyHex(2) },
+      { node: "n3", after: keyHex(3) },
     ]);
     const document = allowListChangeDocument(next, hex(operator.publicKey), true, []);
     expect(allowListChangeText(document, "KV")).toBe(
       [
         `Allow-list of dc1, serial 2, does not expire, signed by ${hex(operator.publicKey)}`,
-        `  ~ n1  key ID ${idOf(1)} becomes ${idOf(9)}  key ${keyOf(9)}`,
+        `  ~ n1  key ID ${idOf(1)} becomes ${idOf(9)}  key ${keyHex(9)}`,
         `  - n2  key ID ${idOf(2)}`,
-        `  + n3  key ID ${idOf(3)}  key ${keyOf(3)}`,
+        `  + n3  key ID ${idOf(3)}  key ${keyHex(3)}`,
         "The list has 3 nodes. Written to KV.",
       ].join("\n"),
     );
@@ -131,24 +126,24 @@ describe("signAllowList", () => {
 });
 
 describe("nodesToAllow", () => {
-  const pins = [pin("n1", 1), pin("n2", 2)];
+  const pins = [clusterPin("n1", 1), clusterPin("n2", 2)];
 
   test("uses the pinned key unless a key is given", () => {
-    expect(nodesToAllow(["n1", `n3=${keyOf(3).toUpperCase()}`], false, pins)).toEqual([
-      { node: "n1", publicKey: keyOf(1) },
-      { node: "n3", publicKey: keyOf(3) },
+    expect(nodesToAllow(["n1", `n3=${keyHex(3).toUpperCase()}`], false, pins)).toEqual([
+      { node: "n1", publicKey: keyHex(1) },
+      { node: "n3", publicKey: keyHex(3) },
     ]);
-    expect(nodesToAllow([`n2=${keyOf(9)}`], true, pins)).toEqual([
-      { node: "n1", publicKey: keyOf(1) },
-      { node: "n2", publicKey: keyOf(9) },
+    expect(nodesToAllow([`n2=${keyHex(9)}`], true, pins)).toEqual([
+      { node: "n1", publicKey: keyHex(1) },
+      { node: "n2", publicKey: keyHex(9) },
     ]);
   });
 
   test("refuses a node that signs with a key other than its pin, unless the key is given", () => {
-    const present = new Map([["n1", keyOf(7)]]);
-    expect(() => nodesToAllow(["n1"], false, pins, present)).toThrow(`If you reinstalled it, write n1=${keyOf(7)}.`);
-    expect(nodesToAllow([`n1=${keyOf(7)}`], false, pins, present)).toEqual([{ node: "n1", publicKey: keyOf(7) }]);
-    expect(nodesToAllow(["n2"], false, pins, present)).toEqual([{ node: "n2", publicKey: keyOf(2) }]);
+    const present = new Map([["n1", keyHex(7)]]);
+    expect(() => nodesToAllow(["n1"], false, pins, present)).toThrow(`If you reinstalled it, write n1=${keyHex(7)}.`);
+    expect(nodesToAllow([`n1=${keyHex(7)}`], false, pins, present)).toEqual([{ node: "n1", publicKey: keyHex(7) }]);
+    expect(nodesToAllow(["n2"], false, pins, present)).toEqual([{ node: "n2", publicKey: keyHex(2) }]);
   });
 
   test.each([
@@ -181,22 +176,22 @@ describe("putPin, deletePin and putAllowListDocument", () => {
 
   test("add a pin, leave an identical one unchanged, and replace another only on request", async () => {
     const { api, store } = kv({});
-    expect(await putPin(api, pin("n1", 1), false)).toEqual({ change: "added" });
-    expect(await putPin(api, pin("n1", 1), false)).toEqual({ change: "unchanged" });
-    await expect(putPin(api, pin("n1", 2), false)).rejects.toMatchObject({
+    expect(await putPin(api, clusterPin("n1", 1), false)).toEqual({ change: "added" });
+    expect(await putPin(api, clusterPin("n1", 1), false)).toEqual({ change: "unchanged" });
+    await expect(putPin(api, clusterPin("n1", 2), false)).rejects.toMatchObject({
       code: "pinned-otherwise",
-      message: expect.stringContaining(keyOf(1)) as string,
+      message: expect.stringContaining(keyHex(1)) as string,
     });
-    expect(store.get(KEY)).toBe(formatPin(pin("n1", 1)));
-    expect(await putPin(api, pin("n1", 2), true)).toEqual({ change: "replaced", before: keyOf(1) });
-    expect(await deletePin(api, "dc1", "n1")).toMatchObject({ pin: pin("n1", 2) });
+    expect(store.get(KEY)).toBe(formatPin(clusterPin("n1", 1)));
+    expect(await putPin(api, clusterPin("n1", 2), true)).toEqual({ change: "replaced", before: keyHex(1) });
+    expect(await deletePin(api, "dc1", "n1")).toMatchObject({ pin: clusterPin("n1", 2) });
     expect(await deletePin(api, "dc1", "n1")).toBeNull();
   });
 
   test("replace a KV value that is not a pin only on request", async () => {
     const { api } = kv({ [KEY]: "rubbish" });
-    await expect(putPin(api, pin("n1", 1), false)).rejects.toMatchObject({ code: "pinned-otherwise" });
-    expect(await putPin(api, pin("n1", 1), true)).toEqual({ change: "replaced", before: null });
+    await expect(putPin(api, clusterPin("n1", 1), false)).rejects.toMatchObject({ code: "pinned-otherwise" });
+    expect(await putPin(api, clusterPin("n1", 1), true)).toEqual({ change: "replaced", before: null });
   });
 
   test("reject a write after a concurrent change instead of retrying", async () => {
@@ -218,19 +213,19 @@ describe("the output of the trust commands", () => {
       ].join("\n"),
     );
     expect(trustListDocument([fullView(), conflict]).nodes).toMatchObject([
-      { node: "node-1", verified: true, publicKey: keyOf(1) },
+      { node: "node-1", verified: true, publicKey: keyHex(1) },
       { verified: false, trust: "pin-conflict", publicKey: null },
     ]);
   });
 
   test("trustShowText gives advice and marks what could not be read", () => {
-    const records = { pin: { publicKey: keyOf(1) }, list: { serial: 4, signedBy: keyOf(200), publicKey: null } };
+    const records = { pin: { publicKey: keyHex(1) }, list: { serial: 4, signedBy: keyHex(200), publicKey: null } };
     const text = trustShowText(conflict, records);
     expect(text).toContain(
       "Do:          if a sidecar ran on the node before as another user, run `sudo hypercore identity adopt --replace` on the node",
     );
-    expect(text).toContain(`Key in KV:   ${keyOf(1)}`);
-    expect(text).toContain(`Allow-list:  serial 4, signed by ${keyOf(200)}, without this node`);
+    expect(text).toContain(`Key in KV:   ${keyHex(1)}`);
+    expect(text).toContain(`Allow-list:  serial 4, signed by ${keyHex(200)}, without this node`);
     expect(trustShowText(fullView(), { pin: { problem: "no agent" }, list: null })).toMatch(
       /Key in KV: {3}unknown: no agent\nAllow-list: {2}none$/,
     );
@@ -247,8 +242,8 @@ describe("the output of the trust commands", () => {
       schemaVersion: 1 as const,
       node: "n1",
       datacenter: "dc1",
-      publicKey: keyOf(1),
-      kv: { change: "replaced" as const, before: keyOf(2) },
+      publicKey: keyHex(1),
+      kv: { change: "replaced" as const, before: keyHex(2) },
       host: null,
     };
     expect(pinChangeText(change, { path: "/var/lib/x", hasState: false })).toMatch(
@@ -258,7 +253,7 @@ describe("the output of the trust commands", () => {
       ...change,
       publicKey: null,
       kv: null,
-      host: { folder: "/var/lib/x", before: keyOf(1), error: null },
+      host: { folder: "/var/lib/x", before: keyHex(1), error: null },
     };
     expect(pinChangeText(gone, { path: "/var/lib/x", hasState: true })).not.toContain("KV:");
   });
@@ -268,7 +263,7 @@ describe("the output of the trust commands", () => {
     writePins(path, []);
     chmodSync(join(path, PIN_FILE), 0o644); // The wrong mode makes the change fail for any user, root included.
     const folder = stateDirForPins(path);
-    const added = pin("n1", 1);
+    const added = clusterPin("n1", 1);
     expect(() => changeLocalPin(folder, added, added, false)).toThrow("has mode 0644");
     const host = changeLocalPin(folder, added, added, true);
     const text = pinChangeText(
@@ -276,7 +271,7 @@ describe("the output of the trust commands", () => {
         schemaVersion: 1,
         node: "n1",
         datacenter: "dc1",
-        publicKey: keyOf(1),
+        publicKey: keyHex(1),
         kv: { change: "added", before: null },
         host,
       },

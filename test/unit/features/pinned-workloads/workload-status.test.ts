@@ -11,18 +11,10 @@ import {
   listWorkloadsNotRunning,
   workloadStatusOf,
 } from "../../../../src/features/pinned-workloads/workload-status.js";
+import { jobAllocation, workloadSource } from "../../../harness/workload-parts.js";
 
 const DECISION = "3f".repeat(16);
-const source = {
-  requestId: "r",
-  decisionId: DECISION,
-  generation: 1,
-  imageRef: "nginx",
-  cores: 1,
-  memoryMb: 64,
-  ports: [],
-  allowOverlap: false,
-};
+const source = workloadSource({ decisionId: DECISION });
 const placed = {
   node: "node-2",
   atMs: 5,
@@ -50,21 +42,16 @@ const ended = (exitCode: number, atNs = 1, more: Partial<TaskEvent> = {}): TaskE
 });
 function allocation(clientStatus: string, events: TaskEvent[] = [], more: Partial<JobAllocation> = {}): JobAllocation {
   const task = { state: "dead", failed: false, restarts: 0, events };
-  return {
+  return jobAllocation({
     id: "a1",
     jobId: "ibrl-1",
-    namespace: "default",
-    nodeId: "n",
     nodeName: "client",
-    taskGroup: "work",
-    jobVersion: 0,
     clientStatus,
-    desiredStatus: "run",
     createdAtMs: 10,
     modifiedAtMs: 20,
     tasks: new Map([["main", task]]),
     ...more,
-  };
+  });
 }
 
 describe("workloadStatusOf", () => {

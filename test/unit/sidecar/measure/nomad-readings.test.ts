@@ -23,24 +23,16 @@ import {
 } from "../../../../src/sidecar/measure/workloads.js";
 import { measured, awaitReading, unmeasured } from "../../../../src/sidecar/measure/reading.js";
 import { BANDWIDTH_META_KEY } from "../../../../src/agents/nomad/job-meta.js";
+import { jobAllocation } from "../../../harness/workload-parts.js";
 
 const CLIENT: NomadAgentSelf = { isClient: true, nodeId: "n1", heldAllocations: 0, aclEnabled: false };
 const HERE: LocalNodeNames = { consulNode: "web-1", hostname: "host-1" };
 
 function allocation(id: string, clientStatus: string, desiredStatus = "run"): NodeAllocation {
+  const atMs = 1_700_000_000_000;
+  const place = { jobId: "job", nodeId: "n1", nodeName: "nomad-1", taskGroup: "group" };
   return {
-    id,
-    jobId: "job",
-    namespace: "default",
-    nodeId: "n1",
-    nodeName: "nomad-1",
-    taskGroup: "group",
-    jobVersion: 0,
-    clientStatus,
-    desiredStatus,
-    createdAtMs: 1_700_000_000_000,
-    modifiedAtMs: 1_700_000_000_000,
-    tasks: new Map(),
+    ...jobAllocation({ id, ...place, clientStatus, desiredStatus, createdAtMs: atMs, modifiedAtMs: atMs }),
     job: {},
     drivers: [],
     meta: new Map(),

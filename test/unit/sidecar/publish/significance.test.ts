@@ -1,6 +1,7 @@
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
 import { beaconChangeDetector, hasStateChanged } from "../../../../src/sidecar/publish/significance.js";
 import { beacon, NOW_MS, state, workload } from "../../../harness/records.js";
+import { proofReference } from "../../../harness/workload-parts.js";
 
 const at = (us: number) => beacon({ latency: { us, source: "measured" } });
 
@@ -148,13 +149,7 @@ describe("beaconChangeDetector and hasStateChanged", () => {
     expect(moved(beacon(), beacon({ capabilities: ["vm"] }), 0)).toBe(true);
     expect(moved(beacon(), beacon({ bandwidthPromisedKbit: 1 }), 0)).toBe(true);
     expect(hasStateChanged(state(), state({ workloads: [workload(1)] }), 0)).toBe(true);
-    const proof = {
-      hash: "ab".repeat(32),
-      signature: "cd".repeat(64),
-      issuedAtMs: 1,
-      driver: "exec",
-      totals: { watchedMs: 1, gapMs: 0, restarts: 0 },
-    };
+    const proof = proofReference({ issuedAtMs: 1 });
     expect(
       hasStateChanged(state({ workloads: [workload(1)] }), state({ workloads: [{ ...workload(1), proof }] }), 0),
     ).toBe(false);

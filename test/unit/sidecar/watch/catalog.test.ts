@@ -5,6 +5,7 @@ import { sidecarFaultsByNode, syncNodePin, syncPins } from "../../../../src/side
 import { RotationReader } from "../../../../src/sidecar/watch/trust/rotation-reader.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { keyHex } from "../../../harness/rotations.js";
+import { clusterPin } from "../../../harness/pins.js";
 
 const instance = (id: string, status: string) =>
   ({ node: "n1", checks: [{ id, status }] }) as unknown as ServiceInstance;
@@ -34,11 +35,9 @@ describe("sidecarFaultsByNode", () => {
 });
 
 test("syncPins: reports a deleted pin, and not one that was written during the read", async () => {
-  const pinOf = (node: string, n: number) =>
-    ({ node, datacenter: "dc1", publicKey: keyHex(n), origin: "cluster" }) as const;
-  const pins = new PinStore([pinOf("deleted", 1)]);
+  const pins = new PinStore([clusterPin("deleted", 1)]);
   const rotations = new RotationReader();
-  rotations.read = async () => (pins.addMissingPins([pinOf("new", 2)]), []);
+  rotations.read = async () => (pins.addMissingPins([clusterPin("new", 2)]), []);
   await syncPins(new KvStore(), "dc1", { pins, rotations });
   const conflicts = ["deleted", "new"].map((node) => pins.describeKvConflict(node, "dc1"));
   expect(conflicts).toEqual(["its pin is gone from KV", undefined]);

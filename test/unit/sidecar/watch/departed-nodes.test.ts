@@ -16,6 +16,7 @@ import { RotationReader } from "../../../../src/sidecar/watch/trust/rotation-rea
 import { KvStore } from "../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
 import { keyHex } from "../../../harness/rotations.js";
+import { clusterPin } from "../../../harness/pins.js";
 
 const signal = new AbortController().signal;
 
@@ -55,10 +56,7 @@ async function cluster() {
   const live = new Set<string>();
   const join = async (node: string, seed: number): Promise<void> => {
     const state = verifiedState({ node }, identity(seed));
-    await consul.kvPut(
-      pinKey("dc1", node),
-      formatPin({ node, datacenter: "dc1", publicKey: keyHex(seed), origin: "cluster" }),
-    );
+    await consul.kvPut(pinKey("dc1", node), formatPin(clusterPin(node, seed)));
     await consul.kvPut(stateKey(node), stateDocument(state));
     await consul.kvPut(digestKey(state), "");
     live.add(node);

@@ -17,10 +17,11 @@ import { StateStore } from "../../../../src/sidecar/watch/records/state-store.js
 import { KvStore } from "../../../harness/kv-store.js";
 import { identity, NOW_MS, placedWorkloads, verifiedState } from "../../../harness/records.js";
 import { manualClock } from "../../../harness/manual-clock.js";
+import { clusterPin } from "../../../harness/pins.js";
+import { keyHex } from "../../../harness/rotations.js";
 
 const probe = { address: "192.0.2.1", port: 8862, publicKey: "11".repeat(32) };
 const signal = new AbortController().signal;
-const keyOf = (seed: number) => Buffer.from(identity(seed).publicKey).toString("hex");
 
 function cluster() {
   const store = new KvStore();
@@ -55,11 +56,7 @@ function cluster() {
       { node, probe, sequence: store.writes.length + 1, issuedAtMs: clock.nowMs(), ...more },
       identity(seed),
     );
-    await store.kvPut(
-      pinKey("dc1", node),
-      formatPin({ node, datacenter: "dc1", publicKey: keyOf(seed), origin: "cluster" }),
-      { cas: "0" },
-    );
+    await store.kvPut(pinKey("dc1", node), formatPin(clusterPin(node, seed)), { cas: "0" });
     await store.kvPut(stateKey(node), stateDocument(state));
     await store.kvTxn(await new DigestWriter(store).planUpdate(state));
   };
@@ -181,8 +178,8 @@ describe("StateStore shared by PeerRecords and listings", () => {
     const forged = verifiedState({ node: "n1", probe: { ...probe, port: 9 } }, identity(2));
     await store.kvPut(stateKey("n1"), stateDocument(forged));
     await states.read("dc1");
-    expect(states.get("n1")).toMatchObject({ ok: true, verified: { key: { hex: keyOf(2) } } });
-    expect(records.records().map(({ key, record }) => [key.hex, record.probe])).toEqual([[keyOf(1), probe]]);
+    expect(states.get("n1")).toMatchObject({ ok: true, verified: { key: { hex: keyHex(2) } } });
+    expect(records.records().map(({ key, record }) => [key.hex, record.probe])).toEqual([[keyHex(1), probe]]);
     await write("n1", 2);
     expect(await poll()).toEqual(["n1"]);
     expect([trusted(), records.trust()]).toEqual([[], ["pin-conflict"]]);

@@ -2,14 +2,12 @@ import { PinStore } from "../../../../src/beacon/trust/pins.js";
 import { Registry } from "../../../../src/beacon/trust/registry.js";
 import { Sweeper } from "../../../../src/sidecar/watch/sweeper.js";
 import { verifiedBeacon } from "../../../harness/records.js";
-import { keyHex } from "../../../harness/rotations.js";
 import { manualClock } from "../../../harness/manual-clock.js";
+import { clusterPin } from "../../../harness/pins.js";
 
 /** Sweeps once, with one pinned node in the registry and one probe peer whose key conflicts with its pin. */
 function sweep({ isWatching = false, arePinsEdited = false }) {
-  const registry = new Registry(
-    new PinStore([{ node: "n1", datacenter: "dc1", publicKey: keyHex(1), origin: "cluster" }]),
-  );
+  const registry = new Registry(new PinStore([clusterPin("n1", 1)]));
   registry.admit(verifiedBeacon({ node: "n1" }), "self", 0);
   const calls: string[] = [];
   let counts = {};

@@ -19,6 +19,7 @@ import {
   type DeepPartial,
 } from "../../../../harness/selection.js";
 import { manualClock } from "../../../../harness/manual-clock.js";
+import { workloadSource } from "../../../../harness/workload-parts.js";
 
 const NODES = Array.from({ length: 5 }, (_, i) => {
   const [name, key] = [`node-${String(i + 1)}`, i + 1];
@@ -157,16 +158,7 @@ describe("NodeSelection", () => {
 
   test("does not count a stopped IBRL workload that is still in its node's signed record", async () => {
     const workload = { id: "a", taskGroup: "a", namespace: "default", status: "running", createdAtMs: NOW_MS } as const;
-    const source = {
-      requestId: "r",
-      decisionId: "d",
-      generation: 1,
-      imageRef: "i",
-      cores: 1,
-      memoryMb: 1,
-      ports: [],
-      allowOverlap: true,
-    };
+    const source = workloadSource({ allowOverlap: true });
     const nodes = NODES.slice(0, 2).map((view, i) => {
       const workloads = ["web-1", "web-2"].map((job) => ({ ...workload, job, ...(i === 0 ? { source } : {}) }));
       return { ...view, state: { ...view.state, record: { ...view.state?.record, workloads } } } as typeof view;

@@ -5,23 +5,19 @@ import { type PeerCheck, ChosenNodeCheck } from "../../../../../src/features/pin
 import { fullView } from "../../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../../../../harness/records.js";
 import { partialDeps } from "../../../../harness/selection.js";
+import { consulRead, serviceInstance } from "../../../../harness/consul-reads.js";
 
 const view = fullView();
-const healthy: ServiceInstance = {
-  node: "node-1",
+const healthy = serviceInstance("node-1", {
   nodeId: view.id,
-  datacenter: "dc1",
   nodeAddress: view.address,
   serviceId: "s",
   address: view.address,
-  port: 0,
-  tags: [],
-  meta: {},
   checks: [
     { id: "serfHealth", status: "passing" },
     { id: "service:ibrl-beacon", status: "passing" },
   ],
-};
+});
 const stateOf = (node: string, key = 1, issuedAtMs = NOW_MS) =>
   stateDocument(verifiedState({ node, issuedAtMs }, identity(key)));
 
@@ -34,7 +30,7 @@ async function problem(
   const asked: (ReadOptions | undefined)[] = [];
   const read = <T>(value: T, options: ReadOptions | undefined) => {
     asked.push(options);
-    return Promise.resolve({ value, index: "1", lastContactMs: 0, knownLeader: true });
+    return Promise.resolve(consulRead(value));
   };
   const entry: KvEntry | null =
     document === null ? null : { key: stateKey("node-1"), value: Buffer.from(document), modifyIndex: "1" };

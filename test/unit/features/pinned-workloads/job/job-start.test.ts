@@ -4,37 +4,30 @@ import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import { systemClock } from "../../../../../src/runtime/clock.js";
 import { followLogs, mergeStreams } from "../../../../../src/features/pinned-workloads/log-reading.js";
 import { startStateOf, waitForStart } from "../../../../../src/features/pinned-workloads/job/job-start.js";
+import { jobAllocation } from "../../../../harness/workload-parts.js";
 
 type Event = [type: string, message?: string, exitCode?: number];
-const allocation = (clientStatus: string, events: Event[], desiredStatus = "run"): JobAllocation => ({
-  id: "a",
-  jobId: "j",
-  namespace: "default",
-  nodeId: "n",
-  nodeName: "n",
-  taskGroup: "work",
-  jobVersion: 0,
-  clientStatus,
-  desiredStatus,
-  createdAtMs: 0,
-  modifiedAtMs: 0,
-  tasks: new Map([
-    [
-      "main",
-      {
-        state: "pending",
-        failed: false,
-        restarts: 0,
-        events: events.map(([type, message = "", exitCode]) => ({
-          type,
-          message,
-          atNs: 0,
-          ...(exitCode === undefined ? {} : { exitCode }),
-        })),
-      },
-    ],
-  ]),
-});
+const allocation = (clientStatus: string, events: Event[], desiredStatus = "run"): JobAllocation =>
+  jobAllocation({
+    clientStatus,
+    desiredStatus,
+    tasks: new Map([
+      [
+        "main",
+        {
+          state: "pending",
+          failed: false,
+          restarts: 0,
+          events: events.map(([type, message = "", exitCode]) => ({
+            type,
+            message,
+            atNs: 0,
+            ...(exitCode === undefined ? {} : { exitCode }),
+          })),
+        },
+      ],
+    ]),
+  });
 
 describe("startStateOf", () => {
   test.each([

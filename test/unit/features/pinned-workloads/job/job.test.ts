@@ -30,6 +30,7 @@ import { SettingsError } from "../../../../../src/runtime/settings/setting-value
 import { parseSpawnRequest } from "../../../../../src/features/pinned-workloads/spawn-order.js";
 import { state, workload } from "../../../../harness/records.js";
 import { tempDir } from "../../../../harness/temp-dir.js";
+import { workloadSource } from "../../../../harness/workload-parts.js";
 
 const NOMAD_NODE = "0a1b2c3d-0000-4000-8000-000000000001";
 const PACKAGED = join(projectRoot(), "nomad/templates");
@@ -45,16 +46,13 @@ const order = parseSpawnRequest(
   () => "request",
 );
 const META: JobMeta = {
-  source: {
+  source: workloadSource({
     requestId: "request",
     decisionId: "0123456789abcdef0123456789abcdef",
     generation: 2,
-    imageRef: "nginx",
     cores: 2,
-    memoryMb: 64,
     ports: [{ host: 8080, workload: 80 }],
-    allowOverlap: false,
-  },
+  }),
   orderHash: "abc",
   bandwidthMbit: 200,
   policy: Buffer.from("{}"),

@@ -10,6 +10,7 @@ import {
   describeWait,
   moveTargets,
 } from "../../../../../src/features/pinned-workloads/move/move-rules.js";
+import { jobAllocation } from "../../../../harness/workload-parts.js";
 
 const NOW_MS = 1_000_000_000;
 const placed: PlacementMeta = {
@@ -20,20 +21,8 @@ const placed: PlacementMeta = {
   stopAfterMs: 30_000,
   killMs: 5_000,
 };
-const allocation = (clientStatus: string): JobAllocation => ({
-  id: "a",
-  jobId: "j",
-  namespace: "default",
-  nodeId: "n",
-  nodeName: "n",
-  taskGroup: "work",
-  jobVersion: 0,
-  clientStatus,
-  desiredStatus: "run",
-  createdAtMs: NOW_MS - 60_000,
-  modifiedAtMs: NOW_MS - 1_000,
-  tasks: new Map(),
-});
+const allocation = (clientStatus: string): JobAllocation =>
+  jobAllocation({ clientStatus, createdAtMs: NOW_MS - 60_000, modifiedAtMs: NOW_MS - 1_000 });
 const inputWith = (more: Partial<MoveInput>): MoveInput => ({
   placed,
   allowOverlap: false,

@@ -30,6 +30,9 @@ import { allMetrics } from "../../../../harness/all-metrics.js";
 import { eventually } from "../../../../harness/cluster.js";
 import { retainedHeapBytes } from "../../../../harness/heap.js";
 import { type DeepPartial, partialDeps } from "../../../../harness/selection.js";
+import { recordingLogger } from "../../../../harness/loggers.js";
+import { consulRead } from "../../../../harness/consul-reads.js";
+import { jobAllocation, workloadSource } from "../../../../harness/workload-parts.js";
 
 /** The test's clock runs this many times faster than real time. */
 const SPEED = 50;
@@ -70,16 +73,7 @@ class Nomad {
     allowOverlap = false,
     { moves = 0, atMs = 0, ...more }: { moves?: number; atMs?: number; batch?: true } = {},
   ): void {
-    const source = {
-      requestId: id,
-      decisionId: "0".repeat(32),
-      generation: 1,
-      imageRef: "nginx",
-      cores: 1,
-      memoryMb: 32,
-      ports: [],
-      allowOverlap,
-    };
+    const source = workloadSource({ requestId: id, memoryMb: 32, allowOverlap });
     const placed = {
       node: "node-1",
       atMs,
@@ -139,20 +133,13 @@ class Nomad {
 
   #allocation(id: string): JobAllocation {
     const { node = "", status = "" } = this.jobs.get(id) ?? {};
-    return {
+    return jobAllocation({
       id: `${id}-${node}`,
       jobId: id,
-      namespace: "default",
       nodeId: `client-of-${node}`,
       nodeName: node,
-      taskGroup: "work",
-      jobVersion: 0,
       clientStatus: status,
-      desiredStatus: "run",
-      createdAtMs: 0,
-      modifiedAtMs: 0,
-      tasks: new Map(),
-    };
+    });
   }
 
   readonly api = {
@@ -256,7 +243,7 @@ function startLeader(more: DeepPartial<PlacementLeaderDeps> = {}): void {
       void (message.startsWith("could not check or move") && warned.push(fields)),
   } as unknown as Logger;
   const read = async <T>(value: T, { index, signal }: BlockingCallOptions = {}) =>
-    index === undefined ? { value, index: "1", lastContactMs: 0, knownLeader: true } : forever(signal);
+    index === undefined ? consulRead(value) : forever(signal);
   const node = (name: string) => ({ node: name, nodeId: "", datacenter: "dc1", address: "" });
   const consul: Pick<ConsulApi, "nodes" | "failedNodes"> = {
     nodes: (options) => read(listed.map(node), options),
@@ -507,21 +494,16 @@ describe("PlacementLeader", () => {
   test("logs an unreadable list as a dependency that is down, and recovers when it can be read", async () => {
     nomad.add("ibrl-0", "failed");
     let fails = true;
-    const logged: string[] = [];
-    const logger = {
-      info: (_: object, message: string) => logged.push(message),
-      warn: (_: object, message: string) => logged.push(message),
-      error: () => {},
-    };
+    const { logger, lines: logged } = recordingLogger((_, message) => message);
     const node = (name: string) => ({ node: name, nodeId: "", datacenter: "dc1", address: "" });
     startLeader({
       health: new HealthLog({ dependency: "placement", logger, clock }),
       consul: {
         nodes: async () => {
           if (fails) throw new ConsulError("no-leader", "catalog.nodes", "No cluster leader");
-          return { value: ["node-1", "node-2"].map(node), index: "1", lastContactMs: 0, knownLeader: true };
+          return consulRead(["node-1", "node-2"].map(node));
         },
-        failedNodes: async () => ({ value: [], index: "1", lastContactMs: 0, knownLeader: true }),
+        failedNodes: async () => consulRead([]),
       },
     });
     await eventually(() => expect(logged).toEqual(["Dependency is down"]), { everyMs: 10 });

@@ -14,6 +14,7 @@ import { encodeJobMeta } from "../../../../../src/agents/nomad/job-meta.js";
 import type { NomadJob } from "../../../../../src/agents/nomad/api.js";
 import { tempDir } from "../../../../harness/temp-dir.js";
 import { manualClock } from "../../../../harness/manual-clock.js";
+import { workloadSource } from "../../../../harness/workload-parts.js";
 
 let directory: string;
 beforeEach(() => (directory = tempDir("ibrl-kept-")));
@@ -41,16 +42,7 @@ function someDecisions({ joined = true } = {}) {
           if (job === state.unreadable) throw new Error("Nomad does not answer");
           const decisionId = referenced.get(job);
           if (decisionId === undefined) return null;
-          const source = {
-            requestId: job,
-            decisionId,
-            generation: 1,
-            imageRef: "nginx",
-            cores: 1,
-            memoryMb: 64,
-            ports: [],
-            allowOverlap: false,
-          };
+          const source = workloadSource({ requestId: job, decisionId });
           return { meta: new Map(Object.entries(encodeJobMeta({ source, orderHash: "h" }))) } as unknown as NomadJob;
         },
       },

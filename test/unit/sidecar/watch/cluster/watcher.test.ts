@@ -1,5 +1,5 @@
 /** These tests run the Watcher against a Consul in memory. */
-import { pinKey, pinsPrefix, SERVICE_NAME, serviceMeta } from "../../../../../src/beacon/records/consul-documents.js";
+import { pinKey, pinsPrefix, serviceMeta } from "../../../../../src/beacon/records/consul-documents.js";
 import { formatPin, PinStore } from "../../../../../src/beacon/trust/pins.js";
 import { Registry } from "../../../../../src/beacon/trust/registry.js";
 import { Backoff } from "../../../../../src/runtime/limits/backoff.js";
@@ -14,25 +14,15 @@ import { RotationReader } from "../../../../../src/sidecar/watch/trust/rotation-
 import { Watcher } from "../../../../../src/sidecar/watch/cluster/watcher.js";
 import { KvStore } from "../../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedBeacon } from "../../../../harness/records.js";
+import { serviceInstance } from "../../../../harness/consul-reads.js";
+import { clusterPin } from "../../../../harness/pins.js";
+import { keyHex } from "../../../../harness/rotations.js";
 
 const read = { index: "5", lastContactMs: 0, knownLeader: true };
-const hexOf = (seed: number) => Buffer.from(identity(seed).publicKey).toString("hex");
 
 function instance(node: string, seed: number, more: Partial<ServiceInstance> = {}): ServiceInstance {
-  const checks: ServiceInstance["checks"] = [{ id: "serfHealth", status: "passing" }];
-  return {
-    node,
-    nodeId: "",
-    datacenter: "dc1",
-    nodeAddress: "192.0.2.1",
-    serviceId: SERVICE_NAME,
-    address: "",
-    port: 0,
-    tags: [],
-    meta: serviceMeta(verifiedBeacon({ node }, identity(seed))),
-    checks,
-    ...more,
-  };
+  const meta = serviceMeta(verifiedBeacon({ node }, identity(seed)));
+  return serviceInstance(node, { nodeAddress: "192.0.2.1", meta, ...more });
 }
 
 /** This fake Consul filters instances and rejects with `too-large` above the size limit, as the real client does. */
@@ -87,10 +77,7 @@ class Cluster extends KvStore {
   }
 
   pin(node: string, seed: number): Promise<boolean> {
-    return this.kvPut(
-      pinKey("dc1", node),
-      formatPin({ node, datacenter: "dc1", publicKey: hexOf(seed), origin: "cluster" }),
-    );
+    return this.kvPut(pinKey("dc1", node), formatPin(clusterPin(node, seed)));
   }
 }
 
@@ -180,7 +167,7 @@ describe("Watcher with a node's first key", () => {
     const { watcher, registry, pins } = createWatcher(cluster);
     await watcher.resync(new AbortController().signal);
     expect(registry.trustOf("n1", 0).trust).toBe("pin-conflict");
-    expect(pins.all()).toMatchObject([{ publicKey: hexOf(1) }]);
+    expect(pins.all()).toMatchObject([{ publicKey: keyHex(1) }]);
   });
 });
 

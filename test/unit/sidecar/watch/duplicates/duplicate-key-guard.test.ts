@@ -4,6 +4,7 @@ import { verifyEvidence, type Contradiction } from "../../../../../src/beacon/tr
 import { DuplicateKeyGuard } from "../../../../../src/sidecar/watch/duplicates/duplicate-key-guard.js";
 import { identity, NOW_MS, verifiedBeacon } from "../../../../harness/records.js";
 import { keyHex } from "../../../../harness/rotations.js";
+import { consulRead } from "../../../../harness/consul-reads.js";
 
 const { signal } = new AbortController();
 
@@ -42,12 +43,7 @@ class Process {
         kvGet: async (key) => {
           const modifyIndex = pins[key];
           if (modifyIndex === "down") throw new Error("no leader");
-          return {
-            value: modifyIndex === undefined ? null : { key, value: Buffer.from(keyHex(1)), modifyIndex },
-            index: "1",
-            lastContactMs: 0,
-            knownLeader: true,
-          };
+          return consulRead(modifyIndex === undefined ? null : { key, value: Buffer.from(keyHex(1)), modifyIndex });
         },
       },
       random: () => random,

@@ -17,15 +17,11 @@ import { identity, NOW_MS, verifiedState } from "../../../../harness/records.js"
 import { type AgentSelf, ConsulError } from "../../../../../src/agents/consul/api.js";
 import { OwnProblems } from "../../../../../src/sidecar/self/own-problems.js";
 import { manualClock } from "../../../../harness/manual-clock.js";
+import { consulRead } from "../../../../harness/consul-reads.js";
 
 const DAY_MS = 86_400_000;
 const catalog = (...nodes: string[]) => ({
-  nodes: async () => ({
-    value: nodes.map((node) => ({ node, nodeId: "", address: "", datacenter: "dc1" })),
-    index: "1",
-    lastContactMs: 0,
-    knownLeader: true,
-  }),
+  nodes: async () => consulRead(nodes.map((node) => ({ node, nodeId: "", address: "", datacenter: "dc1" }))),
 });
 
 /** Stores the records of a node whose state expired `days` ago. */

@@ -14,6 +14,7 @@ import { StateStore } from "../../../../../src/sidecar/watch/records/state-store
 import { KvStore } from "../../../../harness/kv-store.js";
 import { NOW_MS, verifiedState } from "../../../../harness/records.js";
 import { rotation } from "../../../../harness/rotations.js";
+import { consulRead } from "../../../../harness/consul-reads.js";
 
 const NODES = ["n1", "n2", "n3", "n4", "n5", "n6"];
 const VALUE = new Uint8Array(512 * 1024);
@@ -60,20 +61,8 @@ describe("readNodePrefixes", () => {
   test("rejects on any other error, in the read of all nodes or of one", async () => {
     const down = new ConsulError("unreachable", "kv.list", "refused");
     const read = async (kvList: KvStore["kvList"]) => {
-      for await (const _ of readNodePrefixes(
-        {
-          kvList,
-          kvKeys: async () => ({
-            value: NODES.map((node) => `${NODES_PREFIX}${node}/`),
-            index: "1",
-            lastContactMs: 0,
-            knownLeader: true,
-          }),
-        },
-        NODES_PREFIX,
-        {},
-      ))
-        expect(_).toBeDefined();
+      const kvKeys = async () => consulRead(NODES.map((node) => `${NODES_PREFIX}${node}/`));
+      for await (const _ of readNodePrefixes({ kvList, kvKeys }, NODES_PREFIX, {})) expect(_).toBeDefined();
     };
     await expect(read(() => Promise.reject(down))).rejects.toBe(down);
     await expect(

@@ -3,7 +3,7 @@ import { BEACON, signRecord } from "../../../../../src/beacon/records/envelope.j
 import { Registry } from "../../../../../src/beacon/trust/registry.js";
 import { ingestInstances } from "../../../../../src/sidecar/watch/catalog.js";
 import { ibrl } from "../../../../../src/proto/messages.js";
-import type { KvEntry, ServiceInstance } from "../../../../../src/agents/consul/api.js";
+import type { KvEntry } from "../../../../../src/agents/consul/api.js";
 import { RecordIntake, type RecordOrigin } from "../../../../../src/sidecar/watch/records/record-intake.js";
 import { StateStore } from "../../../../../src/sidecar/watch/records/state-store.js";
 import { listing } from "../../../../harness/kv-store.js";
@@ -17,19 +17,14 @@ import {
   verifiedBeacon,
   verifiedState,
 } from "../../../../harness/records.js";
-
-class TestClock {
-  wallMs = NOW_MS;
-  elapsedMs = 0;
-  nowMs = () => this.wallMs;
-  monoMs = () => this.elapsedMs;
-  sleep = () => Promise.resolve();
-}
+import { serviceInstance } from "../../../../harness/consul-reads.js";
+import { proofReference } from "../../../../harness/workload-parts.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 function reader() {
   const counts: Record<string, number> = {};
   const count = (label: string) => (counts[label] = (counts[label] ?? 0) + 1);
-  const clock = new TestClock();
+  const clock = manualClock(NOW_MS);
   const registry = new Registry(firstUsePins());
   registry.sidecars = new Map([[beacon().node, undefined]]);
   const intake = new RecordIntake(registry, clock, {
@@ -92,7 +87,7 @@ describe("RecordIntake", () => {
     const { intake, clock } = reader();
     const early = signRecord(BEACON, beacon({ issuedAtMs: NOW_MS + 60_000 }), identity(1));
     expect(intake.accept(early, event)).toMatchObject({ reason: "issued-in-future" });
-    clock.wallMs += 60_000;
+    clock.ms += 60_000;
     expect(intake.accept(early, event)).toMatchObject({ ok: true });
   });
 
@@ -110,7 +105,7 @@ describe("RecordIntake", () => {
     intake.accept(sealed, meta);
     expect(trustedNodes(registry, 0)).toEqual([beacon().node]);
     forget();
-    clock.wallMs += beacon().validityMs + 1;
+    clock.ms += beacon().validityMs + 1;
     expect(intake.accept(sealed, meta)).toMatchObject({ reason: "expired" });
     expect(registry.trustOf(beacon().node, 0)).toMatchObject({ trust: "expired" });
   });
@@ -154,7 +149,8 @@ describe("RecordIntake", () => {
       const flipped = Uint8Array.from(verified.sealed);
       flipped[at] = (flipped[at] ?? 0) ^ 0x55;
       const carried = { ...serviceMeta(verified), "ibrl-beacon": Buffer.from(flipped).toString("base64") };
-      await ingestInstances([instance(verified.record.node, carried)], "dc1", registry, intake, NOW_MS);
+      const instance = serviceInstance(verified.record.node, { meta: carried });
+      await ingestInstances([instance], "dc1", registry, intake, NOW_MS);
       expect(intake.accept(flipped, event)?.ok).toBe(false);
     }
     expect([...registry.entries()].length).toBe(0);
@@ -165,10 +161,10 @@ describe("RecordIntake", () => {
     const verified = verifiedBeacon({ node: "good" }, identity(3));
     await ingestInstances(
       [
-        instance("empty", {}),
-        instance("foreign", { "ibrl-beacon": "x".repeat(512) }),
-        instance("good", serviceMeta(verified)),
-        instance("thief", serviceMeta(verified)),
+        serviceInstance("empty"),
+        serviceInstance("foreign", { meta: { "ibrl-beacon": "x".repeat(512) } }),
+        serviceInstance("good", { meta: serviceMeta(verified) }),
+        serviceInstance("thief", { meta: serviceMeta(verified) }),
       ],
       "dc1",
       registry,
@@ -195,7 +191,7 @@ describe("StateStore", () => {
     const rejected: string[] = [];
     const states = new StateStore(
       listing(() => entries, oversized),
-      new TestClock(),
+      manualClock(NOW_MS),
       { onRejected: (node, { reason }) => rejected.push(`${node} ${reason}`) },
     );
     await states.read("dc1");
@@ -213,7 +209,7 @@ describe("StateStore", () => {
   test("reports an older state in KV, and serves the newer one while that is valid", async () => {
     const [older, newer] = [verifiedState({ sequence: 7 }), verifiedState({ sequence: 8 })];
     let entries = [entry(newer.record.node, stateDocument(newer))];
-    const clock = new TestClock();
+    const clock = manualClock(NOW_MS);
     const rejected: string[] = [];
     const states = new StateStore(
       listing(() => entries),
@@ -226,7 +222,7 @@ describe("StateStore", () => {
     for (let times = 0; times < 2; times += 1)
       expect(await read()).toMatchObject({ ok: true, verified: { hash: newer.hash } });
     expect(rejected).toEqual(["superseded"]);
-    clock.wallMs += newer.record.validityMs + 1;
+    clock.ms += newer.record.validityMs + 1;
     expect(await read()).toMatchObject({ ok: false });
   });
 
@@ -236,7 +232,7 @@ describe("StateStore", () => {
     const rejected: string[] = [];
     const states = new StateStore(
       listing(() => [kept, gone]),
-      new TestClock(),
+      manualClock(NOW_MS),
       { onRejected: (node) => rejected.push(node) },
     );
     for (let times = 0; times < 2; times += 1) await states.read("dc1");
@@ -259,13 +255,7 @@ describe("StateStore", () => {
   });
 
   test("accepts a document that has machine-only fields only in its signed bytes", () => {
-    const proof = {
-      hash: "ab".repeat(32),
-      signature: "cd".repeat(64),
-      issuedAtMs: NOW_MS,
-      driver: "exec",
-      totals: { watchedMs: 1, gapMs: 0, restarts: 0 },
-    };
+    const proof = proofReference();
     const workload = {
       id: "1",
       job: "j",
@@ -321,18 +311,3 @@ describe("StateStore", () => {
     expect([states.get("deep/er"), states.get("deep")]).toEqual([undefined, undefined]);
   });
 });
-
-function instance(node: string, meta: Record<string, string>): ServiceInstance {
-  return {
-    node,
-    meta,
-    nodeId: "",
-    datacenter: "dc1",
-    nodeAddress: "",
-    serviceId: "ibrl-beacon",
-    address: "",
-    port: 0,
-    tags: [],
-    checks: [{ id: "serfHealth", status: "passing" }],
-  };
-}

@@ -1,20 +1,14 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Pin } from "../../../../../src/beacon/trust/pins.js";
 import { PIN_FILE, PinFile, readPins, writePins } from "../../../../../src/sidecar/disk/pin-file.js";
 import { SavedPins } from "../../../../../src/sidecar/watch/trust/saved-pins.js";
-import { keyHex } from "../../../../harness/rotations.js";
 import { tempDir } from "../../../../harness/temp-dir.js";
+import { clusterPin } from "../../../../harness/pins.js";
 
 let stateDir: string;
 beforeEach(() => (stateDir = tempDir("ibrl-pins-")));
 
-const pin = (seed: number): Pin => ({
-  node: `n${String(seed)}`,
-  datacenter: "dc1",
-  publicKey: keyHex(seed),
-  origin: "cluster",
-});
+const pin = (seed: number) => clusterPin(`n${String(seed)}`, seed);
 
 /** Loads a pin file that has the pin of n1. */
 function fixture() {

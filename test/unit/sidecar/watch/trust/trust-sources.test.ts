@@ -25,15 +25,11 @@ import { listing } from "../../../../harness/kv-store.js";
 import { identity, NOW_MS } from "../../../../harness/records.js";
 import { tempDir } from "../../../../harness/temp-dir.js";
 import { manualClock } from "../../../../harness/manual-clock.js";
+import { consulRead } from "../../../../harness/consul-reads.js";
+import { clusterPin } from "../../../../harness/pins.js";
 
 const hex = (key: Uint8Array) => Buffer.from(key).toString("hex");
 const operator = identity(200);
-const pin = (node: string, seed: number): Pin => ({
-  node,
-  datacenter: "dc1",
-  publicKey: hex(identity(seed).publicKey),
-  origin: "cluster",
-});
 
 let folder: string;
 beforeEach(() => {
@@ -51,40 +47,32 @@ describe("syncPins", () => {
   function consul(stale: KvEntry[], consistent = stale, filteredByAcl?: true) {
     const asked: (string | undefined)[] = [];
     const kvList = async (prefix: string, options: ReadOptions = {}) => {
-      if (prefix === rotationsPrefix("dc1"))
-        return { value: [], index: "1", lastContactMs: 0, knownLeader: true, oversized: [] };
+      if (prefix === rotationsPrefix("dc1")) return { ...consulRead([]), oversized: [] };
       asked.push(options.consistency);
       const value = options.consistency === "consistent" ? consistent : stale;
-      return {
-        value,
-        index: "1",
-        lastContactMs: 0,
-        knownLeader: true,
-        oversized: [],
-        ...(filteredByAcl === undefined ? {} : { filteredByAcl }),
-      };
+      return { ...consulRead(value), oversized: [], ...(filteredByAcl === undefined ? {} : { filteredByAcl }) };
     };
     return { asked, api: { ...listing(() => []), kvList, kvGet: () => Promise.reject(new Error("not expected")) } };
   }
-  const book = () => new PinStore([pin("n1", 1)]);
+  const book = () => new PinStore([clusterPin("n1", 1)]);
   const read = async (pins: PinStore, { api }: ReturnType<typeof consul>) => {
     await syncPins(api, "dc1", { pins, rotations: new RotationReader() }, { consistency: "stale" });
     return pins.describeKvConflict("n1", "dc1");
   };
 
   test("keeps a pin that only a stale server lacks", async () => {
-    const lagging = consul([], [entry(pin("n1", 1))]);
+    const lagging = consul([], [entry(clusterPin("n1", 1))]);
     expect(await read(book(), lagging)).toBeUndefined();
     expect(lagging.asked).toEqual(["stale", "consistent"]);
-    const whole = consul([entry(pin("n1", 1))]);
+    const whole = consul([entry(clusterPin("n1", 1))]);
     await read(book(), whole);
     expect(whole.asked).toEqual(["stale"]);
   });
 
   test("reports a conflict if the leader has no pin, or an invalid one", async () => {
     expect(await read(book(), consul([]))).toMatch(/gone from KV/);
-    expect(await read(book(), consul([entry(pin("n1", 1), "rubbish")]))).toMatch(/gone from KV/);
-    expect(await read(book(), consul([entry(pin("n1", 2))]))).toMatch(/KV has key/);
+    expect(await read(book(), consul([entry(clusterPin("n1", 1), "rubbish")]))).toMatch(/gone from KV/);
+    expect(await read(book(), consul([entry(clusterPin("n1", 2))]))).toMatch(/KV has key/);
   });
 
   test("keeps a pin that the token may not read", async () => {
@@ -98,16 +86,16 @@ describe("PinFile", () => {
   test("returns another process's edit once, and never its own write", () => {
     const file = new PinFile(state());
     expect(file.read()).toEqual([]);
-    file.write([pin("n1", 1), pin("n2", 2)]);
+    file.write([clusterPin("n1", 1), clusterPin("n2", 2)]);
     expect(file.readIfEdited()).toBeUndefined();
-    writePins(state(), [pin("n2", 2)]);
-    expect(file.readIfEdited()).toEqual([pin("n2", 2)]);
+    writePins(state(), [clusterPin("n2", 2)]);
+    expect(file.readIfEdited()).toEqual([clusterPin("n2", 2)]);
     expect(file.readIfEdited()).toBeUndefined();
   });
 
   test("ignores a deleted file, and throws once for a damaged one", () => {
     const file = new PinFile(state());
-    file.write([pin("n1", 1)]);
+    file.write([clusterPin("n1", 1)]);
     rmSync(join(state(), "pins.json"));
     expect(file.readIfEdited()).toBeUndefined();
     writeFileSync(join(state(), "pins.json"), "{", { mode: 0o600 });
@@ -143,7 +131,7 @@ describe("AllowListWatch", () => {
       if (answer instanceof Error) throw answer;
       const value =
         answer === null || answer === undefined ? null : { key, value: Buffer.from(answer), modifyIndex: "1" };
-      return { value, index: "7", lastContactMs: 0, knownLeader: true };
+      return consulRead(value, "7");
     };
     await new AllowListWatch({
       consul: { kvGet },
