@@ -1,6 +1,5 @@
 /** Tests the timing of loops, the indexes of blocking queries, and how a group of loops stops. */
 import { getEventListeners } from "node:events";
-import { pino } from "pino";
 import { Backoff } from "../../../src/runtime/limits/backoff.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import {
@@ -12,8 +11,8 @@ import {
   runAll,
 } from "../../../src/runtime/loops.js";
 import { VirtualTime } from "../../harness/virtual-time.js";
+import { silentLogger } from "../../harness/loggers.js";
 
-const silent = pino({ level: "silent" });
 const untilAborted = (signal: AbortSignal) =>
   new Promise<void>((resolve) => signal.addEventListener("abort", () => resolve()));
 
@@ -36,7 +35,7 @@ describe("runAll", () => {
     const running = runAll(
       { publisher: slowToStop, store: fail, absent: undefined },
       new AbortController().signal,
-      silent,
+      silentLogger,
     );
     const error = (await running.catch((reason: unknown) => reason)) as LoopError;
     expect(error).toMatchObject({ name: "LoopError", message: "store failed: no disk", cause: { message: "no disk" } });
@@ -45,7 +44,7 @@ describe("runAll", () => {
 
   test("lets one loop finish early, and resolves when the signal stops the others", async () => {
     const stop = new AbortController();
-    const running = runAll({ price: async () => {}, publisher: untilAborted }, stop.signal, silent);
+    const running = runAll({ price: async () => {}, publisher: untilAborted }, stop.signal, silentLogger);
     setTimeout(() => stop.abort(), 20);
     expect(await running).toBeUndefined();
   });

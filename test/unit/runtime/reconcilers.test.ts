@@ -1,13 +1,12 @@
 import { HealthLog } from "../../../src/runtime/telemetry/health-log.js";
 import { reconcileLoops } from "../../../src/runtime/loops.js";
 import { VirtualTime } from "../../harness/virtual-time.js";
+import { recordingLogger } from "../../harness/loggers.js";
 
 describe("reconcileLoops", () => {
   test("first runs a reconciler after a minute, and logs a failure and continues", async () => {
     const [time, stop] = [new VirtualTime(0), new AbortController()];
-    const logged: [string, object][] = [];
-    const log = (fields: object, message: string) => void logged.push([message, fields]);
-    const logger = { info: log, warn: log, error: log };
+    const { logger, lines: logged } = recordingLogger((fields, message) => [message, fields]);
     const startsMs: number[] = [];
     const pins = async () => {
       if (startsMs.push(time.monoMs()) === 1) throw new Error("no leader");

@@ -3,17 +3,16 @@ import { join } from "node:path";
 import { resolveSettings } from "../../../src/settings.js";
 import { readKeysAndPrices } from "../../../src/sidecar/inputs.js";
 import { tempDir } from "../../harness/temp-dir.js";
+import { recordingLogger } from "../../harness/loggers.js";
 
 let stateDir: string;
 beforeEach(() => (stateDir = tempDir("ibrl-inputs-")));
 
 function read(flags: Record<string, string | string[]>) {
-  const lines: object[] = [];
-  const log = (fields: object, message: string) => void lines.push({ ...fields, message });
+  const { logger, lines } = recordingLogger((fields, message) => ({ ...fields, message }));
   const settings = resolveSettings({ flags, env: {}, hostname: "h", isRoot: false });
-  const runtime = { logger: { info: log, warn: log } };
   const agents = { consulHealth: { health: () => ({}) } };
-  return { ...readKeysAndPrices(settings, runtime as never, agents as never), lines };
+  return { ...readKeysAndPrices(settings, { logger } as never, agents as never), lines };
 }
 
 function writeKeyFile(content: string, mode = 0o600): string {

@@ -16,6 +16,7 @@ import { ConsulHealth, type ConsulHealthDeps } from "../../../../src/sidecar/sel
 import { TestCa } from "../../../harness/certificates.js";
 import { defineUnless, missing } from "../../../harness/needs.js";
 import { tempDir } from "../../../harness/temp-dir.js";
+import { recordingLogger } from "../../../harness/loggers.js";
 
 defineUnless(missing("openssl"), "connectionAdvice", () => {
   const folder = tempDir("ibrl-advice-");
@@ -42,9 +43,7 @@ defineUnless(missing("openssl"), "connectionAdvice", () => {
   });
 
   function sourcesOf(consul: ConsulHealthDeps["consul"]) {
-    const logged: (string | undefined)[] = [];
-    const log = ({ advice }: { advice?: string }) => void logged.push(advice);
-    const logger = { info: log, warn: log, error: log };
+    const { logger, lines: logged } = recordingLogger(({ advice }) => advice);
     const observers = { onPoll: () => {}, onError: () => {} };
     return {
       logged,

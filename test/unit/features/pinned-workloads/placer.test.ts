@@ -2,7 +2,6 @@
  * Tests a spawn from the request to the running job, against an in-memory Nomad. test/integration/workloads.test.ts
  * covers the same with a real Nomad.
  */
-import type { Logger } from "pino";
 import { decodeJobMeta } from "../../../../src/agents/nomad/job-meta.js";
 import type { JobAllocation, JobDocument, NomadJobs, TaskEvent } from "../../../../src/agents/nomad/api.js";
 import { JobPlacement } from "../../../../src/features/pinned-workloads/job-placement.js";
@@ -16,6 +15,7 @@ import { fullView } from "../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
 import { selectionIn, partialDeps } from "../../../harness/selection.js";
 import { manualClock } from "../../../harness/manual-clock.js";
+import { silentLogger } from "../../../harness/loggers.js";
 
 /** node-1 is the cheapest node. */
 const NODES = [1, 2, 3].map((key) =>
@@ -87,7 +87,6 @@ beforeEach(() => {
   const locks = {
     hold: (_: string, at: unknown, act: (at: unknown) => unknown) => (meanwhile(), act(at)),
   } as unknown as JobLocks;
-  const logger = { info: () => {} } as unknown as Logger;
   placer = new Placer(
     partialDeps({
       nomad,
@@ -101,7 +100,7 @@ beforeEach(() => {
           stopClaims: { release: async () => {} },
           reservations: { release: async () => {} },
           decisions: { store: async () => {} },
-          logger,
+          logger: silentLogger,
           recheck: { check: async () => undefined },
         }),
       ),
@@ -109,7 +108,7 @@ beforeEach(() => {
       settings: { jobDrivers: ["raw_exec"] },
       clock,
       outcomes: { recordRun: () => {} },
-      logger,
+      logger: silentLogger,
       templates: new Map([["raw_exec", { TaskGroups: [{ Tasks: [{ Name: "main" }] }] }]]),
     }),
   );

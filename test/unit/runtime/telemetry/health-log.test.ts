@@ -1,16 +1,12 @@
 import { ConsulError, type ConsulErrorCode } from "../../../../src/agents/consul/api.js";
 import { HealthLog } from "../../../../src/runtime/telemetry/health-log.js";
 import { manualClock } from "../../../harness/manual-clock.js";
+import { recordingLogger } from "../../../harness/loggers.js";
 
 function fixture() {
-  const lines: [string, object][] = [];
+  const { logger, lines } = recordingLogger((fields, _, level) => [level, fields] as const);
   const clock = manualClock();
-  const at = (level: string) => (fields: object) => void lines.push([level, fields]);
-  const log = new HealthLog({
-    dependency: "consul",
-    logger: { info: at("info"), warn: at("warn"), error: at("error") },
-    clock,
-  });
+  const log = new HealthLog({ dependency: "consul", logger, clock });
   return { lines, clock, log };
 }
 const failure = (code: ConsulErrorCode, permission?: string) =>

@@ -1,10 +1,12 @@
 import { jest } from "@jest/globals";
 import { ProbePort, type ProbePortDeps } from "../../../../src/sidecar/probe/probe-port.js";
 import { OwnProblems } from "../../../../src/sidecar/self/own-problems.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 
 /** Sets up a port whose prober opens no socket. Binding fails while `world.errorCode` is set. */
 function bench(bind: ProbePortDeps["bind"], memberAddress = "127.0.0.1", more: Partial<ProbePortDeps> = {}) {
-  const world = { nowMs: 0, errorCode: undefined as string | undefined, starts: 0, rebinds: 0 };
+  const clock = manualClock();
+  const world = { errorCode: undefined as string | undefined, starts: 0, rebinds: 0 };
   const problems = new OwnProblems();
   const setProblem = jest.spyOn(problems, "set");
   const port = new ProbePort(
@@ -17,7 +19,7 @@ function bench(bind: ProbePortDeps["bind"], memberAddress = "127.0.0.1", more: P
         },
         stop: async () => {},
       },
-      clock: { nowMs: () => world.nowMs, monoMs: () => world.nowMs },
+      clock,
       self: { memberAddress, published: undefined, problems },
       publicKey: "22".repeat(32),
       bind,
@@ -27,19 +29,20 @@ function bench(bind: ProbePortDeps["bind"], memberAddress = "127.0.0.1", more: P
     },
     () => (world.rebinds += 1),
   );
-  return { port, world, problem: () => setProblem.mock.lastCall?.[1] };
+  return { port, world, clock, problem: () => setProblem.mock.lastCall?.[1] };
 }
 
 describe("ProbePort", () => {
   test("reports a port that is taken, and binds it half a minute after it is free", async () => {
-    const { port, world, problem } = bench(undefined);
+    const { port, world, clock, problem } = bench(undefined);
     world.errorCode = "EADDRINUSE";
     await port.bind();
     expect(problem()).toContain("UDP port 8862 at 127.0.0.1 cannot be used (EADDRINUSE)");
-    Object.assign(world, { errorCode: undefined, nowMs: 29_999 });
+    world.errorCode = undefined;
+    clock.ms = 29_999;
     await port.bind();
     expect([port.contact, world.starts]).toEqual([undefined, 1]);
-    world.nowMs = 30_000;
+    clock.ms = 30_000;
     await port.bind();
     expect(port.contact).toMatchObject({ address: "127.0.0.1", port: 8862 });
     expect([problem(), world.rebinds]).toEqual([undefined, 1]);

@@ -1,5 +1,4 @@
 /** These tests run a sidecar's loops on a virtual clock, against a model of Consul, and count its writes to KV. */
-import { rmSync } from "node:fs";
 import { type ConsulApi, ConsulError } from "../../../../src/agents/consul/api.js";
 import type { SignedLinkReport } from "../../../../src/beacon/records/record.js";
 import { PinStore } from "../../../../src/beacon/trust/pins.js";
@@ -19,15 +18,11 @@ import { observation } from "../../../harness/observers.js";
 import { ModelConsul } from "../../../harness/model-consul.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
 import { tempDir } from "../../../harness/temp-dir.js";
+import { silentLogger as logger } from "../../../harness/loggers.js";
 
 const nothing = () => {};
-const logger = { info: nothing, warn: nothing, error: nothing };
-const folders: string[] = [];
 const ending = new AbortController();
-afterAll(() => {
-  ending.abort();
-  for (const folder of folders) rmSync(folder, { recursive: true });
-});
+afterAll(() => ending.abort());
 
 class WritingNode {
   readonly time = new VirtualTime(1_795_464_000_000);
@@ -46,10 +41,9 @@ class WritingNode {
     const model = new ModelConsul(clock, 3);
     const consul = this.#withOutages(model.api(model.agents[0] as ModelConsul["agents"][number]));
     const stateDir = tempDir("hypercore-outage-");
-    folders.push(stateDir);
     const { signal } = ending;
     const random = () => 0.5;
-    const self = loadSelf({ stateDir, ...DEFAULT_LIMITS }, { logger: logger as never });
+    const self = loadSelf({ stateDir, ...DEFAULT_LIMITS }, { logger });
     const pins = new PinStore([]);
     const registry = new Registry(pins);
     const found = (outcome: string) => void this.duplicates.push(outcome);

@@ -8,6 +8,8 @@ import {
 } from "../../../../src/agents/consul/api.js";
 import { every } from "../../../../src/runtime/loops.js";
 import { ConsulHealth, type ConsulHealthDeps } from "../../../../src/sidecar/self/consul-health.js";
+import { recordingLogger } from "../../../harness/loggers.js";
+import { skippingClock } from "../../../harness/manual-clock.js";
 
 const SELF = { nodeName: "n1", nodeId: "id", datacenter: "dc1" } as AgentSelf;
 const STARTED_AT_MS = Date.UTC(2026, 0, 1);
@@ -15,14 +17,9 @@ const never = new AbortController().signal;
 const fault = (code: ConsulErrorCode, message = "why") => new ConsulError(code, "agent.self", message);
 
 function fixture(more: Partial<ConsulHealthDeps> = {}) {
-  const lines: string[] = [];
+  const { logger, lines } = recordingLogger(({ dependency }, message) => `${String(dependency)}: ${message}`);
   const looks: [boolean, number][] = [];
-  const clock = {
-    ms: 0,
-    nowMs: () => STARTED_AT_MS + clock.ms,
-    monoMs: () => clock.ms,
-    sleep: async (ms: number) => void (clock.ms += ms),
-  };
+  const clock = skippingClock(STARTED_AT_MS);
   const agent = {
     hangs: false,
     self: async () => SELF,
@@ -36,13 +33,11 @@ function fixture(more: Partial<ConsulHealthDeps> = {}) {
       return { value: [], index: "1", ...agent.leader } as unknown as ReadResult<ServiceInstance[]>;
     },
   };
-  const log = (fields: object, message: string) =>
-    void lines.push(`${(fields as { dependency: string }).dependency}: ${message}`);
   const sources = new ConsulHealth({
     consul,
     clock,
     measureIntervalMs: 5_000,
-    logger: { info: log, warn: log, error: log },
+    logger,
     onPoll: (answers, staleMs) => void looks.push([answers, staleMs]),
     onError: () => {},
     ...more,

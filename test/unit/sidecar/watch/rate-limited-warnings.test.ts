@@ -1,14 +1,12 @@
 import { RateLimitedWarnings } from "../../../../src/sidecar/watch/watch-telemetry.js";
 import { manualClock } from "../../../harness/manual-clock.js";
+import { recordingLogger } from "../../../harness/loggers.js";
 
 describe("RateLimitedWarnings", () => {
   test("logs each kind at once, then once a minute with a count, until it stops", () => {
     const clock = manualClock();
-    const lines: [object, string][] = [];
-    const log = new RateLimitedWarnings({
-      clock,
-      logger: { warn: (fields: object, message: string) => void lines.push([fields, message]) } as never,
-    });
+    const { logger, lines } = recordingLogger((fields, message) => [fields, message]);
+    const log = new RateLimitedWarnings({ clock, logger });
     const flood = (count: number) => {
       for (let i = 0; i < count; i += 1) log.warn("event pin-conflict", { detail: String(i) }, "record rejected");
       log.flush();
@@ -30,11 +28,8 @@ describe("RateLimitedWarnings", () => {
   });
 
   test("limits the number of kinds that it distinguishes", () => {
-    const lines: string[] = [];
-    const log = new RateLimitedWarnings({
-      clock: manualClock(),
-      logger: { warn: (_: object, message: string) => void lines.push(message) } as never,
-    });
+    const { logger, lines } = recordingLogger((_, message) => message);
+    const log = new RateLimitedWarnings({ clock: manualClock(), logger });
     for (let i = 0; i < 10_000; i += 1) log.warn(`kind ${String(i)}`, {}, "record rejected");
     expect(lines).toHaveLength(1_001);
   });

@@ -20,6 +20,7 @@ import { FormerStates } from "../../../../../src/sidecar/view/former-states.js";
 import { fullView } from "../../../../harness/node-views.js";
 import { identity, NOW_MS, verifiedState } from "../../../../harness/records.js";
 import { tempDir } from "../../../../harness/temp-dir.js";
+import { recordingLogger } from "../../../../harness/loggers.js";
 
 /** Returns the time that is `s` seconds after a point two hours ago. */
 const at = (s: number): number => NOW_MS - 7_200_000 + s * 1_000;
@@ -235,9 +236,8 @@ describe("pastFaults", () => {
 /** Probes each peer once a second. `rttOf` returns milliseconds, or undefined for a lost probe. */
 function probed(seconds: number, peers: readonly string[], rttOf: (s: number, peer: string) => number | undefined) {
   const log = new FaultLog();
-  const lines: [message: string, fields: object][] = [];
-  const write = (fields: object, message: string): void => void lines.push([message, fields]);
-  const telemetry = new FaultTelemetry({ info: write, warn: write } as never, at(0));
+  const { logger, lines } = recordingLogger((fields, message) => [message, fields] as const);
+  const telemetry = new FaultTelemetry(logger, at(0));
   const links = peers.map((peer) => ({ peer, probes: [] as CountedProbe[], usualUs: 1_000 }));
   for (let s = 0; s < seconds; s += 1) {
     for (const { peer, probes } of links) {
@@ -333,9 +333,8 @@ describe("FaultTelemetry", () => {
 
   /** Passes each list of faults for ten seconds, and returns the lines that are logged. */
   function linesFor(...lists: PeerFault[][]) {
-    const lines: [message: string, fields: object][] = [];
-    const write = (fields: object, message: string): void => void lines.push([message, fields]);
-    const telemetry = new FaultTelemetry({ info: write, warn: write } as never, at(0));
+    const { logger, lines } = recordingLogger((fields, message) => [message, fields] as const);
+    const telemetry = new FaultTelemetry(logger, at(0));
     for (const [i, faults] of lists.entries())
       for (const s of [0, 5]) telemetry.logChanges(faults, at(100 + 10 * i + s));
     return lines;

@@ -6,6 +6,7 @@ import {
   deleteStateVolumes,
   waitUntilReady,
 } from "../../../../../src/cli/sources/volumes/state-volumes.js";
+import { skippingClock } from "../../../../harness/manual-clock.js";
 
 const EVERYWHERE = { datacenters: ["*"], pool: "all", userId: 65_534 };
 const READY = { version: "1.10.0", hasExecDriver: true, isReady: true, isEligible: true };
@@ -64,20 +65,18 @@ describe("createStateVolumes", () => {
 });
 
 test("waitUntilReady: waits until a client reports its volume, but not forever", async () => {
-  let nowMs = 0;
-  const clock = { nowMs: () => nowMs, monoMs: () => nowMs, sleep: (ms: number) => Promise.resolve(void (nowMs += ms)) };
-  const clientsWithout = async () => [client("stuck"), ...(nowMs < 7_000 ? [client("slow")] : [])];
+  const clock = skippingClock();
+  const clientsWithout = async () => [client("stuck"), ...(clock.ms < 7_000 ? [client("slow")] : [])];
   const wait = (...done: string[]) =>
     waitUntilReady({ ...nomadWith([], []), clientsWithout }, { done, failed: [] }, clock);
-  expect([await wait("slow"), nowMs]).toEqual([{ done: ["slow"], failed: [] }, 8_000]);
+  expect([await wait("slow"), clock.ms]).toEqual([{ done: ["slow"], failed: [] }, 8_000]);
   expect(await wait("slow", "stuck")).toMatchObject({ done: ["slow"], failed: [{ client: "stuck" }] });
 });
 
 test("deleteStateVolumes: waits for a volume that is in use, but not forever", async () => {
-  let nowMs = 0;
-  const clock = { nowMs: () => nowMs, monoMs: () => nowMs, sleep: (ms: number) => Promise.resolve(void (nowMs += ms)) };
+  const clock = skippingClock();
   const nomad = nomadWith([], ["stopping", "stuck"], (id) => {
-    if (id === "stuck" || nowMs < 15_000) throw new NomadError("conflict", "delete volume", "in use");
+    if (id === "stuck" || clock.ms < 15_000) throw new NomadError("conflict", "delete volume", "in use");
   });
   expect(await deleteStateVolumes(nomad, false, clock)).toEqual({
     done: ["stopping"],

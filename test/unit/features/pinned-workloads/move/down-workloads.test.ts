@@ -6,6 +6,7 @@ import type { WorkloadStatus } from "../../../../../src/features/pinned-workload
 import { allMetrics } from "../../../../harness/all-metrics.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";
 import { NOW_MS, state } from "../../../../harness/records.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 const failed = (id: string, more: Partial<WorkloadStatus> = {}) =>
   ({
@@ -20,10 +21,10 @@ const failed = (id: string, more: Partial<WorkloadStatus> = {}) =>
 
 function tracker() {
   const metrics = allMetrics({ defaults: false });
-  let nowMs = NOW_MS;
-  const down = new DownWorkloads({ clock: { nowMs: () => nowMs }, metrics });
+  const clock = manualClock(NOW_MS);
+  const down = new DownWorkloads({ clock, metrics });
   const reportAt = (seconds: number, ...statuses: WorkloadStatus[]) => {
-    nowMs = NOW_MS + seconds * 1_000;
+    clock.ms = seconds * 1_000;
     down.update(statuses);
     return down.report;
   };

@@ -2,15 +2,17 @@ import type { KnownPeers } from "../../../../../src/sidecar/probe/peers/known-pe
 import { ReachHistory } from "../../../../../src/sidecar/probe/links/reach-history.js";
 import { SignedLinks } from "../../../../../src/sidecar/probe/links/signed-links.js";
 import { NOW_MS } from "../../../../harness/records.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 /** Sets up a node without peers whose prober has not reported yet, as after a crash of its worker. */
 function bench() {
-  const world = { nowMs: NOW_MS, writeError: undefined as Error | undefined, evaluations: 0 };
+  const clock = manualClock(NOW_MS);
+  const world = { writeError: undefined as Error | undefined, evaluations: 0 };
   const diskResults: unknown[] = [];
   const links = new SignedLinks(
     {
       prober: { report: undefined, reach: new ReachHistory() },
-      clock: { nowMs: () => world.nowMs, monoMs: () => world.nowMs },
+      clock,
       self: { cadence: { publishIntervalMs: 100_000 } },
       peerRecords: { isAlive: () => true },
       intervalMs: 1_000,
@@ -28,7 +30,7 @@ function bench() {
     },
     { linked: new Set(), dead: new Set() } as unknown as KnownPeers,
   );
-  return { links, world, diskResults };
+  return { links, world, clock, diskResults };
 }
 
 describe("SignedLinks", () => {
@@ -45,10 +47,11 @@ describe("SignedLinks", () => {
   });
 
   test("reports a failed write to disk without throwing, and writes again a minute later", () => {
-    const { links, world, diskResults } = bench();
+    const { links, world, clock, diskResults } = bench();
     const error = (world.writeError = new Error("ENOSPC"));
     links.advanceSlot();
-    Object.assign(world, { writeError: undefined, nowMs: NOW_MS + 60_000 });
+    world.writeError = undefined;
+    clock.ms = 60_000;
     links.advanceSlot();
     expect(diskResults).toEqual([error, undefined]);
   });

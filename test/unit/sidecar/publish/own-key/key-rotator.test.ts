@@ -17,6 +17,8 @@ import {
   ROTATIONS_FILE,
 } from "../../../../../src/sidecar/disk/rotation-files.js";
 import { tempDir } from "../../../../harness/temp-dir.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
+import { KvStore } from "../../../../harness/kv-store.js";
 
 const place = { node: "n1", datacenter: "dc1" };
 const hex = ({ publicKey }: { publicKey: Uint8Array }) => Buffer.from(publicKey).toString("hex");
@@ -25,25 +27,14 @@ beforeEach(() => (dir = tempDir("ibrl-rotation-")));
 
 class Crash extends Error {}
 
-/** This fake KV implements Consul's check-and-set: cas=0 only creates, and any other value must match the index. */
-class Kv {
-  readonly values = new Map<string, { value: string; index: number }>();
-  #index = 0;
-  kvPut = async (key: string, value: string | Uint8Array, { cas }: { cas?: string } = {}): Promise<boolean> => {
-    const at = this.values.get(key)?.index ?? 0;
-    if (cas !== undefined && cas !== String(at)) return false;
-    this.values.set(key, { value: Buffer.from(value).toString(), index: (this.#index += 1) });
-    return true;
-  };
-  kvGet = async (key: string) => {
-    const held = this.values.get(key);
-    const value = held === undefined ? null : { key, value: Buffer.from(held.value), modifyIndex: String(held.index) };
-    return { value, index: "1", lastContactMs: 0, knownLeader: true };
-  };
-}
+const textAt = (kv: KvStore, key: string) => Buffer.from(kv.entries.get(key)?.value ?? []).toString();
 
 /** Simulates one start of a sidecar in the state directory, and polls for a prepared key. */
-async function start(kv: Kv, at: { announce?: () => void; before?: () => void; after?: () => void } = {}, looks = 1) {
+async function start(
+  kv: KvStore,
+  at: { announce?: () => void; before?: () => void; after?: () => void } = {},
+  looks = 1,
+) {
   const self = loadSelf({ stateDir: dir, ...DEFAULT_LIMITS }, { logger: pino({ enabled: false }) });
   self.membership = { state: "joined", node: { ...place, nodeId: "", address: "" }, memberAddress: "" };
   const { epoch } = self;
@@ -54,11 +45,7 @@ async function start(kv: Kv, at: { announce?: () => void; before?: () => void; a
     { level: "error" },
     { write: (line: string) => void problems.push((JSON.parse(line) as { reason: string }).reason) },
   );
-  const clock = {
-    nowMs: () => 1_795_000_000_000,
-    monoMs: () => 0,
-    sleep: async () => void (--looks > 0 ? (at = {}) : stop.abort()),
-  };
+  const clock = { ...manualClock(1_795_000_000_000), sleep: async () => void (--looks > 0 ? (at = {}) : stop.abort()) };
   const pin = new OwnPin({ consul: kv, self, trust: pins });
   const announce = pin.publishRotation.bind(pin);
   pin.publishRotation = async (...args) => {
@@ -86,7 +73,7 @@ describe("KeyRotator", () => {
     ["after it was published", { before: crash }],
     ["after it was adopted", { after: crash }],
   ])("resumes a rotation that crashed %s, and signs it only once", async (_, cut) => {
-    const kv = new Kv();
+    const kv = new KvStore();
     const old = await start(kv);
     expect(await old.pin.publish(place, AbortSignal.abort())).toBeDefined();
     const next = prepareNextKey(dir);
@@ -100,14 +87,14 @@ describe("KeyRotator", () => {
     const [rotation] = now.self.rotations;
     expect(now.epoch.epoch).toBeGreaterThanOrEqual(rotation?.epoch ?? Number.NaN);
     expect(await now.pin.publish(place, AbortSignal.abort())).toMatchObject({ publicKey: hex(next) });
-    expect([...kv.values.keys()]).toEqual([pinKey("dc1", "n1"), rotationKey(rotation as never)]);
-    expect(kv.values.get(pinKey("dc1", "n1"))?.value).toContain(hex(next));
+    expect([...kv.entries.keys()]).toEqual([pinKey("dc1", "n1"), rotationKey(rotation as never)]);
+    expect(textAt(kv, pinKey("dc1", "n1"))).toContain(hex(next));
     expect(await now.pin.publish(place, AbortSignal.abort())).toBeUndefined();
     expect(now.self.problems.list()).toEqual([]);
   });
 
   test("switches at the next poll to a key that was installed before a disk failure", async () => {
-    const kv = new Kv();
+    const kv = new KvStore();
     await start(kv);
     const next = prepareNextKey(dir);
     // The rename succeeds and the next step fails, so the process keeps the old key.
@@ -118,7 +105,7 @@ describe("KeyRotator", () => {
   });
 
   test("moves the node's local pin at once, and again at the next start", async () => {
-    const kv = new Kv();
+    const kv = new KvStore();
     const old = await start(kv);
     const next = prepareNextKey(dir);
     const now = await start(kv);
@@ -127,7 +114,7 @@ describe("KeyRotator", () => {
   });
 
   test("refuses to sign a second rotation if the prepared key was swapped", async () => {
-    const kv = new Kv();
+    const kv = new KvStore();
     await start(kv);
     const signed = prepareNextKey(dir);
     await start(kv, { announce: crash });
@@ -148,7 +135,7 @@ describe("the rotation files", () => {
   });
 
   test("readOwnRotations throws for a chain that fails verification", async () => {
-    const kv = new Kv();
+    const kv = new KvStore();
     await start(kv);
     prepareNextKey(dir);
     await start(kv);
@@ -170,12 +157,12 @@ describe("the rotation files", () => {
 
 describe("OwnPin", () => {
   test("reports a pin in KV with a foreign key, and does not overwrite it", async () => {
-    const kv = new Kv();
+    const kv = new KvStore();
     const { pin, self } = await start(kv);
     const stranger = JSON.stringify({ v: 1, ...place, publicKey: "ab".repeat(32) });
     await kv.kvPut(pinKey("dc1", "n1"), stranger);
     expect(await pin.publish(place, AbortSignal.abort())).toBeUndefined();
     expect(self.problems.has("other-key")).toBe(true);
-    expect(kv.values.get(pinKey("dc1", "n1"))?.value).toBe(stranger);
+    expect(textAt(kv, pinKey("dc1", "n1"))).toBe(stranger);
   });
 });

@@ -4,6 +4,7 @@ import { ClockTelemetry } from "../../../../../src/sidecar/watch/clocks/clock-te
 import { identity, NOW_MS, verifiedBeacon } from "../../../../harness/records.js";
 import { keyHex } from "../../../../harness/rotations.js";
 import { manualClock } from "../../../../harness/manual-clock.js";
+import { recordingLogger } from "../../../../harness/loggers.js";
 
 const HOUR_MS = 3_600_000;
 const of = (offsets: Record<string, number>, movedMs?: number) =>
@@ -130,13 +131,12 @@ describe("ClockWatch", () => {
 describe("ClockTelemetry", () => {
   test("logs each change once, after two checks agree, and sets the metrics", () => {
     const fleet = new Fleet(3);
-    const told: string[] = [];
+    const { logger, lines: told } = recordingLogger((_, message) => message.split(":")[0] ?? "");
     const counts: object[] = [];
-    const log = (_: object, message: string): void => void told.push(message.split(":")[0] ?? "");
     const telemetry = new ClockTelemetry({
       clocks: fleet.watch,
-      logger: { error: log, warn: log, info: log } as never,
-      problems: new OwnProblems({ error: log, info: log }),
+      logger,
+      problems: new OwnProblems(logger),
       metrics: { clockOffset: { set: () => {} } as never, clockFaults: (now) => counts.push(now) },
     });
     const beats = (times: number): void => {

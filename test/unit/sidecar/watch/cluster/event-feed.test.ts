@@ -2,7 +2,6 @@
  * These tests use a fake agent that responds over HTTP as Consul does, with a ring of events and a hash as the index.
  */
 import { Backoff } from "../../../../../src/runtime/limits/backoff.js";
-import type { Clock } from "../../../../../src/runtime/clock.js";
 import type { UserEvent } from "../../../../../src/agents/consul/api.js";
 import { eventFeed, ownAndNewestEvents } from "../../../../../src/sidecar/watch/cluster/event-feed.js";
 import { identity, verifiedBeacon } from "../../../../harness/records.js";
@@ -12,21 +11,11 @@ import {
   respondWithJson,
   respondWithText,
 } from "../../../../harness/misbehaving-server.js";
+import { skippingClock } from "../../../../harness/manual-clock.js";
 
 interface FakeEvent {
   id: string;
   name?: string;
-}
-
-/** This clock advances only in sleeps, which return at once. */
-class SteppedClock implements Pick<Clock, "monoMs" | "sleep"> {
-  now = 0;
-  readonly sleeps: number[] = [];
-  monoMs = () => this.now;
-  sleep = async (ms: number) => {
-    this.sleeps.push(ms);
-    this.now += ms;
-  };
 }
 
 const ring = (events: readonly FakeEvent[]) =>
@@ -50,11 +39,11 @@ describe("eventFeed", () => {
   /** Serves one response per request, and stops the feed after the last. */
   async function play(answers: Behaviour[], onEvent: (event: UserEvent) => void = () => {}) {
     const controller = new AbortController();
-    const clock = new SteppedClock();
+    const clock = skippingClock();
     const log: string[] = [];
     const askedAt: number[] = [];
     server.behave = (request, response, socket) => {
-      askedAt.push(clock.now);
+      askedAt.push(clock.ms);
       const next = answers.shift();
       if (next !== undefined) return next(request, response, socket);
       controller.abort();
@@ -168,7 +157,7 @@ describe("eventFeed", () => {
     const feed = eventFeed(
       {
         consul: server.connect(),
-        clock: new SteppedClock(),
+        clock: skippingClock(),
         backoff: new Backoff(Math.random),
         onEvent: () => {},
         onGap: () => {},
