@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { copyFileSync, rmSync } from "node:fs";
+import { copyFileSync } from "node:fs";
 import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import type { TLSSocket } from "node:tls";
@@ -41,6 +41,5 @@ testUnless(missing("openssl"))("AgentHttp.reloadTls: uses a new certificate once
   } finally {
     http.close();
     server.close();
-    rmSync(folder, { recursive: true });
   }
 });

@@ -1,6 +1,6 @@
 /** Holds docs/reference/signed-bytes.md against the code. e2e/manual runs its recipe on a real catalog. */
 import { spawnSync } from "node:child_process";
-import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { getPublicKeyAsync, signAsync, verifyAsync } from "@noble/ed25519";
 import { BEACON, signRecord, verifyStatement } from "../../../../src/beacon/records/envelope.js";
@@ -61,7 +61,6 @@ describe("the specification of the signed bytes", () => {
       };
       const sealed = signRecord({ ...BEACON, encode: () => Buffer.alloc(sizeBytes, 10) }, beacon(), identity(1));
       const codes = [run(sealed), run(sealed.with(50, 11))];
-      rmSync(cwd, { recursive: true });
       expect(codes).toEqual([0, 1]);
     },
   );

@@ -1,6 +1,6 @@
 /** Tests the committed example policies in nomad/policies/wasm, and the encoding of their input and output. */
 import { spawnSync } from "node:child_process";
-import { readFileSync, rmSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { projectRoot } from "../../../../src/dev/project-root.js";
@@ -75,7 +75,6 @@ describe("WasmHost with the example policies", () => {
         expect(here?.map(({ pass }) => pass)).toEqual([true, false, false, false]);
       } finally {
         await Promise.all(hosts.map((host) => host.close()));
-        rmSync(scratch, { recursive: true });
       }
     },
     60_000,

@@ -1,4 +1,4 @@
-import { writeFileSync, rmSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { parseNetDev, readInterfaces } from "../../../../src/sidecar/measure/interfaces.js";
@@ -42,7 +42,6 @@ describe("readInterfaces", () => {
     });
     writeFileSync(join(folder, "dev"), NET_DEV);
     expect((await readInterfaces(join(folder, "dev"))).value).toHaveLength(3);
-    rmSync(folder, { recursive: true });
   });
 });
 

@@ -1,4 +1,4 @@
-import { rmSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { HealthLog } from "../../../../src/runtime/telemetry/health-log.js";
 import { PriceScript } from "../../../../src/sidecar/measure/price-script.js";
@@ -80,7 +80,6 @@ describe("createPriceSource", () => {
     const { feed } = source({ "beacon-price-script": path }, env, () => stop.abort());
     await feed.run?.(stop.signal);
     expect(feed.read()).toEqual({ value: 70_000 });
-    rmSync(folder, { recursive: true });
   });
 
   test.each<[RawSettings, Record<string, string>, string]>([

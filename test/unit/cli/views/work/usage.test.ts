@@ -1,5 +1,5 @@
 /** Tests how the traffic reports of both ends are summed, priced, compared and printed. */
-import { rmSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { jest } from "@jest/globals";
 import { Config } from "@oclif/core";
@@ -289,7 +289,6 @@ describe("cluster usage --csv", () => {
       expect(logged.mock.calls).toEqual([[expect.stringMatching(/^not used: [ -~]*\\u001b\[2J\.json: [ -~]*$/)]]);
     } finally {
       process.exitCode = 0;
-      rmSync(folder, { recursive: true });
     }
   });
 });
