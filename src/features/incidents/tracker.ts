@@ -94,7 +94,9 @@ class Round {
       if (this.#isSteady(fault)) this.#continue({ ...part, finding: fault.finding }, fault);
       return true;
     }
-    return this.#related(fault, "narrower").some((whole) => {
+    // The ongoing incidents come first. One that no fault continues would end.
+    const wholes = this.#related(fault, "narrower").sort((a, b) => Number(isOngoing(b)) - Number(isOngoing(a)));
+    return wholes.some((whole) => {
       // The return of a node's fault shows on one link first, so that link waits for the diagnosis.
       if (!isOngoing(whole)) return whole.finding.scope === "host" && this.nowMs - sinceMs < LOCATING_MS / 2;
       const { narrowedAtMs = this.nowMs } = whole;

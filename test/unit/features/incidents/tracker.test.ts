@@ -48,6 +48,20 @@ describe("trackIncidents", () => {
     expect(night.incidents[0]?.finding).toMatchObject({ level: "bad", worst: { lossRatio: 0.3 } });
   });
 
+  test.each(["some-paths", "loss"] as const)(
+    "keeps a node's %s open while only its links show it, although the node was down shortly before",
+    (kind) => {
+      const night = new Night().pass(60, down("a", 0)).pass(1_140);
+      night.pass(15, fault(["a"], 1_200, { kind }));
+      night.pass(20, fault(["a", "b"], 1_200, { kind }), fault(["a", "c"], 1_200, { kind }));
+      night.pass(30, fault(["a"], 1_200, { kind }));
+      expect(night.incidents.map(({ finding, occurrences }) => [finding.kind, occurrences])).toEqual([
+        [kind, 1],
+        ["no-answer", 1],
+      ]);
+    },
+  );
+
   test("replaces an early loss with the next figure, and a sustained one only with a higher sustained one", () => {
     const night = new Night();
     const worstAfter = (lossRatio: number, isEarly: boolean, links: number) => {
