@@ -6,6 +6,7 @@
 import { MAX_RTT_US } from "../../records/codecs/beacon-codec.js";
 import type { LinkFault } from "../../records/record.js";
 import type { Interruption } from "./outages.js";
+import { MAX_INTERRUPTION_MS } from "./loss-window.js";
 
 export interface InterruptionSeries {
   cause: Interruption["cause"];
@@ -22,8 +23,6 @@ export interface InterruptionSeries {
 
 /** A link flaps if its interruptions begin within this time of each other. */
 const MAX_PERIOD_MS = 1_800_000;
-/** A longer interruption is an outage, and not part of any flapping. */
-export const MAX_INTERRUPTION_MS = 60_000;
 /** Flapping has ended if the link has been stable for this many times its mean or last period. */
 const STABLE_PERIODS_TO_END = 2.5;
 /** Flapping and stalls are known only afterwards, so they stay active for at least this long. */

@@ -113,6 +113,8 @@ export class LossWindow implements LossCounts {
 
 /** A run of this many lost probes is an interruption, unless the link loses so much that such runs are common. */
 export const MIN_INTERRUPTION_PROBES = 3;
+/** A longer interruption is an outage, and not part of any flapping. */
+export const MAX_INTERRUPTION_MS = 60_000;
 const COMMON_RUN_PROBABILITY = 0.001;
 const MAX_COMMON_RUN_PROBES = 12;
 

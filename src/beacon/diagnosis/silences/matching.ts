@@ -4,7 +4,7 @@
  */
 import { isActive, type Silence } from "../../silence.js";
 import type { NodeView } from "../../trust/node-view.js";
-import { MAX_INTERRUPTION_MS } from "../detect/flapping.js";
+import { MAX_INTERRUPTION_MS } from "../detect/loss-window.js";
 import { compareFindings, type FaultsByLink, type Finding, findingsOf, type SignedLinks } from "../findings.js";
 import { endsOf, type LinkIssue, compareIssues } from "../link-issue.js";
 import { type UnresponsiveHost, unresponsiveNodeFindings, outageFinding } from "../summary/members.js";
