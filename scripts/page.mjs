@@ -1,5 +1,6 @@
 // Bundles src/page/ and the project's code that it uses into app.js, for browsers. The page reads no signed bytes,
 // because the sidecar has verified them.
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { build } from "esbuild";
 import { root } from "./children.mjs";
@@ -30,5 +31,8 @@ export async function buildPage(directory) {
     metafile: true,
     logLevel: "warning",
   });
+  // A shared module's top-level statements stay in the bundle, and there a global of Node.js stops the whole page.
+  const nodeGlobal = /.{0,40}\b(Buffer|process)\.\w.{0,40}/.exec(readFileSync(join(directory, "app.js"), "utf8"));
+  if (nodeGlobal) throw new Error(`The page uses ${nodeGlobal[1]}, which browsers lack: ${nodeGlobal[0]}`);
   return metafile;
 }

@@ -11,7 +11,7 @@ export const KEY_BYTES = 32;
 export type InvalidKeyReason = "not-32-bytes" | "not-canonical" | "small-order";
 
 /** The SubjectPublicKeyInfo of an Ed25519 key is this prefix followed by the 32 key bytes (RFC 8410). */
-const SPKI_PREFIX = Buffer.from("302a300506032b6570032100", "hex");
+const SPKI_PREFIX_HEX = "302a300506032b6570032100";
 
 /**
  * Returns the short key ID for display: the key's first 8 bytes in hex. Never index data by it, because 2^32 tries
@@ -28,7 +28,7 @@ export function keyIdOf(publicKeyHex: string): string {
 
 /** Returns the key as SubjectPublicKeyInfo in PEM, which OpenSSL reads. Throws if the bytes are not an Ed25519 key. */
 export function publicKeyPem(publicKey: Uint8Array): string {
-  const der = Buffer.concat([SPKI_PREFIX, publicKey]);
+  const der = Buffer.concat([Buffer.from(SPKI_PREFIX_HEX, "hex"), publicKey]);
   return createPublicKey({ key: der, format: "der", type: "spki" }).export({ format: "pem", type: "spki" }).toString();
 }
 
