@@ -22,6 +22,7 @@ import { createProgress } from "../src/dev/progress.js";
 import { build } from "./build.mjs";
 import { capture, root } from "./children.mjs";
 import { addNodeToSbom, LICENCES } from "./sbom.mjs";
+import { setup } from "./setup.mjs";
 
 /** This is the newest LTS release that needs only libraries which every host has. Node.js 26 needs libatomic. */
 const NODE = {
@@ -176,6 +177,7 @@ async function make(progress, tarballOnly) {
 
 try {
   const { values } = parseArgs({ options: { tarball: { type: "boolean", default: false } } });
+  if (!(await setup({ onlyPackages: true }))) process.exit(1);
   await make(createProgress(), values.tarball);
   for (const file of readdirSync(output)) console.log(join("packages", file));
 } catch (error) {
