@@ -247,11 +247,10 @@ test(
         });
         return JSON.parse(stdout) as ClusterNode[];
       };
-      const nodes = await read();
       const latencyMs = expect.any(Number) as number;
-      expect(nodes).toMatchObject(
-        ["node-1", "node-2"].map((name) => ({ name, trust: "pinned", current: true, latencyMs })),
-      );
+      const measured = ["node-1", "node-2"].map((name) => ({ name, trust: "pinned", current: true, latencyMs }));
+      // `dev` waits for the latencies in a sidecar's list, which gets them before Consul does.
+      await eventually(async () => expect(await read()).toMatchObject(measured));
 
       const pinOf = (name: string) => `http://${consul}/v1/kv/ibrl/v1/pins/dc1/${name}`;
       const other = await (await fetch(`${pinOf("node-1")}?raw`)).text();
