@@ -16,6 +16,7 @@ import {
 } from "../../../../src/sidecar/probe/on-demand-probes.js";
 import type { PingOptions } from "../../../../src/sidecar/probe/ping.js";
 import type { AgreedKeys } from "../../../../src/sidecar/probe/probe-keys.js";
+import { skippingClock } from "../../../harness/manual-clock.js";
 import { peerAddress, ProbingNode } from "../../../harness/probing-node.js";
 import { ProberBench } from "../../../harness/prober-bench.js";
 import { BEARER, someGuard } from "../../../harness/some-guard.js";
@@ -261,7 +262,7 @@ function inSmallCluster() {
     contact: { address: addresses.peer, port: 8862, publicKey: "" },
     keys: { outgoing: new Uint8Array(), incoming: new Uint8Array() },
   };
-  const world = { monoMs: 0, consulError: undefined as Error | undefined, lookups: 0, samplesPerPing: 0 };
+  const world = { clock: skippingClock(), consulError: undefined as Error | undefined, lookups: 0, samplesPerPing: 0 };
   const port: OnDemandProbesDeps["port"] = {
     listening: { host: addresses.self, port: 8862 },
     scanMtu: undefined,
@@ -277,7 +278,7 @@ function inSmallCluster() {
         return Object.entries(addresses).map(([name, address]) => ({ name, address, status: "alive" as const }));
       },
     },
-    clock: { nowMs: () => 0, monoMs: () => world.monoMs, sleep: async (ms) => void (world.monoMs += ms) },
+    clock: world.clock,
     tracer: { traceOnDemand: () => Promise.reject(new Error("no link is dead")) },
     self: { nodeRef: { node: "self", datacenter: "dc1" } },
     peerRecords: {
@@ -373,7 +374,7 @@ describe("OnDemandProbes.unknownSender", () => {
   test("names an address that two lookups in a row saw, keeps it beside others, and forgets it after a minute", async () => {
     const { probes, world } = inSmallCluster();
     const after = async (seconds: number, ...addresses: string[]) => {
-      world.monoMs += seconds * 1_000;
+      world.clock.ms += seconds * 1_000;
       await probes.onUnknownSenders(addresses);
       return probes.unknownSender;
     };
@@ -392,7 +393,7 @@ describe("OnDemandProbes.unknownSender", () => {
   ])("does not name an address that %s", async (_name, address, consulError) => {
     const { probes, world } = inSmallCluster();
     world.consulError = consulError;
-    for (; world.monoMs <= 20_000; world.monoMs += 10_000) await probes.onUnknownSenders([address]);
+    for (; world.clock.ms <= 20_000; world.clock.ms += 10_000) await probes.onUnknownSenders([address]);
     expect(probes.unknownSender).toBeUndefined();
   });
 });

@@ -3,6 +3,7 @@ import type { Member } from "../../../../src/agents/consul/api.js";
 import type { DependencyOutage, NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { HealthMetrics } from "../../../../src/sidecar/view/health-metrics.js";
 import { type OwnNetworkDiagnosis } from "../../../../src/sidecar/view/own-diagnosis.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 import { fullView } from "../../../harness/node-views.js";
 import { NOW_MS } from "../../../harness/records.js";
 import { silence, silencedCluster } from "../../../harness/silenced-cluster.js";
@@ -10,10 +11,14 @@ import { silence, silencedCluster } from "../../../harness/silenced-cluster.js";
 const LOSS = silence({ node: "node-3" }, "loss");
 
 function fixture(linkReports: object[] = [], members: Member[] = [], outages: DependencyOutage[] = []) {
-  const world = { monoMs: 0, nodes: undefined as NodeView[] | undefined, failedInGossip: [] as string[] };
+  const world = {
+    clock: manualClock(NOW_MS),
+    nodes: undefined as NodeView[] | undefined,
+    failedInGossip: [] as string[],
+  };
   const diagnosis = { current: undefined as OwnNetworkDiagnosis | undefined };
   const metrics = new HealthMetrics({
-    clock: { nowMs: () => NOW_MS, monoMs: () => world.monoMs },
+    clock: world.clock,
     probe: { linkReports: () => linkReports as never },
     view: { peek: async () => world.nodes, outages: () => outages, cache: new ClusterCache() },
     diagnosis,
@@ -95,9 +100,9 @@ describe("HealthMetrics", () => {
       fullView(),
       fullView({ name: "node-2", key: 2, view: { alive: false, fault: { what: "node-down" } } }),
     ];
-    world.monoMs = 59;
+    world.clock.ms = 59;
     expect(await metrics.cluster()).toMatchObject({ "hosts-down": 0 });
-    world.monoMs = 60;
+    world.clock.ms = 60;
     expect(await metrics.cluster()).toMatchObject({ "hosts-down": 1 });
   });
 });

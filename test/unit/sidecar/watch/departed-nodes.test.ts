@@ -14,6 +14,7 @@ import { StateStore } from "../../../../src/sidecar/watch/records/state-store.js
 import { PinRefresher } from "../../../../src/sidecar/watch/trust/pin-refresher.js";
 import { RotationReader } from "../../../../src/sidecar/watch/trust/rotation-reader.js";
 import { KvStore } from "../../../harness/kv-store.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 import { identity, NOW_MS, verifiedState } from "../../../harness/records.js";
 import { keyHex } from "../../../harness/rotations.js";
 import { clusterPin } from "../../../harness/pins.js";
@@ -52,7 +53,7 @@ class AgedKv extends KvStore {
 
 async function cluster() {
   const consul = new AgedKv();
-  const clock = { ms: 0, monoMs: () => clock.ms, nowMs: () => NOW_MS, sleep: async () => {} };
+  const clock = manualClock(NOW_MS);
   const live = new Set<string>();
   const join = async (node: string, seed: number): Promise<void> => {
     const state = verifiedState({ node }, identity(seed));
