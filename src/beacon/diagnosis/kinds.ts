@@ -1,6 +1,6 @@
 /**
- * Declares each kind of finding once: its levels, the test that it needs, what explains it away, and its words. The
- * rest of the diagnosis treats all kinds alike. Pure.
+ * Declares each kind of finding once: its levels, the test that it needs, what explains it away, and its words.
+ * A rule that holds only for some kinds, such as outages, stands with the code that applies it. Pure.
  */
 import { bytesText, percentText, timeText } from "../text/figure-text.js";
 import type { FaultCode, LinkFault } from "../records/record.js";

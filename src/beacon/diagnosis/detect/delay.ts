@@ -24,7 +24,9 @@ interface DelayRule {
 
 /** Users notice a delay of this length. */
 const NOTICEABLE_US = 10_000;
+/** A shorter delay can come from the hosts' own scheduling. */
 const MIN_SLIGHT_DELAY_US = 2_000;
+/** Single replies vary more than a median does, so they need twice the noticeable delay. */
 const MIN_LATE_REPLY_US = 20_000;
 /** A sudden, even delay is certain after this many replies. */
 const STEP_REPLIES = 13;
@@ -38,6 +40,7 @@ const KEPT_SHARE_RATIO = 0.85;
 const NEARLY_ALL = 0.9;
 /** Up to this share, late replies are the exception. A fault begins at twice as many, so that it does not flap. */
 const RARE_SHARE = 1 / 4;
+/** Healthy links have a few spikes per window. A fault ends at far fewer than it needs, so that it does not flap. */
 const MIN_SPIKES_FOR_FAULT = 8;
 const MAX_SPIKES_AT_RECOVERY = 2;
 

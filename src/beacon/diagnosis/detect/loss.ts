@@ -57,7 +57,7 @@ const MAX_P_VALUE = 1e-6;
 /** Without scans there are few probes, and a stricter test would miss a loss of 2 %. */
 const UNSCANNED_MAX_P_VALUE = 1e-3;
 export const MIN_UNSCANNED_LOSS_RATIO = 0.02;
-/** Their loss has ended if the current run of replies would be less likely than this at its rate. */
+/** Loss on an unscanned link has ended if the current run of replies would be less likely than this at its rate. */
 const UNSCANNED_END_P_VALUE = 0.05;
 /** No loss fault rests on fewer lost probes. */
 export const MIN_LOSSES_FOR_FAULT = 5;

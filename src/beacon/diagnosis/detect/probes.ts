@@ -7,7 +7,7 @@ import type { DiscardedProbe, LostProbe, ReceivedProbe } from "../../quality/sta
  */
 export type CountedProbe = ReceivedProbe | DiscardedProbe | (LostProbe & { isLate?: true });
 
-/** The detectors need at least this many probes. */
+/** With fewer probes, one odd probe is more than 5 % of the sample, so the detectors wait. */
 export const MIN_PROBES = 20;
 /**
  * The detectors judge a link by the probes of this window. It is short enough that a slow link is reported within half

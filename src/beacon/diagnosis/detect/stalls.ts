@@ -21,9 +21,11 @@ export function stallsExplainDelay(
   const { sinceMs = 0, rttUs, usualUs = 0, shareRatio = 1 } = delay;
   if (state?.stalls === undefined || rttUs === undefined) return false;
   const { issuedAtMs, stalledAtMs = 0, stalls } = state;
-  return (
-    stalledAtMs + STALL_REPORT_INTERVAL_MS >= Math.max(sinceMs, issuedAtMs - STALL_REPORT_INTERVAL_MS) &&
-    stalls.shareRatio >= MIN_EXPLAINED_RATIO * shareRatio &&
-    stalls.delayUs >= Math.max(MIN_EXPLAINED_RATIO * (rttUs - usualUs), lateReplyLimitUs(usualUs) - usualUs)
-  );
+  // The stalls can have gone on for one interval after the signed time. They must reach the delay's start, and may have
+  // ended at most one more interval before the record, because the delay outlasts them in the detector's window.
+  const stalledUntilMs = stalledAtMs + STALL_REPORT_INTERVAL_MS;
+  const areRecent = stalledUntilMs >= Math.max(sinceMs, issuedAtMs - STALL_REPORT_INTERVAL_MS);
+  const areFrequent = stalls.shareRatio >= MIN_EXPLAINED_RATIO * shareRatio;
+  const neededUs = Math.max(MIN_EXPLAINED_RATIO * (rttUs - usualUs), lateReplyLimitUs(usualUs) - usualUs);
+  return areRecent && areFrequent && stalls.delayUs >= neededUs;
 }

@@ -32,6 +32,8 @@ export interface Evidence extends Network {
 
 /** The links that share a fault notice its beginning, and its end, within this time of each other. */
 export const DETECTION_SPREAD_MS = 120_000;
+/** A typical link lies in the middle of that spread, so it notices a change this much later than the first one. */
+export const DETECTION_LAG_MS = DETECTION_SPREAD_MS / 2;
 
 export function networkOf(links: Iterable<ReportedLink>, labelsOf: Network["labelsOf"]): Network {
   const linksByNode = new Map<string, ReportedLink[]>();

@@ -6,7 +6,13 @@
  * are (places.ts). Each fault that remains in the end is an episode of its link.
  */
 import { groupBy, groupByKey } from "../../group-by.js";
-import { commonStartMs, DETECTION_SPREAD_MS, type ReportedLink, type Network } from "../evidence/network.js";
+import {
+  commonStartMs,
+  DETECTION_LAG_MS,
+  DETECTION_SPREAD_MS,
+  type ReportedLink,
+  type Network,
+} from "../evidence/network.js";
 import { compareKinds, type KindAndLevel, type FaultLevel } from "../kinds.js";
 import { endsOf, mergeClaims } from "../link-issue.js";
 import { type Place, placeFaults } from "../places.js";
@@ -32,6 +38,8 @@ export interface Episode extends TimeSpan, KindAndLevel {
 const SAME_MOMENT_TOLERANCE_MS = 5_000;
 /** This limits the faults of all examined moments together. In a large cluster, only the worst and newest are placed. */
 const MAX_EXAMINED_FAULTS = 50_000;
+/** Finding a moment's faults reads all faults. Reading one counts as this part of placing one, towards that limit. */
+const READ_COST = 1 / 100;
 
 export function episodesOf({ faults, network }: SignedFaults): Episode[] {
   const worstFirst = faults.toSorted((a, b) => compareKinds(a, b) || b.untilMs - a.untilMs);
@@ -46,8 +54,9 @@ export function episodesOf({ faults, network }: SignedFaults): Episode[] {
     const [span] = fault.isLasting ? [] : found.uncoveredSpans(fault);
     if (span === undefined) continue;
     const atMs = (span.sinceMs + span.untilMs) / 2;
-    const toleranceMs = Math.max(SAME_MOMENT_TOLERANCE_MS, span.untilMs - span.sinceMs) / 4;
-    if (Math.abs((examinedAtMs.get(fault) ?? Infinity) - atMs) < toleranceMs) continue;
+    // A moment in the middle half of the span was examined already, so its exact middle would show the same faults.
+    const quarterMs = Math.max(SAME_MOMENT_TOLERANCE_MS, span.untilMs - span.sinceMs) / 4;
+    if (Math.abs((examinedAtMs.get(fault) ?? Infinity) - atMs) < quarterMs) continue;
     const isActive = (other: SignedFault): boolean =>
       overlapMs(other, { sinceMs: atMs, untilMs: atMs }) >= -SAME_MOMENT_TOLERANCE_MS;
     // Only faults on links that share a node can have a common cause.
@@ -56,7 +65,7 @@ export function episodesOf({ faults, network }: SignedFaults): Episode[] {
     );
     if (!isShared) continue;
     const concurrent = faults.filter(isActive);
-    examined += concurrent.length + faults.length / 100;
+    examined += concurrent.length + faults.length * READ_COST;
     for (const other of concurrent) examinedAtMs.set(other, atMs);
     for (const place of placeMoment(concurrent, network, atMs)) found.add(buildEpisode(place));
   }
@@ -111,7 +120,7 @@ function buildEpisode({ place, level, faults: all, links }: PastPlace): Episode 
 /**
  * Returns when a fault of several links ended, ignoring recoveries long after the median. A link whose probing stopped
  * during the fault gives only a lower bound, so the latest end is used if fewer than a third of the links were seen to
- * recover.
+ * recover. So few could be exceptions.
  */
 function commonEndMs(faults: readonly SignedFault[]): number {
   const recovered = faults.filter(({ isCutShort }) => isCutShort !== true);
@@ -126,7 +135,7 @@ function mergeEpisodes(episodes: readonly Episode[]): Episode[] {
     const merged: Episode[] = [];
     for (const next of ofLocation.sort((a, b) => a.sinceMs - b.sinceMs)) {
       const last = merged.at(-1);
-      if (last === undefined || next.sinceMs > last.untilMs + DETECTION_SPREAD_MS / 2) merged.push(next);
+      if (last === undefined || next.sinceMs > last.untilMs + DETECTION_LAG_MS) merged.push(next);
       else merged[merged.length - 1] = extendEpisode(last, next);
     }
     return merged;

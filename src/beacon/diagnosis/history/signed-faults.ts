@@ -7,7 +7,7 @@ import { DAY_MS } from "../../text/time-text.js";
 import { omitUndefined } from "../../omit-undefined.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import { isInGracePeriod } from "../causes/busy.js";
-import { DETECTION_SPREAD_MS, type Network, networkOf, type ReportedLink } from "../evidence/network.js";
+import { DETECTION_LAG_MS, type Network, networkOf, type ReportedLink } from "../evidence/network.js";
 import { FAULT_CLASSIFICATION, KINDS } from "../kinds.js";
 import { linkKeyOf, type LinkIssue, issueFromFault } from "../link-issue.js";
 
@@ -120,9 +120,7 @@ function withCorrectedEnds(faults: readonly LinkFault[]): LinkFault[] {
     const { sinceMs, untilMs = Infinity } = fault;
     const outage = outages.find(
       (one) =>
-        sinceMs <= one.sinceMs &&
-        one.sinceMs < untilMs &&
-        untilMs <= (one.untilMs ?? Infinity) + DETECTION_SPREAD_MS / 2,
+        sinceMs <= one.sinceMs && one.sinceMs < untilMs && untilMs <= (one.untilMs ?? Infinity) + DETECTION_LAG_MS,
     );
     return [outage === undefined ? fault : endFaultAsUnobserved(withoutEndTime(fault), outage.sinceMs)];
   });
