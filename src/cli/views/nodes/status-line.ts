@@ -296,7 +296,7 @@ function lastFaultText(last: EndedFault | undefined, nowMs: number): string | un
   if (last === undefined) return undefined;
   const day = (ms: number): string => formatIsoTime(ms).slice(0, 10);
   const when = day(last.untilMs) < day(nowMs) ? "yesterday at" : "at";
-  return `The last fault ended ${when} ${formatUtcTime(last.untilMs, nowMs)} UTC: ${incidentText(last)}`;
+  return `The last network fault ended ${when} ${formatUtcTime(last.untilMs, nowMs)} UTC: ${incidentText(last)}`;
 }
 
 function slowPortsText({ slowPorts: [first, ...others] = [] }: ClusterHealth): string | undefined {

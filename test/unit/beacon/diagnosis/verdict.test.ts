@@ -173,7 +173,7 @@ describe("statusLineOf", () => {
       "all good",
       { faults: all(wasSlow, "1-3", "2-3", "3-4", "3-5") },
       "All 10 links are good.",
-      "5 nodes reach each other as usual. The last fault ended yesterday at 06:46:20 UTC: node-3 was slow for 14 min.",
+      "5 nodes reach each other as usual. The last network fault ended yesterday at 06:46:20 UTC: node-3 was slow for 14 min.",
       "Something is slow? Loss and delay between these nodes are as usual.",
     ],
     [
