@@ -42,6 +42,8 @@ const clock = {
   sleep: (ms: number, signal?: AbortSignal) =>
     delay(ms / SPEED, undefined, signal === undefined ? {} : { signal }).catch(() => {}),
 };
+/** A workload without overlap has stopped after its stop timeout, its kill timeout, and the leader's margin. */
+const STOPPED_AFTER_MS = 30_000 + DEFAULT_KILL_TIMEOUT_MS + 2_000;
 const refused = new NomadError("rejected", "plan", "Nomad plan: 500 1 error occurred: * Validation failed");
 const gone = new NomadError("not-found", "node", "Nomad node: 404 node not found");
 const forever = (signal?: AbortSignal) =>
@@ -378,23 +380,24 @@ describe("PlacementLeader", () => {
     nomad.failing.set("node client-of-node-1", () => Promise.reject(gone));
     nomad.add("ibrl-exclusive", "lost");
     nomad.add("ibrl-overlap", "lost", true);
+    const startedAtMs = clock.nowMs();
     startLeader();
     await eventually(() => expect(at("ibrl-overlap")).toBe("node-2"), { everyMs: 10 });
-    const overlapAtMs = clock.nowMs();
     expect(at("ibrl-exclusive")).toBe("node-1");
     await eventually(() => expect(at("ibrl-exclusive")).toBe("node-2"), { everyMs: 10 });
-    expect(clock.nowMs() - overlapAtMs).toBeGreaterThan(30_000);
+    expect(clock.nowMs() - startedAtMs).toBeGreaterThan(STOPPED_AFTER_MS);
   });
 
   test("if a node vanishes from Consul's catalog, delays workloads without overlap until Nomad must have noticed a failure", async () => {
     listed = ["node-2"];
     nomad.add("ibrl-exclusive", "running");
     nomad.add("ibrl-overlap", "running", true);
+    const startedAtMs = clock.nowMs();
     startLeader();
     await eventually(() => expect(at("ibrl-overlap")).toBe("node-2"), { everyMs: 10 });
-    const overlapAtMs = clock.nowMs();
+    expect(at("ibrl-exclusive")).toBe("node-1");
     await eventually(() => expect(at("ibrl-exclusive")).toBe("node-2"), { everyMs: 10 });
-    expect(clock.nowMs() - overlapAtMs).toBeGreaterThan(35_000);
+    expect(clock.nowMs() - startedAtMs).toBeGreaterThan(STOPPED_AFTER_MS);
   });
 
   test("leaves a lost workload on a live node, and restarts it there if the node has a new Nomad client", async () => {
