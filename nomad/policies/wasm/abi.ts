@@ -1,4 +1,4 @@
-// Implements version 1 of the `ibrl` policy ABI for AssemblyScript (docs/reference/wasm-policies.md): the batch of
+// Implements version 1 of the `ibrl` policy ABI for AssemblyScript (README.md): the batch of
 // candidates that a policy reads, and the verdicts that it writes. Copy this file beside your policy and write
 // `judge(candidate)`.
 
@@ -24,7 +24,7 @@ export class Candidate {
   reputationPpm: i64;
   declaredReputationPpm: i64;
   workloads: i64;
-  /** Bit n is set if the node has capability number n (docs/reference/wasm-policies.md). */
+  /** Bit n is set if the node has capability number n (README.md). */
   capabilities: u64;
   flags: u64;
   /** This is 1 if the operator has set no price. `priceMicroUsdPerGb` then has the default. */

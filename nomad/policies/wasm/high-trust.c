@@ -2,7 +2,7 @@
  *
  *   clang --target=wasm32 -O2 -nostdlib -Wl,--no-entry -Wl,--max-memory=4194304 -o high-trust.wasm high-trust.c
  *
- * The structs follow version 1 of the ABI in docs/reference/wasm-policies.md. */
+ * The structs follow version 1 of the ABI in README.md. */
 typedef unsigned int u32;
 typedef long long i64;
 typedef unsigned long long u64;

@@ -1,7 +1,7 @@
 /**
  * Encodes what the host and a policy module exchange. In profile `ibrl`, version 1, the module gets a batch of
  * candidates and returns one verdict for each. Integers are little-endian and in the units of the signed records, and
- * -1 means unknown. C and AssemblyScript can read them in place. docs/reference/wasm-policies.md describes this for
+ * -1 means unknown. C and AssemblyScript can read them in place. nomad/policies/wasm/README.md describes this for
  * module authors.
  *
  *   in    u32 version, u32 count, u32 recordBytes (112), u32 0; count records; texts
