@@ -110,7 +110,7 @@ test(
     const usage = new ResourceUsage(["heapBytes", "openFiles", "timersAndHandles"]);
     const sampling = (async () => {
       for (; !ended.signal.aborted; await sleep(SAMPLE_INTERVAL_MS)) {
-        for (const each of servers()) usage.add(each.name, await sidecarOf(each).getText("/metrics"));
+        usage.add(await Promise.all(servers().map((each) => sidecarOf(each).getText("/metrics"))));
       }
     })();
     try {

@@ -96,20 +96,22 @@ async function expectHealthy(): Promise<void> {
 }
 
 /** Reads every sidecar and Consul's tags until the signal aborts. Resolves with the number of verdicts that it read. */
-async function watch(usage: ResourceUsage, signal: AbortSignal): Promise<number> {
+async function watch(signal: AbortSignal, onReading: (responses: (string | null)[]) => void): Promise<number> {
   let verdicts = 0;
   for (; !signal.aborted; await sleep(SAMPLE_INTERVAL_MS)) {
+    const responses: (string | null)[] = [];
     for (const member of lab.members) {
       const metrics = await lab.get(member.index, "/metrics").catch(() => null);
+      responses.push(metrics);
       if (metrics === null) continue;
       verdicts += 1;
-      if (member.consul.isServer) usage.add(member.name, metrics);
       // The metric has a sample for each end of a bad link, and a faulty node's links have a healthy end too.
       const findings = badFindingsIn(metrics);
       const hasFaultyEnd = findings.some(({ node, isLink }) => isLink && faulty.includes(node));
       for (const { text, node, isLink } of findings)
         if (isLink ? !hasFaultyEnd : !isFaultyNode(node)) recordFailure(`${member.name} reports ${text}`);
     }
+    onReading(responses);
     const copies = await followerNodes().catch(() => null);
     if (copies !== null && copies.length < 2) recordFailure(`the follower has only ${copies.length} running copies`);
     for (const node of await nodesTagged("network-bad").catch(() => []))
@@ -212,9 +214,14 @@ testUnless(whyNot)(
   async () => {
     await startCluster();
     const [beganMs, firstIndex] = [performance.now(), await raftIndex(lab.servers)];
-    const usage = new ResourceUsage(["heapBytes", "residentBytes", "openFiles", "timersAndHandles"]);
+    const memory = new ResourceUsage(["heapBytes", "residentBytes"]);
+    const handles = new ResourceUsage(["openFiles", "timersAndHandles"]);
     const ended = new AbortController();
-    const watching = watch(usage, ended.signal);
+    const watching = watch(ended.signal, (responses) => {
+      // Only the servers' sidecars run long enough to compare their memory, but any member can be a leader.
+      memory.add(responses.slice(0, lab.servers.length));
+      handles.add(responses);
+    });
     let updatedAt: number[] | undefined;
     try {
       for (let round = 0; round < rounds; round += 1) {
@@ -230,7 +237,8 @@ testUnless(whyNot)(
     const writesPerS = (1_000 * ((await raftIndex(lab.servers)) - firstIndex)) / (performance.now() - beganMs);
     note(`${writesPerS.toFixed(2)} Raft writes per second`);
     // In a short run, the last half includes the warm-up after the restart.
-    for (const { text, isFlat } of usage.growthSinceQuarter(3)) (isFlat || rounds < 6 ? note : recordFailure)(text);
+    for (const { text, isFlat } of [memory, handles].flatMap((usage) => usage.growthSinceQuarter(3)))
+      (isFlat || rounds < 6 ? note : recordFailure)(text);
     expect(failures).toEqual([]);
     expect(await startTimes()).toEqual(updatedAt);
     expect(writesPerS).toBeLessThan(MAX_WRITES_PER_S);
