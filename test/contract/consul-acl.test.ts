@@ -195,6 +195,20 @@ describe("connectConsul with ACLs on a real agent", () => {
     }, 60_000);
 
     it.each([
+      [["--node", "web-1"], true],
+      [["--role", "placer", "--node", "web-1"], true],
+      [["--role", "shared"], true],
+      [["--role", "reader"], false],
+      [["--role", "operator"], true],
+      [["--role", "services"], false],
+      [["--role", "shared", "--datacenter", "dc1"], false],
+      [["--role", "shared", "--datacenter", "lis2"], false],
+    ])("with %j, warns that it has assumed dc1: %s", async (args, warns) => {
+      const { code, stdout, stderr } = await render(...args);
+      expect([code, stderr.includes("for the datacenter dc1"), stdout.includes("warning")]).toEqual([0, warns, false]);
+    });
+
+    it.each([
       [["--role", "sidecar"], "Missing flag --node"],
       [["--node", 'x" {'], '--node: "x\\" {" is not a valid name'],
       [["--node", "x", "--datacenter", "a/b"], '--datacenter: "a/b" is not a valid name'],

@@ -30,7 +30,7 @@ export default class AclRender extends BaseCommand {
     "Use `operator` for `trust allow`, `trust pin`, `trust unpin`, `silence add` and `silence remove`. " +
     "Use `network` for `beacon serve`.";
   static override examples = [
-    "<%= config.bin %> <%= command.id %> --node node-1 | consul acl policy create -name ibrl-sidecar-node-1 -rules -",
+    "<%= config.bin %> <%= command.id %> --node node-1 --datacenter dc1 | consul acl policy create -name ibrl-sidecar-node-1 -rules -",
     "<%= config.bin %> <%= command.id %> --role reader | consul acl policy create -name ibrl-reader -rules -",
     "<%= config.bin %> <%= command.id %> --role operator --datacenter dc1 | consul acl policy create -name ibrl-operator -rules -",
   ];
@@ -45,9 +45,15 @@ export default class AclRender extends BaseCommand {
   };
 
   async run(): Promise<void> {
-    const { flags } = await this.parse(AclRender);
+    const { flags, metadata } = await this.parse(AclRender);
     try {
-      this.log(aclPolicy(flags.role, flags).trimEnd());
+      const policy = aclPolicy(flags.role, flags);
+      this.log(policy.trimEnd());
+      // Consul accepts rules for the wrong datacenter, and only refuses the sidecar later.
+      if (metadata.flags["datacenter"]?.setFromDefault === true && policy.includes(`/${flags.datacenter}/`))
+        this.logToStderr(
+          `warning: These rules are for the datacenter ${flags.datacenter}. For another, add --datacenter.`,
+        );
     } catch (error) {
       if (error instanceof RangeError) this.error(error.message, { exit: 2 });
       throw error;
