@@ -6,7 +6,10 @@ import type { Policy } from "../../../policy/file/policy.js";
 export function rankStatusWarnings(name: string, status: RankStatus | undefined): readonly string[] {
   const notWritten = `The ranks of ${name} are not being written.`;
   if (status === undefined)
-    return [`${notWritten} Run sidecars with --enable-placement, and add ${name} to --nomad-policies on each of them.`];
+    return [
+      `${notWritten} Run sidecars with --enable-placement, and add ${name} to --nomad-policies on each of them. ` +
+        "If you have done that, look in their logs for a missing permission.",
+    ];
   return status.problem === undefined
     ? status.warnings
     : [`${notWritten} The placement leader says: ${status.problem}`];

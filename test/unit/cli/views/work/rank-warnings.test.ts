@@ -4,7 +4,7 @@ import { evaluator } from "../../../../harness/candidates.js";
 
 describe("rankStatusWarnings", () => {
   test.each([
-    [undefined, /not being written.*add cheap to --nomad-policies/],
+    [undefined, /not being written.*add cheap to --nomad-policies.*missing permission/],
     [[null, 7, { policy: "other" }], /add cheap to --nomad-policies/],
     [[{ policy: "cheap", problem: "no token" }], /not being written.*no token/],
     [[{ policy: "cheap", warnings: ["No db.", 1] }], /^No db\.$/],
