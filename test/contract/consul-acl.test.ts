@@ -7,6 +7,7 @@ import { join } from "node:path";
 import type { ConsulApi } from "../../src/agents/consul/api.js";
 import { usageKey } from "../../src/beacon/proofs/usage-record.js";
 import { TrafficReportPublisher } from "../../src/features/traffic/reports/traffic-report-publisher.js";
+import { readRosterIfAllowed, rosterKey } from "../../src/sidecar/view/roster.js";
 import { runCli } from "../harness/built-cli.js";
 import { policyOf } from "../harness/cluster.js";
 import { PERIOD_MS, START_MS, statement } from "../harness/usage.js";
@@ -157,6 +158,18 @@ describe("connectConsul with ACLs on a real agent", () => {
       message: expect.stringContaining("does not know the ACL token"),
     });
     expect(`${String(error)} ${JSON.stringify(error)}`).not.toContain(token);
+  });
+
+  it("readRosterIfAllowed gives a reader the roster, and gives a token without the key no error", async () => {
+    const roster = { voters: 3, servers: [], missingClients: [] };
+    const writer = connectWith(await tokenWith('key_prefix "ibrl/" { policy = "write" }'));
+    await writer.kvPut(`${rosterKey("dc9")}-clients`, "{}");
+    const reader = connectWith(await tokenWith(policyOf("reader")));
+    expect(await readRosterIfAllowed(reader, "dc9")).toBeUndefined();
+    await writer.kvPut(rosterKey("dc9"), JSON.stringify(roster));
+    expect(await readRosterIfAllowed(reader, "dc9")).toEqual(roster);
+    const stranger = connectWith(await tokenWith('node_prefix "" { policy = "read" }'));
+    expect(await readRosterIfAllowed(stranger, "dc9")).toBeUndefined();
   });
 
   describe("hypercore acl render", () => {

@@ -11,7 +11,7 @@ import { systemClock as clock } from "../../runtime/clock.js";
 import { isInconclusive, ownAgentStateOf } from "../../sidecar/self/agent-faults/own-agent.js";
 import { CommandError } from "../command/command-error.js";
 
-export type LocalAgent = Pick<ConsulApi, "self" | "members" | "serviceInstances" | "kvGet"> &
+export type LocalAgent = Pick<ConsulApi, "self" | "members" | "serviceInstances" | "kvList"> &
   ConsulDiagnostics & { address: string };
 
 /** Each attempt takes up to 10 s, and an agent gives a silent server up after 40 s. */

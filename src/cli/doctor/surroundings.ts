@@ -17,7 +17,7 @@ import {
   type MissingNode,
   serversMissingFromQuorum,
 } from "../../sidecar/view/missing-nodes.js";
-import { readRoster } from "../../sidecar/view/roster.js";
+import { readRosterIfAllowed } from "../../sidecar/view/roster.js";
 import { type LocalAgent, readAgentState } from "./local-agent.js";
 import { COUNTER_SOURCES, DEFAULT_MIN_COUNT } from "../../beacon/diagnosis/causes/sources.js";
 import type { CounterReport } from "../../beacon/records/record.js";
@@ -100,7 +100,7 @@ export async function lookAround(deps: SurroundingsDeps, signal: AbortSignal): P
     canRead || isServer || agent.lanMembers === 1 ? readAgentState(consul, agent, signal) : undefined,
     isServer ? consul.wanMembers(options).catch(() => []) : [],
     canRead
-      ? readRoster(consul, agent.datacenter, { consistency: "stale", ...options }).catch(() => undefined)
+      ? readRosterIfAllowed(consul, agent.datacenter, { consistency: "stale", ...options }).catch(() => undefined)
       : undefined,
   ]);
   // Only a Nomad client knows the servers' addresses. Nomad's servers also register them in Consul by default.

@@ -47,3 +47,17 @@ export function decodeRoster(entry: KvEntry | null): Roster | undefined {
 export async function readRoster(consul: Pick<ConsulApi, "kvGet">, datacenter: string, options: ReadOptions = {}) {
   return decodeRoster((await consul.kvGet(rosterKey(datacenter), options)).value);
 }
+
+/**
+ * Works like readRoster, but returns undefined if the token may not read the key. Consul filters a list without an error,
+ * whereas an agent logs each denied read of a single key.
+ */
+export async function readRosterIfAllowed(
+  consul: Pick<ConsulApi, "kvList">,
+  datacenter: string,
+  options: ReadOptions = {},
+) {
+  const key = rosterKey(datacenter);
+  const { value } = await consul.kvList(key, { ...options, only: (found) => found === key });
+  return decodeRoster(value[0] ?? null);
+}
