@@ -112,14 +112,10 @@ test("web UI: names a slow node within a minute, marks its row and column, and s
   const ending = new AbortController();
   const slow = disturbNode(join(cluster.folder, "node-3"), "slow", TEST_FOLDER_PREFIX, ending.signal);
   try {
-    // The status line can begin with node-3 before that node is the suspect, as in "node-3 ↔ node-1 is slow".
-    await eventually(
-      async () => {
-        expect(await suspect()).toMatch(/^node-3 /);
-        expect(await page.locator("[role=grid] th.suspect").allInnerTexts()).toEqual(["node-3", "node-3"]);
-      },
-      { timeoutMs: 60_000, everyMs: 500 },
-    );
+    // A line about one of the node's links can begin with its name too.
+    const namesNode = /^node-3 (?![↔→])/;
+    await eventually(async () => expect(await suspect()).toMatch(namesNode), { timeoutMs: 60_000, everyMs: 500 });
+    expect(await page.locator("[role=grid] th.suspect").allInnerTexts()).toEqual(["node-3", "node-3"]);
     await picture("bad");
     await page.getByRole("tab", { name: "Faults" }).click();
     await page
