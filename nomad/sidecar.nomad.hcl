@@ -2,6 +2,11 @@
 #
 #   nomad job run -var-file=sidecar.vars.hcl sidecar.nomad.hcl
 #
+# WARNING: with more than one task group, this job can crash the servers of Nomad 1.11.0 to at least 2.0.5. It has
+# several groups if you set `placers`, or both tarballs, or `state = "dynamic"` with `create_volumes` (the default) or
+# `restore_sidecars`. It is safe with none of these, and on Nomad before 1.11. On Nomad 2.0.1, also set `node_pool` to
+# one pool. docs/reference/compatibility.md has the details.
+#
 # sidecar.vars.hcl has all variables: keep your own copy of it, since Nomad does not keep them.
 # docs/how-to/install-as-nomad-job.md has the steps.
 #
