@@ -3,7 +3,7 @@
  * with a tariff of the manual, and the internet is cheaper in zone b. The tests build on each other.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { JobExplanation } from "../../src/features/steering/follow/job-explanation.js";
+import type { JobExplanation } from "../../src/features/steering/explain/job-explanation.js";
 import { eventually, failureDiagnostics } from "../harness/cluster.js";
 import { whyNoLab } from "../harness/lab.js";
 import { testUnless } from "../harness/needs.js";

@@ -14,7 +14,7 @@ import { findServiceNodes } from "../placement/policies/service-nodes.js";
 import { SharedReadQueue, storedRecordsInConsul } from "../placement/stored-records.js";
 import { nomadRoute } from "./api/nomad-route.js";
 import { rankingRoutes } from "./api/ranking-routes.js";
-import { RANKED_JOB_DOCUMENT, type RankedJob, readClientRanks, readRankedJob } from "./follow/ranked-job.js";
+import { RANKED_JOB_DOCUMENT, type RankedJob, readClientRanks, readRankedJob } from "./explain/ranked-job.js";
 import { createSteeringMetrics } from "./metrics.js";
 import { jobKey } from "./moves/job-turns.js";
 

@@ -8,13 +8,13 @@ import { fetchRankedJob } from "../../../features/placement/api/policy-client.js
 import { referencedServiceNames } from "../../../features/placement/policies/service-nodes.js";
 import { isLeaderLockKey } from "../../../features/placement/leader/leader-lock.js";
 import { PlacementError } from "../../../features/placement/placement-error.js";
-import { explainJob, type JobExplanation } from "../../../features/steering/follow/job-explanation.js";
+import { explainJob, type JobExplanation } from "../../../features/steering/explain/job-explanation.js";
 import {
   parseRankedJob,
   RANKED_JOB_DOCUMENT,
   type RankedJob,
   readRankedJob,
-} from "../../../features/steering/follow/ranked-job.js";
+} from "../../../features/steering/explain/ranked-job.js";
 import { parseLedger } from "../../../features/steering/ledger.js";
 import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
 import { parseRankStatus } from "../../../features/steering/ranks/rank-status.js";

@@ -3,7 +3,7 @@ import type {
   CopyExplanation,
   GroupExplanation,
   JobExplanation,
-} from "../../../features/steering/follow/job-explanation.js";
+} from "../../../features/steering/explain/job-explanation.js";
 import { RANK } from "../../../features/steering/ranks/rank.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";

@@ -22,7 +22,7 @@ import { SharedReadQueue, type StoredRecords } from "../../placement/stored-reco
 import { shippedPolicies } from "../../placement/packaged-files.js";
 import { isLeaderLockKey } from "../../placement/leader/leader-lock.js";
 import { PlacementError } from "../../placement/placement-error.js";
-import type { ClientRank } from "../follow/ranked-job.js";
+import type { ClientRank } from "../explain/ranked-job.js";
 import { NamedPolicies } from "../ranks/policies/named-policies.js";
 import { parseRankStatus } from "../ranks/rank-status.js";
 import type { ListedPolicy, PageRanking } from "./ranking-fields.js";

@@ -1,6 +1,6 @@
 import { jobExplanationText } from "../../../../../src/cli/views/work/job-explanation.js";
-import { explainJob, type ExplanationInputs } from "../../../../../src/features/steering/follow/job-explanation.js";
-import { parseRankedJob, readRankedJob } from "../../../../../src/features/steering/follow/ranked-job.js";
+import { explainJob, type ExplanationInputs } from "../../../../../src/features/steering/explain/job-explanation.js";
+import { parseRankedJob, readRankedJob } from "../../../../../src/features/steering/explain/ranked-job.js";
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import type { Rank } from "../../../../../src/features/steering/ranks/rank.js";

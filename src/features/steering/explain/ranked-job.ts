@@ -10,8 +10,8 @@ import { flag, type RecordOf } from "../../../beacon/records/fields.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { parseObject } from "../../../beacon/json/read-json.js";
 import { RANK, type Rank, rankKey } from "../ranks/rank.js";
-import { policiesOf, reasonNotToFollow } from "./follow-rules.js";
-import { ownRulesOf } from "./own-rules.js";
+import { policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
+import { ownRulesOf } from "../follow/own-rules.js";
 
 /** No policy can have this name. That matters because a sidecar of release 0.5 responds with its policies. */
 export const RANKED_JOB_DOCUMENT = "nomad/job";
