@@ -54,10 +54,12 @@ const description = (max: number) => text("What the policy is for.", { min: 0, m
 const capabilities = (limits: TextLimits) =>
   list("The node must have all of these capabilities.", 64, text("A capability.", limits));
 const mode = required(
-  choice("With enforce, a node that breaks a rule is never chosen. With permissive, it ranks after all others.", [
-    "enforce",
-    "permissive",
-  ]),
+  choice(
+    "With permissive, a node that breaks a rule ranks after all others. With enforce, a spawn does not choose it. " +
+      "In a failover, however, only the required capabilities and the limits in the field move exclude nodes. " +
+      "Your own Nomad job can run on a node that breaks a rule, unless you use policy render --hard.",
+    ["enforce", "permissive"],
+  ),
 );
 const jobs = list(
   "The allocations of these Nomad jobs count as copies. Default: the workload's own job.",
