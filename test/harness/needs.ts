@@ -4,6 +4,7 @@
  */
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
+import { networkInterfaces } from "node:os";
 import { delimiter, dirname, isAbsolute, join } from "node:path";
 import { cacheDirectory } from "../../src/dev/binaries/cache.js";
 
@@ -91,6 +92,8 @@ export function missing(...needs: Need[]): string | null {
 /** These skip reasons for `testUnless` are null if the requirement is met. */
 export const notLinux = process.platform === "linux" ? null : "needs Linux";
 export const notRoot = process.platform === "linux" && process.geteuid?.() === 0 ? null : "needs root on Linux";
+const hasIpv6Loopback = Object.values(networkInterfaces()).some((all) => all?.some(({ address }) => address === "::1"));
+export const noIpv6 = hasIpv6Loopback ? null : "needs IPv6";
 
 /** Defines the tests if `why` is null. Otherwise `define` does not run, so it may use the missing tool itself. */
 export function defineUnless(why: string | null, title: string, define: () => void): void {

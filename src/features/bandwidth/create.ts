@@ -3,7 +3,7 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { ownCapacityOf } from "../../beacon/quality/capacity.js";
 import { MAX_U32 } from "../../beacon/records/fields.js";
 import type { Core, Feature } from "../../feature.js";
-import { readInterfaces } from "../../sidecar/measure/interfaces.js";
+import { interfaceNameOf, readInterfaces } from "../../sidecar/measure/interfaces.js";
 import type { FeatureReader } from "../../sidecar/measure/local-node-reader.js";
 import { HostRead, unmeasured } from "../../sidecar/measure/reading.js";
 import { reservationsOf } from "../../sidecar/measure/workloads.js";
@@ -26,7 +26,7 @@ export function createBandwidth(core: Core, settings: BandwidthSettings, traffic
   const { port, peers, prober } = probe.pairs;
   const metrics = createBandwidthMetrics(core.runtime.metrics.registry);
   const isOn = settings.bandwidthTestMb > 0;
-  const uplink = new Uplink({ interfaces: readInterfaces, traffic, clock });
+  const uplink = new Uplink({ interfaceNameOf, interfaces: readInterfaces, traffic, clock });
   const capacityKbit = (): number | undefined => {
     const own = self.newest?.state.record;
     return own === undefined ? undefined : ownCapacityOf(own)?.kbit;

@@ -3,7 +3,6 @@
  * interface that has the node's address. Traffic that a workload sends within its reservation is subtracted, because
  * the reservation already accounts for it.
  */
-import { networkInterfaces } from "node:os";
 import { percentile } from "../../beacon/quality/statistics.js";
 import type { Traffic } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -19,6 +18,8 @@ const USAGE_QUANTILE = 0.95;
 const RECENT_RATE_SAMPLES = 6;
 
 export interface UplinkDeps {
+  /** Returns the name of the interface that has this address. */
+  interfaceNameOf: (address: string) => string | undefined;
   interfaces: () => Promise<Reading<InterfaceCounters[]>>;
   /**
    * Returns the traffic so far, keyed by allocation ID. The map is empty if traffic is not counted, and nothing is then
@@ -50,7 +51,7 @@ export class Uplink {
    */
   async used(address: string, reserved: ReadonlyMap<string, number>, signal: AbortSignal): Promise<Reading<number>> {
     if (isLoopback(address)) return measured(0); // nothing leaves the host
-    const { clock, interfaces, traffic } = this.deps;
+    const { clock, interfaceNameOf, interfaces, traffic } = this.deps;
     if (this.#lastSample === undefined || clock.monoMs() - this.#lastSample.atMs >= SAMPLE_INTERVAL_MS) {
       const name = interfaceNameOf(address);
       if (name === undefined) return unmeasured("uplink-not-found", `no network interface has the address ${address}`);
@@ -106,10 +107,4 @@ export class Uplink {
       kbit(Math.max(now.sentBytes - last.sentBytes, now.receivedBytes - last.receivedBytes)),
     ].slice(-RECENT_RATE_SAMPLES);
   }
-}
-
-function interfaceNameOf(address: string): string | undefined {
-  return Object.entries(networkInterfaces()).find(([, addresses = []]) =>
-    addresses.some((each) => each.address === address),
-  )?.[0];
 }

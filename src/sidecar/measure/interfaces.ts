@@ -3,6 +3,7 @@
  * include link-layer headers, and cover this process's network namespace.
  */
 import { readFile } from "node:fs/promises";
+import { networkInterfaces } from "node:os";
 import type { InterfaceCounters } from "../../runtime/telemetry/metrics.js";
 import { errorMessage } from "../../runtime/error-message.js";
 import { measured, type Reading, unmeasured } from "./reading.js";
@@ -40,4 +41,10 @@ export async function readInterfaces(path = PROC_NET_DEV): Promise<Reading<Inter
   } catch (error) {
     return unmeasured("interfaces-unreadable", errorMessage(error));
   }
+}
+
+export function interfaceNameOf(address: string): string | undefined {
+  return Object.entries(networkInterfaces()).find(([, addresses = []]) =>
+    addresses.some((each) => each.address === address),
+  )?.[0];
 }

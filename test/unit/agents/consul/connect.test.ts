@@ -9,6 +9,7 @@ import {
   respondWithJson,
   respondWithText,
 } from "../../../harness/misbehaving-server.js";
+import { noIpv6, testUnless } from "../../../harness/needs.js";
 
 const LEADER_LIMIT = "rate limit exceeded for operation that can only be performed by the leader, try again later";
 const PAGE = "<!DOCTYPE html><html><body>Sign in</body></html>";
@@ -344,7 +345,7 @@ describe("connectConsul against a misbehaving server", () => {
     expect(server.requests[0]?.url).toBe("/behind/proxy/v1/catalog/nodes");
   });
 
-  it("connects to an IPv6 address", async () => {
+  testUnless(noIpv6)("connects to an IPv6 address", async () => {
     const six = new MisbehavingServer();
     await six.start("::1");
     six.behave = respondWithJson("[]");

@@ -1,14 +1,12 @@
 /** Checks the bandwidth in use, which is one interface's send rate minus the traffic within reservations. */
-import { networkInterfaces } from "node:os";
 import type { Traffic } from "../../../../src/beacon/records/record.js";
 import { measured } from "../../../../src/sidecar/measure/reading.js";
 import { Uplink } from "../../../../src/features/bandwidth/uplink.js";
 import { manualClock } from "../../../harness/manual-clock.js";
 
-/** The test uses a real interface, because Uplink looks the address up in the operating system. */
-const [[NAME, [{ address: ADDRESS } = { address: "" }] = []] = ["", []]] = Object.entries(networkInterfaces()).filter(
-  ([, all = []]) => all.some(({ internal }) => !internal),
-);
+const NAME = "eth1";
+const ADDRESS = "192.0.2.10";
+const interfaceNameOf = (address: string) => (address === ADDRESS ? NAME : undefined);
 const S = 1_000;
 const MBIT = 1_000;
 const { signal } = new AbortController();
@@ -21,6 +19,7 @@ let uplink: Uplink;
 beforeEach(() => {
   [clock.ms, sentBytes, traffic, reads] = [0, 1e6, new Map(), 0];
   uplink = new Uplink({
+    interfaceNameOf,
     clock,
     interfaces: async () => (
       (reads += 1),
@@ -79,6 +78,7 @@ describe("Uplink", () => {
     traffic = new Map([["web", trafficOf(60, 20)]]);
     for (let i = 0; i < 30; i += 1) await sending(0, 10, {});
     uplink = new Uplink({
+      interfaceNameOf,
       clock,
       interfaces: async () => measured([{ name: NAME, receiveBytes: 7, transmitBytes: sentBytes }]),
       traffic: async () => new Map(traffic),

@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
-import { parseNetDev, readInterfaces } from "../../../../src/sidecar/measure/interfaces.js";
+import { interfaceNameOf, parseNetDev, readInterfaces } from "../../../../src/sidecar/measure/interfaces.js";
 import { tempDir } from "../../../harness/temp-dir.js";
 
 const HEAD = `Inter-|   Receive                                                |  Transmit
@@ -48,4 +48,8 @@ describe("readInterfaces", () => {
 const run = process.platform === "linux" ? test : test.skip;
 run("the kernel's own file is understood", async () => {
   expect(Array.isArray((await readInterfaces()).value)).toBe(true);
+});
+
+run("interfaceNameOf: finds the loopback interface, and none for an address that no host can have", () => {
+  expect(["127.0.0.1", "224.0.0.1"].map(interfaceNameOf)).toEqual(["lo", undefined]);
 });
