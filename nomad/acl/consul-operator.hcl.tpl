@@ -1,4 +1,10 @@
-# This policy is for people who use hypercore trust allow, pin and unpin, or hypercore silence add and remove. They also need the reader's policy, consul-reader.hcl.tpl.
+# This policy is for people who use hypercore policy put and remove, hypercore trust allow, pin and unpin, or hypercore silence add and remove. They also need the reader's policy, consul-reader.hcl.tpl.
+
+# Store and remove policies, which decide where jobs run.
+key_prefix "ibrl/v1/policies/" { policy = "write" }
+
+# Find the instances of the service that a policy names.
+service_prefix "" { policy = "read" }
 
 # Write the allow-list. Sidecars accept it only with an operator's signature.
 key_prefix "ibrl/v1/trust/{{datacenter}}/" { policy = "write" }

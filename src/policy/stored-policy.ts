@@ -1,6 +1,6 @@
 /**
  * Stores policies in Consul KV. A policy's bytes are stored under their hash. A record under its name contains that
- * hash and says who stored it. The sidecar that stored the policy signs the record.
+ * hash and says who stored it. The sidecar or the command that stored the policy signs the record.
  */
 import { createHash, type KeyObject } from "node:crypto";
 import {
@@ -29,6 +29,9 @@ import { ibrl } from "../proto/messages.js";
 export const MAX_STORED_POLICY_BYTES = 512 * 1024;
 export const POLICY_NAME_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 export const POLICY_HASH_RULE = /^[0-9a-f]{64}$/;
+
+/** A command that writes to Consul itself gives this as `putBy`, and signs with a temporary key. */
+export const PUT_BY_COMMAND = "consul-token";
 
 const storedPolicyFields = {
   name: matching(POLICY_NAME_RULE),

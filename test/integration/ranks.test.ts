@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/dev/project-root.js";
+import { rankBlocks } from "../../src/features/steering/ranks/blocks.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { runJobFile, runningOn, waitForRanks } from "../harness/ranked-jobs.js";
@@ -66,17 +67,18 @@ test.each([
 );
 
 test(
-  "policy remove: refuses a policy that a job uses, and removes another",
+  "policy remove: refuses a policy of a job that is scaled to zero, and removes an unused one and an override",
   async () => {
     const file = join(projectRoot(), "nomad/policies/cost-optimized.json");
-    const [used, unused] = await Promise.all(
-      ["cost-optimized", "cost"].map(async (name) => {
+    runJobFile(cluster, "idle", 0, rankBlocks("cheap", {}));
+    const [used, unused, override] = await Promise.all(
+      ["cheap", "cost", "cost-optimized"].map(async (name) => {
         await hypercore("policy", "put", file, "--name", name);
         return hypercore("policy", "remove", name, "--json");
       }),
     );
-    expect(used).toMatchObject({ code: 1, stdout: expect.stringContaining("is used by api (namespace default)") });
-    expect(unused).toMatchObject({ code: 0 });
+    expect(used).toMatchObject({ code: 1, stdout: expect.stringContaining("is used by idle (namespace default)") });
+    expect([unused, override]).toMatchObject([{ code: 0 }, { code: 0 }]);
   },
   TIMEOUT_MS,
 );

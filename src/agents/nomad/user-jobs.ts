@@ -18,7 +18,7 @@ export interface FailedUpdate extends JobName {
 export function userJobCalls(send: SendNomadCall) {
   /** Calls `visit` for each job that is neither stopped nor finished. A job that is purged meanwhile is skipped. */
   const forEachJob = async (filter: string, options: NomadCallOptions, visit: (name: JobName) => Promise<void>) => {
-    const decode = (value: unknown) => jobNames(value, ({ Stop, Status }) => Stop !== true && Status !== "dead");
+    const decode = (value: unknown) => jobNames(value, canRunAgain);
     const names = await send({ ...JOB_LIST, query: { namespace: "*", filter } }, decode, options);
     await forEachConcurrently(names, MAX_CONCURRENT_READS, (name) => undefinedOnError("not-found", visit(name)));
   };
@@ -49,6 +49,8 @@ export function userJobCalls(send: SendNomadCall) {
       });
       return found;
     },
+    /** Rejects with `permission` unless the token may list the jobs of any namespace. Only a rule for `*` covers this name. */
+    requireAllNamespaces: () => send({ ...JOB_LIST, query: { namespace: "ibrl-no-such-namespace" } }, () => {}),
     /** Lists the instances of a service in Nomad's own registry, which does not know their health. */
     serviceInstances: (service: string, namespace: string, options: NomadCallOptions) =>
       send(
@@ -57,6 +59,11 @@ export function userJobCalls(send: SendNomadCall) {
         options,
       ),
   };
+}
+
+/** Nomad also calls a service dead that is scaled to zero. */
+function canRunAgain({ Stop, Status, Type }: json.JsonObject): boolean {
+  return Stop !== true && (Status !== "dead" || Type === "service");
 }
 
 const jobVersion = json.property("JobVersion", json.count);

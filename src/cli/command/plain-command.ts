@@ -21,6 +21,9 @@ export abstract class PlainCommand extends BaseCommand {
     return given.map((args) => `<%= config.bin %> <%= command.id %> ${args}`.trimEnd());
   }
 
+  /** Policies are kept in Consul KV, so their commands set this to read a local agent too if no sidecar runs. */
+  protected readonly acceptsLocalAgent: boolean = false;
+
   /** Maps each flag whose value came from the environment to its variable, so that an error can name the variable. */
   readonly #variableByFlag = new Map<string, string>();
 
@@ -102,7 +105,7 @@ export abstract class PlainCommand extends BaseCommand {
       Object.assign(parsed.flags, { [name]: value ?? other });
     }
     const isSidecarNamed = typed.has("grpc-addr") || this.#variableByFlag.has("--grpc-addr");
-    if ("consul" in { ...baseFlags, ...flags } && !isSidecarNamed) allowConsulFallback(others);
+    if ("consul" in { ...baseFlags, ...flags } && !isSidecarNamed) allowConsulFallback(others, this.acceptsLocalAgent);
     return parsed;
   }
 }
@@ -110,9 +113,13 @@ export abstract class PlainCommand extends BaseCommand {
 /** A check must fail if its sidecar is down, and only a sidecar can record a decision. */
 const FLAGS_WITHOUT_FALLBACK = ["strict", "fail-on", "record"];
 
+/** A tunnel to the default address needs only a token. */
+const CONSUL_VARIABLES = ["CONSUL_HTTP_ADDR", "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"];
+
 /** Adds `fallsBackToConsul` of SourceFlags. It decides at its first call, because some commands can work offline. */
-function allowConsulFallback(flags: Record<string, unknown>): void {
-  if (!process.env["CONSUL_HTTP_ADDR"] || FLAGS_WITHOUT_FALLBACK.some((name) => flags[name])) return;
+function allowConsulFallback(flags: Record<string, unknown>, acceptsLocalAgent: boolean): void {
+  if (!CONSUL_VARIABLES.some((name) => process.env[name]) || FLAGS_WITHOUT_FALLBACK.some((name) => flags[name])) return;
   let decision: Promise<boolean> | undefined;
-  flags["fallsBackToConsul"] = () => (decision ??= fallsBackToConsul(String(flags["grpc-addr"]), process.env));
+  flags["fallsBackToConsul"] = () =>
+    (decision ??= fallsBackToConsul(String(flags["grpc-addr"]), process.env, { acceptsLocalAgent }));
 }

@@ -10,10 +10,18 @@ import { isOtherHost } from "../flags/other-host.js";
 
 const CONNECT_TIMEOUT_MS = 3_000;
 
-/** Resolves with true, and says so on stderr, if Consul is on another host and the sidecar's port refuses connections. */
-export async function fallsBackToConsul(sidecarAddress: string, env: Environment): Promise<boolean> {
+/**
+ * Resolves with true, and says so on stderr, if the sidecar's port refuses connections and Consul is on another host.
+ * With `acceptsLocalAgent`, Consul can be anywhere.
+ */
+export async function fallsBackToConsul(
+  sidecarAddress: string,
+  env: Environment,
+  { acceptsLocalAgent = false } = {},
+): Promise<boolean> {
   const consulHost = consulHostOf(env);
-  if (consulHost === undefined || !isOtherHost(consulHost) || !(await isRefused(sidecarAddress))) return false;
+  if (consulHost === undefined || !(acceptsLocalAgent || isOtherHost(consulHost))) return false;
+  if (!(await isRefused(sidecarAddress))) return false;
   process.stderr.write(
     `No sidecar runs at ${sidecarAddress}. Reading from Consul at ${consulHost}, as with --consul.\n`,
   );
@@ -23,7 +31,7 @@ export async function fallsBackToConsul(sidecarAddress: string, env: Environment
 function consulHostOf(env: Environment): string | undefined {
   try {
     const { host, socketPath } = addressFromEnv(env, "CONSUL_HTTP_ADDR", "127.0.0.1:8500", false);
-    return socketPath === null ? host : undefined;
+    return socketPath === null ? host : "localhost";
   } catch {
     // An invalid variable must not stop a command that reads from a sidecar.
     return undefined;

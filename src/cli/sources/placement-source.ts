@@ -4,6 +4,7 @@
  */
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
+import type { NomadUserJobs } from "../../agents/nomad/user-jobs.js";
 import type { CallOptions } from "../../api/client/grpc-call.js";
 import type { StoredDocument, StoredRecords } from "../../features/placement/stored-records.js";
 import type { WorkloadStatus } from "../../features/pinned-workloads/workload-status.js";
@@ -63,16 +64,25 @@ async function sidecarPlacementReader(sidecar: CallOptions): Promise<PlacementRe
   };
 }
 
+const instancesInNomad: NomadUserJobs["serviceInstances"] = async (...query) => {
+  const [{ connectNomad }, { nomadSettingsFrom }] = await Promise.all([
+    import("../../agents/nomad/connect.js"),
+    import("../../agents/nomad/settings.js"),
+  ]);
+  return connectNomad(nomadSettingsFrom(process.env)).userJobs.serviceInstances(...query);
+};
+
 async function consulPlacementReader(consul: ConsulApi): Promise<PlacementReader> {
   const [{ storedRecordsInConsul: storedIn }, { findServiceNodes: serviceNodes }] = await Promise.all([
     import("../../features/placement/stored-records.js"),
     import("../../features/placement/policies/service-nodes.js"),
   ]);
+  const userJobs = process.env["NOMAD_ADDR"] ? { serviceInstances: instancesInNomad } : undefined;
   return {
     workloads: async () => undefined,
     freeCapacity: async () => [],
     stored: storedIn(consul),
-    services: (names) => serviceNodes({ consul }, names),
+    services: (names) => serviceNodes({ consul, ...(userJobs && { userJobs }) }, names),
     clusterPolicy: async () => undefined,
   };
 }

@@ -27,7 +27,7 @@ export default class AclRender extends BaseCommand {
     "Add `services` to a placer's token if a policy names a Consul service. " +
     "Use `shared` for one token on all nodes, if the nodes trust each other. " +
     "Use `reader` for commands with --consul. " +
-    "Use `operator` for `trust allow`, `trust pin`, `trust unpin`, `silence add` and `silence remove`. " +
+    "Use `operator` for `policy put`, `policy remove`, `trust allow`, `trust pin`, `trust unpin`, `silence add` and `silence remove`. " +
     "Use `network` for `beacon serve`.";
   static override examples = [
     "<%= config.bin %> <%= command.id %> --node node-1 --datacenter dc1 | consul acl policy create -name ibrl-sidecar-node-1 -rules -",

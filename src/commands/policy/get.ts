@@ -22,6 +22,7 @@ export default class PolicyGet extends PlainCommand {
     ...sourceFlags,
     output: Flags.string({ summary: "Save the policy to this file. The file must not exist.", helpValue: "FILE" }),
   };
+  protected override readonly acceptsLocalAgent = true;
 
   async run() {
     const { args, flags } = await this.parse(PolicyGet);

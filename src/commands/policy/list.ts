@@ -19,6 +19,7 @@ export default class PolicyList extends PlainCommand {
     "The column SIGNED BY shows the node that stored the policy, if that node's key is trusted.";
   static override examples = this.examplesWith("", "--consul --json");
   static override flags = sourceFlags;
+  protected override readonly acceptsLocalAgent = true;
 
   async run() {
     const { flags } = await this.parse(PolicyList);

@@ -2,13 +2,9 @@ import { statSync } from "node:fs";
 import { Args, Flags } from "@oclif/core";
 import { verifyStoredPolicy, POLICY_NAME_RULE, policyHash } from "../../policy/stored-policy.js";
 import { UsageError } from "../../cli/command/failure.js";
-import {
-  callOptionsFromFlags,
-  type ApiTokenFlags,
-  apiTokenFlags,
-  type SidecarFlags,
-  sidecarFlags,
-} from "../../cli/flags/sidecar-flags.js";
+import { type SourceFlags, sourceFlags } from "../../cli/flags/flags.js";
+import { apiTokenFlags } from "../../cli/flags/sidecar-flags.js";
+import type { ChangeFlags } from "../../cli/sources/ranks/change-policy.js";
 import { withLiveDecision } from "../../cli/sources/live-decision.js";
 import { printable, printableLines } from "../../cli/terminal/printable.js";
 import { NoMatchError, requireMatch } from "../../policy/explain/no-match.js";
@@ -24,9 +20,8 @@ import { storedPolicyDocument, storedPolicyText } from "../../cli/views/work/sto
 export default class PolicyPut extends PlainCommand {
   static override summary = "Store a policy in the cluster.";
   static override description =
-    "The sidecar checks, signs and stores the policy. " +
-    "Its Consul token needs the role `placer` (docs/how-to/secure-consul.md). " +
-    "You need the sidecar's API token or a Nomad token (docs/reference/api.md).\n\n" +
+    "With the CONSUL_* variables, the command needs no sidecar. Your Consul token needs the role `operator` " +
+    "(docs/how-to/secure-consul.md). A placer also stores the policy if you have its API token or a Nomad token.\n\n" +
     "With --near, the command needs no file. It stores a policy that prefers the nodes near a service, and waits until " +
     "Nomad shows its ranks. If that will not happen, it says why and exits with 1, but the policy stays stored.\n\n" +
     "A file replaces the policy that has its name. " +
@@ -63,9 +58,10 @@ export default class PolicyPut extends PlainCommand {
       dependsOn: ["near"],
     }),
     force: Flags.boolean({ summary: "With --near, replace a policy that has another target.", dependsOn: ["near"] }),
-    ...sidecarFlags,
+    ...sourceFlags,
     ...apiTokenFlags,
   };
+  protected override readonly acceptsLocalAgent = true;
 
   async run() {
     const { args, flags } = await this.parse(PolicyPut);
@@ -82,7 +78,7 @@ export default class PolicyPut extends PlainCommand {
     return { schemaVersion: 1, ...storedPolicyDocument(signed) };
   }
 
-  async #putNear(name: string, target: ServiceFields, flags: SidecarFlags & ApiTokenFlags & { force: boolean }) {
+  async #putNear(name: string, target: ServiceFields, flags: ChangeFlags & { force: boolean }) {
     if (!POLICY_NAME_RULE.test(name) || /\.(json|wasm)$/.test(name))
       throw new UsageError(`With --near, give a policy name such as near-pg, and not ${JSON.stringify(name)}.`);
     const { bytes } = await checkPolicy(name, { name, bytes: nearPolicy(name, target) });
@@ -97,9 +93,9 @@ export default class PolicyPut extends PlainCommand {
     });
   }
 
-  async #store(name: string, bytes: Uint8Array, flags: SidecarFlags & ApiTokenFlags) {
-    const { putPolicy: askToPut } = await import("../../features/placement/api/policy-client.js");
-    const { value } = await askToPut(name, bytes, callOptionsFromFlags(flags));
+  async #store(name: string, bytes: Uint8Array, flags: ChangeFlags) {
+    const { storeNamedPolicy } = await import("../../cli/sources/ranks/change-policy.js");
+    const { value } = await storeNamedPolicy(name, bytes, flags);
     const opened = verifyStoredPolicy(name, value);
     if (!opened.ok || opened.signed.record.hash !== policyHash(bytes)) {
       const detail = opened.ok ? "another hash" : opened.detail;
@@ -110,7 +106,7 @@ export default class PolicyPut extends PlainCommand {
   }
 
   /** Evaluates the policy on the current nodes. A problem is only a warning, because the policy is already stored. */
-  async #warnIfNoNodeMatches(policy: string, flags: SidecarFlags): Promise<void> {
+  async #warnIfNoNodeMatches(policy: string, flags: SourceFlags): Promise<void> {
     try {
       await withLiveDecision(policy, flags, requireMatch);
     } catch (error) {

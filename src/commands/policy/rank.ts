@@ -41,6 +41,7 @@ export default class PolicyRank extends PlainCommand {
     }),
     ...apiTokenFlags,
   };
+  protected override readonly acceptsLocalAgent = true;
 
   async run() {
     const { args, flags } = await this.parse(PolicyRank);

@@ -1,22 +1,29 @@
 import { Args } from "@oclif/core";
+import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
+import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { apiTokenFlags, callOptionsFromFlags, sidecarFlags } from "../../cli/flags/sidecar-flags.js";
+import { sourceFlags } from "../../cli/flags/flags.js";
+import { apiTokenFlags } from "../../cli/flags/sidecar-flags.js";
 import { shippedPolicies } from "../../features/placement/packaged-files.js";
 
 export default class PolicyRemove extends PlainCommand {
   static override summary = "Remove a stored policy that no job uses.";
   static override description =
     "The placement leader then removes the policy's ranks from Nomad. You can still read the policy by its SHA-256, " +
-    "and replay its decisions. The command needs the same permissions as `hypercore policy put`.";
+    "and replay its decisions. The command needs the same permissions as `hypercore policy put`. " +
+    "Without a sidecar, it also needs NOMAD_ADDR and a NOMAD_TOKEN that can read the jobs of all namespaces.";
   static override examples = this.examplesWith("near-pg");
   static override args = { name: Args.string({ description: "Name of the stored policy.", required: true }) };
-  static override flags = { ...sidecarFlags, ...apiTokenFlags };
+  static override flags = { ...sourceFlags, ...apiTokenFlags };
+  protected override readonly acceptsLocalAgent = true;
 
   async run() {
     const { args, flags } = await this.parse(PolicyRemove);
     const { name } = args;
-    const { requestRemoval } = await import("../../features/placement/api/policy-client.js");
-    await requestRemoval(name, callOptionsFromFlags(flags));
+    if (!POLICY_NAME_RULE.test(name))
+      throw new UsageError(`${JSON.stringify(name)} is not a policy name. See \`hypercore policy list\`.`);
+    const { removeNamedPolicy } = await import("../../cli/sources/ranks/change-policy.js");
+    await removeNamedPolicy(name, flags);
     this.log(`Removed ${name}.${shippedPolicies().has(name) ? " The name now means the shipped policy." : ""}`);
     return { schemaVersion: 1, name };
   }

@@ -27,6 +27,7 @@ export default class PolicyRender extends PlainCommand {
       summary: "Add a constraint against nodes that the policy refuses. If it refuses all nodes, the job cannot start.",
     }),
   };
+  protected override readonly acceptsLocalAgent = true;
 
   async run() {
     const { args, flags } = await this.parse(PolicyRender);

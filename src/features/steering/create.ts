@@ -86,7 +86,11 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
     calls: [{ routes: pageRoutes(core, placement) }],
     rankStatus: () => ranks.status(),
     removePolicy: (name, signal) =>
-      removePolicy({ consul, userJobs: nomad.userJobs, names: settings.rankedPolicies }, name, signal),
+      removePolicy(
+        { consul, stored: placement.stored, userJobs: nomad.userJobs, names: settings.rankedPolicies },
+        name,
+        signal,
+      ),
     rankedJob: async (name, signal) => {
       const job = await jobReads.read(jobKey(name), () => readRankedJob(nomad.eligibility, name), signal);
       return job && { name: RANKED_JOB_DOCUMENT, value: Buffer.from(JSON.stringify(job)) };

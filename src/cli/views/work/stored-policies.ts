@@ -1,6 +1,6 @@
 /** Formats the policies stored in Consul KV as table rows and as JSON. */
 import type { Signed } from "../../../beacon/records/envelope.js";
-import type { verifyStoredPolicy, StoredPolicy } from "../../../policy/stored-policy.js";
+import { PUT_BY_COMMAND, type StoredPolicy, type verifyStoredPolicy } from "../../../policy/stored-policy.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { formatIsoTime } from "../../terminal/format-values.js";
@@ -31,11 +31,15 @@ const COLUMNS: Columns<ListedPolicy> = {
   signed: {
     heading: "SIGNED BY",
     cell: ({ opened, node }) =>
-      opened.ok ? (node ?? `unknown key ${opened.signed.beaconId}`) : `FAILS VERIFICATION: ${opened.reason}`,
+      opened.ok ? (node ?? otherSigner(opened.signed)) : `FAILS VERIFICATION: ${opened.reason}`,
     isLeftAligned: true,
     shrinkOrder: 2,
   },
 };
+
+function otherSigner({ record, beaconId }: Signed<StoredPolicy>): string {
+  return record.putBy === PUT_BY_COMMAND ? "no node" : `unknown key ${beaconId}`;
+}
 
 /** Renders the table without a trailing newline. */
 export function policyTable(policies: readonly ListedPolicy[], options: TableOptions): string {

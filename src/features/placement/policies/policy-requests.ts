@@ -30,6 +30,12 @@ export interface DecideRequest {
   job?: string;
 }
 
+interface PutRequest {
+  name: string;
+  bytes: Uint8Array;
+  putBy: string;
+}
+
 /** Each warning names a part of the submitted policy that has no effect. */
 export interface PolicyWarnings {
   warnings: readonly string[];
@@ -65,36 +71,44 @@ export class PolicyRequestHandler {
     }
   }
 
-  /**
-   * Stores a policy under a name. It writes the bytes first, so that a name never points to a missing policy. Rejects
-   * with PlacementError or ConsulError.
-   */
-  async put(
-    { name, bytes, putBy }: { name: string; bytes: Uint8Array; putBy: string },
-    options: CallOptions = {},
-  ): Promise<StoredDocument & PolicyWarnings> {
-    const { consul, self, clock, wasm } = this.deps;
-    if (!POLICY_NAME_RULE.test(name))
-      throw new PlacementError(
-        "invalid",
-        `${JSON.stringify(name)} is not a valid policy name. Use 1 to 64 letters, digits, . _ -, and begin with a letter or digit`,
-      );
-    if (bytes.length > MAX_STORED_POLICY_BYTES)
-      throw new PlacementError(
-        "invalid",
-        `the policy is too large: ${bytes.length} bytes, limit ${MAX_STORED_POLICY_BYTES}`,
-      );
-    const { evaluator, warnings } = requireValidPolicy(bytes, name, wasm);
-    const hash = policyHash(bytes);
-    const kind = evaluator.file === undefined ? "module" : "file";
-    const document = signStoredPolicy(
-      { name, kind, hash, sizeBytes: bytes.length, putAtMs: clock.nowMs(), putBy },
-      self.identity,
-    );
-    await consul.kvPut(policyBytesKey(hash), bytes, options);
-    await consul.kvPut(policyNameKey(name), document, options);
-    return { name, value: Buffer.from(document), warnings };
+  put(request: PutRequest, options: CallOptions = {}): Promise<StoredDocument & PolicyWarnings> {
+    return storePolicy(this.deps, request, options);
   }
+}
+
+interface StorePolicyDeps extends Pick<PolicyRequestsDeps, "consul" | "clock" | "wasm"> {
+  self: { identity: Parameters<typeof signStoredPolicy>[1] };
+}
+
+/**
+ * Stores a policy under a name. It writes the bytes first, so that a name never points to a missing policy. Rejects
+ * with PlacementError or ConsulError.
+ */
+export async function storePolicy(
+  { consul, self, clock, wasm }: StorePolicyDeps,
+  { name, bytes, putBy }: PutRequest,
+  options: CallOptions = {},
+): Promise<StoredDocument & PolicyWarnings> {
+  if (!POLICY_NAME_RULE.test(name))
+    throw new PlacementError(
+      "invalid",
+      `${JSON.stringify(name)} is not a valid policy name. Use 1 to 64 letters, digits, . _ -, and begin with a letter or digit`,
+    );
+  if (bytes.length > MAX_STORED_POLICY_BYTES)
+    throw new PlacementError(
+      "invalid",
+      `the policy is too large: ${bytes.length} bytes, limit ${MAX_STORED_POLICY_BYTES}`,
+    );
+  const { evaluator, warnings } = requireValidPolicy(bytes, name, wasm);
+  const hash = policyHash(bytes);
+  const kind = evaluator.file === undefined ? "module" : "file";
+  const document = signStoredPolicy(
+    { name, kind, hash, sizeBytes: bytes.length, putAtMs: clock.nowMs(), putBy },
+    self.identity,
+  );
+  await consul.kvPut(policyBytesKey(hash), bytes, options);
+  await consul.kvPut(policyNameKey(name), document, options);
+  return { name, value: Buffer.from(document), warnings };
 }
 
 function requireValidPolicy(

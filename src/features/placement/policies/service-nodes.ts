@@ -9,7 +9,7 @@ import { PlacementError } from "../placement-error.js";
 
 export interface ServiceCatalogs {
   consul: Pick<ConsulApi, "serviceInstances" | "nodes">;
-  /** A command with --consul has no connection to Nomad. */
+  /** A command with --consul has no connection to Nomad, unless NOMAD_ADDR is set. */
   userJobs?: Pick<NomadUserJobs, "serviceInstances">;
 }
 
@@ -53,7 +53,7 @@ async function findInstances(
       .map(({ node, tags, meta, nodeZone }) => ({ node, tags, zone: meta["zone"] || nodeZone || undefined }));
   }
   if (userJobs === undefined)
-    throw new PlacementError("invalid", `only a sidecar can find the Nomad service "${service}", so omit --consul`);
+    throw new PlacementError("invalid", `to find the Nomad service "${service}", set NOMAD_ADDR or omit --consul`);
   const registered = await userJobs.serviceInstances(service, namespace, { signal: options.signal });
   return registered.map(({ clientId, datacenter, tags }) => ({ node: clientId, tags, zone: datacenter }));
 }

@@ -20,7 +20,7 @@ import type { NamedPolicies } from "./policies/named-policies.js";
 import { PolicyRanks, type RoundView } from "./policy-ranks.js";
 import { type RankedClient, rankKey } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
-import { expandNames, isPattern } from "./policies/ranked-names.js";
+import { expandNames, isPattern, matchesPattern } from "./policies/ranked-names.js";
 import { sitesOf } from "./standings.js";
 import { UpdateGuard } from "./update-guard.js";
 import { readWrittenPolicies } from "./policies/written-policies.js";
@@ -99,7 +99,11 @@ export class RankKeeper {
   }
 
   status(): readonly RankStatus[] {
-    return this.#status ?? this.#failedStatus("it was elected a moment ago");
+    const { names } = this.deps;
+    const isAlsoListed = (name: string) =>
+      !isPattern(name) && names.includes(name) && names.some((entry) => matchesPattern(entry, name));
+    const all = this.#status ?? this.#failedStatus("it was elected a moment ago");
+    return all.map((one) => (isAlsoListed(one.policy) ? { isAlsoListed: true, ...one } : one));
   }
 
   async #runRound(signal: AbortSignal): Promise<void> {

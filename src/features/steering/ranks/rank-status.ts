@@ -6,6 +6,8 @@ export type RankStatus = ReturnType<typeof rankStatus.read>;
 const rankStatus = json.object({
   /** This is a policy's name, or a pattern of --nomad-policies. */
   policy: json.stringOrEmpty,
+  /** This is set if --nomad-policies has both the policy's name and a pattern that matches it. */
+  isAlsoListed: json.lenient(json.boolean),
   /** The status is about the policy with this SHA-256. Release 0.6 does not report it. */
   hash: json.lenient(json.string),
   /** Nomad has yet to show this many clients' first rank by that version of the policy. */
@@ -23,6 +25,13 @@ export function parseRankStatus(lockValue: Uint8Array, name: string): RankStatus
     all.find(({ policy }) => policy === name) ??
     all.find(({ policy, problem }) => problem !== undefined && matchesPattern(policy, name))
   );
+}
+
+/** Returns the policies that the leader's --nomad-policies has by name. */
+export function parseListedNames(lockValue: Uint8Array): string[] {
+  const all = parseRankStatuses(lockValue);
+  const isMatched = (name: string) => all.some(({ policy }) => matchesPattern(policy, name));
+  return all.filter(({ policy, isAlsoListed }) => isAlsoListed ?? !isMatched(policy)).map(({ policy }) => policy);
 }
 
 /** The lock is not signed, and can hold anything. */

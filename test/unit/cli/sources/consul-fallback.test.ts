@@ -15,13 +15,20 @@ describe("fallsBackToConsul", () => {
     [`${hostname()}:8500`, "closed", false],
     ["unix:///run/consul.sock", "closed", false],
     ["not an address", "closed", false],
+    ["127.0.0.1:18500", "closed, for a policy", true],
+    ["unix:///run/consul.sock", "closed, for a policy", true],
+    ["127.0.0.1:18500", "open, for a policy", false],
   ])("with Consul at %s and the sidecar's port %s: %s", async (consul, port, expected) => {
     const stderr = jest.spyOn(process.stderr, "write").mockReturnValue(true);
     const server = new MisbehavingServer();
     await server.start();
     const address = `127.0.0.1:${server.port}`;
-    if (port === "closed") await server.stop();
-    const result = await fallsBackToConsul(address, { CONSUL_HTTP_ADDR: consul });
+    if (port.startsWith("closed")) await server.stop();
+    const result = await fallsBackToConsul(
+      address,
+      { CONSUL_HTTP_ADDR: consul },
+      { acceptsLocalAgent: port.endsWith("policy") },
+    );
     await server.stop();
     expect(result).toBe(expected);
     expect(stderr).toHaveBeenCalledTimes(expected ? 1 : 0);

@@ -44,8 +44,14 @@ describe("aclPolicy", () => {
     ).toHaveLength(1);
   });
 
-  test("lets an operator, but neither a reader nor a sidecar, write the allow-list, pins, silences and all traffic reports", () => {
-    for (const key of [allowListKey("dc7"), pinKey("dc7", "node-1"), silencesPrefix("dc7"), "ibrl/v1/usage/dc7/"]) {
+  test("lets an operator, but neither a reader nor a sidecar, write the allow-list, policies, pins, silences and all traffic reports", () => {
+    for (const key of [
+      allowListKey("dc7"),
+      policyNameKey("near"),
+      pinKey("dc7", "node-1"),
+      silencesPrefix("dc7"),
+      "ibrl/v1/usage/dc7/",
+    ]) {
       const writes = (rules: Rule[]) =>
         rules.filter(
           ({ resource, policy, label }) => resource === "key_prefix" && policy === "write" && key.startsWith(label),
@@ -59,7 +65,7 @@ describe("aclPolicy", () => {
   });
 
   /** Matches the prefixes that an operator may write. */
-  const OPERATOR_PREFIXES = /^ibrl\/v1\/(?:trust|pins|silences|usage)\/dc7\/$/;
+  const OPERATOR_PREFIXES = /^ibrl\/v1\/(?:(?:trust|pins|silences|usage)\/dc7|policies)\/$/;
   /** Matches what a placer may write: its own node's keys and the shared lock, incidents, decisions and policies. */
   const PLACER_PREFIXES = /\/node-1\b|^ibrl\/v1\/(?:(?:placement|incidents)\/dc7|decisions|policies)\/$/;
 

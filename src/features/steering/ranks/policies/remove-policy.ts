@@ -4,30 +4,32 @@ import type { NomadUserJobs } from "../../../../agents/nomad/user-jobs.js";
 import { policyNameKey } from "../../../../policy/stored-policy.js";
 import { shippedPolicies } from "../../../placement/packaged-files.js";
 import { PlacementError } from "../../../placement/placement-error.js";
-import type { StoredDocument } from "../../../placement/stored-records.js";
+import type { StoredDocument, StoredRecords } from "../../../placement/stored-records.js";
+import { isLeaderLockKey } from "../../../placement/leader/leader-lock.js";
 import { rankAttribute } from "../rank.js";
+import { parseListedNames } from "../rank-status.js";
 
 const MAX_NAMED_JOBS = 5;
 
 export interface RemovePolicyDeps {
   consul: Pick<ConsulApi, "kvGet" | "kvDelete">;
+  stored: Pick<StoredRecords, "eligibility">;
   userJobs: Pick<NomadUserJobs, "jobsNaming">;
-  /** These are the entries of --nomad-policies. */
+  /** These are the entries of the caller's own --nomad-policies. The leader's entries count too. */
   names: readonly string[];
 }
 
 /** Returns the record that was removed. Rejects with PlacementError, ConsulError or NomadError. */
-export async function removePolicy(
-  { consul, userJobs, names }: RemovePolicyDeps,
-  name: string,
-  signal: AbortSignal,
-): Promise<StoredDocument> {
+export async function removePolicy(deps: RemovePolicyDeps, name: string, signal: AbortSignal): Promise<StoredDocument> {
+  const { consul, userJobs } = deps;
   const { value: entry } = await consul.kvGet(policyNameKey(name), { signal });
   if (!entry) throw new PlacementError("not-found", `no policy ${name} is stored. See \`hypercore policy list\``);
-  if (names.includes(name) && !shippedPolicies().has(name))
+  const isListed = (await listedNames(deps, signal)).includes(name);
+  if (isListed && !shippedPolicies().has(name))
     throw new PlacementError("conflict", `--nomad-policies names ${name}. Remove it there first`);
-  // A client without the key passes a job's constraint, and looks like the best to its affinities.
-  const jobs = await userJobs.jobsNaming(rankAttribute(name), { signal });
+  // A client without the key passes a job's constraint, and looks like the best to its affinities. A listed name
+  // keeps its keys, because it then means the shipped policy.
+  const jobs = isListed ? [] : await userJobs.jobsNaming(rankAttribute(name), { signal });
   if (jobs.length > 0) {
     const named = jobs.map(({ jobId, namespace }) => `${jobId} (namespace ${namespace})`).sort();
     const list = named.slice(0, MAX_NAMED_JOBS).join(", ") + (jobs.length > MAX_NAMED_JOBS ? " and others" : "");
@@ -35,4 +37,9 @@ export async function removePolicy(
   }
   await consul.kvDelete(policyNameKey(name), { signal });
   return { name, value: entry.value };
+}
+
+async function listedNames({ stored, names }: RemovePolicyDeps, signal: AbortSignal): Promise<readonly string[]> {
+  const lock = (await stored.eligibility({ signal })).find(({ name }) => isLeaderLockKey(name));
+  return [...names, ...(lock === undefined ? [] : parseListedNames(lock.value))];
 }

@@ -4,9 +4,15 @@ import { RankedCluster } from "../../../../../harness/ranked-cluster.js";
 const CHEAP_ONLY = { rules: { max_price_per_gb: 0.05 } };
 const twoNodes = () => new RankedCluster([{ usdPerGb: 0.01 }, { usdPerGb: 0.09 }]);
 
-function remove({ kv }: RankedCluster, name: string, { jobs = [] as string[], names = [] as string[] } = {}) {
+function remove(
+  { kv }: RankedCluster,
+  name: string,
+  { jobs = [] as string[], names = [] as string[], ranks = [] as readonly object[] } = {},
+) {
+  const lock = { name: "ibrl/v1/placement/dc1/mover", value: Buffer.from(JSON.stringify({ ranks })) };
+  const stored = { eligibility: async () => [lock] };
   const userJobs = { jobsNaming: async () => jobs.map((jobId) => ({ jobId, namespace: "shop" })) };
-  return removePolicy({ consul: kv, userJobs, names }, name, new AbortController().signal);
+  return removePolicy({ consul: kv, stored, userJobs, names }, name, new AbortController().signal);
 }
 
 describe("a pattern in --nomad-policies", () => {
@@ -61,5 +67,20 @@ describe("removePolicy", () => {
     await remove(cluster, "cheap");
     expect([...cluster.kv.entries.keys()]).toEqual([expect.stringMatching(/[0-9a-f]{64}$/)]);
     await expect(remove(cluster, "cheap")).rejects.toMatchObject({ code: "not-found" });
+  });
+
+  test.each([
+    ["cheap", ["cheap"], [], "--nomad-policies names cheap"],
+    ["cheap", ["cheap", "*"], [], "--nomad-policies names cheap"],
+    ["cheap", ["cost-optimized", "*"], [], "removed"],
+    ["cost-optimized", ["cost-optimized", "*"], ["api"], "removed"],
+    ["low-latency", ["cost-optimized", "*"], ["api"], "used by api"],
+  ])("of %s, with a leader that has %j and the jobs %j: %s", async (name, entries, jobs, expected) => {
+    const cluster = twoNodes();
+    await cluster.store(name, CHEAP_ONLY);
+    const keeper = cluster.lead(...entries);
+    await cluster.time.pass(30_000);
+    const removal = remove(cluster, name, { jobs, ranks: keeper.status() });
+    expect(await removal.then(() => "removed", String)).toContain(expected);
   });
 });
