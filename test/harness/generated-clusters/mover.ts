@@ -14,17 +14,31 @@ export interface Stop {
   copy: number;
   from: number;
   to: number | undefined;
+  /** The replacement is healthy from this monotonic time on. */
+  healthyAtMs: number;
 }
 
-/** Lets the ranked jobs follow for this long, also across datacenters. Rejects if one of the mover's rounds fails. */
+interface Behaviour {
+  healthyAfterMs: number;
+  /** Groups of one or two have the key ibrl_min_healthy. */
+  smallGroupsFollow: boolean;
+}
+
+/** Lets the ranked jobs of three or more copies follow for this long. A replacement is healthy at once. */
 export async function follow(running: RunningCluster, scheduler: Scheduler, forMs: number): Promise<Stop[]> {
+  const mover = startMover(running, scheduler, { healthyAfterMs: 0, smallGroupsFollow: false });
+  await running.time.pass(forMs);
+  return mover.end();
+}
+
+/** Lets the ranked jobs follow, also across datacenters. `end()` rejects if one of the mover's rounds has failed. */
+export function startMover(running: RunningCluster, scheduler: Scheduler, behaviour: Behaviour) {
   const { time: clock, keeper, hosts, generated } = running;
   const stops: Stop[] = [];
   const errors: unknown[] = [];
-  const nomad = nomadOf(running, scheduler, stops);
+  const nomad = nomadOf(running, scheduler, stops, behaviour);
   const logger = { info: () => {}, warn: () => {} };
   const stopping = new AbortController();
-  scheduler.clients = running.clients();
   const ended = new EligibilityKeeper({
     mode: "off",
     follower: new RankFollower({
@@ -47,21 +61,26 @@ export async function follow(running: RunningCluster, scheduler: Scheduler, forM
         hosts.map(({ name }, i) => [name, { clientId: name, condition: i === generated.lossy ? "bad" : "good" }]),
       ),
   }).run(stopping.signal);
-  await clock.pass(forMs);
-  stopping.abort();
-  await ended;
-  if (errors.length > 0) throw errors[0];
-  return stops;
+  return {
+    async end(): Promise<Stop[]> {
+      stopping.abort();
+      await ended;
+      if (errors.length > 0) throw errors[0];
+      return stops;
+    },
+  };
 }
 
-/** A replacement is healthy at once. Jobs and allocations pass through the real decoders. */
-function nomadOf({ generated, hosts }: RunningCluster, scheduler: Scheduler, stops: Stop[]): NomadEligibility {
+/** Jobs and allocations pass through the real decoders. */
+function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], behaviour: Behaviour): NomadEligibility {
+  const { generated, hosts, time } = running;
+  const { healthyAfterMs, smallGroupsFollow } = behaviour;
   const jobs = new Map(generated.jobs.filter(({ isRanked }) => isRanked).map((job) => [job.id, job]));
   const responding = (document: unknown) => eligibilityCalls(async (_, decode) => decode(document));
   const allocationsOf = (job: Job) =>
     scheduler.copiesOf(job).flatMap((now, copy) => {
-      const former = stops.filter((stop) => stop.job === job && stop.copy === copy).map(({ from }) => from);
-      return [...former, ...(now === undefined ? [] : [now])].map((node, generation) => ({
+      const former = stops.filter((stop) => stop.job === job && stop.copy === copy);
+      return [...former.map(({ from }) => from), ...(now === undefined ? [] : [now])].map((node, generation) => ({
         ID: `${job.id}/${copy}/${generation}`,
         Name: `${job.id}.web[${copy}]`,
         NodeID: hosts[node]?.name,
@@ -69,7 +88,7 @@ function nomadOf({ generated, hosts }: RunningCluster, scheduler: Scheduler, sto
         JobVersion: 0,
         DesiredStatus: generation < former.length ? "stop" : "run",
         ClientStatus: generation < former.length ? "complete" : "running",
-        DeploymentStatus: { Healthy: true },
+        DeploymentStatus: { Healthy: time.monoMs() >= (former[generation - 1]?.healthyAtMs ?? 0) },
       }));
     });
   const documentOf = ({ id, count, datacenter }: Job) => ({
@@ -79,7 +98,14 @@ function nomadOf({ generated, hosts }: RunningCluster, scheduler: Scheduler, sto
     Version: 0,
     Datacenters: [datacenter],
     Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" },
-    TaskGroups: [{ Name: "web", Count: count, Affinities: rankAffinities(generated.policy) }],
+    TaskGroups: [
+      {
+        Name: "web",
+        Count: count,
+        Meta: smallGroupsFollow && count < 3 ? { ibrl_min_healthy: String(count - 1) } : {},
+        Affinities: rankAffinities(generated.policy),
+      },
+    ],
   });
   return {
     ...eligibilityCalls(({ operation }) => Promise.reject(new Error(`The model lacks the call "${operation}"`))),
@@ -87,6 +113,7 @@ function nomadOf({ generated, hosts }: RunningCluster, scheduler: Scheduler, sto
     job: (name) => responding(documentOf(jobs.get(name.jobId) as Job)).job(name),
     allocations: (name) => responding(allocationsOf(jobs.get(name.jobId) as Job)).allocations(name),
     planCopyOn: async ({ jobId }, _, clientIds) => {
+      scheduler.clients = running.clients();
       const hasRoom = scheduler
         .feasible(jobs.get(jobId) as Job)
         .some((node) => clientIds.includes(hosts[node]?.name ?? ""));
@@ -97,7 +124,7 @@ function nomadOf({ generated, hosts }: RunningCluster, scheduler: Scheduler, sto
       const [job, copy] = [jobs.get(jobId) as Job, Number(index)];
       const from = scheduler.copiesOf(job)[copy] as number;
       scheduler.replace(job, copy);
-      stops.push({ job, copy, from, to: scheduler.copiesOf(job)[copy] });
+      stops.push({ job, copy, from, to: scheduler.copiesOf(job)[copy], healthyAtMs: time.monoMs() + healthyAfterMs });
     },
   };
 }

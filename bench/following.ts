@@ -1,0 +1,62 @@
+/** Measures in virtual time how running jobs follow a database's failovers, with the shipped waits. */
+import { sum } from "../test/harness/generated-clusters/costs.js";
+import { type Failovers, playFailovers } from "../test/harness/generated-clusters/failovers.js";
+import { FIRST_UNSEEN_SEED } from "../test/harness/generated-clusters/generate.js";
+import { runBench } from "./report.js";
+
+const USUAL: Failovers = { nodes: 12, jobs: 10, count: 3, staysMinutes: [45] };
+const LARGE = { nodes: 500, staysMinutes: [25] };
+const SCENARIOS: readonly [name: string, differences: Partial<Failovers>][] = [
+  ["1 job", { jobs: 1 }],
+  ["10 jobs", {}],
+  ["30 jobs", { jobs: 30 }],
+  ["1 job of two copies", { jobs: 1, count: 2 }],
+  ["1 single copy", { jobs: 1, count: 1 }],
+  ["10 single copies", { count: 1 }],
+  ["back after 45 s", { staysMinutes: [0.75, 30] }],
+  ["back after 3 minutes", { staysMinutes: [3, 30] }],
+  ["6 failovers, 10 minutes apart", { staysMinutes: [10, 10, 10, 10, 10, 45] }],
+  ["4 failovers, 20 minutes apart", { staysMinutes: [20, 20, 20, 45] }],
+  ["500 nodes", LARGE],
+  ["500 nodes, room on 8 best ones", { ...LARGE, nodesWithRoom: 8 }],
+  ["500 nodes, room on 1 best one", { ...LARGE, nodesWithRoom: 1 }],
+];
+
+await runBench({ seeds: 10, "large-seeds": 3, seed: FIRST_UNSEEN_SEED }, async (flags, signal) => {
+  const rows = [];
+  for (const [what, differences] of SCENARIOS) {
+    const scenario = { ...USUAL, ...differences };
+    const count = scenario.nodes === LARGE.nodes ? flags["large-seeds"] : flags.seeds;
+    const outcomes: Awaited<ReturnType<typeof playFailovers>>[] = [];
+    for (let seed = flags.seed; seed < flags.seed + count; seed++) {
+      signal.throwIfAborted();
+      outcomes.push(await playFailovers(seed, scenario));
+    }
+    const mean = (key: keyof (typeof outcomes)[number]) => sum(outcomes.map((one) => one[key])) / count;
+    rows.push({
+      what,
+      minutes: mean("minutes"),
+      worstMinutes: Math.max(...outcomes.map(({ minutes }) => minutes)),
+      minutesAway: mean("minutesAway"),
+      leftPercent: 100 * mean("leftShare"),
+      stops: mean("stops"),
+      futilePercent: mean("stops") === 0 ? null : (100 * mean("futileStops")) / mean("stops"),
+    });
+  }
+  return {
+    title: "Following a database",
+    method:
+      `Simulated, from seed ${flags.seed}. Unless a row says otherwise: 12 nodes in three zones, ten jobs of three ` +
+      "copies, and one failover. A replacement is healthy after 15 s. The values are means over the seeds.",
+    columns: [
+      { key: "what", heading: "what" },
+      { key: "minutes", heading: "minutes until the last move has ended", digits: 1 },
+      { key: "worstMinutes", heading: "at worst", digits: 1 },
+      { key: "minutesAway", heading: "minutes in another zone", digits: 1 },
+      { key: "leftPercent", heading: "copies left behind, %", digits: 0 },
+      { key: "stops", heading: "stops", digits: 0 },
+      { key: "futilePercent", heading: "gained nothing, %", digits: 0 },
+    ],
+    rows,
+  };
+});
