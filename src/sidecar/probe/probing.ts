@@ -3,7 +3,7 @@
  * chooses the peers to probe, and evaluates the links. Peers are probed only once this node has published its own port.
  *
  * A worker sends the probes (prober.ts), and links/ turns the results into what this node signs. A node has links with
- * only a few peers (choose-peers.ts), so its cost stays constant as the cluster grows. It probes a few more in
+ * only a few peers (probe-plan.ts), so its cost stays constant as the cluster grows. It probes a few more in
  * rotation, only for their reputation (links/observations.ts).
  */
 import type { Logger } from "pino";
@@ -13,8 +13,8 @@ import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/telemetry/health-log.js";
 import { every } from "../../runtime/loops.js";
 import type { PeerRecords } from "../watch/peer-records.js";
-import { choosePeers } from "./peers/choose-peers.js";
 import { KnownPeers, type KnownPeersDeps, type ProbePeer } from "./peers/known-peers.js";
+import { type PeerStatus, planProbes } from "./peers/probe-plan.js";
 import { SignedLinks, type SignedLinksDeps } from "./links/signed-links.js";
 import type { AgreedKeys } from "./probe-keys.js";
 import { ProbePort, type ProbePortDeps } from "./probe-port.js";
@@ -34,6 +34,11 @@ interface LoopDeps {
   /** Logs when reading the peers' records from Consul starts or stops failing. */
   recordsHealth: Pick<HealthLog, "onResult">;
 }
+
+type KeyedPeer = ProbePeer & { keys: AgreedKeys };
+
+const keysOf = (peers: readonly { key: string }[]) => new Set(peers.map(({ key }) => key));
+const namesOf = (peers: readonly { name: string }[]) => peers.map(({ name }) => name);
 
 export class Probing {
   readonly port: ProbePort;
@@ -81,71 +86,90 @@ export class Probing {
     this.links.updateFaults();
   }
 
+  /** Makes a new plan, and gives it to the prober. */
   #choosePeers(): void {
-    const { prober, peerRecords, self, clock, logger } = this.deps;
+    const { self, logger } = this.deps;
     const { peers, links } = this;
     const slot = links.advanceSlot();
     // A peer without valid keys, such as a copy of this node, must not take another peer's place.
-    const known = peers.all().filter((peer): peer is ProbePeer & { keys: AgreedKeys } => peer.keys !== undefined);
-    // The reflector answers every known peer, because a failed Consul agent does not mean that the sidecar is down.
-    // Dead peers are not chosen for links, unless all seem dead: this node might then be the one that is cut off.
-    const isReplying = ({ key }: ProbePeer): boolean => {
-      const { answeredAtMs, silentSinceMs } = prober.reach.of(key);
-      if (answeredAtMs !== undefined && silentSinceMs === undefined) return true;
-      // The regular probes, like Consul's gossip, can take a dead ECMP path while scan probes from other ports get
-      // replies.
-      const { scan } = prober.report?.outgoing.find(({ id }) => id === key) ?? {};
-      return scan?.faults.some(({ what }) => what === "dead-paths") === true;
-    };
-    const alive = known.filter((peer) => peerRecords.isAlive(peer.name) || isReplying(peer));
-    // A peer that has left the cluster and does not reply is not probed at all, because its silence is not an outage.
-    const expected = known.filter(({ name }) => !peerRecords.hasLeft(name));
-    const members = alive.length > 0 ? alive : expected;
-    const keysOf = (some: readonly ProbePeer[]) => new Set(some.map(({ key }) => key));
-    const before = peers.linked;
-    // A peer that Consul reported as failed before this sidecar started is known by the faults that were saved.
-    const wasProbed = ({ key, name }: ProbePeer): boolean =>
-      before.has(key) || peers.dead.has(key) || links.log.hasActiveFault(name);
-    peers.dead = keysOf(expected.filter((peer) => !members.includes(peer) && wasProbed(peer)));
-    const chosen = choosePeers(peers.samplingInput, new Map(members.map(({ name, estimateUs }) => [name, estimateUs])));
-    // A delayed link is kept, because a new link to a slow node would take the delay as its baseline.
-    const delayed = members.filter(({ name }) => links.log.isDelayed(name)).slice(0, this.deps.peers);
-    const linked = members.filter(
-      (peer) => chosen.includes(peer.name) || delayed.includes(peer) || peers.isFellowServer(peer.name),
-    );
+    const known = peers.all().filter((peer): peer is KeyedPeer => peer.keys !== undefined);
+    const statuses = known.map((peer) => this.#statusOf(peer));
+
+    const { linked, dead, observed } = planProbes(statuses, peers.samplingInput);
+
+    if (linked.length !== peers.linked.size || linked.some(({ key }) => !peers.linked.has(key)))
+      logger.debug({ probed: namesOf(linked), known: known.length }, "probing these peers");
     peers.linked = keysOf(linked);
-    const candidates = members.filter((peer) => !linked.includes(peer) && peers.observes(peer)).map(({ name }) => name);
-    const inSlot = links.observed.choose(self.nodeRef?.node ?? "", slot, candidates);
+    peers.dead = keysOf(dead);
+    const inTurn = links.observed.choose(self.nodeRef?.node ?? "", slot, namesOf(observed));
+    this.#configureProber(known, inTurn);
+  }
+
+  #statusOf(peer: KeyedPeer): PeerStatus & Pick<ProbePeer, "key"> {
+    const { peerRecords } = this.deps;
+    const { peers, links } = this;
+    const { key, name, estimateUs } = peer;
+    return {
+      key,
+      name,
+      estimateUs,
+      isAlive: peerRecords.isAlive(name) || this.#isReplying(key),
+      hasLeft: peerRecords.hasLeft(name),
+      wasProbed: this.#hasLink(key) || links.log.hasActiveFault(name),
+      isDelayed: links.log.isDelayed(name),
+      isFellowServer: peers.isFellowServer(name),
+      isObserved: peers.observes(peer),
+    };
+  }
+
+  #hasLink(key: string): boolean {
+    return this.peers.linked.has(key) || this.peers.dead.has(key);
+  }
+
+  #isReplying(key: string): boolean {
+    const { prober } = this.deps;
+    const { answeredAtMs, silentSinceMs } = prober.reach.of(key);
+    if (answeredAtMs !== undefined && silentSinceMs === undefined) return true;
+    // The regular probes, like Consul's gossip, can take a dead ECMP path while scan probes from other ports get
+    // replies.
+    const { scan } = prober.report?.outgoing.find(({ id }) => id === key) ?? {};
+    return scan?.faults.some(({ what }) => what === "dead-paths") === true;
+  }
+
+  /** `inTurn` names the observed peers that are probed in this slot. */
+  #configureProber(known: readonly KeyedPeer[], inTurn: readonly string[]): void {
+    const { prober, clock } = this.deps;
+    const { peers, links } = this;
+    const probed = known.filter(({ key, name }) => this.#hasLink(key) || inTurn.includes(name));
+    // A new peer that has not discovered this node yet would look as if it were behind a firewall.
+    const knowsThisNode = (key: string) => !peers.isDiscoverySlow || prober.reach.of(key).answeredAtMs !== undefined;
+    const scanned = known.filter(({ key }) => this.#hasLink(key) && knowsThisNode(key));
+    const callers = known.filter(({ key }) => !peers.linked.has(key) && prober.report?.receiving?.includes(key));
     prober.setPeers({
-      targets: known.flatMap(({ key: id, name, contact: { address, port }, keys }) =>
-        peers.linked.has(id) || peers.dead.has(id) || inSlot.includes(name)
-          ? [{ id, address, port, key: keys.outgoing, reflector: "stateful" }]
-          : [],
-      ),
+      targets: probed.map(({ key: id, contact: { address, port }, keys }) => ({
+        id,
+        address,
+        port,
+        key: keys.outgoing,
+        reflector: "stateful",
+      })),
+      // The reflector answers every known peer, because a failed Consul agent does not mean that the sidecar is down.
       senders: known.map(({ key: id, contact: { address }, keys, pacesScans = false }) => ({
         id,
         address,
         key: keys.incoming,
         pacesScans,
       })),
-      scans: known
-        .filter(({ key }) => peers.linked.has(key) || peers.dead.has(key))
-        // A new peer that has not discovered this node yet would look as if it were behind a firewall.
-        .filter(({ key }) => !peers.isDiscoverySlow || prober.reach.of(key).answeredAtMs !== undefined)
-        .flatMap((peer) => this.scanTargetOf(peer, links.log.earlierLoss(peer.name, clock.nowMs())) ?? []),
-      callers: known
-        .filter(({ key }) => !peers.linked.has(key) && prober.report?.receiving?.includes(key) === true)
-        .flatMap((peer) => this.scanTargetOf(peer) ?? []),
+      scans: scanned.flatMap((peer) => this.scanTargetOf(peer, links.log.earlierLoss(peer.name, clock.nowMs())) ?? []),
+      callers: callers.flatMap((peer) => this.scanTargetOf(peer) ?? []),
     });
-    if ([...before].sort().join() !== [...peers.linked].sort().join())
-      logger.debug({ probed: linked.map(({ name }) => name), known: known.length }, "probing these peers");
   }
 
   /**
    * Returns undefined unless both ends accept scans. The reflector of an earlier release would drop most scan probes.
    */
   scanTargetOf(
-    { key: id, name, contact, keys, scanMtu, pacesScans }: ProbePeer & { keys: AgreedKeys },
+    { key: id, name, contact, keys, scanMtu, pacesScans }: KeyedPeer,
     earlierLoss?: EarlierLoss,
   ): ScanTarget | undefined {
     const { peerRecords } = this.deps;

@@ -3,7 +3,7 @@
  * these are all other nodes. In a large one they are the nodes that it might probe or be probed by (choose-peers.ts,
  * beacon/quality/draw.ts), and temporarily the nodes that a user probes.
  *
- * A known peer is `linked` (probed continuously) while choose-peers.ts selects it. A linked peer that is unresponsive,
+ * A known peer is `linked` (probed continuously) while probe-plan.ts selects it. A linked peer that is unresponsive,
  * and that Consul reports as dead, moves to `dead` and is still probed. It returns when it replies or Consul reports it
  * alive.
  */
@@ -146,7 +146,7 @@ export class KnownPeers {
     return this.#guestExpiryByNode.has(node);
   }
 
-  get samplingInput(): PeerSamplingParams {
+  get samplingInput(): Required<PeerSamplingParams> {
     const { clock, self, peers: count, peerRecords } = this.deps;
     return {
       self: self.nodeRef?.node ?? "",
