@@ -6,7 +6,7 @@
 import { percentile } from "../../beacon/quality/statistics.js";
 import type { Traffic } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { InterfaceCounters } from "../../runtime/telemetry/metrics.js";
+import type { InterfaceCounters } from "../../runtime/telemetry/metrics/host.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import { measured, type Reading, unmeasured } from "../../sidecar/measure/reading.js";
 

@@ -4,7 +4,7 @@
  */
 import { readFile } from "node:fs/promises";
 import { networkInterfaces } from "node:os";
-import type { InterfaceCounters } from "../../runtime/telemetry/metrics.js";
+import type { InterfaceCounters } from "../../runtime/telemetry/metrics/host.js";
 import { errorMessage } from "../../runtime/error-message.js";
 import { measured, type Reading, unmeasured } from "./reading.js";
 

@@ -3,7 +3,7 @@
  * only when it begins to fail or recovers.
  */
 import type { HealthLog } from "../../runtime/telemetry/health-log.js";
-import { WRITE_TARGETS, type WriteTarget } from "../../runtime/telemetry/metrics.js";
+import { WRITE_TARGETS, type WriteTarget } from "../../runtime/telemetry/metrics/publish.js";
 import type { Runtime } from "../../runtime/runtime.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import type { RecordHeader } from "../../beacon/records/record.js";

@@ -10,7 +10,7 @@ import type { PinStore } from "../../beacon/trust/pins.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Backoff } from "../../runtime/limits/backoff.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { WriteTarget } from "../../runtime/telemetry/metrics.js";
+import type { WriteTarget } from "../../runtime/telemetry/metrics/publish.js";
 import type { Self, SignedRecords } from "../self/self.js";
 import type { PublishTelemetry } from "./publish-telemetry.js";
 import type { OwnDiagnosis } from "../view/own-diagnosis.js";

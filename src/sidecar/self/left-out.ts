@@ -5,7 +5,7 @@
 import { excerpt } from "../../agents/json.js";
 import type { Clock } from "../../runtime/clock.js";
 import { errorMessage } from "../../runtime/error-message.js";
-import type { ItemSkippingComponent } from "../../runtime/telemetry/metrics.js";
+import type { ItemSkippingComponent } from "../../runtime/telemetry/metrics/self.js";
 
 export interface LeftOutItem {
   part: ItemSkippingComponent;

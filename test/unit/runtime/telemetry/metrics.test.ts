@@ -2,7 +2,7 @@ import { ConsulError } from "../../../../src/agents/consul/api.js";
 import { REJECT_REASONS } from "../../../../src/beacon/records/rejection.js";
 import { TRUST_STATES } from "../../../../src/beacon/trust/trust-state.js";
 import { OptionalGauge } from "../../../../src/runtime/telemetry/metric-factories.js";
-import { WRITE_TARGETS } from "../../../../src/runtime/telemetry/metrics.js";
+import { WRITE_TARGETS } from "../../../../src/runtime/telemetry/metrics/publish.js";
 import { SystemProbeClock } from "../../../../src/sidecar/probe/stamp/probe-clock.js";
 import { DEFAULT_PROBE_SETTINGS } from "../../../../src/sidecar/probe/probe-settings.js";
 import { Reflector } from "../../../../src/sidecar/probe/stamp/reflector.js";
