@@ -10,7 +10,7 @@ import { StateDirLock } from "./sidecar/disk/state-dir-lock.js";
 import { readKeysAndPrices } from "./sidecar/inputs.js";
 import { createProbe, loadProbeHost } from "./sidecar/probe/create.js";
 import { createUptime } from "./sidecar/probe/links/create-uptime.js";
-import { createPublishing } from "./sidecar/publish/create.js";
+import { createPublishing, NO_PUBLISHING } from "./sidecar/publish/create.js";
 import type { FormerKeySource } from "./sidecar/publish/own-key/key-recovery.js";
 import { PublishTelemetry } from "./sidecar/publish/publish-telemetry.js";
 import { connectAgents } from "./sidecar/self/agents.js";
@@ -78,15 +78,17 @@ export async function createCore(
       calls: features.flatMap((feature) => feature.calls ?? []),
       featureStatus: () => Object.assign({}, ...features.map((feature) => feature.status?.())),
     });
-    const publish = createPublishing(context, {
-      watch,
-      probe,
-      diagnosis,
-      telemetry,
-      grpcPort: servers.grpcPort,
-      contributions: [uptime, ...features.flatMap((feature) => feature.publishes ?? [])],
-      formerKey,
-    });
+    const publish = settings.isController
+      ? NO_PUBLISHING
+      : createPublishing(context, {
+          watch,
+          probe,
+          diagnosis,
+          telemetry,
+          grpcPort: servers.grpcPort,
+          contributions: [uptime, ...features.flatMap((feature) => feature.publishes ?? [])],
+          formerKey,
+        });
     const reconcilers = {
       "state directory": () => lock.reconcile(),
       "certificates for Consul": async () => agents.consul.reloadTls(),
@@ -99,7 +101,7 @@ export async function createCore(
       probe.loops,
       uptime.loops,
       viewLoops,
-      agents.loops,
+      settings.isController ? {} : agents.loops,
       servers.loops,
       reconcileLoops(reconcilers, clock, agents.consulHealth.health),
       ...features.map((feature) => feature.loops),

@@ -1,13 +1,15 @@
-/** Starts the sidecar: it builds the core (core.ts) and the optional features, and runs them together. */
+/** Starts the sidecar or the controller: it builds the core (core.ts) and the optional features, and runs them together. */
 import type { Logger } from "pino";
 import { createCore } from "./core.js";
+import type { Core, Feature } from "./feature.js";
 import { createBandwidth } from "./features/bandwidth/create.js";
 import { withEarlierDefaults } from "./features/earlier-releases.js";
 import { createFederation, loadFederationConfig } from "./features/federation/create.js";
 import { createIncidents } from "./features/incidents/create.js";
 import { checkTemplateDirectory, createPinnedWorkloads } from "./features/pinned-workloads/create.js";
 import { createPlacement } from "./features/placement/create.js";
-import { loadPlacementConfig } from "./features/placement/config.js";
+import { loadPlacementConfig, type PlacementConfig } from "./features/placement/config.js";
+import { createControllerMembership } from "./features/placement/leader/controller.js";
 import { createRunRecords } from "./features/run-records/create.js";
 import { createSteering, type Steering } from "./features/steering/create.js";
 import { createTraffic } from "./features/traffic/create.js";
@@ -38,21 +40,39 @@ export async function runSidecar(
   const core = await createCore(settings, runtime, signal, formerKey);
   const effectiveSettings = withEarlierDefaults(settings, logger);
   const traffic = createTraffic(core, effectiveSettings);
-  const placement = createPlacement(core, placementConfig, {
+  const placement = createPlacementFeatures(core, placementConfig);
+  await core.run([
+    createIncidents(core, settings),
+    ...placement,
+    createRunRecords(core, settings, traffic.totals),
+    traffic,
+    createBandwidth(core, effectiveSettings, traffic.totals),
+    createFederation(core, federationConfig),
+  ]);
+}
+
+/** Runs only the features of placement, without being a node. It ends and rejects as `runSidecar` does. */
+export async function runController(
+  settings: SidecarSettings,
+  logger: Logger,
+  signal: AbortSignal,
+  version?: string,
+): Promise<void> {
+  for (const fields of mistypedVariables(process.env)) logger.warn(fields, "an unknown variable has no effect");
+  const runtime = createRuntime(logger, async () => (await readInterfaces()).value, version);
+  checkTemplateDirectory(settings.placement);
+  const placementConfig = loadPlacementConfig(settings, runtime);
+  const core = await createCore(settings, runtime, signal);
+  await core.run([createControllerMembership(core), ...createPlacementFeatures(core, placementConfig)]);
+}
+
+function createPlacementFeatures(core: Core, config: PlacementConfig): Feature[] {
+  const placement = createPlacement(core, config, {
     rankStatus: () => steering.rankStatus(),
     rankedJob: (...query) => steering.rankedJob(...query),
     removePolicy: (...request) => steering.removePolicy(...request),
   });
   const pinnedWorkloads = createPinnedWorkloads(core, placement);
   const steering: Steering = createSteering(core, placement, pinnedWorkloads.isLeading);
-  await core.run([
-    createIncidents(core, settings),
-    placement.feature,
-    pinnedWorkloads,
-    steering,
-    createRunRecords(core, settings, traffic.totals),
-    traffic,
-    createBandwidth(core, effectiveSettings, traffic.totals),
-    createFederation(core, federationConfig),
-  ]);
+  return [placement.feature, pinnedWorkloads, steering];
 }

@@ -41,6 +41,52 @@ export function resolveSettings(sources: SettingSources) {
   };
 }
 
+const CONTROLLER_GROUPS = new Set(["Trust", "Consul", "Nomad", "Policy", "Placement", "Logging", "Timing"]);
+const CONTROLLER_NAMES = new Set<SettingName>([
+  "state-dir",
+  "grpc-bind-addr",
+  "http-bind-addr",
+  "http-host-name",
+  "insecure-bind",
+  "probe-scans",
+]);
+
+/** Returns false for a setting that concerns only a node, such as a price or the probe port. */
+export function appliesToController({ name, group }: (typeof SETTINGS)[number]): boolean {
+  if (name === "enable-placement" || name === "nomad-metadata") return false;
+  return CONTROLLER_GROUPS.has(group) || CONTROLLER_NAMES.has(name);
+}
+
+/**
+ * A controller can be given all settings of a sidecar. It does not even check those of a node, because they can name
+ * files that its host lacks. Throws SettingsError.
+ */
+export function resolveControllerSettings({ flags, env, file, ...host }: SettingSources): SidecarSettings {
+  const ignored = new Set(
+    SETTINGS.filter((spec) => !appliesToController(spec)).flatMap(({ name, env }) => [name, env]),
+  );
+  const kept = <T>(values: Readonly<Record<string, T>>) =>
+    Object.fromEntries(Object.entries(values).filter(([key]) => !ignored.has(key)));
+  const settings = resolveSettings({
+    ...host,
+    flags: kept(flags),
+    env: kept(env),
+    ...(file && { file: { path: file.path, content: kept(file.content) } }),
+  });
+  // The defaults of the directory and the ports must not be those of a sidecar on the same host.
+  const { defaults, stateDir } = settings;
+  const anyPort = { host: "127.0.0.1", port: 0 };
+  return {
+    ...settings,
+    ...(defaults.has("state-dir") && { stateDir: `${stateDir}-controller` }),
+    ...(defaults.has("grpc-bind-addr") && { grpcBind: anyPort }),
+    ...(defaults.has("http-bind-addr") && { httpBind: anyPort }),
+    isController: true,
+    probeBind: null,
+    placement: { ...settings.placement, placer: true },
+  };
+}
+
 /** Returns the unknown IBRL_* variables that resemble a known one, each with the variable that was probably meant. */
 export function mistypedVariables(env: SettingSources["env"]): { variable: string; meant: string }[] {
   const ours = (names: readonly string[]) =>

@@ -26,6 +26,7 @@ import ClusterStop from "./cluster/stop.js";
 import ClusterTop from "./cluster/top.js";
 import ClusterUsage from "./cluster/usage.js";
 import ClusterWhyNot from "./cluster/why-not.js";
+import Controller from "./controller.js";
 import Dev from "./dev.js";
 import Doctor from "./doctor.js";
 import IdentityAdopt from "./identity/adopt.js";
@@ -86,6 +87,7 @@ export const COMMANDS: Record<string, Command.Class> = {
   "cluster:top": ClusterTop,
   "cluster:usage": ClusterUsage,
   "cluster:why-not": ClusterWhyNot,
+  controller: Controller,
   dev: Dev,
   doctor: Doctor,
   "identity:adopt": IdentityAdopt,

@@ -1,12 +1,9 @@
-import { hostname } from "node:os";
-import { Flags, type Interfaces } from "@oclif/core";
+import type { Interfaces } from "@oclif/core";
 import { BaseCommand } from "../cli/command/base-command.js";
-import { runDaemon, settingFlags } from "../cli/command/daemon.js";
+import { configFlag, runDaemon, settingFlags, settingSources } from "../cli/command/daemon.js";
 import { copyFormerKey } from "../cli/local/adopt-state.js";
 import { prepareHandover, runWithHandover } from "../cli/local/key-handover.js";
-import type { RawSettings } from "../runtime/settings/settings.js";
 import { resolveSettings, type SettingName, SETTINGS } from "../settings.js";
-import { readConfigFile } from "../runtime/settings/setting-values.js";
 import { RUN_AS_OWNER_ADVICE, StateError } from "../sidecar/disk/atomic-file.js";
 
 export default class Sidecar extends BaseCommand {
@@ -36,26 +33,13 @@ export default class Sidecar extends BaseCommand {
     "log-level",
   ];
   static override flags: Interfaces.FlagInput = {
-    config: Flags.string({
-      summary: "JSON file with settings. Its keys are the flag names without the leading dashes.",
-      env: "IBRL_CONFIG",
-      helpValue: "FILE",
-      helpGroup: "Node",
-    }),
+    config: configFlag,
     ...settingFlags(SETTINGS),
   };
 
   async run(): Promise<void> {
     const { flags } = await this.parse(Sidecar);
-    const { config: path, json: _, ...given } = flags as RawSettings & { config?: string };
-    const settingsOf = () =>
-      resolveSettings({
-        flags: given,
-        env: process.env,
-        hostname: hostname(),
-        isRoot: process.geteuid?.() === 0,
-        ...(path === undefined ? {} : { file: { path, content: readConfigFile(path, "--config") } }),
-      });
+    const settingsOf = () => resolveSettings(settingSources(flags));
     await runDaemon(this, "sidecar", settingsOf, async (settings, logger, signal) => {
       const { runSidecar } = await import("../main.js");
       const run = (until: AbortSignal, more = {}) =>

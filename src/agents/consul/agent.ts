@@ -171,15 +171,24 @@ export function agentCalls(transport: Transport): AgentCalls {
       return transport.call(options, { operation: "event.list", needs, request, decode });
     },
 
-    createSession: ({ name, ttlMs, lockDelayMs }, options) =>
+    registerNode: (node, options) =>
+      transport.call(options, {
+        operation: "catalog.register",
+        needs: `node:write on "${node}"`,
+        // Consul requires an address. No host has a name below .invalid (RFC 2606), so nothing is sent there.
+        request: { method: "PUT", path: "/catalog/register", body: { Node: node, Address: `${node}.invalid` } },
+        decode: expectTrue,
+      }),
+    createSession: ({ name, ttlMs, lockDelayMs, node }, options) =>
       transport.call(options, {
         operation: "session.create",
-        needs: SESSION_PERMISSION,
+        needs: node === undefined ? SESSION_PERMISSION : `session:write on "${node}"`,
         request: requests.session.create({
           name,
           ttl: `${ttlMs}ms`,
           lockdelay: `${lockDelayMs}ms`,
           behavior: "delete",
+          ...(node !== undefined && { node, checks: [] }),
         }),
         decode: (response) => objectId.read(response.json()),
       }),

@@ -273,6 +273,8 @@ export interface SessionSpec {
   ttlMs: number;
   /** After the session ends, its locks cannot be acquired for this time. */
   lockDelayMs: number;
+  /** The session then belongs to this node of the catalog instead of the agent's, and no health check can end it. */
+  node?: string;
 }
 
 /**
@@ -280,6 +282,8 @@ export interface SessionSpec {
  * rejects only with ConsulError.
  */
 export interface ConsulSessions {
+  /** Adds a node without an agent to the catalog, so that sessions can belong to it. */
+  registerNode(node: string, options?: CallOptions): Promise<void>;
   /**
    * Returns the ID of a new session. The session also ends if this agent's node fails, and its locked keys are then
    * deleted.

@@ -1,5 +1,6 @@
 /** Implements the reads of Consul's catalog: service instances with their checks, nodes and network coordinates. */
 import * as json from "../../beacon/json/json-fields.js";
+import { CONTROLLER_NODE } from "../../beacon/records/consul-documents.js";
 import { stringRecord } from "../json.js";
 import type {
   BlockingOptions,
@@ -46,12 +47,12 @@ export function catalogCalls(transport: Transport): CatalogCalls & ConsulWan {
         options,
         filterExpression({ "Service.ID": options.serviceId, "Node.Node": options.node }),
       ),
-    nodes: (options) =>
-      list(
-        { operation: "catalog.nodes", needs: "node:read", request: requests.catalog.node.list() },
-        nodeWithMeta,
-        options,
-      ),
+    nodes: async (options) => {
+      const spec = { operation: "catalog.nodes", needs: "node:read", request: requests.catalog.node.list() };
+      const read = await list(spec, nodeWithMeta, options);
+      // The controllers' entry is left out here, so that no reader of the catalog can take it for a host.
+      return { ...read, value: read.value.filter(({ node }) => node !== CONTROLLER_NODE) };
+    },
     nodeEntry: (node, options) =>
       transport.call(options, {
         operation: "catalog.node",

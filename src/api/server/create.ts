@@ -59,10 +59,8 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
     onResponse: (path, code) => metrics.apiRequest("grpc", path, code),
   });
   let grpcPort: number | undefined;
-  const readiness = {
-    status: () => ({ ...readyStatus(self, agents), ...featureStatus() }),
-    hasJoined: () => self.hasPublished,
-  };
+  const status = () => ({ ...readyStatus(self, agents), ...featureStatus() });
+  const readiness = { status, hasJoined: () => (settings.isController ? status().ready : self.hasPublished) };
   const shared = { insecureBind, guard, logger, reader: view, readiness, registry: metrics.registry };
   const health = settings.healthBind && new HttpApi({ kind: "health", bind: settings.healthBind, ...shared });
   const http = new HttpApi({
@@ -95,7 +93,7 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
           consul: agents.consul.address,
           stateDir: settings.stateDir,
         },
-        "sidecar ready",
+        settings.isController ? "controller ready" : "sidecar ready",
       );
     },
     /** Makes the gRPC health check report SERVING. */

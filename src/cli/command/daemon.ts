@@ -2,13 +2,15 @@
  * Helps the commands that run until they are stopped: it makes flags from settings, handles signals, and runs
  * `--watch`.
  */
+import { hostname } from "node:os";
 import { type Command, Flags } from "@oclif/core";
 import type { Logger } from "pino";
 import { messageWithSource } from "../../agents/setting-text.js";
 import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
-import type { SettingSpec, CoreSettings } from "../../runtime/settings/settings.js";
+import { readConfigFile, type SettingSources } from "../../runtime/settings/setting-values.js";
+import type { CoreSettings, RawSettings, SettingSpec } from "../../runtime/settings/settings.js";
 import { withoutSecrets } from "../flags/secrets.js";
 import { withProgramName } from "./program-name.js";
 
@@ -20,6 +22,25 @@ const EXPECTED_ERRORS = new Set(["SettingsError", "StateError", "BindError", "Lo
 export function settingFlags(settings: readonly SettingSpec[]) {
   const shown = settings.filter(({ secret }) => secret !== true);
   return Object.fromEntries(shown.map((spec) => [spec.name, flagFromSetting(spec)]));
+}
+
+export const configFlag = Flags.string({
+  summary: "JSON file with settings. Its keys are the flag names without the leading dashes.",
+  env: "IBRL_CONFIG",
+  helpValue: "FILE",
+  helpGroup: "Node",
+});
+
+/** Collects a command's parsed flags, the environment and the file of --config. Throws SettingsError. */
+export function settingSources(flags: object): SettingSources {
+  const { config: path, json: _, ...given } = flags as RawSettings & { config?: string };
+  return {
+    flags: given,
+    env: process.env,
+    hostname: hostname(),
+    isRoot: process.geteuid?.() === 0,
+    ...(path === undefined ? {} : { file: { path, content: readConfigFile(path, "--config") } }),
+  };
 }
 
 /** The flag has no oclif default, because that would override the environment and the settings file. */

@@ -9,6 +9,7 @@ import { projectRoot } from "../../dev/project-root.js";
 const TEMPLATES = {
   sidecar: ["consul-sidecar.hcl.tpl"],
   placer: ["consul-sidecar.hcl.tpl", "consul-placer.hcl.tpl"],
+  controller: ["consul-controller.hcl.tpl"],
   services: ["consul-services.hcl.tpl"],
   shared: ["consul-shared.hcl.tpl"],
   reader: ["consul-reader.hcl.tpl"],
@@ -25,6 +26,7 @@ export default class AclRender extends BaseCommand {
     "SECURITY.md explains what a stolen token can do.\n\n" +
     "Use the role `sidecar` for each node, or `placer` if the node's sidecar has placement enabled. " +
     "Add `services` to a placer's token if a policy names a Consul service. " +
+    "Use `controller` for `hypercore controller`. " +
     "Use `shared` for one token on all nodes, if the nodes trust each other. " +
     "Use `reader` for commands with --consul. " +
     "Use `operator` for `policy put`, `policy remove`, `trust allow`, `trust pin`, `trust unpin`, `silence add` and `silence remove`. " +

@@ -6,6 +6,7 @@ import { isIP } from "node:net";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { CA_AND_PROXY_VARIABLES } from "../../agents/settings.js";
+import { sanitizeText } from "../../beacon/records/fields.js";
 import { TRUST_MODES, type TrustMode } from "../../beacon/trust/trust-policy.js";
 import { settingGroup, type SettingValues } from "./setting-table.js";
 import {
@@ -51,6 +52,11 @@ export const CORE_SETTINGS = [
     "advertise-addr",
     "text",
     "IP address at which other nodes reach this node. Default: the address of the Consul agent.",
+  ),
+  nodeSetting(
+    "fallback-zone",
+    "text",
+    "Zone of this node if neither Consul nor Nomad names one. The zone decides the prices of --beacon-price-to.",
   ),
   nodeSetting(
     "capability",
@@ -410,6 +416,8 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     stateDir: text("state-dir") || defaultStateDir(sources.isRoot),
     nodeName: text("node-name") || sources.hostname,
     ...(advertiseAddr !== undefined && { advertiseAddr }),
+    /** The text is empty if there is no fallback. */
+    fallbackZone: parseZone(get("fallback-zone")),
     capabilities: list("capability"),
     trustMode: text("trust-mode") as TrustMode,
     /** Each entry is a public key in hex, or the path of a file that contains keys. */
@@ -445,6 +453,8 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     // These two variables are passed on only so that agents/consul/settings.ts can reject them.
     consulEnv: agentEnv("Consul", ["CONSUL_NAMESPACE", "CONSUL_PARTITION"]),
     nomadEnv: agentEnv("Nomad"),
+    /** A controller leads the placement without being a node. It neither measures nor publishes. */
+    isController: false,
     isNomadTask: sources.env["NOMAD_ALLOC_ID"] !== undefined,
     nomadMetadata: isOn("nomad-metadata"),
     logLevel: text("log-level") as "debug" | "info" | "warn" | "error",
@@ -470,6 +480,12 @@ function parseWholeNumber(setting: RawSetting): number {
     setting.where,
     `${number} is not a whole number. Write ${Math.floor(number)} or ${Math.ceil(number)}.`,
   );
+}
+
+function parseZone(setting: RawSetting): string {
+  const zone = parseTextSetting(setting);
+  if (sanitizeText(zone) === zone) return zone;
+  throw new SettingsError(setting.where, "is too long for a zone, or has control characters");
 }
 
 function parseProbeBind(setting: RawSetting): HostPort | null | undefined {

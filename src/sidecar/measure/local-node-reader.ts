@@ -5,7 +5,7 @@
 import type { Logger } from "pino";
 import type { Clock } from "../../runtime/clock.js";
 import { measured, type NodeReader, type Reading, type Readings, unmeasured } from "./reading.js";
-import type { NodeAllocation, NomadApi } from "../../agents/nomad/api.js";
+import type { NodeAllocation, NomadApi, NomadNode } from "../../agents/nomad/api.js";
 import { detectCapabilities } from "./capabilities.js";
 import { toRecordCoordinate } from "../../beacon/quality/coordinate.js";
 import type { NodeSummary } from "../../beacon/quality/node-summary.js";
@@ -48,6 +48,8 @@ export interface LocalNodeReaderDeps {
   price: PriceSource;
   hostname: string;
   hostPaths: HostRuntimePaths;
+  /** The text is empty if there is no fallback. */
+  fallbackZone: string;
   extraCapabilities: readonly string[];
   /** Returns the latency, jitter and loss that this node's probes measured, or undefined while no peer is probed. */
   probeSummary: () => NodeSummary | undefined;
@@ -67,6 +69,7 @@ export class LocalNodeReader implements NodeReader {
   #coordinate: { value: CoordinateReading; atMs: number } | undefined;
   #host: { value: HostRuntimes; atMs: number } | undefined;
   #queues: { value: AgentSelf["serfQueues"]; atMs: number } | undefined;
+  #hasOwnZone = false;
   readonly #nomad: CachingNomad;
 
   constructor(private readonly deps: LocalNodeReaderDeps) {
@@ -96,7 +99,7 @@ export class LocalNodeReader implements NodeReader {
     const queue = queueDepthOf(agent, local);
     const workloads = workloadsOf(local.allocations);
     const detected = detectCapabilities(local.node, host, extraCapabilities);
-    const zone = self?.zone ?? local.node.value?.zone;
+    const zone = this.#zoneOf(self, local.node.value);
     const all = {
       coordinate,
       "queue depth": queue,
@@ -119,6 +122,13 @@ export class LocalNodeReader implements NodeReader {
     });
     for (const read of this.deps.extraReaders) Object.assign(readings, await read(self, local.allocations, signal));
     return readings;
+  }
+
+  /** The fallback does not replace the zone of an agent that is only down, because that would sign wrong prices. */
+  #zoneOf(consul: AgentSelf | undefined, nomad: NomadNode | undefined): string | undefined {
+    const zone = consul?.zone ?? nomad?.zone;
+    if (zone !== undefined || (consul !== undefined && nomad !== undefined)) this.#hasOwnZone = zone !== undefined;
+    return this.#hasOwnZone ? zone : this.deps.fallbackZone || undefined;
   }
 
   /**

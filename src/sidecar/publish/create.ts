@@ -52,6 +52,14 @@ export interface Publishing {
   loops: Loops;
 }
 
+/** A controller is no node, and so has nothing to publish. */
+export const NO_PUBLISHING: Publishing = {
+  publishFirst: async () => {},
+  leave: async () => {},
+  reconcilers: {},
+  loops: {},
+};
+
 /** Publishing measures this host and signs through these members, which a simulation replaces. */
 const THIS_HOST = {
   createCauses: (deps: OwnCausesDeps): Pick<OwnCauses, "fields"> => new OwnCauses(deps),
@@ -76,6 +84,7 @@ export function createPublishing(
     price,
     nomad,
     hostname: hostname(),
+    fallbackZone: settings.fallbackZone,
     hostPaths: defaultHostPaths(process.env["XDG_RUNTIME_DIR"], process.env["DOCKER_HOST"]),
     get extraCapabilities() {
       return [...settings.capabilities, ...contributions.flatMap(({ capabilities }) => capabilities ?? [])];

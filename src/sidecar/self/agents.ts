@@ -9,6 +9,7 @@ import type { CoreSettings } from "../../runtime/settings/settings.js";
 import { OwnProblems } from "./own-problems.js";
 import { LeftOutItems } from "./left-out.js";
 import { ConsulHealth } from "./consul-health.js";
+import { withControllerSessions } from "./controller-sessions.js";
 import { createServerPorts, NomadContact } from "./server-contact.js";
 import type { ServerPorts } from "./server-ports.js";
 import { OwnAgent } from "./agent-faults/own-agent.js";
@@ -63,7 +64,7 @@ export function connectAgents(settings: CoreSettings, runtime: Runtime, connect 
   const contact = new NomadContact(clock);
   const serverPorts = createServerPorts({ consul, consulHealth, nomad: contact }, runtime);
   return {
-    consul,
+    consul: settings.isController ? withControllerSessions(consul) : consul,
     nomad: { ...nomad, self: (options) => contact.observe(nomad.self(options)) },
     consulHealth,
     problems,

@@ -9,6 +9,7 @@ import { isOwnAgentFaulty } from "../../beacon/diagnosis/causes/agent-causes.js"
 import { claimsOfUntimely } from "../../beacon/diagnosis/causes/clocks.js";
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { type LinkView, measuredLinks } from "../../beacon/quality/links.js";
+import { CONTROLLER_NODE } from "../../beacon/records/consul-documents.js";
 import { isNotInFuture } from "../../beacon/records/record.js";
 import {
   hasVisibleValues,
@@ -133,7 +134,7 @@ export class ClusterView {
     const { isCatalogCurrent } = this.deps.consulHealth;
     const views = buildNodeViews({
       own: self.node,
-      nodes: [self, ...others],
+      nodes: self.node === CONTROLLER_NODE ? others : [self, ...others],
       removed,
       missing,
       isCatalogCurrent,

@@ -230,9 +230,11 @@ export function createWatch(
         () => consulHealth.pollIntervalMs,
         (until) => consulHealth.poll(until),
       ),
-      "own place": onTick(clock, settings.measureIntervalMs, (until) => selfCheck.check(until), {
-        onResult: consulHealth.health("consul own record").onResult,
-      }),
+      "own place": settings.isController
+        ? undefined
+        : onTick(clock, settings.measureIntervalMs, (until) => selfCheck.check(until), {
+            onResult: consulHealth.health("consul own record").onResult,
+          }),
       watcher: (until) => watcherLoop.run(until),
       events: (until) => untilJoined(until).then(() => events(until)),
       clocks: (until) => clockSampler.run(until),

@@ -14,6 +14,7 @@ import type { NodeRef, Self } from "../../../sidecar/self/self.js";
 const TEST_INTERVAL_MS = 300_000;
 /** This interval applies while a permission is missing or unknown. A spawn also repeats a test that is older. */
 const RETEST_INTERVAL_MS = 15_000;
+const JOIN_POLL_INTERVAL_MS = 1_000;
 const NO_JOB_ID = "ibrl-may-read";
 
 /** The parts of a spawn's result that depend on the permissions. */
@@ -49,7 +50,10 @@ export class OwnPermissions {
   }
 
   run(signal: AbortSignal): Promise<void> {
-    const pauseMs = () => (this.#isAllAnswered && this.#refusals.size === 0 ? TEST_INTERVAL_MS : RETEST_INTERVAL_MS);
+    const pauseMs = () => {
+      if (this.deps.self.nodeRef === undefined) return JOIN_POLL_INTERVAL_MS;
+      return this.#isAllAnswered && this.#refusals.size === 0 ? TEST_INTERVAL_MS : RETEST_INTERVAL_MS;
+    };
     return every(this.deps.clock, pauseMs, () => this.#testAll(signal))(signal);
   }
 

@@ -1,6 +1,7 @@
 /** Checks the shipped Consul ACL policies against the KV keys and names that the code uses. */
 import {
   allowListKey,
+  CONTROLLER_NODE,
   EVENT_NAME,
   NODES_PREFIX,
   pinKey,
@@ -90,7 +91,7 @@ describe("aclPolicy", () => {
         if (resource === "key_prefix") expect(label).toMatch(/\/$/);
         if (policy === "write" && resource.startsWith("key"))
           expect(label).toMatch(
-            role === "placer"
+            role === "placer" || role === "controller"
               ? PLACER_PREFIXES
               : role === "operator"
                 ? OPERATOR_PREFIXES
@@ -110,6 +111,14 @@ describe("aclPolicy", () => {
       .replace(/^(agent|key) /gm, "$1_prefix ")
       .replace(/node-1\/?"/g, '"');
     expect(rulesIn(policyOf("shared", undefined, "dc7"))).toEqual(rulesIn(widened));
+  });
+
+  test("for the role controller grants the node and the sessions of the controller's name, and of no other", () => {
+    const rules = rulesIn(policyOf("controller", undefined, "dc7"));
+    expect(rules.filter(({ resource, policy }) => policy === "write" && resource !== "key_prefix")).toEqual([
+      { resource: "node", label: CONTROLLER_NODE, policy: "write" },
+      { resource: "session", label: CONTROLLER_NODE, policy: "write" },
+    ]);
   });
 
   test("rejects a missing node name and one that could inject HCL", () => {

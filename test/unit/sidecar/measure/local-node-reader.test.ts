@@ -30,6 +30,7 @@ function fixture(overrides: Partial<LocalNodeReaderDeps> = {}) {
     price: { read: () => measured(10_000), isDefault: true },
     hostname: "n1",
     hostPaths: { kvm: "/nonexistent/kvm", engineSockets: [] },
+    fallbackZone: "",
     extraCapabilities: ["gpu"],
     probeSummary: () => world.summary as never,
     extraReaders: [],
@@ -48,6 +49,34 @@ describe("LocalNodeReader", () => {
       priceMicroUsdPerGb: 10_000,
       isDefaultPrice: true,
     });
+  });
+
+  test("uses the fallback zone last, and not in place of the zone of an agent that is down", async () => {
+    let [nomadZone, isNomadDown] = [undefined as string | undefined, false];
+    const never = new Promise(() => {});
+    const node = () => ({ id: "id", zone: nomadZone, attributes: new Map([["unique.consul.name", "n1"]]) });
+    const zoneWith = async (...agents: (AgentSelf | undefined)[]) => {
+      const nomad = {
+        self: async () => {
+          if (isNomadDown) throw new NomadError("unreachable", "agent.self", "connection refused");
+          return { isClient: true, nodeId: "id" };
+        },
+        node: (_: string, { index }: { index?: string }) =>
+          index === undefined ? Promise.resolve({ ...node(), drivers: new Map(), devices: [], index: "1" }) : never,
+        allocations: () => Promise.reject(new NomadError("permission", "allocations", "denied")),
+        waitingEvaluations: async () => [],
+      } as unknown as NomadApi;
+      const { reader } = fixture({ fallbackZone: "fra", nomad });
+      const zones = [];
+      for (const agent of agents) zones.push((await reader.read(agent, signal)).zone);
+      return zones;
+    };
+    const { zone: _, ...withoutZone } = AGENT;
+    expect(await zoneWith(AGENT, undefined, withoutZone)).toEqual(["west", undefined, "fra"]);
+    nomadZone = "eu-1a";
+    expect(await zoneWith(withoutZone)).toEqual(["eu-1a"]);
+    isNomadDown = true;
+    expect(await zoneWith(withoutZone)).toEqual(["fra"]);
   });
 
   test("estimates the latency from coordinates until probes measure it", async () => {

@@ -1,0 +1,35 @@
+/**
+ * Makes a controller a member of its cluster. A sidecar joins when it first publishes, under its agent's name. A
+ * controller publishes nothing, and takes only the datacenter from its agent.
+ */
+import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
+import type { Core, Feature } from "../../../feature.js";
+import { every } from "../../../runtime/loops.js";
+import { computeCadence, TYPICAL_BEACON_BYTES } from "../../../sidecar/self/cadence.js";
+
+const JOIN_RETRY_INTERVAL_MS = 1_000;
+const JOINED_INTERVAL_MS = 30_000;
+
+export function createControllerMembership({ settings, runtime, agents, self, watch }: Core): Feature {
+  const { consulHealth, nomad } = agents;
+  /** The flag stays true during an outage, because a controller on another client would fare no better. */
+  let isReady = false;
+  const join = async (signal: AbortSignal): Promise<void> => {
+    const agent = await consulHealth.poll(signal);
+    if (agent === undefined) return;
+    const { datacenter, address, lanMembers } = agent;
+    const node = { node: CONTROLLER_NODE, nodeId: "", datacenter, address };
+    self.membership = { state: "joined", node, memberAddress: address };
+    // In a sidecar, the prober reads the members and counts the sidecars.
+    await watch.peerRecords.list(signal);
+    const sidecars = watch.peerRecords.nodes?.size ?? lanMembers;
+    self.cadence = computeCadence(sidecars, TYPICAL_BEACON_BYTES, settings, lanMembers);
+    if (!isReady) await nomad.serverVersions({ signal });
+    isReady = true;
+  };
+  const pauseMs = () => (isReady ? JOINED_INTERVAL_MS : JOIN_RETRY_INTERVAL_MS);
+  return {
+    loops: { membership: every(runtime.clock, pauseMs, join, consulHealth.health("controller's agents")) },
+    status: () => ({ ready: isReady }),
+  };
+}
