@@ -1,5 +1,5 @@
 /**
- * Exports the types and errors of the Nomad client. connect.ts makes the calls, and decode.ts decodes their responses.
+ * Exports the types and errors of the Nomad client. connect.ts joins the calls, and decode.ts decodes their responses.
  */
 import type { NomadConnection } from "./connect.js";
 import type * as decode from "./decode.js";

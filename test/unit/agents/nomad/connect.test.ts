@@ -5,7 +5,8 @@ import { type AddressInfo, createServer as createTcpServer, type Server, type So
 import { text } from "node:stream/consumers";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { connectNomad, type NomadConnection, type NomadLimits } from "../../../../src/agents/nomad/connect.js";
+import type { NomadLimits } from "../../../../src/agents/nomad/calls/sender.js";
+import { connectNomad, type NomadConnection } from "../../../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../../../src/agents/nomad/settings.js";
 import type { AgentErrorCode } from "../../../../src/agents/agent-error.js";
 import { NomadError } from "../../../../src/agents/nomad/api.js";

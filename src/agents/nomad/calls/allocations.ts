@@ -1,0 +1,172 @@
+/** Implements the calls that read allocations, with their usage, reservations and logs. */
+import { undefinedOnError } from "../../agent-error.js";
+import { forEachConcurrently } from "../../for-each-concurrently.js";
+import { decodeEntries } from "../../json.js";
+import {
+  type BlockingCallOptions,
+  type Indexed,
+  isSingleItemError,
+  JOB_LIST,
+  jobPath,
+  jobRead,
+  nodePath,
+  type NomadCallOptions,
+} from "../call.js";
+import {
+  bandwidthReservation,
+  decodeAllocationReservations,
+  decodeAllocations,
+  decodeJobAllocations,
+  decodeNodeAllocation,
+  decodeNodeAllocations,
+  decodePorts,
+  decodeStopOnDisconnectDelays,
+  decodeUsage,
+  type SkipHandler,
+} from "../decode.js";
+import { BANDWIDTH_META_KEY } from "../job-meta.js";
+import { type NomadSender, withBlockingIndex } from "./sender.js";
+
+type NodeAllocation = ReturnType<typeof decodeNodeAllocation>;
+
+/** This is the longest delay that a Node.js timer supports, about 24 days. */
+const MAX_TIMER_MS = 0x7fff_ffff;
+/**
+ * If a node's allocations are read one by one, the response size limit `maxBytes` is divided equally among them, but
+ * each gets at least this fraction of it.
+ */
+const MIN_SIZE_LIMIT_SHARE_PER_ALLOCATION = 1 / 128;
+const MAX_CONCURRENT_READS = 4;
+
+export interface LogRequest {
+  allocationId: string;
+  task: string;
+  stream: "stdout" | "stderr";
+  follow: boolean;
+  /** The log starts this many bytes before its end. If the field is absent, the whole log is read. */
+  lastBytes?: number | undefined;
+}
+
+/** Describes a request for an allocation list without task states. */
+const allocationList = (query: Record<string, string>) =>
+  jobRead("allocations", "/v1/allocations", { ...query, task_states: "false" });
+const allocationCall = (id: string) => jobRead("allocation", `/v1/allocation/${encodeURIComponent(id)}`);
+
+export function allocationCalls(sender: NomadSender) {
+  const { send, callById, reportingSkips, onSkipped } = sender;
+  return {
+    /**
+     * Lists a node's allocations, including ended ones that Nomad still keeps. Nomad silently omits namespaces in which
+     * the token lacks `read-job`. `skipped` counts the allocations that were malformed or too large.
+     */
+    allocations: async (
+      nodeId: string,
+      options: BlockingCallOptions = {},
+    ): Promise<Indexed<NodeAllocation[]> & { skipped?: number }> => {
+      let skipped = 0;
+      const skip: SkipHandler = (entry) => {
+        skipped += 1;
+        onSkipped("allocations", entry);
+      };
+      const path = `${nodePath(nodeId)}/allocations`;
+      const call = { operation: "allocations", needs: "node:read, namespace:read-job", path, stale: true };
+      const decode = withBlockingIndex((value) => decodeNodeAllocations(value, skip));
+      const { index: _, waitMs: __, ...plain } = options;
+      const read =
+        (await undefinedOnError("too-large", send(call, decode, options))) ??
+        (await readAllocationsSingly(sender, nodeId, skip, plain));
+      return skipped === 0 ? read : { skipped, ...read };
+    },
+    /** Reads the current CPU and memory use of an allocation. */
+    usage: callById((id) => jobRead("usage", `/v1/client/allocation/${encodeURIComponent(id)}/stats`), decodeUsage),
+    /** Lists the running and pending allocations of the cluster, with the resources that each has reserved. */
+    reservedWork: async (options?: NomadCallOptions) => {
+      const filter = 'DesiredStatus == "run" and (ClientStatus == "pending" or ClientStatus == "running")';
+      const work = await send(
+        allocationList({ resources: "true", namespace: "*", filter }),
+        reportingSkips("allocations", decodeAllocationReservations),
+        options,
+      );
+      // The jobs are read second. An earlier list could lack the job of a new allocation, whose bandwidth would seem free.
+      const reservations = await send(
+        { ...JOB_LIST, query: { meta: "true", namespace: "*", filter: `"${BANDWIDTH_META_KEY}" in Meta` } },
+        reportingSkips("jobs", (value, skip) => decodeEntries(value, bandwidthReservation, skip)),
+        options,
+      );
+      return work.map((one) => ({
+        ...one,
+        /** This is the outgoing bandwidth that the allocation's job reserves, in kbit/s. */
+        promisedKbit:
+          reservations.find(({ namespace, jobId }) => namespace === one.namespace && jobId === one.jobId)?.kbit ?? 0,
+      }));
+    },
+    /**
+     * Returns how long a node's allocations keep running after it disconnects from the Nomad servers. Allocations that
+     * the token may not read are omitted.
+     */
+    stopsOnClient: callById(
+      (nodeId) => jobRead("node allocations", `${nodePath(nodeId)}/allocations`),
+      decodeStopOnDisconnectDelays,
+    ),
+    /** Lists a job's allocations, newest first. */
+    jobAllocations: callById(
+      (jobId) => jobRead("job allocations", `${jobPath(jobId)}/allocations`),
+      withBlockingIndex(decodeJobAllocations),
+    ),
+    /** Lists the allocations of all jobs whose ID starts with the prefix, newest first and without task states. */
+    allocationsOf: callById(
+      (prefix) => allocationList({ filter: `JobID matches ${JSON.stringify(`^${prefix}`)}` }),
+      withBlockingIndex(reportingSkips("allocations", decodeAllocations)),
+    ),
+    /** Lists the allocations whose ID starts with the prefix, which is normally the ID's first eight characters. */
+    allocationsByPrefix: callById((prefix) => allocationList({ prefix }), decodeJobAllocations),
+    /** Returns the host ports of an allocation. */
+    ports: callById(allocationCall, decodePorts),
+    /**
+     * Streams a task's log to its end. With `follow`, the stream ends only if the signal aborts or the caller stops
+     * iterating.
+     */
+    logs: (
+      { allocationId, task, stream, follow, lastBytes }: LogRequest,
+      options?: NomadCallOptions,
+    ): Promise<AsyncIterable<Uint8Array>> => {
+      const from: Record<string, string> =
+        lastBytes === undefined ? { origin: "start" } : { origin: "end", offset: String(lastBytes) };
+      const query = { task, type: stream, plain: "true", follow: String(follow), ...from };
+      const call = {
+        operation: "logs",
+        needs: "namespace:read-logs",
+        path: `/v1/client/fs/logs/${encodeURIComponent(allocationId)}`,
+        query,
+      };
+      // A followed log has no timeout: Nomad sends the headers with the first output, which can take hours.
+      return sender.stream(call, { ...options, ...(follow && { timeoutMs: MAX_TIMER_MS }) });
+    },
+  };
+}
+
+/**
+ * Reads a node's allocations with one request each, for use when their list exceeds the size limit. An allocation
+ * contains its whole job, and is skipped if it is too large by itself.
+ */
+async function readAllocationsSingly(
+  { send, limits }: NomadSender,
+  nodeId: string,
+  skip: SkipHandler,
+  options: NomadCallOptions,
+) {
+  const query = { namespace: "*", filter: `NodeID == ${JSON.stringify(nodeId)}` };
+  const read = withBlockingIndex((value) => decodeAllocations(value, skip));
+  const { value: listed, index } = await send({ ...allocationList(query), stale: true }, read, options);
+  const maxBytes = Math.floor(limits.maxBytes * Math.max(MIN_SIZE_LIMIT_SHARE_PER_ALLOCATION, 1 / listed.length));
+  const found = new Map<string, NodeAllocation>();
+  await forEachConcurrently(listed, MAX_CONCURRENT_READS, async ({ id }) => {
+    try {
+      found.set(id, await send({ ...allocationCall(id), stale: true, maxBytes }, decodeNodeAllocation, options));
+    } catch (error) {
+      if (!isSingleItemError(error)) throw error;
+      skip({ item: id, reason: error.message });
+    }
+  });
+  return { value: listed.flatMap(({ id }) => found.get(id) ?? []), index };
+}

@@ -1,0 +1,57 @@
+/** Implements the calls about Nomad's agents: the local one, the clients and the servers. */
+import * as json from "../../../beacon/json/json-fields.js";
+import {
+  type BlockingCallOptions,
+  jobRead,
+  NODE_LIST,
+  type NodeMeta,
+  nodePath,
+  type NomadCallOptions,
+} from "../call.js";
+import { decodeCapacities, decodeNode, decodeSelf, decodeServerVersions, decodeWaitingEvaluations } from "../decode.js";
+import { listedClientFields } from "../eligibility.js";
+import type { NomadSender } from "./sender.js";
+
+export function nodeCalls({ send, fixedCall, callById, reportingSkips }: NomadSender) {
+  return {
+    self: fixedCall({ operation: "self", needs: "agent:read", path: "/v1/agent/self", stale: true }, decodeSelf),
+    /** Reads a Nomad node. With `stale`, any server can respond, even without a leader, so the data might be old. */
+    node: (nodeId: string, options?: BlockingCallOptions & { stale?: boolean }) =>
+      send(
+        { operation: "node", needs: "node:read", path: nodePath(nodeId), stale: options?.stale ?? false },
+        decodeNode,
+        options,
+      ),
+    /**
+     * Lists a node's blocked and pending evaluations in the namespaces that the token may read. Nomad refuses the call
+     * if there is no such namespace.
+     */
+    waitingEvaluations: callById((nodeId) => {
+      const filter = `NodeID == ${JSON.stringify(nodeId)} and (Status == "blocked" or Status == "pending")`;
+      const query = { filter, namespace: "*" };
+      return { ...jobRead("waitingEvaluations", "/v1/evaluations", query), stale: true };
+    }, decodeWaitingEvaluations),
+    /** Returns the capacity of each node that is ready, eligible and not draining. */
+    capacities: fixedCall({ ...NODE_LIST, query: { resources: "true" } }, reportingSkips("nodes", decodeCapacities)),
+    /** Returns the Nomad version of each server in this region, such as "1.6.1". */
+    serverVersions: fixedCall(
+      { operation: "servers", needs: "node:read", path: "/v1/agent/members" },
+      decodeServerVersions,
+    ),
+    /** Lists all clients. A client's `modifyIndex` changes with its metadata, but not with a heartbeat. */
+    clients: fixedCall(NODE_LIST, (value) =>
+      json.array(json.object({ modifyIndex: json.at("ModifyIndex", json.count), ...listedClientFields })).read(value),
+    ),
+    /** Sets dynamic metadata of a Nomad client. Null removes a key, and keys that are not listed stay unchanged. */
+    setNodeMeta: async (nodeId: string, meta: NodeMeta, options?: NomadCallOptions): Promise<void> => {
+      const call = {
+        operation: "nodeMetadata",
+        needs: "node:write",
+        method: "POST",
+        path: "/v1/client/metadata",
+        body: { NodeID: nodeId, Meta: meta },
+      } as const;
+      await send(call, json.property("Meta", json.anyObject).read, options);
+    },
+  };
+}
