@@ -47,54 +47,89 @@ export class Containers {
 
   /** Adds the bytes since the last read to each container's `held`. Returns the containers, also those just replaced. */
   update(reading: CounterReading): Container[] {
-    const { ends, allocations, interfaces, monoMs, isLast } = reading;
+    const { ends } = reading;
     const forwarded = forwardedPorts(reading);
-    const replaced: Container[] = [];
-    for (const address of new Set([
-      ...this.#byAddress.keys(),
-      ...ends.addressesOf("own"),
-      ...ends.addressesOf("sender"),
-    ])) {
-      const bytes = ends.split(inAndOutCounters("own", { address }));
-      const veths = [...ends.split([{ kind: "sender", direction: "out", address }]).keys()];
-      const isActive = bytes.size + veths.length > 0;
-      const before = this.#byAddress.get(address);
-      if (!isActive && (before === undefined || isGone(before, reading))) {
-        this.#byAddress.delete(address);
-        continue;
-      }
-      const veth = veths.find((name) => interfaces.includes(name)) ?? veths[0] ?? before?.veth;
-      const container = before !== undefined && before.veth === veth ? before : newContainer(veth, monoMs);
-      this.#byAddress.set(address, container);
-      if (isActive) container.activeAtMs = monoMs;
-      const hasExited = veth !== undefined && !interfaces.includes(veth);
-      if (veths.length > 1 || (before?.wasSending && before !== container)) {
-        // Two containers have used the address since the last read, so its bytes and connections could be either's.
-        container.hasLostBytes = true;
-        if (before !== undefined) replaced.push({ ...before, held: new Map(), hasLostBytes: true });
-      } else if (!hasExited || veths.length > 0 || container.wasSending) {
-        addByEnd(container.held, bytes);
-        // A connection can be meant for the address's next user, which has not sent anything yet.
-        if (veth !== undefined && !hasExited) claimByPorts(container, forwarded.get(address) ?? [], allocations);
-      }
-      container.wasSending = veths.length > 0;
-      const reported = allocations.filter((allocation) => ownAddressesOf(allocation).includes(address));
-      container.allocationId = (allocations.find(({ id }) => id === container.allocationId) ?? soleOwner(reported))?.id;
-    }
-    const containers = [...this.#byAddress.values()];
-    // An IPv6 address belongs to the allocation that has the IPv4 address on the same interface.
-    const ownerByVeth = new Map(
-      containers.flatMap(({ veth, allocationId: id }) => (veth && id ? [[veth, id] as const] : [])),
+    const addresses = new Set([...this.#byAddress.keys(), ...ends.addressesOf("own"), ...ends.addressesOf("sender")]);
+    const replaced = [...addresses].flatMap(
+      (address) => this.#updateAddress(address, forwarded.get(address) ?? [], reading) ?? [],
     );
-    for (const container of containers) {
-      container.allocationId ??= ownerByVeth.get(container.veth ?? "");
-      if (container.allocationId === undefined && (isLast || monoMs - container.firstSeenAtMs >= HOLD_MS)) {
-        container.hasLostBytes ||= container.held.size > 0;
-        container.held.clear();
-      }
-    }
+    const containers = [...this.#byAddress.values()];
+    claimByVeth(containers);
+    for (const container of containers) dropOverdueBytes(container, reading);
     return [...containers, ...replaced];
   }
+
+  /** Returns the address's former container if its last bytes were lost. */
+  #updateAddress(address: string, ports: readonly string[], reading: CounterReading): Container | undefined {
+    const { ends, allocations, interfaces, monoMs } = reading;
+    const bytes = ends.split(inAndOutCounters("own", { address }));
+    const senders = [...ends.split([{ kind: "sender", direction: "out", address }]).keys()];
+    const isActive = bytes.size + senders.length > 0;
+    const before = this.#byAddress.get(address);
+    if (!isActive && (before === undefined || isGone(before, reading))) {
+      this.#byAddress.delete(address);
+      return undefined;
+    }
+    const veth = senders.find((name) => interfaces.includes(name)) ?? senders[0] ?? before?.veth;
+    const container = before !== undefined && before.veth === veth ? before : newContainer(veth, monoMs);
+    this.#byAddress.set(address, container);
+    if (isActive) container.activeAtMs = monoMs;
+
+    const use = addressUse(container, before, senders, interfaces);
+    if (use === "shared") container.hasLostBytes = true;
+    if (use === "running" || use === "unconfirmed") addByEnd(container.held, bytes);
+    if (use === "running") claimByPorts(container, ports, allocations);
+    const former = use === "shared" ? before && { ...before, held: new Map(), hasLostBytes: true } : undefined;
+    container.wasSending = senders.length > 0;
+    claimByAddress(container, address, allocations);
+    return former;
+  }
+}
+
+/**
+ * Says whose the bytes and connections of an address are since the last read.
+ *
+ * - `shared`: two containers have used the address, so they could be either's.
+ * - `running`: they are the container's.
+ * - `unconfirmed`: the bytes are the container's. Its interface is unknown or gone, so a connection can be meant for the
+ *   address's next user, which has not sent anything yet.
+ * - `vacant`: the container had exited and stopped sending, so they are nobody's.
+ */
+type AddressUse = "shared" | "running" | "unconfirmed" | "vacant";
+
+/** `senders` are the veth interfaces that have sent from the address. */
+function addressUse(
+  container: Container,
+  before: Container | undefined,
+  senders: readonly string[],
+  interfaces: readonly string[],
+): AddressUse {
+  if (senders.length > 1 || (before?.wasSending && before !== container)) return "shared";
+  if (container.veth === undefined) return "unconfirmed";
+  if (interfaces.includes(container.veth)) return "running";
+  return senders.length > 0 || container.wasSending ? "unconfirmed" : "vacant";
+}
+
+/** A container keeps its allocation while that is listed. Otherwise it gets the one that reports its address. */
+function claimByAddress(container: Container, address: string, allocations: readonly LocalAllocation[]): void {
+  if (allocations.some(({ id }) => id === container.allocationId)) return;
+  const reporting = allocations.filter((allocation) => ownAddressesOf(allocation).includes(address));
+  container.allocationId = soleOwner(reporting)?.id;
+}
+
+/** An IPv6 address belongs to the allocation that has the IPv4 address on the same interface. */
+function claimByVeth(containers: readonly Container[]): void {
+  const ownerByVeth = new Map(
+    containers.flatMap(({ veth, allocationId: id }) => (veth && id ? [[veth, id] as const] : [])),
+  );
+  for (const container of containers) container.allocationId ??= ownerByVeth.get(container.veth ?? "");
+}
+
+function dropOverdueBytes(container: Container, { isLast, monoMs }: CounterReading): void {
+  const isOverdue = isLast || monoMs - container.firstSeenAtMs >= HOLD_MS;
+  if (container.allocationId !== undefined || !isOverdue) return;
+  container.hasLostBytes ||= container.held.size > 0;
+  container.held.clear();
 }
 
 export function endpointId({ address, port }: Endpoint): string {
