@@ -237,15 +237,14 @@ const TRAILING_NUMBER = /^(.*?)(\d{1,15})$/;
 
 /** Returns a natural-order comparator (node-2 before node-10) that does not depend on the machine's locale. */
 function nameOrder(): (a: string, b: string) => number {
-  // A collator is slow to create, and names that differ only in their trailing number do not need one.
+  // Creating a collator takes longer than sorting a thousand names that differ only in their trailing number.
   let collator: Intl.Collator | undefined;
   return (a, b) => {
-    const [[, start, number] = [], [, otherStart, otherNumber] = []] = [
-      TRAILING_NUMBER.exec(a) ?? [],
-      TRAILING_NUMBER.exec(b) ?? [],
-    ];
-    if (start !== undefined && start === otherStart) return Number(number) - Number(otherNumber);
-    return (collator ??= new Intl.Collator("en", { numeric: true })).compare(a, b);
+    const first = TRAILING_NUMBER.exec(a);
+    const second = TRAILING_NUMBER.exec(b);
+    if (first !== null && second !== null && first[1] === second[1]) return Number(first[2]) - Number(second[2]);
+    collator ??= new Intl.Collator("en", { numeric: true });
+    return collator.compare(a, b);
   };
 }
 

@@ -85,25 +85,35 @@ function takeNextItem(rest: string[], { flags, hasArgs }: CommandSyntax): ArgvIt
     return { words: ["--json"], booleanName: "json" };
   }
   const flag = flags.get(name);
-  if (flag?.type === "option") {
-    const value = attached ?? rest.shift();
-    if (value === undefined) return { words: [`--${name}`] };
-    const chosen = flag.options?.find((option) => option === value.toLowerCase()) ?? value;
-    return { words: attached === undefined ? [`--${name}`, chosen] : [`--${name}=${chosen}`] };
-  }
-  const boolean = flag === undefined ? name.replace(/^no-/, "") : name;
-  const canNegate = flags.get(boolean)?.allowNo === true;
+  if (flag?.type === "option") return { words: takeOption(name, flag, attached, rest) };
+  const booleanName = flag === undefined ? name.replace(/^no-/, "") : name;
+  const canNegate = flags.get(booleanName)?.allowNo === true;
   if (flag !== undefined || canNegate) {
-    const isNext = !hasArgs && parseBoolean(rest[0] ?? "") !== undefined;
-    const value = parseBoolean(attached ?? (isNext ? rest.shift() : undefined) ?? "true");
-    if (value === undefined) throw new UsageError(`--${name} takes no value other than true or false.`);
-    const isOn = value === (boolean === name);
-    return { words: isOn ? [`--${boolean}`] : canNegate ? [`--no-${boolean}`] : [], booleanName: boolean };
+    const value = takeBoolean(name, attached, hasArgs ? [] : rest);
+    const isOn = name === booleanName ? value : !value;
+    if (isOn) return { words: [`--${booleanName}`], booleanName };
+    return { words: canNegate ? [`--no-${booleanName}`] : [], booleanName };
   }
   const short = takeShortFlags(word, rest, flags);
   if (short !== undefined) return { words: short };
   if (/^-\d/.test(word)) return { words: [word] }; // A negative number is an argument.
   throw new UsageError(unknownFlagText(word, flags));
+}
+
+/** `attached` is the text after `=`. Without it, the value is the next word. A choice can be typed in any case. */
+function takeOption(name: string, { options }: FlagShape, attached: string | undefined, rest: string[]): string[] {
+  const value = attached ?? rest.shift();
+  if (value === undefined) return [`--${name}`];
+  const chosen = options?.find((option) => option === value.toLowerCase()) ?? value;
+  return attached === undefined ? [`--${name}`, chosen] : [`--${name}=${chosen}`];
+}
+
+/** The value is `attached`, or else the next word if that is a boolean, or else true. Throws UsageError. */
+function takeBoolean(name: string, attached: string | undefined, rest: string[]): boolean {
+  const isNextBoolean = parseBoolean(rest[0] ?? "") !== undefined;
+  const value = parseBoolean(attached ?? (isNextBoolean ? rest.shift() : undefined) ?? "true");
+  if (value === undefined) throw new UsageError(`--${name} takes no value other than true or false.`);
+  return value;
 }
 
 /**
