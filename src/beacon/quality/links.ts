@@ -285,14 +285,7 @@ function combineCurrentValues(
   const p95Us = maxDefined(a?.rtt?.p95Us, b?.rtt?.p95Us);
   // At total loss no round-trip time is shown, because the other end's value can be from before the outage.
   const isTimed = lossRatio < 1 && p50Us !== undefined && p95Us !== undefined;
-  const aToB = (a?.direction?.forwardLost ?? 0) + (b?.direction?.backwardLost ?? 0);
-  const bToA = (a?.direction?.backwardLost ?? 0) + (b?.direction?.forwardLost ?? 0);
-  const ways =
-    aToB + bToA > 0
-      ? splitLoss(lossRatio, aToB, bToA)
-      : lossRatio === fiveMinutes.lossRatio
-        ? fiveMinutes
-        : splitLoss(lossRatio, fiveMinutes.aToBLossRatio ?? 0, fiveMinutes.bToALossRatio ?? 0);
+  const ways = oneWayLoss(lossRatio, a, b, fiveMinutes);
   return omitUndefined({
     rtt: isTimed ? { p50Us, p95Us } : undefined,
     jitterUs: lossRatio < 1 ? maxDefined(a?.jitterUs, b?.jitterUs) : undefined,
@@ -300,6 +293,20 @@ function combineCurrentValues(
     aToBLossRatio: ways.aToBLossRatio,
     bToALossRatio: ways.bToALossRatio,
   });
+}
+
+/** Takes the direction of the loss from the ends' current counts, or from the five minutes if those have none. */
+function oneWayLoss(
+  lossRatio: number,
+  a: CurrentLinkValues | undefined,
+  b: CurrentLinkValues | undefined,
+  fiveMinutes: LinkValues,
+): LinkValues {
+  const aToB = (a?.direction?.forwardLost ?? 0) + (b?.direction?.backwardLost ?? 0);
+  const bToA = (a?.direction?.backwardLost ?? 0) + (b?.direction?.forwardLost ?? 0);
+  if (aToB + bToA > 0) return splitLoss(lossRatio, aToB, bToA);
+  if (lossRatio === fiveMinutes.lossRatio) return fiveMinutes;
+  return splitLoss(lossRatio, fiveMinutes.aToBLossRatio ?? 0, fiveMinutes.bToALossRatio ?? 0);
 }
 
 /** Splits the round-trip loss between the two directions in the proportion of `aToB` to `bToA`. */
