@@ -7,6 +7,7 @@ import { JOB_PREFIX, decodeJobMeta, WORKLOAD_NAME } from "../../agents/nomad/job
 import type { JobAllocation, NomadJob, NomadJobs } from "../../agents/nomad/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { LeftOutItems } from "../../sidecar/self/left-out.js";
+import { hasControllerNode } from "../../sidecar/self/controller-sessions.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { NodeSelection } from "./choose/node-selection.js";
 import type { JobLocks } from "./job/job-locks.js";
@@ -31,11 +32,14 @@ const DEFAULT_CALL_TIMEOUT_MS = 60_000;
 const RESPONSE_MARGIN_MS = 300;
 /** The pattern matches the beginning of an allocation ID, as Nomad's command line shows it. */
 const ALLOCATION_PREFIX = /^[0-9a-f]{8}(?:-[0-9a-f-]{0,27})?$/;
+const CONTROLLER_ADVICE =
+  "The controller can, but listens only on its own host. Run the command in its task: " +
+  "`nomad alloc exec -job hypercore-ibrl-controller /local/hypercore cluster ...`";
 
 export interface WorkloadCallsDeps {
   /** The placer is undefined if this sidecar runs without --enable-placement. */
   placer: Pick<Placer, "spawn"> | undefined;
-  consul: Pick<ConsulApi, "kvGet">;
+  consul: Pick<ConsulApi, "kvGet" | "nodeEntry">;
   nomad: Pick<NomadJobs, "job" | "jobs" | "jobAllocations" | "allocationsOf" | "allocationsByPrefix" | "stop" | "logs">;
   self: Pick<Self, "nodeRef">;
   locks: Pick<JobLocks, "hold">;
@@ -135,15 +139,18 @@ export class WorkloadCalls implements Workloads {
 
   async #requirePlacer(): Promise<Pick<Placer, "spawn">> {
     if (this.deps.placer !== undefined) return this.deps.placer;
-    const placers = (await this.deps.nodes()).filter(isPlacer);
-    const others =
-      placers.length === 0
-        ? "No sidecar in the cluster runs with it"
-        : `Use one of these nodes' sidecars: ${placers.map(({ name, address }) => `${name} (${address})`).join(", ")}`;
     throw new PlacementError(
       "not-a-placer",
-      `this sidecar runs without --enable-placement, so it cannot start or stop workloads. ${others}`,
+      `this sidecar runs without --enable-placement, so it cannot start or stop workloads. ${await this.#placerAdvice()}`,
     );
+  }
+
+  async #placerAdvice(): Promise<string> {
+    const placers = (await this.deps.nodes()).filter(isPlacer);
+    if (placers.length > 0)
+      return `Use one of these nodes' sidecars: ${placers.map(({ name, address }) => `${name} (${address})`).join(", ")}`;
+    const hasController = await hasControllerNode(this.deps.consul).catch(() => false);
+    return hasController ? CONTROLLER_ADVICE : "No sidecar in the cluster runs with it";
   }
 
   async #findAllocation(id: string, deadline: Deadline): Promise<JobAllocation> {

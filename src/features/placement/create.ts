@@ -1,6 +1,7 @@
 /** Builds what steering and pinned workloads share: policies, signed decisions and the election of the leader. */
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Core, Feature } from "../../feature.js";
+import { hasControllerNode } from "../../sidecar/self/controller-sessions.js";
 import { policyApi } from "./api/calls.js";
 import { createPolicyComponents } from "./policies/create.js";
 import type { PlacementConfig } from "./config.js";
@@ -32,7 +33,9 @@ export function createPlacement(core: Core, config: PlacementConfig, steering: S
     clock,
     drivers: settings.jobDrivers,
     writesNodes: settings.eligibility === "on" || settings.rankedPolicies.length > 0,
-    hasOtherPlacer: async () => (await nodes()).some((node) => node.name !== self.nodeRef?.node && isPlacer(node)),
+    hasOtherPlacer: async () =>
+      (await nodes()).some((node) => node.name !== self.nodeRef?.node && isPlacer(node)) ||
+      (!core.settings.isController && (await hasControllerNode(consul).catch(() => false))),
   });
   const lock = new LeaderLock({
     consul,

@@ -2,6 +2,7 @@
  * A Consul session belongs to a node, and Nomad can run a controller on any. A token for the sessions of all nodes
  * could end the locks of Patroni or Vault, so a controller's sessions belong to a catalog node of its own.
  */
+import type { CallOptions, ConsulApi } from "../../agents/consul/api.js";
 import type { ConsulConnection } from "../../agents/consul/connect.js";
 import { CONTROLLER_NODE } from "../../beacon/records/consul-documents.js";
 
@@ -9,10 +10,19 @@ export function withControllerSessions(consul: ConsulConnection): ConsulConnecti
   return {
     ...consul,
     createSession: async (spec, options) => {
-      // The node is looked up each time, because an operator or a restored snapshot can remove it.
-      if ((await consul.nodeEntry(CONTROLLER_NODE, options)) === null)
-        await consul.registerNode(CONTROLLER_NODE, options);
+      // An operator or a restored snapshot can remove the node at any time.
+      await ensureControllerNode(consul, options);
       return consul.createSession({ ...spec, node: CONTROLLER_NODE }, options);
     },
   };
+}
+
+/** Returns true if a controller has joined this datacenter. It may have stopped since. Rejects with ConsulError. */
+export async function hasControllerNode(consul: Pick<ConsulApi, "nodeEntry">, options?: CallOptions): Promise<boolean> {
+  return (await consul.nodeEntry(CONTROLLER_NODE, options)) !== null;
+}
+
+/** Rejects with ConsulError. */
+export async function ensureControllerNode(consul: ConsulConnection, options?: CallOptions): Promise<void> {
+  if (!(await hasControllerNode(consul, options))) await consul.registerNode(CONTROLLER_NODE, options);
 }

@@ -68,20 +68,23 @@ export class DownWorkloads {
 export interface DownWatchDeps {
   down: Pick<DownWorkloads, "update">;
   workloads: Pick<Workloads, "status">;
-  lock: Pick<LeaderLock, "isHeldByOther">;
+  lock: Pick<LeaderLock, "isHeldByOtherPlacer">;
   leader: Pick<PlacementLeader, "seesAllRunning" | "lastSeenJobs">;
   nodes: () => Promise<NodeView[]>;
   clock: Pick<Clock, "nowMs" | "sleep">;
   logger: Pick<Logger, "debug">;
 }
 
-/** Returns the loop that feeds `down`. Without a leader nothing moves, so every placing sidecar then reports. */
+/**
+ * Returns the loop that feeds `down`. Every placing sidecar reports if there is no leader, because nothing moves then,
+ * and if a controller leads, because it signs no record.
+ */
 export function watchDownWorkloads({ down, workloads, lock, leader, nodes, clock, logger }: DownWatchDeps): Loop {
   let listed: readonly NotRunning[] = [];
   let listedAtMs = clock.nowMs();
   const check = async (signal: AbortSignal): Promise<void> => {
     try {
-      listed = lock.isHeldByOther || leader.seesAllRunning ? [] : await workloads.status(undefined, { signal });
+      listed = lock.isHeldByOtherPlacer || leader.seesAllRunning ? [] : await workloads.status(undefined, { signal });
       listedAtMs = clock.nowMs();
       down.update(listed);
     } catch (error) {

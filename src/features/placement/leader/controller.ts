@@ -6,12 +6,13 @@ import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
 import type { Core, Feature } from "../../../feature.js";
 import { every } from "../../../runtime/loops.js";
 import { computeCadence, TYPICAL_BEACON_BYTES } from "../../../sidecar/self/cadence.js";
+import { ensureControllerNode } from "../../../sidecar/self/controller-sessions.js";
 
 const JOIN_RETRY_INTERVAL_MS = 1_000;
 const JOINED_INTERVAL_MS = 30_000;
 
 export function createControllerMembership({ settings, runtime, agents, self, watch }: Core): Feature {
-  const { consulHealth, nomad } = agents;
+  const { consul, consulHealth, nomad } = agents;
   /** The flag stays true during an outage, because a controller on another client would fare no better. */
   let isReady = false;
   const join = async (signal: AbortSignal): Promise<void> => {
@@ -20,6 +21,8 @@ export function createControllerMembership({ settings, runtime, agents, self, wa
     const { datacenter, address, lanMembers } = agent;
     const node = { node: CONTROLLER_NODE, nodeId: "", datacenter, address };
     self.membership = { state: "joined", node, memberAddress: address };
+    // A controller that only waits for the lock registers too, so that a placer without permissions leaves it the lock.
+    await ensureControllerNode(consul, { signal });
     // In a sidecar, the prober reads the members and counts the sidecars.
     await watch.peerRecords.list(signal);
     const sidecars = watch.peerRecords.nodes?.size ?? lanMembers;

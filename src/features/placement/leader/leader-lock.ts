@@ -6,7 +6,7 @@
  */
 import * as json from "../../../beacon/json/json-fields.js";
 import type { ConsulConnection } from "../../../agents/consul/connect.js";
-import { placementPrefix } from "../../../beacon/records/consul-documents.js";
+import { CONTROLLER_NODE, placementPrefix } from "../../../beacon/records/consul-documents.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import { stringEnum } from "../../../beacon/records/fields.js";
@@ -22,7 +22,7 @@ const BLOCKING_QUERY_WAIT_MS = 60_000;
 const MAX_PUBLISHED_BLOCKED_JOBS = 200;
 const MAX_REASON_LENGTH = 1_000;
 
-function leaderLockKey(datacenter: string): string {
+export function leaderLockKey(datacenter: string): string {
   return `${placementPrefix(datacenter)}mover`;
 }
 
@@ -62,8 +62,8 @@ export async function readBlockedMoves(
 type LockState =
   /** This sidecar does not hold the lock, and does not know whether another sidecar does. */
   | { role: "candidate" }
-  /** Another sidecar held the lock at this KV index. */
-  | { role: "follower"; index: string }
+  /** Another sidecar or a controller held the lock at this KV index. */
+  | { role: "follower"; index: string; isController: boolean }
   /** It holds the lock, and has last written `value` to the lock's key. */
   | { role: "leader"; value: string };
 
@@ -88,9 +88,9 @@ export class LeaderLock {
 
   constructor(private readonly deps: LeaderLockDeps) {}
 
-  /** Returns true if another sidecar held the lock at the last read. */
-  get isHeldByOther(): boolean {
-    return this.#state.role === "follower";
+  /** Returns true if another sidecar, and not a controller, held the lock at the last read. */
+  get isHeldByOtherPlacer(): boolean {
+    return this.#state.role === "follower" && !this.#state.isController;
   }
 
   /**
@@ -115,7 +115,7 @@ export class LeaderLock {
         .finally(() => (this.#state = { role: "candidate" }));
       // A key without a session is not locked: it was written by hand, or restored from a backup.
       if (value?.session !== undefined) {
-        this.#state = { role: "follower", index };
+        this.#state = { role: "follower", index, isController: parseLeaderLock(value.value)?.node === CONTROLLER_NODE };
         return false;
       }
     }

@@ -31,7 +31,7 @@ export interface OwnPermissionsDeps {
   drivers: readonly string[];
   /** This is true if a setting makes the placement leader change Nomad's nodes. */
   writesNodes: boolean;
-  /** Returns true if another node advertises that it can place workloads. */
+  /** Returns true if another node advertises that it can place workloads, or if this placer has a controller. */
   hasOtherPlacer: () => Promise<boolean>;
 }
 

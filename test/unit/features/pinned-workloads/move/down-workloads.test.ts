@@ -77,7 +77,7 @@ describe("watchDownWorkloads", () => {
     await watchDownWorkloads({
       down: { update: (all) => void (stopped = all.map(({ id }) => id)) },
       workloads: { status: () => Promise.reject(new Error("failed", { cause: new NomadError(code, "jobs", code) })) },
-      lock: { isHeldByOther: false },
+      lock: { isHeldByOtherPlacer: false },
       leader: {
         seesAllRunning: false,
         lastSeenJobs: [running("web", "node-1"), running("api", "node-2"), running("cache", "node-2", true)],
