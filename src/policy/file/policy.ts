@@ -13,6 +13,7 @@ import {
   VERSION_1_FIELDS,
   VERSION_2_FIELDS,
 } from "./policy-fields.js";
+import { parseAmongTag } from "./among.js";
 import type { PolicyProblem } from "./read-fields.js";
 import { formatSelector } from "./service-selector.js";
 import {
@@ -180,6 +181,10 @@ export function findFieldConflicts(file: FileV2): PolicyProblem[] {
   const { spread, links = [], budget } = file.rules ?? {};
   const { link_weight: linkWeight = 0, spread_weight: spreadWeight = 0, prefer = [], ranges = {} } = file.scoring ?? {};
   const check = (isWrong: boolean, path: string, message: string) => void (isWrong && problems.push({ path, message }));
+  for (const [i, tag] of (file.tags ?? []).entries()) {
+    const selector = parseAmongTag(tag);
+    if (typeof selector === "string") problems.push({ path: `tags[${i}]`, message: selector });
+  }
   check(
     spread?.by === "link" && spread.nearer_than_ms === undefined,
     "rules.spread.nearer_than_ms",
