@@ -133,8 +133,10 @@ export interface ServiceInstance {
   nodeId: string;
   datacenter: string;
   nodeAddress: string;
-  /** This is the key `zone` of the node's metadata. */
+  /** The zone comes from the node's locality, or else from the key `zone` of its metadata. */
   nodeZone?: string;
+  /** The service's own locality has this zone. */
+  serviceZone?: string;
   serviceId: string;
   address: string;
   port: number;
@@ -142,6 +144,8 @@ export interface ServiceInstance {
   meta: Record<string, string>;
   /** The list has the checks of this service and all node checks, including serfHealth. */
   checks: { id: string; status: CheckStatus }[];
+  /** The field is true if a check of the service, rather than of its node, has the status `warning`. */
+  hasOwnWarning?: true;
   /**
    * The field is true if the node's services and checks exceed the response size limit. The instance is then a
    * placeholder with empty service fields (complete-read.ts).

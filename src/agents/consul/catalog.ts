@@ -1,5 +1,6 @@
 /** Implements the reads of Consul's catalog: service instances with their checks, nodes and network coordinates. */
 import * as json from "../../beacon/json/json-fields.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { CONTROLLER_NODE } from "../../beacon/records/consul-documents.js";
 import { stringRecord } from "../json.js";
 import type {
@@ -146,10 +147,21 @@ const check = json.mapped(
   },
 );
 
+const zone = json.lenient(json.text);
+
+/** A check of the node has no service ID. */
+const ownWarning = json.mapped(
+  json.array(json.anyObject),
+  (checks) => checks.some(({ ServiceID, Status }) => Boolean(ServiceID) && Status === "warning") || undefined,
+);
+
 const instance = json.mapped(
   json.object({
     Node: catalogNode,
-    nodeZone: json.at("Node.Meta.zone", json.lenient(json.string)),
+    metaZone: json.at("Node.Meta.zone", zone),
+    localityZone: json.at("Node.Locality.Zone", zone),
+    serviceZone: json.at("Service.Locality.Zone", zone),
+    hasOwnWarning: json.at("Checks", ownWarning),
     Service: json.object({
       serviceId: json.at("ID", json.text),
       address: json.at("Address", json.string),
@@ -164,10 +176,10 @@ const instance = json.mapped(
     /** A malformed check invalidates the whole instance, because the node could look healthy without that check. */
     Checks: json.array(check),
   }),
-  ({ Node, Service, Checks, ...zone }): ServiceInstance => ({
+  ({ Node, Service, Checks, metaZone, localityZone, serviceZone, hasOwnWarning }): ServiceInstance => ({
     nodeAddress: Node.address,
     checks: [...Checks],
-    ...zone,
+    ...omitUndefined({ nodeZone: localityZone ?? metaZone, serviceZone, hasOwnWarning }),
     ...Node,
     ...Service,
   }),

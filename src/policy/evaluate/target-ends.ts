@@ -41,11 +41,15 @@ export function targetEnds(target: LinkTarget, context: TargetContext): TargetEn
   };
 }
 
-/** Returns the instances that have the selector's tag. Like Consul's DNS, it ignores the tag's case. */
+/** Returns the instances that have the selector's tag. */
 export function selectedInstances(selector: string, services: ServiceNodes | undefined): TargetInstance[] {
-  const wanted = parseSelector(selector).tag?.toLowerCase();
-  const all = services?.get(selector) ?? [];
-  return all.filter(({ tags }) => wanted === undefined || tags?.some((tag) => tag.toLowerCase() === wanted));
+  const { tag } = parseSelector(selector);
+  return (services?.get(selector) ?? []).filter((instance) => hasTag(instance, tag));
+}
+
+/** Like Consul's DNS, this ignores the tag's case. Every instance matches if no tag is wanted. */
+export function hasTag({ tags = [] }: Pick<TargetInstance, "tags">, wanted: string | undefined): boolean {
+  return wanted === undefined || tags.some((tag) => tag.toLowerCase() === wanted.toLowerCase());
 }
 
 /** Returns the selected instances, each with its zone and with the node whose sidecar has signed a state, if any. */

@@ -1,9 +1,9 @@
 /** Finds the instances of the services that a policy names, in Consul's catalog or in Nomad's registry. */
 import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
-import type { ServiceNodes, TargetInstance } from "../../../policy/evaluate/target-ends.js";
+import { hasTag, type ServiceNodes, type TargetInstance } from "../../../policy/evaluate/target-ends.js";
 import { parseSelector } from "../../../policy/file/service-selector.js";
 import type { Policies } from "../../../policy/decide.js";
-import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
+import type { ConsulApi, ReadOptions, ServiceInstance } from "../../../agents/consul/api.js";
 import { readServiceInstances } from "../../../agents/consul/complete-read.js";
 import { PlacementError } from "../placement-error.js";
 
@@ -43,17 +43,26 @@ async function findInstances(
   selector: string,
   options: ReadOptions,
 ): Promise<TargetInstance[]> {
-  const { service, namespace } = parseSelector(selector);
+  const { service, tag, namespace } = parseSelector(selector);
   if (namespace === undefined) {
     const { value } = await readServiceInstances(consul, service, `service:read on "${service}"`, options);
-    return value
-      .filter(
-        ({ checks, excessive }) => !excessive && checks.every(({ status }) => ["passing", "warning"].includes(status)),
-      )
-      .map(({ node, tags, meta, nodeZone }) => ({ node, tags, zone: meta["zone"] || nodeZone || undefined }));
+    return healthyInstances(value, tag).map(({ node, tags, meta, serviceZone, nodeZone }) => ({
+      node,
+      tags,
+      zone: meta["zone"] || serviceZone || nodeZone,
+    }));
   }
   if (userJobs === undefined)
     throw new PlacementError("invalid", `to find the Nomad service "${service}", set NOMAD_ADDR or omit --consul`);
   const registered = await userJobs.serviceInstances(service, namespace, { signal: options.signal });
   return registered.map(({ clientId, datacenter, tags }) => ({ node: clientId, tags, zone: datacenter }));
+}
+
+/** Some databases have no tag for the primary, and mark their replicas with a check that warns. */
+function healthyInstances(all: readonly ServiceInstance[], tag: string | undefined): ServiceInstance[] {
+  const live = all.filter(
+    ({ checks, excessive }) => !excessive && checks.every(({ status }) => ["passing", "warning"].includes(status)),
+  );
+  const hasPassing = live.some((one) => hasTag(one, tag) && !one.hasOwnWarning);
+  return hasPassing ? live.filter((one) => !hasTag(one, tag) || !one.hasOwnWarning) : live;
 }
