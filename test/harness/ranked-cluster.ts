@@ -15,7 +15,7 @@ import { policyBytesKey, policyHash, policyNameKey, signStoredPolicy } from "../
 import { choosePeers } from "../../src/sidecar/probe/peers/choose-peers.js";
 import { KvStore } from "./kv-store.js";
 import { linkReportAbout } from "./links.js";
-import { bareView, fullView } from "./node-views.js";
+import { bareView, fullView, unobserved } from "./node-views.js";
 import { identity, NOW_MS } from "./records.js";
 import { seededRandom } from "./seeded-random.js";
 import { VirtualTime } from "./virtual-time.js";
@@ -30,6 +30,9 @@ export interface HostSpec {
   zone?: string;
   usdPerGb?: number;
   pool?: string;
+  nodeClass?: string;
+  /** No peer has voted on the node yet. */
+  isNew?: boolean;
   datacenter?: string;
   consulDatacenter?: string;
   /** The Nomad client claims to run beside this Consul node. */
@@ -139,7 +142,7 @@ export class RankedCluster {
     });
     const measuring = this.hosts.filter(({ lacksSidecar }) => !lacksSidecar);
     const members = measuring.map(({ name }) => name);
-    const views = this.hosts.map(({ name, zone, usdPerGb, signed, lacksSidecar, isLossy }): NodeView => {
+    const views = this.hosts.map(({ name, zone, usdPerGb, signed, lacksSidecar, isLossy, isNew }): NodeView => {
       if (lacksSidecar) return bareView(name);
       const rttUs = (peer: Host) =>
         (peer.zone === zone ? SAME_ZONE_RTT_US : OTHER_ZONE_RTT_US) + Math.round(400 * random());
@@ -160,7 +163,7 @@ export class RankedCluster {
       const { beacon, state } = signed;
       const price = usdPerGb === undefined ? { isDefaultPrice: true as const } : { priceMicroUsdPerGb: usdPerGb * 1e6 };
       return {
-        ...signed,
+        ...(isNew ? unobserved(signed) : signed),
         beacon: { ...beacon, record: { ...beacon.record, ...price } },
         state: { ...state, record: { ...state.record, links, nomadNodeId: name } },
       };
@@ -185,11 +188,11 @@ export class RankedCluster {
         }));
       },
       node: async (id) => {
-        const { meta, claims = id, consulDatacenter = "dc1" } = hostOf(id);
+        const { meta, nodeClass, claims = id, consulDatacenter = "dc1" } = hostOf(id);
         const attributes = new Map(
           Object.entries({ "unique.consul.name": claims, "consul.datacenter": consulDatacenter }),
         );
-        return { meta, attributes } as unknown as NomadNode;
+        return { name: id, nodeClass, meta, attributes } as unknown as NomadNode;
       },
       setNodeMeta: async (id, meta) => {
         const host = hostOf(id);

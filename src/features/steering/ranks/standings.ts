@@ -12,7 +12,9 @@ import {
 import { buildCandidates } from "../../../policy/evaluate/candidates.js";
 import type { RuleOutcome, ScoreTermResult } from "../../../policy/evaluate/evaluator.js";
 import { type TargetEnds, targetEnds } from "../../../policy/evaluate/target-ends.js";
+import { amongOf, comparesAcrossPools } from "../../../policy/file/among.js";
 import { RANK_BY_DATACENTER_TAG } from "../../../policy/file/policy-fields.js";
+import { fillInReputations } from "./missing-reputations.js";
 import type { RankedClient } from "./rank.js";
 import { findSites, type Sites } from "./site-latencies.js";
 
@@ -27,6 +29,7 @@ export interface Standings {
   /** The policy counts scores that are closer than this as equal. */
   tolerancePpm: number;
   isByDatacenter: boolean;
+  isAcrossPools: boolean;
   /** If all good nodes tie, these sentences say why. */
   reasonForTie: string;
 }
@@ -54,7 +57,7 @@ export function sitesOf({ nodes, clients = [], nowMs }: SitesInput, cache?: Clus
  * target. No job's copies count. Nodes with a fault stay among the candidates. Rejects with WasmPolicyError.
  */
 export function decideForRanks(
-  input: Pick<DecideInput, "nodes" | "policies" | "services" | "nowMs"> & { sites?: Sites },
+  input: Pick<DecideInput, "nodes" | "policies" | "services" | "nowMs" | "among"> & { sites?: Sites },
 ): Promise<Decision> {
   const { nodes, sites = sitesOf(input) } = input;
   const context = { ...input, sites, pricesSameNodeAsZone: true };
@@ -88,8 +91,16 @@ export function isRankedByDatacenter({ applied }: Decision): boolean {
 /** `warned` has the nodes with a network fault, by name. */
 export function standingsOf(decision: Decision, warned: ReadonlyMap<string, string>): Standings {
   const { table, applied, ranking } = decision;
-  const scoring = (applied.at(-1) as AppliedPolicy).evaluation;
-  const termsByIndex = table.candidates.map((_, index) => scoring.reasonsFor(index).terms);
+  const { evaluation: scoring, evaluator } = applied.at(-1) as AppliedPolicy;
+  const { policy } = evaluator;
+  const scored = fillInReputations(
+    table.candidates.map((_, index) => ({ terms: scoring.reasonsFor(index).terms, scorePpm: ranking.scorePpm(index) })),
+    policy,
+  );
+  const termsByIndex = scored.map(({ terms }) => terms);
+  // The only sidecar has no peer to measure, and no rival.
+  const isAlone = table.candidates.filter(isVerifiedAndUp).length === 1;
+  const hasModule = applied.some((one) => one.evaluator.policy === undefined);
   const knownTerms = new Set(termsByIndex.flat().flatMap(({ term, value }) => (value === undefined ? [] : term.name)));
   // A value that no node has lowers all scores alike, and an unset price has a score of its own.
   const isMissing = ({ term, value }: ScoreTermResult) =>
@@ -97,23 +108,25 @@ export function standingsOf(decision: Decision, warned: ReadonlyMap<string, stri
 
   const stateOf = (candidate: Candidate, index: number): Standing["state"] => {
     // A WebAssembly policy does not say whether it refused a node only because that is not measured yet.
-    if (!isVerifiedAndUp(candidate) || candidate.latencyUs === undefined) return "noData";
+    if (!isVerifiedAndUp(candidate) || (candidate.latencyUs === undefined && (hasModule || !isAlone))) return "noData";
     const policiesWith = (outcome: RuleOutcome) =>
       applied.filter(({ evaluation }) => evaluation.resultsFor(index).some(({ verdict }) => verdict === outcome));
     const broken = policiesWith("fail");
     if (broken.some(({ evaluator }) => evaluator.identity.mode === "enforce")) return "refused";
     if (broken.length > 0 || warned.has(candidate.node)) return "poor";
-    return policiesWith("unknown-fails").length > 0 || termsByIndex[index]?.some(isMissing) ? "noData" : "good";
+    const lacksValue = policiesWith("unknown-fails").length > 0 || termsByIndex[index]?.some(isMissing);
+    return lacksValue && !isAlone ? "noData" : "good";
   };
   return {
     byNode: new Map(
       table.candidates.map((one, index) => [
         one.node,
-        { state: stateOf(one, index), scorePpm: ranking.scorePpm(index) },
+        { state: stateOf(one, index), scorePpm: scored[index]?.scorePpm ?? 0 },
       ]),
     ),
     tolerancePpm: Math.max(1, scoring.equalWithinPpm),
     isByDatacenter: isRankedByDatacenter(decision),
+    isAcrossPools: comparesAcrossPools(amongOf(policy)),
     reasonForTie: reasonForTie(termsByIndex[0] ?? [], table.candidates),
   };
 }

@@ -1,10 +1,19 @@
 import { RANK_BY_DATACENTER_TAG } from "../../../../../src/policy/file/policy-fields.js";
 import { sitesOf } from "../../../../../src/features/steering/ranks/standings.js";
 import { linkedView, linkReportAbout } from "../../../../harness/links.js";
-import { RankedCluster } from "../../../../harness/ranked-cluster.js";
+import { fullView } from "../../../../harness/node-views.js";
+import { type HostSpec, RankedCluster } from "../../../../harness/ranked-cluster.js";
 import { NOW_MS } from "../../../../harness/records.js";
 
 const SETTLE_MS = 90_000;
+
+/** In a young cluster, no node's reputation counts. */
+function oldCluster(specs: readonly HostSpec[]): RankedCluster {
+  const cluster = new RankedCluster(specs);
+  for (const [i, host] of cluster.hosts.entries())
+    host.signed = fullView({ name: host.name, key: i + 1, beacon: { sequence: 10_000 } }) as typeof host.signed;
+  return cluster;
+}
 
 describe("sitesOf", () => {
   test("takes a node's signed zone, or else its client's datacenter", () => {
@@ -37,5 +46,41 @@ describe("standingsOf", () => {
     };
     expect(await rankWith()).toEqual(["1134", false]);
     expect(await rankWith(RANK_BY_DATACENTER_TAG)).toEqual(["1112", true]);
+  });
+
+  test.each([
+    ["cost-optimized", "11333333"],
+    ["low-latency", "11111111"],
+    ["balanced", "55111111"],
+  ])("by %s, ranks two cheap nodes without a reputation %s", async (policy, expected) => {
+    const hosts = Array.from({ length: 8 }, (_, i) => ({ usdPerGb: i < 2 ? 0.02 : 0.08, isNew: i < 2 }));
+    const cluster = oldCluster(hosts);
+    cluster.lead(policy);
+    await cluster.time.pass(20_000);
+    expect(cluster.ranks(policy)).toBe(expected);
+  });
+
+  test("ties a new node with its equals, unless a rule needs its reputation", async () => {
+    const cluster = oldCluster([{ isNew: true }, {}, {}, {}, {}]);
+    const scoring = { latency_weight: 9, reputation_weight: 1 };
+    await cluster.store("light", { scoring });
+    await cluster.store("ruled", { scoring, rules: { min_reputation_score: 0.5 } });
+    cluster.lead("light", "ruled");
+    await cluster.time.pass(20_000);
+    expect([cluster.ranks("light"), cluster.ranks("ruled")]).toEqual(["11111", "51111"]);
+  });
+
+  test.each([1, 2, 3])("ranks a cluster of %i without prices or reputations", async (length) => {
+    const cluster = new RankedCluster(Array.from({ length }, () => ({ isNew: true })));
+    // A node measures its network only with peers.
+    for (const host of cluster.hosts)
+      host.signed = fullView({
+        name: host.name,
+        key: cluster.hosts.indexOf(host) + 1,
+        without: ["latency", "jitterUs", "lossRatio"],
+      }) as typeof host.signed;
+    cluster.lead("cost-optimized");
+    await cluster.time.pass(20_000);
+    expect(cluster.ranks("cost-optimized")).toBe("1".repeat(length));
   });
 });
