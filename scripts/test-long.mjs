@@ -74,6 +74,8 @@ const SUITES = [
   { name: "pager", command: long("pager") },
   // This suite tests dead Consul servers, a lost quorum and a power cut. It needs root and micromamba.
   { name: "servers", command: long("servers") },
+  // This suite tests full disks, a rebuilt node, a dead Nomad client, drains and prunes. It needs root and nftables.
+  { name: "outages", command: long("outages") },
   // This suite tests blocked server ports, TCP faults, traces and the report. It needs root, nftables and traceroute.
   { name: "reach", command: long("reach") },
   // These two suites test --nomad-eligibility with its production delays, so each takes about 20 minutes.

@@ -94,6 +94,11 @@ const nomadNode = json.object({
   /** The node's operator sets this metadata. */
   meta: json.at("Meta", stringMap),
   eligible: json.at("", isSchedulable),
+  /** The field is absent if the node was never drained. Its status is `draining`, `complete` or `canceled`. */
+  lastDrain: json.at(
+    "LastDrain",
+    json.lenient(json.object({ status: json.at("Status", json.text), startedAt: json.at("StartedAt", json.text) })),
+  ),
   /** The node's status last changed at this time, by the Nomad servers' clock and with a resolution of one second. */
   statusChangedAtMs: json.at(
     "StatusUpdatedAt",

@@ -113,6 +113,8 @@ export function verifyNodeMessage(message: NodeStateMessage, nowMs: number, stat
   if (records.ok && records.beacon !== undefined) view.beacon = records.beacon;
   if (records.ok && records.state !== undefined) view.state = records.state;
   if (records.ok && records.rotations !== undefined) view.rotations = records.rotations;
+  const wroteAtMs = Number(message.wrote_at_ms ?? 0);
+  if (wroteAtMs > 0) view.wroteAtMs = wroteAtMs;
   const formerStates = (message.former_states ?? []).flatMap(decodeStateOrSkip);
   if (isTrusted(trust) && formerStates.length > 0) view.formerStates = formerStates;
   return view;
@@ -140,6 +142,7 @@ function readNodeFault(message: NodeStateMessage): NodeFault | undefined {
     ...(agent_cause === "frozen" || agent_cause === "local-address" ? { agentCause: agent_cause } : {}),
     ...(typeof message.failure_tolerance === "number" && { failureTolerance: message.failure_tolerance }),
     ...(message.has_not_returned === true && { hasNotReturned: true }),
+    ...(message.drained === true && { isDrained: true }),
   };
 }
 

@@ -128,6 +128,8 @@ export function buildNodeMessage(view: NodeView): NodeStateMessage {
     agent_cause: fault?.agentCause ?? null,
     failure_tolerance: fault?.failureTolerance ?? null,
     has_not_returned: fault?.hasNotReturned ?? null,
+    drained: fault?.isDrained ?? null,
+    ...(view.wroteAtMs !== undefined && { wrote_at_ms: Math.round(view.wroteAtMs) }),
     known_until_ms: knownUntilMs ?? null,
     ...(view.silences && { silences: view.silences.map(encodeSilence) }),
     ...(view.untimelyClaims && {

@@ -14,6 +14,7 @@ import { busyPeriodOf, isInGracePeriod } from "./causes/busy.js";
 import { type ClockHint, isCausedByClock } from "./causes/clocks.js";
 import { type GroupHint, groupHintOf } from "./causes/closed-group.js";
 import { withCounters } from "./causes/counters.js";
+import type { NodeCauseHint } from "./causes/node-causes.js";
 import type { NodeCounters } from "./causes/words.js";
 import { stallsExplainDelay } from "./detect/stalls.js";
 import { commonStartMs, type Network, networkOf, type ReportedLink } from "./evidence/network.js";
@@ -56,6 +57,7 @@ export type CauseHint =
   | AgentHint
   | ClockHint
   | GroupHint
+  | NodeCauseHint
   /** The node probes nobody either, which no firewall explains. Up to release 0.6, a slow clock shows only in this way. */
   | { type: "no-peers" }
   /** The dead links have had no reply since they were first probed. */

@@ -3,7 +3,7 @@
  * A rule that holds only for some kinds, such as outages, stands with the code that applies it. Pure.
  */
 import { bytesText, percentText, timeText } from "../text/figure-text.js";
-import type { FaultCode, LinkFault } from "../records/record.js";
+import type { CounterReport, FaultCode, LinkFault } from "../records/record.js";
 
 /** A kind is worse than the later ones of the same level, because it can cause them. */
 export const FINDING_KINDS = [
@@ -42,6 +42,8 @@ interface AdviceContext {
   node: string | undefined;
   scope: "link" | "host" | "boundary" | "cluster";
   worst: FaultFigures | undefined;
+  /** The nodes at the place have signed these reports. */
+  counters?: readonly CounterReport[];
 }
 
 interface Kind {
@@ -70,6 +72,9 @@ interface Kind {
 /** A link without replies cannot show any other fault, so what else is signed for it is out of date. */
 const DEAD_LINK = ["no-answer", "probe-port"] as const;
 
+/** These counters of causes/sources.ts rise if the connection table is full. */
+const isTableCounter = (name: string): boolean => name === "conntrack" || name === "conntrack-full";
+
 const words = (one: string, several: string, past: string, short = one) => ({ one, several, past, short });
 const delayText = ({ rttUs = 0, usualUs = 0 }: FaultFigures): string =>
   `${timeText(rttUs)} (usually ${timeText(usualUs)})`;
@@ -81,6 +86,21 @@ const cutOffWords = (service: string) => {
   const cutOff = `cut off from ${service}'s servers`;
   return words(`runs, but is ${cutOff}`, `run, but are ${cutOff}`, `was ${cutOff}`, `cut off from ${service}`);
 };
+
+/** A full connection table stops new flows of TCP too, and its own node counts each one that it drops. */
+function newFlowsCure({ where, scope, worst, counters = [] }: AdviceContext): string {
+  if (worst?.isRejected === true) return `A firewall rejects new connections: look at the firewall rules ${where}.`;
+  const hasTableDropped = counters.some(({ causes }) => causes.some(({ counter }) => isTableCounter(counter)));
+  const isTableCounted = counters.length > 0 && counters.every(({ read }) => read.some(isTableCounter));
+  if (!hasTableDropped && worst?.newTcpPasses === true)
+    return `New TCP connections pass: open the probe port (UDP 8862 by default) in the firewall ${where}.`;
+  if (!hasTableDropped && isTableCounted)
+    return `Look for a rule that drops new connections in the firewalls ${where}, then at the connection table of a firewall on the way.`;
+  return (
+    `Look at the connection table ${scope === "host" ? where : `of the firewalls ${where}`}: it may be full (nf_conntrack_max). ` +
+    "Then look for a firewall rule that rejects new connections."
+  );
+}
 
 export const KINDS: Readonly<Record<FindingKind, Kind>> = {
   "some-paths": {
@@ -123,11 +143,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     release02: "loss",
     words: words("takes no new flows", "take no new flows", "took no new flows", "no new flows"),
     figuresText: () => "old flows pass and new ones do not",
-    cure: ({ where, scope, worst }) =>
-      worst?.isRejected === true
-        ? `A firewall rejects new connections: look at the firewall rules ${where}.`
-        : `Look at the connection table ${scope === "host" ? where : `of the firewalls ${where}`}: it may be full (nf_conntrack_max). ` +
-          "Then look for a firewall rule that rejects new connections.",
+    cure: newFlowsCure,
   },
   "host-stalled": {
     codes: { degraded: "host-stalled" },
@@ -230,7 +246,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     words: cutOffWords("Consul"),
     figuresText: () => "no new record",
     cure: ({ node }) =>
-      `Look at the way from ${node} to Consul's servers (TCP 8300 by default), then at its sidecar's log and its clock.`,
+      `Look at the way from ${node} to Consul's servers (TCP 8300 by default), then at its sidecar's Consul token, its log and its clock.`,
   },
   "nomad-servers": {
     codes: {},

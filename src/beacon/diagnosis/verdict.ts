@@ -16,7 +16,13 @@ import { agentFindings, agentHintsOf, withAgentHint, withAgentHints } from "./su
 import { type DownWorkloadReport, downWorkloadsOf } from "./summary/down-workloads.js";
 import { type EndedFault, isBadFault, joinFaults, type PresentFault } from "./summary/faults.js";
 import { markCutOffHosts } from "./summary/members.js";
-import { flappingFindings, notPublishingFindings, ownNodeFinding, tooBusyFindings } from "./summary/node-findings.js";
+import {
+  flappingFindings,
+  nomadClientFindings,
+  notPublishingFindings,
+  ownNodeFinding,
+  tooBusyFindings,
+} from "./summary/node-findings.js";
 import {
   countsForWork,
   type SilenceFilter,
@@ -145,6 +151,7 @@ function summaryOf(
   const ofNodes = [
     ...(isConsulSilent ? [] : notPublishingFindings(whole, nowMs)),
     ...nomadServerFindings(nodes, whole.present),
+    ...nomadClientFindings(whole),
     ...tooBusyFindings(whole),
   ];
   // A fault of a Consul agent must not change where work runs.
@@ -179,7 +186,7 @@ function summaryOf(
     silencedLinks.size === 0 ? judged : judged.filter(({ a, b }) => !silencedLinks.has(linkKeyOf({ from: a, to: b }))),
   );
   const state = firstApplicableState({
-    "consul-silent": outages.length > 0,
+    "consul-silent": outages.length > 0 || findings.some(({ hint }) => hint?.type === "all-overdue"),
     "hosts-down": missed.length > 0,
     "hosts-bad": suspects.length > 0 || findings.some(isAboutClock),
     "links-bad": bad.length > 0,

@@ -2,6 +2,7 @@
 import { agentWords } from "./causes/agent-causes.js";
 import { clockWords } from "./causes/clocks.js";
 import { BOTH_PORTS_TEXT, groupWords } from "./causes/closed-group.js";
+import { ALL_OVERDUE_WORDS, newKeyWords, nomadClientWords } from "./causes/node-causes.js";
 import { busyText, type CauseWords, causesText, noCauseText } from "./causes/words.js";
 import type { Finding } from "./findings.js";
 import { type FaultFigures, KINDS } from "./kinds.js";
@@ -48,6 +49,9 @@ export function causeWordsOf(finding: Finding): CauseWords | undefined {
   if (hint?.type === "clock") return clockWords(finding, hint);
   if (hint?.type === "group") return groupWords(kind, hint);
   if (hint?.type === "gap") return gapWords(hint);
+  if (hint?.type === "new-key") return newKeyWords(locationText(finding));
+  if (hint?.type === "nomad-client") return nomadClientWords(locationText(finding));
+  if (hint?.type === "all-overdue") return ALL_OVERDUE_WORDS;
   return hint?.type === "agent" ? agentWords(hint, scope === "cluster" ? "several nodes" : hint.node) : undefined;
 }
 
@@ -100,7 +104,7 @@ function adviceWithoutHops(finding: Finding, options: AdviceOptions): string {
 }
 
 function adviceWithoutCounters(finding: Finding, { subject, order = "first" }: AdviceOptions): string {
-  const { kind, scope, level, nodes, worst, hint } = finding;
+  const { kind, scope, level, nodes, worst, hint, counters = [] } = finding;
   if (hint?.type === "busy")
     return level === "bad"
       ? `${busyText(hint.node, hint)} That excuses a delay only for ten minutes, once an hour: limit this traffic.`
@@ -130,7 +134,7 @@ function adviceWithoutCounters(finding: Finding, { subject, order = "first" }: A
   const node =
     (hint?.type === "stalled" ? hint.node : undefined) ??
     (scope === "host" ? host : scope === "link" ? worst?.to.name : undefined);
-  const cure = KINDS[kind].cure?.({ where, node, scope, worst });
+  const cure = KINDS[kind].cure?.({ where, node, scope, worst, counters });
   return cure ?? (hint === undefined ? whereToLook : `Look at the processor of ${node} first: its sidecar stalls.`);
 }
 

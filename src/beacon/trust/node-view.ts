@@ -37,8 +37,11 @@ export interface Capacity {
  */
 export const DEPENDENCY_NAMES = ["consul-agent", "consul-servers", "consul-catalog", "this-host"] as const;
 export type DependencyName = (typeof DEPENDENCY_NAMES)[number];
-/** `no-leader` means that the responding Consul server has lost its leader. `refused` needs action by an operator. */
-export const OUTAGE_REASONS = ["no-answer", "no-leader", "refused"] as const;
+/**
+ * `no-leader` means that the responding Consul server has lost its leader, and `no-writes` that it has one which
+ * commits none of the reader's writes. `refused` needs action by an operator.
+ */
+export const OUTAGE_REASONS = ["no-answer", "no-leader", "no-writes", "refused"] as const;
 export type OutageReason = (typeof OUTAGE_REASONS)[number];
 
 /** During an outage, the reader gets no new information from this source. */
@@ -76,8 +79,10 @@ export interface NodeFault {
    * start.
    */
   sinceMs?: number;
-  /** The field is true if the node or its sidecar is in Consul's maintenance mode, whatever the fault is. */
+  /** The field is true if the fault is planned: the node or its sidecar is in Consul's maintenance mode, or drained. */
   isMaintenance?: true;
+  /** The node's last state says that its Nomad client was drained. */
+  isDrained?: true;
   /** The field is true if the node also does not reply to this reader's probes. */
   isSilent?: true;
   /** The field is true if the fault is `agent-down`, but the agent answers this reader on its gossip port. */
@@ -147,6 +152,11 @@ export interface NodeView {
    * view of the local sidecar's own node has them.
    */
   formerStates?: readonly NodeState[];
+  /**
+   * Consul last accepted a write of this node at this Unix time. Only the view of the local sidecar's own node has it,
+   * because that state comes from memory, and so does not prove that Consul takes writes.
+   */
+  wroteAtMs?: number;
 }
 
 /**

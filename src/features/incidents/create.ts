@@ -141,7 +141,16 @@ function rosterRound({ self, watch, agents: { consul, consulHealth }, runtime: {
     if (datacenter === undefined || sidecars === undefined || !consulHealth.isCatalogCurrent) return undefined;
     return { datacenter, sidecars, nodes: await watch.watcher.nodes() };
   };
-  const keeper = new RosterKeeper({ consul, clock, lease, trust: watch.trust, leaving, readCatalog });
+  const hasHadServersSince = (atMs: number) => consulHealth.hasHadServersSince(atMs);
+  const keeper = new RosterKeeper({
+    consul,
+    clock,
+    lease,
+    trust: watch.trust,
+    leaving,
+    readCatalog,
+    hasHadServersSince,
+  });
   return async (signal: AbortSignal): Promise<void> => {
     await keeper.round(signal);
     // The sidecars on servers watch each other, because the one that leaves can have been the writer.

@@ -1,4 +1,5 @@
 /** Reads and diagnoses the whole cluster for the writer. This keeps the sidecar's cluster watch running. */
+import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { silenceLookup } from "../../beacon/diagnosis/silences/matching.js";
 import type { EndedFault, Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
@@ -7,6 +8,7 @@ import { endedFaultsOf } from "../../beacon/incidents/relation.js";
 import type { LinkView } from "../../beacon/quality/links.js";
 import { isNotInFuture } from "../../beacon/records/record.js";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
+import { signedStateOf } from "../../sidecar/watch/records/state-store.js";
 import { actionsOf, type LedgerAction, readLedger } from "../steering/ledger.js";
 import type { Core } from "../../feature.js";
 import { type FaultStatus, type LinkEvidence, statusOnLinks, waitForNodeMs } from "./locating.js";
@@ -34,9 +36,14 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
     const verdict = diagnose({ nodes, silent: view.outages(), nowMs, links });
     const isConsulDown = verdict.silent.some(({ source }) => source !== "this-host");
     if (isConsulDown) return undefined;
-    const present = loss.update(verdict.faults, links, nowMs);
+    const rekeyed = verdict.refused.filter(({ node, trust }) => trust === "pin-conflict" && hasUnknownKey(watch, node));
+    const present = [
+      ...loss.update(verdict.faults, links, nowMs),
+      ...rekeyed.map(({ node }) => newKeyFault(node, nodes, nowMs)),
+    ];
     const ended = checkedAgainst(nodes, endedFaultsOf(verdict));
-    const measured = namesOf(nodes.filter(isMeasured));
+    // A node with a new key is back, which ends its outage.
+    const measured = new Set([...namesOf(nodes.filter(isMeasured)), ...rekeyed.map(({ node }) => node)]);
     return {
       present,
       ended,
@@ -60,6 +67,25 @@ function isViewOutOfDate(nodes: readonly NodeView[], self: Core["self"], nowMs: 
   // A single peer without a fresh record is as likely to be at fault as this node.
   const isThisNodeSuspect = others.length > 1 || self.problems.has("clock");
   return isThisNodeSuspect && !others.some((node) => hasFreshState(node, nowMs));
+}
+
+/** A pin that a restored snapshot lacks is a conflict too, but the node mends that by itself. */
+function hasUnknownKey({ states, registry }: Core["watch"], node: string): boolean {
+  const state = signedStateOf(states.get(node));
+  return state !== undefined && !registry.knowsKey(state);
+}
+
+function newKeyFault(node: string, nodes: readonly NodeView[], nowMs: number): Fault {
+  const finding: Finding = {
+    kind: "not-publishing",
+    scope: "host",
+    level: "bad",
+    nodes: [node],
+    links: 0,
+    hint: { type: "new-key" },
+  };
+  const silence = silenceLookup(nodes, nowMs)(finding);
+  return silence === undefined ? { finding } : { finding, silence };
 }
 
 /** Returns a reader of the actions in Nomad. It asks Consul only while one of the faults is that of a bad node. */

@@ -14,6 +14,7 @@ import type { NodeCoordinate, AgentSelf, ConsulApi } from "../../agents/consul/a
 import { type LatencyEstimate, readCoordinate, readLatencyEstimate } from "./coordinates.js";
 import { type HostRuntimePaths, type HostRuntimes, detectHostRuntimes } from "./host.js";
 import { readLocalNomad, CachingNomad } from "./local-nomad.js";
+import { NomadClientMemory } from "./nomad-client.js";
 import type { PriceSource } from "./price.js";
 import { queueDepthOf, sampleSerfBacklog, totalQueueLength, workloadsOf } from "./workloads.js";
 
@@ -71,9 +72,11 @@ export class LocalNodeReader implements NodeReader {
   #queues: { value: AgentSelf["serfQueues"]; atMs: number } | undefined;
   #hasOwnZone = false;
   readonly #nomad: CachingNomad;
+  readonly #nomadClient: NomadClientMemory;
 
   constructor(private readonly deps: LocalNodeReaderDeps) {
     this.#nomad = new CachingNomad(deps.nomad, deps.clock);
+    this.#nomadClient = new NomadClientMemory(deps);
   }
 
   async read(self: AgentSelf | undefined, signal: AbortSignal): Promise<Readings> {
@@ -94,12 +97,13 @@ export class LocalNodeReader implements NodeReader {
       this.#readHost(),
       self === undefined ? undefined : this.#readQueues(self, signal),
     ]);
+    this.#nomadClient.observe(local.node);
     const microUsd = price.read();
     const agent = serfQueues === undefined ? unmeasured("consul-absent") : measured({ serfQueues });
     const queue = queueDepthOf(agent, local);
     const workloads = workloadsOf(local.allocations);
     const detected = detectCapabilities(local.node, host, extraCapabilities);
-    const zone = this.#zoneOf(self, local.node.value);
+    const zone = this.#zoneOf(self, this.#nomadClient.node);
     const all = {
       coordinate,
       "queue depth": queue,
@@ -114,6 +118,9 @@ export class LocalNodeReader implements NodeReader {
       queueDepth: queue.value?.total,
       serfQueueDepth: queue.value?.serf,
       nomadNodeId: local.node.value?.id,
+      nomadDownSinceMs: this.#nomadClient.downSinceMs,
+      // The loss of a Consul server matters, whatever Nomad has run beside it.
+      isDrained: (this.#nomadClient.isDrained && self?.isServer === false) || undefined,
       zone,
       rack: self?.rack,
       workloads: workloads.value,
@@ -125,7 +132,7 @@ export class LocalNodeReader implements NodeReader {
   }
 
   /** The fallback does not replace the zone of an agent that is only down, because that would sign wrong prices. */
-  #zoneOf(consul: AgentSelf | undefined, nomad: NomadNode | undefined): string | undefined {
+  #zoneOf(consul: AgentSelf | undefined, nomad: Pick<NomadNode, "zone"> | undefined): string | undefined {
     const zone = consul?.zone ?? nomad?.zone;
     if (zone !== undefined || (consul !== undefined && nomad !== undefined)) this.#hasOwnZone = zone !== undefined;
     return this.#hasOwnZone ? zone : this.deps.fallbackZone || undefined;

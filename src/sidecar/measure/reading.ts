@@ -45,7 +45,7 @@ export async function awaitReading<T>(call: Promise<T>): Promise<Reading<T>> {
 export interface Readings
   extends
     Omit<Beacon, keyof RecordHeader | "declaredReputation">,
-    Pick<NodeState, "nomadNodeId" | "workloads" | "zone" | "rack" | "coordinate"> {
+    Pick<NodeState, "nomadNodeId" | "nomadDownSinceMs" | "isDrained" | "workloads" | "zone" | "rack" | "coordinate"> {
   /**
    * The field counts the messages in Serf's queues, which are part of `queueDepth`. It goes into a metric, and is not
    * signed.

@@ -56,6 +56,7 @@ export interface ProbeContext {
     consul: Pick<Agents["consul"], "members">;
     consulHealth: Pick<Agents["consulHealth"], "state"> & { health: (dependency: string) => ProbingDeps["portHealth"] };
     leftOut: Pick<Agents["leftOut"], "add" | "remove">;
+    problems?: Pick<Agents["problems"], "isKeyRefused">;
   };
   self: ProbingDeps["self"];
 }
@@ -93,7 +94,8 @@ export function createProbe(
   const { health } = agents.consulHealth;
   const { probeIntervalMs: intervalMs, probeSourcePorts: sourcePorts } = settings;
   const isOn = settings.probeBind !== null;
-  const telemetry = new ProbeTelemetry({ metrics, logger, sharesKey: inputs.probeKey !== undefined });
+  const isKeyRefused = (): boolean => agents.problems?.isKeyRefused === true;
+  const telemetry = new ProbeTelemetry({ metrics, logger, sharesKey: inputs.probeKey !== undefined, isKeyRefused });
   const faultTelemetry = new FaultTelemetry(logger, clock.nowMs());
   const secret = Buffer.from(keys.privateKey.export({ format: "jwk" }).d ?? "", "base64url");
   const prober = host.createProber(
@@ -154,6 +156,7 @@ export function createProbe(
       faultTelemetry.logChanges(faults, nowMs);
       tracer.onJudged(faults);
     },
+    isKeyRefused,
     hasAgent: () => agents.consulHealth.state === "connected",
     portHealth: health("STAMP reflector"),
     recordsHealth: health("consul records of peers"),

@@ -22,6 +22,8 @@ export interface ProbeTelemetryDeps {
   logger: Logger;
   /** Whether all nodes are meant to use one secret from --probe-key-file. */
   sharesKey?: boolean;
+  /** Returns true while the cluster expects another key of this node, so that no peer replies. */
+  isKeyRefused?: () => boolean;
 }
 
 export class ProbeTelemetry {
@@ -103,6 +105,7 @@ export class ProbeTelemetry {
   #logPeerCount(peers: number, answering: number): void {
     const { logger } = this.deps;
     const isSilent = peers > 0 && answering === 0;
+    if (isSilent && this.deps.isKeyRefused?.()) return;
     const found = `${peers} ${isSilent}`;
     this.#unchangedReports = found === this.#peerCountFingerprint ? this.#unchangedReports + 1 : 1;
     this.#peerCountFingerprint = found;

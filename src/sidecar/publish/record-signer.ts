@@ -31,7 +31,17 @@ export class RecordSigner {
     validityMs: number,
     extraFields: ContributedStateFields = {},
   ): SignedRecords {
-    const { workloads, coordinate, nomadNodeId, zone, rack, serfQueueDepth: _, ...summary } = readings;
+    const {
+      workloads,
+      coordinate,
+      nomadNodeId,
+      nomadDownSinceMs,
+      isDrained,
+      zone,
+      rack,
+      serfQueueDepth: _,
+      ...summary
+    } = readings;
     const header: RecordHeader = {
       node: node.node,
       datacenter: node.datacenter,
@@ -47,6 +57,8 @@ export class RecordSigner {
       zone,
       rack,
       nomadNodeId,
+      nomadDownSinceMs,
+      isDrained,
       ...header,
       ...extraFields,
     });

@@ -118,6 +118,8 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "prices",
   "probe",
   "unreachedNomadServer",
+  "nomadDownSinceMs",
+  "isDrained",
   "agentFaults",
   "clockClaims",
   "traces",
@@ -182,7 +184,9 @@ function haveLinkFaultsChanged({ links = [] }: NodeState, now: NodeState): boole
   const openFaultsOf = ({ faults = [], isUndecided }: SignedLinkReport): string =>
     faults
       .filter(({ untilMs }) => untilMs === undefined)
-      .map(({ what, tcpPasses, packetBytes, isRejected }) => [what, tcpPasses, packetBytes, isRejected].join())
+      .map(({ what, tcpPasses, packetBytes, isRejected, newTcpPasses }) =>
+        [what, tcpPasses, packetBytes, isRejected, newTcpPasses].join(),
+      )
       .concat(isUndecided ? ["undecided"] : [])
       .join();
   const before = new Map(links.map((report) => [report.peerKey, openFaultsOf(report)]));

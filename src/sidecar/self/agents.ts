@@ -15,6 +15,7 @@ import type { ServerPorts } from "./server-ports.js";
 import { OwnAgent } from "./agent-faults/own-agent.js";
 import { AgentWitness } from "./agent-faults/witness.js";
 import { testTcpPort } from "./tcp-test.js";
+import { WriteHealth } from "./write-health.js";
 
 export interface Agents {
   consul: ConsulConnection;
@@ -33,15 +34,18 @@ export function connectAgents(settings: CoreSettings, runtime: Runtime, connect 
   const leftOut = new LeftOutItems(logger, clock, metrics.leftOut);
   // A sidecar always uses its agent's datacenter. CONSUL_DATACENTER is only for CLI commands that read another
   // datacenter.
-  const consul = connect(consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined }), {
+  const connection = connect(consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined }), {
     onSkipped: (operation, { item, reason }) => leftOut.add("consul", `${operation}: ${item}`, reason),
   });
+  const writes = new WriteHealth(clock);
+  const consul = writes.observing(connection);
   const nomad = connectNomad(nomadSettingsFrom(settings.nomadEnv), {
     onSkipped: (operation, { item, reason }) => leftOut.add("nomad", `${operation}: ${item}`, reason),
   });
   const problems = new OwnProblems(logger, clock);
   const consulHealth: ConsulHealth = new ConsulHealth({
     problems,
+    writes,
     consul,
     clock,
     logger,

@@ -5,6 +5,7 @@
  * Each dependency needs the one before it. An outage is reported only for the first that fails, so it is logged once.
  */
 import { OWN_AGENT_STATES } from "../../beacon/diagnosis/causes/agent-causes.js";
+import { NO_WRITES_CURE } from "../../beacon/diagnosis/causes/node-causes.js";
 import { unreachedServerAdvice } from "../../beacon/diagnosis/summary/servers.js";
 import type { UnreachedServer } from "../../beacon/records/codecs/link-codec.js";
 import type { OutageReason, DependencyOutage, DependencyName } from "../../beacon/trust/node-view.js";
@@ -14,6 +15,7 @@ import { type AgentSelf, type CallOptions, type ConsulApi, ConsulError } from ".
 import { type FailedJoin, ownAgentCure } from "./agent-faults/failed-join.js";
 import type { OwnAgent } from "./agent-faults/own-agent.js";
 import type { OwnProblems } from "./own-problems.js";
+import type { WriteHealth } from "./write-health.js";
 import { HealthLog, type HealthLogger } from "../../runtime/telemetry/health-log.js";
 
 /**
@@ -68,6 +70,7 @@ export interface ConsulHealthDeps {
   unreachedServer?: () => UnreachedServer | undefined;
   failedJoin?: () => FailedJoin | undefined;
   ownAgent?: Pick<OwnAgent, "state" | "observe">;
+  writes?: Pick<WriteHealth, "isFailing" | "outage" | "reset" | "wroteAtMs">;
 }
 
 export class ConsulHealth {
@@ -76,6 +79,7 @@ export class ConsulHealth {
   readonly #agent: DependencyHealth;
   readonly #servers: DependencyHealth;
   readonly #healthByRead: Record<ReportedConsulRead, DependencyHealth>;
+  readonly #startedAtMs: number;
   #agentSelf: AgentSelf | undefined;
   #pendingPoll: Promise<void> | undefined;
   #polledAtMs = Number.NEGATIVE_INFINITY;
@@ -84,6 +88,8 @@ export class ConsulHealth {
   #agentRespondedAtMs = Number.NEGATIVE_INFINITY;
   /** At this monotonic time, a poll last found that the servers had been away for longer than an election. */
   #lackedServersAtMs = Number.NEGATIVE_INFINITY;
+  /** At this monotonic time, a poll last found that writes fail. */
+  #writesFailedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: ConsulHealthDeps) {
     const { clock, logger } = deps;
@@ -93,6 +99,7 @@ export class ConsulHealth {
       request: { state: "idle" },
       error: undefined,
     });
+    this.#startedAtMs = clock.monoMs();
     const read = (dependency: string): DependencyHealth => track(this.health(dependency));
     this.#agent = track(new HealthLog({ dependency: "consul", logger, clock, advice: connectionAdviceForError }));
     this.#servers = track(
@@ -145,7 +152,27 @@ export class ConsulHealth {
       const sinceMs = Math.min(outage.sinceMs, server.sinceMs);
       return { ...outage, detail, sinceMs, forMs: outage.forMs + Math.round(outage.sinceMs - sinceMs) };
     };
-    return [...(this.deps.problems?.list() ?? []), ...this.#withAgentState(this.#consulOutages()).map(explain)];
+    const ofReads = this.#withAgentState(this.#consulOutages()).map(explain);
+    return [...(this.deps.problems?.list() ?? []), ...this.#withWriteOutage(ofReads)];
+  }
+
+  /** Hanging writes can hold up single reads too, and the outage must not change its name with each of them. */
+  #withWriteOutage(ofReads: DependencyOutage[]): DependencyOutage[] {
+    const outage = this.deps.writes?.outage;
+    if (outage === undefined) return ofReads;
+    const detail = withAdvice("Consul has a leader, but this sidecar's writes fail", NO_WRITES_CURE);
+    return [{ source: "consul-servers", reason: "no-writes", detail, ...outage }, ...ofReads];
+  }
+
+  /** Returns the Unix time at which Consul last accepted a write of this sidecar. */
+  get wroteAtMs(): number | undefined {
+    return this.deps.writes?.wroteAtMs;
+  }
+
+  /** Returns true if this sidecar has reached the servers since that Unix time, apart from elections. */
+  hasHadServersSince(atMs: number): boolean {
+    const { clock } = this.deps;
+    return clock.nowMs() - atMs < clock.monoMs() - Math.max(this.#startedAtMs, this.#lackedServersAtMs);
   }
 
   /** The agent's state explains all outages, also a refusal of the token, which it cannot check without a server. */
@@ -170,9 +197,12 @@ export class ConsulHealth {
     return isLost ? this.#servers.lastSuccess.atMs : undefined;
   }
 
-  /** Returns true during a long outage of the servers, and until the other nodes have had the time to write again. */
+  /**
+   * Returns true during a long outage of the servers or while writes fail, and until the other nodes have had the time
+   * to write again.
+   */
   get hasLackedServers(): boolean {
-    return this.deps.clock.monoMs() - this.#lackedServersAtMs < RETRY_WINDOW_MS;
+    return this.deps.clock.monoMs() - Math.max(this.#lackedServersAtMs, this.#writesFailedAtMs) < RETRY_WINDOW_MS;
   }
 
   #consulOutages(): DependencyOutage[] {
@@ -237,7 +267,7 @@ export class ConsulHealth {
    * see consul #3700 and #6184). A response to the leader query therefore also counts as proof that the agent is up.
    */
   async #poll(signal: AbortSignal): Promise<void> {
-    const { consul, clock, measureIntervalMs, onPoll, onError } = this.deps;
+    const { consul, clock, measureIntervalMs, onPoll, onError, writes } = this.deps;
     const options = { signal, timeoutMs: POLL_TIMEOUT_MS };
     const [self, leader] = await Promise.all([
       this.#request(this.#agent, () => consul.self(options)),
@@ -245,8 +275,11 @@ export class ConsulHealth {
     ]);
     if (signal.aborted) return;
     this.#polledAtMs = clock.monoMs();
-    if (this.#polledAtMs - this.#servers.lastSuccess.monoMs > measureIntervalMs + ELECTION_MS)
+    if (this.#polledAtMs - this.#servers.lastSuccess.monoMs > measureIntervalMs + ELECTION_MS) {
       this.#lackedServersAtMs = this.#polledAtMs;
+      writes?.reset();
+    }
+    if (writes?.isFailing) this.#writesFailedAtMs = this.#polledAtMs;
     this.#agentSelf = "value" in self ? self.value : undefined;
     if ("value" in self) this.bindAddress = self.value.bindAddress;
     this.deps.ownAgent?.observe(this.#agentSelf, "error" in leader ? leader.error : undefined);

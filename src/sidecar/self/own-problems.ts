@@ -75,6 +75,10 @@ export class OwnProblems {
     return this.#active.has(name);
   }
 
+  get isKeyRefused(): boolean {
+    return this.has("other-key") || this.has("job-key");
+  }
+
   list(): DependencyOutage[] {
     const nowMs = this.clock.monoMs();
     return [...this.#active.values()].map(({ text, atMs, monoMs }) => ({

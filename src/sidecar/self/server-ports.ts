@@ -72,7 +72,9 @@ export class ServerPorts {
       );
       logger.error(
         { service, servers: ports, advertiser },
-        "cannot reach the RPC port of any server: look at the firewalls",
+        failed.every(({ failure }) => failure === "refused")
+          ? "cannot reach the RPC port of any server: the servers may be down"
+          : "cannot reach the RPC port of any server: look at the firewalls",
       );
     }
     if (before !== undefined && (!isDue || failed.length < tried.length))

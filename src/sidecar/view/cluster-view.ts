@@ -85,7 +85,7 @@ export interface ClusterViewDeps {
   failedAgents?: Pick<FailedAgents, "mark">;
   clock: Clock;
   self: Pick<Self, "node" | "joined" | "newest" | "steppedDown"> & { cadence: Pick<Cadence, "catalogReadMs"> };
-  consulHealth: Pick<ConsulHealth, "isCatalogCurrent" | "poll" | "outages">;
+  consulHealth: Pick<ConsulHealth, "isCatalogCurrent" | "poll" | "outages" | "wroteAtMs">;
   reach: () => ReadonlyMap<string, PeerReach>;
   /** The signal aborts when the sidecar stops. */
   signal: AbortSignal;
@@ -131,7 +131,7 @@ export class ClusterView {
     const nodes =
       this.#snapshot === NO_SNAPSHOT ? peerRecords.records().map(({ record }) => record) : this.#snapshot.nodes;
     const others = joined ? nodes.filter(({ node }) => node !== self.node) : [];
-    const { isCatalogCurrent } = this.deps.consulHealth;
+    const { isCatalogCurrent, wroteAtMs } = this.deps.consulHealth;
     const views = buildNodeViews({
       own: self.node,
       nodes: self.node === CONTROLLER_NODE ? others : [self, ...others],
@@ -149,6 +149,7 @@ export class ClusterView {
     const formerStates = this.#formerStates.update(views, clock.nowMs());
     const own = views.find(({ name }) => name === self.node);
     if (own !== undefined && formerStates.length > 0) own.formerStates = formerStates;
+    if (own !== undefined && wroteAtMs !== undefined) own.wroteAtMs = wroteAtMs;
     const local = this.deps.score(views);
     const federated = this.deps.federated?.(local) ?? [];
     return federated.length === 0 ? local : [...local, ...federated];
@@ -323,6 +324,8 @@ function buildNodeView(node: CatalogNode, inputs: NodeViewSources): NodeView {
   const entry = inputs.registry.byNode(node.node);
   const { key } = entry?.verified ?? (state?.ok === true ? state.verified : {});
   Object.assign(view, judgeLiveness(node.node, key?.hex, inputs), node.node === inputs.own && { alive: true });
+  if (view.fault !== undefined && hasLeftAsPlanned(view.fault, state, inputs.registry))
+    view.fault = { ...view.fault, isMaintenance: true, isDrained: true };
   const signed = state?.ok === true && view.trust !== "expired" ? undefined : signedStateOf(state);
   const claims =
     signed && inputs.registry.knowsKey(signed) ? claimsOfUntimely(signed.record, inputs.clock.nowMs()) : [];
@@ -333,6 +336,13 @@ function buildNodeView(node: CatalogNode, inputs: NodeViewSources): NodeView {
   if (rotations.at(-1)?.newKey === entry.verified.key.hex) view.rotations = rotations;
   if (state?.ok === true && state.verified.key.hex === entry.verified.key.hex) view.state = state.verified;
   return view;
+}
+
+/** The state of a drained node that was switched off expires, and still says why the node is gone. */
+function hasLeftAsPlanned(fault: NodeFault, state: StateResult | undefined, registry: Registry): boolean {
+  const signed = signedStateOf(state);
+  if (signed?.record.isDrained !== true || fault.failureTolerance !== undefined) return false;
+  return ["node-down", "agent-down", "sidecar-down"].includes(fault.what) && registry.knowsKey(signed);
 }
 
 /** Decides whether a node is alive, from the local probes and from Consul's health data if that is current. */

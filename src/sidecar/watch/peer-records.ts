@@ -198,6 +198,8 @@ export class PeerRecords {
     const due = [...wanted].filter((node) => {
       const [entry, digest] = [this.#entries.get(node), this.#digests?.get(node)];
       if (entry === undefined || digest === undefined) return digest !== undefined;
+      // The next silence must cause a read at once, because the peer's last state can say that it was planned.
+      if (!unresponsive(node) && this.#trustedState(node) !== undefined) Object.assign(entry, RESET_BACKOFF);
       const hasChanged =
         entry.digest.keyId !== digest.keyId ||
         entry.digest.contact !== digest.contact ||

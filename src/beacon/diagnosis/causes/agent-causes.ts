@@ -10,6 +10,7 @@ export const AGENT_CAUSE_NAMES = [
   "address",
   "gossip-key",
   "certificate",
+  "disk-full",
   "raft",
   "udp-gossip",
   "replaced",
@@ -86,6 +87,15 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     past: "Consul's servers rejected the certificate of NODE",
     proof: "Its connections reach the RPC port of WITNESS.",
     cure: "Renew the agent's certificate on NODE. `openssl verify -CAfile CA_FILE CERT_FILE` says what is wrong with it.",
+  },
+  "disk-full": {
+    signedBy: "itself",
+    kind: "not-publishing",
+    explains: ["not-publishing"],
+    text: "The disk of the Consul server NODE is full.",
+    past: "The disk of the Consul server NODE was full",
+    proof: "Its agent cannot store Raft's log, and Consul accepts no writes if most servers cannot.",
+    cure: "Stop no other server. Free some space for the data directory of NODE, but delete nothing in it.",
   },
   raft: {
     signedBy: "peer",

@@ -1,10 +1,11 @@
 /**
  * Finds what only a reader of the whole cluster can tell about single nodes: that one has stopped publishing, is too
- * busy to judge its links, or flaps, and that the reader's own node is the one in trouble. Pure.
+ * busy to judge its links, has lost its Nomad client, or flaps, and that the reader's own node is the one in trouble.
+ * Pure.
  */
 import { omitUndefined } from "../../omit-undefined.js";
 import type { SignedLinkReport } from "../../records/record.js";
-import type { NodeView } from "../../trust/node-view.js";
+import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import { isAboutClock } from "../causes/clocks.js";
 import type { Diagnosis } from "../diagnosis.js";
 import { MIN_WITNESSES } from "../faulty-nodes.js";
@@ -20,7 +21,8 @@ const PUBLISH_GRACE_MS = 40_000;
 
 /**
  * Returns a finding for each node that is alive in Consul and whose records are overdue. Call it only while Consul is
- * up. Before the records expire, a peer must get replies from the node, which otherwise may have just died.
+ * up. Before the records expire, a peer must get replies from the node, which otherwise may have just died. Consul
+ * must have taken another node's write since the node's own was due. If all nodes are late, they share one finding.
  */
 export function notPublishingFindings(
   { present, findings }: Pick<Diagnosis, "present" | "findings">,
@@ -28,15 +30,26 @@ export function notPublishingFindings(
 ): Finding[] {
   const lastSignedMs = ({ state, beacon }: NodeView): number =>
     Math.max(state?.record.issuedAtMs ?? 0, beacon?.record.issuedAtMs ?? 0);
-  const isOverdue = (view: NodeView): boolean =>
-    view.beacon !== undefined &&
-    nowMs - lastSignedMs(view) > view.beacon.record.validityMs * MAX_PUBLISH_INTERVAL_PER_VALIDITY + PUBLISH_GRACE_MS;
+  const dueMs = (view: NodeView): number =>
+    view.beacon === undefined
+      ? 0
+      : lastSignedMs(view) + view.beacon.record.validityMs * MAX_PUBLISH_INTERVAL_PER_VALIDITY;
+  const isOverdue = (view: NodeView): boolean => view.beacon !== undefined && nowMs - dueMs(view) > PUBLISH_GRACE_MS;
   const late = [...present.values()].filter((view) => view.alive && (view.trust === "expired" || isOverdue(view)));
   if (late.length === 0 || isJustAfterOutage([...present.values()], nowMs)) return [];
   const clocks = findings.filter(isAboutClock);
   // To a reader whose own clock is the fast one, all other nodes seem late.
   if (clocks.length > 0 && late.length * 2 >= present.size) return [];
-  const overdue = late.filter(({ name }) => !clocks.some(({ nodes }) => nodes.includes(name)));
+  if (late.length === present.size)
+    return [
+      { kind: "not-publishing", scope: "cluster", level: "bad", nodes: [], links: 0, hint: { type: "all-overdue" } },
+    ];
+  const lastWriteMs = [...present.values()]
+    .filter((view) => !isOverdue(view))
+    .reduce((last, { wroteAtMs, state }) => Math.max(last, wroteAtMs ?? state?.record.issuedAtMs ?? 0), 0);
+  const overdue = late
+    .filter((view) => lastWriteMs > dueMs(view))
+    .filter(({ name }) => !clocks.some(({ nodes }) => nodes.includes(name)));
   const reports = reportsAbout(overdue, present.values());
   return overdue.flatMap((view) => {
     if (view.trust === "expired") return degradedNode("not-publishing", view);
@@ -72,6 +85,16 @@ export function tooBusyFindings({ present, findings }: Pick<Diagnosis, "present"
 /** A sidecar discards the round trips that it timed during a stall, so a link can have replies and no round trip. */
 function isUnjudged({ isUndecided, received, rtt }: SignedLinkReport): boolean {
   return isUndecided === true || (received > 0 && rtt === undefined);
+}
+
+/** Returns a finding for each node that signs that it has lost its own Nomad client. */
+export function nomadClientFindings({ present }: Pick<Diagnosis, "present">): Finding[] {
+  return [...present.values()].flatMap((view): Finding[] => {
+    const sinceMs = isTrusted(view.trust) ? view.state?.record.nomadDownSinceMs : undefined;
+    return sinceMs === undefined
+      ? []
+      : [{ sinceMs, hint: { type: "nomad-client" }, ...degradedNode("nomad-servers", view) }];
+  });
 }
 
 function degradedNode(kind: Finding["kind"], { name }: NodeView): Finding {

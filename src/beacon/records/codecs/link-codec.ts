@@ -99,6 +99,8 @@ const faultFields = {
   isRejected: { ...trueOrAbsent, wire: "rejected" },
   /** The field is true if a TCP handshake succeeds, and no later packet passes. */
   isStalled: { ...trueOrAbsent, wire: "stalled" },
+  /** The field is true if new TCP connections pass while new flows of probes do not. */
+  newTcpPasses: trueOrAbsent,
 };
 /** One of a link's two nodes signs this fault. Its times are Unix milliseconds on that node's clock. */
 export interface LinkFault extends RecordOf<typeof faultFields> {

@@ -302,13 +302,17 @@ const nodeStateFields = {
   otherFaults: otherFaultsField,
   /** The field is present while the Nomad client lacks its servers, and none of their RPC ports is open. */
   unreachedNomadServer: optional(unreachedServerField),
+  /** The Nomad client answered earlier, was not drained, and has been unreachable for minutes since this time. */
+  nomadDownSinceMs: optional(time),
+  /** The sidecar has seen its Nomad client's drain complete, so the node may vanish. A Consul server never says so. */
+  isDrained: { ...trueOrAbsent, wire: "drained" },
   /** The warnings of the node's Consul agent show these faults. The list is absent rather than empty. */
   agentFaults: agentFaultsField,
   /** The field is true if the node's agent is Consul's leader, and the sidecar reads its warnings. */
   watchesRaft: trueOrAbsent,
   /** The list has this node if it is behind most of its peers, and otherwise the peers that are ahead. */
   clockClaims: nonEmpty(list(message(clockClaimFields), MAX_CLOCK_CLAIMS)),
-  /** The field is true during a long outage of Consul's servers, as this node sees them, and for 30 s after it. */
+  /** The field is true during a long outage of Consul's servers or while this node's writes fail, and for 30 s after. */
   hasLackedServers: trueOrAbsent,
   /** These are the traces of links that are dead or have dead paths. The list is absent rather than empty. */
   traces: nonEmpty(list(pathTraceField, MAX_TRACES)),

@@ -114,6 +114,7 @@ function outageSentence({ source, reason, detail = "" }: DependencyOutage, when:
   const ofAgent = ownAgentText({ detail });
   if (ofAgent !== undefined && isOwnAgentFaulty({ detail })) return ofAgent;
   if (reason === "no-leader") return `No Consul leader has been reachable ${when}.`;
+  if (reason === "no-writes") return `Consul has accepted no write ${when}.`;
   if (reason === "refused") return printable(`Consul has refused the sidecar ${when}${why}.`);
   if (source === "consul-catalog") return printable(`Consul's catalog could not be read ${when}${why}.`);
   return `${source === "consul-agent" ? "The Consul agent has" : "Consul's servers have"} not answered ${when}.`;
@@ -129,7 +130,11 @@ const NODE_FAULT_TEXTS: Readonly<Record<NodeFault["what"], { text: string; short
   removed: { text: "no longer in Consul's catalog", short: "removed" },
 };
 
-export function nodeFaultWords({ what, agentAnswers, agentCause }: NodeFault): { text: string; short?: string } {
+export function nodeFaultWords({ what, agentAnswers, agentCause, isDrained }: NodeFault): {
+  text: string;
+  short?: string;
+} {
+  if (isDrained) return { text: "drained, and gone", short: "drained" };
   if (agentCause === "frozen") return { text: "Consul agent not responding", short: "agent hangs" };
   return agentAnswers ? { text: "failed in Consul with a running agent", short: "no gossip" } : NODE_FAULT_TEXTS[what];
 }

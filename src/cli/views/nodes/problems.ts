@@ -158,7 +158,8 @@ function otherLinksText(verdict: ClusterHealth, named = 0): string | undefined {
   const good = measured - named - silencedLinks.length;
   if (bad.length + degraded.length > named) return undefined;
   if (undecided > 0) return `${undecided} of ${allLinks} links ${undecided === 1 ? "shows" : "show"} signs of a fault.`;
-  if (good <= 0 || findings.some(({ kind }) => kind === "too-busy")) return undefined;
+  if (good <= 0 || findings.some(({ kind, hint }) => kind === "too-busy" || hint?.type === "all-overdue"))
+    return undefined;
   if (silencedLinks.length > 0) return `${good} of ${allLinks} links ${good === 1 ? "is" : "are"} good.`;
   if (measured < allLinks) return `${good} of ${allLinks} links ${good === 1 ? "is" : "are"} known to be good.`;
   const isAll = named + missed.length + refused.length === 0;
@@ -263,6 +264,7 @@ function lostSinceText(hosts: readonly UnresponsiveHost[], nowMs: number): strin
 const OUTAGE_WORDS = {
   "no-leader": { now: "has no leader", since: "has had no leader" },
   "no-answer": { now: "does not answer", since: "has not answered" },
+  "no-writes": { now: "accepts no writes", since: "has accepted no write" },
   refused: { now: "refuses this sidecar", since: "has refused this sidecar" },
 };
 const NUMBER_WORDS = ["Two", "Three", "Four", "Five", "Six"];

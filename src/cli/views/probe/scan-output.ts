@@ -142,8 +142,9 @@ function evaluateScan(host: ProbedHost, figures: ScanFigures): Record<TestName, 
   if (blocksNewFlows || answeredNewFlows === 0) {
     const rest = untested("no new flow passes");
     const message = `the old flow passes, and ${answeredNewFlows || "none"} of ${newFlows} new ones`;
+    const flags = figures.tcp === "connected" ? { newTcpPasses: true as const } : tcpFlags(figures);
     const flows = blocksNewFlows
-      ? failed(message, linkFaultAdvice("new-flows", host, tcpFlags(figures)))
+      ? failed(message, linkFaultAdvice("new-flows", host, flags))
       : untested(TOO_FEW_PROBES_TEXT);
     const tcp = { ...tcpCheck(host, figures), ...(flows.status === "failed" && { advice: undefined }) };
     return { reply, loss: rest, "new-flows": flows, paths: rest, "large-packets": size, tcp };

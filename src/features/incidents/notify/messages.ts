@@ -1,4 +1,6 @@
 /** Builds the JSON that the receiver gets (docs/how-to/get-notified.md). Pure. */
+import { NO_WRITES_CURE } from "../../../beacon/diagnosis/causes/node-causes.js";
+import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { lostQuorumWords, retireAdvice } from "../../../beacon/diagnosis/summary/quorum.js";
 import { adviceText, causeWordsOf } from "../../../beacon/diagnosis/wording.js";
 import { faultMeasurementsJson, faultSidesJson } from "../../../beacon/incidents/figures-json.js";
@@ -167,24 +169,41 @@ export function leftOutMessage(
   return message({ id: finding.kind, status, finding }, from, lines);
 }
 
-/** Says that the sender cannot reach Consul, and so cannot see faults, or that it can again. */
+/** Says that the sender cannot use Consul, and so cannot report faults, or that it can again. */
 export function consulMessage(
   { status, sinceMs, detail }: NoticeChange,
   from: Sender,
   nowMs: number,
-  downServers?: readonly string[],
+  outage?: DependencyOutage,
 ): Message {
   const { node } = from;
-  const quorum = downServers && lostQuorumWords(downServers);
-  const text =
-    status === "firing"
-      ? `${node} has not reached Consul ${formatSinceUtc(sinceMs, nowMs)}${quorum ? `: ${quorum.clause}` : ""}.`
-      : `${node} reaches Consul again.`;
-  const advice = `${node} sends the notifications. If no other node reaches Consul either, faults are not reported.`;
-  const cure = quorum?.cure ?? `Run \`hypercore cluster top\` on ${node} for the cause.`;
+  const { advice, cure, ...texts } =
+    outage?.reason === "no-writes"
+      ? noWritesWords(node, formatSinceUtc(outage.sinceMs, nowMs))
+      : unreachedWords(node, formatSinceUtc(sinceMs, nowMs), outage?.downServers);
+  const text = texts[status];
   const finding = { kind: "consul-unreachable", scope: "host", level: "bad", nodes: [node], sinceMs, text, detail };
   const lines = [`${heading(status, from)} ${text}`, ...(status === "firing" ? [advice, cure] : [])];
   return message({ id: `consul-${node}-${Math.floor(sinceMs / 1_000)}`, status, finding }, from, lines);
+}
+
+function unreachedWords(node: string, since: string, downServers: readonly string[] | undefined) {
+  const quorum = downServers && lostQuorumWords(downServers);
+  return {
+    firing: `${node} has not reached Consul ${since}${quorum ? `: ${quorum.clause}` : ""}.`,
+    resolved: `${node} reaches Consul again.`,
+    advice: `${node} sends the notifications. If no other node reaches Consul either, faults are not reported.`,
+    cure: quorum?.cure ?? `Run \`hypercore cluster top\` on ${node} for the cause.`,
+  };
+}
+
+function noWritesWords(node: string, since: string) {
+  return {
+    firing: `Consul has accepted no write of ${node} ${since}.`,
+    resolved: "Consul accepts writes again.",
+    advice: "It has a leader, and serves reads. Until it accepts writes, faults are not reported.",
+    cure: NO_WRITES_CURE.replaceAll("`", "").replace("this node", node),
+  };
 }
 
 /** The message is as long as a summary's text, so that a receiver with a low limit fails the test. */

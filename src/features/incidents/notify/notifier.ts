@@ -68,6 +68,8 @@ export class Notifier {
   #groupedAtMs = new Map<string, number>();
   #leftOut: readonly Fault[] = [];
   readonly #consulNotice: Notice;
+  /** The last notice about Consul named this outage. */
+  #toldOutage: DependencyOutage | undefined;
   readonly #leftOutNotice: Notice;
   readonly #notices: { message: Message; dueSinceMs: number }[] = [];
   readonly #budget = new TokenBucket(1_000 / STORM_INTERVAL_MS, MESSAGE_BURST);
@@ -234,7 +236,8 @@ export class Notifier {
     const isConcerned = this.#stored !== undefined || this.#consulNotice.isOpen;
     const outage = isConcerned ? this.deps.outages().find(blocksReading) : undefined;
     const ofConsul = this.#consulNotice.update(outage && (outage.detail ?? ""));
-    if (ofConsul !== undefined) queue(consulMessage(ofConsul, from, nowMs, outage?.downServers));
+    if (ofConsul?.status === "firing") this.#toldOutage = outage;
+    if (ofConsul !== undefined) queue(consulMessage(ofConsul, from, nowMs, this.#toldOutage));
     // The next sender does not know this notice, and opens its own if the faults are still too many.
     const hasHandedOver = this.#stored === undefined;
     const ofLimits = hasHandedOver

@@ -32,6 +32,8 @@ export interface RosterKeeperDeps {
   /** Resolves with undefined while Consul's catalog is not current. */
   readCatalog: () => Promise<{ datacenter: string; nodes: readonly CatalogNode[]; sidecars: SidecarNodes } | undefined>;
   leaving: Pick<LeavingServers, "update">;
+  /** Returns true if this sidecar has run, and has reached Consul's servers, since that Unix time. */
+  hasHadServersSince: (atMs: number) => boolean;
 }
 
 /** The keys are read again at this interval, in case somebody has deleted or restored them. */
@@ -51,6 +53,8 @@ export class RosterKeeper {
   #stored: { roster: KvEntry | null; clients: string[]; atMs: number } | undefined;
   #listedAtMs = Number.NEGATIVE_INFINITY;
   #grownAtMs: number | undefined;
+  /** These listed clients have been members since the lease was taken, so only a prune can make Consul forget them. */
+  #seen = new Set<string>();
   /** The roster was last brought up to date after this lapse of the lease. */
   #recordedLapse: Lease["lapse"];
 
@@ -59,6 +63,7 @@ export class RosterKeeper {
   /** Does nothing unless this sidecar is the writer. Rejects with ConsulError. */
   async round(signal: AbortSignal): Promise<void> {
     const { consul, clock, lease, leaving, readCatalog } = this.deps;
+    if (!lease.isHeld || lease.lapse !== this.#recordedLapse) this.#seen.clear();
     if (!lease.isHeld) return void (this.#stored = undefined);
     const members = await consul.members({ signal });
     await leaving.update(members, signal);
@@ -69,10 +74,13 @@ export class RosterKeeper {
     const membership = { members, catalog: nodes, roster: decodeRoster(stored.roster), nowMs: clock.nowMs() };
     const servers = serversOf(membership);
     const { running, forgotten } = sortClients(stored.clients, sidecars, membership);
+    const present = new Set(members.map(({ name }) => name));
+    this.#seen = new Set([...stored.clients, ...running].filter((node) => this.#seen.has(node) || present.has(node)));
+    const unseen = forgotten.filter((node) => !this.#seen.has(node));
     const roster = {
       voters: this.#votersOf(servers, membership),
       servers: this.#entriesOf(servers).sort((a, b) => (a.node < b.node ? -1 : 1)),
-      missingClients: await this.#withForgotten(missingClientsOf(membership), forgotten, datacenter, signal),
+      missingClients: await this.#withForgotten(missingClientsOf(membership), unseen, datacenter, signal),
     };
     if (!isDeepStrictEqual(roster, membership.roster)) {
       this.#stored = undefined;
@@ -128,21 +136,26 @@ export class RosterKeeper {
     return isGrowthNew ? limit : live.length;
   }
 
-  /** Adds the forgotten clients that have left a state under a trusted key. A sidecar that stops deletes its state. */
+  /**
+   * Adds the forgotten clients that an outage has taken. They have left a state under a trusted key, whereas a sidecar
+   * that stops deletes its state.
+   */
   async #withForgotten(
     known: readonly RosterEntry[],
     forgotten: readonly string[],
     datacenter: string,
     signal: AbortSignal,
   ) {
-    const { consul, clock, trust } = this.deps;
+    const { consul, clock, trust, hasHadServersSince } = this.deps;
     const missing = new Map(known.map((entry) => [entry.node, entry]));
     const noticedAtMs = clock.nowMs();
     const outageSinceMs = this.#outageSinceMs();
     for (const node of forgotten.slice(0, Math.max(0, MAX_MISSING_CLIENTS - known.length))) {
       const state = verifyStoredState((await consul.kvGet(stateKey(node), { signal })).value, { node, datacenter });
       if (!state.ok || trust.trustOf(state.verified).by === undefined) continue;
-      const { nodeId, address, issuedAtMs } = state.verified.record;
+      const { nodeId, address, issuedAtMs, isDrained } = state.verified.record;
+      // Without an outage since its last state, the client was pruned, as the former writer can be.
+      if (isDrained || hasHadServersSince(issuedAtMs)) continue;
       // The list of clients is out of date if only sidecars of release 0.6 have run since.
       if ((outageSinceMs ?? noticedAtMs) - issuedAtMs > DAY_MS) continue;
       missing.set(node, {

@@ -31,6 +31,8 @@ export interface SignedLinksDeps {
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: { cadence: Pick<Cadence, "publishIntervalMs"> };
   peerRecords: Pick<PeerRecords, "isAlive">;
+  /** Returns true while the cluster expects another key of this node. */
+  isKeyRefused?: () => boolean;
   /** The time between two probes to one peer. */
   intervalMs: number;
   /** How many peers this node probes continuously (--probe-peers). */
@@ -59,6 +61,8 @@ const PROBES_PER_ROTATION_SLOT = 60;
 const SUMMARY_HOLD_MS = 30_000;
 /** After a start, the saved faults stay active for this long while the sidecar finds its peers again. */
 const FIND_PEERS_MS = 30_000;
+/** Without an operator key, a new key is accepted on one node after the other, which may take this long. */
+const ACCEPT_KEY_MS = 300_000;
 
 export class SignedLinks {
   /** Detects long stalls of this process, during which the node publishes no latency, jitter or loss. */
@@ -74,6 +78,7 @@ export class SignedLinks {
   #savedFaultsFingerprint: string | undefined;
   readonly #startedMonoMs: number;
   #rotationSlot = 0;
+  #keyRefusedAtMs = Number.NEGATIVE_INFINITY;
   /** The last summary that had measured values, and when it was computed. */
   #lastMeasuredSummary: { summary: NodeSummary; monoMs: number } | undefined;
 
@@ -227,9 +232,10 @@ export class SignedLinks {
     this.#lastEvaluatedFingerprint = judged;
     const scans = new Map(prober.report?.outgoing.map(({ id, scan }) => [id, scan]));
     const canJudge = !this.stallMonitor.hasLongStall(clock.monoMs());
+    if (this.deps.isKeyRefused?.()) this.#keyRefusedAtMs = clock.monoMs();
     const links = [...linked, ...dead].flatMap((key) => {
       const peer = this.known.get(key)?.name;
-      if (peer === undefined) return [];
+      if (peer === undefined || this.#isSilenceExpected(key)) return [];
       const probes = prober.reach.probes(key);
       return [{ peer, probes, scan: scans.get(key), isDead: dead.has(key), ...baselineOf(peer) }];
     });
@@ -239,6 +245,13 @@ export class SignedLinks {
     const kept = faults.map(({ peer, fault }) => `${peer} ${fault.what} ${fault.untilMs}`).join();
     if (kept !== (this.#savedFaultsFingerprint ?? kept)) this.#saveScoresAndFaults();
     this.#savedFaultsFingerprint = kept;
+  }
+
+  /** A drained peer may be gone, and no peer replies to a key that it refuses. Neither is a fault of the network. */
+  #isSilenceExpected(key: string): boolean {
+    const { answeredAtMs, silentSinceMs } = this.deps.prober.reach.of(key);
+    if (this.known.get(key)?.isDrained && silentSinceMs !== undefined) return true;
+    return answeredAtMs === undefined && this.deps.clock.monoMs() - this.#keyRefusedAtMs < ACCEPT_KEY_MS;
   }
 
   #evaluatedPeers(): Set<string> {

@@ -36,6 +36,8 @@ export interface ProbePeer {
   scanMtu?: number;
   /** Whether the peer paces its scans. A sidecar of release 0.3 sends them in bursts. */
   pacesScans?: true;
+  /** The peer was drained, and may be switched off at any moment. */
+  isDrained?: true;
 }
 
 export interface KnownPeersDeps {
@@ -216,7 +218,7 @@ export class KnownPeers {
 
   #buildPeer(
     key: string,
-    { node, probe, coordinate, draws, scanMtu, pacesScans }: NodeState,
+    { node, probe, coordinate, draws, scanMtu, pacesScans, isDrained }: NodeState,
     before?: ProbePeer,
   ): ProbePeer | undefined {
     if (probe === undefined) return undefined;
@@ -230,6 +232,7 @@ export class KnownPeers {
       draws,
       scanMtu,
       pacesScans,
+      isDrained,
     });
   }
 

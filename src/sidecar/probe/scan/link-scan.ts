@@ -71,6 +71,8 @@ export class LinkScan {
   #isTcpDue = true;
   #isTcpPending = false;
   #refusedSinceMs: number | undefined;
+  /** The last handshake began at this time, if it succeeded. */
+  #connectedAtMs = 0;
   #hasStarted = false;
   #isClosed = false;
   #request: { rounds: number; probesLeft: number } | undefined;
@@ -95,8 +97,12 @@ export class LinkScan {
   /** Returns the estimator's faults, with the way in which TCP fails. */
   get faults(): readonly LinkFault[] {
     const { estimator, tcpFailure } = this;
-    if (tcpFailure === undefined) return estimator.faults;
+    if (tcpFailure === undefined && !estimator.has("new-flows")) return estimator.faults;
     return estimator.faults.map((fault) => {
+      if (tcpFailure === undefined)
+        return fault.what === "new-flows" && this.#connectedAtMs > fault.sinceMs
+          ? { ...fault, newTcpPasses: true }
+          : fault;
       if (tcpFailure === "stalled") return fault.what === "tcp" ? { ...fault, isStalled: true } : fault;
       return fault.what === "tcp" || fault.what === "new-flows" ? { ...fault, isRejected: true } : fault;
     });
@@ -168,6 +174,7 @@ export class LinkScan {
     // A firewall limits its ICMP errors, so a handshake without a reply does not contradict the one before it.
     if (outcome !== "blocked" || this.tcpFailure === "stalled")
       this.tcpFailure = outcome === "rejected" || outcome === "stalled" ? outcome : undefined;
+    this.#connectedAtMs = result === "connected" ? atMs : 0;
     this.tcpPasses = result === "connected" && this.estimator.isSilent;
     // One lost handshake proves nothing, so it leaves the coverage as it is.
     if (result !== "blocked" || this.tcp === "unknown" || this.estimator.has("tcp")) this.tcp = result;

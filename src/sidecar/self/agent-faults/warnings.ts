@@ -1,6 +1,6 @@
 /**
  * Finds faults in the warnings of the local Consul agent. The patterns follow hashicorp/memberlist (state.go, net.go and
- * security.go), hashicorp/raft (replication.go) and Consul's rpc.go. Pure.
+ * security.go), hashicorp/raft (raft.go and replication.go) and Consul's rpc.go. Pure.
  *
  * A line is untrusted and can hold a secret. It only selects a member, and all that a result has is from the member list.
  */
@@ -12,8 +12,8 @@ interface Sign {
   cause: AgentCauseName;
   /** The pattern matches from the logger's name on, so that no quoted text can match. Its group is the subject. */
   pattern: RegExp;
-  /** Returns what the line calls this member. */
-  subjectOf(member: Member): string;
+  /** Returns what the line calls this member. Without it, the line is about the agent that logs it. */
+  subjectOf?(member: Member): string;
   /** Gossip must have reported this status all the time, which rules out a restart and a change of keys. */
   status: Member["status"];
 }
@@ -44,6 +44,11 @@ const SIGNS: readonly Sign[] = [
     cause: "raft",
     pattern: /^\S+\.raft: failed to (?:heartbeat|appendEntries) to: peer="?(?:\{\w+ \S+ )?(\S+:\d+)/,
     subjectOf: ({ address, rpcPort }) => `${address}:${rpcPort}`,
+    status: "alive",
+  },
+  {
+    cause: "disk-full",
+    pattern: /^\S+\.raft: failed to [a-zA-Z ]+: .*(no space left on device|disk quota exceeded)/,
     status: "alive",
   },
 ];
@@ -86,7 +91,9 @@ export function parseWarning(line: string, atMs: number): Warning | undefined {
 
 /** Returns the faults that both windows show, if their warnings span a window's length. `own` is this node's name. */
 export function lastingFaults(before: WarningWindow, now: WarningWindow, own: string): WitnessedFault[] {
-  const isSuspect = [before, now].some((window) => faultsIn(window, own).some(({ member }) => member.name === own));
+  const isSuspect = [before, now].some((window) =>
+    faultsIn(window, own).some(({ cause, member }) => cause === "udp-gossip" && member.name === own),
+  );
   const earlier = faultsIn(before, own, isSuspect);
   return faultsIn(now, own, isSuspect).filter(({ cause, member, warnings }) => {
     const first = earlier.find((one) => one.cause === cause && one.member.name === member.name)?.warnings[0];
@@ -98,7 +105,9 @@ function faultsIn(window: WarningWindow, own: string, isSuspect = false): Witnes
   const { members, durationMs } = window;
   const faults = groupBy(window.warnings, ({ sign, subject }) => `${sign.cause} ${subject}`).flatMap((warnings) => {
     const [{ sign, subject }] = warnings;
-    const [member, other] = members.filter((one) => one.status !== "left" && sign.subjectOf(one) === subject);
+    if (sign.subjectOf === undefined)
+      return members.filter(({ name }) => name === own).map((member) => ({ cause: sign.cause, member, warnings }));
+    const [member, other] = members.filter((one) => one.status !== "left" && sign.subjectOf?.(one) === subject);
     const isNamed = member?.status === sign.status && member.name !== own && other === undefined;
     return isNamed ? { cause: sign.cause, member, warnings } : [];
   });

@@ -479,10 +479,38 @@ describe("clusterHealthOf: a node that has stopped publishing", () => {
         state: "good",
         suspect: "node-3 runs, but is cut off from Consul's servers.",
         proof: expect.stringContaining("All 10 links are good."),
-        advice: expect.stringContaining("8300"),
+        advice: expect.stringMatching(/8300.*token/),
         links: { measured: 10, waiting: 0 },
         findings: [{ kind: "not-publishing", level: "degraded", nodes: ["node-3"] }],
       });
+  });
+
+  test.each([
+    [40_000, ["node-3"]],
+    [95_000, []],
+  ])("if Consul took the reader's last write %i ms ago, and no later one, blames %j", (agoMs, names) => {
+    const nodes = { 1: { ...probing(), wroteAtMs: NOW_MS - agoMs }, 3: lastSigned(190_000) };
+    expect(clusterHealthOf(cluster({ nodes })).findings.flatMap((one) => one.nodes)).toEqual(names);
+  });
+
+  test("says that all records have stopped, and calls no link good", () => {
+    const nodes = { 1: lastSigned(155_000), 2: lastSigned(240_000), 3: lastSigned(199_000) };
+    expect(verdictJson(clusterHealthOf(cluster({ hosts: 3, nodes })), NOW_MS)).toMatchObject({
+      state: "consul-silent",
+      level: "bad",
+      suspect: "All records have stopped changing.",
+      proof: expect.not.stringContaining("good"),
+      advice: expect.stringMatching(/disks.*token/),
+    });
+  });
+
+  test("names a lost Nomad client as degraded", () => {
+    const nodes = { 2: signed({ issuedAtMs: NOW_MS, nomadDownSinceMs: at("03:02:10") }) };
+    expect(lineFor(cluster({ nodes }))).toMatchObject({
+      look: "degraded",
+      suspect: "The Nomad client on node-2 is down.",
+      proof: expect.stringMatching(/^Since 03:02:10 UTC.*not the network's fault/),
+    });
   });
 
   describe("after an outage of Consul", () => {

@@ -8,6 +8,8 @@ import {
 } from "../../../../src/agents/consul/api.js";
 import { every } from "../../../../src/runtime/loops.js";
 import { ConsulHealth, type ConsulHealthDeps } from "../../../../src/sidecar/self/consul-health.js";
+import { WriteHealth } from "../../../../src/sidecar/self/write-health.js";
+import { KvStore } from "../../../harness/kv-store.js";
 import { recordingLogger } from "../../../harness/loggers.js";
 import { skippingClock } from "../../../harness/manual-clock.js";
 
@@ -236,5 +238,50 @@ describe("ConsulHealth", () => {
     agent.self = async () => ({ ...SELF, dnsDomain: "example" });
     await sources.poll(never);
     expect(sources.dnsDomain).toBe("example");
+  });
+});
+
+describe("ConsulHealth with WriteHealth", () => {
+  /** Each phase lasts some seconds, with a write and a poll every ten. Returns the reasons of the outages after each. */
+  async function play(...phases: [seconds: number, write: ConsulErrorCode | "ok", hasLeader?: boolean][]) {
+    const time = { nowMs: () => clock.nowMs(), monoMs: () => clock.monoMs() };
+    const writes = new WriteHealth(time);
+    const { sources, clock, agent } = fixture({ writes });
+    const reasons = [];
+    for (const [seconds, write, knownLeader = true] of phases) {
+      const kvPut = () => (write === "ok" ? Promise.resolve(true) : Promise.reject(fault(write)));
+      const consul = writes.observing(Object.assign(new KvStore(), { kvPut }));
+      agent.leader = { knownLeader, lastContactMs: 0 };
+      for (const endMs = clock.ms + seconds * 1_000; clock.ms < endMs; clock.ms += 10_000) {
+        await consul.kvPut("key", "value").catch(() => {});
+        await sources.poll(never);
+      }
+      reasons.push(
+        sources
+          .outages()
+          .map(({ reason }) => reason)
+          .join(),
+      );
+    }
+    return reasons;
+  }
+
+  test.each(["timeout", "server", "rate-limited"] as const)(
+    "reports two minutes of %s until a write passes",
+    async (code) => {
+      expect(await play([110, code], [20, code], [10, "ok"])).toEqual(["", "no-writes", ""]);
+    },
+  );
+
+  test("does not take a refused token for an outage", async () => {
+    expect(await play([600, "permission"])).toEqual([""]);
+  });
+
+  test("counts only the time under a leader", async () => {
+    expect(await play([400, "timeout", false], [100, "timeout"], [50, "timeout"])).toEqual([
+      "no-leader",
+      "",
+      "no-writes",
+    ]);
   });
 });

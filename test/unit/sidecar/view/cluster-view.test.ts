@@ -74,6 +74,7 @@ function fixture() {
       get isCatalogCurrent() {
         return state.knowsNodes;
       },
+      wroteAtMs: undefined,
       poll: async () => undefined,
       outages: () => state.outages,
     },
@@ -117,6 +118,26 @@ describe("ClusterView", () => {
     expect(await shown()).toHaveLength(1);
     expect(clock.ms).toBe(waitMs);
   });
+
+  test.each([
+    ["a drained client", { isDrained: true }, undefined, true],
+    ["a client that was not drained", {}, undefined, undefined],
+    ["a server that says that it was drained", { isDrained: true }, 1, undefined],
+  ] as const)(
+    "judges the death of %s, also when its state has expired",
+    async (_, signed, failureTolerance, isPlanned) => {
+      const { clock, kv, registry, state, view, probed } = fixture();
+      probed("n2", {});
+      await kv.kvPut(stateKey("n2"), stateDocument(verifiedState({ node: "n2", ...signed }, identity(2))));
+      registry.sidecars = sidecarFaultsByNode([checked("n2", "serfHealth")]);
+      if (failureTolerance) state.missing = [{ ...node("n2"), fault: { what: "node-down", failureTolerance } }];
+      for (const atMs of [0, 7_200_000]) {
+        clock.ms = atMs;
+        const { what, isMaintenance, isDrained } = (await view.list())[1]?.fault ?? {};
+        expect([what, isMaintenance, isDrained]).toEqual(["node-down", isPlanned, isPlanned]);
+      }
+    },
+  );
 
   test("discards a read that ends after forget()", async () => {
     const { clock, view, kv } = fixture();

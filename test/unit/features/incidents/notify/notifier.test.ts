@@ -310,6 +310,19 @@ describe("Notifier", () => {
     expect(received[1]?.id).toBe(received[0]?.id);
   });
 
+  test("says once that Consul accepts no writes, and when it does again", async () => {
+    const { pass, world, received } = cluster();
+    await pass(5_000);
+    world.outages = [{ ...NO_SERVERS, reason: "no-writes" }];
+    await pass(10 * MINUTE_MS);
+    world.outages = [];
+    await pass(30_000);
+    expect(received.map(({ text }) => text)).toEqual([
+      expect.stringMatching(/^FIRING in dc1: Consul has accepted no write of node-1 since[^]*disks/),
+      "RESOLVED in dc1: Consul accepts writes again.",
+    ]);
+  });
+
   test("sends nothing from a sidecar that is not the writer, also without Consul", async () => {
     const { change, pass, world, received } = cluster();
     await pass(5_000);

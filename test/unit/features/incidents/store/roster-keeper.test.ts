@@ -2,6 +2,7 @@
 import type { Member, MemberStatus } from "../../../../../src/agents/consul/api.js";
 import type { Lapse } from "../../../../../src/beacon/incidents/gaps.js";
 import { stateDocument, stateKey } from "../../../../../src/beacon/records/consul-documents.js";
+import type { NodeState } from "../../../../../src/beacon/records/record.js";
 import { DAY_MS } from "../../../../../src/beacon/text/time-text.js";
 import { LeavingServers } from "../../../../../src/features/incidents/store/leaving-servers.js";
 import { RosterKeeper } from "../../../../../src/features/incidents/store/roster-keeper.js";
@@ -34,8 +35,10 @@ function fixture(servers: number, bootstrapExpect = servers) {
   const consul = Object.assign(new KvStore(), { members: async () => members() });
   const lease = { isHeld: true, lapse: undefined as Lapse | undefined };
   const faultOf = (node: string) => (states[node] === "failed" ? ({ what: "node-down" } as const) : undefined);
+  let startedAtMs = NOW_MS - 3_600_000;
   const newKeeper = () =>
     new RosterKeeper({
+      hasHadServersSince: (atMs) => startedAtMs < atMs,
       consul,
       clock,
       lease,
@@ -62,14 +65,20 @@ function fixture(servers: number, bootstrapExpect = servers) {
     const missing = await new MissingReader({ consul, clock }).read(catalog(), "dc1", {});
     return Object.fromEntries(missing.map(({ node, fault }) => [node, fault]));
   };
-  const afterPowerCut = (changes: Changes, ms: number) => {
+  const afterTakeover = (changes: Changes, ms: number) => {
     keeper = newKeeper();
     lease.lapse = { sinceMs: clock.nowMs(), untilMs: clock.nowMs() + ms };
     return after(changes, ms);
   };
-  const storeState = (node: string) =>
-    consul.kvPut(stateKey(node), stateDocument(verifiedState({ node }, identity(2))));
-  return { consul, clock, lease, members, after, afterPowerCut, storeState };
+  const restart = (inMs: number) => (startedAtMs = clock.nowMs() + inMs);
+  const afterPowerCut = (changes: Changes, ms: number) => {
+    restart(ms);
+    return afterTakeover(changes, ms);
+  };
+  const store = (state: Partial<NodeState> & { node: string }) =>
+    consul.kvPut(stateKey(state.node), stateDocument(verifiedState(state, identity(2))));
+  const storeState = (node: string) => store({ node });
+  return { consul, clock, lease, members, after, afterTakeover, afterPowerCut, restart, store, storeState };
 }
 
 const down = (failureTolerance: number): unknown => expect.objectContaining({ what: "node-down", failureTolerance });
@@ -161,6 +170,34 @@ describe("RosterKeeper with MissingReader", () => {
     const { after, storeState } = fixture(3);
     await storeState("c2");
     for (const step of [{}, { c2 }, { c2: "forgotten" }] as Changes[]) expect(await after(step)).toEqual({});
+  });
+
+  test("does not miss the clients that are pruned unseen, also if the writer has only just started", async () => {
+    const { after, restart, storeState } = fixture(3);
+    const spot = Array.from({ length: 400 }, (_, i) => `c-spot-${i}`);
+    await Promise.all(spot.slice(0, 8).map(storeState));
+    restart(1_000);
+    await after(Object.fromEntries(spot.map((name) => [name, "alive"])));
+    for (const name of spot.slice(0, 4)) expect(await after({ [name]: "forgotten" }, 3_000)).toEqual({});
+    for (const name of spot.slice(4, 8)) {
+      await after({ [name]: "failed" }, 2_000);
+      expect(await after({ [name]: "forgotten" }, 4_000)).toEqual({});
+    }
+  });
+
+  test("does not miss the former writer if it was pruned", async () => {
+    const { after, afterTakeover, storeState } = fixture(3);
+    await storeState("c2");
+    await after({}, 0);
+    expect(await afterTakeover({ c2: "forgotten" }, 25_000)).toEqual({});
+  });
+
+  test("after a night without clients, misses only those that were not drained", async () => {
+    const { after, afterPowerCut, store } = fixture(3);
+    await Promise.all([store({ node: "c1" }), store({ node: "c2", isDrained: true })]);
+    await after({}, 0);
+    const missed = await afterPowerCut({ c1: "forgotten", c2: "forgotten" }, 9 * 3_600_000);
+    expect(Object.keys(missed)).toEqual(["c1"]);
   });
 
   test("writes nothing while the members stay as they are", async () => {

@@ -124,6 +124,7 @@ describe("scanNow", () => {
       "8301",
     ],
     ["no new flows", { drops: ({ flow }) => flow > 0, tcp: "blocked" }, "ok -- FAIL -- ok FAIL", "nf_conntrack_max"],
+    ["no new probe flows", { drops: ({ flow }) => flow > 0 }, "ok -- FAIL -- ok ok", "open the probe port"],
     ["blocked TCP", { tcp: "blocked" }, "ok ok ok ok ok FAIL", "firewall rules"],
     ["a stopped agent", { tcp: "refused" }, "ok ok ok ok ok FAIL", "Consul agent of web-17"],
     ["an unknown gossip port", { hasGossip: false }, "ok ok ok ok ok --", "No test failed, but 1 of 6 could not run."],

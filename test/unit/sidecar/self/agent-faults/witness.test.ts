@@ -16,6 +16,8 @@ const udp = (n: number, words = "over TCP but UDP") =>
 const KEY = `${GOSSIP} failed to receive: no installed keys could decrypt the message from=[fd00::a2]:40112`;
 const RAFT =
   '[ERROR] agent.server.raft: failed to heartbeat to: peer=[fd00::a2]:9300 backoff time=500ms error="secret"';
+const FULL =
+  '[ERROR] agent.server.raft: failed to append to logs: error="write /data/raft.db: no space left on device"';
 const tls = (error: string) =>
   `[ERROR] agent.server.rpc: failed to read byte: conn=from=[fd00::a2]:40112 error="tls: ${error}"`;
 
@@ -73,6 +75,8 @@ describe("AgentWitness", () => {
     ["a live server gets no heartbeat", (s) => s % 10 === 0 && RAFT, {}, ["raft n2"]],
     ["a member has a foreign certificate", () => tls("failed to verify client certificate"), {}, ["certificate n2"]],
     ["a member has no certificate", () => tls("client didn't provide a certificate"), {}, ["certificate n2"]],
+    ["the own disk stays full", (s) => s % 9 === 0 && FULL, {}, ["disk-full n0"]],
+    ["the own disk is full for 20 s", (s) => s > 25 && s < 45 && FULL, {}, []],
     ["a server is down", () => RAFT, { isFailed: true }, []],
     ["a server restarts", (s) => s > 22 && s < 48 && RAFT, {}, []],
     ["another line quotes a warning", () => `[ERROR] agent.http: Request error: url=/ ${RAFT}`, {}, []],

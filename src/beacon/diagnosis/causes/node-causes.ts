@@ -1,0 +1,49 @@
+/**
+ * Has the words for faults that need a person, and that are not the network's. Each is a hint on a kind of kinds.ts,
+ * because release 0.7 ignores an unknown hint, but discards an incident of an unknown kind. Pure.
+ */
+import type { CauseWords } from "./words.js";
+
+export type NodeCauseHint =
+  /** The node signs with a key that is not the pinned one. */
+  | { type: "new-key" }
+  /** The node's sidecar has lost the Nomad client on its own host. */
+  | { type: "nomad-client" }
+  /** The records of all nodes are overdue. */
+  | { type: "all-overdue" };
+
+export const NO_WRITES_CURE =
+  "Look at the disks of Consul's servers, which may be full or slow, and at their logs. " +
+  "If `consul kv put` works on another node, look at the way from this node to the servers.";
+
+/** A stolen token can cause a new key too, so no command that accepts it may come before the comparison. */
+export function newKeyWords(node: string): CauseWords {
+  return {
+    text: `${node} is back with a new key.`,
+    past: `The new key of ${node} was refused`,
+    proof: "Its records are refused until you accept the key.",
+    cure:
+      `First compare the key: \`hypercore identity show\` on ${node}, or its sidecar's log, must have the key that ` +
+      "`hypercore trust list` shows on another node. " +
+      `If it does, run \`hypercore trust allow ${node}=KEY\`, or without an operator key the command that the list gives. ` +
+      `If it does not, replace the Consul token of ${node}, because another host uses it.`,
+  };
+}
+
+export function nomadClientWords(node: string): CauseWords {
+  return {
+    text: `The Nomad client on ${node} is down.`,
+    past: `The Nomad client on ${node} was down`,
+    proof: "The sidecar on the same host cannot reach it, which is not the network's fault.",
+    cure: `Start Nomad on ${node}, and look at its log. If Nomad was removed on purpose, restart the sidecar there.`,
+  };
+}
+
+export const ALL_OVERDUE_WORDS: CauseWords = {
+  text: "All records have stopped changing.",
+  past: "No record changed",
+  proof: "Consul serves reads, but has no new record of any node.",
+  cure:
+    "Run `hypercore cluster top` on a node with a sidecar. Look at the disks of Consul's servers, " +
+    "then at the sidecars' Consul token, and at this host's clock.",
+};

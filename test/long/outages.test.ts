@@ -1,0 +1,252 @@
+/**
+ * Takes the usual cluster, with events off, through what its second month brings: full disks, a rebuilt node, a firewall
+ * that was reloaded, a dead Nomad client, and clients that are drained or pruned.
+ */
+import { execFileSync } from "node:child_process";
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
+import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
+import { findBinary } from "../../src/dev/binaries/binaries.js";
+import { eventually, quiet } from "../harness/cluster.js";
+import { type Host, whyNoLab } from "../harness/lab.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { UsualCluster, type UsualClusterOptions } from "../harness/usual-cluster.js";
+
+const test = testUnless(whyNoLab ?? missing("nft"));
+const TIMEOUT_MS = 870_000;
+/** A record expires after five minutes, and a fault of the signed history causes a message a minute after that. */
+const EXPIRY_AND_HISTORY_MS = 390_000;
+
+let cluster: UsualCluster;
+const mounts: string[] = [];
+afterEach(async () => {
+  for (const path of mounts.splice(0)) execFileSync("umount", ["--lazy", path]);
+  await cluster?.end();
+}, 60_000);
+
+const soon = <T>(attempt: () => T | Promise<T>) => eventually(attempt, { timeoutMs: 270_000, everyMs: 3_000 });
+const texts = () => cluster.messages().map(({ text }) => text.replaceAll("`", ""));
+const expectMessage = (pattern: RegExp) => soon(() => expect(texts()).toContainEqual(expect.stringMatching(pattern)));
+const faultsOn = async (host: Host) => (await host.json<{ faults: ListedFault[] }>("cluster", "faults")).faults;
+
+async function lineOn(host: Host): Promise<string> {
+  const { look, suspect, proof, advice } = await cluster.statusLine(host);
+  return `${look}: ${suspect} ${proof} ${advice}`;
+}
+
+async function lineFromConsul(host: Host): Promise<string> {
+  const { verdict } = await host.json<{ verdict: VerdictJson }>("cluster", "top", "--consul");
+  return `${verdict.level}: ${verdict.suspect} ${verdict.proof}`;
+}
+
+const expectLine = (host: Host, pattern: RegExp) => soon(async () => expect(await lineOn(host)).toMatch(pattern));
+
+/** Reads the hosts' lines until `isOver` accepts them, and returns each line that was seen. */
+async function linesUntil(hosts: readonly Host[], isOver: (lines: string[]) => boolean): Promise<string[]> {
+  const seen = new Set<string>();
+  const watch = async () => {
+    const lines = await Promise.all(hosts.map(lineOn));
+    for (const line of lines) seen.add(line);
+    if (!isOver(lines)) throw new Error(lines.join("\n"));
+  };
+  await eventually(watch, { timeoutMs: EXPIRY_AND_HISTORY_MS + 30_000, everyMs: 4_000 });
+  return [...seen];
+}
+
+async function start({ before, ...options }: UsualClusterOptions): Promise<void> {
+  cluster = await UsualCluster.start({
+    ...options,
+    before: (host) => {
+      before?.(host);
+      host.flags = ["--beacon-events=off"];
+    },
+  });
+  await expectLine(cluster.clients[0] as Host, /^good/);
+}
+
+async function powerOff(host: Host): Promise<void> {
+  await host.cut();
+  const running = [host.agent, host.sidecar, host.nomad].flatMap((one) => (one?.running ? one : []));
+  for (const program of running) program.kill("SIGKILL");
+  await Promise.all(running.map(({ exited }) => exited));
+}
+
+/** Raft's database grows in steps, so the disk is only missed when a large value needs the next one. */
+async function fillDisk(server: Host): Promise<void> {
+  try {
+    writeFileSync(join(server.agent.dataFolder, "filler"), Buffer.alloc(160_000_000));
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "ENOSPC") throw error;
+  }
+  const put = `head -c 300000 /dev/urandom | curl -s -m 3 -X PUT --data-binary @- 127.0.0.1:8500/v1/kv/large`;
+  for (let i = 0; i < 3; i += 1) await cluster.clients[0]?.exec("sh", "-c", put);
+}
+
+test(
+  "full disks are named, send one notice, and blame no client",
+  async () => {
+    await start({
+      servers: 3,
+      clients: 2,
+      before: (host) => {
+        if (host.number > 3) return;
+        mkdirSync(host.agent.dataFolder, { recursive: true });
+        execFileSync("mount", ["-t", "tmpfs", "-o", "size=150m", "disk", host.agent.dataFolder]);
+        mounts.push(host.agent.dataFolder);
+      },
+    });
+    const reader = cluster.clients[0] as Host;
+    const leader = await reader.agent.getJson<string>("/v1/status/leader");
+    const [watched, dedicated] = cluster.servers.filter(({ address }) => !leader.startsWith(`${address}:`)) as [
+      Host,
+      Host,
+    ];
+    await watched.sidecar.start();
+    await expectLine(reader, /^good: All 3 links/);
+
+    await fillDisk(watched);
+    await expectLine(reader, new RegExp(`^degraded: The disk of the Consul server ${watched.name} is full`));
+
+    await fillDisk(dedicated);
+    const lines = await linesUntil(cluster.clients, (all) =>
+      all.every((line) => /^bad: Consul accepts no writes/.test(line)),
+    );
+    expect(lines.filter((line) => /cut off|TCP 8300/.test(line))).toEqual([]);
+    await soon(async () => expect(await lineFromConsul(reader)).toMatch(/^bad: All records have stopped changing/));
+    await expectMessage(/^FIRING.*Consul has accepted no write[^]*disks/);
+
+    for (const server of [watched, dedicated]) rmSync(join(server.agent.dataFolder, "filler"));
+    const later = await linesUntil(cluster.clients, (all) => all.every((line) => line.startsWith("good")));
+    expect(later.filter((line) => /cut off|TCP 8300/.test(line))).toEqual([]);
+    await expectMessage(/^RESOLVED.*Consul accepts writes again/);
+    expect(texts()).toHaveLength(2);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a rebuilt node asks for a comparison of its key, and a reloaded firewall for the probe port",
+  async () => {
+    await start({ servers: 1, clients: 3 });
+    const [reader, other, rebuilt] = cluster.clients as [Host, Host, Host];
+    await powerOff(rebuilt);
+    await expectMessage(/^FIRING.*host-4 is down/);
+    rmSync(rebuilt.sidecar.stateFolder, { recursive: true });
+    await rebuilt.heal();
+    await rebuilt.start();
+    await expectMessage(/^FIRING.*host-4 is back with a new key[^]*First compare the key.*trust allow host-4=KEY/);
+    await sleep(45_000);
+
+    const { publicKey } = await rebuilt.json<{ publicKey: string }>(
+      "identity",
+      "show",
+      `--state-dir=${rebuilt.sidecar.stateFolder}`,
+    );
+    expect((await reader.run("trust", "list")).stdout).toContain(publicKey);
+    for (const host of [rebuilt, reader, other]) {
+      const pin = ["trust", "pin", rebuilt.name, publicKey, "--replace", `--state-dir=${host.sidecar.stateFolder}`];
+      expect(await host.run(...pin)).toMatchObject({ code: 0 });
+      await sleep(25_000);
+    }
+    await expectMessage(/^RESOLVED.*The new key of host-4 was refused/);
+    await sleep(90_000);
+    expect((await faultsOn(reader)).map(({ text }) => text)).toEqual([
+      expect.stringContaining("The new key of host-4"),
+      expect.stringContaining("host-4 was down"),
+    ]);
+    expect(texts()).toHaveLength(4);
+    expect(rebuilt.sidecar.tail(200)).not.toContain("8862)");
+
+    const rules = (ports: string) =>
+      "flush ruleset; add table inet wall; add chain inet wall in { type filter hook input priority 0; policy drop; }; " +
+      "add rule inet wall in iif lo accept; add rule inet wall in ct state established,related accept; " +
+      `add rule inet wall in tcp dport 8301 accept; add rule inet wall in udp dport { ${ports} } accept`;
+    await other.space.exec("nft", rules("8301, 8862"));
+    await sleep(10_000);
+    await other.space.exec("nft", rules("8301"));
+    await expectLine(reader, /takes? no new flows.*New TCP connections pass: open the probe port/);
+    expect(await lineOn(reader)).not.toContain("nf_conntrack_max");
+  },
+  TIMEOUT_MS,
+);
+
+describe("with Nomad as a service on each host", () => {
+  async function startWithNomad(clients: number): Promise<(...args: string[]) => Promise<void>> {
+    const { path } = await findBinary("nomad", { env: process.env, progress: quiet });
+    await start({ servers: 1, clients, spare: 2, before: (host) => host.placeWith(path) });
+    return async (host, ...args) => {
+      const { code, stderr } = await (cluster.lab.hosts.find(({ name }) => name === host) as Host).exec(path, ...args);
+      if (code !== 0) throw new Error(stderr);
+    };
+  }
+
+  async function drain(host: Host, nomad: (...args: string[]) => Promise<void>): Promise<void> {
+    await nomad(host.name, "node", "drain", "-self", "-enable", "-yes");
+    await sleep(12_000);
+  }
+
+  test(
+    "a drained client leaves quietly, and a dead Nomad client and the death of an ineligible node are named",
+    async () => {
+      const nomad = await startWithNomad(4);
+      const [reader, crashed, drained, ineligible] = cluster.clients as [Host, Host, Host, Host];
+      await Promise.all([drain(drained, nomad), drain(ineligible, nomad)]);
+      await nomad(ineligible.name, "node", "eligibility", "-self", "-enable");
+      await powerOff(drained);
+      crashed.nomad?.kill("SIGKILL");
+      const untilMs = Date.now() + EXPIRY_AND_HISTORY_MS;
+      const lines = await linesUntil([reader, crashed], () => Date.now() > untilMs);
+      expect(lines.filter((line) => line.startsWith("bad"))).toEqual([]);
+      const deadClient = /^degraded: The Nomad client on host-3 is down.*not the network's fault/;
+      for (const line of [await lineOn(reader), await lineOn(crashed), await lineFromConsul(reader)])
+        expect(line).toMatch(deadClient);
+      expect((await reader.run("cluster", "top")).stdout).toContain("host-4: drained, and gone");
+      expect((await faultsOn(reader)).map(({ text }) => text)).toEqual(["The Nomad client on host-3 is down."]);
+      expect(texts()).toEqual([]);
+
+      await crashed.nomad?.start();
+      await nomad(ineligible.name, "node", "eligibility", "-self", "-disable");
+      await expectLine(reader, /^good/);
+      await sleep(12_000);
+      await powerOff(ineligible);
+      await expectMessage(/^FIRING.*host-5 is down/);
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
+    "a pruned client, and a cluster that was drained to zero, are not missed",
+    async () => {
+      const nomad = await startWithNomad(3);
+      const [server, [first, second, third]] = [cluster.host(1), cluster.clients as [Host, Host, Host]];
+      const kv = (key: string) => server.agent.getText(`/v1/kv/ibrl/v1/incidents/dc1/${key}?raw`);
+      const prune = async (host: Host) => {
+        await powerOff(host);
+        await server.agent.request(`/v1/agent/force-leave/${host.name}?prune`, { method: "PUT" });
+      };
+      await soon(async () => expect((await kv("roster-clients")).split("\n")).toHaveLength(3));
+      const { writer } = JSON.parse(await kv("writer")) as { writer: { node: string } };
+      const [pruned, ...others] = [first, second, third].sort(
+        (a, b) => Number(a.name === writer.node) - Number(b.name === writer.node),
+      ) as [Host, Host, Host];
+      await prune(pruned);
+      await soon(async () => expect(await server.agent.getText("/v1/catalog/nodes")).not.toContain(pruned.name));
+      await soon(async () => expect(await kv("roster-clients")).not.toContain(pruned.name));
+      expect(JSON.parse(await kv("roster"))).toMatchObject({ missingClients: [] });
+
+      await Promise.all(others.map((host) => drain(host, nomad)));
+      await Promise.all([prune(others[0]), powerOff(others[1])]);
+      await sleep(60_000);
+      const morning = cluster.lab.hosts.slice(4);
+      await Promise.all(morning.map((host) => host.start()));
+      await soon(async () => expect((await kv("roster-clients")).split("\n")).toEqual(morning.map(({ name }) => name)));
+      await expectLine(morning[0] as Host, /^good: The only link is good/);
+      await sleep(30_000);
+      expect(JSON.parse(await kv("roster"))).toMatchObject({ missingClients: [] });
+      expect(texts()).toEqual([]);
+    },
+    TIMEOUT_MS,
+  );
+});
