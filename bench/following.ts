@@ -27,6 +27,7 @@ await runBench({ seeds: 10, "large-seeds": 3, seed: FIRST_UNSEEN_SEED }, async (
   for (const [what, differences] of SCENARIOS) {
     const scenario = { ...USUAL, ...differences };
     const count = scenario.nodes === LARGE.nodes ? flags["large-seeds"] : flags.seeds;
+    if (count === 0) continue;
     const outcomes: Awaited<ReturnType<typeof playFailovers>>[] = [];
     for (let seed = flags.seed; seed < flags.seed + count; seed++) {
       signal.throwIfAborted();

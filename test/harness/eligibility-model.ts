@@ -16,6 +16,7 @@ import {
 } from "../../src/features/steering/eligibility/eligibility-keeper.js";
 import { RankFollower } from "../../src/features/steering/follow/rank-follower.js";
 import type { Rank } from "../../src/features/steering/ranks/rank.js";
+import type { TargetState } from "../../src/features/steering/ranks/target-moves.js";
 import type { NodeCondition } from "../../src/features/steering/eligibility/node-conditions.js";
 import { readLedger } from "../../src/features/steering/ledger.js";
 import { KvStore } from "./kv-store.js";
@@ -24,6 +25,8 @@ import { VirtualTime } from "./virtual-time.js";
 interface ModelJob {
   hasMeta: boolean;
   hasRoom: boolean;
+  /** Only these clients have room. By default, `hasRoom` applies to all. */
+  fitsOn?: (clientId: string) => boolean;
   followsRanks?: boolean;
   /** Replacements start on this node. The default is node 1. */
   replacesOn?: number;
@@ -46,6 +49,9 @@ export class EligibilityModel {
   /** Node `n` has the rank at index `n - 1` by the policy "near". The list is undefined while the view is stale. */
   ranks: Rank[] | undefined;
   isRankedByDatacenter = false;
+  /** The target of the policy "near" is undefined while it is missing. */
+  target: TargetState | undefined = { id: "first", isFollowedQuickly: false };
+  areWritesBehind = false;
   /** Each plan for a move to a better rank adds the clients that it asked about. */
   readonly plannedOn: (readonly string[])[] = [];
   /** The model logs each call that changed something in Nomad here. */
@@ -165,7 +171,9 @@ export class EligibilityModel {
       nomad: this.nomad(),
       ranks,
       isRankedByDatacenter: () => this.isRankedByDatacenter,
-      followAfterMs,
+      targetOf: () => this.target,
+      areWritesBehind: () => this.areWritesBehind,
+      delays: { usualMs: followAfterMs, afterFailoverMs: 60_000 },
       clock: this.time,
       logger,
     });
@@ -226,10 +234,11 @@ export class EligibilityModel {
       },
       allocations: ({ jobId }) => read(`read ${jobId}`, () => jobOf(jobId).allocations.map((one) => ({ ...one }))),
       planExtraCopy: ({ jobId }) => read(`plan ${jobId}`, () => (jobOf(jobId).hasRoom ? [] : ["memory exhausted"])),
-      planCopyOn: ({ jobId }, _, clientIds) =>
+      planCopies: ({ jobId }, { count, clientIds = [...this.clients.keys()] }) =>
         read(`plan ${jobId}`, () => {
           this.plannedOn.push(clientIds);
-          return jobOf(jobId).hasRoom ? [] : ["memory exhausted"];
+          const { hasRoom, fitsOn = () => hasRoom } = jobOf(jobId);
+          return clientIds.filter(fitsOn).length >= count ? [] : ["memory exhausted"];
         }),
       stopAllocation: (_, id) =>
         change(`stop ${id}`, () => {

@@ -142,7 +142,7 @@ describe("jobs with the blocks of near-db", () => {
     const text = await explain("distinct");
     expect(text).toContain("2 of 3 copies on the best nodes by policy near-db");
     expect(text).toMatch(/host-[34] is worse than host-1.*\(rank 1\): latency to .* ms instead of/);
-    expect(await explain("single")).toContain("Only groups of three or more follow");
+    expect(await explain("single")).toContain("A single copy is down during a move");
     expect(await explain("plain")).toContain("ibrl_follow_ranks");
     expect(await explain("periodic")).toContain("This job launches others");
     expect((await reader().run("cluster", "explain", "db")).stderr).toContain("lacks the blocks");

@@ -28,6 +28,8 @@ export const FOLLOW_META_KEY = "ibrl_follow_ranks";
 export const CROSS_DATACENTERS_META_KEY = "ibrl_cross_datacenters";
 /** With this key, a job or a group follows the ranks although data stays behind on the old node. */
 export const LEAVE_DATA_META_KEY = "ibrl_leave_data";
+/** With this key, a group says how many of its copies must stay healthy while it follows the ranks. */
+export const MIN_HEALTHY_META_KEY = "ibrl_min_healthy";
 
 export type NomadEligibility = ReturnType<typeof eligibilityCalls>;
 export type NomadClient = ReturnType<typeof decodeClient>;
@@ -42,6 +44,13 @@ export interface JobName {
 }
 
 type PlannedJob = Pick<MovableJob, "namespace" | "jobId" | "document">;
+
+export interface ExtraCopies {
+  group: string;
+  count: number;
+  /** Without the list, any client will do. */
+  clientIds?: readonly string[];
+}
 
 export function eligibilityCalls(send: SendNomadCall) {
   /** Lists the service jobs that have opted in with the key, in all namespaces that the token may list. */
@@ -93,18 +102,24 @@ export function eligibilityCalls(send: SendNomadCall) {
       return planWith(job, TaskGroups, options);
     },
     /**
-     * Works like planExtraCopy(), but the allocation must fit on one of the given clients. A plan does not say where it
-     * would place an allocation, so this one has an extra group that is constrained to those clients. The caller must
-     * check `distinct_property`, for which the plan would count the wrong allocations.
+     * Works like planExtraCopy(), but for several allocations, each on another of the given clients. A plan does not say
+     * where it would place an allocation, so this one has an extra group that is constrained to those clients. The
+     * caller must check `distinct_property`, for which the plan would count the wrong allocations.
      */
-    planCopyOn: (job: PlannedJob, group: string, clientIds: readonly string[], options?: NomadCallOptions) => {
+    planCopies: (job: PlannedJob, { group, count, clientIds }: ExtraCopies, options?: NomadCallOptions) => {
       const groups = taskGroups.read(job.document);
       const original = groups.find(({ Name }) => Name === group) ?? {};
-      const onClients = { LTarget: "${node.unique.id}", Operand: "set_contains_any", RTarget: clientIds.join(",") };
-      const Constraints = [onClients, ...constraints.read(original)];
-      const extra = { ...original, Name: `${group}-ibrl-plan`, Count: 1, Scaling: null, Constraints };
-      const ofJob = constraints.read(job.document).filter((one) => !isDistinctProperty(one));
-      return planWith({ ...job, document: { ...job.document, Constraints: ofJob } }, [...groups, extra], options);
+      const keptOf = (level: json.JsonObject) => constraints.read(level).filter((one) => !isDistinctProperty(one));
+      const Constraints = [
+        ...(clientIds
+          ? [{ LTarget: "${node.unique.id}", Operand: "set_contains_any", RTarget: clientIds.join(",") }]
+          : []),
+        ...(count > 1 ? [{ Operand: "distinct_hosts", RTarget: "true" }] : []),
+        ...keptOf(original),
+      ];
+      const extra = { ...original, Name: `${group}-ibrl-plan`, Count: count, Scaling: null, Constraints };
+      const document = { ...job.document, Constraints: keptOf(job.document) };
+      return planWith({ ...job, document }, [...groups, extra], options);
     },
     /** Stops an allocation, for which Nomad then places a replacement. */
     stopAllocation: (namespace: string, id: string, options?: NomadCallOptions): Promise<void> => {
@@ -201,6 +216,7 @@ const movableJob = json.object({
   ...jobNameFields,
   version: json.at("Version", json.count),
   isService: json.at("Type", json.equals("service")),
+  isStopped: json.at("Stop", flag),
   followsRanks: json.at("", optIn(FOLLOW_META_KEY)),
   crossesDatacenters: json.at("", optIn(CROSS_DATACENTERS_META_KEY)),
   datacenters: json.at("Datacenters", json.withDefault(json.array(json.string), ["*"])),
@@ -229,15 +245,18 @@ const volume = json.object({
 
 const taskGroup = json.object({
   count: json.at("Count", json.count),
+  /** A job's meta does not count, so that one line cannot let each of its groups go down. */
+  minHealthy: json.at(`Meta.${MIN_HEALTHY_META_KEY}`, json.optional(json.string)),
   configs: json.at("Tasks", json.arrayOrEmpty(json.property("Config", json.withDefault(json.anyObject, {})))),
   disk: json.at("EphemeralDisk", json.withDefault(json.object({ Sticky: flag, Migrate: flag }), {})),
   volumes: json.at("Volumes", json.mapOf(volume)),
 });
 
 function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
-  const { count, configs, disk, volumes } = taskGroup.read(group);
+  const { count, minHealthy, configs, disk, volumes } = taskGroup.read(group);
   return {
     count,
+    minHealthy,
     ...decodePlacementRules(group, job),
     writableMounts: configs.flatMap(writableMountsOf),
     mayLeaveData: (leaveData.read(group) ?? leaveData.read(job)) === "true",

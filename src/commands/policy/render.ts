@@ -4,7 +4,13 @@ import { PlainCommand } from "../../cli/command/plain-command.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { readRankWarnings } from "../../cli/sources/ranks/rank-warnings.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { rankAffinities, rankBlocks, rankConstraint, zoneLimitComment } from "../../features/steering/ranks/blocks.js";
+import {
+  followComment,
+  rankAffinities,
+  rankBlocks,
+  rankConstraint,
+  zoneLimitComment,
+} from "../../features/steering/ranks/blocks.js";
 import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 
 export default class PolicyRender extends PlainCommand {
@@ -40,6 +46,7 @@ export default class PolicyRender extends PlainCommand {
     const warnings = await readRankWarnings(name, flags);
     const hcl = rankBlocks(name, { count, hard });
     this.log(hcl);
+    this.log(followComment(count));
     if (count !== 1) this.log(zoneLimitComment(count));
     for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
     const constraints = hard ? [rankConstraint(name)] : [];

@@ -38,7 +38,7 @@ export const PLACEMENT_SETTINGS = [
     "nomad-follow-after",
     "duration",
     "Time after which an allocation is moved off a node with a clearly worse rank, if its job has ibrl_follow_ranks " +
-      "in its meta.",
+      "in its meta. Default after a database's failover: 1m, for groups of two or more.",
     { default: "5m", min: 10_000, max: 604_800_000 },
   ),
   placementSetting(
@@ -71,15 +71,22 @@ export const PLACEMENT_SETTINGS = [
   ),
 ] as const;
 
+/** This absorbs a switchover that is undone at once. */
+const FOLLOW_AFTER_FAILOVER_MS = 60_000;
+
 export type PlacementSettings = ReturnType<typeof placementSettings>;
 
 export function placementSettings(values: SettingValues<(typeof PLACEMENT_SETTINGS)[number]["name"]>) {
+  const followAfterMs = values.number("nomad-follow-after");
   return {
     /** The flag is true if this sidecar starts, stops and moves workloads. */
     placer: values.isOn("enable-placement"),
     eligibility: values.text("nomad-eligibility") as "off" | "dry-run" | "on",
     rankedPolicies: [...new Set(values.list("nomad-policies"))],
-    followAfterMs: values.number("nomad-follow-after"),
+    followDelays: {
+      usualMs: followAfterMs,
+      afterFailoverMs: values.defaults.has("nomad-follow-after") ? FOLLOW_AFTER_FAILOVER_MS : followAfterMs,
+    },
     /** The path is empty if there is no cluster policy. */
     clusterPolicy: values.text("cluster-policy"),
     jobDrivers: values.list("job-drivers"),

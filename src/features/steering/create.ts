@@ -58,7 +58,9 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
     nomad: nomad.eligibility,
     ranks: () => ranks.current(),
     isRankedByDatacenter: (policy) => ranks.isRankedByDatacenter(policy),
-    followAfterMs: settings.followAfterMs,
+    targetOf: (policy) => ranks.targetOf(policy),
+    areWritesBehind: () => ranks.areWritesBehind(),
+    delays: settings.followDelays,
     clock,
     logger,
   });

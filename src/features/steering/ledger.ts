@@ -34,7 +34,7 @@ const entryFields = {
   isDryRun: flag,
 };
 
-/** Describes an allocation that is being moved off its node. Only one is moved at a time. */
+/** Describes an allocation that is being moved off its node. */
 export type AllocationMove = RecordOf<typeof moveFields>;
 const moveFields = {
   node: text,
@@ -47,6 +47,8 @@ const moveFields = {
   isStopped: flag,
   /** If the allocation leaves because of its node's rank, this sentence says so. */
   rankReason: optional(string),
+  /** The allocation is its group's only one, so the group is down until the replacement is healthy. */
+  isSingle: optional(flag),
 };
 
 /** Describes a copy's last move toward a better rank, until that has shown a lasting gain. */
@@ -67,6 +69,8 @@ const attemptFields = {
       rulesHash: text,
       /** This is the ID of one of the better clients. */
       target: text,
+      /** This is the ID that the policy's service had (ranks/target-moves.ts). A leader of release 0.7 drops it. */
+      serviceId: optional(text),
       /** Before the move, this many copies of the group had `rank` or a worse one. */
       worseCopies: count,
       /** `moves` counts since the last gain that lasted, and `misses` since the last gain. */
@@ -104,7 +108,10 @@ export interface Refusal extends LedgerAction {
 
 export interface Ledger {
   notes: readonly LedgerEntry[];
+  /** One allocation at a time is stopped and placed anew, so that each plan sees the previous placement. */
   move?: AllocationMove | undefined;
+  /** These moves toward a better rank only wait for a healthy replacement. A leader of release 0.7 drops the list. */
+  replacing?: readonly AllocationMove[] | undefined;
   /** The oldest action comes first. */
   actions: readonly LedgerAction[];
   /** Refusals have their own list, so that many of them cannot push the actions out. */
@@ -123,6 +130,7 @@ const storedLedger = object({
   version: checked(String(LEDGER_VERSION), (version) => version === LEDGER_VERSION),
   notes: arrayOrEmpty(object(entryFields)),
   move: optional(object(moveFields)),
+  replacing: optional(arrayOrEmpty(object(moveFields))),
   actions: arrayOrEmpty(object(actionFields)),
   refusals: optional(arrayOrEmpty(object({ ...actionFields, untilMs: optional(count) }))),
   following: optional(object(followingFields)),
@@ -183,6 +191,6 @@ export function parseLedger(key: string, value: Uint8Array): Ledger {
   }
 }
 
-export function encodeLedger({ notes, move, actions, refusals, following }: Ledger): string {
-  return JSON.stringify({ version: LEDGER_VERSION, notes, move, actions, refusals, following });
+export function encodeLedger({ notes, move, replacing, actions, refusals, following }: Ledger): string {
+  return JSON.stringify({ version: LEDGER_VERSION, notes, move, replacing, actions, refusals, following });
 }

@@ -6,8 +6,8 @@ import { rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
 import type { RunningCluster } from "./running-cluster.js";
 import type { Job, Scheduler } from "./scheduler.js";
 
-/** This is the default of --nomad-follow-after. */
-const FOLLOW_AFTER_MS = 300_000;
+/** These are the waits without --nomad-follow-after. */
+const DELAYS = { usualMs: 300_000, afterFailoverMs: 60_000 };
 
 export interface Stop {
   job: Job;
@@ -45,7 +45,9 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
       nomad,
       ranks: () => keeper.current(),
       isRankedByDatacenter: (policy) => keeper.isRankedByDatacenter(policy),
-      followAfterMs: FOLLOW_AFTER_MS,
+      targetOf: (policy) => keeper.targetOf(policy),
+      areWritesBehind: () => keeper.areWritesBehind(),
+      delays: DELAYS,
       clock,
       logger,
     }),
@@ -112,12 +114,12 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
     followingJobs: async () => [...jobs.keys()].map((jobId) => ({ namespace: "default", jobId })),
     job: (name) => responding(documentOf(jobs.get(name.jobId) as Job)).job(name),
     allocations: (name) => responding(allocationsOf(jobs.get(name.jobId) as Job)).allocations(name),
-    planCopyOn: async ({ jobId }, _, clientIds) => {
+    planCopies: async ({ jobId }, { count, clientIds }) => {
       scheduler.clients = running.clients();
-      const hasRoom = scheduler
+      const withRoom = scheduler
         .feasible(jobs.get(jobId) as Job)
-        .some((node) => clientIds.includes(hosts[node]?.name ?? ""));
-      return hasRoom ? [] : ["memory exhausted"];
+        .filter((node) => clientIds?.includes(hosts[node]?.name ?? "") ?? true);
+      return withRoom.length >= count ? [] : ["memory exhausted"];
     },
     stopAllocation: async (_, id) => {
       const [jobId = "", index] = id.split("/");

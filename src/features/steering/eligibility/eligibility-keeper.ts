@@ -4,7 +4,7 @@
  * eligibility-rules.ts decide, writes the ledger, and only then calls Nomad. If Consul or Nomad does not respond, the
  * round ends. If Nomad refuses a call about one client or job, the round continues with the others.
  *
- * The same rounds move the jobs that follow their ranks, so that only one allocation in the cluster moves at a time.
+ * The same rounds move the jobs that follow their ranks, so that no two copies of a group are stopped at once.
  */
 import type { Logger } from "pino";
 import { undefinedOnError } from "../../../agents/agent-error.js";
@@ -121,6 +121,7 @@ export class EligibilityKeeper {
     this.#nextRoundDelayMs = ROUND_INTERVAL_MS;
     this.#refusal = undefined;
     this.#skipped = [];
+    if (datacenter === undefined || this.#conditions.state !== "fresh") follower?.pause();
     if (datacenter === undefined) {
       this.#conditions = NO_CONDITIONS;
       this.#ledgerState = "unknown";
@@ -128,7 +129,6 @@ export class EligibilityKeeper {
     }
     if (mode === "off" && follower === undefined && this.#ledgerState === "idle") return;
     const before = this.#conditions;
-    if (before.state !== "fresh") follower?.forget();
     // The nodes' conditions are marked as stale first, so that they stay so if a read of this round fails.
     this.#conditions = addObservation(before, undefined, [], clock.monoMs());
     const stored = { datacenter, ...(await readLedger(consul, datacenter, { signal })) };
@@ -201,8 +201,10 @@ export class EligibilityKeeper {
     const { move, actions = [], shouldStop, ...rest } = await this.#nextAllocationMoveStep(mode, stored.ledger, signal);
     const ledger = appendToHistory({ ...stored.ledger, ...rest, move }, actions);
     if (encodeLedger(ledger) === encodeLedger(stored.ledger)) return false;
-    if (!(await this.#writeLedger(mode, stored, ledger, actions, signal)) || move === undefined || !shouldStop)
-      return true;
+    if (!(await this.#writeLedger(mode, stored, ledger, actions, signal))) return true;
+    // Each step of a move toward a better rank brings the next job's turn closer.
+    if (stored.ledger.move?.rankReason !== undefined) this.#nextRoundDelayMs = CONFIRM_DELAY_MS;
+    if (move === undefined || !shouldStop) return true;
     await this.deps.nomad.stopAllocation(move.namespace, move.allocationId, { signal }).catch((error: unknown) => {
       this.#moves.postpone(move, 5 * CALL_LOST_AFTER_MS);
       this.deps.follower?.postpone(move, 5 * CALL_LOST_AFTER_MS, error);
@@ -212,14 +214,11 @@ export class EligibilityKeeper {
     return true;
   }
 
-  async #nextAllocationMoveStep(
-    mode: EligibilityMode,
-    { notes, move, following }: Ledger,
-    signal: AbortSignal,
-  ): Promise<MoveStep> {
+  async #nextAllocationMoveStep(mode: EligibilityMode, ledger: Ledger, signal: AbortSignal): Promise<MoveStep> {
+    const { notes, move, replacing: before = [] } = ledger;
     const { follower } = this.deps;
     const isOff = mode === "off" && follower === undefined;
-    if (move !== undefined) return isOff && move.isStopped ? {} : this.#moves.checkProgress(move, signal);
+    if (move !== undefined) return isOff && move.isStopped ? {} : this.#moves.checkProgress(move, before, signal);
     const { state, nodes } = this.#conditions;
     if (state !== "fresh") return {};
     // Allocations are not moved off a node whose network has recovered.
@@ -232,7 +231,9 @@ export class EligibilityKeeper {
     );
     const step = await this.#moves.findNextMove(leaving, new Set(avoided), signal);
     if (follower === undefined || step.move !== undefined || step.actions !== undefined) return step;
-    return follower.findNextMove(following, new Set(avoided), signal);
+    const replacing = await this.#moves.stillReplacing(before, signal);
+    const next = await follower.findNextMove({ ...ledger, replacing }, new Set(avoided), signal);
+    return { ...next, replacing: replacing.length === 0 ? undefined : replacing };
   }
 
   /**

@@ -3,6 +3,7 @@ import {
   FOLLOW_META_KEY,
   type GroupAllocation,
   LEAVE_DATA_META_KEY,
+  MIN_HEALTHY_META_KEY,
   type MovableGroup,
   type MovableJob,
 } from "../../../agents/nomad/eligibility.js";
@@ -30,10 +31,8 @@ export function policiesOf({ affinities }: MovableGroup): string[] {
 export function reasonNotToFollow(job: MovableJob, group: MovableGroup): string | undefined {
   if (!job.isService) return "Only service jobs follow.";
   if (policiesOf(group).length !== 1) return "Its affinities must name the ranks of exactly one policy.";
-  if (group.count <= MIN_OTHER_HEALTHY_COPIES)
-    return "Only groups of three or more follow, because two healthy copies must remain during a move.";
-  const tie = tieToNode(group);
-  if (tie !== undefined) return tie;
+  const obstacle = tieToNode(group) ?? reasonTooSmall(group);
+  if (obstacle !== undefined) return obstacle;
   const [data] = [
     ...group.volumes.flatMap(({ name, isCsi }) => (isCsi ? [] : `host volume "${name}"`)),
     ...group.writableMounts.map((source) => `mount "${source}"`),
@@ -41,6 +40,26 @@ export function reasonNotToFollow(job: MovableJob, group: MovableGroup): string 
   if (data !== undefined && !group.mayLeaveData)
     return `The data of its ${data} would stay behind. To accept that, add ${LEAVE_DATA_META_KEY} = "true" to its meta.`;
   return job.followsRanks ? undefined : `The job lacks the line meta { ${FOLLOW_META_KEY} = "true" }.`;
+}
+
+function reasonTooSmall({ count, minHealthy }: MovableGroup): string | undefined {
+  const key = MIN_HEALTHY_META_KEY;
+  if (minHealthy !== undefined && !/^\d+$/.test(minHealthy)) return `Its ${key} must be a whole number, such as "1".`;
+  if (count > Number(minHealthy ?? MIN_OTHER_HEALTHY_COPIES)) return undefined;
+  if (count === 0) return "Its count is 0.";
+  const line = `meta { ${key} = "${count - 1}" }`;
+  if (count === 1) return `A single copy is down during a move. To accept that, add ${line} to the group.`;
+  if (minHealthy !== undefined) return `Its count of ${count} must exceed its ${key} of ${Number(minHealthy)}.`;
+  return `A move would leave only one healthy copy. To accept that, add ${line} to the group.`;
+}
+
+/** Returns how many other copies must be healthy. A low ibrl_min_healthy has no effect while the group is large. */
+export function minHealthyOthers({ count, minHealthy = "0" }: MovableGroup): number {
+  return Math.max(Number(minHealthy), Math.min(MIN_OTHER_HEALTHY_COPIES, count - 1));
+}
+
+export function isSingle({ group }: RankedCopy): boolean {
+  return group.count === 1;
 }
 
 /** Returns the copies of the groups that follow, the worst rank first. The `avoided` clients are bad or unresponsive. */
@@ -80,6 +99,14 @@ export function betterClients(
   );
 }
 
+/** Counts the clients among which Nomad would place the copy's replacement. */
+export function countReachable({ client: own }: RankedCopy, job: MovableJob, clients: readonly RankedClient[]): number {
+  return clients.filter(
+    ({ pool, datacenter, isSchedulable }) =>
+      isSchedulable && pool === own.pool && allowsDatacenter(job.datacenters, datacenter),
+  ).length;
+}
+
 /** Returns the IDs of the `better` clients that Nomad would prefer for the copy's replacement, or why there are none. */
 export function targetsOf(
   copy: RankedCopy,
@@ -91,6 +118,9 @@ export function targetsOf(
     ({ ranks }) => copy.rank >= RANK.poor || prefers(copy, ranks.get(copy.policy) ?? copy.rank),
   );
   if (preferred.length === 0) return "The job's affinities do not tell its rank from that of the better nodes.";
+  // Beside several best nodes, rank 2 is nearly as good, and Nomad often puts the replacement there again.
+  if (isSingle(copy) && copy.rank === RANK.runnerUp && better.length > 1)
+    return "Its node is nearly as good as the best ones, so a move is not worth the outage.";
   // The runner-up exists so that a lone best node does not get all copies.
   const needsOwnNode = copy.group.hasDistinctHosts || copy.rank === RANK.runnerUp;
   const taken = new Set(copies.filter(({ group }) => group === copy.group).map(({ client }) => client.id));

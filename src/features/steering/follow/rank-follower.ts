@@ -4,43 +4,53 @@
  */
 import type { Logger } from "pino";
 import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
-import { formatUtcTime } from "../../../beacon/text/time-text.js";
-import type { Clock } from "../../../runtime/clock.js";
 import { errorMessage } from "../../../runtime/error-message.js";
 import type { MoveStep } from "../moves/allocation-moves.js";
 import { reasonToStay } from "../moves/allocation-rules.js";
-import { JOB_RECHECK_INTERVAL_MS, jobKey, JobTurns, retainJobs } from "../moves/job-turns.js";
-import type { AllocationMove, FollowAttempt, Following } from "../ledger.js";
+import { JOB_RECHECK_INTERVAL_MS, jobKey, JobTurns } from "../moves/job-turns.js";
+import type { AllocationMove, FollowAttempt, Ledger } from "../ledger.js";
 import type { RankedClient } from "../ranks/rank.js";
 import { type FollowedJob, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
 import { ClientProperties } from "./client-properties.js";
-import { betterClients, followingCopies, type RankedCopy, targetsOf } from "./follow-rules.js";
+import {
+  betterClients,
+  countReachable,
+  followingCopies,
+  isSingle,
+  minHealthyOthers,
+  type RankedCopy,
+  targetsOf,
+} from "./follow-rules.js";
+import { JobClients } from "./job-clients.js";
 import { createRuleCheck, ownRulesOf } from "./own-rules.js";
+import { Room } from "./room.js";
+import {
+  type FollowDelays,
+  hasTurn,
+  reasonToAwaitRanks,
+  reasonToAwaitSingle,
+  reasonToWait,
+  usualWaitMs,
+  waitMs,
+} from "./timing-rules.js";
+import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
-export interface RankFollowerDeps {
-  nomad: Pick<NomadEligibility, "followingJobs" | "job" | "allocations" | "client" | "planCopyOn">;
+export interface RankFollowerDeps extends WaitsDeps {
+  nomad: Pick<NomadEligibility, "followingJobs" | "job" | "allocations" | "client" | "planCopies">;
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
   ranks: () => readonly RankedClient[] | undefined;
   isRankedByDatacenter: (policy: string) => boolean;
-  /** An allocation moves after a better node has existed for this long. */
-  followAfterMs: number;
-  clock: Pick<Clock, "nowMs" | "monoMs">;
+  /** Returns true while the rate limit delays changes of rank. */
+  areWritesBehind: () => boolean;
+  delays: FollowDelays;
   logger: Pick<Logger, "warn">;
-}
-
-/** Describes an allocation for which a better node exists. */
-interface Waiting {
-  sinceMonoMs: number;
-  /** This is the same moment in Unix time, and is only shown. */
-  sinceMs: number;
-  /** This sentence says why the allocation has not moved. */
-  reason: string;
 }
 
 /** Holds what one search knows about the cluster. The search updates `attempts`. */
 interface Search {
   clients: readonly RankedClient[];
   avoided: ReadonlySet<string>;
+  replacing: readonly AllocationMove[];
   attempts: readonly FollowAttempt[];
   signal: AbortSignal;
 }
@@ -48,32 +58,32 @@ interface Search {
 /** Holds what one check has read about a job. */
 interface JobCheck extends FollowedJob {
   attempts: readonly FollowAttempt[];
-  /** Copies of one group with the same targets share a plan. */
-  plans: Map<string, readonly string[]>;
+  /** Copies of one group with the same targets share the reason why there is too little room. */
+  plans: Map<string, string | undefined>;
 }
 
-/** With the minute for which a changed rank is held, a bad node is left about as soon as by --nomad-eligibility. */
-const MAX_WAIT_ON_BAD_NODE_MS = 60_000;
 /** These limits keep the ledger far below the size limit of a KV value. */
 const MAX_ATTEMPTS = 500;
 const MAX_STAYS = 200;
-const WAITING_REASON = "It waits for its turn, because one allocation moves at a time.";
 
 export class RankFollower {
   readonly #turns: JobTurns;
+  readonly #waits: Waits;
+  readonly #room: Room;
   readonly #properties: ClientProperties;
-  /** The inner maps are keyed by allocation ID. */
-  readonly #waitingByJob = new Map<string, Map<string, Waiting>>();
+  readonly #jobClients = new JobClients();
   #listed: { jobs: readonly JobName[]; atMonoMs: number } | undefined;
 
   constructor(private readonly deps: RankFollowerDeps) {
-    this.#properties = new ClientProperties(deps);
     this.#turns = new JobTurns({ clock: deps.clock, onRefusal: (name, error) => this.#noteFailure(name, error) });
+    this.#waits = new Waits(deps);
+    this.#room = new Room(deps);
+    this.#properties = new ClientProperties(deps);
   }
 
-  /** Restarts all waits, because the time in which the ranks were not observed must not count. */
-  forget(): void {
-    this.#waitingByJob.clear();
+  /** Pauses all waits until the next search, because the time in which the ranks were not observed must not count. */
+  pause(): void {
+    this.#waits.pauseAll();
   }
 
   /** Skips the job for `forMs`, because one of its allocations could not be stopped. */
@@ -82,29 +92,29 @@ export class RankFollower {
     this.#noteFailure(name, error);
   }
 
-  /**
-   * Picks the next allocation to move. `stored` comes from the ledger. The `avoided` clients are bad or unresponsive.
-   * Rejects with NomadError.
-   */
+  /** Picks the next allocation to move. The `avoided` clients are bad or unresponsive. Rejects with NomadError. */
   async findNextMove(
-    stored: Following | undefined,
+    { following: stored, replacing = [] }: Pick<Ledger, "following" | "replacing">,
     avoided: ReadonlySet<string>,
     signal: AbortSignal,
   ): Promise<MoveStep> {
     const clients = this.deps.ranks();
     if (clients === undefined) {
-      this.forget();
+      this.pause();
       return {};
     }
+    this.#waits.resumeKnown();
     const jobs = await this.#jobs(signal);
-    retainJobs(this.#waitingByJob, jobs);
+    this.#waits.retain(jobs);
+    for (const name of this.#jobClients.withNewRanks(jobs, clients)) this.#turns.makeDue(name);
     const keys = new Set(jobs.map(jobKey));
     const attempts = (stored?.attempts ?? []).filter((attempt) => keys.has(jobKey(attempt)));
-    const search: Search = { clients, avoided, attempts, signal };
-    const move = await this.#turns.find(jobs, (name) => this.#nextMoveInJob(name, search));
-    const stays = [...this.#waitingByJob.values()].flatMap((waiting) =>
-      [...waiting].map(([allocationId, { reason }]) => ({ allocationId, reason })),
-    );
+    const search: Search = { clients, avoided, replacing, attempts, signal };
+    const move = await this.#turns.find(jobs, (name) => this.#nextMoveInJob(name, search), {
+      hasTurn: (name) => hasTurn(name, replacing, this.deps.clock.nowMs()),
+      goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
+    });
+    const stays = this.#waits.stays();
     const following = { attempts: search.attempts.slice(-MAX_ATTEMPTS), stays: stays.slice(0, MAX_STAYS) };
     if (move !== undefined) return { move, following, shouldStop: true };
     return stored === undefined && stays.length === 0 ? {} : { following };
@@ -118,35 +128,31 @@ export class RankFollower {
   }
 
   async #nextMoveInJob(name: JobName, search: Search): Promise<AllocationMove | undefined> {
-    const { clock, isRankedByDatacenter } = this.deps;
     const check = await this.#readJob(name, search);
     const usable = search.clients.filter(({ id }) => !search.avoided.has(id));
-    const before = this.#waitingByJob.get(jobKey(name));
-    const worse = check.copies.flatMap((copy) => {
-      const better = betterClients(copy, check.job, usable, isRankedByDatacenter(copy.policy));
-      const waiting = before?.get(copy.allocation.id) ?? {
-        sinceMonoMs: clock.monoMs(),
-        sinceMs: check.nowMs,
-        reason: WAITING_REASON,
-      };
-      return better.length === 0 ? [] : [{ copy, better, waiting }];
-    });
-    this.#waitingByJob.set(jobKey(name), new Map(worse.map(({ copy, waiting }) => [copy.allocation.id, waiting])));
-    for (const { copy, better, waiting } of worse) {
-      const targets = await this.#targetsNow(copy, better, waiting, check, search);
-      waiting.reason = typeof targets === "string" ? targets : "It is being moved.";
-      if (typeof targets !== "string") return this.#beginMove(copy, targets, check, search);
+    const betterThan = (copy: RankedCopy) =>
+      betterClients(copy, check.job, usable, this.deps.isRankedByDatacenter(copy.policy));
+    const worse = check.copies.filter((copy) => betterThan(copy).length > 0);
+    for (const wait of this.#waits.update(name, worse)) {
+      const targets = await this.#targetsNow(wait, betterThan(wait.copy), check, search);
+      wait.reason = typeof targets === "string" ? targets : "It is being moved.";
+      if (typeof targets !== "string") return this.#beginMove(wait.copy, targets, check, search);
     }
     return undefined;
   }
 
   /** Reads the job, and updates its attempts in the search. */
   async #readJob(name: JobName, search: Search): Promise<JobCheck> {
-    const { nomad, clock } = this.deps;
+    const { nomad, targetOf, clock } = this.deps;
     const { clients, avoided, signal } = search;
     const live = (await nomad.allocations(name, { signal })).filter(({ isLive }) => isLive);
     const job = await nomad.job(name, { signal });
-    const followed = { job, live, copies: followingCopies(job, live, clients, avoided), clients, nowMs: clock.nowMs() };
+    this.#jobClients.record(
+      name,
+      live.map(({ clientId }) => clientId),
+    );
+    const copies = followingCopies(job, live, clients, avoided);
+    const followed = { job, live, copies, clients, targetOf, nowMs: clock.nowMs() };
     const isOwn = (attempt: FollowAttempt) => jobKey(attempt) === jobKey(name);
     search.attempts = search.attempts.flatMap((one) => (isOwn(one) ? (reviewAttempt(one, followed) ?? []) : one));
     return { ...followed, attempts: search.attempts.filter(isOwn), plans: new Map() };
@@ -154,29 +160,50 @@ export class RankFollower {
 
   /** Returns the IDs of the clients for which the copy is stopped now, or why it stays. */
   async #targetsNow(
-    copy: RankedCopy,
+    wait: Wait,
     better: readonly RankedClient[],
-    { sinceMonoMs, sinceMs }: Waiting,
     check: JobCheck,
-    { avoided, signal }: Search,
+    search: Search,
   ): Promise<string[] | string> {
-    const { nomad, followAfterMs, clock } = this.deps;
-    const { job, live, attempts, plans, nowMs } = check;
-    const { allocation } = copy;
-    const targets = await this.#allowedTargets(copy, better, check, signal);
+    const targets = await this.#allowedTargets(wait.copy, better, check, search.signal);
     if (typeof targets === "string") return targets;
-    const waitMs = copy.isOnFaultyNode ? Math.min(followAfterMs, MAX_WAIT_ON_BAD_NODE_MS) : followAfterMs;
+    return (
+      this.#reasonNotNow(wait, check, search) ??
+      (await this.#reasonForNoRoom(wait.copy, targets, check, search)) ??
+      targets
+    );
+  }
+
+  #reasonNotNow(
+    wait: Wait,
+    { job, live, attempts, nowMs }: JobCheck,
+    { avoided, replacing }: Search,
+  ): string | undefined {
+    const { delays, targetOf, areWritesBehind, clock } = this.deps;
+    const { copy } = wait;
     // Ranks gather copies on few nodes. Two of three on one node could never leave it if they did not count each other.
-    const otherAvoided = new Set([...avoided].filter((id) => id !== allocation.clientId));
-    const reason =
-      reasonToStay(allocation, live, job, otherAvoided) ?? reasonNotToRepeat(copy, attempts, waitMs, nowMs);
-    if (reason !== undefined) return reason;
-    if (clock.monoMs() - sinceMonoMs < waitMs)
-      return `It can move after ${formatUtcTime(sinceMs + waitMs, nowMs)} UTC, if its node stays worse.`;
-    const key = JSON.stringify([allocation.group, targets]);
-    const obstacles = plans.get(key) ?? (await nomad.planCopyOn(job, allocation.group, targets, { signal }));
-    plans.set(key, obstacles);
-    return obstacles.length === 0 ? targets : `No better node has room for it: ${obstacles.join(", ")}.`;
+    const otherAvoided = new Set([...avoided].filter((id) => id !== copy.client.id));
+    return (
+      reasonToStay(copy.allocation, live, job, otherAvoided, minHealthyOthers(copy.group)) ??
+      reasonNotToRepeat(copy, attempts, usualWaitMs(copy, delays), nowMs) ??
+      reasonToWait(wait, waitMs(copy, targetOf(copy.policy), delays), clock.monoMs(), nowMs) ??
+      reasonToAwaitRanks(copy, areWritesBehind()) ??
+      reasonToAwaitSingle(copy, replacing)
+    );
+  }
+
+  async #reasonForNoRoom(
+    copy: RankedCopy,
+    targets: readonly string[],
+    { job, plans }: JobCheck,
+    { clients, signal }: Search,
+  ): Promise<string | undefined> {
+    const key = JSON.stringify([copy.allocation.group, targets]);
+    if (!plans.has(key)) {
+      const reachable = countReachable(copy, job, clients);
+      plans.set(key, await this.#room.reasonToStay({ job, copy, targets, reachable }, signal));
+    }
+    return plans.get(key);
   }
 
   /** Works like targetsOf(), and also applies the job's own blocks. */
@@ -207,13 +234,14 @@ export class RankFollower {
       atMs: this.deps.clock.nowMs(),
       isStopped: false,
       rankReason: `Its node had rank ${rank} by policy ${policy}.`,
+      ...(isSingle(copy) && { isSingle: true }),
     };
   }
 
   /** Gives the error as the reason for the job's waiting allocations, and logs it if it is new. */
   #noteFailure(name: JobName, error: unknown): void {
     const reason = `The leader cannot move it: ${errorMessage(error)}`;
-    const waiting = [...(this.#waitingByJob.get(jobKey(name))?.values() ?? [])];
+    const waiting = this.#waits.of(name);
     if (waiting.length > 0 && waiting.every((one) => one.reason !== reason))
       this.deps.logger.warn(
         { namespace: name.namespace, job: name.jobId, err: error },

@@ -1,11 +1,12 @@
 /**
- * Finds the next allocation to move off an ineligible node, and tracks the move that is in progress. It only reads from
- * Nomad. eligibility-keeper.ts records the move in KV (the ledger) and stops the allocation.
+ * Finds the next allocation to move off an ineligible node, and tracks the moves that are in progress. It only reads
+ * from Nomad. eligibility-keeper.ts records the move in KV (the ledger) and stops the allocation.
  */
 import { undefinedOnError } from "../../../agents/agent-error.js";
+import { isRefusal } from "../../../agents/nomad/api.js";
 import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { isOverdue, moveProgress, reasonToStay } from "./allocation-rules.js";
+import { isOverdue, type MovePhase, moveProgress, reasonToStay } from "./allocation-rules.js";
 import { jobKey, JobTurns, retainJobs } from "./job-turns.js";
 import type { LedgerAction, AllocationMove, Following, LedgerEntry } from "../ledger.js";
 
@@ -13,7 +14,8 @@ export interface MoveStep {
   /** The caller stores this in KV as the move in progress. The field is absent if there is none. */
   move?: AllocationMove;
   actions?: LedgerAction[];
-  /** If this is present, it replaces that part of the ledger. */
+  /** If one of these is present, it replaces that part of the ledger. */
+  replacing?: readonly AllocationMove[] | undefined;
   following?: Following;
   /** If this is set, the caller stops the allocation of `move` after it has recorded the move in KV. */
   shouldStop?: true;
@@ -46,27 +48,38 @@ export class AllocationMoves {
   }
 
   /**
-   * Checks the progress of an allocation's move, and returns what to record in KV. Rejects with NomadError, but only
-   * until the move's deadline, so that an unreadable job holds up the others no longer than an unhealthy one.
+   * Checks the progress of an allocation's move, and returns what to record in KV. A move toward a better rank joins
+   * those that are `replacing` once Nomad has placed the replacement. Rejects with NomadError.
    */
-  async checkProgress(move: AllocationMove, signal: AbortSignal): Promise<MoveStep> {
-    try {
-      return await this.#readProgress(move, signal);
-    } catch (error) {
-      if (isOverdue(move, this.deps.clock.nowMs())) return {};
-      throw error;
-    }
+  async checkProgress(
+    move: AllocationMove,
+    replacing: readonly AllocationMove[],
+    signal: AbortSignal,
+  ): Promise<MoveStep> {
+    const phase = await this.#readPhase(move, signal);
+    if (phase === "stopped") return { move: { ...move, isStopped: true }, actions: [toMovedLedgerAction(move, false)] };
+    if (phase === "replacing" && move.rankReason !== undefined) return { replacing: [...replacing, move] };
+    return phase === "over" ? {} : { move };
   }
 
-  async #readProgress(move: AllocationMove, signal: AbortSignal): Promise<MoveStep> {
+  /** Returns the moves whose replacements are not healthy yet. Rejects with NomadError. */
+  async stillReplacing(moves: readonly AllocationMove[], signal: AbortSignal): Promise<AllocationMove[]> {
+    const phases = await Promise.all(moves.map((move) => this.#readPhase(move, signal)));
+    return moves.filter((_, i) => phases[i] !== "over");
+  }
+
+  /** Rejects only until the move's deadline, so that an unreadable job holds up the others no longer than an unhealthy one. */
+  async #readPhase(move: AllocationMove, signal: AbortSignal): Promise<MovePhase> {
     const { nomad, clock } = this.deps;
-    const job = await undefinedOnError("not-found", nomad.job(move, { signal }));
-    if (job === undefined) return {};
-    const all = await nomad.allocations(move, { signal });
-    const progress = moveProgress(move, all, job.groups.get(move.group)?.count ?? 0, clock.nowMs());
-    if (progress === "stopped")
-      return { move: { ...move, isStopped: true }, actions: [toMovedLedgerAction(move, false)] };
-    return progress === "over" ? {} : { move };
+    try {
+      const job = await undefinedOnError("not-found", nomad.job(move, { signal }));
+      if (job === undefined || job.isStopped) return "over";
+      const all = await nomad.allocations(move, { signal });
+      return moveProgress(move, all, job.groups.get(move.group)?.count ?? 0, clock.nowMs());
+    } catch (error) {
+      if (!isOverdue(move, clock.nowMs())) throw error;
+      return move.isSingle === true && !isRefusal(error) ? "replacing" : "over";
+    }
   }
 
   /**

@@ -18,6 +18,7 @@ export function reasonToStay(
   all: readonly GroupAllocation[],
   job: MovableJob,
   avoided: ReadonlySet<string>,
+  minHealthyOthers = MIN_OTHER_HEALTHY_COPIES,
 ): string | undefined {
   const wanted = job.groups.get(allocation.group);
   if (wanted === undefined) return "Its group is not in the job's current version.";
@@ -27,10 +28,16 @@ export function reasonToStay(
   if (allocation.jobVersion !== job.version) return "It does not run the job's current version.";
   const others = all.filter(({ id, group, isLive }) => id !== allocation.id && group === allocation.group && isLive);
   const counted = others.filter(({ clientId }) => !avoided.has(clientId));
-  if (counted.filter(({ isHealthy }) => isHealthy).length < MIN_OTHER_HEALTHY_COPIES)
-    return "Its group has fewer than two healthy copies on other nodes.";
+  if (counted.filter(({ isHealthy }) => isHealthy).length < minHealthyOthers) return tooFewText(minHealthyOthers);
+  // Without other copies, only its own health shows that its deployment has ended.
+  if (minHealthyOthers === 0 && !allocation.isHealthy) return "It is being deployed, or is not healthy.";
   const isSettled = others.length + 1 === wanted.count && counted.every(({ isHealthy }) => isHealthy);
   return isSettled ? undefined : "Its group is being deployed, or another copy is not healthy.";
+}
+
+function tooFewText(needed: number): string {
+  if (needed === 1) return "Its group has no healthy copy on another node.";
+  return `Its group has fewer than ${needed === 2 ? "two" : needed} healthy copies on other nodes.`;
 }
 
 /**
@@ -50,10 +57,10 @@ export function tieToNode({ volumes, hasStickyDisk }: MovableGroup): string | un
 
 /**
  * An allocation's move goes through these phases. `requested`: Nomad does not show the allocation as stopped yet.
- * `stopped`: Nomad shows that for the first time. `replacing`: the task group is not complete and healthy yet. `over`:
- * the next move can begin.
+ * `stopped`: Nomad shows that for the first time. `placing`: the task group is not complete yet. `replacing`: it is
+ * complete, but not healthy yet. `over`: it is healthy, or the leader waits no longer.
  */
-export type MovePhase = "requested" | "stopped" | "replacing" | "over";
+export type MovePhase = "requested" | "stopped" | "placing" | "replacing" | "over";
 
 export function moveProgress(
   move: AllocationMove,
@@ -67,8 +74,11 @@ export function moveProgress(
     return moved === undefined || Math.abs(nowMs - move.atMs) > CALL_LOST_AFTER_MS ? "over" : "requested";
   }
   const live = all.filter(({ group, isLive }) => group === move.group && isLive);
-  const isWhole = live.length >= count && live.every(({ isHealthy }) => isHealthy);
-  return isWhole || isOverdue(move, nowMs) ? "over" : "replacing";
+  const isPlaced = live.length >= count;
+  if (isPlaced && live.every(({ isHealthy }) => isHealthy)) return "over";
+  // A single copy that stays down holds back the other single copies for as long as it does.
+  if (isOverdue(move, nowMs)) return move.isSingle === true ? "replacing" : "over";
+  return isPlaced ? "replacing" : "placing";
 }
 
 export function isOverdue(move: AllocationMove, nowMs: number): boolean {

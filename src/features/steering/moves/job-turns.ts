@@ -15,6 +15,12 @@ export interface JobTurnsDeps {
   onRefusal: (name: JobName, error: NomadError) => void;
 }
 
+export interface TurnRules {
+  /** A job without its turn stays due. */
+  hasTurn?: (name: JobName) => boolean;
+  goesFirst?: (name: JobName) => boolean;
+}
+
 export class JobTurns {
   /** The map holds, for each job, the monotonic time before which it is not checked again. */
   readonly #nextCheckAtMsByJob = new Map<string, number>();
@@ -25,17 +31,22 @@ export class JobTurns {
    * Checks the jobs that are due until `check` has a result, and forgets the jobs that are not among `names`. Rejects
    * with NomadError if Nomad does not respond.
    */
-  async find<T>(names: readonly JobName[], check: (name: JobName) => Promise<T | undefined>): Promise<T | undefined> {
+  async find<T>(
+    names: readonly JobName[],
+    check: (name: JobName) => Promise<T | undefined>,
+    { hasTurn = () => true, goesFirst = () => false }: TurnRules = {},
+  ): Promise<T | undefined> {
     const { clock, onRefusal } = this.deps;
     retainJobs(this.#nextCheckAtMsByJob, names);
     const dueAtMs = (name: JobName) => this.#nextCheckAtMsByJob.get(jobKey(name)) ?? Number.MIN_SAFE_INTEGER;
-    const due = names.filter((name) => dueAtMs(name) <= clock.monoMs());
-    // The job that has waited longest goes first, so that jobs whose calls fail cannot take every turn.
-    for (const name of due.sort((a, b) => dueAtMs(a) - dueAtMs(b))) {
+    const due = names.filter((name) => dueAtMs(name) <= clock.monoMs() && hasTurn(name));
+    // The job that has waited longest is next, so that neither a large job nor one whose calls fail takes every turn.
+    due.sort((a, b) => Number(goesFirst(b)) - Number(goesFirst(a)) || dueAtMs(a) - dueAtMs(b));
+    for (const name of due) {
       try {
         const found = await check(name);
+        this.postpone(name, found === undefined ? JOB_RECHECK_INTERVAL_MS : 0);
         if (found !== undefined) return found;
-        this.postpone(name, JOB_RECHECK_INTERVAL_MS);
       } catch (error) {
         this.postpone(name, JOB_RECHECK_INTERVAL_MS);
         if (!isRefusal(error)) throw error;
@@ -43,6 +54,11 @@ export class JobTurns {
       }
     }
     return undefined;
+  }
+
+  /** Gives the job the next turn. */
+  makeDue(name: JobName): void {
+    this.#nextCheckAtMsByJob.delete(jobKey(name));
   }
 
   /** Skips the job for `forMs`, so that other jobs go first. */

@@ -3,7 +3,7 @@ import { RANK, type Rank } from "./rank.js";
 import type { Standing } from "./standings.js";
 
 /** For a job with affinities, Nomad scores a random sample of this many nodes. */
-const NOMAD_SAMPLE_SIZE = 100;
+export const NOMAD_SAMPLE_SIZE = 100;
 /** Nomad's sample nearly always contains a few nodes of a set that has this share of all nodes. */
 const RELIABLY_SAMPLED_SHARE = 0.05;
 /** A client stays in its band until it is this many widths below the band's top, which is the hysteresis. */

@@ -2,6 +2,7 @@
  * Builds the blocks with which a job prefers the nodes of a good rank. bench/rank-hits.ts measures them, and the
  * feature's README says why they have this form.
  */
+import { FOLLOW_META_KEY, MIN_HEALTHY_META_KEY } from "../../../agents/nomad/eligibility.js";
 import { RANK, rankAttribute } from "./rank.js";
 
 /**
@@ -37,6 +38,19 @@ export function rankBlocks(
   const blocks = rankAffinities(policy, count).map((affinity) => hclBlock("affinity", affinity));
   if (hard === true) blocks.push(hclBlock("constraint", rankConstraint(policy)));
   return blocks.join("\n");
+}
+
+/** Returns a comment with the keys that let a group of this size follow the ranks. */
+export function followComment(count: number | undefined): string {
+  const lineFor = (healthy: number) => `meta { ${MIN_HEALTHY_META_KEY} = "${healthy}" }`;
+  const fits = (size: number) => (count ?? size) === size;
+  return [
+    `To let running copies follow the ranks, add meta { ${FOLLOW_META_KEY} = "true" } to the job.`,
+    ...(fits(2) ? [`A group of two also needs its own ${lineFor(1)}.`] : []),
+    ...(fits(1) ? [`A group of one also needs its own ${lineFor(0)}, and is down during each move.`] : []),
+  ]
+    .join("\n")
+    .replace(/^/gm, "# ");
 }
 
 /**

@@ -25,6 +25,8 @@ export interface ClientMetadataDeps {
 export interface MetadataChange {
   client: RankedClient;
   meta: NodeMeta;
+  /** The node has a network fault, so its ranks are written before all others. */
+  isUrgent?: boolean;
 }
 
 interface KnownClient {
@@ -39,6 +41,8 @@ interface KnownClient {
 export class ClientMetadata {
   readonly #known = new Map<string, KnownClient>();
   readonly #writes = new TokenBucket(WRITES_PER_S, WRITE_BURST);
+  /** At this monotonic time, the rate limit last delayed a change for a client whose writes succeed. */
+  #limitedAtMs = -Infinity;
 
   constructor(private readonly deps: ClientMetadataDeps) {}
 
@@ -85,14 +89,19 @@ export class ClientMetadata {
     const atMs = clock.monoMs();
     const waitedMs = ({ client }: MetadataChange) =>
       atMs - (this.#known.get(client.id)?.lastWrite?.atMs ?? Number.MIN_SAFE_INTEGER);
-    // The longest wait comes first, so that clients whose writes keep failing cannot use up the rate.
+    const goesFirst = ({ client, isUrgent }: MetadataChange) => isUrgent === true && !this.writeErrorOf(client.id);
+    // The longest wait is next, so that clients whose writes keep failing cannot use up the rate.
     const due = changes
       .filter((change) => waitedMs(change) >= WRITE_VISIBLE_AFTER_MS)
-      .sort((a, b) => waitedMs(b) - waitedMs(a));
+      .sort((a, b) => Number(goesFirst(b)) - Number(goesFirst(a)) || waitedMs(b) - waitedMs(a));
     const accepted: MetadataChange[] = [];
     await forEachConcurrently(due, MAX_CONCURRENT_CALLS, async (change) => {
       const known = this.#known.get(change.client.id);
-      if (known?.isReady !== true || !this.#writes.tryTake(atMs)) return;
+      if (known?.isReady !== true) return;
+      if (!this.#writes.tryTake(atMs)) {
+        if (known.lastWrite?.error === undefined) this.#limitedAtMs = atMs;
+        return;
+      }
       try {
         await nomad.setNodeMeta(change.client.id, change.meta, { signal });
         known.lastWrite = { atMs };
@@ -103,6 +112,11 @@ export class ClientMetadata {
       }
     });
     return accepted;
+  }
+
+  /** Returns true if the servers might not show a change yet that the rate limit has delayed. */
+  isBehind(): boolean {
+    return this.deps.clock.monoMs() - this.#limitedAtMs < WRITE_VISIBLE_AFTER_MS;
   }
 
   /** Only a ready client can be written to. */

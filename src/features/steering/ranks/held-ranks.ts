@@ -44,8 +44,11 @@ export class HeldRanks {
     return [ranks.get(this.policy), computed].every((rank) => rank === RANK.next || rank === RANK.rest);
   }
 
-  /** The first update starts from the ranks that Nomad shows, so that a new leader changes nothing. */
-  update(clients: readonly RankedClient[], standings: Standings, monoMs: number): void {
+  /**
+   * The first update starts from the ranks that Nomad shows, so that a new leader changes nothing. A failover is no
+   * noise, so with `isFailover` a healthy client's rank is not held.
+   */
+  update(clients: readonly RankedClient[], standings: Standings, monoMs: number, isFailover = false): void {
     const { byNode, tolerancePpm } = standings;
     this.#standings = standings;
     const updated = new Map<string, HeldRank>();
@@ -62,7 +65,8 @@ export class HeldRanks {
       for (const { id, rank } of contenders) {
         const next = computed.get(id) as Rank;
         const wrongSinceMs = this.#byClient.get(id)?.wrongSinceMs ?? monoMs;
-        const isDue = monoMs - wrongSinceMs >= HOLD_DOWN_MS || (hasNewBest && next <= RANK.rest);
+        const skipsHoldDown = hasNewBest || (isFailover && rank !== undefined && rank <= RANK.rest);
+        const isDue = monoMs - wrongSinceMs >= HOLD_DOWN_MS || (skipsHoldDown && next <= RANK.rest);
         updated.set(id, isRanked(rank) && rank !== next && !isDue ? { rank, wrongSinceMs, next } : { rank: next });
       }
     }

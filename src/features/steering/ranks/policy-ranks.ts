@@ -14,6 +14,7 @@ import { RANK, type Rank, type RankedClient } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import type { Sites } from "./site-latencies.js";
 import { decideForRanks, standingsOf } from "./standings.js";
+import type { TargetMoves, TargetState } from "./target-moves.js";
 
 /** All policies of a round are applied to this view. `atMs` is monotonic time, and `nowMs` is Unix time. */
 export interface RoundView {
@@ -34,8 +35,14 @@ export class PolicyRanks {
   constructor(
     private readonly policy: string,
     private readonly catalogs: ServiceCatalogs,
+    private readonly moves: TargetMoves,
   ) {
     this.held = new HeldRanks(policy);
+  }
+
+  /** Returns undefined while the target is missing. */
+  target(monoMs: number): TargetState | undefined {
+    return this.#isTargetMissing ? undefined : this.moves.state(monoMs);
   }
 
   /** Returns the client's rank if a move may rely on it. Without the target, no healthy client counts as worse. */
@@ -59,7 +66,8 @@ export class PolicyRanks {
       held.keep(clients, warned, atMs);
       return { policy, hash, problem: `${missing.join(" ")} Healthy nodes keep their ranks.`, warnings: [] };
     }
-    held.update(clients, standingsOf(await decideForRanks({ nodes, policies, services, sites, nowMs }), warned), atMs);
+    const standings = standingsOf(await decideForRanks({ nodes, policies, services, sites, nowMs }), warned);
+    held.update(clients, standings, atMs, this.moves.observe(services, atMs));
     const warnings = [...zoneHints({ nodes, services, sites }), ...held.warnings(clients)];
     return { policy, hash, pendingClients: this.#countPending(hash, clients), warnings };
   }

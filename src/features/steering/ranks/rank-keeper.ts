@@ -22,6 +22,7 @@ import { type RankedClient, rankKey } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import { expandNames, isPattern, matchesPattern } from "./policies/ranked-names.js";
 import { sitesOf } from "./standings.js";
+import { TargetMoves, type TargetState } from "./target-moves.js";
 import { UpdateGuard } from "./update-guard.js";
 import { readWrittenPolicies } from "./policies/written-policies.js";
 
@@ -65,6 +66,8 @@ export class RankKeeper {
   #term: Term | undefined;
   /** The map has the policies that the last round could apply to `#view`. */
   readonly #ranks = new Map<string, PolicyRanks>();
+  /** These outlast a failed round, which often comes with a failover. */
+  readonly #targetMoves = new Map<string, TargetMoves>();
   #view: Pick<RoundView, "atMs" | "clients" | "sites"> | undefined;
   #status: readonly RankStatus[] | undefined;
 
@@ -96,6 +99,16 @@ export class RankKeeper {
 
   isRankedByDatacenter(policy: string): boolean {
     return this.#ranks.get(policy)?.held.isByDatacenter === true;
+  }
+
+  /** Returns undefined if the last round could not read the policy, or find its target. */
+  targetOf(policy: string): TargetState | undefined {
+    return this.#ranks.get(policy)?.target(this.deps.clock.monoMs());
+  }
+
+  /** Returns true while Nomad shows outdated ranks because of the rate limit. */
+  areWritesBehind(): boolean {
+    return this.deps.metadata.isBehind();
   }
 
   status(): readonly RankStatus[] {
@@ -133,7 +146,8 @@ export class RankKeeper {
     const { names, patterns } = expandNames(entries, stored, written.names);
     if (names.join() !== term.names.join()) {
       Object.assign(term, { names, namesSinceMs: clock.monoMs() });
-      for (const name of this.#ranks.keys()) if (!names.includes(name)) this.#ranks.delete(name);
+      for (const byPolicy of [this.#ranks, this.#targetMoves])
+        for (const name of byPolicy.keys()) if (!names.includes(name)) byPolicy.delete(name);
       await policies.close(names);
     }
     const view = await this.#readView(datacenter, signal);
@@ -148,17 +162,17 @@ export class RankKeeper {
     );
     await written.store([...names, ...retired], entries);
 
-    const { warnings, ...failure } = await this.#apply(term, view.clients, retired, signal);
+    const { warnings, ...failure } = await this.#apply(term, view, retired, signal);
     const ranked = status.map((one) => ({ ...one, warnings: [...one.warnings, ...warnings] }));
     return [...ranked, ...patterns].map((one) => ({ ...one, ...failure }));
   }
 
   /** Writes the ranks that differ, and returns the part of the status that all policies share. */
-  async #apply({ guard }: Term, clients: readonly RankedClient[], retired: readonly string[], signal: AbortSignal) {
+  async #apply({ guard }: Term, { clients, warned }: RoundView, retired: readonly string[], signal: AbortSignal) {
     const { names, metadata } = this.deps;
     const changes = clients
       .filter(({ id }) => metadata.isReady(id))
-      .flatMap((client) => this.#changeFor(client, retired) ?? []);
+      .flatMap((client) => this.#changeFor(client, retired, warned.has(client.node ?? "")) ?? []);
     const { admitted, warnings } = await guard.admit(changes, signal);
     await this.#write(admitted, signal);
     if (metadata.isPoolShared(clients)) warnings.push(SHARED_POOL_WARNING);
@@ -193,7 +207,9 @@ export class RankKeeper {
     try {
       if (clusterPolicy?.fault !== undefined) throw new PlacementError("invalid", clusterPolicy.fault);
       const policies = { cluster: clusterPolicy?.evaluator, spawn: await this.deps.policies.open(policy, { signal }) };
-      const ranks = this.#ranks.get(policy) ?? new PolicyRanks(policy, this.deps);
+      const moves = this.#targetMoves.get(policy) ?? new TargetMoves();
+      this.#targetMoves.set(policy, moves);
+      const ranks = this.#ranks.get(policy) ?? new PolicyRanks(policy, this.deps, moves);
       const status = await ranks.update(policies, view, signal);
       this.#ranks.set(policy, ranks);
       return status;
@@ -204,14 +220,14 @@ export class RankKeeper {
     }
   }
 
-  #changeFor(client: RankedClient, retired: readonly string[]): MetadataChange | undefined {
+  #changeFor(client: RankedClient, retired: readonly string[], isUrgent: boolean): MetadataChange | undefined {
     const meta: Record<string, string | null> = {};
     for (const policy of retired) if (client.ranks.has(policy)) meta[rankKey(policy)] = null;
     for (const [policy, { held }] of this.#ranks) {
       const rank = held.rankOf(client.id);
       if (rank !== client.ranks.get(policy)) meta[rankKey(policy)] = String(rank);
     }
-    return Object.keys(meta).length === 0 ? undefined : { client, meta };
+    return Object.keys(meta).length === 0 ? undefined : { client, meta, isUrgent };
   }
 
   async #write(changes: readonly MetadataChange[], signal: AbortSignal): Promise<void> {

@@ -63,12 +63,19 @@ describe("eligibilityCalls", () => {
     expect(await nomad.clients()).toMatchObject([{ pool: "gpu", datacenter: "west" }]);
   });
 
-  test("planCopyOn adds a group of one on the given clients, and keeps the user's constraints", async () => {
+  const onClients = { RTarget: "n1,n2" };
+  const apart = { Operand: "distinct_hosts" };
+  test.each([
+    [{ count: 1, clientIds: ["n1", "n2"] }, [onClients]],
+    [{ count: 2, clientIds: ["n1", "n2"] }, [onClients, apart]],
+    [{ count: 101 }, [apart]],
+  ])("planCopies adds a group for %j, with the user's constraints except distinct_property", async (copies, added) => {
     const own = { LTarget: "${node.class}", Operand: "=", RTarget: "web" };
-    const front = { Name: "front", Count: 3, Scaling: { Min: 3 }, Constraints: [own] };
+    const perZone = { LTarget: "${meta.zone}", Operand: "distinct_property", RTarget: "2" };
+    const front = { Name: "front", Count: 3, Scaling: { Min: 3 }, Constraints: [own, perZone] };
     const { nomad, sent } = respondingWith({});
-    await nomad.planCopyOn({ ...JOB, document: { TaskGroups: [front] } }, "front", ["n1", "n2"]);
-    const extra = { Count: 1, Scaling: null, Constraints: [{ RTarget: "n1,n2" }, own] };
+    await nomad.planCopies({ ...JOB, document: { TaskGroups: [front] } }, { group: "front", ...copies });
+    const extra = { Count: copies.count, Scaling: null, Constraints: [...added, own] };
     expect(sent).toMatchObject([{ body: { Job: { TaskGroups: [front, extra] } } }]);
   });
 

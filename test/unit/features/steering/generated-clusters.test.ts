@@ -1,6 +1,7 @@
 /** Judges placement on a few generated clusters. bench/generated-clusters.ts has all figures, on other seeds. */
 import { gainPercent, sum } from "../../../harness/generated-clusters/costs.js";
 import { playDeployments } from "../../../harness/generated-clusters/deployments.js";
+import { playFailovers } from "../../../harness/generated-clusters/failovers.js";
 import { generateCluster, type Traits } from "../../../harness/generated-clusters/generate.js";
 import { playEqualSites, playFailover, playSteadyDay } from "../../../harness/generated-clusters/scenarios.js";
 import { sampled } from "../../../harness/sampling.js";
@@ -68,6 +69,19 @@ describe("placement on generated clusters", () => {
       expect(sum(outcomes.map(({ futileStops }) => futileStops))).toBeLessThan(
         0.2 * sum(outcomes.map(({ stops }) => stops)),
       );
+    },
+    TIMEOUT_MS,
+  );
+
+  test.each([
+    { jobs: 1, count: 3, staysMinutes: [4], withinMinutes: 2.5 },
+    { jobs: 30, count: 3, staysMinutes: [8], withinMinutes: 7 },
+    { jobs: 2, count: 2, staysMinutes: [8, 8, 8, 8, 9], withinMinutes: 8 },
+  ])(
+    "lets $jobs jobs of $count copies follow the last of the failovers $staysMinutes within $withinMinutes virtual minutes",
+    async ({ withinMinutes, ...scenario }) => {
+      const { minutes, leftShare } = await playFailovers(1, { nodes: 12, ...scenario });
+      expect([minutes <= withinMinutes, leftShare]).toEqual([true, 0]);
     },
     TIMEOUT_MS,
   );

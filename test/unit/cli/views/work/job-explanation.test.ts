@@ -109,7 +109,10 @@ describe("jobExplanationText", () => {
   });
 
   test.each<[string, number[], object, boolean]>([
-    ["Only groups of three or more follow", [1, 4], {}, true],
+    ['A move would leave only one healthy copy. To accept that, add meta { ibrl_min_healthy = "1" }', [1, 4], {}, true],
+    ['A single copy is down during a move. To accept that, add meta { ibrl_min_healthy = "0" }', [4], {}, true],
+    ["Its count of 2 must exceed its ibrl_min_healthy of 2", [1, 4], { Meta: { ibrl_min_healthy: "2" } }, true],
+    ["Its ibrl_min_healthy must be a whole number", [1, 4], { Meta: { ibrl_min_healthy: "one" } }, true],
     ['The data of its host volume "data" would stay behind', [1, 2, 4], { Volumes: { data: { Type: "host" } } }, true],
     ['The job lacks the line meta { ibrl_follow_ranks = "true" }', [1, 2, 4], {}, false],
   ])("says of a group that does not follow: %s", async (reason, on, group, followsRanks) => {

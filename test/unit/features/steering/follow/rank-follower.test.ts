@@ -129,13 +129,10 @@ describe("RankFollower", () => {
     expect([model.calls, write.mock.calls]).toEqual([[], []]);
   });
 
-  test.each<[string, Rank[] | undefined]>([
-    ["a stale view", undefined],
-    ["a minute with a good rank", [1, 1, 1]],
-  ])("begins the wait again after %s", async (_, between) => {
+  test("begins the wait again after a minute with a good rank", async () => {
     const { model, pass } = following([1, 1, 3], [1, 2, 3]);
     await pass(4.5);
-    model.ranks = between;
+    model.ranks = [1, 1, 1];
     await pass(1);
     model.ranks = [1, 1, 3];
     await pass(4.5);
@@ -144,15 +141,22 @@ describe("RankFollower", () => {
     expect(model.calls).toEqual(["stop api-2"]);
   });
 
-  test("moves nothing while the nodes' conditions are unknown, and does not count that time", async () => {
+  test.each<[string, number, number, object]>([
+    ["the ranks are stale", 3, 1, { ranks: undefined }],
+    ["the service is missing", 3, 1, { target: undefined, ranks: [1, 1, 5] }],
+    ["the nodes' conditions are unknown", 10, 1, { answers: { consul: true, view: false, nomad: true } }],
+    ["Consul fails", 0.5, 1, { answers: { consul: false, view: true, nomad: true } }],
+    ["the ranks are stale", 20, 5, { ranks: undefined }],
+  ])("does not count the time in which %s: after %d minutes, it waits for %d more", async (_, paused, left, outage) => {
     const { model, pass } = following([1, 1, 3], [1, 2, 3]);
+    const { ranks, target, answers } = model;
     await pass(4);
-    model.answers.view = false;
-    await pass(10);
-    model.answers.view = true;
-    await pass(4);
+    Object.assign(model, outage);
+    await pass(paused);
+    Object.assign(model, { ranks, target, answers });
+    await pass(left - 0.5);
     expect(model.calls).toEqual([]);
-    await pass(2);
+    await pass(1.5);
     expect(model.calls).toEqual(["stop api-2"]);
   });
 
@@ -224,6 +228,8 @@ describe("RankFollower", () => {
   test.each<[string, (setting: ReturnType<typeof following>) => void]>([
     ["a node turns bad", ({ model }) => ((model.ranks = [1, 1, 6, 3]), model.set(3, "bad"))],
     ["other nodes become the best", ({ model }) => (model.ranks = [3, 3, 3, 1])],
+    ["the database moves", ({ model }) => (model.target = { id: "second", isFollowedQuickly: true })],
+    ["its target is drained", ({ model }) => model.drain(1)],
     ["the job's blocks change", ({ job }) => (job.group = { Affinities: rankAffinities("near", 3) })],
   ])("gives up after three misses, also in new versions and under a new leader, until %s", async (_, change) => {
     const setting = following([1, 1, 3, 3], [2, 2, 3]);

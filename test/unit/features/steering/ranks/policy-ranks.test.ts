@@ -36,6 +36,21 @@ describe("PolicyRanks", () => {
     expect([await settled(), status()?.problem]).toEqual(["333311", undefined]);
   });
 
+  test("skips the hold-down for two failovers, also after a failed round, but not for the third", async () => {
+    const { cluster, settled } = await rankedNear(PRIMARY);
+    const soon = [];
+    for (const primary of [2, 4, 0]) {
+      await settled();
+      cluster.isViewStale = true;
+      await cluster.time.pass(10_000);
+      cluster.isViewStale = false;
+      for (const host of [0, 2, 4]) cluster.change(host, { tags: [host === primary ? "primary" : "replica"] });
+      await cluster.time.pass(20_000);
+      soon.push(cluster.ranks(NAME).indexOf("11"));
+    }
+    expect([soon, await settled()]).toEqual([[2, 4, 4], "113333"]);
+  });
+
   test("keeps a node worse for moves while it wavers between ranks 3 and 4, but not if it may be the best", async () => {
     const cluster = new RankedCluster([0.001, 0.001, 0.001, 0.05, 0.09].map((usdPerGb) => ({ usdPerGb })));
     const keeper = cluster.lead("cost-optimized");

@@ -34,6 +34,13 @@ describe("RankKeeper", () => {
     expect((await ranked(hosts, COST)).cluster.ranks(COST)).toBe(expected);
   });
 
+  test("writes a faulty node's rank before those that wait for the rate limit", async () => {
+    const { cluster, keeper, time } = await ranked([...Array<HostSpec>(119).fill(CHEAP), { isLossy: true }], COST);
+    expect([cluster.ranks(COST), keeper.areWritesBehind()]).toEqual([expect.stringMatching(/^1+-+9$/), true]);
+    await time.pass(60_000);
+    expect([cluster.ranks(COST), keeper.areWritesBehind()]).toEqual([expect.stringMatching(/^1+9$/), false]);
+  });
+
   test("follows a database to another zone without prices, and reports when Consul does not know it", async () => {
     const { cluster, keeper, time } = await ranked(
       [{ runsDatabase: true }, {}, { zone: "b" }, { zone: "b" }],

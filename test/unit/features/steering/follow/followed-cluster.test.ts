@@ -1,0 +1,190 @@
+/** Tests in virtual time how several jobs, small groups and large clusters follow the ranks. */
+import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
+import type { Rank } from "../../../../../src/features/steering/ranks/rank.js";
+import { EligibilityModel } from "../../../../harness/eligibility-model.js";
+
+const Affinities = rankAffinities("near");
+const FAILED_OVER = { id: "second", isFollowedQuickly: true };
+const minHealthy = (value: string) => ({ Meta: { ibrl_min_healthy: value } });
+
+function cluster(ranks: Rank[]) {
+  const model = new EligibilityModel(ranks.length);
+  model.ranks = ranks;
+  model.startFollowingLeader();
+  const add = (name: string, on: number[], group: object = {}) =>
+    model.addJob(name, on, { hasMeta: false, followsRanks: true, group: { Affinities, ...group } });
+  /** Lets time pass, in which each replacement becomes healthy. */
+  const pass = async (minutes: number) => {
+    for (let step = 0; step < minutes * 2; step++) {
+      await model.pass(30);
+      for (const { allocations } of model.jobs.values()) for (const one of allocations) one.isHealthy = one.isLive;
+    }
+  };
+  const reasons = async () => (await model.ledger()).following?.stays.map(({ reason }) => reason).join("\n") ?? "";
+  return { model, add, pass, reasons };
+}
+
+describe("RankFollower with several jobs", () => {
+  test("lets five jobs recover side by side, each with one copy, also under a new leader", async () => {
+    const { model, add, pass } = cluster([1, 1, 3]);
+    for (const name of "abcdefg") add(name, [3, 3, 3]);
+    await model.pass(400);
+    model.startFollowingLeader();
+    await model.pass(400);
+    expect(model.calls).toEqual(["stop a-0", "stop b-0", "stop c-0", "stop d-0", "stop e-0"]);
+    await pass(10);
+    expect([model.calls.length, (await model.ledger()).replacing]).toEqual([21, undefined]);
+  });
+
+  test("stops the next copy only when the previous replacement is placed", async () => {
+    const { model, add } = cluster([1, 1, 3]);
+    const [first] = [add("a", [3, 3, 3]), add("b", [3, 3, 3])];
+    await model.pass(295);
+    const pending: typeof first.allocations = [];
+    model.afterCall = () => void (model.calls.length === 1 && pending.push(...first.allocations.splice(-1)));
+    await model.pass(200);
+    expect(model.calls).toEqual(["stop a-0"]);
+    first.allocations.push(...pending);
+    await model.pass(15);
+    expect(model.calls).toEqual(["stop a-0", "stop b-0"]);
+  });
+
+  test("gives the next turn to a copy on a faulty node, and then to the jobs that have not had one", async () => {
+    const { model, add, pass } = cluster([1, 1, 3, 1]);
+    const large = Array.from({ length: 12 }, (_, i) => add(`large${i}`, Array<number>(9).fill(3)));
+    add("small", [1, 2, 4]);
+    await pass(6.5);
+    expect(large.filter(({ allocations }) => allocations.length === 9)).toEqual([]);
+    model.ranks = [1, 1, 3, 6];
+    model.set(4, "bad");
+    await pass(2);
+    expect(model.calls).toContain("stop small-2");
+  });
+});
+
+describe("RankFollower after a failover", () => {
+  test("waits one minute with two copies or more, and five with a single one", async () => {
+    const { model, add, pass } = cluster([1, 1, 3]);
+    model.target = FAILED_OVER;
+    add("three", [1, 1, 3]);
+    add("two", [1, 3], minHealthy("1"));
+    add("one", [3], minHealthy("0"));
+    await model.pass(55);
+    expect(model.calls).toEqual([]);
+    await pass(3.5);
+    expect(model.calls).toEqual(["stop three-2", "stop two-1"]);
+    await pass(1.5);
+    expect(model.calls).toContain("stop one-0");
+  });
+
+  test("begins a copy's wait again, so that a database that returns at once moves nothing", async () => {
+    const { model, add } = cluster([1, 3, 3]);
+    add("api", [3, 3, 3]);
+    await model.pass(200);
+    Object.assign(model, { target: FAILED_OVER, ranks: [3, 1, 3] });
+    await model.pass(55);
+    expect(model.calls).toEqual([]);
+    await model.pass(45);
+    expect(model.calls).toEqual(["stop api-0"]);
+  });
+
+  test("stops only copies on faulty nodes while changed ranks are not written", async () => {
+    const { model, add, pass, reasons } = cluster([1, 1, 3, 6]);
+    model.areWritesBehind = true;
+    model.set(4, "bad");
+    add("api", [1, 3, 4]);
+    await pass(8);
+    expect([model.calls, await reasons()]).toEqual([["stop api-2"], expect.stringContaining("all changed ranks")]);
+    model.areWritesBehind = false;
+    await pass(1);
+    expect(model.calls).toHaveLength(2);
+  });
+
+  test("follows any number of failovers, also if each comes with a new leader", async () => {
+    const { model, add, pass } = cluster([1, 1, 3, 3]);
+    const job = add("api", [1, 1, 2]);
+    for (let failover = 1; failover <= 7; failover++) {
+      job.replacesOn = failover % 2 === 1 ? 3 : 1;
+      model.ranks = failover % 2 === 1 ? [3, 3, 1, 1] : [1, 1, 3, 3];
+      model.target = { id: `on ${job.replacesOn}`, isFollowedQuickly: false };
+      model.startFollowingLeader();
+      await pass(9);
+    }
+    expect(model.calls).toHaveLength(21);
+  });
+});
+
+describe("RankFollower with small groups", () => {
+  test.each<[string, Rank[], number[], object, number, RegExp]>([
+    ["a group of two with the key", [1, 1, 3], [3, 3], minHealthy("1"), 2, /^$/],
+    ["a single copy with the key", [1, 1, 3], [3], minHealthy("0"), 1, /^$/],
+    ["a single copy beside a lone best node", [1, 2, 2], [3], minHealthy("0"), 1, /^$/],
+    ["a single copy beside two best nodes", [1, 1, 2], [3], minHealthy("0"), 0, /not worth the outage/],
+    ["a single copy without the key", [1, 1, 3], [3], {}, 0, /^$/],
+    ["a group that has shrunk to its key", [1, 1, 3], [3], minHealthy("1"), 0, /^$/],
+    ["a group of three that must keep three", [1, 1, 3], [3, 3, 3], minHealthy("3"), 0, /^$/],
+    ["a group with an invalid key", [1, 1, 3], [3, 3, 3], minHealthy("-1"), 0, /^$/],
+  ])("moves the right copies of %s", async (_, ranks, on, group, stops, reason) => {
+    const { model, add, pass, reasons } = cluster(ranks);
+    add("api", on, group);
+    await pass(9);
+    expect([model.calls.length, await reasons()]).toEqual([stops, expect.stringMatching(reason)]);
+  });
+
+  test("ignores the key in the job's meta", async () => {
+    const { model, add, pass } = cluster([1, 1, 3]);
+    add("api", [3]).fields = { Meta: { ibrl_follow_ranks: "true", ibrl_min_healthy: "0" } };
+    await pass(7);
+    expect(model.calls).toEqual([]);
+  });
+
+  test.each([
+    [[3], /^It is being deployed, or is not healthy/],
+    [[1, 3], /no healthy copy on another node/],
+    [[1, 1, 3], /fewer than two healthy copies/],
+  ])("stops no copy on %j while the first is unhealthy, even with a key of 0", async (on, reason) => {
+    const { model, add, reasons } = cluster([1, 1, 3]);
+    add("api", on, minHealthy("0")).allocations[0]!.isHealthy = false;
+    await model.pass(400);
+    expect([model.calls, await reasons()]).toEqual([[], expect.stringMatching(reason)]);
+  });
+
+  test.each<[string, (job: ReturnType<EligibilityModel["addJob"]>) => void]>([
+    ["is healthy", (job) => (job.allocations.at(-1)!.isHealthy = true)],
+    ["is stopped", (job) => (job.fields = { Stop: true })],
+  ])("moves no second single copy until the first %s, but other groups", async (_, end) => {
+    const { model, add, reasons } = cluster([1, 1, 3]);
+    const [first] = ["a", "b"].map((name) => add(name, [3], minHealthy("0")));
+    add("c", [1, 1, 3]);
+    await model.pass(1_500);
+    expect([model.calls, await reasons()]).toEqual([
+      ["stop a-0", "stop c-2"],
+      expect.stringContaining("until job a is"),
+    ]);
+    end(first!);
+    await model.pass(40);
+    expect(model.calls).toContain("stop b-0");
+  });
+
+  test("gives a single copy one try", async () => {
+    const { model, add, pass, reasons } = cluster([1, 1, 3]);
+    add("api", [3], minHealthy("0")).replacesOn = 3;
+    await pass(45);
+    expect([model.calls.length, await reasons()]).toEqual([1, expect.stringContaining("last move gained nothing")]);
+  });
+});
+
+describe("RankFollower on 300 nodes", () => {
+  test.each([
+    [3, 200, 0],
+    [4, 200, 1],
+    [1, 90, 1],
+  ])("with room on %i best nodes and %i others, stops %i copies", async (best, others, stops) => {
+    const { model, add, pass, reasons } = cluster(Array.from({ length: 300 }, (_, i) => (i < 100 ? 1 : 3)));
+    add("api", [1, 1, 300]).fitsOn = (id) => Number(id.slice(7)) <= best || Number(id.slice(7)) > 300 - others;
+    await pass(7);
+    const reason = stops === 0 ? /^Fewer than 4 better nodes have room/ : /^$/;
+    expect([model.calls.length, await reasons()]).toEqual([stops, expect.stringMatching(reason)]);
+    expect(model.plannedOn.filter(({ length }) => length === 300).length).toBeLessThanOrEqual(1);
+  });
+});
