@@ -14,8 +14,9 @@ import { isTrusted } from "../../../beacon/trust/node-view.js";
 import { type Pin, PinStore } from "../../../beacon/trust/pins.js";
 import { type TrustMode, TrustPolicy } from "../../../beacon/trust/trust-policy.js";
 import { readInstances, syncPins } from "../../../sidecar/watch/catalog.js";
-import { readMemberNames } from "../../../sidecar/watch/records/dead-records.js";
+import { readCatalogNodes } from "../../../sidecar/watch/records/dead-records.js";
 import { RotationReader } from "../../../sidecar/watch/trust/rotation-reader.js";
+import { findJoblessNodes } from "./jobless-nodes.js";
 import { type NodeKeys, type NodeUsage, VerifiedUsage } from "./verify.js";
 
 export interface BillQuery extends UsageQuery {
@@ -24,7 +25,7 @@ export interface BillQuery extends UsageQuery {
 }
 
 export interface UsageStore {
-  consul: Pick<ConsulApi, "nodes" | "serviceInstances" | "kvGet" | "kvList" | "kvKeys">;
+  consul: Pick<ConsulApi, "nodes" | "members" | "serviceInstances" | "kvGet" | "kvList" | "kvKeys">;
   datacenter: string;
   trust: { mode: TrustMode; lists: AllowListStore };
   /** The reader's own pins take precedence over those in KV. */
@@ -32,7 +33,10 @@ export interface UsageStore {
   nowMs: number;
 }
 
-/** Yields each node that is in the catalog, or that left during or after the range. Rejects with ConsulError. */
+/**
+ * Yields each node that is in the catalog, or that left during or after the range. A node that runs no jobs and never had
+ * a sidecar is left out, unless the query names it. Rejects with ConsulError.
+ */
 export async function* readStoredUsage(
   store: UsageStore,
   query: BillQuery,
@@ -40,13 +44,19 @@ export async function* readStoredUsage(
 ): AsyncGenerator<NodeUsage> {
   const { consul, datacenter } = store;
   const keysByNode = await listUsageKeys(consul, datacenter, query.node, options);
-  const members = await readMemberNames(consul, options);
+  const catalog = await readCatalogNodes(consul, options);
+  const members = new Set(catalog.map(({ node }) => node));
   const instances = await readInstances(consul, { ...options, ...omitUndefined({ node: query.node }) });
   const running = new Set(
     instances.value.filter(({ checks }) => checks.every(({ status }) => status !== "critical")).map(({ node }) => node),
   );
-  const keysOf = await readNodeKeys(store, [...keysByNode.keys()], options);
+  const hasSidecar = new Set([...keysByNode.keys(), ...instances.value.map(({ node }) => node)]);
+  const withoutSidecar = query.node === undefined ? [...members].filter((node) => !hasSidecar.has(node)) : [];
+  const jobless = await findJoblessNodes(consul, catalog, new Set(withoutSidecar), options);
+  const { keysOf, isPinned } = await readNodeKeys(store, [...keysByNode.keys(), ...jobless], options);
   for (const node of query.node === undefined ? new Set([...keysByNode.keys(), ...members]) : [query.node]) {
+    // A pin outlives its sidecar, so it shows that the node once had one.
+    if (jobless.has(node) && !isPinned(node)) continue;
     const keys = keysByNode.get(node) ?? [];
     const newestMs = Math.max(...periodStarts(keys));
     const isGone = !members.has(node) && Number.isFinite(newestMs);
@@ -108,7 +118,7 @@ async function readNodeKeys(
   store: UsageStore,
   nodes: readonly string[],
   options: ReadOptions,
-): Promise<(node: string) => NodeKeys> {
+): Promise<{ keysOf: (node: string) => NodeKeys; isPinned: (node: string) => boolean }> {
   const { consul, datacenter, trust } = store;
   // The store is a copy, so that a sidecar does not save the pins of nodes that have left.
   const pins = new PinStore(store.pins);
@@ -120,7 +130,7 @@ async function readNodeKeys(
       .filter((pin) => pin.datacenter === datacenter)
       .map((pin) => [pin.node, pin.publicKey]),
   );
-  return (node) => ({
+  const keysOf = (node: string): NodeKeys => ({
     trustedKey: [pinned.get(node), trust.lists.keyOf(node)].find((hex) => {
       if (hex === undefined) return false;
       const decision = policy.trustOf({ record: { node, datacenter }, key: { hex } });
@@ -128,4 +138,5 @@ async function readNodeKeys(
     }),
     rotations: pins.rotationsOf(node, datacenter),
   });
+  return { keysOf, isPinned: (node) => pinned.has(node) };
 }

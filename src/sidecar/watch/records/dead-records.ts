@@ -2,7 +2,7 @@
  * Deletes the KV records of nodes that left the cluster long ago. Their pins and key rotations stay, so that nobody can
  * take over their names, unless an operator deletes the pins. Traffic reports, decisions and policies also stay.
  */
-import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
+import type { CatalogNode, ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { listSubPrefixes, rejectIfFilteredByAcl, filteredByAclError } from "../../../agents/consul/complete-read.js";
 import { applyInOrder, deleteOperations } from "../../../agents/consul/kv-transactions.js";
 import { NODES_PREFIX, pinKey, pinsPrefix, stateKey, usagePrefix } from "../../../beacon/records/consul-documents.js";
@@ -77,12 +77,17 @@ export async function removeDeadPins(
   return { removed, remaining };
 }
 
-/** Returns the names of the nodes in Consul's catalog. Rejects with ConsulError, also if ACLs hide nodes. */
-export async function readMemberNames(consul: Pick<ConsulApi, "nodes">, options: ReadOptions): Promise<Set<string>> {
+/** Rejects with ConsulError, also if ACLs hide nodes. */
+export async function readCatalogNodes(consul: Pick<ConsulApi, "nodes">, options: ReadOptions): Promise<CatalogNode[]> {
   const { value: nodes } = await rejectIfFilteredByAcl(consul.nodes(options), "catalog.nodes", "node:read");
   // Consul before 1.11 does not say that ACLs have hidden nodes, but a catalog always has the servers.
   if (nodes.length === 0) throw filteredByAclError("catalog.nodes", "node:read");
-  return new Set(nodes.map(({ node }) => node));
+  return nodes;
+}
+
+/** Returns the names of the nodes in Consul's catalog. Rejects like readCatalogNodes(). */
+export async function readMemberNames(consul: Pick<ConsulApi, "nodes">, options: ReadOptions): Promise<Set<string>> {
+  return new Set((await readCatalogNodes(consul, options)).map(({ node }) => node));
 }
 
 export interface DeadRecordsCleanupDeps {

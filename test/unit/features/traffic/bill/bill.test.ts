@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import fc from "fast-check";
-import type { CatalogNode, ServiceInstance } from "../../../../../src/agents/consul/api.js";
+import type { CatalogNode, Member, ServiceInstance } from "../../../../../src/agents/consul/api.js";
 import { statementName, type UsageRow, type UsageStatement } from "../../../../../src/beacon/proofs/usage-record.js";
 import { pinKey, rotationKey, usagePrefix } from "../../../../../src/beacon/records/consul-documents.js";
 import { rotationDocument } from "../../../../../src/beacon/records/rotation.js";
@@ -49,7 +49,10 @@ const upload = (fields: Partial<UsageRow> = {}): UsageRow => {
 };
 
 class Consul extends KvStore {
-  readonly members = new Set<string>();
+  readonly catalog = new Set<string>();
+  readonly servers = new Set<string>();
+  readonly external = new Set<string>();
+  readonly nomadClients = new Set<string>();
   readonly running = new Set<string>();
   readonly readKeys: string[] = [];
   nowMs = 0;
@@ -58,10 +61,15 @@ class Consul extends KvStore {
     this.readKeys.push(key);
     return super.kvGet(key);
   }
-  nodes = async () => this.#list<CatalogNode>(this.members);
-  serviceInstances = async () => this.#list<ServiceInstance>(this.running);
+  nodes = async () => this.#list<CatalogNode>(this.catalog);
+  members = async () =>
+    [...this.catalog]
+      .filter((name) => !this.external.has(name))
+      .map((name) => ({ name, ...(this.servers.has(name) && { serverId: `id-${name}` }) }) as Member);
+  serviceInstances = async (service: string) =>
+    this.#list<ServiceInstance>(service === "nomad-client" ? this.nomadClients : this.running);
   #list<T>(names: Set<string>) {
-    const value = [...names].map((node) => ({ node, serviceId: "ibrl-beacon", checks: [] }) as T);
+    const value = [...names].map((node) => ({ node, nodeId: `id-${node}`, serviceId: "ibrl-beacon", checks: [] }) as T);
     return { value, index: "1", lastContactMs: 0, knownLeader: true };
   }
 }
@@ -83,7 +91,7 @@ class Node {
     public seed: number,
     public isOld = false,
   ) {
-    consul.members.add(name);
+    consul.catalog.add(name);
     consul.running.add(name);
     this.restart();
   }
@@ -145,7 +153,7 @@ class Node {
   }
 
   leave(): void {
-    consul.members.delete(this.name);
+    consul.catalog.delete(this.name);
     consul.running.delete(this.name);
   }
 
@@ -315,7 +323,7 @@ describe("usageDocument", () => {
     (await new Node("gone", 2).report(0, 3)).leave();
     await new Node("stopped", 3).report(7, 9);
     consul.running.delete("stopped");
-    consul.members.add("uncounted");
+    consul.catalog.add("uncounted");
     const node = await new Node("a", 1).report(0, 9);
     await node.report(9, 10, { uplinkMeteredMs: HOUR_MS - 40_000 });
     const document = await bill(["node"], { fromMs: hour(2) });
@@ -353,7 +361,7 @@ describe("usageDocument", () => {
 
   test.each<[string, (node: Node) => unknown, boolean[]]>([
     ["a node that has left", (node) => node.leave(), [false, false, false, false]],
-    ["a member without a sidecar", () => consul.members.add("c"), [false, false, false, true]],
+    ["a member without a sidecar", () => consul.catalog.add("c"), [false, false, false, true]],
     ["a gap", (node) => node.report(6, 7, { uplinkMeteredMs: 1 }), [false, true, true, true]],
     ["a reinstalled node", () => new Node("a", 3).report(6, 7), [false, true, true, true]],
   ])("marks the same amounts as the web UI after %s", async (_, happen, expected) => {
@@ -374,7 +382,7 @@ describe("usageDocument", () => {
   });
 
   test("matches its schema, and gives the same bill from a file, even if the file repeats a total", async () => {
-    consul.members.add("uncounted");
+    consul.catalog.add("uncounted");
     await new Node("a", 1).report(1, 10, { rows });
     const document = await bill(["job"]);
     const ajv = new Ajv2020({ strict: true, allowUnionTypes: true, formats: { "date-time": true } });
@@ -391,6 +399,32 @@ describe("usageDocument", () => {
 });
 
 describe("readStoredUsage", () => {
+  const pinServer = () =>
+    consul.kvPut(
+      pinKey("dc1", "server"),
+      formatPin({ node: "server", datacenter: "dc1", publicKey: keyHex(5), origin: "cluster" }),
+    );
+
+  test.each<[string, string[], () => unknown, string[]]>([
+    ["no node without jobs", ["a"], () => {}, []],
+    ["a Nomad client without a sidecar, also on a server", ["a", "server"], () => {}, ["server"]],
+    ["each of Consul's clients if Nomad's are not visible", [], () => {}, ["database"]],
+    ["a server whose sidecar does not count", ["a"], () => consul.running.add("server"), ["server"]],
+    ["a server that once had a sidecar", ["a"], pinServer, ["server"]],
+    ["each node with an ID in another datacenter", [], () => consul.servers.clear(), ["database", "rds", "server"]],
+  ])("expects reports from %s", async (_, nomadClients, happen, expected) => {
+    await new Node("a", 1).report(0, 3);
+    for (const node of ["server", "database", "rds"]) consul.catalog.add(node);
+    consul.servers.add("server");
+    consul.external.add("rds");
+    for (const node of nomadClients) consul.nomadClients.add(node);
+    await happen();
+    const { missing, total } = await bill(["job"]);
+    expect(missing.flatMap(({ nodes }) => nodes)).toEqual(expected);
+    for (const { incomplete } of [total, (await summarizeMonth(store())).total])
+      expect(incomplete).toBe(expected.length > 0);
+  });
+
   test("verifies a departed node's earlier key by its rotation, and only by a key that the reader trusts", async () => {
     const node = await new Node("a", 1).report(-6, 3);
     const step = rotation(1, 2, 2, "a");
@@ -398,7 +432,7 @@ describe("readStoredUsage", () => {
     node.seed = 2;
     node.restart();
     (await node.report(3, 9)).leave();
-    consul.members.add("server");
+    consul.catalog.add("server");
     const amount = async (reader: Partial<UsageStore>) =>
       usageDocument(await read({ fromMs: FEBRUARY }, reader), [], []).total.amountUsd;
     const allowing = (name: string, seed: number) => {
