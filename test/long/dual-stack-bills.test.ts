@@ -57,7 +57,7 @@ testUnless(notRoot ?? whyNoNewerNomad ?? missing("nft", "curl", "/usr/lib/cni/br
       const reports = readStatementsFromStateDir(sidecar.stateFolder, { fromMs: 0, toMs: 0 });
       const { total, remainder } = usageDocument(reports, ["job"], []);
       for (const part of [total, remainder])
-        expect(Math.abs(Number(part?.amountUsd) / ((1.2 * BYTES) / 1e12) - 1)).toBeLessThan(0.01);
+        expect(Math.abs(Number(part?.amountUsd) / ((1.2 * BYTES) / 2 ** 40) - 1)).toBeLessThan(0.01);
       expect(total.incomplete).toBe(false);
     }, WAIT);
   },

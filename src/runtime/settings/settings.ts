@@ -219,7 +219,8 @@ export const CORE_SETTINGS = [
   beaconSetting(
     "beacon-ranges",
     "text",
-    "Names of address ranges for traffic prices, such as db=10.8.0.0/24,db=10.8.1.0/24,other-datacenter=10.9.0.0/16.",
+    "Names of address ranges for traffic prices, such as db=10.8.0.0/24,db=10.8.1.0/24,other-datacenter=10.9.0.0/16. " +
+      "With a name such as region:aws, the Consul members in that range get its price instead of their zone's.",
   ),
   beaconSetting(
     "beacon-price-schedule",

@@ -14,12 +14,15 @@ import { parsePriceList } from "./price.js";
 
 const MAX_RANGES = 256;
 const RANGE_NAME = /^[a-z][\w.-]{0,31}$/i;
+const REGION_PREFIX = "region:";
 
 export interface AddressRange {
   /** The name is one of DESTINATIONS, a name that the operator chose, or the range in CIDR notation. */
   name: string;
   address: string;
   prefixLength: number;
+  /** The range is part of a region or cloud, whose members get its price instead of the price of their zone. */
+  isRegion?: true;
 }
 
 export interface Tariff {
@@ -77,14 +80,18 @@ function parseNamedRanges(text: string): AddressRange[] {
   if (entries.length > MAX_RANGES) throw refuse(`has more than ${MAX_RANGES} ranges`);
   const byCidr = new Map<string, AddressRange>();
   for (const entry of entries) {
-    const [, name = "", cidr = ""] = /^\s*(\S+)\s*=\s*(\S+)\s*$/.exec(entry) ?? [];
+    const [, label = "", cidr = ""] = /^\s*(\S+)\s*=\s*(\S+)\s*$/.exec(entry) ?? [];
+    const isRegion = label.startsWith(REGION_PREFIX);
+    const name = isRegion ? label.slice(REGION_PREFIX.length) : label;
     const range = parseRange(name, cidr);
     if (range === undefined || !RANGE_NAME.test(name))
       throw refuse(`${JSON.stringify(entry)} is not NAME=RANGE. Write a list such as db=10.8.0.0/16,db=fd00:8::/64`);
-    if (!isDestination(name) && [ALL_INCOMING, ...TRAFFIC_ENDS].includes(name))
+    if ((isRegion || !isDestination(name)) && [ALL_INCOMING, ...TRAFFIC_ENDS].includes(name))
       throw refuse(`the name ${name} is reserved. Choose another one`);
     if ((byCidr.get(cidr)?.name ?? name) !== name) throw refuse(`${cidr} has two names`);
-    byCidr.set(cidr, range);
+    if ([...byCidr.values()].some((other) => other.name === name && (other.isRegion === true) !== isRegion))
+      throw refuse(`${name} is both a region and a plain range. Write ${REGION_PREFIX}${name} for each of its ranges`);
+    byCidr.set(cidr, { ...range, ...(isRegion && { isRegion }) });
   }
   return [...byCidr.values()];
 }

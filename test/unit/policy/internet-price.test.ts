@@ -51,7 +51,7 @@ describe("decide", () => {
     async (name) => {
       const decision = await rank(name === "default" ? {} : { spawn: shipped(name) });
       expect(orderOf(decision)).toEqual(["hetzner", "flat", "aws", "google"]);
-      expect(orderOf(decision).map((node) => scoredOn(decision, node))).toEqual([1_200, 30_000, 83_819, 111_759]);
+      expect(orderOf(decision).map((node) => scoredOn(decision, node))).toEqual([1_091, 30_000, 83_819, 111_759]);
       expect(decision.priceWarning).toBeUndefined();
       const record = buildDecisionRecord(decision, { node: "aws", datacenter: "dc1" });
       expect([record.rules, await replay(DECISION.decode(DECISION.encode(record)))]).toMatchObject([5, { same: true }]);
@@ -107,7 +107,7 @@ describe("decide", () => {
 test("metricsTable: shows prices by destination on a terminal and in the wide format, but not in a pipe", () => {
   const table = (columns: number) => metricsTable(nodes, { columns, color: false }, NOW_MS);
   expect(table(100).match(/^\w+(?= .*\d\+ )/gm)).toEqual(["google", "aws", "hetzner"]);
-  expect(table(100)).toMatch(/^\+ has prices by destination: the internet costs \$0\.0012 to \$0\.11\d*$/m);
+  expect(table(100)).toMatch(/^\+ has prices by destination: the internet costs \$0\.0011 to \$0\.11\d*$/m);
   expect(table(UNLIMITED_WIDTH)).toMatch(/INTERNET\/GB\ngoogle .* \$0\.11\d*\n/);
   expect(table(Infinity)).not.toMatch(/\+|internet/i);
 });

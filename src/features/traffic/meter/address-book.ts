@@ -37,13 +37,19 @@ export class AddressBook {
   #nodeByAddress = new Map<string, string>();
   readonly #zones = new Map<string, { zone: string | undefined; expiresAtMs: number }>();
   /** The longest prefix comes first. */
-  readonly #ranges: { name: string; subnet: BlockList }[];
+  readonly #ranges: { name: string; isRegion: boolean; subnet: BlockList }[];
+  /** The name is undefined if this node is in no region, or if Consul has not responded yet. */
+  #ownRegion: string | undefined;
   readonly #containerSubnets = new Map<string, BlockList>();
 
   constructor(private readonly deps: AddressBookDeps) {
     this.#ranges = deps.ranges
       .toSorted((a, b) => b.prefixLength - a.prefixLength)
-      .map(({ name, address, prefixLength }) => ({ name, subnet: subnetOf(address, prefixLength) }));
+      .map(({ name, address, prefixLength, isRegion = false }) => ({
+        name,
+        isRegion,
+        subnet: subnetOf(address, prefixLength),
+      }));
   }
 
   get addresses(): ReadonlySet<string> {
@@ -59,6 +65,7 @@ export class AddressBook {
   /** Learns the addresses of all nodes. `local` has those of this host and its allocations. Never rejects. */
   async refresh(peers: readonly PeerNode[], local: readonly string[]): Promise<void> {
     await this.#readMembers();
+    this.#ownRegion = this.#findOwnRegion();
     // A later entry wins, so a peer cannot claim the address of another member.
     const claims = [
       ...peers.flatMap(({ node, address, otherAddress = address }) => [address, otherAddress].map((at) => [at, node])),
@@ -100,16 +107,35 @@ export class AddressBook {
     if (other === "internet" && this.#members !== undefined) return { to: "internet" };
     if (isIP(other) === 0) return { to: "unknown" };
     const own = this.deps.own();
-    const address = new SocketAddress({ address: other, family: isIPv6(other) ? "ipv6" : "ipv4" });
+    const address = socketAddressOf(other);
     const isLocal = isLoopback(other) || [...this.#containerSubnets.values()].some((subnet) => subnet.check(address));
     const end = this.#locateNode(this.#nodeByAddress.get(other) ?? (isLocal ? own?.node : undefined));
-    // The price of a member's zone wins, so that a range for the whole private network does not hide it.
-    if (listedPrice(own?.prices ?? {}, end, "out") !== undefined) return end;
-    const range = this.#ranges.find(({ subnet }) => subnet.check(address))?.name;
+    if (end.to === "same-node") return end;
+    const ranges = this.#rangesWith(address);
+    // Within a region, the price of a member's zone wins, so that a range for the whole private network does not hide it.
+    const isInOtherRegion = ranges.some(({ isRegion }) => isRegion);
+    if (!isInOtherRegion && listedPrice(own?.prices ?? {}, end, "out") !== undefined) return end;
+    const range = ranges[0]?.name;
     if (range === undefined) return end;
     const to = DESTINATIONS.find((destination) => destination === range);
     if (to === "same-zone" && own?.zone !== undefined) return { zone: own.zone, ...end, to };
     return to === undefined ? { ...end, to: "range", range } : { ...end, to };
+  }
+
+  /** This node's own region is left out, so that all nodes can have the same list of regions. */
+  #rangesWith(address: SocketAddress) {
+    const matching = this.#ranges.filter(({ subnet }) => subnet.check(address));
+    const region = matching.find(({ isRegion }) => isRegion)?.name;
+    const isOtherRegion = this.#members !== undefined && region !== this.#ownRegion;
+    return isOtherRegion ? matching : matching.filter(({ isRegion }) => !isRegion);
+  }
+
+  /** Only the agent's address counts, because the address of a container bridge can lie in any region's range. */
+  #findOwnRegion(): string | undefined {
+    const [claimed = ""] = this.#members?.findLast(([, node]) => node === this.deps.own()?.node) ?? [];
+    const address = canonicalAddress(claimed);
+    if (address === undefined) return undefined;
+    return this.#ranges.find(({ isRegion, subnet }) => isRegion && subnet.check(socketAddressOf(address)))?.name;
   }
 
   #locateNode(node: string | undefined): TrafficEnd {
@@ -153,6 +179,10 @@ export class AddressBook {
     const ttlMs = zone === undefined ? MISSING_ZONE_TTL_MS : ZONE_TTL_MS;
     this.#zones.set(node, { zone: zone ?? this.#zones.get(node)?.zone, expiresAtMs: this.deps.clock.monoMs() + ttlMs });
   }
+}
+
+function socketAddressOf(address: string): SocketAddress {
+  return new SocketAddress({ address, family: isIPv6(address) ? "ipv6" : "ipv4" });
 }
 
 function subnetOf(address: string, prefixLength: number): BlockList {

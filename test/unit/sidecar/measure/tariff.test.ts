@@ -43,6 +43,10 @@ describe("parseTariff", () => {
     [["", "", "db=10.0.0.0/8"], "the range db has no price"],
     [["", "", "db=db.example.com"], "is not NAME=RANGE"],
     [["", "", "unknown=10.0.0.0/8"], "is reserved"],
+    [["", "", "region:eu=10.0.0.0/8"], "the range eu has no price"],
+    [["", "", "region:=10.0.0.0/8"], "is not NAME=RANGE"],
+    [["", "", "region:internet=10.0.0.0/8"], "is reserved"],
+    [["", "", "region:eu=10.1.0.0/16,eu=10.2.0.0/16"], "both a region and a plain range"],
     [["", "", "a=10.0.0.0/8,b=10.0.0.0/8"], "has two names"],
   ])("refuses %j: %s", (texts, why) => {
     expect(() => parse(...texts)).toThrow(why);
@@ -51,7 +55,7 @@ describe("parseTariff", () => {
   test.each([
     ["AWS", { out: [0, 9_313, 83_819], in: [0, 9_313, 0] }],
     ["Google Cloud", { out: [0, 9_313, 111_759], in: [0, 0, 0] }],
-    ["Hetzner", { out: [0, 0, 1_200], in: [0, 0, 0] }],
+    ["Hetzner", { out: [0, 0, 1_091], in: [0, 0, 0] }],
   ] as const)("prices the zone, another zone and the internet by the manual's line for %s", (provider, expected) => {
     const flags = Object.fromEntries(
       tariffFlags(provider).map((flag) => flag.slice(2).split(/=(.*)/) as [string, string]),

@@ -13,7 +13,7 @@ const MEMBERS = Array.from({ length: 1_000 }, (_, n): Member => ({
   address: addressOf(n),
   status: "alive",
 }));
-const ZONES: Record<string, string> = { n998: "a", n999: "b" };
+const ZONES: Record<string, string> = { n300: "c", n900: "c", n998: "a", n999: "b" };
 
 function setUp(prices: Prices = { "same-zone": 0 }, ranges: AddressRange[] = []) {
   const clock = manualClock();
@@ -86,6 +86,31 @@ describe("AddressBook", () => {
       "same-node",
     ]);
     expect(book.locate("2001:db8::5")).toEqual({ to: "range", range: "storage" });
+  });
+
+  test.each([
+    ["a member of another region", addressOf(999), { to: "range", range: "east" }],
+    ["a member of another region whose zone has this zone's name", addressOf(998), { to: "range", range: "east" }],
+    ["a longer range within another region", addressOf(900), { to: "range", range: "db" }],
+    ["a member of this region's second range", addressOf(300), { to: "other-zone" }],
+    ["another address of this region", "10.0.200.1", { to: "unknown" }],
+    ["a container bridge in another region's range", "172.26.64.1", { to: "same-node" }],
+  ])("with the same regions on every node, locates %s", async (_, address, end) => {
+    const { prices, addressRanges } = parseTariff({
+      beaconPriceTo: "same-zone=0,other-zone=0.01,west=0.07,east=0.11,db=0.03",
+      beaconPriceFrom: "",
+      beaconRanges:
+        "region:west=10.0.0.0/16,region:west=10.0.1.0/24,region:east=10.0.3.0/24,region:east=172.26.64.0/24," +
+        `db=${addressOf(900)}`,
+    });
+    const { book, locate } = setUp(prices, addressRanges);
+    await locate(address);
+    expect(book.locate(address)).toMatchObject(end);
+  });
+
+  test("keeps the zone's price for a member in a range that is named like a destination", async () => {
+    const ranges = [{ name: "other-datacenter", address: "10.0.0.0", prefixLength: 8 }];
+    expect(await setUp({ "other-zone": 9 }, ranges).locate(addressOf(999))).toEqual(["other-zone"]);
   });
 
   test("needs no zone if no price depends on it", async () => {
