@@ -3,13 +3,13 @@
 #   docker build --file nomad/Dockerfile --tag hypercore-ibrl:0.7.0 .
 #
 # Everything is built in the first stage, from a clone or `docker build URL`. Mount the state and the token as volumes, so that no layer has them.
-FROM node:22-bookworm-slim AS build
+FROM node:24-bookworm-slim AS build
 WORKDIR /build
 COPY . .
 RUN npm ci --no-audit --no-fund && npm pack && npm install --global --prefix /packed ./hypercore-ibrl-*.tgz \
     && node scripts/sbom.mjs /packed/lib/node_modules/hypercore-ibrl
 
-FROM node:22-bookworm-slim
+FROM node:24-bookworm-slim
 # Traffic counting is off, because it needs nft and CAP_NET_ADMIN, and the image has neither.
 ENV NODE_ENV=production IBRL_STATE_DIR=/var/lib/hypercore-ibrl IBRL_LOG_FORMAT=json IBRL_TRAFFIC_METER=off
 # With these settings, Node keeps less unused memory and runs fewer garbage collector threads.

@@ -18,7 +18,7 @@ import { beaconIn, type Instance, type ListedState } from "../../harness/observe
 import { Lab } from "../../harness/lab.js";
 
 const run = promisify(execFile);
-const BASE = "node:22-bookworm-slim";
+const BASE = "node:24-bookworm-slim";
 const IMAGE = "hypercore-ibrl:0.7.0";
 const JOB = "hypercore-ibrl";
 const NODES = ["node-1", "node-2"];
@@ -78,7 +78,7 @@ describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${
   async function buildImage(): Promise<string> {
     const root = join(folder.path, "base");
     await makeDebianTree(root);
-    nodeVersion = await addNode(root, join(folder.path, "node"), { node: 22, npm: 10 });
+    nodeVersion = await addNode(root, join(folder.path, "node"), { node: 24, npm: 11 });
     const base = join(folder.path, "base.tar");
     await run("tar", ["-C", root, "-cf", base, "."]);
     const engine = await DockerEngine.start(null, folder);
@@ -171,9 +171,9 @@ describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${
     }, WITHIN);
   }
 
-  test("runs the sidecar on Node.js 22 as an unprivileged user, which registers and deregisters with `docker run` and `stop`", async () => {
+  test("runs the sidecar on Node.js 24 as an unprivileged user, which registers and deregisters with `docker run` and `stop`", async () => {
     const [engine] = engines as [DockerEngine];
-    expect(nodeVersion).toMatch(/^v22\./);
+    expect(nodeVersion).toMatch(/^v24\./);
     const { version } = JSON.parse(readFileSync(join(project, "package.json"), "utf8")) as { version: string };
     expect(await engine.docker("run", "--rm", "--network", "none", IMAGE, "--version")).toContain(
       `hypercore-ibrl/${version} linux-${process.arch} node-${nodeVersion}`,
