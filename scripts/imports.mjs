@@ -20,6 +20,7 @@ const LAYERS = [
   "features/run-records/",
   "features/traffic/",
   "features/signed-series.ts",
+  "features/watchdog/",
   "features/steering/",
   "features/pinned-workloads/",
   "features/placement/",

@@ -13,6 +13,7 @@ import { createControllerMembership } from "./features/placement/leader/controll
 import { createRunRecords } from "./features/run-records/create.js";
 import { createSteering, type Steering } from "./features/steering/create.js";
 import { createTraffic } from "./features/traffic/create.js";
+import { createWatchdog } from "./features/watchdog/create.js";
 import { createRuntime } from "./runtime/runtime.js";
 import { mistypedVariables, type SidecarSettings } from "./settings.js";
 import { readInterfaces } from "./sidecar/measure/interfaces.js";
@@ -44,6 +45,7 @@ export async function runSidecar(
   await core.run([
     createIncidents(core, settings),
     ...placement,
+    createWatchdog(core),
     createRunRecords(core, settings, traffic.totals),
     traffic,
     createBandwidth(core, effectiveSettings, traffic.totals),

@@ -168,13 +168,14 @@ groups:
         annotations:
           summary: "No sidecar records incidents or sends messages: check Consul, the tokens and the clocks"
 
-      # This alert and the following ones can fire only if sidecars place jobs.
+      # This alert and the following ones can fire only with placement. Nothing scrapes a controller, so plain sidecars
+      # report whether its lock is held.
       - alert: IbrlNoPlacementLeader
-        expr: sum(hypercore_ibrl_placement_leader) == 0
+        expr: max(hypercore_ibrl_placement_lock_held or hypercore_ibrl_placement_leader) == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "No sidecar moves workloads if a node fails: check Consul's leader, and the placers' logs"
+          summary: "Nothing updates ranks or moves workloads: check the controller job or the placers, and Consul's leader"
 
       - alert: IbrlWorkloadDown
         expr: max by (id, workload, reason) (hypercore_ibrl_workload_down_seconds) > 60

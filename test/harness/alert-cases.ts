@@ -356,10 +356,30 @@ export const ALERT_CASES: AlertCase[] = [
       [
         "IbrlNoPlacementLeader",
         CRITICAL,
-        "No sidecar moves workloads if a node fails: check Consul's leader, and the placers' logs",
+        "Nothing updates ranks or moves workloads: check the controller job or the placers, and Consul's leader",
       ],
       ["IbrlWorkloadStuck", CRITICAL, "3 workloads should move and cannot: the log of the placement leader says why"],
     ],
+  },
+  {
+    title: "ranks whose controllers are gone fire once, without any placer",
+    input: [...running("a", "b"), ...["a", "b"].map((by) => metric("placement_lock_held", by, {}, "0x200"))],
+    fires: [
+      [
+        "IbrlNoPlacementLeader",
+        CRITICAL,
+        "Nothing updates ranks or moves workloads: check the controller job or the placers, and Consul's leader",
+      ],
+    ],
+  },
+  {
+    title: "placers that wait behind a controller fire nothing",
+    input: [
+      ...running("a", "b"),
+      ...["a", "b"].map((by) => metric("placement_leader", by, {}, "0x200")),
+      metric("placement_lock_held", "a", {}, "1x200"),
+    ],
+    fires: [],
   },
   {
     title: "a workload that is down fires once for two placers, and one that is failing over does not",

@@ -7,6 +7,7 @@ import { createRunRecordMetrics } from "../../src/features/run-records/metrics.j
 import { createMetrics, type MetricsOptions } from "../../src/runtime/telemetry/metrics.js";
 import { createTrafficMetrics } from "../../src/features/traffic/metrics.js";
 import { createSteeringMetrics } from "../../src/features/steering/metrics.js";
+import { createWatchdogMetrics } from "../../src/features/watchdog/metrics.js";
 import { createWorkloadMetrics } from "../../src/features/pinned-workloads/metrics.js";
 
 export function allMetrics(options?: MetricsOptions) {
@@ -18,6 +19,7 @@ export function allMetrics(options?: MetricsOptions) {
     ...createTrafficMetrics(core.registry),
     ...createSteeringMetrics(core.registry),
     ...createWorkloadMetrics(core.registry),
+    ...createWatchdogMetrics(core.registry),
     ...createRunRecordMetrics(core.registry),
     ...createBandwidthMetrics(core.registry),
     ...createFederationMetrics(core.registry),

@@ -33,6 +33,7 @@ import {
 import { withTraces } from "./summary/hops.js";
 import { nomadServerFindings } from "./summary/servers.js";
 import { type LinkTestSummary, summarizeLinkTests } from "./summary/test-coverage.js";
+import { type WatchdogReports, watchdogReportsOf } from "./summary/watchdog-reports.js";
 import { endsOf, linkKeyOf, type LinkIssue } from "./link-issue.js";
 
 /** The cluster's state is the first one in this list that applies. */
@@ -48,7 +49,8 @@ export const CLUSTER_STATES = [
   "nothing-measured",
 ] as const;
 
-export interface ClusterHealth extends Omit<Diagnosis, "present" | "links" | "faults" | "judged">, Silenced {
+export interface ClusterHealth
+  extends Omit<Diagnosis, "present" | "links" | "faults" | "judged">, Silenced, WatchdogReports {
   state: (typeof CLUSTER_STATES)[number];
   /** The field is true if an operator should investigate. */
   isBad: boolean;
@@ -197,13 +199,15 @@ function summaryOf(
   });
   const downWorkloads = downWorkloadsOf(nodes);
   const isBad = CLUSTER_STATES.indexOf(state) < CLUSTER_STATES.indexOf("measuring") || downWorkloads !== undefined;
+  const reports = watchdogReportsOf(nodes);
+  const isDegraded = findings.length > 0 || reports.noLeader !== undefined;
   const isKnown = state === "good" || state === "over";
   return {
     ...diagnosis,
     findings,
     state,
     isBad,
-    level: isBad ? "bad" : findings.length > 0 ? "degraded" : isKnown ? "good" : "unknown",
+    level: isBad ? "bad" : isDegraded ? "degraded" : isKnown ? "good" : "unknown",
     hosts: present.size + lost.length,
     reached: [...present.values()].filter(({ alive }) => alive === true).length,
     silent: outages,
@@ -217,6 +221,7 @@ function summaryOf(
     ...(stuckSender !== undefined && { stuckSender }),
     ...(nodes.every(({ trust }) => trust === "no-sidecar" || trust === "federated") && { hasNoSidecar: true }),
     ...(downWorkloads && { downWorkloads }),
+    ...reports,
     ...(areLinksDenied && { areLinksDenied }),
     ...(tested && { tested }),
     ...([...present.values()].some(({ state: own }) => own?.record.watchesRaft) && { isRaftWatched: true }),

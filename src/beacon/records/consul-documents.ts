@@ -52,6 +52,11 @@ export function placementPrefix(datacenter: string): string {
   return `${KV_ROOT}/placement/${datacenter}/`;
 }
 
+/** `hypercore install` lists under this key the nodes that it left without a sidecar. */
+export function skippedNodesKey(datacenter: string): string {
+  return `${KV_ROOT}/install/${datacenter}/skipped-nodes`;
+}
+
 export function stateKey(node: string): string {
   return `${NODES_PREFIX}${node}${STATE_SUFFIX}`;
 }

@@ -9,7 +9,14 @@ export interface RecordContribution {
   read?: FeatureReader;
   stateFields?: () => Pick<
     NodeState,
-    "policy" | "workOutcomes" | "bandwidthTests" | "hasOverdueMessage" | "downWorkloads" | "uptimes"
+    | "policy"
+    | "workOutcomes"
+    | "bandwidthTests"
+    | "hasOverdueMessage"
+    | "downWorkloads"
+    | "uptimes"
+    | "leaderlessSinceMs"
+    | "newClients"
   >;
   /** Returns a reference to the newest signed record of a Nomad allocation's run, or undefined if there is none. */
   proofOf?: (allocationId: string) => ProofReference | undefined;

@@ -130,6 +130,8 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "unknownSender",
   "hasOverdueMessage",
   "downWorkloads",
+  "leaderlessSinceMs",
+  "newClients",
 ];
 
 function anyFieldDiffers<R>(before: R, now: R, fields: readonly (keyof R)[]): boolean {

@@ -9,7 +9,7 @@ import { type EndedFault, isBadFault } from "../../../beacon/diagnosis/summary/f
 import { type LinkTestSummary, NEVER_TESTED } from "../../../beacon/diagnosis/summary/test-coverage.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { locationText } from "../../../beacon/diagnosis/wording.js";
-import { bytesText, percentText, timeText } from "../../../beacon/text/figure-text.js";
+import { bytesText, listText, percentText, timeText } from "../../../beacon/text/figure-text.js";
 import { groupBy } from "../../../beacon/group-by.js";
 import { incidentText } from "../../../beacon/incidents/wording.js";
 import { formatSinceUtc, formatUtcTime } from "../../../beacon/text/time-text.js";
@@ -73,20 +73,33 @@ export function displayedStatusLineOf(verdict: ClusterHealth, nowMs: number): St
 function remarksOf(verdict: ClusterHealth): Sentences {
   const { stuckSender } = verdict;
   const unsent = stuckSender && `Messages are not getting out: run \`hypercore notify test\` on ${stuckSender}.`;
-  return [unsent, slowPortsText(verdict), silencedText(verdict), excludedNodesText(verdict)];
+  return [unsent, slowPortsText(verdict), silencedText(verdict), excludedNodesText(verdict), newClientsText(verdict)];
 }
 
 /** Two problems share the headline if they fit on one line of a terminal. */
 const MAX_SHARED_HEADLINE_CHARS = 80;
 const MAX_NAMED_PROBLEMS = 3;
 
-/** A bad fault stays the headline, because it is the likely cause. Workloads that are down are named in any case. */
 function statementOf(verdict: ClusterHealth, nowMs: number): Statement {
+  const statement = statementOnFaults(verdict, nowMs);
+  if (verdict.noLeader === undefined) return statement ?? statementAtRest(verdict, nowMs);
+  const { sinceMs, reporter } = verdict.noLeader;
+  const text = "Ranks have no placement leader.";
+  const cure = "Check `nomad job status hypercore-ibrl-controller`, or start a sidecar with --enable-placement.";
+  // A fault stays the headline, but must not hide that nothing moves away from it.
+  if (statement !== undefined)
+    return { ...statement, proof: [...statement.proof, `Also: ${text}`], advice: [...statement.advice, cure] };
+  const proof = `${reporter} has found none ${formatSinceUtc(sinceMs, nowMs)}, so no rank changes and no work moves.`;
+  return { text, proof: [proof], advice: [cure] };
+}
+
+/** A bad fault stays the headline, because it is the likely cause. Workloads that are down are named in any case. */
+function statementOnFaults(verdict: ClusterHealth, nowMs: number): Statement | undefined {
   const problems = problemsOf(verdict, nowMs);
   const down = verdict.downWorkloads && downWorkloadsProblem(verdict.downWorkloads, nowMs);
   if (down !== undefined && problems[0]?.level !== "bad") problems.unshift(down);
-  const statement = statementOnProblems(problems) ?? statementAtRest(verdict, nowMs);
-  if (down === undefined || problems[0] === down) return statement;
+  const statement = statementOnProblems(problems);
+  if (statement === undefined || down === undefined || problems[0] === down) return statement;
   return { ...statement, proof: [...statement.proof, `Also: ${down.text}`, ...down.proof] };
 }
 
@@ -326,6 +339,13 @@ function excludedNodesText({ aside }: ClusterHealth): string | undefined {
   const counted = reasons.filter((reason) => aside[reason] > 0);
   const texts = counted.map((reason) => `${pluralize(aside[reason], "node")} ${EXCLUSION_PHRASES[reason]}`);
   return texts.length === 0 ? undefined : `Not counted: ${texts.join(", ")}.`;
+}
+
+function newClientsText({ newClients }: ClusterHealth): string | undefined {
+  if (newClients === undefined) return undefined;
+  const { count, first } = newClients;
+  const names = listText([...first, ...(count > first.length ? [`${count - first.length} more`] : [])]);
+  return `${names} ${count === 1 ? "is new, and needs" : "are new, and need"} a second \`hypercore install\`.`;
 }
 
 function joinSentences(parts: Sentences): string {

@@ -2,6 +2,7 @@
  * Formats a stored placement decision for `cluster explain` and `policy replay`: which sidecar decided, which policies
  * it applied, and the reasons for each node's rank.
  */
+import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { Decision, MoveReason } from "../../../policy/decide.js";
 import { chosenCandidate, type DecisionRecord } from "../../../policy/decision/decision-record.js";
@@ -195,6 +196,7 @@ function checkSigner({ signed }: VerifiedDecision, signer: NodeView | undefined)
 function signerText(kept: VerifiedDecision, signer: NodeView | undefined): string {
   const { believed, trust } = checkSigner(kept, signer);
   const { node } = kept.signed.record;
+  if (node === CONTROLLER_NODE) return "a key that claims to be a controller's, which no pin can confirm";
   return believed === null
     ? `not compared with the key of ${node}`
     : `${believed ? "the" : "NOT the trusted"} key of ${node} (${trust})`;

@@ -38,6 +38,11 @@ export async function readWrittenPolicies(
   };
 }
 
+/** Records that no ranks are left in Nomad, for a caller that has removed them. Rejects with ConsulError. */
+export async function forgetWrittenPolicies(consul: Pick<Kv, "kvDelete">, datacenter: string): Promise<void> {
+  for (const key of Object.values(KEYS)) await consul.kvDelete(placementPrefix(datacenter) + key);
+}
+
 async function readList(consul: Kv, key: string, signal: AbortSignal) {
   const { value } = await consul.kvGet(key, { signal });
   const names = json.parse(value?.value, policyNames) ?? [];

@@ -1,0 +1,53 @@
+import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import type { NodeState } from "../../../../../src/beacon/records/record.js";
+import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
+import { statusLineOf } from "../../../../../src/cli/views/nodes/status-line.js";
+import { bareView, fullView } from "../../../../harness/node-views.js";
+import { NOW_MS, verifiedState } from "../../../../harness/records.js";
+
+const NO_LEADER = { leaderlessSinceMs: NOW_MS - 120_000 };
+
+function statusWith(report: Partial<NodeState>, view: Partial<NodeView> = {}, ...others: NodeView[]) {
+  const state = verifiedState({ node: "web-1", ...report });
+  const nodes = [fullView({ name: "web-1", view: { state, ...view } }), ...others];
+  const verdict = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
+  return { ...statusLineOf(verdict, NOW_MS), level: verdict.level, faults: verdict.faults };
+}
+
+describe("the status line with a watchdog's report", () => {
+  test("says that nothing leads, with a cure, and counts that as degraded but as no fault", () => {
+    expect(statusWith(NO_LEADER)).toMatchObject({
+      suspect: "Ranks have no placement leader.",
+      proof: expect.stringContaining("web-1 has found none since"),
+      advice: expect.stringContaining("nomad job status hypercore-ibrl-controller"),
+      level: "degraded",
+      faults: [],
+    });
+  });
+
+  test("says so beside a fault too", () => {
+    const dead = fullView({ name: "web-2", key: 2, view: { alive: false, fault: { what: "node-down" } } });
+    expect(statusWith(NO_LEADER, {}, dead)).toMatchObject({
+      suspect: expect.stringContaining("web-2"),
+      proof: expect.stringContaining("Also: Ranks have no placement leader."),
+      advice: expect.stringContaining("--enable-placement"),
+    });
+  });
+
+  test.each<Partial<NodeView>>([{ alive: false }, { trust: "pin-conflict" }, { trust: "federated" }])(
+    "ignores a reporter with %j",
+    (view) => expect(JSON.stringify(statusWith(NO_LEADER, view))).not.toContain("placement leader"),
+  );
+
+  test.each([
+    [1, ["a"], "a is new, and needs"],
+    [5, ["a", "b", "c"], "a, b, c and 2 more are new, and need"],
+  ])("notes %i new clients without changing the level, until they have a sidecar", (count, first, words) => {
+    const waiting = bareView("a", { trust: "no-sidecar" });
+    const { proof, level } = statusWith({ newClients: { count, first } }, {}, waiting);
+    expect(proof).toContain(`${words} a second \`hypercore install\`.`);
+    expect(level).toBe(statusWith({}, {}, waiting).level);
+    const served = fullView({ name: "a", key: 2 });
+    expect(statusWith({ newClients: { count, first } }, {}, served).proof).not.toContain("install");
+  });
+});

@@ -1,0 +1,122 @@
+import { ConsulError, type Member } from "../../../../src/agents/consul/api.js";
+import { pinKey, skippedNodesKey } from "../../../../src/beacon/records/consul-documents.js";
+import type { RecordDigest } from "../../../../src/beacon/records/record-digest.js";
+import { leaderLockKey } from "../../../../src/features/placement/leader/leader-lock.js";
+import {
+  forgetWrittenPolicies,
+  readWrittenPolicies,
+} from "../../../../src/features/steering/ranks/policies/written-policies.js";
+import { deleteSkippedNodes, storeSkippedNodes } from "../../../../src/features/watchdog/skipped-nodes.js";
+import { Watchdog, type WatchdogDeps } from "../../../../src/features/watchdog/watchdog.js";
+import { KvStore } from "../../../harness/kv-store.js";
+import { manualClock } from "../../../harness/manual-clock.js";
+
+const { signal } = new AbortController();
+const member = (name: string, more: Partial<Member> = {}): Member => ({
+  name,
+  address: "192.0.2.1",
+  status: "alive",
+  ...more,
+});
+
+/** The sidecars are n0, n1 and so on, in the order of their key IDs. */
+function cluster(sidecars = 3) {
+  const [kv, clock] = [new KvStore(), manualClock()];
+  const names = Array.from({ length: sidecars }, (_, i) => `n${i}`);
+  const nodes = new Map(names.map((name, i) => [name, { keyId: String(i).padStart(16, "0") } as RecordDigest]));
+  const world = {
+    lock: "free" as "free" | "held" | "unreadable",
+    reads: 0,
+    gauge: undefined as unknown,
+    dead: new Set<string>(),
+  };
+  const members = names.map((name) => member(name));
+  const consul: WatchdogDeps["consul"] = {
+    kvGet: async (key) => {
+      world.reads += 1;
+      if (world.lock === "unreadable") throw new ConsulError("no-leader", "kv.get", "no leader");
+      const read = await kv.kvGet(key);
+      if (key !== leaderLockKey("dc2") || world.lock === "free") return read;
+      return { ...read, value: { key, value: new Uint8Array(), modifyIndex: "1", session: "s" } };
+    },
+    kvKeys: (prefix) => ((world.reads += 1), kv.kvKeys(prefix)),
+    kvPut: () => Promise.reject(new Error("the watchdog must not write")),
+    kvDelete: () => Promise.reject(new Error("the watchdog must not write")),
+  };
+  const watchdogOn = (node: string) =>
+    new Watchdog({
+      consul,
+      clock,
+      self: { nodeRef: { node, datacenter: "dc2" } },
+      peerRecords: { nodes, members, isAlive: (name) => !world.dead.has(name) },
+      metrics: { placementLockHeld: { set: (value: unknown) => (world.gauge = value) } as never },
+    });
+  const watchdog = watchdogOn("n0");
+  const runFor = async (seconds: number) => {
+    for (const endMs = clock.ms + seconds * 1_000; clock.ms < endMs; clock.ms += watchdog.intervalMs)
+      await watchdog.check(signal).catch(() => {});
+    return watchdog.stateFields();
+  };
+  const writeRanks = async (entry = "near-pg") =>
+    (await readWrittenPolicies(kv, "dc2", signal)).store(["near-pg"], [entry]);
+  return { kv, clock, world, names, members, watchdogOn, runFor, writeRanks };
+}
+
+describe("Watchdog", () => {
+  test("reports nothing in a cluster without ranks", async () => {
+    const { world, runFor } = cluster();
+    expect([await runFor(300), world.gauge]).toEqual([{}, undefined]);
+  });
+
+  test.each(["near-pg", "near-*"])("reports ranks of %s without a leader, until one leads", async (entry) => {
+    const { world, clock, runFor, writeRanks } = cluster();
+    await writeRanks(entry);
+    const leaderlessSinceMs = clock.nowMs();
+    expect([await runFor(40), world.gauge]).toEqual([{ leaderlessSinceMs }, false]);
+    world.lock = "held";
+    expect([await runFor(10), world.gauge]).toEqual([{}, true]);
+  });
+
+  test.each(["held", "unreadable"] as const)("starts to count again whenever the lock is %s", async (state) => {
+    const { world, runFor, writeRanks } = cluster();
+    await writeRanks();
+    for (let round = 0; round < 3; round++) {
+      world.lock = "free";
+      expect(await runFor(30)).toEqual({});
+      world.lock = state;
+      expect([await runFor(10), world.gauge]).toEqual([{}, state === "held" || undefined]);
+    }
+  });
+
+  test("ends its report when the ranks have been removed", async () => {
+    const { kv, world, runFor, writeRanks } = cluster();
+    await writeRanks("*");
+    expect(await runFor(60)).toHaveProperty("leaderlessSinceMs");
+    await forgetWrittenPolicies(kv, "dc2");
+    expect([await runFor(10), world.gauge]).toEqual([{}, undefined]);
+  });
+
+  test("causes five reads in a round of 1,000 sidecars, also after the first five have died", async () => {
+    const { world, names, watchdogOn } = cluster(1_000);
+    world.lock = "held";
+    for (const dead of [[], names.slice(0, 5)]) {
+      Object.assign(world, { reads: 0, dead: new Set(dead) });
+      for (const name of names.slice(dead.length)) await watchdogOn(name).check(signal);
+      expect(world.reads).toBe(5);
+    }
+  });
+
+  test("names the live clients that never had a sidecar and that the install has not seen, while its list exists", async () => {
+    const { kv, members, runFor } = cluster();
+    members.push(member("server", { serverId: "id" }), member("gone", { status: "failed" }));
+    members.push(...["windows", "stopped", "new-d", "new-c", "new-b", "new-a"].map((name) => member(name)));
+    await kv.kvPut(pinKey("dc2", "stopped"), "pin");
+    expect(await runFor(30)).toEqual({});
+    await storeSkippedNodes(kv, "dc2", ["windows"]);
+    expect(await runFor(30)).toEqual({ newClients: { count: 4, first: ["new-a", "new-b", "new-c"] } });
+    await deleteSkippedNodes(kv, "dc2");
+    expect(await runFor(30)).toEqual({});
+    await kv.kvPut(skippedNodesKey("dc2"), '{"nodes": 7}');
+    expect(await runFor(30)).toEqual({});
+  });
+});
