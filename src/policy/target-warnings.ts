@@ -48,7 +48,7 @@ function tagsOf(instances: readonly { tags?: readonly string[] }[]): string {
   return listOf(instances.flatMap(({ tags = [] }) => tags)) || "none";
 }
 
-function listOf(labels: readonly string[]): string {
+export function listOf(labels: readonly string[]): string {
   const all = [...new Set(labels.map((label) => label.slice(0, MAX_LABEL_LENGTH)))].sort();
   return all.slice(0, MAX_LISTED).join(", ") + (all.length > MAX_LISTED ? " and others" : "");
 }

@@ -15,7 +15,7 @@ import {
   type EligibilityKeeperDeps,
 } from "../../src/features/steering/eligibility/eligibility-keeper.js";
 import { RankFollower } from "../../src/features/steering/follow/rank-follower.js";
-import type { Rank } from "../../src/features/steering/ranks/rank.js";
+import { type Rank, type RankScope, WITHIN_EACH_POOL } from "../../src/features/steering/ranks/rank.js";
 import type { TargetState } from "../../src/features/steering/ranks/target-moves.js";
 import type { NodeCondition } from "../../src/features/steering/eligibility/node-conditions.js";
 import { readLedger } from "../../src/features/steering/ledger.js";
@@ -48,7 +48,7 @@ export class EligibilityModel {
   readonly jobs = new Map<string, ModelJob>();
   /** Node `n` has the rank at index `n - 1` by the policy "near". The list is undefined while the view is stale. */
   ranks: Rank[] | undefined;
-  isRankedByDatacenter = false;
+  scope: Partial<RankScope> = {};
   /** The target of the policy "near" is undefined while it is missing. */
   target: TargetState | undefined = { id: "first", isFollowedQuickly: false };
   areWritesBehind = false;
@@ -170,7 +170,7 @@ export class EligibilityModel {
     const follower = new RankFollower({
       nomad: this.nomad(),
       ranks,
-      isRankedByDatacenter: () => this.isRankedByDatacenter,
+      scopeOf: () => ({ ...WITHIN_EACH_POOL, ...this.scope }),
       targetOf: () => this.target,
       areWritesBehind: () => this.areWritesBehind,
       delays: { usualMs: followAfterMs, afterFailoverMs: 60_000 },

@@ -86,6 +86,7 @@ const driverState = json.object({ detected: json.at("Detected", flag), healthy: 
 const nomadNode = json.object({
   id: json.at("ID", json.text),
   name: json.at("Name", json.text),
+  nodeClass: json.at("NodeClass", json.textOrAbsent),
   /** The status is `ready`, `down`, `initializing` or `disconnected`. */
   status: json.at("Status", json.text),
   drivers: json.at("Drivers", json.mapOf(driverState)),

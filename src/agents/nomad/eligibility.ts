@@ -219,6 +219,7 @@ const movableJob = json.object({
   isStopped: json.at("Stop", flag),
   followsRanks: json.at("", optIn(FOLLOW_META_KEY)),
   crossesDatacenters: json.at("", optIn(CROSS_DATACENTERS_META_KEY)),
+  pool: json.at("NodePool", json.stringOrEmpty),
   datacenters: json.at("Datacenters", json.withDefault(json.array(json.string), ["*"])),
 });
 

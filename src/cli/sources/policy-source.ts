@@ -2,6 +2,7 @@
 import { existsSync, statSync } from "node:fs";
 import type { Signed } from "../../beacon/records/envelope.js";
 import { openPolicy, type OpenedPolicy } from "../../policy/open-policy.js";
+import { amongOf, formatAmong } from "../../policy/file/among.js";
 import { MAX_POLICY_BYTES } from "../../policy/file/policy-file.js";
 import type { PolicyProblem } from "../../policy/file/read-fields.js";
 import {
@@ -43,13 +44,17 @@ export type LoadedPolicy = Extract<OpenedPolicy, { ok: true }> & RawPolicy;
  */
 export async function loadPolicy(given: string, stored: StoredRecords): Promise<LoadedPolicy> {
   const what = parsePathSetting("policy", given);
-  const loaded = openPolicyOrThrow(
-    what,
-    existsSync(what) ? readPolicyFile(what) : await fetchStoredPolicy(what, stored),
-  );
-  for (const warning of loaded.warnings)
-    process.stderr.write(`warning: ${printable(`${what}: ${problemText(warning)}`)}\n`);
+  const loaded = await readNamedPolicy(what, stored);
+  const among = formatAmong(amongOf(loaded.evaluator.policy));
+  const ignored = `only the ranks in Nomad are limited to ${among}. This command compares all nodes.`;
+  for (const warning of [...loaded.warnings.map(problemText), ...(among === "" ? [] : [ignored])])
+    process.stderr.write(`warning: ${printable(`${what}: ${warning}`)}\n`);
   return loaded;
+}
+
+/** Works like loadPolicy, but prints nothing. */
+export async function readNamedPolicy(what: string, stored: StoredRecords): Promise<LoadedPolicy> {
+  return openPolicyOrThrow(what, existsSync(what) ? readPolicyFile(what) : await fetchStoredPolicy(what, stored));
 }
 
 function openPolicyOrThrow(what: string, found: RawPolicy): LoadedPolicy {

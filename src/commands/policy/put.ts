@@ -1,8 +1,8 @@
 import { statSync } from "node:fs";
-import { Args, Flags } from "@oclif/core";
+import { Args, Flags, type Interfaces } from "@oclif/core";
 import { verifyStoredPolicy, POLICY_NAME_RULE, policyHash } from "../../policy/stored-policy.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { type SourceFlags, sourceFlags } from "../../cli/flags/flags.js";
+import { repeatable, type SourceFlags, sourceFlags } from "../../cli/flags/flags.js";
 import { apiTokenFlags } from "../../cli/flags/sidecar-flags.js";
 import type { ChangeFlags } from "../../cli/sources/ranks/change-policy.js";
 import { withLiveDecision } from "../../cli/sources/live-decision.js";
@@ -12,8 +12,9 @@ import { PlainCommand } from "../../cli/command/plain-command.js";
 import { checkPolicy, singleProblemError } from "../../cli/sources/policy-source.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import { awaitRanks } from "../../cli/sources/ranks/await-ranks.js";
-import { existingNearPolicy, nearPolicy, parseNear } from "../../cli/sources/ranks/near-policy.js";
-import type { ServiceFields } from "../../policy/file/service-selector.js";
+import { keepExisting, likePolicy, nearPolicy, parseAmong } from "../../cli/sources/ranks/derived-policy.js";
+import { parseNear, rejectPatroniScope } from "../../cli/sources/ranks/near-target.js";
+import { formatAmong } from "../../policy/file/among.js";
 import { systemClock } from "../../runtime/clock.js";
 import { storedPolicyDocument, storedPolicyText } from "../../cli/views/work/stored-policies.js";
 
@@ -22,18 +23,20 @@ export default class PolicyPut extends PlainCommand {
   static override description =
     "With the CONSUL_* variables, the command needs no sidecar. Your Consul token needs the role `operator` " +
     "(docs/how-to/secure-consul.md). A placer also stores the policy if you have its API token or a Nomad token.\n\n" +
-    "With --near, the command needs no file. It stores a policy that prefers the nodes near a service, and waits until " +
+    "With --near or --like, the command needs no file. It makes the policy, stores it, and waits until " +
     "Nomad shows its ranks. If that will not happen, it says why and exits with 1, but the policy stays stored.\n\n" +
+    "Use --among for jobs that may use only some nodes, or the node pool `all`. It affects only the ranks in Nomad.\n\n" +
     "A file replaces the policy that has its name. " +
     "You can still read the old policy by its SHA-256. A stored module can be at most 512 KiB, and a JSON policy 64 KiB.";
   static override examples = this.examplesWith(
     "near-pg --near primary.postgres",
+    "cheap-compute --like cost-optimized --among node.class=compute",
     "nomad/policies/low-latency.json",
     "module.wasm --name short-queue --api-token-file api.token",
   );
   static override args = {
     file: Args.string({
-      description: "Policy file or WebAssembly module. With --near, the name of the policy.",
+      description: "Policy file or WebAssembly module. With --near or --like, the name of the policy.",
       required: true,
     }),
   };
@@ -57,7 +60,21 @@ export default class PolicyPut extends PlainCommand {
       helpValue: "NAME",
       dependsOn: ["near"],
     }),
-    force: Flags.boolean({ summary: "With --near, replace a policy that has another target.", dependsOn: ["near"] }),
+    like: Flags.string({
+      summary: "Policy to copy, such as cost-optimized.",
+      helpValue: "FILE|NAME",
+      exclusive: ["name", "near"],
+    }),
+    among: Flags.string({
+      summary:
+        "Rank only the clients that match, such as node.class=compute or meta.rack!=r1,r2. " +
+        "With node.pool=all, the ranks compare across pools. If you repeat the flag, a client must match all.",
+      helpValue: "SELECTOR",
+      ...repeatable,
+    }),
+    force: Flags.boolean({
+      summary: "With --near or --like, replace another policy of this name, and accept a service that looks misspelt.",
+    }),
     ...sourceFlags,
     ...apiTokenFlags,
   };
@@ -65,7 +82,9 @@ export default class PolicyPut extends PlainCommand {
 
   async run() {
     const { args, flags } = await this.parse(PolicyPut);
-    if (flags.near !== undefined) return this.#putNear(args.file, parseNear(flags.near, flags), flags);
+    if ((flags.near ?? flags.like) !== undefined) return this.#putDerived(args.file, flags);
+    if (flags.among !== undefined || flags.force)
+      throw new UsageError(`--${flags.force ? "force" : "among"} needs --near or --like.`);
     const { evaluator, bytes } = await checkPolicy(args.file);
     const name = flags.name ?? evaluator.identity.name;
     if (!POLICY_NAME_RULE.test(name))
@@ -78,15 +97,24 @@ export default class PolicyPut extends PlainCommand {
     return { schemaVersion: 1, ...storedPolicyDocument(signed) };
   }
 
-  async #putNear(name: string, target: ServiceFields, flags: ChangeFlags & { force: boolean }) {
+  async #putDerived(name: string, flags: Interfaces.InferredFlags<typeof PolicyPut.flags>) {
+    const { near, like = "", force } = flags;
+    const among = parseAmong(flags.among);
+    const target = near === undefined ? undefined : parseNear(near, flags);
     if (!POLICY_NAME_RULE.test(name) || /\.(json|wasm)$/.test(name))
-      throw new UsageError(`With --near, give a policy name such as near-pg, and not ${JSON.stringify(name)}.`);
-    const { bytes } = await checkPolicy(name, { name, bytes: nearPolicy(name, target) });
-    return withPlacementSource(flags, async ({ stored }) => {
-      const existing = flags.force ? undefined : await existingNearPolicy(name, target, stored);
-      const signed = await this.#store(name, existing ?? bytes, flags);
+      throw new UsageError(
+        `With --${target ? "near" : "like"}, give a policy name such as ${target ? "near-pg" : "cheap-compute"}, and not ${JSON.stringify(name)}.`,
+      );
+    return withPlacementSource(flags, async (source) => {
+      const { stored } = source;
+      const bytes = target ? nearPolicy(name, target, among) : await likePolicy(name, like, among, stored);
+      await checkPolicy(name, { name, bytes });
+      if (target && !force) await rejectPatroniScope(target, source);
+      const kept = force ? bytes : await keepExisting({ name, bytes, keepsEdits: target !== undefined }, stored);
+      const signed = await this.#store(name, kept, flags);
       const onProgress = (text: string) => this.logToStderr(printable(text));
-      const warnings = await awaitRanks({ stored, clock: systemClock, onProgress }, signed.record);
+      const awaited = { ...signed.record, among: formatAmong(among) };
+      const warnings = await awaitRanks({ stored, clock: systemClock, onProgress }, awaited);
       for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
       this.log(`Nomad shows the ranks. Paste the output of \`hypercore policy render ${name}\` into your job.`);
       return { schemaVersion: 1, ...storedPolicyDocument(signed), warnings };

@@ -17,7 +17,7 @@ export default class PolicyRender extends PlainCommand {
   static override summary = "Print the affinities that place your Nomad job by a policy.";
   static override description =
     "Paste them into a job or a group. Nomad then prefers the nodes that the policy ranks best, " +
-    "if the sidecars run with --enable-placement and --nomad-policies NAME. Warnings go to standard error.";
+    "if the controller or the placers have it in --nomad-policies. Warnings go to standard error.";
   static override examples = this.examplesWith("cost-optimized", "near-db --count 3", "low-latency --hard");
   static override args = {
     name: Args.string({ description: "Name of a stored or shipped policy, such as cost-optimized.", required: true }),

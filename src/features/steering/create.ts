@@ -57,7 +57,7 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
   const follower = new RankFollower({
     nomad: nomad.eligibility,
     ranks: () => ranks.current(),
-    isRankedByDatacenter: (policy) => ranks.isRankedByDatacenter(policy),
+    scopeOf: (policy) => ranks.scopeOf(policy),
     targetOf: (policy) => ranks.targetOf(policy),
     areWritesBehind: () => ranks.areWritesBehind(),
     delays: settings.followDelays,

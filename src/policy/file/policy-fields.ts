@@ -4,6 +4,7 @@
  * no `version` field. Packet loss is in percent, as in that format. rules.ts and scoring.ts apply the fields to nodes.
  */
 import { NAME_RULE } from "../../beacon/records/fields.js";
+import { AMONG_TAG_PREFIX } from "./among.js";
 import { choice, type ParsedFields, flag, list, number, object, required, text } from "./field-spec.js";
 import { NOMAD_NAMESPACE_RULE, SERVICE_TAG_RULE } from "./service-selector.js";
 import { LIMIT_NAMES } from "./values.js";
@@ -137,6 +138,7 @@ export const VERSION_2_FIELDS = {
       `If you add "${UNSET_PRICE_AS_HIGHEST_TAG}" to that, an unset price ties with the highest one that is set. ` +
       `With "${INTERNET_PRICE_TAG}" and no "traffic", the score uses the internet's price. ` +
       `With "${RANK_BY_DATACENTER_TAG}", each Nomad datacenter has its own best nodes. ` +
+      `With "${AMONG_TAG_PREFIX}SELECTOR", the ranks in Nomad compare only the clients that match. ` +
       `With "${PREFER_UPTIME_TAG}", a long and good uptime adds up to 1 to the score.`,
     16,
     text("A tag.", { max: 64 }),

@@ -44,7 +44,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
     follower: new RankFollower({
       nomad,
       ranks: () => keeper.current(),
-      isRankedByDatacenter: (policy) => keeper.isRankedByDatacenter(policy),
+      scopeOf: (policy) => keeper.scopeOf(policy),
       targetOf: (policy) => keeper.targetOf(policy),
       areWritesBehind: () => keeper.areWritesBehind(),
       delays: DELAYS,

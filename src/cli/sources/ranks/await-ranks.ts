@@ -21,7 +21,7 @@ export interface AwaitRanksDeps {
 /** Resolves with the leader's warnings. Rejects with ApiError, or with a CommandError that says why there are no ranks. */
 export async function awaitRanks(
   { stored, clock, onProgress }: AwaitRanksDeps,
-  { name, hash }: { name: string; hash: string },
+  { name, hash, among = "" }: { name: string; hash: string; among?: string },
 ): Promise<readonly string[]> {
   const failure = (why: string) =>
     new CommandError("not-ranked", `${name} is stored, but does not steer jobs yet. ${why}`);
@@ -34,13 +34,16 @@ export async function awaitRanks(
     const all = lock === undefined ? [] : parseRankStatuses(lock.value);
     const status = all.find(({ policy }) => policy === name) ?? all.find(({ policy }) => matchesPattern(policy, name));
     if (lock !== undefined && status === undefined)
-      throw failure(`Add ${name}, or a pattern that matches it, to --nomad-policies on each placer.`);
+      throw failure(`Add ${name}, or a pattern that matches it, to --nomad-policies on each placer or controller.`);
     if (status?.hash === hash && status.problem !== undefined) {
       // The problem can end by itself, as after a failover or a new ACL rule.
       if (status.problem !== shownProblem) onProgress(`Waiting for this to change: ${status.problem}`);
       shownProblem = status.problem;
     } else if (status?.hash === hash) {
-      const { pendingClients = 0, warnings } = status;
+      const { pendingClients = 0, warnings, hasMatch } = status;
+      if (among !== "" && hasMatch === undefined)
+        throw failure("The placement leader is of release 0.7, which ignores --among.");
+      if (hasMatch === false) throw failure(`${warnings.join(" ")} To correct --among, add --force.`);
       if (pendingClients === 0) return warnings;
       if (pendingClients < fewestPending) {
         fewestPending = pendingClients;
@@ -55,7 +58,7 @@ export async function awaitRanks(
 
 function reasonForTimeout(status: RankStatus | undefined, hash: string): string {
   if (status === undefined)
-    return "There is no placement leader. Run sidecars with --enable-placement, or look in their logs for a missing permission.";
+    return "There is no placement leader. Run `hypercore install`, or look in the log of the controller or the placers for a missing permission.";
   if (status.problem !== undefined) return `The placement leader says: ${status.problem}`;
   if (status.hash !== hash) return "The placement leader has not confirmed it. A leader of release 0.6 cannot do so.";
   return [`Nomad lacks the ranks of some clients (${status.pendingClients}).`, ...status.warnings].join(" ");

@@ -7,7 +7,7 @@ export function rankStatusWarnings(name: string, status: RankStatus | undefined)
   const notWritten = `The ranks of ${name} are not being written.`;
   if (status === undefined)
     return [
-      `${notWritten} Run sidecars with --enable-placement, and add ${name} to --nomad-policies on each of them. ` +
+      `${notWritten} Run a controller or placers, and add ${name} to --nomad-policies, where * matches only stored policies. ` +
         "If you have done that, look in their logs for a missing permission.",
     ];
   return status.problem === undefined

@@ -8,8 +8,16 @@ import {
   type MovableJob,
 } from "../../../agents/nomad/eligibility.js";
 import { allowsDatacenter } from "../../../agents/nomad/placement-rules.js";
+import { ALL_POOLS } from "../../../policy/file/among.js";
 import { MIN_OTHER_HEALTHY_COPIES, tieToNode } from "../moves/allocation-rules.js";
-import { isClearlyWorse, policyOfAttribute, RANK, type Rank, type RankedClient } from "../ranks/rank.js";
+import {
+  isClearlyWorse,
+  policyOfAttribute,
+  RANK,
+  type Rank,
+  type RankedClient,
+  type RankScope,
+} from "../ranks/rank.js";
 
 /** A copy is a live allocation whose client has a rank by the policy of the allocation's group. */
 export interface RankedCopy {
@@ -87,23 +95,32 @@ export function betterClients(
   { client: own, policy, rank, isOnFaultyNode }: RankedCopy,
   job: MovableJob,
   clients: readonly RankedClient[],
-  isRankedByDatacenter: boolean,
+  { isByDatacenter, isAcrossPools }: RankScope,
 ): RankedClient[] {
-  const mayCross = isOnFaultyNode || (job.crossesDatacenters && !isRankedByDatacenter);
+  const mayCross = isOnFaultyNode || (job.crossesDatacenters && !isByDatacenter);
+  const mayChangePool = job.pool === ALL_POOLS && (isOnFaultyNode || isAcrossPools);
   return clients.filter(
     ({ pool, datacenter, isSchedulable, ranks }) =>
       isSchedulable &&
-      pool === own.pool &&
+      (mayChangePool || pool === own.pool) &&
       isClearlyWorse(rank, ranks.get(policy)) &&
       (mayCross ? allowsDatacenter(job.datacenters, datacenter) : datacenter === own.datacenter),
   );
 }
 
-/** Counts the clients among which Nomad would place the copy's replacement. */
-export function countReachable({ client: own }: RankedCopy, job: MovableJob, clients: readonly RankedClient[]): number {
+/** Counts the clients among which Nomad would place the copy's replacement. The policy's selectors stand for the job's constraints. */
+export function countReachable(
+  { client: own }: RankedCopy,
+  job: MovableJob,
+  clients: readonly RankedClient[],
+  { outsiders }: RankScope,
+): number {
   return clients.filter(
-    ({ pool, datacenter, isSchedulable }) =>
-      isSchedulable && pool === own.pool && allowsDatacenter(job.datacenters, datacenter),
+    ({ id, pool, datacenter, isSchedulable }) =>
+      isSchedulable &&
+      !outsiders.has(id) &&
+      (job.pool === ALL_POOLS || pool === own.pool) &&
+      allowsDatacenter(job.datacenters, datacenter),
   ).length;
 }
 

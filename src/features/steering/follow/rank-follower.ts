@@ -9,7 +9,7 @@ import type { MoveStep } from "../moves/allocation-moves.js";
 import { reasonToStay } from "../moves/allocation-rules.js";
 import { JOB_RECHECK_INTERVAL_MS, jobKey, JobTurns } from "../moves/job-turns.js";
 import type { AllocationMove, FollowAttempt, Ledger } from "../ledger.js";
-import type { RankedClient } from "../ranks/rank.js";
+import type { RankedClient, RankScope } from "../ranks/rank.js";
 import { type FollowedJob, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
 import { ClientProperties } from "./client-properties.js";
 import {
@@ -39,7 +39,7 @@ export interface RankFollowerDeps extends WaitsDeps {
   nomad: Pick<NomadEligibility, "followingJobs" | "job" | "allocations" | "client" | "planCopies">;
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
   ranks: () => readonly RankedClient[] | undefined;
-  isRankedByDatacenter: (policy: string) => boolean;
+  scopeOf: (policy: string) => RankScope;
   /** Returns true while the rate limit delays changes of rank. */
   areWritesBehind: () => boolean;
   delays: FollowDelays;
@@ -130,8 +130,7 @@ export class RankFollower {
   async #nextMoveInJob(name: JobName, search: Search): Promise<AllocationMove | undefined> {
     const check = await this.#readJob(name, search);
     const usable = search.clients.filter(({ id }) => !search.avoided.has(id));
-    const betterThan = (copy: RankedCopy) =>
-      betterClients(copy, check.job, usable, this.deps.isRankedByDatacenter(copy.policy));
+    const betterThan = (copy: RankedCopy) => betterClients(copy, check.job, usable, this.deps.scopeOf(copy.policy));
     const worse = check.copies.filter((copy) => betterThan(copy).length > 0);
     for (const wait of this.#waits.update(name, worse)) {
       const targets = await this.#targetsNow(wait, betterThan(wait.copy), check, search);
@@ -200,7 +199,7 @@ export class RankFollower {
   ): Promise<string | undefined> {
     const key = JSON.stringify([copy.allocation.group, targets]);
     if (!plans.has(key)) {
-      const reachable = countReachable(copy, job, clients);
+      const reachable = countReachable(copy, job, clients, this.deps.scopeOf(copy.policy));
       plans.set(key, await this.#room.reasonToStay({ job, copy, targets, reachable }, signal));
     }
     return plans.get(key);

@@ -4,8 +4,9 @@
  */
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
-import { type NodeMeta, NomadError } from "../../../agents/nomad/api.js";
+import { type NodeMeta, NomadError, type NomadNode } from "../../../agents/nomad/api.js";
 import type { NomadConnection } from "../../../agents/nomad/connect.js";
+import type { ClientValues } from "../../../policy/file/among.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { TokenBucket } from "../../../runtime/limits/token-bucket.js";
 import { type RankedClient, ranksInMeta } from "./rank.js";
@@ -31,6 +32,7 @@ export interface MetadataChange {
 
 interface KnownClient {
   client: RankedClient;
+  values: ClientValues;
   modifyIndex: number;
   isReady: boolean;
   consulDatacenter: string | undefined;
@@ -63,6 +65,7 @@ export class ClientMetadata {
       const node = details.attributes.get("unique.consul.name");
       this.#known.set(id, {
         client: { id, node, pool, datacenter, isSchedulable: isReady && isEligible, ranks: ranksInMeta(details.meta) },
+        values: clientValues(entry, details),
         modifyIndex,
         isReady,
         consulDatacenter: details.attributes.get("consul.datacenter"),
@@ -119,6 +122,10 @@ export class ClientMetadata {
     return this.deps.clock.monoMs() - this.#limitedAtMs < WRITE_VISIBLE_AFTER_MS;
   }
 
+  valuesOf(clientId: string): ClientValues {
+    return this.#known.get(clientId)?.values ?? (() => undefined);
+  }
+
   /** Only a ready client can be written to. */
   isReady(clientId: string): boolean {
     return this.#known.get(clientId)?.isReady === true;
@@ -128,4 +135,16 @@ export class ClientMetadata {
   writeErrorOf(clientId: string): NomadError | undefined {
     return this.#known.get(clientId)?.lastWrite?.error;
   }
+}
+
+/** The lookup keeps Nomad's own maps, because a copy with longer keys would double their memory. */
+function clientValues(
+  { id, pool, datacenter }: Pick<RankedClient, "id" | "pool" | "datacenter">,
+  { name, nodeClass, attributes, meta }: NomadNode,
+): ClientValues {
+  const node = new Map(Object.entries({ class: nodeClass, pool, datacenter, "unique.id": id, "unique.name": name }));
+  return (attribute) => {
+    const [, kind, key = ""] = /^\$\{(\w+)\.(.+)\}$/.exec(attribute) ?? [];
+    return (kind === "attr" ? attributes : kind === "meta" ? meta : node).get(key);
+  };
 }

@@ -26,6 +26,10 @@ export class HeldRanks {
     return this.#standings?.isByDatacenter === true;
   }
 
+  get isAcrossPools(): boolean {
+    return this.#standings?.isAcrossPools === true;
+  }
+
   /** Returns the rank that the client's metadata should have. */
   rankOf(clientId: string): Rank | undefined {
     return this.#byClient.get(clientId)?.rank;
@@ -90,6 +94,7 @@ export class HeldRanks {
   warnings(clients: readonly RankedClient[]): string[] {
     const scopes = this.#groupByScope(clients.filter(({ isSchedulable }) => isSchedulable));
     const countBest = (scope: RankedClient[]) => scope.filter(({ id }) => this.rankOf(id) === RANK.best).length;
+    const pools = this.isAcrossPools ? 1 : new Set(scopes.map(([client]) => client?.pool)).size;
     const warnings: string[] = [];
     const isHealthy = ({ id }: RankedClient) => (this.rankOf(id) ?? RANK.noData) < RANK.noData;
     if (scopes.every((scope) => countBest(scope) === 0))
@@ -100,13 +105,13 @@ export class HeldRanks {
       );
     else if (scopes.some((scope) => countBest(scope) < nodesNeededForSample(scope.length)))
       warnings.push("Fewer than 5 % of the nodes have the best rank. Nomad scores only 100 nodes, and can miss them.");
-    else if (scopes.some((scope) => countBest(scope) > 1) && !scopes.flat().some(({ id }) => this.#breaksTie(id)))
-      warnings.push(
-        `All healthy nodes tie${this.isByDatacenter ? " within each datacenter" : ""}. ${this.#standings?.reasonForTie}`,
-      );
+    else if (scopes.some((scope) => countBest(scope) > 1) && !scopes.flat().some(({ id }) => this.#breaksTie(id))) {
+      const within = this.isByDatacenter ? " within each datacenter" : pools > 1 ? " within each node pool" : "";
+      warnings.push(`All healthy nodes tie${within}. ${this.#standings?.reasonForTie}`);
+    }
     if (scopes.flat().some(({ ranks }) => !ranks.has(this.policy)))
       warnings.push("Nomad does not show a rank for every client yet, and treats such a client like the best.");
-    if (new Set(scopes.map(([client]) => client?.pool)).size < scopes.length)
+    if (pools < scopes.length)
       warnings.push("Each Nomad datacenter has its own best nodes, so the ranks do not choose between datacenters.");
     return warnings;
   }
@@ -117,9 +122,11 @@ export class HeldRanks {
     return wrongSinceMs !== undefined || (rank !== RANK.best && rank !== RANK.noData && rank !== RANK.poor);
   }
 
-  /** A job reaches only one node pool, so each needs best nodes of its own. */
+  /** Most jobs reach only one node pool, so by default each pool has best nodes of its own. */
   #groupByScope(clients: readonly RankedClient[]): RankedClient[][] {
-    return groupBy(clients, ({ pool, datacenter }) => JSON.stringify([pool, this.isByDatacenter && datacenter]));
+    return groupBy(clients, ({ pool, datacenter }) =>
+      JSON.stringify([this.isAcrossPools || pool, this.isByDatacenter && datacenter]),
+    );
   }
 }
 

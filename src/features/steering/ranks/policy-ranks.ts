@@ -3,6 +3,7 @@ import { AgentError } from "../../../agents/agent-error.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import type { Policies } from "../../../policy/decide.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
+import { amongOf, type ClientValues } from "../../../policy/file/among.js";
 import { serviceWarnings, zoneHints } from "../../../policy/target-warnings.js";
 import {
   findServiceNodes,
@@ -10,8 +11,9 @@ import {
   type ServiceCatalogs,
 } from "../../placement/policies/service-nodes.js";
 import { HeldRanks } from "./held-ranks.js";
-import { RANK, type Rank, type RankedClient } from "./rank.js";
+import { RANK, type Rank, type RankedClient, type RankScope } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
+import { selectClients } from "./selected-clients.js";
 import type { Sites } from "./site-latencies.js";
 import { decideForRanks, standingsOf } from "./standings.js";
 import type { TargetMoves, TargetState } from "./target-moves.js";
@@ -24,11 +26,13 @@ export interface RoundView {
   warned: ReadonlyMap<string, string>;
   clients: readonly RankedClient[];
   sites: Sites;
+  valuesOf: (clientId: string) => ClientValues;
 }
 
 export class PolicyRanks {
   readonly held: HeldRanks;
   #isTargetMissing = false;
+  #outsiders: ReadonlySet<string> = new Set();
   /** Nomad has not yet shown these clients' ranks by the policy with this hash. */
   #pending: { hash: string; ids: ReadonlySet<string> } | undefined;
 
@@ -38,6 +42,11 @@ export class PolicyRanks {
     private readonly moves: TargetMoves,
   ) {
     this.held = new HeldRanks(policy);
+  }
+
+  get scope(): RankScope {
+    const { isByDatacenter, isAcrossPools } = this.held;
+    return { isByDatacenter, isAcrossPools, outsiders: this.#outsiders };
   }
 
   /** Returns undefined while the target is missing. */
@@ -57,7 +66,9 @@ export class PolicyRanks {
   /** Rejects with WasmPolicyError. */
   async update(policies: Policies & { spawn: Evaluator }, view: RoundView, signal: AbortSignal): Promise<RankStatus> {
     const { policy, held } = this;
-    const { atMs, nowMs, nodes, warned, clients, sites } = view;
+    const { atMs, nowMs, nodes, warned, sites } = view;
+    const { clients, outsiders, among, noMatch } = selectClients(amongOf(policies.spawn.policy), view);
+    this.#outsiders = outsiders;
     const { hash } = policies.spawn.identity;
     const { services, missing } = await this.#findTargets(policies, view, signal);
     this.#isTargetMissing = missing.length > 0;
@@ -66,10 +77,11 @@ export class PolicyRanks {
       held.keep(clients, warned, atMs);
       return { policy, hash, problem: `${missing.join(" ")} Healthy nodes keep their ranks.`, warnings: [] };
     }
-    const standings = standingsOf(await decideForRanks({ nodes, policies, services, sites, nowMs }), warned);
-    held.update(clients, standings, atMs, this.moves.observe(services, atMs));
-    const warnings = [...zoneHints({ nodes, services, sites }), ...held.warnings(clients)];
-    return { policy, hash, pendingClients: this.#countPending(hash, clients), warnings };
+    const decision = await decideForRanks({ nodes, policies, services, sites, nowMs, ...(among && { among }) });
+    held.update(clients, standingsOf(decision, warned), atMs, this.moves.observe(services, atMs));
+    const warnings = noMatch ? [noMatch] : [...zoneHints({ nodes, services, sites }), ...held.warnings(clients)];
+    const pendingClients = this.#countPending(hash, view.clients);
+    return { policy, hash, pendingClients, warnings, ...(among && { hasMatch: noMatch === undefined }) };
   }
 
   async #findTargets(policies: Policies, { nodes, sites }: RoundView, signal: AbortSignal) {

@@ -18,7 +18,7 @@ import { PlacementError } from "../../placement/placement-error.js";
 import { type ClientMetadata, type MetadataChange, WRITE_VISIBLE_AFTER_MS } from "./client-metadata.js";
 import type { NamedPolicies } from "./policies/named-policies.js";
 import { PolicyRanks, type RoundView } from "./policy-ranks.js";
-import { type RankedClient, rankKey } from "./rank.js";
+import { type RankedClient, rankKey, type RankScope, WITHIN_EACH_POOL } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import { expandNames, isPattern, matchesPattern } from "./policies/ranked-names.js";
 import { sitesOf } from "./standings.js";
@@ -97,8 +97,8 @@ export class RankKeeper {
     }));
   }
 
-  isRankedByDatacenter(policy: string): boolean {
-    return this.#ranks.get(policy)?.held.isByDatacenter === true;
+  scopeOf(policy: string): RankScope {
+    return this.#ranks.get(policy)?.scope ?? WITHIN_EACH_POOL;
   }
 
   /** Returns undefined if the last round could not read the policy, or find its target. */
@@ -198,7 +198,15 @@ export class RankKeeper {
       signedIds.get(one.node ?? "") === one.id ? one : { ...one, node: undefined },
     );
     const sites = sitesOf({ nodes, clients, nowMs: clock.nowMs() }, cache, this.#view?.sites);
-    return { atMs, nowMs: clock.nowMs(), nodes, warned, clients: checked, sites };
+    return {
+      atMs,
+      nowMs: clock.nowMs(),
+      nodes,
+      warned,
+      clients: checked,
+      sites,
+      valuesOf: (id) => metadata.valuesOf(id),
+    };
   }
 
   /** A policy that fails keeps its ranks in Nomad, and does not stop the other policies. */

@@ -12,6 +12,8 @@ const rankStatus = json.object({
   hash: json.lenient(json.string),
   /** Nomad has yet to show this many clients' first rank by that version of the policy. */
   pendingClients: json.lenient(json.number),
+  /** The policy has selectors, and this says whether a client matches them. Release 0.7 does not report it. */
+  hasMatch: json.lenient(json.boolean),
   /** The leader cannot keep the ranks up to date, for this reason. */
   problem: json.lenient(json.string),
   /** Each sentence names something that makes the ranks less useful. */

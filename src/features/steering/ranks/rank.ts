@@ -1,6 +1,7 @@
 /**
  * Defines the ranks that the placement leader writes into the metadata of Nomad's clients, and their keys. Users' job
- * files contain both, so neither can change. A rank compares a client with those of its node pool.
+ * files contain both, so neither can change. A rank compares a client with those of its node pool, unless the
+ * policy's selectors say otherwise.
  */
 
 /** A lower rank is better. Each has one digit, so that it does not matter whether Nomad compares numbers or text. */
@@ -11,7 +12,7 @@ export const RANK = {
   /** This is the best of the remaining bands. */
   next: 3,
   rest: 4,
-  /** The node has no running sidecar, or lacks a value that the policy needs. */
+  /** The node has no running sidecar, lacks a value that the policy needs, or does not match its selectors. */
   noData: 5,
   /** The node has a network fault, or breaks a rule of a permissive policy. */
   poor: 6,
@@ -32,6 +33,16 @@ export interface RankedClient {
   /** The map is keyed by the policy's name. */
   ranks: ReadonlyMap<string, Rank>;
 }
+
+/** Says which clients the ranks of a policy compare with one another. */
+export interface RankScope {
+  isByDatacenter: boolean;
+  isAcrossPools: boolean;
+  /** The clients with these IDs do not match the policy's selectors. */
+  outsiders: ReadonlySet<string>;
+}
+
+export const WITHIN_EACH_POOL: RankScope = { isByDatacenter: false, isAcrossPools: false, outsiders: new Set() };
 
 /** Nomad leaves keys below `unique.` out of the node class, by which it caches its feasibility checks. */
 export const RANK_KEY_PREFIX = "unique.ibrl.rank.";

@@ -205,11 +205,27 @@ describe("RankFollower", () => {
     ["a copy only within the job's datacenters", 3, { ...CROSSING, Datacenters: ["eu-*"] }, false, ["client-1"]],
     ["no healthy copy if each datacenter has its own ranks", 3, CROSSING, true, []],
     ["a copy on a faulty node", 6, {}, true, ["client-1", "client-2"]],
-  ])("for another datacenter, stops %s", async (_, rank, fields, isRankedByDatacenter, targets) => {
+  ])("for another datacenter, stops %s", async (_, rank, fields, isByDatacenter, targets) => {
     const { model, job, pass } = following([1, 1, rank], [1, 1, 3]);
     job.fields = fields;
-    model.isRankedByDatacenter = isRankedByDatacenter;
+    model.scope = { isByDatacenter };
     ["eu-a", "us-a", "eu-b"].forEach((name, i) => (model.client(i + 1).datacenter = name));
+    if (rank === 6) model.set(3, "bad");
+    await pass(7);
+    expect([model.plannedOn.flat(), model.calls.length]).toEqual([targets, Math.min(1, targets.length)]);
+  });
+
+  test.each<[string, Rank, string, boolean, string[]]>([
+    ["a copy in the pool all, by ranks across pools", 3, "all", true, ["client-1", "client-2"]],
+    ["no healthy copy in the pool all, if each pool has its own ranks", 3, "all", false, []],
+    ["a copy in the pool all on a faulty node", 6, "all", false, ["client-1", "client-2"]],
+    ["no copy of a job with a pool of its own", 6, "edge", true, []],
+  ])("for another pool, stops %s", async (_, rank, NodePool, isAcrossPools, targets) => {
+    const { model, job, pass } = following([1, 1, rank, 1], [3, 4, 4]);
+    model.scope = { isAcrossPools };
+    for (const n of [3, 4]) model.client(n).pool = "edge";
+    model.client(4).datacenter = "far";
+    job.fields = { NodePool, Datacenters: [model.client(1).datacenter] };
     if (rank === 6) model.set(3, "bad");
     await pass(7);
     expect([model.plannedOn.flat(), model.calls.length]).toEqual([targets, Math.min(1, targets.length)]);

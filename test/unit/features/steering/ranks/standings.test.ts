@@ -42,7 +42,7 @@ describe("standingsOf", () => {
     const rankWith = async (...tags: string[]) => {
       await cluster.store("cheap", { tags, scoring: { price_weight: 1 } });
       await cluster.time.pass(SETTLE_MS);
-      return [cluster.ranks("cheap"), keeper.isRankedByDatacenter("cheap")];
+      return [cluster.ranks("cheap"), keeper.scopeOf("cheap").isByDatacenter];
     };
     expect(await rankWith()).toEqual(["1134", false]);
     expect(await rankWith(RANK_BY_DATACENTER_TAG)).toEqual(["1112", true]);

@@ -1,0 +1,148 @@
+import { awaitRanks } from "../../../../../src/cli/sources/ranks/await-ranks.js";
+import {
+  keepExisting,
+  likePolicy,
+  nearPolicy,
+  parseAmong,
+} from "../../../../../src/cli/sources/ranks/derived-policy.js";
+import { parseNear, rejectPatroniScope } from "../../../../../src/cli/sources/ranks/near-target.js";
+import { ConsulError } from "../../../../../src/agents/consul/api.js";
+import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
+import { verifyStoredPolicy } from "../../../../../src/policy/stored-policy.js";
+import { RankedCluster } from "../../../../harness/ranked-cluster.js";
+
+const fileNear = (near: string) =>
+  JSON.parse(Buffer.from(nearPolicy("near-pg", parseNear(near, {}))).toString()) as object;
+const twoZones = () =>
+  new RankedCluster(["a", "b"].flatMap((zone) => [{ zone, runsDatabase: true, tags: [zone] }, { zone }]));
+
+describe("parseNear", () => {
+  test.each([
+    ["orders", { service: "orders" }],
+    ["master.pg_15.service.consul", { service: "pg_15", tag: "master" }],
+    ["v1.2.redis", { service: "redis", tag: "v1.2" }],
+  ])("stores %s in separate fields, for latency and for price", (near, fields) => {
+    expect(fileNear(near)).toMatchObject({ traffic: [fields], rules: { links: [fields] } });
+  });
+
+  test.each(["", "db.", ".db", "a b.db", "db:5432", "db.service.dc2.consul"])("refuses %j", (near) => {
+    expect(() => parseNear(near, {})).toThrow("is not SERVICE or TAG.SERVICE");
+  });
+});
+
+describe("rejectPatroniScope", () => {
+  const check = (near: string, ...registered: string[]) => {
+    const services = async (names: readonly string[]) =>
+      new Map(names.map((name) => [name, registered.includes(name) ? [{ node: "db-1" }] : []]));
+    return rejectPatroniScope(parseNear(near, {}), { services });
+  };
+
+  test.each([
+    ["primary.billing_db", "billing-db", "primary.billing-db"],
+    ["PG_16", "pg-16", "pg-16"],
+    ["pg.main", "pg-main", "pg-main"],
+    ["master.eu.pg_main", "eu-pg-main", "master.eu-pg-main"],
+  ])("for %s and the service %s, suggests %s", async (near, registered, meant) => {
+    await expect(check(near, registered)).rejects.toThrow(`Did you mean --near ${meant}?`);
+  });
+
+  test("accepts a name that has instances, one without a similar service, and one that it cannot read", async () => {
+    await expect(check("primary.a_b", "a_b", "a-b")).resolves.toBeUndefined();
+    await expect(check("primary.a_b", "other")).resolves.toBeUndefined();
+    const services = () => Promise.reject(new ConsulError("permission", "health.service", "denied"));
+    await expect(rejectPatroniScope({ service: "a_b" }, { services })).resolves.toBeUndefined();
+  });
+});
+
+describe("likePolicy", () => {
+  test("copies a policy under another name, and replaces only its selectors", async () => {
+    const cluster = twoZones();
+    const scoring = { price_weight: 1 };
+    await cluster.store("base", { tags: ["team:a", "ibrl:among:meta.rack=r1"], scoring });
+    const like = async (...among: string[]) =>
+      JSON.parse(
+        String(await likePolicy("copy", "base", parseAmong(among), storedRecordsInConsul(cluster.kv))),
+      ) as object;
+    expect(await like()).toMatchObject({ name: "copy", tags: ["team:a", "ibrl:among:meta.rack=r1"], scoring });
+    expect(await like("node.pool=all", "node.class=gpu")).toMatchObject({
+      tags: ["team:a", "ibrl:among:node.class=gpu", "ibrl:among:node.pool=all"],
+    });
+  });
+
+  test.each([
+    ["nomad/policies/wasm/low-price.wasm", "is a WebAssembly module"],
+    ["old", 'without "version": 2'],
+    ["cheapest", "no stored policy with this name"],
+  ])("refuses %s", async (like, reason) => {
+    const cluster = twoZones();
+    await cluster.store("old", { version: undefined });
+    await expect(likePolicy("copy", like, [], storedRecordsInConsul(cluster.kv))).rejects.toThrow(reason);
+  });
+});
+
+describe("keepExisting", () => {
+  test("keeps an edited policy with the same target, and refuses a stored or shipped one with another", async () => {
+    const cluster = twoZones();
+    await cluster.store("near-pg", { ...fileNear("a.pg"), description: "edited" });
+    const existing = (name: string, near: string, among: string[] = [], keepsEdits = true) => {
+      const bytes = nearPolicy(name, parseNear(near, {}), parseAmong(among));
+      return keepExisting({ name, bytes, keepsEdits }, storedRecordsInConsul(cluster.kv)).then((kept) =>
+        Buffer.from(kept).toString(),
+      );
+    };
+    expect(await existing("near-new", "pg")).toContain("Near the service pg");
+    expect(await existing("near-pg", "a.pg")).toContain("edited");
+    await expect(existing("near-pg", "a.pg", ["node.class=gpu"])).rejects.toThrow(/among all nodes.*--force/);
+    await expect(existing("near-pg", "a.pg", [], false)).rejects.toThrow("with other contents");
+    await expect(existing("near-pg", "b.pg")).rejects.toThrow(/target pg\[tag=a\].*--force/);
+    await expect(existing("low-latency", "pg")).rejects.toThrow("no service as its target");
+  });
+});
+
+describe("awaitRanks", () => {
+  /** Stores the policy, and returns the ranks that Nomad shows when the wait ends. */
+  async function put(cluster: RankedCluster, status: (() => readonly object[]) | undefined, near: string) {
+    await cluster.store("near-pg", fileNear(near));
+    const document = await storedRecordsInConsul(cluster.kv).policy("near-pg");
+    const verified = verifyStoredPolicy("near-pg", document ?? new Uint8Array());
+    if (!verified.ok) throw new Error(verified.detail);
+    const eligibility = async () =>
+      status ? [{ name: "ibrl/v1/placement/dc1/mover", value: Buffer.from(JSON.stringify({ ranks: status() })) }] : [];
+    const clock = { monoMs: () => cluster.time.monoMs(), sleep: (ms: number) => cluster.time.pass(ms) };
+    await awaitRanks({ stored: { eligibility }, clock, onProgress: () => {} }, verified.signed.record);
+    return cluster.ranks("near-pg");
+  }
+
+  test("reports a typo, and ends only when Nomad shows the ranks of the newest target", async () => {
+    const cluster = twoZones();
+    const keeper = cluster.lead("near-*");
+    const status = () => keeper.status();
+    await expect(put(cluster, status, "x.pg")).rejects.toThrow("Its tags: a, b.");
+    expect(await put(cluster, status, "a.pg")).toBe("1133");
+    expect(await put(cluster, status, "b.pg")).toBe("3311");
+    cluster.failedUpdates = [{ namespace: "default", jobId: "logs", pool: "default", datacenters: ["*"] }];
+    await expect(put(cluster, status, "a.pg")).rejects.toThrow("failed update of the system job logs");
+  });
+
+  test.each([
+    [{}, "release 0.7, which ignores --among"],
+    [{ hasMatch: false, warnings: ["No match."] }, "No match. To correct --among, add --force."],
+  ])("with --among and the status %j, fails at once", async (fields, reason) => {
+    const value = Buffer.from(JSON.stringify({ ranks: [{ policy: "p", hash: "h", ...fields }] }));
+    const stored = { eligibility: async () => [{ name: "ibrl/v1/placement/dc1/mover", value }] };
+    const waiting = awaitRanks(
+      { stored, clock: twoZones().time, onProgress: () => {} },
+      { name: "p", hash: "h", among: "meta.a=b" },
+    );
+    await expect(waiting).rejects.toThrow(reason);
+  });
+
+  test.each([
+    ["There is no placement leader", undefined],
+    ["to --nomad-policies on each placer", [{ policy: "far-*" }]],
+    ["at most 16", [{ policy: "near-*", problem: "at most 16" }]],
+    ["release 0.6", [{ policy: "near-pg" }]],
+  ])("gives up: %s", async (reason, status) => {
+    await expect(put(twoZones(), status && (() => status), "a.pg")).rejects.toThrow(reason);
+  });
+});
