@@ -26,9 +26,9 @@ const PAGES_BY_CLUSTER = {
   ],
   tour: ["docs/start/try-it.md"],
 };
-/** These commands are left to e2e/package, e2e/plugin-host, integration/deployment and long/nomad-job. */
+/** These commands are left to e2e/package, e2e/plugin-host, integration/deployment, long/nomad-job and long/workstation. */
 const SKIPPED_COMMAND =
-  /^(#|npm|mycli|sudo|tar|cd|\.\/hypercore|docker|nomad|hypercore volume|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh /;
+  /^(#|npm|mycli|sudo|tar|cd|\.\/hypercore|docker|nomad|hypercore volume|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh | --among /;
 const START_TIMEOUT_MS = 600_000; // Consul and Nomad may have to be built first.
 /** This command runs until Ctrl-C, so the test runs it in the background. */
 const LOSSY_COMMAND = /dev --lossy (\S+)/;

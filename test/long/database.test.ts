@@ -19,7 +19,6 @@ const PAGE = "run-near-a-database.md";
 const ZONES = ["a", "a", "b", "b", "c"].map((letter) => `us-east-1${letter}`);
 const BETWEEN_ZONES_MS = 30;
 const fromPage = (text: string) => printedCommands(PAGE, text);
-const ON_PLACER = fromPage("hypercore()");
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoPatroni ?? missing("/usr/bin/python3", "jq", "curl", "cc");
 const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
@@ -76,7 +75,7 @@ async function shownRanks(policy: string): Promise<string> {
 }
 
 async function failureOf(...commands: string[]): Promise<string> {
-  const { code, stderr } = await lab.attempt(...ON_PLACER, ...commands);
+  const { code, stderr } = await lab.attempt(...commands);
   expect(code).toBe(1);
   return stderr.replace(/[\s›]+/g, " ");
 }
@@ -111,27 +110,30 @@ async function healthyCopies(): Promise<string> {
 
 step("without the ACL rule the command names it, and with it Nomad prefers the primary's zone", async () => {
   expect(await failureOf(...fromPage("put near-pg"))).toMatch(/is stored, but .*service:read/);
-  await lab.run(...fromPage("--role services"));
-  // A change of placers overwrites their policy.
-  await lab.run(fromJobPage("--role placer")[0]?.replace("policy create", "policy update") ?? "false");
-  expect(await lab.run(...ON_PLACER, ...fromPage("put near-pg"))).toContain("Nomad shows the ranks");
+  const [createPolicy = "false"] = fromJobPage("--role placer");
+  const withServices = createPolicy.replace(
+    /\|\s+consul acl policy create/,
+    "| cat - <(hypercore acl render --role services) | consul acl policy update",
+  );
+  await lab.run(withServices);
+  expect(await lab.run(...fromPage("put near-pg"))).toContain("Nomad shows the ranks");
   expect(await shownRanks("near-pg")).toMatch(/^11[2-4]{3}$/);
 });
 
 step("three copies start beside the primary and follow a switchover, with two healthy throughout", async () => {
   const [, meta] = /```hcl\n([^`]+)/.exec(readFileSync(join(builtProject(), "docs/how-to", PAGE), "utf8")) ?? [];
-  await runJob("api", (await lab.run(...ON_PLACER, ...fromPage("policy render"))) + meta, "count = 3");
+  await runJob("api", (await lab.run(...fromPage("policy render"))) + meta, "count = 3");
   expect(await healthyCopies()).toBe("aaa");
   await patroni.switchOver(0, 2);
   const seen = new Set<string>();
   await eventually(async () => expect(seen.add(await healthyCopies())).toContain("bbb"), WAIT);
   expect([...seen].filter(({ length }) => length < 2)).toEqual([]);
-  expect(await lab.run(...ON_PLACER, "hypercore cluster explain api")).toContain("3 of 3 copies on the best nodes");
+  expect(await lab.run("hypercore cluster explain api")).toContain("3 of 3 copies on the best nodes");
 });
 
 step("a managed database and a Nomad service are added without touching the sidecars", async () => {
   await runJob("cache", `datacenters = ["${ZONES[4]}"]`, 'service {\n name = "cache"\n provider = "nomad"\n }');
-  await Promise.all(["catalog/register", "--provider nomad"].map((text) => lab.run(...ON_PLACER, ...fromPage(text))));
+  await Promise.all(["catalog/register", "--provider nomad"].map((text) => lab.run(...fromPage(text))));
   expect(await shownRanks("near-orders")).toMatch(/^[2-4]{2}11[2-4]$/);
   expect(await shownRanks("near-cache")).toMatch(/^[2-4]{4}1$/);
   expect(await sidecarIds()).toEqual(sidecarsBefore);
@@ -140,7 +142,7 @@ step("a managed database and a Nomad service are added without touching the side
 step("a policy in use is neither replaced nor removed, and an unused one goes with its keys", async () => {
   expect(await failureOf("hypercore policy put near-pg --near replica.postgres")).toContain("--force");
   expect(await failureOf("hypercore policy remove near-pg")).toContain("used by api");
-  await lab.run(...ON_PLACER, ...fromPage("policy remove"));
+  await lab.run(...fromPage("policy remove"));
   await eventually(async () => expect(await shownRanks("near-orders")).toBe("-----"), WAIT);
 });
 
