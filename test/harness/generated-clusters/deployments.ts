@@ -46,7 +46,7 @@ export async function playDeployments(cluster: GeneratedCluster): Promise<Outcom
     alone,
     ranked,
     best,
-    canGain: nodeCosts(cluster) !== undefined,
+    canGain: nodeCosts(cluster) !== undefined && cluster.jobs.some(({ isRanked }) => isRanked),
     isWorseThanAlone:
       ranked.cost > alone.cost + WORSE_BY / 2 && meanOf("ranked", 10).cost > meanOf("alone", 10).cost + WORSE_BY,
     wasLossyNodeBest: history.some((clients) => clients[cluster.lossy ?? -1]?.rank === RANK.best),
@@ -60,6 +60,7 @@ export function nodeInOtherZone({ nodes, database, lossy }: GeneratedCluster): n
 
 async function rankHistory(cluster: GeneratedCluster): Promise<Client[][]> {
   const running = new RunningCluster(cluster);
+  await running.storeSelectors();
   if (cluster.hasDatabaseMoved) {
     running.moveDatabase(nodeInOtherZone(cluster));
     await running.nextEpoch();

@@ -7,7 +7,7 @@ import { type Job, NODE_CAPACITY, type SchedulerConfig } from "./scheduler.js";
 export const FIRST_UNSEEN_SEED = 100_000;
 const PROVIDERS = ["AWS", "Google Cloud", "Hetzner"] as const;
 /** Jobs that are bound to a datacenter fill at most this share of it. */
-const MAX_BOUND_LOAD = 0.85;
+export const MAX_BOUND_LOAD = 0.85;
 
 export interface Traits extends SchedulerConfig {
   size: number;
@@ -35,6 +35,10 @@ export interface GeneratedNode {
   priceFlags: readonly string[];
   /** The host adds this time to each of its links. */
   delayMs: number;
+  nodeClass?: string;
+  pool?: string;
+  /** The node has no reputation, while the others have run for days. */
+  isNew?: boolean;
 }
 
 /** Nodes are named by their index. The first nodes are in zone 0, 1 and 2. */

@@ -2,10 +2,13 @@
 import { withNetworkValues } from "../../../src/beacon/quality/peer-measurements.js";
 import type { SignedLinkReport } from "../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../src/beacon/trust/node-view.js";
+import { likePolicy, parseAmong } from "../../../src/cli/sources/ranks/derived-policy.js";
+import { storedRecordsInConsul } from "../../../src/features/placement/stored-records.js";
 import { ranksInMeta } from "../../../src/features/steering/ranks/rank.js";
 import type { RankKeeper } from "../../../src/features/steering/ranks/rank-keeper.js";
 import { choosePeers } from "../../../src/sidecar/probe/peers/choose-peers.js";
 import { linkReportAbout } from "../links.js";
+import { unobserved } from "../node-views.js";
 import { RankedCluster } from "../ranked-cluster.js";
 import { NOW_MS } from "../records.js";
 import { seededRandom } from "../seeded-random.js";
@@ -17,6 +20,8 @@ const ROUND_MS = 10_000;
 /** A node stays away for longer than the keeper's hold-down. */
 const ABSENCE_MS = 70_000;
 const MAX_ROUNDS = 60;
+/** In a younger cluster, no node's reputation counts. */
+const DAYS_OF_RECORDS = 100_000;
 /** In each sample, a host's load adds an exponentially distributed delay with this mean. */
 const MEAN_HOST_NOISE_MS = 0.03;
 const GOOD_LINK = linkReportAbout(1, { faults: [] });
@@ -28,15 +33,27 @@ const LOSSY_LINK = linkReportAbout(1, {
 export class RunningCluster extends RankedCluster {
   #keeper: RankKeeper | undefined;
   #epoch = 0;
+  /** The map has the name of the stored policy with each selector. */
+  readonly #policiesAmong = new Map<string, string>();
   #measured: NodeView[] | undefined;
 
   constructor(readonly generated: GeneratedCluster) {
-    super(generated.nodes.map(({ datacenter }, i) => ({ datacenter, runsDatabase: i === generated.database })));
+    super(generated.nodes.map(({ zone: _, ...node }, i) => ({ ...node, runsDatabase: i === generated.database })));
   }
 
   /** The first use starts the keeper. */
   get keeper(): RankKeeper {
-    return (this.#keeper ??= this.lead(this.generated.policy));
+    return (this.#keeper ??= this.lead(this.generated.policy, ...this.#policiesAmong.values()));
+  }
+
+  /** Stores a policy for each selector that a job has, as `policy put --like` does. Call it before the keeper starts. */
+  async storeSelectors(): Promise<void> {
+    for (const among of new Set(this.generated.jobs.flatMap((job) => job.among ?? []))) {
+      const name = `among-${this.#policiesAmong.size}`;
+      const bytes = await likePolicy(name, this.generated.policy, parseAmong([among]), storedRecordsInConsul(this.kv));
+      await this.store(name, JSON.parse(Buffer.from(bytes).toString()) as object);
+      this.#policiesAmong.set(among, name);
+    }
   }
 
   /** Returns the clients as Nomad's servers show them now. */
@@ -45,6 +62,7 @@ export class RunningCluster extends RankedCluster {
       datacenter,
       isDown,
       rank: ranksInMeta(meta).get(this.generated.policy),
+      ranksAmong: new Map([...this.#policiesAmong].map(([among, name]) => [among, ranksInMeta(meta).get(name)])),
     }));
   }
 
@@ -61,7 +79,9 @@ export class RunningCluster extends RankedCluster {
     if (absent.length > 0) await this.time.pass(ABSENCE_MS);
     for (let round = 0; round < MAX_ROUNDS; round++) {
       await this.time.pass(ROUND_MS);
-      if (keeper.current()?.every(({ isSchedulable, ranks }) => !isSchedulable || ranks.size > 0))
+      if (
+        keeper.current()?.every(({ isSchedulable, ranks }) => !isSchedulable || ranks.size > this.#policiesAmong.size)
+      )
         return this.clients();
     }
     throw new Error(`The ranks of seed ${this.generated.seed} do not come to rest: ${JSON.stringify(keeper.status())}`);
@@ -100,8 +120,11 @@ export class RunningCluster extends RankedCluster {
       const { beacon, state } = signed;
       const prices = pricesOf(node.priceFlags);
       return {
-        ...signed,
-        beacon: { ...beacon, record: { ...beacon.record, ...prices.beacon } },
+        ...(node.isNew ? unobserved(signed) : signed),
+        beacon: {
+          ...beacon,
+          record: { ...beacon.record, ...prices.beacon, sequence: node.isNew ? 1 : DAYS_OF_RECORDS },
+        },
         state: {
           ...state,
           record: { links, zone: `zone-${node.zone}`, nomadNodeId: name, ...state.record, ...prices.state },

@@ -27,12 +27,18 @@ export interface Job {
   isRanked: boolean;
   /** With "*", the job may use all datacenters. */
   datacenter: string;
+  /** The job's constraint or pool allows only the clients with these indices. */
+  nodes?: ReadonlySet<number>;
+  /** The job's blocks name the policy with this selector. */
+  among?: string;
 }
 
 export interface Client {
   datacenter: string;
   isDown: boolean;
   rank: number | undefined;
+  /** The map has the client's rank by the policy with each selector. */
+  ranksAmong?: ReadonlyMap<string, number | undefined>;
 }
 
 /** Each copy has the index of its client, or undefined if it is not placed. */
@@ -85,7 +91,7 @@ export class Scheduler {
   feasible(job: Job): number[] {
     const found: number[] = [];
     this.clients.forEach((client, i) => {
-      if (isAllowed(client, job) && this.usedOn(i) + job.size <= NODE_CAPACITY) found.push(i);
+      if (isAllowed(client, i, job) && this.usedOn(i) + job.size <= NODE_CAPACITY) found.push(i);
     });
     return found;
   }
@@ -97,7 +103,8 @@ export class Scheduler {
     const collisions = this.copiesOn(client, job);
     if (collisions > 0) parts.push(-(collisions + 1) / job.count);
     if (job.isRanked) {
-      const rank = this.clients[client]?.rank ?? 0;
+      const { rank: plain, ranksAmong } = this.clients[client] as Client;
+      const rank = (job.among === undefined ? plain : ranksAmong?.get(job.among)) ?? 0;
       const weight = AFFINITIES.reduce((sum, { RTarget, Weight }) => (rank > Number(RTarget) ? sum + Weight : sum), 0);
       if (weight !== 0 || this.config.countsZeroAffinity) parts.push(weight / TOTAL_WEIGHT);
     }
@@ -105,7 +112,7 @@ export class Scheduler {
   }
 
   readonly #bestOfSample: Choice = (job, feasible) => {
-    const allowed = this.clients.filter((client) => isAllowed(client, job)).length;
+    const allowed = this.clients.filter((client, i) => isAllowed(client, i, job)).length;
     const limit = job.isRanked ? SAMPLE_WITH_AFFINITIES : Math.max(2, Math.ceil(Math.log2(allowed)));
     const sample: { client: number; score: number }[] = [];
     const skipped: typeof sample = [];
@@ -119,6 +126,6 @@ export class Scheduler {
   };
 }
 
-function isAllowed({ datacenter, isDown }: Client, job: Job): boolean {
-  return !isDown && (job.datacenter === "*" || job.datacenter === datacenter);
+function isAllowed({ datacenter, isDown }: Client, index: number, job: Job): boolean {
+  return !isDown && job.nodes?.has(index) !== false && (job.datacenter === "*" || job.datacenter === datacenter);
 }
