@@ -71,7 +71,7 @@ describe("following jobs", () => {
     expect(await explain("local")).toMatch(
       /0 of 3 copies.*ibrl_cross_datacenters.*price \$0\.11\d+\/GB instead of \$0\.08/s,
     );
-    expect(await explain("bound")).toMatch(/All 2 good nodes .* tie.*such as those in b.*ibrl:rank-by-datacenter/s);
+    expect(await explain("bound")).toMatch(/ruled out by the job's datacenters.*--among node.datacenter=a/s);
     expect(await explain("spread")).toContain("own spread on ${node.datacenter} competes");
     expect(await explain("stubborn")).toContain("own affinity on ${node.datacenter} competes");
     expect(await explain("crossing")).not.toMatch(/tie|competes|ibrl_cross/);

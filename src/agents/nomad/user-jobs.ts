@@ -2,7 +2,7 @@
 import * as json from "../../beacon/json/json-fields.js";
 import { undefinedOnError } from "../agent-error.js";
 import { forEachConcurrently } from "../for-each-concurrently.js";
-import { JOB_LIST, jobPath, jobRead, type NomadCallOptions, type SendNomadCall } from "./call.js";
+import { JOB_LIST, jobPath, jobRead, NODE_LIST, type NomadCallOptions, type SendNomadCall } from "./call.js";
 import { type JobName, jobNames } from "./eligibility.js";
 
 const MAX_CONCURRENT_READS = 4;
@@ -15,11 +15,18 @@ export interface FailedUpdate extends JobName {
   datacenters: readonly string[];
 }
 
+/** The default namespace is `*`, which stands for all. */
+type JobListOptions = NomadCallOptions & { namespace?: string };
+
 export function userJobCalls(send: SendNomadCall) {
   /** Calls `visit` for each job that is neither stopped nor finished. A job that is purged meanwhile is skipped. */
-  const forEachJob = async (filter: string, options: NomadCallOptions, visit: (name: JobName) => Promise<void>) => {
+  const forEachJob = async (
+    filter: string,
+    { namespace = "*", ...options }: JobListOptions,
+    visit: (name: JobName) => Promise<void>,
+  ) => {
     const decode = (value: unknown) => jobNames(value, canRunAgain);
-    const names = await send({ ...JOB_LIST, query: { namespace: "*", filter } }, decode, options);
+    const names = await send({ ...JOB_LIST, query: { namespace, filter } }, decode, options);
     await forEachConcurrently(names, MAX_CONCURRENT_READS, (name) => undefinedOnError("not-found", visit(name)));
   };
   const callFor = ({ jobId, namespace }: JobName, part = "") => jobRead("job", jobPath(jobId) + part, { namespace });
@@ -42,7 +49,7 @@ export function userJobCalls(send: SendNomadCall) {
       return found;
     },
     /** Lists the jobs that name a node attribute such as `${meta.zone}` anywhere. It reads every job. */
-    jobsNaming: async (attribute: string, options: NomadCallOptions): Promise<JobName[]> => {
+    jobsNaming: async (attribute: string, options: JobListOptions): Promise<JobName[]> => {
       const found: JobName[] = [];
       await forEachJob("", options, async (name) => {
         if (await send(callFor(name), (job) => JSON.stringify(job).includes(attribute), options)) found.push(name);
@@ -51,6 +58,10 @@ export function userJobCalls(send: SendNomadCall) {
     },
     /** Rejects with `permission` unless the token may list the jobs of any namespace. Only a rule for `*` covers this name. */
     requireAllNamespaces: () => send({ ...JOB_LIST, query: { namespace: "ibrl-no-such-namespace" } }, () => {}),
+    /** Returns the canaries of each group whose deployment is in progress and not promoted. */
+    unpromotedCanaries: (name: JobName) => send(callFor(name, "/deployment"), decodeUnpromotedCanaries),
+    /** Lists the IDs of the clients that do not match a filter of node-filters.ts. */
+    clientsOutside: (filter: string) => send({ ...NODE_LIST, query: { filter: `not (${filter})` } }, ids.read),
     /** Lists the instances of a service in Nomad's own registry, which does not know their health. */
     serviceInstances: (service: string, namespace: string, options: NomadCallOptions) =>
       send(
@@ -70,6 +81,31 @@ const jobVersion = json.property("JobVersion", json.count);
 
 function decodeFailedVersion(value: unknown): number | undefined {
   return json.anyObject.read(value ?? {})["Status"] === "failed" ? jobVersion.read(value) : undefined;
+}
+
+const ids = json.array(json.property("ID", json.text));
+
+const deploymentGroups = json.property(
+  "TaskGroups",
+  json.mapOf(
+    json.object({
+      ids: json.at("PlacedCanaries", json.arrayOrEmpty(json.text)),
+      wanted: json.at("DesiredCanaries", json.count),
+      isAutoPromoted: json.at("AutoPromote", json.equals(true)),
+      isPromoted: json.at("Promoted", json.equals(true)),
+    }),
+  ),
+);
+
+function decodeUnpromotedCanaries(value: unknown) {
+  const deployment = json.anyObject.read(value ?? {});
+  const hasEnded = ["successful", "failed", "cancelled"].includes(String(deployment["Status"]));
+  const groups = hasEnded ? [] : [...deploymentGroups.read(deployment)];
+  return new Map(
+    groups.flatMap(([name, { isPromoted, ...canaries }]) =>
+      canaries.wanted > 0 && !isPromoted ? [[name, canaries] as const] : [],
+    ),
+  );
 }
 
 const systemJob = json.object({

@@ -1,51 +1,60 @@
 import { Args, Flags } from "@oclif/core";
 import { findAndReplayDecision, NotPlacedError } from "../../cli/sources/stored-decision.js";
-import { sourceFlags } from "../../cli/flags/flags.js";
+import { type SourceFlags, sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { type PlacementSource, withPlacementSource } from "../../cli/sources/placement-source.js";
 import { readNodes } from "../../cli/sources/source.js";
 import { explanationText, decisionDocument, decisionDetailsText } from "../../cli/views/work/stored-decision.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { findRankedJob, readJobExplanation } from "../../cli/sources/ranks/ranked-job.js";
+import { type ExplainContext, explainJobs } from "../../cli/sources/ranks/explain-jobs.js";
+import { findRankedJob, listRankedJobs } from "../../cli/sources/ranks/ranked-job.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { jobExplanationText } from "../../cli/views/work/job-explanation.js";
+import { jobOverviewText } from "../../cli/views/work/job-overview.js";
+import type { RankedJob } from "../../features/steering/explain/ranked-job.js";
 
 export default class ClusterExplain extends PlainCommand {
   static override summary = "Explain why a job or a workload runs on its nodes.";
   static override description =
-    "For a Nomad job with the affinities of `policy render`, the output shows each allocation's node and rank, and the better nodes. " +
+    "For a Nomad job with the affinities of `policy render`, the output shows each allocation's node and rank, and the better nodes that the job may use. " +
     "With --consul, the job is read from NOMAD_ADDR.\n\n" +
+    "Without an argument, the command reads all jobs from NOMAD_ADDR, and lists those that have the affinities.\n\n" +
     "For a spawned workload, the output shows why the other nodes were not chosen. " +
     "The command verifies the decision's signature, and recomputes the decision from the inputs that are stored with it. " +
     "`policy replay` accepts the output of --json.\n\n" +
     "The exit code is 1 if the decision fails verification, or if the recomputed result is different.";
   static override examples = this.examplesWith(
+    "",
     "api --namespace shop",
     "3f2a6c0e91d84b7795e0c1a2b3d4e5f6",
     "ibrl-82f3e9c695dc6b8d1b11",
     "3f2a6c0e91d84b7795e0c1a2b3d4e5f6 --consul --json",
   );
   static override args = {
-    decision: Args.string({
-      description: "Nomad job ID, decision ID, or the ID or name of a workload.",
-      required: true,
-    }),
+    decision: Args.string({ description: "Nomad job ID, decision ID, or the ID or name of a workload." }),
   };
   static override flags = {
     ...sourceFlags,
     namespace: Flags.string({
-      summary: "Nomad namespace of the job. Default: NOMAD_NAMESPACE, or else default.",
+      summary: "Nomad namespace of the job. Default: NOMAD_NAMESPACE, or else default. Without an argument: all.",
       helpValue: "NAME",
     }),
     verbose: Flags.boolean({ summary: "Show the rules, scores and input records of each node." }),
   };
+  protected override readonly acceptsLocalAgent = true;
 
   async run() {
     const { args, flags } = await this.parse(ClusterExplain);
     return withPlacementSource(flags, async (source) => {
       const nodes = await readNodes(source);
+      const context = { source, nodes, sourceArguments: sourceArgumentsOf(flags) };
+      if (args.decision === undefined) {
+        const overview = await this.#explainJobs(await listRankedJobs(flags.namespace), context);
+        this.log(jobOverviewText(overview.jobs, stdoutTableOptions()));
+        return { schemaVersion: 1, ...overview };
+      }
       let notPlaced = `Cannot explain ${JSON.stringify(args.decision)}`;
       try {
         if (flags.namespace === undefined)
@@ -56,11 +65,16 @@ export default class ClusterExplain extends PlainCommand {
       }
       const job = await findRankedJob(args.decision, flags.namespace, source);
       if (typeof job === "string") throw new UsageError(`${notPlaced}.\n${job}`);
-      const explanation = await readJobExplanation(job, source, nodes);
-      for (const warning of explanation.warnings) process.stderr.write(`warning: ${printable(warning)}\n`);
-      this.log(jobExplanationText(explanation, stdoutTableOptions()));
-      return { schemaVersion: 1, ...explanation };
+      const { jobs, warnings } = await this.#explainJobs([job], context);
+      for (const explanation of jobs) this.log(jobExplanationText(explanation, stdoutTableOptions()));
+      return { schemaVersion: 1, ...jobs[0], warnings };
     });
+  }
+
+  async #explainJobs(jobs: readonly RankedJob[], context: ExplainContext) {
+    const explained = await explainJobs(jobs, context);
+    for (const warning of explained.warnings) process.stderr.write(`warning: ${printable(warning)}\n`);
+    return explained;
   }
 
   #explainDecision(id: string, source: PlacementSource, nodes: readonly NodeView[], isVerbose: boolean) {
@@ -71,4 +85,12 @@ export default class ClusterExplain extends PlainCommand {
       return { ...decisionDocument(kept, replayed, signer), workload };
     });
   }
+}
+
+/** Returns the flags that choose the cluster, for the commands that the output suggests. */
+function sourceArgumentsOf(flags: SourceFlags): string[] {
+  const given = (["datacenter", "grpc-addr", "tls-ca", "tls-cert", "tls-key", "tls-server-name"] as const).filter(
+    (name) => flags[name] !== sourceFlags[name].default,
+  );
+  return [...(flags.consul ? ["--consul"] : []), ...given.map((name) => `--${name}=${flags[name]}`)];
 }

@@ -14,7 +14,7 @@ import { findServiceNodes } from "../placement/policies/service-nodes.js";
 import { SharedReadQueue, storedRecordsInConsul } from "../placement/stored-records.js";
 import { nomadRoute } from "./api/nomad-route.js";
 import { rankingRoutes } from "./api/ranking-routes.js";
-import { RANKED_JOB_DOCUMENT, type RankedJob, readClientRanks, readRankedJob } from "./explain/ranked-job.js";
+import { RANKED_JOB_DOCUMENT, type RankedJob, RankedJobReader, readClientRanks } from "./explain/ranked-job.js";
 import { createSteeringMetrics } from "./metrics.js";
 import { jobKey } from "./moves/job-turns.js";
 
@@ -94,7 +94,7 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
         signal,
       ),
     rankedJob: async (name, signal) => {
-      const job = await jobReads.read(jobKey(name), () => readRankedJob(nomad.eligibility, name), signal);
+      const job = await jobReads.read(jobKey(name), () => new RankedJobReader(nomad).read(name), signal);
       return job && { name: RANKED_JOB_DOCUMENT, value: Buffer.from(JSON.stringify(job)) };
     },
   };

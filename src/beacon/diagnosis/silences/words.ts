@@ -1,5 +1,6 @@
 /** Puts silences into words for all outputs. Pure. */
 import type { Silence } from "../../silence.js";
+import { quoteForShell } from "../../text/shell-word.js";
 import type { Finding } from "../findings.js";
 
 /** Returns a text such as `silenced until 2026-01-05 17:30 UTC: cable ordered` or `accepted`. */
@@ -22,9 +23,4 @@ function targetArguments({ scope, nodes, sides }: Pick<Finding, "scope" | "nodes
   if (scope === "host" || scope === "link") return nodes;
   const label = sides?.find((side) => side.label !== undefined)?.label;
   return label === undefined ? ["--cluster"] : ["--meta", `${label.type}=${label.name}`];
-}
-
-/** A node chooses its own name and labels, and an operator pastes the command into a shell. */
-function quoteForShell(word: string): string {
-  return /^[\w.=:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }

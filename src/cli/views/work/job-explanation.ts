@@ -4,7 +4,6 @@ import type {
   GroupExplanation,
   JobExplanation,
 } from "../../../features/steering/explain/job-explanation.js";
-import { RANK } from "../../../features/steering/ranks/rank.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { rankText } from "./rank-text.js";
@@ -13,7 +12,10 @@ const shortId = (id: string) => id.slice(0, 8);
 const nodeOf = ({ node, clientName, clientId }: CopyExplanation) => node ?? clientName ?? `client ${shortId(clientId)}`;
 
 const COLUMNS: Columns<CopyExplanation> = {
-  allocation: { isLeftAligned: true, cell: ({ allocationId }) => shortId(allocationId) },
+  allocation: {
+    isLeftAligned: true,
+    cell: ({ allocationId, isCanary }) => shortId(allocationId) + (isCanary ? " (canary)" : ""),
+  },
   node: { isLeftAligned: true, cell: nodeOf },
   rank: { isLeftAligned: true, cell: ({ rank }) => rankText(rank) },
 };
@@ -22,6 +24,10 @@ export function jobExplanationText(job: JobExplanation, options: TableOptions): 
   const paragraphs = job.groups.flatMap((group) => groupParagraphs(job, group, options));
   if (job.launchesJobs)
     paragraphs.push([`This job launches others. Explain one of those that \`nomad job status ${job.job}\` lists.`]);
+  return paragraphsText(paragraphs);
+}
+
+export function paragraphsText(paragraphs: readonly (readonly string[])[]): string {
   return paragraphs
     .filter((lines) => lines.length > 0)
     .map((lines) => lines.map(printable).join("\n"))
@@ -32,15 +38,12 @@ function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, optio
   const { policy } = group;
   const title = `Job ${job}, group ${group.group}`;
   if (policy === null) return [[`${title}: it names no policy.`]];
-  if (group.copies.length === 0) return [[`${title}: it names the policy ${policy}, and no copy runs.`]];
+  const notes = [group.reasonNotSteered ?? [], group.deploymentWait ?? [], group.notes].flat();
+  if (group.copies.length === 0)
+    return [[`${title}: it names the policy ${policy}, and no copy runs.`, ...notes], group.cure];
   const copies = group.copies.toSorted((a, b) => (a.rank ?? 0) - (b.rank ?? 0) || nodeOf(a).localeCompare(nodeOf(b)));
-  const best = copies.filter(({ rank, fault }) => rank === RANK.best && fault === null).length;
   return [
-    [
-      `${title}: ${best} of ${copies.length} ${copies.length === 1 ? "copy" : "copies"} on the best nodes by policy ${policy}.`,
-      followingText(group),
-      ...group.notes,
-    ],
+    [`${title}: ${summaryText(group)}.`, ...notes, followingText(group)],
     layOutTable(COLUMNS, copies, options).lines,
     [
       ...new Set(copies.flatMap(comparisonLines)),
@@ -48,11 +51,31 @@ function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, optio
         reasonToStay === null || !group.follows ? [] : `${shortId(allocationId)}: ${reasonToStay}`,
       ),
     ],
+    group.cure,
   ];
 }
 
-function followingText({ reasonNotToFollow, areRanksCurrent }: GroupExplanation): string {
+/** A canary is no copy yet. `best` is undefined if the group's nodes cannot be compared. */
+export function countCopies({ copies }: GroupExplanation): { best: number | undefined; total: number } {
+  const counted = copies.filter(({ isCanary }) => !isCanary);
+  const isKnown = counted.every(({ isOnBestNode }) => isOnBestNode !== null);
+  return {
+    best: isKnown ? counted.filter(({ isOnBestNode }) => isOnBestNode).length : undefined,
+    total: counted.length,
+  };
+}
+
+function summaryText(group: GroupExplanation): string {
+  const { best, total } = countCopies(group);
+  const copies = `${total} ${total === 1 ? "copy" : "copies"}`;
+  const policy = `policy ${group.policy}${group.areRanksCurrent ? "" : ", whose ranks are frozen"}`;
+  return best === undefined ? `${copies}, with the ${policy}` : `${best} of ${copies} on the best nodes by ${policy}`;
+}
+
+function followingText({ reasonNotToFollow, areRanksCurrent, reasonNotSteered, deploymentWait }: GroupExplanation) {
   if (reasonNotToFollow !== null) return `Running copies are not moved. ${reasonNotToFollow}`;
+  if (deploymentWait !== null) return "Running copies follow the ranks after the deployment.";
+  if (reasonNotSteered !== null) return "The job asks to follow the ranks, but those do not fit it.";
   return areRanksCurrent
     ? "Running copies follow the ranks."
     : "The job asks to follow the ranks, but those are frozen.";

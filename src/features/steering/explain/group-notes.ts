@@ -1,48 +1,25 @@
-/** Says what keeps the ranks from steering a task group, and what its owner can do about that. It is pure. */
+/** Says what else works against the ranks in a task group, and what its owner can do about that. It is pure. */
 import { CROSS_DATACENTERS_META_KEY } from "../../../agents/nomad/eligibility.js";
-import { allowsDatacenter } from "../../../agents/nomad/placement-rules.js";
-import { RANK_BY_DATACENTER_TAG } from "../../../policy/file/policy-fields.js";
+import { quoteForShell } from "../../../beacon/text/shell-word.js";
 import { isClearlyWorse, RANK } from "../ranks/rank.js";
-import type { ClientRank, RankedJob } from "./ranked-job.js";
+import { alternativesTo, type GroupRanking } from "./allowed-nodes.js";
+import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
 
-export interface GroupRanking {
-  job: RankedJob;
-  policy: string;
-  /** The best client comes first. */
-  clients: readonly ClientRank[];
-  isByDatacenter: boolean;
-}
-
-/** Returns the clients that take work, that the job may use, and whose ranks can be compared with that of `own`. */
-export function alternativesTo(own: ClientRank, { job, clients, isByDatacenter }: GroupRanking): ClientRank[] {
-  const datacenters = isByDatacenter && own.rank < RANK.poor ? [own.datacenter] : (job.datacenters ?? ["*"]);
-  return clients.filter(
-    (one) => one.isSchedulable && one.pool === own.pool && allowsDatacenter(datacenters, one.datacenter),
-  );
-}
-
-export function groupNotes(group: RankedJob["groups"][number], ranking: GroupRanking): string[] {
-  const { job, policy, clients, isByDatacenter } = ranking;
+/** Returns the notes for a group whose `allowed` clients the ranks do compare. */
+export function rankNotes(allowed: readonly ClientRank[], ranking: GroupRanking): string[] {
+  const { job, group, clients, isByDatacenter } = ranking;
   const used = clients.filter(({ id }) => group.copies.some(({ clientId }) => clientId === id));
-  const good = clients.filter(
-    ({ isSchedulable, pool, rank }) => isSchedulable && pool === used[0]?.pool && rank <= RANK.rest,
-  );
-  const allowed = good.filter(({ datacenter }) => allowsDatacenter(job.datacenters ?? ["*"], datacenter));
+  const good = allowed.filter(({ rank }) => rank <= RANK.rest);
   const better = used.flatMap((own) =>
-    alternativesTo(own, ranking).flatMap((other) => (isClearlyWorse(own.rank, other.rank) ? { own, other } : [])),
+    alternativesTo(own, allowed, ranking).flatMap((other) =>
+      isClearlyWorse(own.rank, other.rank) ? { own, other } : [],
+    ),
   );
   const notes = [];
-  if (allowed.length > 1 && allowed.every(({ rank }) => rank === allowed[0]?.rank))
-    notes.push(
-      `All ${allowed.length} good nodes in the job's datacenters tie, so the ranks do not choose between them.`,
-    );
-  if (!isByDatacenter && good[0] !== undefined && good[0].rank !== allowed[0]?.rank)
-    notes.push(
-      `The job's datacenters leave out the best nodes, such as those in ${good[0].datacenter}.`,
-      "To prefer the best nodes within each datacenter, for all jobs with this policy, run:",
-      `  hypercore policy get ${policy} | jq '.tags += ["${RANK_BY_DATACENTER_TAG}"]' > policy.json`,
-      "  hypercore policy put policy.json",
-    );
+  if (allowed.length === 1) notes.push(`Only ${allowed[0]?.name ?? "one node"} can take this group.`);
+  if (allowed.length === 0 && clients.length > 0) notes.push("No node with a rank can take this group.");
+  if (good.length > 1 && good.every(({ rank }) => rank === good[0]?.rank))
+    notes.push(`All ${good.length} good nodes that the job may use tie, so the ranks do not choose between them.`);
   if (better.length > 0) notes.push(...group.ownRules.map((rule) => `The job's own ${rule} competes with the ranks.`));
   const isBetterElsewhere =
     !isByDatacenter && better.some(({ own, other }) => own.rank !== RANK.poor && own.datacenter !== other.datacenter);
@@ -51,4 +28,28 @@ export function groupNotes(group: RankedJob["groups"][number], ranking: GroupRan
       `Healthy copies leave for a better datacenter only with ${CROSS_DATACENTERS_META_KEY} = "true" in the job's meta.`,
     );
   return notes;
+}
+
+export function unjudgedNotes({ requirements }: RankedGroup): string[] {
+  return requirements
+    .filter(({ excludedIds }) => excludedIds === undefined)
+    .map(({ name }) => `This command cannot judge the job's ${name}, which might rule out some nodes.`);
+}
+
+/** Returns what the group's deployment waits for, or undefined if it has no canaries. No copy moves until then. */
+export function deploymentWait(job: RankedJob, { canaries, copies, ownRules }: RankedGroup): string | undefined {
+  if (canaries === undefined) return undefined;
+  if (copies.filter(({ id }) => canaries.ids.includes(id)).length < canaries.wanted) {
+    const limits = ownRules.filter((rule) => rule.startsWith("distinct_property"));
+    const advice = limits.map((rule) => `The job's ${rule} counts canaries too, so it might need a higher value.`);
+    return ["The deployment waits for a canary that does not run.", ...advice].join(" ");
+  }
+  return canaries.isAutoPromoted
+    ? "The deployment waits until its canaries are healthy."
+    : `The deployment waits for promotion: \`nomad job promote ${jobArguments(job)}\`.`;
+}
+
+/** Returns the arguments that name the job in a `nomad job` command. */
+export function jobArguments({ namespace, jobId }: Pick<RankedJob, "namespace" | "jobId">): string {
+  return `${namespace === "default" ? "" : `-namespace=${namespace} `}${quoteForShell(jobId)}`;
 }

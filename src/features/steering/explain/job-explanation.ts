@@ -1,12 +1,17 @@
 /** Says for each copy of a user's job which nodes are better, why they are, and why the copy is not there. It is pure. */
+import { groupBy } from "../../../beacon/group-by.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { Decision } from "../../../policy/decide.js";
 import { failuresOf } from "../../../policy/explain/no-match.js";
 import { EQUALLY_GOOD_TEXT, reasonsRankedLower } from "../../../policy/explain/why.js";
+import { amongOf, formatAmong } from "../../../policy/file/among.js";
 import type { Following } from "../ledger.js";
-import { RANK, type Rank } from "../ranks/rank.js";
-import { isRankedByDatacenter } from "../ranks/standings.js";
-import { alternativesTo, groupNotes, type GroupRanking } from "./group-notes.js";
+import { rankByBands } from "../ranks/bands.js";
+import { isClearlyWorse, RANK, type Rank } from "../ranks/rank.js";
+import { isRankedByDatacenter, type Standings, standingsOf } from "../ranks/standings.js";
+import { allowedClients, alternativesTo, findMismatch, type GroupRanking } from "./allowed-nodes.js";
+import { type CureContext, cureLines } from "./cure.js";
+import { deploymentWait, rankNotes, unjudgedNotes } from "./group-notes.js";
 import type { ClientRank, RankedJob } from "./ranked-job.js";
 
 /** This is the JSON of `cluster explain` for a job. A group has one entry for each policy that it names. */
@@ -24,7 +29,13 @@ export interface GroupExplanation {
   reasonNotToFollow: string | null;
   /** This is false if no placement leader keeps the ranks up to date. */
   areRanksCurrent: boolean;
-  /** These lines say what keeps the ranks from steering the group. */
+  /** This says why the best ranks do not mark the best nodes that the group may use. */
+  reasonNotSteered: string | null;
+  /** These lines say how to end that. Each command is indented by two spaces. */
+  cure: string[];
+  /** This says what a deployment with canaries waits for. No copy of the group moves until then. */
+  deploymentWait: string | null;
+  /** These lines say what else works against the ranks. */
   notes: string[];
   copies: CopyExplanation[];
 }
@@ -39,12 +50,15 @@ export interface CopyExplanation {
   /** A rank shows the node's network fault only after a minute, and only if a good node can take work. */
   fault: string | null;
   rank: Rank | null;
+  isCanary: boolean;
+  /** Only the nodes that the group may use count. It is null if neither ranks nor scores compare them. */
+  isOnBestNode: boolean | null;
   /** `why` has the values in which the copy's node is worse now. */
   betterNodes: { node: string; rank: Rank; why: string[] }[];
   reasonToStay: string | null;
 }
 
-export interface ExplanationInputs {
+export interface ExplanationInputs extends CureContext {
   nodes: readonly NodeView[];
   /** The map is keyed by policy, and lacks those that could not be applied. */
   decisions: ReadonlyMap<string, Decision>;
@@ -57,62 +71,128 @@ export interface ExplanationInputs {
   currentPolicies: readonly string[];
 }
 
+/** Holds what the copies of one group are compared with. */
+interface Comparison {
+  ranking: GroupRanking;
+  allowed: readonly ClientRank[];
+  /** The map has the trusted nodes' names by the IDs of their Nomad clients. */
+  names: ReadonlyMap<string | undefined, string>;
+  decision: Decision | undefined;
+  isMismatched: boolean;
+  /** After a mismatch, these ranks from the current scores replace those in Nomad. */
+  ownRanks: ReadonlyMap<string, Rank> | undefined;
+}
+
 const MAX_BETTER_NODES = 5;
 
 export function explainJob(job: RankedJob, inputs: ExplanationInputs): JobExplanation {
-  const names = new Map(
-    inputs.nodes.filter(({ trust }) => isTrusted(trust)).map(({ name, state }) => [state?.record.nomadNodeId, name]),
-  );
-  const rankingBy = (policy: string): GroupRanking => {
-    const decision = inputs.decisions.get(policy);
-    const clients = job.rankings.find((ranking) => ranking.policy === policy)?.clients ?? [];
-    return { job, policy, clients, isByDatacenter: decision !== undefined && isRankedByDatacenter(decision) };
-  };
-  const explainCopy = (allocationId: string, clientId: string, ranking: GroupRanking): CopyExplanation => {
-    const own = ranking.clients.find(({ id }) => id === clientId);
-    const node = names.get(clientId) ?? null;
-    const decision = inputs.incomparable.includes(ranking.policy) ? undefined : inputs.decisions.get(ranking.policy);
-    const betterNodes = (own === undefined ? [] : bestAbove(own, ranking)).map(({ id, name, rank }) => {
-      const other = names.get(id) ?? name ?? id;
-      return { node: other, rank, why: whyWorse(node, other, decision, inputs.warned) };
-    });
-    const fault = inputs.warned.get(node ?? "") ?? null;
-    const reasonToStay =
-      own?.rank === RANK.noData
-        ? "Nothing is moved off a node without data."
-        : (inputs.stays.find((stay) => stay.allocationId === allocationId)?.reason ?? null);
-    return {
-      allocationId,
-      clientId,
-      node,
-      clientName: own?.name ?? null,
-      fault,
-      rank: own?.rank ?? null,
-      betterNodes,
-      reasonToStay,
-    };
-  };
   const groups = job.groups.flatMap((group) =>
-    (group.policies.length === 0 ? [null] : group.policies).map((policy) => {
-      const ranking = rankingBy(policy ?? "");
-      return {
-        group: group.name,
-        policy,
-        follows: group.reasonNotToFollow === undefined,
-        reasonNotToFollow: group.reasonNotToFollow ?? null,
-        areRanksCurrent: inputs.currentPolicies.includes(ranking.policy),
-        notes: groupNotes(group, ranking),
-        copies: group.copies.map(({ id, clientId }) => explainCopy(id, clientId, ranking)),
-      };
+    (group.policies.length === 0 ? [""] : group.policies).map((policy) => {
+      const decision = inputs.decisions.get(policy);
+      const clients = job.rankings.find((ranking) => ranking.policy === policy)?.clients ?? [];
+      const isByDatacenter = decision !== undefined && isRankedByDatacenter(decision);
+      const file = decision?.applied.at(-1)?.evaluator.policy;
+      const isCopyable = file?.version === 2;
+      return explainGroup({ job, group, policy, clients, isByDatacenter, among: amongOf(file), isCopyable }, inputs);
     }),
   );
   return { namespace: job.namespace, job: job.jobId, launchesJobs: job.isParent, groups };
 }
 
-function bestAbove(own: ClientRank, ranking: GroupRanking): ClientRank[] {
-  return alternativesTo(own, ranking)
-    .filter(({ rank }) => rank < Math.min(own.rank, RANK.noData))
-    .slice(0, MAX_BETTER_NODES);
+function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupExplanation {
+  const { job, group, policy } = ranking;
+  const allowed = allowedClients(ranking);
+  const mismatch = allowed.length === 0 ? undefined : findMismatch(allowed, ranking);
+  const names = new Map(
+    inputs.nodes.filter(({ trust }) => isTrusted(trust)).map(({ name, state }) => [state?.record.nomadNodeId, name]),
+  );
+  const decision = inputs.incomparable.includes(policy) ? undefined : inputs.decisions.get(policy);
+  const ownRanks = mismatch && decision && rankAmong(allowed, ranking, standingsOf(decision, inputs.warned), names);
+  const comparison = { ranking, allowed, names, decision, ownRanks, isMismatched: mismatch !== undefined };
+  // A single node leaves nothing to choose.
+  const curable = allowed.length > 1 ? mismatch : undefined;
+  return {
+    group: group.name,
+    policy: policy || null,
+    follows: group.reasonNotToFollow === undefined,
+    reasonNotToFollow: group.reasonNotToFollow ?? null,
+    areRanksCurrent: inputs.currentPolicies.includes(policy),
+    reasonNotSteered: curable?.reason ?? null,
+    cure: curable === undefined ? [] : cureLines(curable, ranking, inputs),
+    deploymentWait: deploymentWait(job, group) ?? null,
+    notes: [...(curable === undefined ? rankNotes(allowed, ranking) : []), ...unjudgedNotes(group)],
+    copies: group.copies.map(({ id, clientId }) => explainCopy(id, clientId, comparison, inputs)),
+  };
+}
+
+/** Returns the ranks that the group's clients would have if the leader compared only the `allowed` ones. */
+function rankAmong(
+  allowed: readonly ClientRank[],
+  { clients, group, isByDatacenter }: GroupRanking,
+  { byNode, tolerancePpm }: Standings,
+  names: Comparison["names"],
+): Map<string, Rank> {
+  const allowedIds = new Set(allowed.map(({ id }) => id));
+  const usedIds = new Set(group.copies.map(({ clientId }) => clientId));
+  const contenders = clients
+    .filter(({ id }) => allowedIds.has(id) || usedIds.has(id))
+    .map(({ id, datacenter }) => {
+      const standing = byNode.get(names.get(id) ?? "") ?? ({ state: "noData", scorePpm: 0 } as const);
+      return { id, datacenter, isSchedulable: allowedIds.has(id), rank: undefined, ...standing };
+    });
+  const scopes = groupBy(contenders, ({ datacenter }) => isByDatacenter && datacenter);
+  return new Map(scopes.flatMap((scope) => [...rankByBands(scope, tolerancePpm)]));
+}
+
+function explainCopy(
+  allocationId: string,
+  clientId: string,
+  comparison: Comparison,
+  { warned, stays }: ExplanationInputs,
+): CopyExplanation {
+  const { ranking, names, decision, ownRanks, isMismatched } = comparison;
+  const own = ranking.clients.find(({ id }) => id === clientId);
+  const node = names.get(clientId) ?? null;
+  const fault = warned.get(node ?? "") ?? null;
+  const better = own === undefined ? [] : betterClients(own, comparison);
+  const isBest = (ownRanks?.get(clientId) ?? own?.rank) === RANK.best && fault === null;
+  const isLeftOut = ownRanks === undefined && node !== null && own?.rank === RANK.noData && ranking.among.length > 0;
+  const leftOutText = `it lacks data, or does not match ${formatAmong(ranking.among)}`;
+  const leadersReason = stays.find((stay) => stay.allocationId === allocationId)?.reason;
+  return {
+    allocationId,
+    clientId,
+    node,
+    clientName: own?.name ?? null,
+    fault,
+    rank: own?.rank ?? null,
+    isCanary: ranking.group.canaries?.ids.includes(allocationId) === true,
+    isOnBestNode: isMismatched && ownRanks === undefined ? null : isBest,
+    betterNodes: better.map(({ id, name, rank }) => {
+      const other = names.get(id) ?? name ?? id;
+      return { node: other, rank, why: isLeftOut ? [leftOutText] : whyWorse(node, other, decision, warned) };
+    }),
+    reasonToStay: (own && reasonToStay(own, leadersReason, comparison)) ?? null,
+  };
+}
+
+/** If the ranks do not fit the group, only its best nodes are named. */
+function betterClients(own: ClientRank, { allowed, ranking, ownRanks }: Comparison): ClientRank[] {
+  const isBetter = ({ id, rank }: ClientRank) =>
+    ownRanks === undefined
+      ? rank < Math.min(own.rank, RANK.noData)
+      : ownRanks.get(id) === RANK.best && ownRanks.get(own.id) !== RANK.best;
+  return alternativesTo(own, allowed, ranking).filter(isBetter).slice(0, MAX_BETTER_NODES);
+}
+
+function reasonToStay(own: ClientRank, leadersReason: string | undefined, comparison: Comparison): string | undefined {
+  const { ranking, allowed, isMismatched } = comparison;
+  if (ranking.group.canaries !== undefined) return undefined;
+  if (own.rank === RANK.noData) return isMismatched ? undefined : "Nothing is moved off a node without data.";
+  // The leader learns of constraints only from its plan, so it also waits for nodes that the copy can never reach.
+  const worstTarget = isMismatched && own.rank < RANK.poor ? RANK.runnerUp : RANK.rest;
+  const hasTarget = allowed.some(({ rank }) => rank <= worstTarget && isClearlyWorse(own.rank, rank));
+  return hasTarget ? leadersReason : undefined;
 }
 
 function whyWorse(

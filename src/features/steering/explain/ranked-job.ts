@@ -3,9 +3,22 @@
  * JSON, and with --consul the command reads it itself. Nothing in it is signed.
  */
 import { undefinedOnError } from "../../../agents/agent-error.js";
-import type { NomadCallOptions } from "../../../agents/nomad/api.js";
+import { isRefusal, type NomadCallOptions } from "../../../agents/nomad/api.js";
 import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
-import { array, arrayOrEmpty, checked, object, optional, string, text } from "../../../beacon/json/json-fields.js";
+import { type NodeRequirement, requirementsByGroup } from "../../../agents/nomad/node-filters.js";
+import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
+import {
+  array,
+  arrayOrEmpty,
+  checked,
+  count,
+  object,
+  optional,
+  property,
+  string,
+  text,
+  textOrAbsent,
+} from "../../../beacon/json/json-fields.js";
 import { flag, type RecordOf } from "../../../beacon/records/fields.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { parseObject } from "../../../beacon/json/read-json.js";
@@ -26,12 +39,23 @@ const clientFields = {
   rank: checked<Rank>("a rank", Number.isInteger),
 };
 
+const requirementFields = {
+  name: text,
+  constraint: optional(object({ attribute: string, operator: string, value: string })),
+  /** These clients do not meet the requirement. The field is absent if it cannot be judged. */
+  excludedIds: optional(array(text)),
+};
+
+export type RankedGroup = RecordOf<typeof groupFields>;
 const groupFields = {
   name: text,
   policies: array(text),
   /** The field is absent if the group's running copies follow the ranks. */
   reasonNotToFollow: optional(string),
   ownRules: arrayOrEmpty(text),
+  requirements: arrayOrEmpty(object(requirementFields)),
+  /** The field is present while a deployment of the group is not promoted. */
+  canaries: optional(object({ ids: array(text), wanted: count, isAutoPromoted: flag })),
   copies: array(object({ id: text, clientId: text })),
 };
 
@@ -42,32 +66,81 @@ const jobFields = {
   isParent: flag,
   /** A sidecar of release 0.6 omits the datacenters. */
   datacenters: optional(array(string)),
+  /** A sidecar of release 0.7 omits the pool, and each group's requirements and canaries. */
+  pool: optional(string),
   crossesDatacenters: flag,
   groups: array(object(groupFields)),
   rankings: array(object({ policy: text, clients: array(object(clientFields)) })),
 };
 
-/** Returns undefined if Nomad has no such job. Rejects with NomadError. */
-export async function readRankedJob(
-  nomad: Pick<NomadEligibility, "job" | "allocations" | "clientsWithMeta">,
-  name: JobName,
-  options?: NomadCallOptions,
-): Promise<RankedJob | undefined> {
-  const job = await undefinedOnError("not-found", nomad.job(name, options));
-  if (job === undefined) return undefined;
-  const live = (await nomad.allocations(name, options)).filter(({ isLive }) => isLive);
-  const groups = [...job.groups].map(([groupName, group]) => ({
-    name: groupName,
-    policies: policiesOf(group),
-    ...omitUndefined({ reasonNotToFollow: reasonNotToFollow(job, group) }),
-    ownRules: ownRulesOf(group),
-    copies: live.filter((one) => one.group === groupName).map(({ id, clientId }) => ({ id, clientId })),
-  }));
-  const rankings = [];
-  for (const policy of new Set(groups.flatMap(({ policies }) => policies)))
-    rankings.push({ policy, clients: await readClientRanks(nomad, policy, options) });
-  const { isParent, datacenters, crossesDatacenters } = job;
-  return { ...name, isParent, datacenters, crossesDatacenters, groups, rankings };
+export interface RankedJobReaderDeps {
+  eligibility: Pick<NomadEligibility, "job" | "allocations" | "clientsWithMeta">;
+  userJobs: Pick<NomadUserJobs, "clientsOutside" | "unpromotedCanaries">;
+}
+
+const jobPool = property("NodePool", textOrAbsent);
+
+/** The jobs of one reader share its reads of the clients, so use it for only one request. */
+export class RankedJobReader {
+  readonly #ranksByPolicy = new Map<string, Promise<ClientRank[]>>();
+  readonly #excludedByFilter = new Map<string, Promise<readonly string[] | undefined>>();
+
+  constructor(private readonly deps: RankedJobReaderDeps) {}
+
+  /** Returns undefined if Nomad has no such job. Rejects with NomadError. */
+  async read(name: JobName): Promise<RankedJob | undefined> {
+    const { eligibility, userJobs } = this.deps;
+    const job = await undefinedOnError("not-found", eligibility.job(name));
+    if (job === undefined) return undefined;
+    const live = (await eligibility.allocations(name)).filter(({ isLive }) => isLive);
+    const canaries = await userJobs.unpromotedCanaries(name);
+    const requirements = requirementsByGroup(job.document);
+    const groups = [];
+    for (const [groupName, group] of job.groups) {
+      const policies = policiesOf(group);
+      groups.push({
+        name: groupName,
+        policies,
+        ...omitUndefined({ reasonNotToFollow: reasonNotToFollow(job, group), canaries: canaries.get(groupName) }),
+        ownRules: ownRulesOf(group),
+        requirements: policies.length === 0 ? [] : await this.#judge(requirements.get(groupName) ?? []),
+        copies: live.filter((one) => one.group === groupName).map(({ id, clientId }) => ({ id, clientId })),
+      });
+    }
+    const rankings = [];
+    for (const policy of new Set(groups.flatMap(({ policies }) => policies))) {
+      const clients = await cached(this.#ranksByPolicy, policy, () => readClientRanks(eligibility, policy));
+      rankings.push({ policy, clients });
+    }
+    const { isParent, datacenters, crossesDatacenters } = job;
+    const pool = jobPool.read(job.document) ?? "default";
+    return { ...name, isParent, datacenters, pool, crossesDatacenters, groups, rankings };
+  }
+
+  async #judge(requirements: readonly NodeRequirement[]): Promise<RankedGroup["requirements"]> {
+    const judged = [];
+    for (const { name, constraint, filter } of requirements) {
+      const excludedIds = filter === undefined ? undefined : await this.#excludedBy(filter);
+      judged.push({ name, ...omitUndefined({ constraint, excludedIds }) });
+    }
+    return judged;
+  }
+
+  /** Returns undefined if Nomad refuses the filter, as it does for an invalid regular expression. */
+  #excludedBy(filter: string): Promise<readonly string[] | undefined> {
+    return cached(this.#excludedByFilter, filter, () =>
+      this.deps.userJobs.clientsOutside(filter).catch((error: unknown) => {
+        if (isRefusal(error)) return undefined;
+        throw error;
+      }),
+    );
+  }
+}
+
+function cached<T>(cache: Map<string, T>, key: string, create: () => T): T {
+  const value = cache.get(key) ?? create();
+  cache.set(key, value);
+  return value;
 }
 
 /** Lists the clients that have a rank, the best first. It takes one call for each rank, at any size of the cluster. */

@@ -61,6 +61,7 @@ export function zoneLimitComment(count = 3): string {
   const limit = { LTarget: "${node.datacenter}", Operand: "distinct_property", RTarget: String(count - 1) };
   return [
     `All copies can gather in one zone. To allow at most ${count - 1} of ${count} there, add this to the group.`,
+    "Canaries count too, so leave room for them.",
     "If your zones are not Nomad datacenters, name their attribute, such as ${meta.zone}.",
     hclBlock("constraint", limit),
   ]

@@ -1,6 +1,6 @@
 import { jobExplanationText } from "../../../../../src/cli/views/work/job-explanation.js";
 import { explainJob, type ExplanationInputs } from "../../../../../src/features/steering/explain/job-explanation.js";
-import { parseRankedJob, readRankedJob } from "../../../../../src/features/steering/explain/ranked-job.js";
+import { parseRankedJob, RankedJobReader } from "../../../../../src/features/steering/explain/ranked-job.js";
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import type { Rank } from "../../../../../src/features/steering/ranks/rank.js";
@@ -24,7 +24,11 @@ async function explained(
   model.client(2).datacenter = "edge";
   model.client(3).pool = "gpu";
   model.addJob("api", on, { followsRanks, fields, group: { Affinities: rankAffinities("near"), ...group } });
-  const read = await readRankedJob(model.nomad(), { namespace: "default", jobId: "api" });
+  const userJobs = { clientsOutside: async () => [], unpromotedCanaries: async () => new Map() };
+  const read = await new RankedJobReader({ eligibility: model.nomad(), userJobs }).read({
+    namespace: "default",
+    jobId: "api",
+  });
   const explanation = explainJob(parseRankedJob(Buffer.from(JSON.stringify(read))), {
     nodes: [1, 2, 3, 4].map(
       (n) => ({ name: `node-${n}`, trust: "pinned", state: { record: { nomadNodeId: `client-${n}` } } }) as NodeView,
@@ -34,6 +38,8 @@ async function explained(
     stays: [{ allocationId: "api-1", reason: "No better node has room for it." }],
     currentPolicies: ["near"],
     incomparable: [],
+    rankedNames: ["*"],
+    sourceArguments: [],
     ...inputs,
   });
   return jobExplanationText(explanation, { columns: Infinity, color: false });
@@ -43,8 +49,8 @@ describe("jobExplanationText", () => {
   test("shows each copy's rank, the better nodes of its pool, and why it stays", async () => {
     expect((await explained([1, 4, 5])).split("\n")).toEqual([
       "Job api, group web: 1 of 3 copies on the best nodes by policy near.",
+      "All 2 good nodes that the job may use tie, so the ranks do not choose between them.",
       "Running copies follow the ranks.",
-      "All 2 good nodes in the job's datacenters tie, so the ranks do not choose between them.",
       "",
       "ALLOCATION  NODE     RANK",
       "api-0       node-1   1 (best)",
@@ -93,12 +99,6 @@ describe("jobExplanationText", () => {
     const fields = { Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" } };
     expect(await explained([1, 1, 2], {}, true, { ranks })).toContain('ibrl_cross_datacenters = "true"');
     expect(await explained([1, 1, 2], {}, true, { ranks, fields })).not.toContain("ibrl_cross");
-  });
-
-  test("advises the tag to a job that is bound to a worse datacenter, and compares only within that", async () => {
-    const text = await explained([1, 1, 1], {}, true, { ranks, fields: { Datacenters: ["dc*"] } });
-    expect(text).toMatch(/leave out the best nodes, such as those in edge.*ibrl:rank-by-datacenter/s);
-    expect(text).not.toMatch(/worse than|ibrl_cross/);
   });
 
   test("compares no datacenters if the policy has that tag", async () => {

@@ -1,0 +1,107 @@
+/** Gathers what `cluster explain` needs besides the jobs: the leader's status, its reasons and the current scores. */
+import { AgentError } from "../../../agents/agent-error.js";
+import { ApiError } from "../../../api/messages/api-error.js";
+import type { NodeView } from "../../../beacon/trust/node-view.js";
+import { isLeaderLockKey } from "../../../features/placement/leader/leader-lock.js";
+import { isLedgerKey } from "../../../features/placement/leader/ledger-key.js";
+import { PlacementError } from "../../../features/placement/placement-error.js";
+import { referencedServiceNames } from "../../../features/placement/policies/service-nodes.js";
+import { explainJob, type JobExplanation } from "../../../features/steering/explain/job-explanation.js";
+import type { RankedJob } from "../../../features/steering/explain/ranked-job.js";
+import { parseLedger } from "../../../features/steering/ledger.js";
+import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
+import { parseRankStatus, parseRankStatuses } from "../../../features/steering/ranks/rank-status.js";
+import { decideForRanks, sitesOf } from "../../../features/steering/ranks/standings.js";
+import type { Decision } from "../../../policy/decide.js";
+import { nodesWithWarnings } from "../../../policy/node-warnings.js";
+import { serviceWarnings } from "../../../policy/target-warnings.js";
+import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
+import { rankStatusWarnings } from "../../views/work/rank-warnings.js";
+import { openClusterPolicy } from "../live-decision.js";
+import type { PlacementSource } from "../placement-source.js";
+
+export interface ExplainContext {
+  source: PlacementSource;
+  /** The nodes are verified. */
+  nodes: readonly NodeView[];
+  sourceArguments: readonly string[];
+}
+
+/** Rejects with ApiError or ConsulError. */
+export async function explainJobs(
+  jobs: readonly RankedJob[],
+  { source, nodes, sourceArguments }: ExplainContext,
+): Promise<{ jobs: JobExplanation[]; warnings: string[] }> {
+  const documents = await source.stored.eligibility();
+  const lock = documents.find(({ name }) => isLeaderLockKey(name));
+  const ledger = documents.find(({ name }) => isLedgerKey(name));
+  const statusOf = (policy: string) => lock && parseRankStatus(lock.value, policy);
+  const rankings = new Map(jobs.flatMap((job) => job.rankings.map(({ policy, clients }) => [policy, clients])));
+  const policies = [...rankings.keys()];
+  // Only a leader that ranks keeps its reasons up to date.
+  const isRanked = policies.some((policy) => statusOf(policy) !== undefined);
+  const stays = ledger && isRanked ? (parseLedger(ledger.name, ledger.value).following?.stays ?? []) : [];
+  const currentPolicies = policies.filter((policy) => statusOf(policy) && !statusOf(policy)?.problem);
+
+  const nowMs = Date.now();
+  const { decisions, incomparable, failures } = await applyPolicies(rankings, source, nodes, nowMs);
+  const warnings = policies.flatMap((policy) => {
+    const [status, failure] = [statusOf(policy), failures.get(policy)];
+    // No setting of the leader helps a policy that is gone.
+    if (failure !== undefined && !currentPolicies.includes(policy)) return `The ranks are frozen, because ${failure}.`;
+    return [
+      ...rankStatusWarnings(policy, status),
+      ...(failure === undefined ? [] : [`Cannot compare the nodes: ${failure}`]),
+    ];
+  });
+  for (const policy of incomparable.filter((one) => currentPolicies.includes(one)))
+    warnings.push(
+      `Cannot read the service of policy ${policy}. To see why a node is worse, add --consul, with a token that may read it.`,
+    );
+  const rankedNames = lock === undefined ? [] : parseRankStatuses(lock.value).map(({ policy }) => policy);
+  const warned = nodesWithWarnings(nodes, nowMs);
+  const inputs = { nodes, decisions, incomparable, warned, stays, currentPolicies, rankedNames, sourceArguments };
+  return { jobs: jobs.map((job) => explainJob(job, inputs)), warnings: [...new Set(warnings)] };
+}
+
+/** Applies each policy to the nodes as the leader does. `rankings` has the ranked clients by policy. */
+async function applyPolicies(
+  rankings: ReadonlyMap<string, RankedJob["rankings"][number]["clients"]>,
+  source: PlacementSource,
+  nodes: readonly NodeView[],
+  nowMs: number,
+) {
+  const named = new NamedPolicies({ stored: source.stored, wasm: {} });
+  const cluster = await openClusterPolicy(undefined, source);
+  const own = nodes.filter(({ trust }) => trust !== "federated");
+  const sites = sitesOf({ nodes: own, clients: [...rankings.values()].flat(), nowMs });
+  const decisions = new Map<string, Decision>();
+  const failures = new Map<string, string>();
+  const incomparable: string[] = [];
+  const decideBy = async (policy: string) => {
+    const policies = { cluster, spawn: await named.open(policy) };
+    const names = referencedServiceNames(policies);
+    // Often only the placers may read the service. Consul then refuses the request, or shows no instance.
+    const services = await source.services(names).catch((error: unknown) => {
+      if (error instanceof ApiError || error instanceof AgentError || error instanceof PlacementError) return undefined;
+      throw error;
+    });
+    if (services ? serviceWarnings({ nodes: own, services, sites }).length > 0 : names.length > 0)
+      incomparable.push(policy);
+    return decideForRanks({ nodes: own, policies, services, sites, nowMs });
+  };
+  try {
+    for (const policy of rankings.keys()) {
+      try {
+        decisions.set(policy, await decideBy(policy));
+      } catch (error) {
+        if (!(error instanceof PlacementError || error instanceof WasmPolicyError)) throw error;
+        failures.set(policy, error.message);
+      }
+    }
+    return { decisions, incomparable, failures };
+  } finally {
+    await named.close();
+    await cluster?.close?.();
+  }
+}

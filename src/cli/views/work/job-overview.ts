@@ -1,0 +1,62 @@
+/** Formats what `cluster explain` says about all jobs that have the blocks of `policy render`. */
+import { groupByKey } from "../../../beacon/group-by.js";
+import type { GroupExplanation, JobExplanation } from "../../../features/steering/explain/job-explanation.js";
+import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
+import { countCopies, paragraphsText } from "./job-explanation.js";
+
+interface Row {
+  job: JobExplanation;
+  group: GroupExplanation;
+}
+
+const COLUMNS: Columns<Row> = {
+  job: { isLeftAligned: true, shrinkOrder: 1, cell: ({ job }) => job.job },
+  namespace: { isLeftAligned: true, shrinkOrder: 3, cell: ({ job }) => job.namespace },
+  group: { isLeftAligned: true, shrinkOrder: 2, cell: ({ group }) => group.group },
+  policy: { isLeftAligned: true, shrinkOrder: 4, cell: ({ group }) => group.policy ?? undefined },
+  copies: { heading: "ON BEST NODES", isLeftAligned: true, cell: copiesText },
+};
+
+const NO_JOBS =
+  "No job has the affinities of `hypercore policy render`. With ACLs, Nomad shows only the jobs that NOMAD_TOKEN may read.";
+
+export function jobOverviewText(jobs: readonly JobExplanation[], options: TableOptions): string {
+  const rows = jobs.flatMap((job) => job.groups.flatMap((group) => (group.policy === null ? [] : { job, group })));
+  if (rows.length === 0) return NO_JOBS;
+  const hidden = rows.every(({ job }) => job.namespace === "default") ? ["namespace"] : [];
+  const reasons = rows.flatMap((row) => reasonsOf(row.group).map((reason) => ({ reason, label: labelOf(row) })));
+  const isCurable = rows.some(({ group }) => group.cure.length > 0);
+  return paragraphsText([
+    layOutTable(COLUMNS, rows, options, hidden).lines,
+    [...groupByKey(reasons, ({ reason }) => reason)].map(
+      ([reason, same]) => `${same.map(({ label }) => label).join(", ")}: ${reason}`,
+    ),
+    isCurable
+      ? ["If the ranks do not fit a job, `hypercore cluster explain JOB` prints the commands that cure it."]
+      : [],
+  ]);
+}
+
+function copiesText({ job, group }: Row): string {
+  if (job.launchesJobs) return "launches jobs";
+  const { best, total } = countCopies(group);
+  return total === 0 ? "no copy runs" : `${best ?? "?"} of ${total}`;
+}
+
+function labelOf({ job, group }: Row): string {
+  const namespace = job.namespace === "default" ? "" : `${job.namespace}/`;
+  return `${namespace}${job.job}${job.groups.length > 1 ? `.${group.group}` : ""}`;
+}
+
+/** Returns the first obstacle, because the later ones matter only once it is gone. */
+function reasonsOf(group: GroupExplanation): string[] {
+  if (group.reasonNotSteered !== null) return [group.reasonNotSteered];
+  if (!group.areRanksCurrent) return [`The ranks of ${group.policy} are frozen.`];
+  if (group.deploymentWait !== null) return [group.deploymentWait];
+  const others = group.copies.filter(({ isOnBestNode }) => !isOnBestNode);
+  if (others.length === 0) return [];
+  if (group.reasonNotToFollow !== null) return [`Running copies are not moved. ${group.reasonNotToFollow}`];
+  const given = new Set(others.flatMap(({ reasonToStay }) => reasonToStay ?? []));
+  if (given.size > 0) return [...given];
+  return group.notes.length > 0 ? group.notes : ["The placement leader has found no better node so far."];
+}

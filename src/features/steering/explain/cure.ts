@@ -1,0 +1,47 @@
+/** Words the steps that give a task group ranks of the nodes that it may use. It is pure. */
+import { quoteForShell } from "../../../beacon/text/shell-word.js";
+import { matchesPattern } from "../ranks/policies/ranked-names.js";
+import { policyOfAttribute } from "../ranks/rank.js";
+import type { GroupRanking, Mismatch } from "./allowed-nodes.js";
+import { jobArguments } from "./group-notes.js";
+
+export interface CureContext {
+  /** These are the policies and patterns of the leader's --nomad-policies. */
+  rankedNames: readonly string[];
+  /** With these arguments, another command reaches the cluster in the same way as this one. */
+  sourceArguments: readonly string[];
+}
+
+const MAX_NAME_LENGTH = 64;
+
+/** Returns sentences, and commands that are indented by two spaces. */
+export function cureLines({ selectors }: Mismatch, ranking: GroupRanking, context: CureContext): string[] {
+  const { job, group, policy } = ranking;
+  if (!ranking.isCopyable)
+    return ["To rank only the job's nodes, `hypercore policy put --among` needs a policy file of version 2."];
+  if (selectors === undefined)
+    return [
+      "To steer the job, give its nodes a common class or meta value, and constrain the job to that with `=`.",
+      "This command then prints the remaining steps.",
+    ];
+  const name = nameFor(policy, selectors);
+  const hypercore = (...words: string[]) =>
+    `  hypercore ${[...words, ...context.sourceArguments].map(quoteForShell).join(" ")}`;
+  const isRanked = context.rankedNames.some((entry) => entry === name || matchesPattern(entry, name));
+  const isHard = group.requirements.some(({ constraint }) => policyOfAttribute(constraint?.attribute ?? "") === policy);
+  const restart = `nomad job restart -reschedule -group=${quoteForShell(group.name)} ${jobArguments(job)}`;
+  return [
+    ...(isRanked ? [] : ["First add the pattern * to --nomad-policies of each placer or controller."]),
+    "To rank the nodes that the job may use, run:",
+    hypercore("policy", "put", name, "--like", policy, ...selectors.flatMap((selector) => ["--among", selector])),
+    hypercore("policy", "render", name, ...(isHard ? ["--hard"] : [])),
+    `Replace the blocks of ${policy} in the job with that output, and run the job.`,
+    ...(group.reasonNotToFollow === undefined ? [] : ["To move the copies that run already:", `  ${restart}`]),
+  ];
+}
+
+/** Jobs with the same limits get the same name, such as cost-optimized-class-compute, and so share one policy. */
+function nameFor(policy: string, selectors: readonly string[]): string {
+  const parts = selectors.map((selector) => selector.replace(/^[^=]*\./, "").replace("!=", "-not-"));
+  return [policy, ...parts.map((part) => part.replace(/[^A-Za-z0-9]+/g, "-"))].join("-").slice(0, MAX_NAME_LENGTH);
+}

@@ -1,0 +1,257 @@
+/** Tests what `cluster explain` says about jobs that may use only some nodes. test/long checks the filters on Nomad. */
+import type { SendNomadCall } from "../../../../../src/agents/nomad/api.js";
+import { NomadError } from "../../../../../src/agents/nomad/api.js";
+import { eligibilityCalls } from "../../../../../src/agents/nomad/eligibility.js";
+import { userJobCalls } from "../../../../../src/agents/nomad/user-jobs.js";
+import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
+import { jobExplanationText } from "../../../../../src/cli/views/work/job-explanation.js";
+import { jobOverviewText } from "../../../../../src/cli/views/work/job-overview.js";
+import { explainJob, type ExplanationInputs } from "../../../../../src/features/steering/explain/job-explanation.js";
+import { parseRankedJob, RankedJobReader } from "../../../../../src/features/steering/explain/ranked-job.js";
+import { rankAffinities, rankConstraint } from "../../../../../src/features/steering/ranks/blocks.js";
+import { candidate, decideOver, evaluator } from "../../../../harness/candidates.js";
+
+interface Setting extends Partial<ExplanationInputs> {
+  /** The copies run on these nodes. */
+  on: number[];
+  ranks?: number[];
+  job?: object;
+  group?: object;
+  /** Nomad says that these nodes fail a filter that contains the key. */
+  failing?: Record<string, number[] | "refused">;
+  deployment?: object;
+  tags?: string[];
+}
+
+const PLAIN = { columns: Infinity, color: false };
+/** Node 6 is alone in the pool "edge", and nodes 1 and 2 are in the datacenter "east". */
+const LATENCIES_MS = [5, 5, 60, 60, 90, 150];
+const CLIENTS = LATENCIES_MS.map((_, i) => ({
+  ID: `client-${i + 1}`,
+  Name: `node-${i + 1}`,
+  Status: "ready",
+  SchedulingEligibility: "eligible",
+  Datacenter: ["east", "east", "west", "north", "north", "north"][i],
+  NodePool: i === 5 ? "edge" : "default",
+}));
+const where = (LTarget: string, Operand: string, RTarget = "") => ({ Constraints: [{ LTarget, Operand, RTarget }] });
+const ON_WORKERS = { group: where("${node.class}", "=", "worker"), failing: { worker: [1, 2] } };
+
+function scriptedNomad({ on, ranks = [1, 1, 3, 3, 4, 1], job, group, failing = {}, deployment }: Setting) {
+  const filters: string[] = [];
+  const TaskGroups = [{ Name: "web", Count: 3, Affinities: rankAffinities("fast"), ...group }];
+  const Meta = { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" };
+  const running = { TaskGroup: "web", JobVersion: 0, ClientStatus: "running", DesiredStatus: "run" };
+  const listClients = (filter: string) => {
+    filters.push(filter);
+    if (!filter.startsWith("not (")) return CLIENTS.filter((_, i) => filter.endsWith(`"${ranks[i]}"`));
+    const [, failed = []] = Object.entries(failing).find(([text]) => filter.includes(text)) ?? [];
+    if (failed === "refused") throw new NomadError("rejected", "nodes", "failed to read filter expression");
+    return CLIENTS.filter((_, i) => failed.includes(i + 1));
+  };
+  const send: SendNomadCall = async ({ path, query }, decode) => {
+    if (path === "/v1/nodes") return decode(listClients(query?.["filter"] ?? ""));
+    if (path.endsWith("/deployment")) return decode(deployment ?? null);
+    if (path.endsWith("/allocations"))
+      return decode(on.map((n, i) => ({ ID: `copy-${i}`, Name: `api.web[${i}]`, NodeID: `client-${n}`, ...running })));
+    return decode({ ID: "api", Namespace: "default", Type: "service", Version: 0, Meta, TaskGroups, ...job });
+  };
+  return {
+    reader: new RankedJobReader({ eligibility: eligibilityCalls(send), userJobs: userJobCalls(send) }),
+    filters,
+  };
+}
+
+async function explanationOf(setting: Setting, name = { namespace: "default", jobId: "api" }) {
+  const read = await scriptedNomad(setting).reader.read(name);
+  const spawn = evaluator({ tags: setting.tags ?? [], scoring: { latency_weight: 1 } });
+  const candidates = LATENCIES_MS.map((ms, i) => candidate(i + 1, { latencyUs: ms * 1_000 }));
+  return explainJob(parseRankedJob(Buffer.from(JSON.stringify(read))), {
+    nodes: CLIENTS.map(
+      ({ ID, Name }) => ({ name: Name, trust: "pinned", state: { record: { nomadNodeId: ID } } }) as NodeView,
+    ),
+    decisions: new Map([["fast", await decideOver(candidates, { spawn })]]),
+    warned: new Map(),
+    stays: [{ allocationId: "copy-0", reason: "It can move after 12:05 UTC." }],
+    currentPolicies: ["fast"],
+    incomparable: [],
+    rankedNames: ["fast", "*"],
+    sourceArguments: [],
+    ...setting,
+  });
+}
+
+const explained = async (setting: Setting) => jobExplanationText(await explanationOf(setting), PLAIN);
+
+describe("explainJob, if the ranks do not fit the group", () => {
+  test("compares only the allowed nodes, names the constraint, and prints the cure", async () => {
+    expect((await explained({ on: [5, 5, 3], ...ON_WORKERS })).split("\n")).toEqual([
+      "Job api, group web: 1 of 3 copies on the best nodes by policy fast.",
+      "The best nodes, such as node-1, are ruled out by the job's constraint ${node.class} = worker.",
+      "The job asks to follow the ranks, but those do not fit it.",
+      "",
+      "ALLOCATION  NODE    RANK",
+      "copy-2      node-3  3 (next best)",
+      "copy-0      node-5  4 (worse)",
+      "copy-1      node-5  4 (worse)",
+      "",
+      "node-5 is worse than node-3, node-4 (rank 3): latency 90 ms instead of 60 ms",
+      "",
+      "To rank the nodes that the job may use, run:",
+      "  hypercore policy put fast-class-worker --like fast --among node.class=worker",
+      "  hypercore policy render fast-class-worker",
+      "Replace the blocks of fast in the job with that output, and run the job.",
+    ]);
+  });
+
+  test("compares across pools for a job in all pools, although each pool has a rank 1", async () => {
+    const text = await explained({ on: [6, 6, 1], job: { NodePool: "all" } });
+    expect(text).toMatch(
+      /1 of 3 copies.*only within each pool.*node-6 is worse than node-1, node-2 \(rank 1\): latency/s,
+    );
+    expect(text).toContain("put fast-pool-all --like fast --among node.pool=all\n");
+  });
+
+  test("counts no copies as best if it cannot compare the pools", async () => {
+    const text = await explained({ on: [6, 6, 1], job: { NodePool: "all" }, incomparable: ["fast"] });
+    expect(text).toMatch(/^Job api, group web: 3 copies, with the policy fast\..*node.pool=all/s);
+  });
+
+  test.each<[string, Omit<Setting, "on">]>([
+    ["'node.datacenter=north,west'", { job: { Datacenters: ["*th", "west"] } }],
+    ["'meta.tier!=cold'", { job: where("${meta.tier}", "!=", "cold"), failing: { cold: [1, 2] } }],
+    ["'node.class=a,b'", { group: where("${node.class}", "set_contains_any", "b, a"), failing: { NodeClass: [1, 2] } }],
+    ["attr.driver.podman=1", { group: { Tasks: [{ Driver: "podman" }] }, failing: { podman: [1, 2] } }],
+    ["node.pool=all --among node.class=worker", { ...ON_WORKERS, job: { NodePool: "all" } }],
+    ["node.pool=default", { ranks: [3, 3, 4, 4, 4, 1], tags: ["ibrl:among:node.pool=all"] }],
+    ["node.class=worker", { ...ON_WORKERS, ranks: [1, 1, 5, 5, 5, 5], tags: ["ibrl:among:node.class=archive"] }],
+  ])("advises --among %s", async (selectors, setting) => {
+    expect(await explained({ on: [5], ...setting })).toContain(` --like fast --among ${selectors}\n`);
+  });
+
+  test.each<[string, object]>([
+    ["constraint ${meta.tier} regexp ^hot", where("${meta.tier}", "regexp", "^hot")],
+    ["constraint ${meta.tier} = hot,warm", where("${meta.tier}", "=", "hot,warm")],
+    ['volume "hot"', { Volumes: { data: { Type: "host", Source: "hot" } } }],
+  ])("names the %s, for which it has no selector", async (name, group) => {
+    const text = await explained({ on: [5], group, failing: { hot: [1, 2] } });
+    expect(text).toContain(`ruled out by the job's ${name}.`);
+    expect(text).toMatch(/^(?!.*policy put).*a common class or meta value/s);
+  });
+
+  test("adapts the cure to the leader, the source, a hard constraint and a job that does not follow", async () => {
+    const job = { Meta: {}, Constraints: [rankConstraint("fast")] };
+    const setting = { on: [5], ...ON_WORKERS, job, rankedNames: ["fast", "near-*"], sourceArguments: ["--consul"] };
+    const { groups } = await explanationOf(setting, { namespace: "shop", jobId: "my api" });
+    expect(groups[0]?.cure.join("\n")).toMatch(
+      /^First add the pattern \*.*=worker --consul\n.*--hard --consul\n.*restart -reschedule -group=web -namespace=shop 'my api'$/s,
+    );
+  });
+
+  test("prints no cure for a group that only one node can take", async () => {
+    const text = await explained({ on: [5], ...ON_WORKERS, failing: { worker: [1, 2, 3, 4] } });
+    expect(text).toMatch(/1 of 1 copy on the best.*Only node-5 can take this group/s);
+    expect(text).not.toMatch(/worse than|policy put|can move after/);
+  });
+});
+
+describe("explainJob, if the ranks fit the group", () => {
+  test("names only allowed nodes as better, and gives the leader's reason", async () => {
+    const text = await explained({ on: [5], ...ON_WORKERS, failing: { worker: [1, 3, 4] } });
+    expect(text).toMatch(/\n\nnode-5 is worse than node-2 \(rank 1\).*\ncopy-0: It can move after 12:05 UTC.$/);
+  });
+
+  test("compares across pools by ranks that do", async () => {
+    const setting = { ranks: [1, 1, 3, 3, 4, 4], tags: ["ibrl:among:node.pool=all"], job: { NodePool: "all" } };
+    expect(await explained({ on: [6], ...setting })).toMatch(/^(?!.*policy put).*node-6 is worse than node-1, node-2/s);
+  });
+
+  test("does not blame the values of a node that the policy leaves out", async () => {
+    const text = await explained({ on: [1], ranks: [5, 5, 1, 1, 3, 5], tags: ["ibrl:among:node.class=worker"] });
+    expect(text).toContain("(rank 1): it lacks data, or does not match node.class=worker");
+  });
+
+  test("says in the first line that the ranks are frozen", async () => {
+    expect(await explained({ on: [1], currentPolicies: [] })).toMatch(/^.*by policy fast, whose ranks are frozen/);
+  });
+
+  test.each<[string, object]>([
+    ["constraint ${attr.cpu.numcores} >= 8", where("${attr.cpu.numcores}", ">=", "8")],
+    ["constraint ${meta.a} = ${meta.b}", where("${meta.a}", "=", "${meta.b}")],
+    ["constraint ${meta.a} regexp (?!refused)", where("${meta.a}", "regexp", "(?!refused)")],
+    ['volume "ebs"', { Volumes: { data: { Type: "csi", Source: "ebs" } } }],
+    ['device "nvidia/gpu"', { Tasks: [{ Resources: { Devices: [{ Name: "nvidia/gpu" }] } }] }],
+  ])("says that it cannot judge the %s", async (name, group) => {
+    expect(await explained({ on: [1], group, failing: { refused: "refused" } })).toContain(
+      `cannot judge the job's ${name},`,
+    );
+  });
+
+  test("is silent about distinct_hosts, and the constraints that Nomad adds", async () => {
+    for (const group of [where("", "distinct_hosts"), where("${attr.consul.version}", "semver", ">= 1.8.0")])
+      expect(await explained({ on: [1], group })).not.toContain("judge");
+  });
+});
+
+describe("explainJob, during a deployment", () => {
+  const deployment = (web: object, Status = "running") => ({
+    Status,
+    TaskGroups: { web: { DesiredCanaries: 1, PlacedCanaries: ["copy-3"], ...web } },
+  });
+
+  test("marks the canary, does not count it, and names the promotion in place of the leader's reason", async () => {
+    const text = await explained({ on: [5, 1, 2, 1], deployment: deployment({}) });
+    expect(text).toMatch(/2 of 3 copies.*waits for promotion: `nomad job promote api`.*copy-3 \(canary\)/s);
+    expect(text).not.toContain("can move after");
+  });
+
+  test("names the limit that can keep a canary from being placed", async () => {
+    const group = where("${meta.zone}", "distinct_property", "2");
+    const text = await explained({ on: [1, 1, 2], group, deployment: deployment({ PlacedCanaries: null }) });
+    expect(text).toContain("a canary that does not run. The job's distinct_property on ${meta.zone} counts canaries");
+  });
+
+  test("asks for no promotion that is automatic, done or cancelled", async () => {
+    for (const one of [deployment({ AutoPromote: true }), deployment({ Promoted: true }), deployment({}, "failed")])
+      expect(await explained({ on: [1, 1, 2, 2], deployment: one })).not.toContain("promot");
+  });
+});
+
+describe("RankedJobReader", () => {
+  test("lists the clients once for all jobs with the same policy and constraint", async () => {
+    const { reader, filters } = scriptedNomad({ on: [5], ...ON_WORKERS });
+    await Promise.all(["a", "b", "c"].map((jobId) => reader.read({ namespace: "default", jobId })));
+    expect(filters).toHaveLength(8);
+  });
+});
+
+describe("jobOverviewText", () => {
+  test("counts each group's copies on the best nodes, and gives each reason once", async () => {
+    const named = (jobId: string, setting: Setting) => explanationOf(setting, { namespace: "default", jobId });
+    const jobs = await Promise.all([
+      named("api", { on: [5, 1, 2] }),
+      named("blog", { on: [3, 1, 2], job: { Meta: {} } }),
+      named("cart", { on: [1, 1, 2] }),
+      named("docs", { on: [4, 4, 4], job: { Meta: {} } }),
+      named("encode", { on: [5, 5, 5], ...ON_WORKERS }),
+    ]);
+    expect(jobOverviewText(jobs, PLAIN).split("\n")).toEqual([
+      "JOB     GROUP  POLICY  ON BEST NODES",
+      "api     web    fast    2 of 3",
+      "blog    web    fast    2 of 3",
+      "cart    web    fast    3 of 3",
+      "docs    web    fast    0 of 3",
+      "encode  web    fast    0 of 3",
+      "",
+      "api: It can move after 12:05 UTC.",
+      'blog, docs: Running copies are not moved. The job lacks the line meta { ibrl_follow_ranks = "true" }.',
+      "encode: The best nodes, such as node-1, are ruled out by the job's constraint ${node.class} = worker.",
+      "",
+      "If the ranks do not fit a job, `hypercore cluster explain JOB` prints the commands that cure it.",
+    ]);
+  });
+
+  test("says that a token can hide jobs, if there are none", () => {
+    expect(jobOverviewText([], PLAIN)).toMatch(/^No job has the affinities.*NOMAD_TOKEN/);
+  });
+});
