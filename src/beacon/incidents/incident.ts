@@ -5,7 +5,7 @@
 import type { Finding } from "../diagnosis/findings.js";
 import type { FaultLevel } from "../diagnosis/kinds.js";
 import type { Fault } from "../diagnosis/summary/faults.js";
-import type { Told } from "./told.js";
+import type { Outbox } from "./outbox.js";
 
 /** A fault that returns within this time continues its incident. After it, the incident is settled. */
 export const RETURN_WINDOW_MS = 1_800_000;
@@ -35,8 +35,8 @@ export interface Incident extends Fault {
   partOf?: string;
   /** The list has the newest actions in Nomad, oldest first. */
   actions: readonly IncidentAction[];
-  /** The field is absent until a notification is due. */
-  told?: Told;
+  /** The outbox is absent until a notification is due. The field has the name under which it is stored. */
+  told?: Outbox;
 }
 
 /** This is an entry of the ledger of --nomad-eligibility (features/steering/ledger.ts). */

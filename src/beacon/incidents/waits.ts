@@ -24,7 +24,7 @@ export const LOCATING_MS = 120_000;
 /** The signed history of a fault is final after this time, when all its links have recovered. */
 export const HISTORY_FINAL_AFTER_MS = 60_000;
 
-// 5. A degraded or silenced fault waits until it is neither, and one that comes and goes until it rests (told.ts).
+// 5. A degraded or silenced fault waits until it is neither, and one that comes and goes until it rests (outbox.ts).
 
 export const QUIET_TIME_MS = 30 * 60_000;
 /**

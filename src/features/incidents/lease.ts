@@ -4,7 +4,7 @@
  * wall clocks, and it needs no session.
  */
 import type { Logger } from "pino";
-import { ConsulError, type KvEntry } from "../../agents/consul/api.js";
+import { type CallOptions, ConsulError, type KvEntry } from "../../agents/consul/api.js";
 import type { Lapse } from "../../beacon/incidents/gaps.js";
 import { LEASE_TTL_MS } from "../../beacon/incidents/waits.js";
 import { type Clock, msUntilTick } from "../../runtime/clock.js";
@@ -26,6 +26,24 @@ export interface LeaseDeps {
   /** This callback gets the error of each failed request, and undefined for a successful one. */
   onResult: (error: unknown) => void;
 }
+
+interface StoredLease {
+  /** This is the value's index in Consul, which changes with each renewal. */
+  index: string;
+  /** The field is undefined if the value is not a validly signed lease. */
+  holder: LeaseRecord | undefined;
+  /** This sidecar has seen the same index for a whole TTL. */
+  hasExpired: boolean;
+}
+
+interface Candidate {
+  node: string;
+  offer: Offer;
+  /** While the candidate is the writer, it last read its own lease with this index. */
+  ownIndex: number | undefined;
+}
+
+type Plan = { action: "create"; lease?: undefined } | { action: "renew" | "take-over" | "wait"; lease: StoredLease };
 
 const RENEW_INTERVAL_MS = 5_000;
 /**
@@ -75,9 +93,9 @@ export class Lease {
     }
   }
 
-  /** Resolves with the pause before the next step. */
+  /** Reads the lease, and writes it if this sidecar should hold it. Resolves with the pause before the next step. */
   async #step(signal: AbortSignal): Promise<number> {
-    const { consul, clock, random, sidecars, onResult } = this.deps;
+    const { consul, sidecars, onResult } = this.deps;
     const signing = this.deps.signing();
     // A single node has no links. The writer stays when it is left alone, because it has incidents to end.
     if (signing === undefined || (sidecars() < 2 && !this.#isWriter)) return this.#untilTickAfter(0);
@@ -85,35 +103,54 @@ export class Lease {
     const options = { signal, timeoutMs: RENEW_INTERVAL_MS };
     // A stale value is harmless, because the check-and-set then fails.
     const { value: entry } = await consul.kvGet(key, { ...options, consistency: this.#isWriter ? "default" : "stale" });
-    const holder = entry === null ? undefined : verifyLease(key, entry.value)?.record;
+    const stored = entry === null ? undefined : this.#describe(key, entry);
     const offer = this.deps.offer();
-    // The writer keeps its role if a restored snapshot brings an older lease back, because it knows what has been told.
-    const isOwn = holder?.node === signing.node || (this.#isWriter && Number(entry?.modifyIndex) < this.#ownIndex);
-    if (isOwn) this.#ownIndex = Number(entry?.modifyIndex);
-    if (entry !== null && !isOwn) this.#setWriter(false, holder);
-    if (entry === null || isOwn || this.#hasExpired(entry) || (holder && rankOf(offer) > rankOf(holder))) {
-      const startedMs = clock.monoMs();
-      const value = leaseDocument(offer, signing, clock.nowMs());
-      const sinceMs = this.#beginAttempt(holder?.writtenAtMs);
-      const isWritten = await consul.kvPut(key, value, { ...options, cas: entry?.modifyIndex ?? "0" });
-      const hasLapsed = isOwn ? !this.isHeld : entry !== null && this.#hasExpired(entry);
-      [this.#isRefused, this.#seen, this.#attempt] = [false, undefined, undefined];
-      if (isWritten) {
-        if (sinceMs !== undefined && hasLapsed) this.lapse = { sinceMs, untilMs: clock.nowMs() };
-        this.#heldUntilMs = startedMs + LEASE_TTL_MS;
-        this.#setWriter(true);
-      }
-      onResult(undefined);
-      // A better writer whose tick coincides with the renewal must not lose the race each time.
-      return isWritten ? this.#untilTickAfter(0) : RENEW_INTERVAL_MS * (0.1 + 0.8 * random());
-    }
+    const ownIndex = this.#isWriter ? this.#ownIndex : undefined;
+    const plan = planStep(stored, { node: signing.node, offer, ownIndex });
+
+    if (plan.action === "renew") this.#ownIndex = Number(plan.lease.index);
+    else if (plan.action !== "create") this.#setWriter(false, plan.lease.holder);
+    const pauseMs =
+      plan.action === "wait" ? this.#wait(plan.lease.index) : await this.#write(plan, offer, signing, options);
     onResult(undefined);
+    return pauseMs;
+  }
+
+  #describe(key: string, { value, modifyIndex: index }: KvEntry): StoredLease {
+    return { index, holder: verifyLease(key, value)?.record, hasExpired: this.#hasExpired(index) };
+  }
+
+  /** Writes the lease with check-and-set. Resolves with the pause before the next step. */
+  async #write({ action, lease }: Plan, offer: Offer, signing: SigningContext, options: CallOptions): Promise<number> {
+    const { consul, clock, random } = this.deps;
+    const startedMs = clock.monoMs();
+    const value = leaseDocument(offer, signing, clock.nowMs());
+    const sinceMs = this.#beginAttempt(lease?.holder?.writtenAtMs);
+    const isWritten = await consul.kvPut(leaseKey(signing.datacenter), value, { ...options, cas: lease?.index ?? "0" });
+    // The lease can lapse while Consul holds the write.
+    const hasLapsed = action === "renew" ? !this.isHeld : lease !== undefined && this.#hasExpired(lease.index);
+    this.#isRefused = false;
+    this.#seen = undefined;
+    this.#attempt = undefined;
+    // A better writer whose tick coincides with the renewal must not lose the race each time.
+    if (!isWritten) return RENEW_INTERVAL_MS * (0.1 + 0.8 * random());
+    if (sinceMs !== undefined && hasLapsed) this.lapse = { sinceMs, untilMs: clock.nowMs() };
+    this.#heldUntilMs = startedMs + LEASE_TTL_MS;
+    this.#setWriter(true);
+    return this.#untilTickAfter(0);
+  }
+
+  /** Times the other writer's lease. Returns the pause before the next step. */
+  #wait(index: string): number {
+    const { clock, random, sidecars } = this.deps;
     const restMs = sidecars() * POLL_INTERVAL_PER_NODE_MS - LEASE_TTL_MS;
-    if (restMs > LEASE_TTL_MS && this.#seen !== undefined && this.#seen.index !== entry.modifyIndex) {
+    const wasRenewed = this.#seen !== undefined && this.#seen.index !== index;
+    // In a large cluster, a sidecar that has seen a renewal rests, and others time the lease meanwhile.
+    if (wasRenewed && restMs > LEASE_TTL_MS) {
       this.#seen = undefined;
       return this.#untilTickAfter(restMs * 2 * random());
     }
-    if (this.#seen?.index !== entry.modifyIndex) this.#seen = { index: entry.modifyIndex, atMs: clock.monoMs() };
+    if (this.#seen?.index !== index) this.#seen = { index, atMs: clock.monoMs() };
     return this.#untilTickAfter(LEASE_TTL_MS);
   }
 
@@ -133,8 +170,8 @@ export class Lease {
     return pauseMs + msUntilTick(this.deps.clock.monoMs() + pauseMs, RENEW_INTERVAL_MS);
   }
 
-  #hasExpired({ modifyIndex }: KvEntry): boolean {
-    return this.#seen?.index === modifyIndex && this.deps.clock.monoMs() - this.#seen.atMs >= LEASE_TTL_MS;
+  #hasExpired(index: string): boolean {
+    return this.#seen?.index === index && this.deps.clock.monoMs() - this.#seen.atMs >= LEASE_TTL_MS;
   }
 
   #setWriter(isWriter: boolean, other?: LeaseRecord): void {
@@ -159,6 +196,17 @@ export class Lease {
     [this.#isRefused, this.#isWriter, this.isHeldByOther] = [true, false, true];
     return RETRY_AFTER_REFUSAL_MS;
   }
+}
+
+/** Decides what a sidecar does with the lease that it has read. */
+function planStep(lease: StoredLease | undefined, { node, offer, ownIndex }: Candidate): Plan {
+  if (lease === undefined) return { action: "create" };
+  const { index, holder, hasExpired } = lease;
+  // The writer keeps its role if a restored snapshot brings an older lease back, because it knows what has been sent.
+  const isRestored = ownIndex !== undefined && Number(index) < ownIndex;
+  if (holder?.node === node || isRestored) return { action: "renew", lease };
+  const isBetterWriter = holder !== undefined && rankOf(offer) > rankOf(holder);
+  return { action: hasExpired || isBetterWriter ? "take-over" : "wait", lease };
 }
 
 /**

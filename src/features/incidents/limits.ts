@@ -4,7 +4,7 @@
  */
 import { type Incident, isSettled, KEEP_MS } from "../../beacon/incidents/incident.js";
 import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
-import { isMuted } from "../../beacon/incidents/told.js";
+import { isMuted } from "../../beacon/incidents/outbox.js";
 
 export const MAX_SETTLED_INCIDENTS = 1_000;
 /** This limit applies to bad links, to degraded faults and to silenced faults, each on their own. */

@@ -14,7 +14,7 @@ import { causeWordsOf } from "../../beacon/diagnosis/wording.js";
 import { type Gap, isGap } from "../../beacon/incidents/gaps.js";
 import { type Incident, type IncidentAction, isSettled, RETURN_WINDOW_MS } from "../../beacon/incidents/incident.js";
 import { accountsFor, relationOf, signedEndOf } from "../../beacon/incidents/relation.js";
-import { withoutQuietTime } from "../../beacon/incidents/told.js";
+import { withoutQuietTime } from "../../beacon/incidents/outbox.js";
 import { HISTORY_FINAL_AFTER_MS, LOCATING_MS } from "../../beacon/incidents/waits.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { DAY_MS } from "../../beacon/text/time-text.js";

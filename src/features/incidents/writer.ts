@@ -27,7 +27,7 @@ export interface WriterDeps {
   /** Resolves with undefined if the cluster's records are not current. Rejects with ConsulError. */
   observe: (signal: AbortSignal) => Promise<Omit<Observation, "previous"> | undefined>;
   /** The notifier keeps its state in the incidents, so that the next writer knows what remains to be told. */
-  notifier: Pick<Notifier, "toldOf" | "offer" | "standBy"> | undefined;
+  notifier: Pick<Notifier, "outboxOf" | "offer" | "standBy"> | undefined;
 }
 
 /** The stored incidents are read again at this interval, in case somebody has deleted or restored them. */
@@ -67,7 +67,7 @@ export class Writer {
       const sent = store.incidents().filter(({ id }) => ids.has(id));
       for (const incident of sent.slice(0, MAX_WRITES_PER_ROUND)) {
         const next =
-          signing && fitIncident(this.#withTold(this.#drafts.get(incident.id) ?? incident), signing, clock.nowMs());
+          signing && fitIncident(this.#withOutbox(this.#drafts.get(incident.id) ?? incident), signing, clock.nowMs());
         if (next === undefined || signing === undefined || isDeepStrictEqual(next.told, incident.told)) continue;
         this.#drafts.set(next.id, next);
         await store.put(next, signing, clock.nowMs(), { signal });
@@ -117,7 +117,7 @@ export class Writer {
     const onLeftOut = (fault: Fault) => void this.#leftOut.push(fault);
     const isChanged = (one: Incident): boolean => !isDeepStrictEqual(one, stored.get(one.id));
     const next = trackIncidents(current, { onLeftOut, ...observation }, nowMs).flatMap((tracked) => {
-      const one = this.#withTold(tracked);
+      const one = this.#withOutbox(tracked);
       const fitted = isChanged(one) ? fitIncident(one, signing, nowMs) : stored.get(one.id);
       if (fitted === undefined) onLeftOut(one);
       return fitted ?? stored.get(one.id) ?? [];
@@ -153,9 +153,9 @@ export class Writer {
     logger.warn(fields, "some faults have no incident, because they exceed a limit");
   }
 
-  #withTold(incident: Incident): Incident {
-    const told = this.deps.notifier?.toldOf(incident);
-    return told === undefined || told === incident.told ? incident : { ...incident, told };
+  #withOutbox(incident: Incident): Incident {
+    const outbox = this.deps.notifier?.outboxOf(incident);
+    return outbox === undefined || outbox === incident.told ? incident : { ...incident, told: outbox };
   }
 
   #log(incident: Incident, before: Incident | undefined): void {

@@ -33,6 +33,7 @@ import type { PeerReach } from "../probe/links/reach-history.js";
 import type { ConsulHealth } from "../self/consul-health.js";
 import type { FailedAgents } from "./failed-agents.js";
 import { FormerStates } from "./former-states.js";
+import { type ConsulReports, judgeLiveness } from "./liveness.js";
 import { type MissingNode, serversMissingFromQuorum } from "./missing-nodes.js";
 import type { MissingReader } from "./missing-reader.js";
 import { attachSilences, type SilenceReader } from "./silence-reader.js";
@@ -269,15 +270,8 @@ export class ClusterView {
  * `buildNodeViews` combines this information on the cluster into one view for each node. Both the sidecar and the CLI
  * supply it.
  */
-export interface NodeViewSources {
-  /** This is the name of the local node. It is absent in the CLI. */
-  own?: string;
+export interface NodeViewSources extends Omit<ConsulReports, "sidecars"> {
   nodes: readonly CatalogNode[];
-  /** The map has each entry of `nodes` that has left Consul's catalog, by name, with the reason. */
-  removed?: ReadonlyMap<string, NodeFault>;
-  missing?: readonly MissingNode[];
-  /** The field is true if Consul's health data on the nodes is current. */
-  isCatalogCurrent: boolean;
   /** The map has the results of the local node's probes, keyed by the peer's public key. */
   reach?: ReadonlyMap<string, PeerReach>;
   registry: Registry;
@@ -323,7 +317,9 @@ function buildNodeView(node: CatalogNode, inputs: NodeViewSources): NodeView {
   if (state?.knownUntilMs !== undefined) view.knownUntilMs = state.knownUntilMs;
   const entry = inputs.registry.byNode(node.node);
   const { key } = entry?.verified ?? (state?.ok === true ? state.verified : {});
-  Object.assign(view, judgeLiveness(node.node, key?.hex, inputs), node.node === inputs.own && { alive: true });
+  const reports = { sidecars: inputs.registry.sidecars, ...inputs };
+  const liveness = judgeLiveness(node.node, reports, key && inputs.reach?.get(key.hex));
+  Object.assign(view, liveness, node.node === inputs.own && { alive: true });
   if (view.fault !== undefined && hasLeftAsPlanned(view.fault, state, inputs.registry))
     view.fault = { ...view.fault, isMaintenance: true, isDrained: true };
   const signed = state?.ok === true && view.trust !== "expired" ? undefined : signedStateOf(state);
@@ -343,38 +339,6 @@ function hasLeftAsPlanned(fault: NodeFault, state: StateResult | undefined, regi
   const signed = signedStateOf(state);
   if (signed?.record.isDrained !== true || fault.failureTolerance !== undefined) return false;
   return ["node-down", "agent-down", "sidecar-down"].includes(fault.what) && registry.knowsKey(signed);
-}
-
-/** Decides whether a node is alive, from the local probes and from Consul's health data if that is current. */
-function judgeLiveness(
-  node: string,
-  key: string | undefined,
-  { own, registry: { sidecars }, removed, missing, isCatalogCurrent, reach }: NodeViewSources,
-): Pick<NodeView, "alive" | "fault"> {
-  const { answeredAtMs, silentSinceMs } = reach?.get(key ?? "") ?? {};
-  const found = sidecars?.get(node);
-  // The local sidecar is evidently running, whatever Consul reports.
-  const fault = node === own && found?.what !== "unhealthy" ? undefined : found;
-  const ofMissing = missing?.find((one) => one.node === node)?.fault;
-  // If the catalog has a sidecar on the node, its checks decide whether the node is down.
-  const gone = removed?.get(node) ?? (node === own || sidecars?.has(node) ? undefined : ofMissing);
-  const reported = gone ?? (isCatalogCurrent ? fault : undefined);
-  const now = reported?.what === "node-down" ? { ...ofMissing, ...reported } : reported;
-  if (now?.what === "node-down" && answeredAtMs !== undefined && silentSinceMs === undefined)
-    return { alive: true, fault: { ...now, what: "agent-down" } };
-  // Consul notices dead nodes one by one. The probes show when each one vanished.
-  if (now?.what === "node-down" && silentSinceMs !== undefined && now.sinceMs !== undefined)
-    return { alive: false, fault: { ...now, sinceMs: Math.min(now.sinceMs, silentSinceMs), isSilent: true } };
-  if (gone !== undefined) return { alive: false, fault: now ?? gone };
-  if (now !== undefined)
-    return { alive: now.what !== "node-down", fault: silentSinceMs === undefined ? now : { ...now, isSilent: true } };
-  if (isCatalogCurrent && node !== own && sidecars?.has(node) !== true) return {};
-  if (silentSinceMs !== undefined)
-    return { ...(isCatalogCurrent && { alive: true }), fault: { what: "no-answer", sinceMs: silentSinceMs } };
-  // A reply to a probe shows that the node is alive even while Consul is down.
-  if (isCatalogCurrent || answeredAtMs !== undefined)
-    return { alive: true, ...(fault?.what === "unhealthy" && { fault }) };
-  return fault === undefined ? {} : { fault };
 }
 
 /**

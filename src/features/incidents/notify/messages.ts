@@ -16,7 +16,7 @@ import {
 } from "../../../beacon/incidents/wording.js";
 import { formatSinceUtc, formatUtcTime } from "../../../beacon/text/time-text.js";
 import { escapeCharacter, UNSAFE_CHARACTERS } from "../../../runtime/unsafe-text.js";
-import type { MessageStatus } from "../../../beacon/incidents/told.js";
+import type { MessageStatus } from "../../../beacon/incidents/outbox.js";
 import type { Webhook } from "../settings.js";
 import type { NoticeChange } from "./notice.js";
 

@@ -1,4 +1,4 @@
-import type { MessageStatus } from "../../../beacon/incidents/told.js";
+import type { MessageStatus } from "../../../beacon/incidents/outbox.js";
 import type { Clock } from "../../../runtime/clock.js";
 
 export interface NoticeChange {

@@ -5,7 +5,7 @@
 import type { Logger } from "pino";
 import type { Incident } from "../../../beacon/incidents/incident.js";
 import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
-import { type Told, withDueMessage, withSentCount } from "../../../beacon/incidents/told.js";
+import { type Outbox, withDueMessage, withSentCount } from "../../../beacon/incidents/outbox.js";
 import {
   GROUP_WAIT_MS,
   HAND_OVER_AFTER_MS,
@@ -99,9 +99,9 @@ export class Notifier {
   }
 
   /** Returns what the writer must store with the incident. It is the same object if nothing has changed. */
-  toldOf(incident: Incident): Told | undefined {
-    const told = this.#withSent(incident);
-    return withDueMessage(told === incident.told ? incident : { ...incident, told }, this.deps.clock.nowMs());
+  outboxOf(incident: Incident): Outbox | undefined {
+    const outbox = this.#withSent(incident);
+    return withDueMessage(outbox === incident.told ? incident : { ...incident, told: outbox }, this.deps.clock.nowMs());
   }
 
   /**
@@ -225,7 +225,7 @@ export class Notifier {
       });
   }
 
-  #withSent({ id, told }: Incident): Told | undefined {
+  #withSent({ id, told }: Incident): Outbox | undefined {
     return told && withSentCount(told, this.#sentById.get(id) ?? 0);
   }
 

@@ -6,7 +6,7 @@ import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { FAULT_SCOPES } from "../../../beacon/diagnosis/places.js";
 import { NODE_CONDITIONS } from "../../../beacon/diagnosis/summary/faults.js";
 import { type Incident, INCIDENT_ID_RULE } from "../../../beacon/incidents/incident.js";
-import { decodeTold } from "../../../beacon/incidents/told.js";
+import { decodeOutbox } from "../../../beacon/incidents/outbox.js";
 import {
   array,
   checked,
@@ -104,7 +104,7 @@ export const storedIncident: Field<Incident> = object({
     }),
   ),
   actions: arrayOrEmpty(object({ atMs: time, node: text, what: text, reason: string, isDryRun: flag })),
-  told: field(decodeTold),
+  told: field(decodeOutbox),
 });
 
 function readSides(value: unknown): Finding["sides"] {

@@ -1,6 +1,6 @@
 import { Gaps } from "../../../../src/beacon/incidents/gaps.js";
 import { relationOf } from "../../../../src/beacon/incidents/relation.js";
-import { withDueMessage } from "../../../../src/beacon/incidents/told.js";
+import { withDueMessage } from "../../../../src/beacon/incidents/outbox.js";
 import { incidentText } from "../../../../src/beacon/incidents/wording.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { trackIncidents } from "../../../../src/features/incidents/tracker.js";

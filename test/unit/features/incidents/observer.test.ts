@@ -1,6 +1,6 @@
 import type { Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import type { Incident } from "../../../../src/beacon/incidents/incident.js";
-import { withDueMessage, withSentCount } from "../../../../src/beacon/incidents/told.js";
+import { withDueMessage, withSentCount } from "../../../../src/beacon/incidents/outbox.js";
 import { incidentText } from "../../../../src/beacon/incidents/wording.js";
 import { omitUndefined } from "../../../../src/beacon/omit-undefined.js";
 import { measuredLinks } from "../../../../src/beacon/quality/links.js";

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import type { Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import { type Incident, isSettled } from "../../../../src/beacon/incidents/incident.js";
-import { withDueMessage } from "../../../../src/beacon/incidents/told.js";
+import { withDueMessage } from "../../../../src/beacon/incidents/outbox.js";
 import { incidentText, returnsText } from "../../../../src/beacon/incidents/wording.js";
 import { keptOf, MAX_SETTLED_INCIDENTS } from "../../../../src/features/incidents/limits.js";
 import { type Observation, trackIncidents } from "../../../../src/features/incidents/tracker.js";

@@ -3,7 +3,7 @@ import { omitUndefined } from "../../../../../src/beacon/omit-undefined.js";
 import type { DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import type { Message } from "../../../../../src/features/incidents/notify/messages.js";
 import { Notifier } from "../../../../../src/features/incidents/notify/notifier.js";
-import { decodeTold } from "../../../../../src/beacon/incidents/told.js";
+import { decodeOutbox } from "../../../../../src/beacon/incidents/outbox.js";
 import { statusError } from "../../../../../src/features/incidents/notify/post.js";
 import { VirtualTime } from "../../../../harness/virtual-time.js";
 
@@ -47,7 +47,7 @@ function cluster(refusal: (message: Message) => Error | false = () => false) {
     if (world.outages.length > 0) return;
     if (!world.isWriter) return notifier.standBy();
     for (const [id, one] of incidents)
-      set(id, { told: decodeTold(JSON.parse(JSON.stringify(notifier.toldOf(one) ?? null))) });
+      set(id, { told: decodeOutbox(JSON.parse(JSON.stringify(notifier.outboxOf(one) ?? null))) });
     notifier.offer([...incidents.values()]);
   };
   const pass = async (ms: number) => {
@@ -334,9 +334,9 @@ describe("Notifier", () => {
   });
 });
 
-describe("decodeTold", () => {
+describe("decodeOutbox", () => {
   test.each([undefined, null, 3, {}, { status: "firing", sent: -1, due: [] }, { status: "firing", sent: 0, due: [1] }])(
     "ignores %j",
-    (value) => expect(decodeTold(value)).toBeUndefined(),
+    (value) => expect(decodeOutbox(value)).toBeUndefined(),
   );
 });

@@ -1,0 +1,161 @@
+/**
+ * Decides which messages are due for an incident. The result is stored with the incident before a message is sent, and
+ * again after it, so that the next sender continues if this one dies (a transactional outbox). Pure.
+ */
+import * as json from "../json/json-fields.js";
+import { type RecordOf, stringEnum, trueOrAbsent } from "../records/fields.js";
+import { QUIET_TIME_MS } from "./waits.js";
+
+export type MessageStatus = "firing" | "resolved";
+const messageStatus = stringEnum<MessageStatus>(["firing", "resolved"]);
+
+/** The outbox has the messages of one incident that were sent, and those that are due. It is stored as `told`. */
+export type Outbox = RecordOf<typeof outboxFields>;
+const outboxFields = {
+  /** The newest message has this status, whether it has been sent or is due. */
+  status: messageStatus,
+  /** The receiver has accepted this many messages. */
+  sent: json.count,
+  /** These messages follow, the oldest first. */
+  due: json.field((due): readonly MessageStatus[] => json.array(messageStatus).read(due).slice(0, MAX_DUE_MESSAGES)),
+  /** Messages have been due since this time. The field is absent if none is. Release 0.4 does not keep it. */
+  dueSinceMs: json.lenient(json.count),
+  /** Since this time, the fault of the last `firing` has been only degraded. */
+  degradedAtMs: json.lenient(json.count),
+  /** The last `firing` is about a single link. */
+  isAboutLink: trueOrAbsent,
+  /** The incident has returned after a `resolved`. */
+  hasReturned: trueOrAbsent,
+  /** The incident has been silenced since the last `firing`. */
+  wasSilenced: trueOrAbsent,
+  /** The end of a silence last caused a `firing` at this time, in Unix milliseconds. */
+  unsilencedAtMs: json.lenient(json.count),
+};
+
+/** These are the fields of an incident that the rules need. */
+interface IncidentState {
+  told?: Outbox | undefined;
+  /** This is the present level. The finding has the worst one. */
+  level: string;
+  finding: { level: string; scope: string };
+  silence?: { mode: string };
+  partOf?: string;
+  sinceMs: number;
+  untilMs?: number;
+  isCutShort?: true;
+}
+
+/** A shorter fault that was over before a sender saw it is listed, but wakes nobody. */
+const MIN_MISSED_FAULT_MS = 60_000;
+/** Stored incidents come from other nodes. An honest sender has this many only if its receiver is down for hours. */
+const MAX_DUE_MESSAGES = 16;
+
+/** Adds the message that the incident's state calls for. Returns the same object if nothing changes. */
+export function withDueMessage(incident: IncidentState, nowMs: number): Outbox | undefined {
+  const outbox = nextOutbox(incident, nowMs);
+  return outbox !== undefined && outbox.due.length > 0 && outbox.dueSinceMs === undefined
+    ? { ...outbox, dueSinceMs: nowMs }
+    : outbox;
+}
+
+/** A node can write its own `known` key, so that key must not hide its fault. */
+export function isMuted({ silence }: Pick<IncidentState, "silence">): boolean {
+  return silence !== undefined && silence.mode !== "known";
+}
+
+function nextOutbox(incident: IncidentState, nowMs: number): Outbox | undefined {
+  const { told: outbox, untilMs } = incident;
+  if (untilMs !== undefined) return afterEnd(incident, untilMs, nowMs);
+  if (outbox === undefined) return isAlarming(incident) ? firstFiring(incident) : undefined;
+  switch (phaseOf(outbox)) {
+    case "firing":
+      return whileFiring(outbox, incident, nowMs);
+    case "subsiding":
+      return whileSubsiding(outbox, incident, nowMs);
+    case "resolved":
+      return isAlarming(incident) ? firingAgain(outbox) : outbox;
+  }
+}
+
+/** An outbox is `subsiding` while the fault of its last `firing` is only degraded. */
+function phaseOf({ status, degradedAtMs }: Outbox): MessageStatus | "subsiding" {
+  return degradedAtMs === undefined ? status : "subsiding";
+}
+
+/** Returns whether an ongoing incident needs a message of its own. */
+function isAlarming(incident: IncidentState): boolean {
+  return incident.level === "bad" && incident.partOf === undefined && !isMuted(incident);
+}
+
+function firstFiring({ finding }: IncidentState): Outbox {
+  return { status: "firing", sent: 0, due: ["firing"], ...(finding.scope === "link" && { isAboutLink: true }) };
+}
+
+function firingAgain({ wasSilenced: _, ...outbox }: Outbox): Outbox {
+  return append({ ...outbox, hasReturned: true }, "firing");
+}
+
+function whileFiring(outbox: Outbox, incident: IncidentState, nowMs: number): Outbox {
+  if (incident.level !== "bad") return { ...outbox, degradedAtMs: nowMs };
+  if (isMuted(incident)) return outbox.wasSilenced ? outbox : { ...outbox, wasSilenced: true };
+  if (incident.partOf !== undefined) return outbox;
+  if (outbox.isAboutLink && incident.finding.scope !== "link") return afterLocating(outbox);
+  return outbox.wasSilenced ? afterSilence(outbox, nowMs) : outbox;
+}
+
+/** The diagnosis has traced a link's fault to a node. A message that is still due will say so. */
+function afterLocating({ isAboutLink: _, ...outbox }: Outbox): Outbox {
+  return outbox.due.length > 0 ? outbox : append(outbox, "firing");
+}
+
+/** A fault that hovers around the limit of its silence must not cause a message at each crossing. */
+function afterSilence(outbox: Outbox, nowMs: number): Outbox {
+  if (nowMs - (outbox.unsilencedAtMs ?? -Infinity) < QUIET_TIME_MS) return outbox;
+  const { wasSilenced: _, ...unsilenced } = outbox;
+  return append({ ...unsilenced, unsilencedAtMs: nowMs }, "firing");
+}
+
+/** A mild rest of the fault can last for months, and must not keep its next bad phase from causing a message. */
+function whileSubsiding(outbox: Outbox, { level }: IncidentState, nowMs: number): Outbox {
+  const { degradedAtMs = nowMs, ...undated } = outbox;
+  if (level === "bad" || outbox.status === "resolved") return undated;
+  return nowMs - degradedAtMs >= QUIET_TIME_MS ? append(undated, "resolved") : outbox;
+}
+
+function afterEnd(incident: IncidentState, untilMs: number, nowMs: number): Outbox | undefined {
+  const { told: outbox, finding, partOf, sinceMs, isCutShort } = incident;
+  // The death of a silenced node ends its fault too, but that is no recovery to announce.
+  if (isMuted(incident) && isCutShort) return outbox;
+  const hasRested = nowMs - untilMs >= QUIET_TIME_MS;
+  if (outbox !== undefined) {
+    const mayResolve = outbox.status === "firing" && (hasRested || !outbox.hasReturned);
+    return mayResolve ? append(outbox, "resolved") : outbox;
+  }
+  // The fault came and went while no sender ran, as during an outage of Consul.
+  const wasAlarming = finding.level === "bad" && !partOf && !isMuted(incident);
+  const isWorthTelling = wasAlarming && untilMs - sinceMs >= MIN_MISSED_FAULT_MS && !hasRested;
+  return isWorthTelling ? { status: "resolved", sent: 0, due: ["firing", "resolved"] } : undefined;
+}
+
+/** The fault of a node that was retired will not return, so its `resolved` need not wait. */
+export function withoutQuietTime(outbox: Outbox): Outbox {
+  const { hasReturned: _, ...rest } = outbox;
+  return rest;
+}
+
+/** Removes the due messages among the first `sent`. Returns the same object if there are none. */
+export function withSentCount(outbox: Outbox, sent: number): Outbox {
+  const count = Math.min(sent - outbox.sent, outbox.due.length);
+  if (count <= 0) return outbox;
+  const { dueSinceMs: _, ...undated } = outbox;
+  return { ...(count < outbox.due.length ? outbox : undated), sent: outbox.sent + count, due: outbox.due.slice(count) };
+}
+
+/** Reads a stored value. Returns undefined if it is absent or invalid, so an ongoing incident is then told again. */
+export function decodeOutbox(value: unknown): Outbox | undefined {
+  return json.lenient(json.object(outboxFields)).read(value);
+}
+
+function append(outbox: Outbox, status: MessageStatus): Outbox {
+  return { ...outbox, status, due: [...outbox.due.slice(0, MAX_DUE_MESSAGES - 1), status] };
+}
