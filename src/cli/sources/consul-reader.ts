@@ -33,6 +33,9 @@ export interface ReaderTrust {
   file?: Uint8Array;
 }
 
+/** An agent that hangs altogether must not double the wait. */
+const SECOND_TRY_TIMEOUT_MS = 3_000;
+
 export type DeniedPart = "pins" | "states";
 
 /** Returns a verified view of every node in the datacenter. Rejects with ConsulError. */
@@ -57,7 +60,7 @@ export async function readCluster(
   } = options;
   const call = omitUndefined({ signal, datacenter: wanted });
   onProgress("asking the Consul agent");
-  const datacenter = wanted ?? (await (onDenied ? readAgentOrInstance(consul, call) : consul.self(call))).datacenter;
+  const datacenter = wanted ?? (await readAgentOrInstance(consul, call, onDenied !== undefined)).datacenter;
   onProgress(`reading ${datacenter}`);
   const pins = new PinStore([]);
   const lists = new AllowListStore(trust.operators);
@@ -115,13 +118,24 @@ export async function readCluster(
   return withPeerMeasurements(views, systemClock.nowMs(), options.cache);
 }
 
-/** A token that may not read the agent learns its datacenter from a sidecar's service, if it can see one. */
-async function readAgentOrInstance(consul: ConsulApi, options: ReadOptions): Promise<{ datacenter: string }> {
+/**
+ * A sidecar's service tells the datacenter too. That helps a token that may not read the agent, and while Consul accepts
+ * no writes: an agent does not describe itself during its own pending write.
+ */
+async function readAgentOrInstance(
+  consul: ConsulApi,
+  options: ReadOptions,
+  mayBeDenied: boolean,
+): Promise<{ datacenter: string }> {
   try {
     return await consul.self(options);
   } catch (error) {
-    if (!isPermissionError(error)) throw error;
-    const instance = (await undefinedOnError("permission", readInstances(consul, options)))?.value[0];
+    const isTimeout = error instanceof ConsulError && error.code === "timeout";
+    if (!isTimeout && !(mayBeDenied && isPermissionError(error))) throw error;
+    const instances = isTimeout
+      ? await readInstances(consul, { timeoutMs: SECOND_TRY_TIMEOUT_MS, ...options }).catch(() => undefined)
+      : await undefinedOnError("permission", readInstances(consul, options));
+    const instance = instances?.value[0];
     if (instance === undefined) throw error;
     return instance;
   }

@@ -127,7 +127,7 @@ export class ConsulHealth {
     return this.#currentOutage("consul-agent", this.#agent)?.reason === "no-answer" ? "unreachable" : "connected";
   }
 
-  /** Returns the agent's description of itself, or undefined if the last poll got none. */
+  /** Returns the agent's description of itself, or undefined if the last poll found that it gives none. */
   get agent(): AgentSelf | undefined {
     return this.#agentSelf;
   }
@@ -280,7 +280,9 @@ export class ConsulHealth {
       writes?.reset();
     }
     if (writes?.isFailing) this.#writesFailedAtMs = this.#polledAtMs;
-    this.#agentSelf = "value" in self ? self.value : undefined;
+    // An agent does not describe itself while one of its own writes hangs. The sidecar must go on writing to notice that.
+    const isOnlyHeldUp = "error" in self && isTimeout(self.error) && "value" in leader;
+    if (!isOnlyHeldUp) this.#agentSelf = "value" in self ? self.value : undefined;
     if ("value" in self) this.bindAddress = self.value.bindAddress;
     this.deps.ownAgent?.observe(this.#agentSelf, "error" in leader ? leader.error : undefined);
     if ("error" in self) onError(self.error);
@@ -374,6 +376,10 @@ function connectionAdviceForError(error: unknown): ConnectionAdvice | undefined 
 /** Returns true if the error is a response from the agent, such as "no leader" or "permission denied". */
 function isErrorResponse(error: unknown): boolean {
   return error instanceof ConsulError && !["unreachable", "timeout", "aborted"].includes(error.code);
+}
+
+function isTimeout(error: unknown): boolean {
+  return error instanceof ConsulError && error.code === "timeout";
 }
 
 function isPermanentError(error: unknown): boolean {

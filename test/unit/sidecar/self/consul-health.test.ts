@@ -77,6 +77,17 @@ describe("ConsulHealth", () => {
     expect([during, await hasLackedAfter(25, true), await hasLackedAfter(5, true)]).toEqual(expected);
   });
 
+  test("keeps the agent's last description while only that request hangs, so that the node goes on writing", async () => {
+    const { sources, clock, agent, failing } = fixture();
+    await sources.poll(never);
+    agent.self = () => failing(fault("timeout"));
+    clock.ms += 5_000;
+    expect(await sources.poll(never)).toBe(SELF);
+    agent.leader = fault("no-leader");
+    clock.ms += 5_000;
+    expect(await sources.poll(never)).toBeUndefined();
+  });
+
   test("names a closed RPC port, and dates the outage from the loss of the servers although the agent responded later", async () => {
     const server = { address: "192.0.2.1", port: 8300, failure: "blocked" as const, sinceMs: STARTED_AT_MS };
     const { sources, clock, agent, failing } = fixture({ unreachedServer: () => server });
