@@ -12,6 +12,8 @@ const SAMPLE_INTERVAL_MS = 5_000;
 const HEALTHY_AFTER_MS = 15_000;
 /** The database fails over at any moment between two rounds of the leader, and two checks of a job. */
 const MAX_OFFSET_MS = 30_000;
+/** A run ends early once all copies have followed, but not before a wrong move would have begun. */
+const MIN_LAST_STAY_MS = 7 * MINUTE_MS;
 
 export interface Failovers {
   nodes: number;
@@ -54,6 +56,8 @@ export async function playFailovers(seed: number, scenario: Failovers) {
     for (let passedMs = 0; passedMs < minutes * MINUTE_MS; passedMs += SAMPLE_INTERVAL_MS) {
       await time.pass(SAMPLE_INTERVAL_MS);
       awayMs += SAMPLE_INTERVAL_MS * shareOutside(zone);
+      const isLast = index === scenario.staysMinutes.length - 1;
+      if (isLast && passedMs >= MIN_LAST_STAY_MS && shareOutside(zone) === 0) break;
     }
   }
   const stops = await mover.end();

@@ -19,6 +19,14 @@ describe("resolveSettings", () => {
   });
 
   test.each([
+    [{}, 300_000, 60_000],
+    [{ IBRL_NOMAD_FOLLOW_AFTER: "5m" }, 300_000, 300_000],
+    [{ IBRL_NOMAD_FOLLOW_AFTER: "20s" }, 20_000, 20_000],
+  ])("with %j, lets jobs follow after %i ms, and %i ms after a failover", (env, usualMs, afterFailoverMs) => {
+    expect(resolve({}, env).placement.followDelays).toEqual({ usualMs, afterFailoverMs });
+  });
+
+  test.each([
     [true, [true, "yes", 1, "ON"]],
     [false, [false, "no", 0, "off"]],
   ])("takes each spelling of %s for a setting that is on or off", (isOn, spellings) => {
