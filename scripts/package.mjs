@@ -24,19 +24,14 @@ import { capture, root } from "./children.mjs";
 import { addNodeToSbom, LICENCES } from "./sbom.mjs";
 import { setup } from "./setup.mjs";
 
-/** This is the newest LTS release that needs only libraries which every host has. Node.js 26 needs libatomic. */
-const NODE = {
-  version: "24.24.0",
-  integrity: {
-    x64: "sha512-xYN4A7XAcYxmqIBttSk7fqc+bJzsZoID7vOkRt0Q15P21Sjc9NdoOQWk94YYs8LQNaCUhN7P0Kz0quC7Q6+/TA==",
-    arm64: "sha512-pxQg6NSyNSbDkc/kp1M+AiVWL5piml+GwA7qVlho/cwdJ/7EHbxWGlyM4rnaDtsSN6opRIRQb3mt0tzoslDotQ==",
-  },
-};
 const DEBIAN = { x64: "amd64", arm64: "arm64" };
 const NAME = "hypercore-ibrl";
 const UNIT = `${NAME}.service`;
 const HOME = `/usr/lib/${NAME}`;
 const output = join(root, "packages");
+
+/** The module exists only after the build. */
+const nodeJsModule = () => import(join(root, "dist/dev/binaries/node-js.js"));
 
 async function run(...command) {
   const { code, output: text } = await capture(command);
@@ -58,17 +53,13 @@ async function versionOf({ version }) {
 async function makeTree(directory, packed, architecture, work) {
   await run("tar", "-xzf", packed, "-C", work);
   renameSync(join(work, "package"), directory);
-  const name = `node-linux-${architecture}`;
-  await run("npm", "pack", `${name}@${NODE.version}`, "--pack-destination", work, "--silent");
-  const archive = join(work, `${name}-${NODE.version}.tgz`);
-  const found = `sha512-${createHash("sha512").update(readFileSync(archive)).digest("base64")}`;
-  if (found !== NODE.integrity[architecture])
-    throw new Error(`${name}@${NODE.version} is not the pinned file: it has ${found}`);
+  const { downloadNodeJs, NODE_JS } = await nodeJsModule();
+  const archive = await downloadNodeJs(architecture, work);
   await run("tar", "-xzf", archive, "-C", work, "package/bin/node", "package/LICENSE");
   renameSync(join(work, "package/bin/node"), join(directory, "bin/node"));
   renameSync(join(work, "package/LICENSE"), join(directory, "LICENSE.node"));
   rmSync(join(work, "package"), { recursive: true });
-  addNodeToSbom(directory, NODE.version);
+  addNodeToSbom(directory, NODE_JS.version);
   const start = '#!/bin/sh\nhere=$(dirname "$(readlink -f "$0")")\nexec "$here/bin/node" "$here/bin/run.js" "$@"\n';
   writeFileSync(join(directory, "hypercore"), start, { mode: 0o755 });
 }
@@ -85,7 +76,7 @@ function maintainerOf({ DEBFULLNAME: name, DEBEMAIL: address }) {
 function copyrightOf(home) {
   return [
     `${NAME} is licensed under the Apache License, Version 2.0. On Debian, its text is in\n/usr/share/common-licenses/Apache-2.0.`,
-    `The package contains Node.js ${NODE.version}, with this licence:`,
+    `The package contains Node.js, with this licence:`,
     readFileSync(join(home, "LICENSE.node"), "utf8"),
     "It also contains these libraries, with their licences:",
     readFileSync(join(home, LICENCES), "utf8"),

@@ -114,7 +114,7 @@ export async function nomadNotice(cluster: LocalCluster): Promise<string> {
 /** Tells the user of --try-job how to begin. `file` contains the environment variables for the user's shell. */
 export function jobNotice({ name }: LocalNode, file: string): string {
   return [
-    `${name} has no sidecar. To run it there as a Nomad job (docs/how-to/install-as-nomad-job.md), begin in another terminal with:`,
+    `${name} has no sidecar. To run it there as a Nomad job (docs/how-to/run-the-job-file.md), begin in another terminal with:`,
     `  . ${file}`,
   ].join("\n");
 }

@@ -220,7 +220,7 @@ beforeAll(async () => {
   [host, world] = [lab.space(0), lab.space(1)];
   await wireHosts();
   await host.start("web", "/usr/bin/python3", "-m", "http.server", "--bind=127.0.0.1", "8099");
-  const tarball = await packTarball(builtProject(), lab.folder.path);
+  const tarball = await packTarball(builtProject());
   writeFileSync(join(lab.folder.path, "ibrl.tar.gz"), tarball);
   tarballSha256 = createHash("sha256").update(tarball).digest("hex");
   const engine = await lab.startDocker(0);

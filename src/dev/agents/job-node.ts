@@ -89,7 +89,7 @@ export async function runSidecarJob(
   nomadBinary: string,
   signal: AbortSignal,
 ): Promise<string> {
-  const tarball = await serveTarball(await packTarball(projectRoot(), runFolder), signal);
+  const tarball = await serveTarball(await packTarball(projectRoot()), signal);
   const file = writeJobEnvironment(runFolder, node, nomadBinary, tarball);
   const script = `. ${shellQuote(file)} && exec nomad job run -detach nomad/sidecar.nomad.hcl`;
   await execute("/bin/sh", ["-c", script], { cwd: projectRoot(), env: {}, signal });

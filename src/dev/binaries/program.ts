@@ -66,11 +66,11 @@ export async function usableProgram({ name, progress }: BinaryRequest, path: str
   return null;
 }
 
-/** Compares the major and minor numbers of a version such as "1.16.3" with a minimum such as "1.14". */
+/** Compares a version such as "1.16.3" or "1.11.1+ent" with a minimum such as "1.14" or "1.11.1". */
 export function isVersionAtLeast(version: string, minimum: string): boolean {
-  const [major = 0, minor = 0] = version.split(".").map(Number);
-  const [minMajor = 0, minMinor = 0] = minimum.split(".").map(Number);
-  return major > minMajor || (major === minMajor && minor >= minMinor);
+  const numbers = version.split(".").map((part) => Number.parseInt(part, 10));
+  const differences = minimum.split(".").map((part, index) => (numbers[index] ?? 0) - Number(part));
+  return (differences.find((difference) => difference !== 0) ?? 0) >= 0;
 }
 
 export function findOnPath(program: string, env: NodeJS.ProcessEnv): string | null {

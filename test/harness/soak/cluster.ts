@@ -83,7 +83,7 @@ export class SoakCluster extends JobLab {
   /** Runs the job file and tarball of a built project, and waits until Nomad has replaced every sidecar. */
   async deploy(project: string, settings: Record<string, string> = {}): Promise<void> {
     const replaced = (await this.running()).map(({ ID }) => ID);
-    this.publish(await packTarball(project, this.folder.path));
+    this.publish(await packTarball(project));
     await this.run(
       "nomad job run -detach -var tarball_url=$URL -var tarball_sha256=$SHA256 -var settings_file=settings.json " +
         "-var consul_http_addr=https://127.0.0.1:8501 -var consul_client_certificate=true " +

@@ -1,0 +1,41 @@
+import { execFileSync } from "node:child_process";
+import { mkdirSync, readFileSync, statSync, utimesSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { packProgram } from "../../../../src/dev/binaries/program-archive.js";
+import { tempDir } from "../../../harness/temp-dir.js";
+
+const FILES = [
+  "package.json",
+  "oclif.manifest.json",
+  "bin/run.js",
+  "dist/program/a.js",
+  "dist/page/a.js",
+  "dist/proto/grpc/a.proto",
+  "nomad/a.hcl",
+];
+const NODE_JS = Buffer.from("node");
+
+function project(files: readonly string[], mode: number): string {
+  const root = tempDir("ibrl-archive-");
+  for (const file of files) {
+    mkdirSync(dirname(join(root, file)), { recursive: true });
+    writeFileSync(join(root, file), file, { mode });
+    utimesSync(join(root, file), mode, mode);
+  }
+  return root;
+}
+
+describe("packProgram", () => {
+  test("gives a checkout and an unpacked tarball the same bytes", () => {
+    const checkout = project([...FILES, "dist/proto/messages.js", "src/main.ts"], 0o600);
+    const unpacked = project([...FILES.toReversed(), "bin/node"], 0o755);
+    expect(Buffer.compare(packProgram(checkout, NODE_JS), packProgram(unpacked, NODE_JS))).toBe(0);
+  });
+
+  test("makes an archive that tar unpacks, with a Node.js that can be run", () => {
+    const cwd = tempDir("ibrl-archive-");
+    execFileSync("tar", ["-xf", "-"], { cwd, input: packProgram(project(FILES, 0o600), NODE_JS) });
+    expect(FILES.map((file) => readFileSync(join(cwd, "hypercore-ibrl", file), "utf8"))).toEqual(FILES);
+    expect(statSync(join(cwd, "hypercore-ibrl/bin/node")).mode & 0o100).toBe(0o100);
+  });
+});
