@@ -28,6 +28,8 @@ export interface HttpCall {
   signal?: AbortSignal | undefined;
   /** If this is true, status 404 is passed to the decoder and is not an error. */
   mayBeAbsent?: boolean;
+  /** If this is true, the response needs no body, and status 204 is a success too. */
+  mayBeEmpty?: boolean;
 }
 
 export interface HttpResponse {
@@ -173,7 +175,8 @@ export class AgentHttp {
 
   async #readBody(call: HttpCall, response: IncomingMessage): Promise<HttpResponse> {
     const { statusCode: status = 0, headers } = response;
-    const isSuccess = status === 200 || (status === 404 && call.mayBeAbsent === true);
+    const isSuccess =
+      status === 200 || (status === 404 && call.mayBeAbsent === true) || (status === 204 && call.mayBeEmpty === true);
     const chunks: Buffer[] = [];
     let sizeBytes = 0;
     for await (const chunk of response as AsyncIterable<Buffer>) {

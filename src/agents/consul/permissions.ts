@@ -4,8 +4,8 @@ import { type CallOptions, ConsulError } from "./api.js";
 import type { Transport } from "./transport.js";
 
 export interface WriteTarget {
-  resource: "key" | "session";
-  /** This is the key, or the node of the session. */
+  resource: "key" | "session" | "node" | "acl";
+  /** This is the key, the node, or the node of the session. It is empty for `acl`. */
   name: string;
 }
 

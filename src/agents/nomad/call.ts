@@ -20,6 +20,8 @@ export interface NomadCall {
    */
   stale?: boolean;
   maxBytes?: number;
+  /** If this is true, the response's body is not read, because Nomad sends none. */
+  mayBeEmpty?: boolean;
 }
 
 export const NODE_LIST: NomadCall = { operation: "nodes", needs: "node:read", path: "/v1/nodes" };

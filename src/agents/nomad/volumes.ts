@@ -38,14 +38,15 @@ export function volumeCalls(send: SendNomadCall) {
       const call = { operation: "evaluate job", needs: "namespace:evaluate-job", method: "PUT" } as const;
       return send({ ...call, path: `${jobPath(jobId)}/evaluate`, body: { JobID: jobId } }, () => {});
     },
-    /** Creates a directory that only this user can open. */
-    create: (name: string, clientId: string, userId: number): Promise<void> => {
+    /** Creates a directory that only this user can open. Several allocations can mount a shared one. */
+    create: (name: string, clientId: string, userId: number, { isShared = false } = {}): Promise<void> => {
+      const AccessMode = isShared ? "single-node-multi-writer" : "single-node-writer";
       const Volume = {
         Name: name,
         NodeID: clientId,
         PluginID: "mkdir",
         Parameters: { mode: "0700", uid: String(userId) },
-        RequestedCapabilities: [{ AttachmentMode: "file-system", AccessMode: "single-node-writer" }],
+        RequestedCapabilities: [{ AttachmentMode: "file-system", AccessMode }],
       };
       const call = { operation: "create volume", needs: "namespace:host-volume-create", method: "PUT" } as const;
       return send({ ...call, path: "/v1/volume/host/create", body: { Volume } }, () => {}, CHANGE_OPTIONS);

@@ -37,7 +37,7 @@ export function checkBind(
   server: ServerKind,
   bind: HostPort,
   security: { insecureBind: boolean; mtls: boolean },
-  logger: Logger,
+  logger: Pick<Logger, "warn">,
 ): void {
   if (isLoopback(bind.host) || security.mtls) return;
   const address = formatHostPort(bind);

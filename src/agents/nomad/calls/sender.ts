@@ -50,7 +50,10 @@ export function createSender(settings: NomadSettings, limits: NomadLimits, onSki
             { ...options, timeoutMs: timeoutMs + waitMs * WAIT_JITTER_FACTOR },
           );
     return http.call(request, (response) =>
-      read(parseJsonBody(response), response.headers["x-nomad-index"]?.toString()),
+      read(
+        call.mayBeEmpty === true ? undefined : parseJsonBody(response),
+        response.headers["x-nomad-index"]?.toString(),
+      ),
     );
   };
 

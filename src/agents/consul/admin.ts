@@ -1,0 +1,102 @@
+/**
+ * Implements the calls of `hypercore install` and `uninstall`, which have a management token. They are apart from
+ * connect.ts, so that a sidecar does not load them.
+ */
+import * as json from "../../beacon/json/json-fields.js";
+import type { Field } from "../../beacon/records/fields.js";
+import type { ConsulSettings } from "./settings.js";
+import { MAX_LIST_RESPONSE_BYTES, Transport } from "./transport.js";
+
+export type ConsulAdmin = ReturnType<typeof connectConsulAdmin>;
+
+/** Throws SettingsError if a certificate file cannot be used. Every call rejects only with ConsulError. */
+export function connectConsulAdmin(settings: ConsulSettings) {
+  const transport = new Transport(settings, { retriesRateLimit: true });
+  const call = <T>(request: { method: string; path: string; body?: unknown }, result: Field<T>, query = {}) =>
+    transport.call(undefined, {
+      operation: request.path.split("/").slice(1, 3).join("."),
+      needs: "the policy global-management",
+      request,
+      query,
+      maxBytes: MAX_LIST_RESPONSE_BYTES,
+      decode: (response) => result.read(response.json()),
+    });
+  const get = <T>(path: string, result: Field<T>, query = {}) => call({ method: "GET", path }, result, query);
+  const put = <T>(path: string, body: unknown, result: Field<T>) => call({ method: "PUT", path, body }, result);
+  const remove = async (path: string, query = {}) =>
+    void (await call({ method: "DELETE", path }, json.anyValue, query));
+
+  return {
+    close: () => transport.close(),
+    agentConfig: () => get("/agent/self", agentConfig),
+    /** With auto_encrypt or auto_config, these CAs sign the certificates of the client agents. */
+    connectRoots: () =>
+      get("/connect/ca/roots", json.property("Roots", json.arrayOrEmpty(json.property("RootCert", json.text)))),
+
+    policies: () => get("/acl/policies", json.arrayOrEmpty(listedPolicy)),
+    policyRules: (id: string) => get(`/acl/policy/${id}`, json.property("Rules", json.stringOrEmpty)),
+    /** Creates the policy, or replaces the one with this ID. Returns its ID. */
+    putPolicy: (policy: { id: string | undefined; name: string; description: string; rules: string }) => {
+      const body = { Name: policy.name, Description: policy.description, Rules: policy.rules };
+      return put(policy.id === undefined ? "/acl/policy" : `/acl/policy/${policy.id}`, body, policyId);
+    },
+    deletePolicy: (id: string) => remove(`/acl/policy/${id}`),
+
+    tokensWithPolicy: (id: string) => get("/acl/tokens", json.arrayOrEmpty(listedToken), { policy: id }),
+    tokenSecret: (accessor: string) => get(`/acl/token/${accessor}`, secret),
+    /** Returns the secret of a new token that has the policy with this ID. */
+    createToken: (Description: string, ID: string) => put("/acl/token", { Description, Policies: [{ ID }] }, secret),
+    deleteToken: (accessor: string) => remove(`/acl/token/${accessor}`),
+
+    /** Removes a service from the catalog, or the whole node if no service is given. */
+    deregister: async (Node: string, ServiceID?: string) =>
+      void (await put("/catalog/deregister", { Node, ServiceID }, json.anyValue)),
+    kvDeletePrefix: (prefix: string) =>
+      remove(`/kv/${prefix.split("/").map(encodeURIComponent).join("/")}`, { recurse: "true" }),
+  };
+}
+
+const policyId = json.property("ID", json.text);
+const secret = json.property("SecretID", json.text);
+const listedPolicy = json.object({ id: json.at("ID", json.text), name: json.at("Name", json.text) });
+const listedToken = json.object({
+  accessor: json.at("AccessorID", json.text),
+  description: json.at("Description", json.stringOrEmpty),
+  policies: json.at("Policies", json.arrayOrEmpty(json.property("Name", json.text))),
+  hasIdentity: json.at(
+    "",
+    json.mapped(json.anyObject, (token) =>
+      Object.keys(token).some((key) => /Identities$|^Roles$|^Templated/.test(key)),
+    ),
+  ),
+});
+
+/** A port that is turned off is -1. */
+const port = json.field((value) => (typeof value === "number" && value > 0 ? value : undefined));
+const isSet = (path: string) => json.at(path, json.equals(true));
+
+/** Consul does not promise to keep the fields of DebugConfig, so none of them is required. */
+const agentConfig = json.mapped(
+  json.property(
+    "DebugConfig",
+    json.object({
+      httpPort: json.at("HTTPPort", port),
+      httpsPort: json.at("HTTPSPort", port),
+      verifiesHttps: isSet("TLS.HTTPS.VerifyIncoming"),
+      // Consul before 1.12 has these two.
+      verifiedHttps: isSet("VerifyIncomingHTTPS"),
+      verifiedAll: isSet("VerifyIncoming"),
+      signsClients: isSet("AutoEncryptAllowTLS"),
+      isSignedClient: isSet("AutoEncryptTLS"),
+      configuresClients: isSet("AutoConfig.Authorizer.Enabled"),
+      isConfiguredClient: isSet("AutoConfig.Enabled"),
+    }),
+  ),
+  (config) => ({
+    httpPort: config.httpPort,
+    httpsPort: config.httpsPort,
+    wantsClientCertificate: config.verifiesHttps || config.verifiedHttps || config.verifiedAll,
+    usesConnectCa:
+      config.signsClients || config.isSignedClient || config.configuresClients || config.isConfiguredClient,
+  }),
+);

@@ -1,0 +1,60 @@
+/** Reads what an install must know about Nomad's clients. */
+import * as json from "../../../beacon/json/json-fields.js";
+import { undefinedOnError } from "../../agent-error.js";
+import { jobRead, nodePath, type SendNomadCall } from "../call.js";
+import { decodeNode, stringMap } from "../decode.js";
+import { listedClientFields } from "../eligibility.js";
+
+export type ClientDetails = ReturnType<typeof decodeClient>;
+
+export function clientCalls(send: SendNomadCall) {
+  return {
+    /** Returns undefined if Nomad has forgotten the client. */
+    clientDetails: (id: string) =>
+      undefinedOnError("not-found", send({ operation: "node", needs: "node:read", path: nodePath(id) }, decodeClient)),
+    /** Lists the ports of the region's running and pending allocations. */
+    portUses: () => {
+      const filter = 'DesiredStatus == "run" and (ClientStatus == "pending" or ClientStatus == "running")';
+      const query = { namespace: "*", resources: "true", task_states: "false", filter };
+      return send(jobRead("allocations", "/v1/allocations", query), json.array(portUse).read);
+    },
+  };
+}
+
+/** Nomad writes the ports as a list such as `22,8000-8100`. */
+const portRanges = json.mapped(json.stringOrEmpty, (list) =>
+  [...list.matchAll(/(\d+)(?:\s*-\s*(\d+))?/g)].map(([, first, last = first]) => ({
+    first: Number(first),
+    last: Number(last),
+  })),
+);
+
+const client = json.object({
+  ...listedClientFields,
+  name: json.at("Name", json.text),
+  attributes: json.at("Attributes", stringMap),
+  meta: json.at("Meta", stringMap),
+  hasExecDriver: json.at("Drivers.exec.Healthy", json.equals(true)),
+  /** The map has the ID of each dynamic host volume by its name, and an empty ID for a static one. */
+  volumes: json.at("HostVolumes", json.mapOf(json.property("ID", json.stringOrEmpty))),
+  reservedPorts: json.at("ReservedResources.Networks.ReservedHostPorts", portRanges),
+});
+
+function decodeClient(value: unknown, index?: string) {
+  const { attributes, ...details } = client.read(value);
+  return {
+    ...details,
+    version: attributes.get("nomad.version") ?? "",
+    architecture: attributes.get("cpu.arch") ?? "",
+    consulNode: attributes.get("unique.consul.name"),
+    consulDatacenter: attributes.get("consul.datacenter"),
+    hasVolumePlugin: attributes.has("plugins.host_volume.mkdir.version"),
+    zone: decodeNode(value, index).zone,
+  };
+}
+
+const portUse = json.object({
+  clientId: json.at("NodeID", json.text),
+  jobId: json.at("JobID", json.text),
+  ports: json.at("AllocatedResources.Shared.Ports", json.arrayOrEmpty(json.property("Value", json.count))),
+});

@@ -1,0 +1,136 @@
+/** Implements the calls that submit a job file, and that follow its allocations. */
+import * as json from "../../../beacon/json/json-fields.js";
+import { undefinedOnError } from "../../agent-error.js";
+import { JOB_LIST, jobPath, jobRead, jobWrite, type SendNomadCall } from "../call.js";
+import { stringMap } from "../decode.js";
+import { jobNames } from "../eligibility.js";
+
+/** Both texts are HCL, as for `nomad job run -var-file`. */
+export interface JobFile {
+  source: string;
+  variables: string;
+}
+
+export type SubmittedJob = ReturnType<typeof submittedJob.read>;
+export type TaskAllocation = ReturnType<typeof taskAllocation.read>;
+
+export function jobFileCalls(send: SendNomadCall) {
+  const parse = ({ source, variables }: JobFile) =>
+    send(jobWrite("parse", "/v1/jobs/parse", { JobHCL: source, Variables: variables }), json.anyObject.read);
+  return {
+    /** Returns whether the file differs from the registered job. It changes nothing, and rejects if the job is invalid. */
+    differs: async (file: JobFile): Promise<boolean> => {
+      const Job = await parse(file);
+      const call = jobWrite("plan", `${jobPath(String(Job["ID"]))}/plan`, { Job, Diff: true });
+      return !(await send(call, json.property("Diff.Type", json.equals("None")).read));
+    },
+    /** Registers the job. Nomad keeps the file with it, for `nomad job inspect -hcl` and its web UI. */
+    submit: async (file: JobFile): Promise<void> => {
+      const Submission = { Format: "hcl2", Source: file.source, Variables: file.variables };
+      await send(jobWrite("register", "/v1/jobs", { Job: await parse(file), Submission }), () => {});
+    },
+    submittedJob: (jobId: string) =>
+      undefinedOnError("not-found", send(jobRead("job", jobPath(jobId)), submittedJob.read)),
+    /** Lists the jobs of all namespaces that are not stopped, and whose ID starts with the prefix. */
+    jobsInAnyNamespace: (prefix: string) =>
+      send({ ...JOB_LIST, query: { prefix, namespace: "*" } }, (value) =>
+        jobNames(value, (job) => job["Stop"] !== true),
+      ),
+    /** The list includes ended allocations, also those of a purged job. */
+    taskAllocations: (jobId: string) => {
+      const query = { filter: `JobID == ${JSON.stringify(jobId)}` };
+      return send(jobRead("allocations", "/v1/allocations", query), json.array(taskAllocation).read);
+    },
+    /** Returns true if the allocation has health checks in Nomad's own registry, and all of them pass. */
+    passesChecks: (allocationId: string) =>
+      send(jobRead("checks", `/v1/client/allocation/${allocationId}/checks`), (value) => {
+        const results = [
+          ...json
+            .mapOf(json.property("Status", json.equals("success")))
+            .read(value)
+            .values(),
+        ];
+        return results.length > 0 && results.every(Boolean);
+      }),
+    /** Names the resources that were exhausted in the job's latest evaluation that failed to place an allocation. */
+    exhaustedResources: (jobId: string) =>
+      send(jobRead("job evaluations", `${jobPath(jobId)}/evaluations`), (value) => {
+        const failed = json
+          .array(evaluation)
+          .read(value)
+          .filter(({ failures }) => failures.size > 0);
+        const [latest] = failed.toSorted((a, b) => b.index - a.index);
+        return [...(latest?.failures.values() ?? [])].flatMap((exhausted) => [...exhausted.keys()]);
+      }),
+  };
+}
+
+const evaluation = json.object({
+  index: json.at("CreateIndex", json.count),
+  failures: json.at("FailedTGAllocs", json.mapOf(json.property("DimensionExhausted", json.mapOf(json.anyValue)))),
+});
+
+const task = json.object({
+  driver: json.at("Driver", json.string),
+  user: json.at("User", json.stringOrEmpty),
+  env: json.at("Env", stringMap),
+  args: json.at("Config.args", json.arrayOrEmpty(json.string)),
+  artifacts: json.at("Artifacts", json.arrayOrEmpty(json.anyObject)),
+});
+
+const submittedJob = json.object({
+  version: json.at("Version", json.count),
+  isStopped: json.at("Stop", json.equals(true)),
+  isFinished: json.at("Status", json.equals("dead")),
+  meta: json.at("Meta", stringMap),
+  pool: json.at("NodePool", json.text),
+  datacenters: json.at("Datacenters", json.arrayOrEmpty(json.string)),
+  priority: json.at("Priority", json.count),
+  staggerNs: json.at("Update.Stagger", json.withDefault(json.number, 0)),
+  constraints: json.at(
+    "Constraints",
+    json.arrayOrEmpty(json.object({ LTarget: json.stringOrEmpty, Operand: json.string, RTarget: json.stringOrEmpty })),
+  ),
+  groups: json.at(
+    "TaskGroups",
+    json.array(
+      json.object({
+        name: json.at("Name", json.text),
+        isSticky: json.at("EphemeralDisk.Sticky", json.equals(true)),
+        tasks: json.at("Tasks", json.array(task)),
+      }),
+    ),
+  ),
+});
+
+const taskEvent = json.object({
+  type: json.at("Type", json.stringOrEmpty),
+  message: json.at("DisplayMessage", json.stringOrEmpty),
+});
+
+const taskAllocation = json.mapped(
+  json.object({
+    id: json.at("ID", json.text),
+    clientId: json.at("NodeID", json.text),
+    group: json.at("TaskGroup", json.text),
+    jobVersion: json.at("JobVersion", json.count),
+    index: json.at("CreateIndex", json.count),
+    isWanted: json.at("DesiredStatus", json.equals("run")),
+    status: json.at("ClientStatus", json.text),
+    tasks: json.at(
+      "TaskStates",
+      json.mapOf(json.object({ State: json.stringOrEmpty, Events: json.arrayOrEmpty(taskEvent) })),
+    ),
+  }),
+  ({ status, tasks, ...allocation }) => {
+    const [[taskName, state] = ["", undefined]] = tasks;
+    return {
+      ...allocation,
+      hasEnded: status !== "pending" && status !== "running",
+      /** The jobs of an install have one task in each group. */
+      task: taskName,
+      isTaskRunning: status === "running" && state?.State === "running",
+      events: state?.Events ?? [],
+    };
+  },
+);
