@@ -33,6 +33,8 @@ import IdentityAdopt from "./identity/adopt.js";
 import IdentityExport from "./identity/export.js";
 import IdentityRotate from "./identity/rotate.js";
 import IdentityShow from "./identity/show.js";
+import Install from "./install/install.js";
+import Uninstall from "./install/uninstall.js";
 import NotifyTest from "./notify/test.js";
 import PolicyCheck from "./policy/check.js";
 import PolicyGet from "./policy/get.js";
@@ -94,6 +96,7 @@ export const COMMANDS: Record<string, Command.Class> = {
   "identity:export": IdentityExport,
   "identity:rotate": IdentityRotate,
   "identity:show": IdentityShow,
+  install: Install,
   "notify:test": NotifyTest,
   "policy:check": PolicyCheck,
   "policy:get": PolicyGet,
@@ -122,6 +125,7 @@ export const COMMANDS: Record<string, Command.Class> = {
   "trust:recompute": TrustRecompute,
   "trust:show": TrustShow,
   "trust:unpin": TrustUnpin,
+  uninstall: Uninstall,
   "volume:create": VolumeCreate,
   "volume:delete": VolumeDelete,
 };

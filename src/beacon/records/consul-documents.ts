@@ -32,7 +32,7 @@ export const NETWORK_CHECK_ID = "ibrl-network";
 export const EVENT_NAME = "ibrl";
 /** The Consul sessions of all controllers belong to this entry of the catalog, which has no agent and is no host. */
 export const CONTROLLER_NODE = "hypercore-ibrl-controller";
-const KV_ROOT = "ibrl/v1";
+export const KV_ROOT = "ibrl/v1";
 export const NODES_PREFIX = `${KV_ROOT}/nodes/`;
 export const STATE_SUFFIX = "/state";
 

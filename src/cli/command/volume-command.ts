@@ -1,20 +1,25 @@
 /** The base class of `volume create` and `volume delete`, which call Nomad with the variables of the `nomad` command. */
 import type { NomadConnection } from "../../agents/nomad/connect.js";
-import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
+import { type NomadSettings, nomadSettingsFrom } from "../../agents/nomad/settings.js";
 import { warnIfTokenLeavesHost } from "../flags/other-host.js";
 import type { VolumeChanges } from "../sources/volumes/state-volumes.js";
 import { pluralize } from "../terminal/format-values.js";
 import { printable } from "../terminal/printable.js";
 import { PlainCommand } from "./plain-command.js";
 
+/** Reads the variables of the `nomad` command, and warns if the token would leave the host unencrypted. */
+export function nomadSettingsOfShell(): NomadSettings {
+  const settings = nomadSettingsFrom(process.env);
+  const { address, token } = settings;
+  if (token !== null && !address.secure && address.socketPath === null)
+    warnIfTokenLeavesHost("NOMAD_TOKEN", address.host, "Set NOMAD_ADDR to an https:// address.");
+  return settings;
+}
+
 export abstract class VolumeCommand extends PlainCommand {
   protected async connect(): Promise<NomadConnection> {
     const { connectNomad } = await import("../../agents/nomad/connect.js");
-    const settings = nomadSettingsFrom(process.env);
-    const { address, token } = settings;
-    if (token !== null && !address.secure && address.socketPath === null)
-      warnIfTokenLeavesHost("NOMAD_TOKEN", address.host, "Set NOMAD_ADDR to an https:// address.");
-    return connectNomad(settings);
+    return connectNomad(nomadSettingsOfShell());
   }
 
   /** Prints the changes, sets the exit code, and returns the document for --json. */

@@ -1,7 +1,7 @@
 import { Flags } from "@oclif/core";
 import { CommandError } from "../../cli/command/command-error.js";
 import { VolumeCommand } from "../../cli/command/volume-command.js";
-import { deleteStateVolumes, JOB_ID } from "../../cli/sources/volumes/state-volumes.js";
+import { deleteVolumes, JOB_ID, VOLUME_NAME } from "../../cli/sources/volumes/state-volumes.js";
 import { systemClock } from "../../runtime/clock.js";
 
 export default class VolumeDelete extends VolumeCommand {
@@ -26,6 +26,9 @@ export default class VolumeDelete extends VolumeCommand {
         "job-running",
         `The job still needs its volumes. First run \`nomad job stop -purge ${JOB_ID}\`.`,
       );
-    return this.report("Deleted", await deleteStateVolumes(nomad.volumes, flags.force, systemClock));
+    return this.report(
+      "Deleted",
+      await deleteVolumes(nomad.volumes, { name: VOLUME_NAME, force: flags.force }, systemClock),
+    );
   }
 }

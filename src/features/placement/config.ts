@@ -19,18 +19,21 @@ export function loadPlacementConfig(
   { placement: settings, stateDir }: { placement: PlacementSettings; stateDir: string },
   runtime: Runtime,
 ): PlacementConfig {
-  const notAName = settings.rankedPolicies.find(
-    (name) => name !== "*" && !POLICY_NAME_RULE.test(name.replace(/\*$/, "")),
+  checkRankedNames(settings.rankedPolicies);
+  const metrics = createPlacementMetrics(runtime.metrics.registry);
+  const clusterPolicy = readClusterPolicy(settings.clusterPolicy, metrics.wasmObserver, (hash) =>
+    wasLastClusterPolicy(stateDir, hash),
   );
+  return { settings, metrics, clusterPolicy };
+}
+
+/** Throws SettingsError for an entry of --nomad-policies that is neither a name nor a pattern. */
+export function checkRankedNames(entries: readonly string[]): void {
+  const notAName = entries.find((name) => name !== "*" && !POLICY_NAME_RULE.test(name.replace(/\*$/, "")));
   if (notAName !== undefined)
     throw new SettingsError(
       "--nomad-policies",
       `${JSON.stringify(notAName)} is not a policy name. Store a file with \`hypercore policy put\`, and give its name, ` +
         "or its beginning followed by *",
     );
-  const metrics = createPlacementMetrics(runtime.metrics.registry);
-  const clusterPolicy = readClusterPolicy(settings.clusterPolicy, metrics.wasmObserver, (hash) =>
-    wasLastClusterPolicy(stateDir, hash),
-  );
-  return { settings, metrics, clusterPolicy };
 }

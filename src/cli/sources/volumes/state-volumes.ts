@@ -1,4 +1,4 @@
-/** Creates and deletes the dynamic host volumes in which the sidecars of nomad/sidecar.nomad.hcl store their keys. */
+/** Creates and deletes the dynamic host volumes in which the sidecars of a Nomad job store their keys. */
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import { NomadError } from "../../../agents/nomad/api.js";
 import type { NomadVolumes, VolumeClient } from "../../../agents/nomad/volumes.js";
@@ -12,6 +12,7 @@ const MAX_CONCURRENT_CHANGES = 4;
 const RELEASE_TIMEOUT_MS = 60_000;
 const READY_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 2_000;
+const CLIENT_GONE = "Nomad cannot reach it. If it is gone for good, run `hypercore volume delete --force`";
 
 /** The fields have the meaning of the job's variables. A datacenter can contain `*`, and the pool can be `all`. */
 export interface VolumeRequest {
@@ -64,8 +65,12 @@ export async function waitUntilReady(
   return { done: done.filter((client) => !pending.includes(client)), failed: [...failed, ...late] };
 }
 
-/** Deletes all volumes, and names their clients by ID. Rejects with NomadError. */
-export async function deleteStateVolumes(volumes: NomadVolumes, force: boolean, clock: Clock): Promise<VolumeChanges> {
+/** Deletes all volumes of this name, and names their clients by ID. Rejects with NomadError. */
+export async function deleteVolumes(
+  volumes: NomadVolumes,
+  { name, force }: { name: string; force: boolean },
+  clock: Clock,
+): Promise<VolumeChanges> {
   const changes: VolumeChanges = { done: [], failed: [] };
   const deadlineMs = clock.monoMs() + RELEASE_TIMEOUT_MS;
   const deleteWhenReleased = async (id: string): Promise<void> => {
@@ -78,7 +83,7 @@ export async function deleteStateVolumes(volumes: NomadVolumes, force: boolean, 
       await deleteWhenReleased(id);
     }
   };
-  await forEachConcurrently(await volumes.named(VOLUME_NAME), MAX_CONCURRENT_CHANGES, ({ id, clientId }) =>
+  await forEachConcurrently(await volumes.named(name), MAX_CONCURRENT_CHANGES, ({ id, clientId }) =>
     recordOutcome(changes, clientId, deleteWhenReleased(id)),
   );
   return changes;
@@ -91,7 +96,9 @@ async function recordOutcome(changes: VolumeChanges, client: string, change: Pro
     changes.done.push(client);
   } catch (error) {
     if (!(error instanceof NomadError) || ["permission", "unreachable", "no-leader"].includes(error.code)) throw error;
-    changes.failed.push({ client, reason: error.message });
+    // Nomad's own advice names a parameter of its API.
+    const isClientGone = error.message.includes("force=true");
+    changes.failed.push({ client, reason: isClientGone ? CLIENT_GONE : error.message });
   }
 }
 
@@ -105,7 +112,7 @@ function canRunJob(client: VolumeClient, { datacenters, pool }: VolumeRequest): 
   return client.isReady && client.hasExecDriver && isInPool && isInDatacenter;
 }
 
-function matchesGlob(text: string, pattern: string): boolean {
+export function matchesGlob(text: string, pattern: string): boolean {
   const literals = pattern.split("*").map((literal) => literal.replace(/\W/g, "\\$&"));
   return new RegExp(`^${literals.join(".*")}$`).test(text);
 }

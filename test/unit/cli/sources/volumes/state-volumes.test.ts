@@ -3,7 +3,8 @@ import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import type { NomadVolumes, VolumeClient } from "../../../../../src/agents/nomad/volumes.js";
 import {
   createStateVolumes,
-  deleteStateVolumes,
+  deleteVolumes,
+  VOLUME_NAME,
   waitUntilReady,
 } from "../../../../../src/cli/sources/volumes/state-volumes.js";
 import { skippingClock } from "../../../../harness/manual-clock.js";
@@ -73,12 +74,12 @@ test("waitUntilReady: waits until a client reports its volume, but not forever",
   expect(await wait("slow", "stuck")).toMatchObject({ done: ["slow"], failed: [{ client: "stuck" }] });
 });
 
-test("deleteStateVolumes: waits for a volume that is in use, but not forever", async () => {
+test("deleteVolumes: waits for a volume that is in use, but not forever", async () => {
   const clock = skippingClock();
   const nomad = nomadWith([], ["stopping", "stuck"], (id) => {
     if (id === "stuck" || clock.ms < 15_000) throw new NomadError("conflict", "delete volume", "in use");
   });
-  expect(await deleteStateVolumes(nomad, false, clock)).toEqual({
+  expect(await deleteVolumes(nomad, { name: VOLUME_NAME, force: false }, clock)).toEqual({
     done: ["stopping"],
     failed: [{ client: "stuck", reason: "in use" }],
   });

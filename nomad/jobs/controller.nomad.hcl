@@ -1,0 +1,245 @@
+# Runs the tasks that need more rights than a sidecar has. Nomad moves them if their client goes away.
+# `hypercore install` submits this job. sidecar.nomad.hcl describes the variables that both jobs have.
+
+variable "install" {
+  type = object({ id = string, secrets_version = string })
+}
+
+variable "clients" {
+  type = object({
+    namespace = string, node_pool = string, datacenters = list(string), consul_datacenter = string,
+    excluded  = list(string), priority = number,
+  })
+}
+
+variable "tarballs" {
+  type = map(object({ url = string, sha256 = string }))
+}
+
+variable "settings" {
+  description = "The controllers' environment variables."
+  type        = map(string)
+}
+
+variable "secrets" {
+  description = "Items of the Nomad variable nomad/jobs/hypercore-ibrl-controller/controller, which only that group can read."
+  type        = list(string)
+}
+
+variable "controllers" {
+  description = "Number of controllers. One of them ranks the clients and moves allocations, and the other waits."
+  type        = number
+}
+
+variable "volume_flags" {
+  description = "Flags of the task that gives rebooted clients their sidecar back, and can create volumes. Empty: no such task."
+  type        = list(string)
+}
+
+locals {
+  is_uploaded = values(var.tarballs)[0].url == ""
+  variable    = "nomad/jobs/hypercore-ibrl-controller/controller"
+  controller = {
+    name     = "controller", count = var.controllers, memory = 384, args = ["controller"],
+    settings = var.settings, secrets = var.secrets,
+  }
+  volumes = {
+    name     = "volumes", count = min(1, length(var.volume_flags)), memory = 128, args = concat(["volume", "create"], var.volume_flags),
+    settings = {}, secrets = [],
+  }
+}
+
+job "hypercore-ibrl-controller" {
+  namespace   = var.clients.namespace
+  node_pool   = var.clients.node_pool
+  datacenters = var.clients.datacenters
+  priority    = var.clients.priority
+
+  meta {
+    install_id      = var.install.id
+    secrets_version = var.install.secrets_version
+  }
+
+  constraint {
+    attribute = "${attr.consul.datacenter}"
+    value     = var.clients.consul_datacenter
+  }
+
+  constraint {
+    attribute = "${attr.cpu.arch}"
+    operator  = "set_contains_any"
+    value     = join(",", keys(var.tarballs))
+  }
+
+  dynamic "constraint" {
+    for_each = var.clients.excluded
+    content {
+      attribute = "${node.unique.id}"
+      operator  = "!="
+      value     = constraint.value
+    }
+  }
+
+  dynamic "group" {
+    for_each = [for group in [local.controller, local.volumes] : group if group.count > 0]
+    labels   = [group.value.name]
+    content {
+      count = group.value.count
+
+      constraint {
+        distinct_hosts = true
+      }
+
+      # A task that fails moves to another client, because its own may lack the program.
+      restart {
+        attempts = 0
+        mode     = "fail"
+      }
+
+      reschedule {
+        delay          = "5s"
+        delay_function = "exponential"
+        max_delay      = "1m"
+        unlimited      = true
+      }
+
+      # Nomad replaces no allocation of a failed deployment.
+      update {
+        healthy_deadline  = "8760h"
+        progress_deadline = "8761h"
+      }
+
+      network {
+        port "grpc" {}
+        port "http" {}
+      }
+
+      dynamic "volume" {
+        for_each = local.is_uploaded ? ["program"] : []
+        labels   = [volume.value]
+        content {
+          type        = "host"
+          source      = "hypercore-ibrl-program"
+          access_mode = "single-node-multi-writer"
+        }
+      }
+
+      task "main" {
+        driver         = "exec"
+        user           = "nobody"
+        kill_timeout   = "15s"
+        shutdown_delay = "1s"
+
+        config {
+          command  = "/bin/sh"
+          args     = concat(["/local/hypercore"], group.value.args)
+          cap_drop = ["all"]
+        }
+
+        env = merge({
+          NODE_ENV            = "production"
+          NODE_OPTIONS        = "--max-semi-space-size=2 --v8-pool-size=1"
+          MALLOC_ARENA_MAX    = "1"
+          NOMAD_ADDR          = "unix://$${NOMAD_SECRETS_DIR}/api.sock"
+          IBRL_STATE_DIR      = "/secrets/state"
+          IBRL_GRPC_BIND_ADDR = "127.0.0.1:$${NOMAD_PORT_grpc}"
+          IBRL_HTTP_BIND_ADDR = "127.0.0.1:$${NOMAD_PORT_http}"
+          ARCH                = "$${attr.cpu.arch}"
+        }, { for arch, tarball in var.tarballs : "SHA256_${arch}" => tarball.sha256 }, group.value.settings)
+
+        identity {
+          env = true
+        }
+
+        dynamic "service" {
+          for_each = group.value.name == "controller" ? ["hypercore-ibrl-controller"] : []
+          content {
+            name     = service.value
+            provider = "nomad"
+            address  = "127.0.0.1"
+            port     = "http"
+            check {
+              name     = "ready"
+              type     = "http"
+              path     = "/readyz"
+              interval = "5s"
+              timeout  = "2s"
+            }
+          }
+        }
+
+        dynamic "artifact" {
+          for_each = { for arch, tarball in var.tarballs : arch => tarball if !local.is_uploaded }
+          content {
+            source      = artifact.value.url
+            destination = "local/${artifact.key}"
+            options {
+              checksum = "sha256:${artifact.value.sha256}"
+              archive  = "tar.gz"
+            }
+          }
+        }
+
+        # The script gives up if no upload arrives for a minute. It verifies a private copy, because the client's sidecar
+        # can write to the volume.
+        template {
+          destination = "local/hypercore"
+          perms       = "0755"
+          data        = <<-EOT
+            #!/bin/sh
+            set -e
+            cd /local
+            if [ ! -d "$ARCH" ]; then
+              eval "sha256=\$SHA256_$ARCH"
+              idle=0
+              until [ -e "/program/$sha256" ] || [ $((idle += 1)) -gt 60 ]; do
+                : > looked && sleep 1
+                [ "/program/$sha256.part" -nt looked ] && idle=0
+              done
+              gzip -dc "/program/$sha256" > program.tar
+              echo "$sha256  program.tar" | sha256sum -c >&2
+              mkdir -p unpacked && tar -xf program.tar -C unpacked && rm program.tar && mv unpacked "$ARCH"
+            fi
+            [ "$1" = controller ] || export IBRL_GRPC_ADDR="$IBRL_GRPC_BIND_ADDR" IBRL_API_TOKEN_FILE="$IBRL_STATE_DIR/api.token"
+            exec "$ARCH"/*/bin/node "$ARCH"/*/bin/run.js "$@"
+          EOT
+        }
+
+        dynamic "template" {
+          for_each = [for item in group.value.secrets : item if item == "nomad_token"]
+          content {
+            destination = "secrets/env"
+            perms       = "0600"
+            env         = true
+            change_mode = "noop"
+            data        = "{{ with nomadVar \"${local.variable}\" }}NOMAD_TOKEN={{ .nomad_token }}{{ end }}"
+          }
+        }
+
+        dynamic "template" {
+          for_each = group.value.secrets
+          content {
+            destination = "secrets/${template.value}"
+            perms       = "0400"
+            uid         = 65534
+            change_mode = "noop"
+            data        = "{{ with nomadVar \"${local.variable}\" }}{{ .${template.value} }}{{ end }}"
+          }
+        }
+
+        dynamic "volume_mount" {
+          for_each = local.is_uploaded ? ["program"] : []
+          content {
+            volume      = volume_mount.value
+            destination = "/program"
+          }
+        }
+
+        resources {
+          cpu    = 100
+          memory = group.value.memory
+        }
+      }
+    }
+  }
+}

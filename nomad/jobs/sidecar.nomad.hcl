@@ -1,0 +1,248 @@
+# Runs a sidecar on each Nomad client. `hypercore install` submits this job, and `--dry-run --output DIR` writes its
+# variables.
+#
+# The job must keep one group: a system job with a group that has no node can crash the servers of Nomad 1.11 and later.
+
+variable "install" {
+  description = "ID of the install that owns the job, and the version of its Nomad variable. A new version restarts the sidecars."
+  type        = object({ id = string, secrets_version = string })
+}
+
+variable "clients" {
+  description = "The clients that get a sidecar. excluded has node IDs. With a priority of 10, the job evicts no other job."
+  type = object({
+    namespace = string, node_pool = string, datacenters = list(string), consul_datacenter = string,
+    excluded  = list(string), priority = number,
+  })
+}
+
+variable "tarballs" {
+  description = "The program for each CPU architecture. Without a URL, `hypercore install` uploads it."
+  type        = map(object({ url = string, sha256 = string }))
+}
+
+variable "settings" {
+  description = "The sidecar's environment variables (docs/reference/settings.md). Every reader of the job sees them."
+  type        = map(string)
+}
+
+variable "secrets" {
+  description = "Items of the Nomad variable nomad/jobs/hypercore-ibrl/sidecar. Each becomes a file in /secrets."
+  type        = list(string)
+}
+
+variable "state" {
+  description = "Where a node's key is stored: volume (the host volume hypercore-ibrl-state) or sticky (the allocation's disk)."
+  type        = string
+}
+
+variable "ports" {
+  description = "The ports that the settings name, so that Nomad gives them to no other job."
+  type        = map(number)
+}
+
+variable "check" {
+  description = "The address and the port's name for Nomad's health check."
+  type        = object({ address = string, port = string })
+}
+
+variable "stagger" {
+  description = "Before Nomad 1.11, the time between the updates of two clients."
+  type        = string
+}
+
+locals {
+  is_uploaded = values(var.tarballs)[0].url == ""
+  state_dir   = var.state == "sticky" ? "/alloc/data/ibrl" : "/var/lib/hypercore-ibrl"
+  volumes     = merge(var.state == "sticky" ? {} : { state = local.state_dir }, local.is_uploaded ? { program = "/program" } : {})
+  variable    = "nomad/jobs/hypercore-ibrl/sidecar"
+}
+
+job "hypercore-ibrl" {
+  type        = "system"
+  namespace   = var.clients.namespace
+  node_pool   = var.clients.node_pool
+  datacenters = var.clients.datacenters
+  priority    = var.clients.priority
+
+  meta {
+    install_id      = var.install.id
+    secrets_version = var.install.secrets_version
+  }
+
+  constraint {
+    attribute = "${attr.consul.datacenter}"
+    value     = var.clients.consul_datacenter
+  }
+
+  constraint {
+    attribute = "${attr.cpu.arch}"
+    operator  = "set_contains_any"
+    value     = join(",", keys(var.tarballs))
+  }
+
+  dynamic "constraint" {
+    for_each = var.clients.excluded
+    content {
+      attribute = "${node.unique.id}"
+      operator  = "!="
+      value     = constraint.value
+    }
+  }
+
+  # A bad update must wait at its first client, and not fail: after a failed deployment, Nomad 1.11.3 updates one more
+  # client at each evaluation.
+  update {
+    max_parallel      = 1
+    stagger           = var.stagger
+    min_healthy_time  = "10s"
+    healthy_deadline  = "8760h"
+    progress_deadline = "8761h"
+    auto_revert       = true
+  }
+
+  group "sidecar" {
+    restart {
+      attempts = 5
+      interval = "5m"
+      delay    = "5s"
+      mode     = "delay"
+    }
+
+    network {
+      dynamic "port" {
+        for_each = var.ports
+        labels   = [port.key]
+        content {
+          static = port.value
+        }
+      }
+    }
+
+    ephemeral_disk {
+      sticky = var.state == "sticky"
+    }
+
+    dynamic "volume" {
+      for_each = local.volumes
+      labels   = [volume.key]
+      content {
+        type        = "host"
+        source      = "hypercore-ibrl-${volume.key}"
+        access_mode = volume.key == "program" ? "single-node-multi-writer" : ""
+      }
+    }
+
+    task "sidecar" {
+      driver         = "exec"
+      user           = "nobody"
+      kill_timeout   = "15s"
+      shutdown_delay = "1s"
+
+      config {
+        command  = "/bin/sh"
+        args     = ["/local/hypercore", "sidecar"]
+        cap_drop = ["all"]
+        cap_add  = lookup(var.settings, "IBRL_TRAFFIC_METER", "") == "nft" ? ["net_admin"] : []
+      }
+
+      env = merge({
+        NODE_ENV         = "production"
+        NODE_OPTIONS     = "--max-semi-space-size=2 --v8-pool-size=1"
+        MALLOC_ARENA_MAX = "1"
+        NOMAD_ADDR       = "unix://$${NOMAD_SECRETS_DIR}/api.sock"
+        IBRL_STATE_DIR   = local.state_dir
+        ARCH             = "$${attr.cpu.arch}"
+      }, { for arch, tarball in var.tarballs : "SHA256_${arch}" => tarball.sha256 }, var.settings)
+
+      identity {
+        env = true
+      }
+
+      # The service belongs to the task, because an allocation fails for good if its group's service cannot be registered.
+      service {
+        name     = "hypercore-ibrl"
+        provider = "nomad"
+        address  = var.check.address
+        port     = var.check.port
+        check {
+          name     = "joined"
+          type     = "http"
+          path     = "/readyz?joined"
+          interval = "5s"
+          timeout  = "2s"
+        }
+      }
+
+      dynamic "artifact" {
+        for_each = { for arch, tarball in var.tarballs : arch => tarball if !local.is_uploaded }
+        content {
+          source      = artifact.value.url
+          destination = "local/${artifact.key}"
+          options {
+            checksum = "sha256:${artifact.value.sha256}"
+            archive  = "tar.gz"
+          }
+        }
+      }
+
+      # This script is also the command for `nomad alloc exec`.
+      template {
+        destination = "local/hypercore"
+        perms       = "0755"
+        data        = <<-EOT
+          #!/bin/sh
+          set -e
+          cd /local
+          if [ ! -d "$ARCH" ]; then
+            eval "sha256=\$SHA256_$ARCH"
+            [ -e "/program/$sha256" ] || echo "This client lacks the program. Run hypercore install again." >&2
+            until [ -e "/program/$sha256" ]; do sleep 1; done
+            gzip -dc "/program/$sha256" > program.tar
+            echo "$sha256  program.tar" | sha256sum -c >&2
+            mkdir -p unpacked && tar -xf program.tar -C unpacked && rm program.tar && mv unpacked "$ARCH"
+          fi
+          [ "$1" = sidecar ] || export IBRL_GRPC_ADDR="$IBRL_GRPC_BIND_ADDR" IBRL_API_TOKEN_FILE="$IBRL_STATE_DIR/api.token"
+          exec "$ARCH"/*/bin/node "$ARCH"/*/bin/run.js "$@"
+        EOT
+      }
+
+      template {
+        destination = "secrets/env"
+        perms       = "0600"
+        env         = true
+        change_mode = "noop"
+        data        = <<-EOT
+          {{ with env "meta.ibrl_price" }}IBRL_BEACON_PRICE={{ . | toJSON }}{{ end }}
+          {{ with env "meta.ibrl_price_to" }}IBRL_BEACON_PRICE_TO={{ . | toJSON }}{{ end }}
+          {{ with env "meta.ibrl_price_from" }}IBRL_BEACON_PRICE_FROM={{ . | toJSON }}{{ end }}
+          ${contains(var.secrets, "nomad_token") ? "{{ with nomadVar \"${local.variable}\" }}NOMAD_TOKEN={{ .nomad_token }}{{ end }}" : ""}
+        EOT
+      }
+
+      dynamic "template" {
+        for_each = var.secrets
+        content {
+          destination = "secrets/${template.value}"
+          perms       = "0400"
+          uid         = 65534
+          change_mode = "noop"
+          data        = "{{ with nomadVar \"${local.variable}\" }}{{ .${template.value} }}{{ end }}"
+        }
+      }
+
+      dynamic "volume_mount" {
+        for_each = local.volumes
+        content {
+          volume      = volume_mount.key
+          destination = volume_mount.value
+        }
+      }
+
+      resources {
+        cpu    = 100
+        memory = 192
+      }
+    }
+  }
+}

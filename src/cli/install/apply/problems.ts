@@ -1,0 +1,98 @@
+/** Finds out why a rollout did not finish, from the tasks' events and logs. */
+import { AgentError } from "../../../agents/agent-error.js";
+import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
+import { listText } from "../../../beacon/text/figure-text.js";
+import type { Connections } from "../connections.js";
+import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
+import type { Plan } from "../plan/plan.js";
+import type { ClientProgress, RolloutResult } from "./rollout.js";
+import { taskProblem } from "./stages.js";
+import type { Supply } from "./supply.js";
+
+export interface Problem {
+  /** This is a client's name, or a group of the controller job. */
+  name: string;
+  reason: string;
+}
+
+interface Context {
+  connections: Connections;
+  plan: Plan;
+  supply: Supply;
+}
+
+const LOG_TAIL_BYTES = 16_384;
+
+/** A client that has been drained or has gone down meanwhile has no problem, and is returned as left out. */
+export async function problemsOf(context: Context, { clients, missingTasks }: RolloutResult) {
+  const { nomad } = context.connections;
+  const problems: Problem[] = [];
+  const leftOut: Problem[] = [];
+  const isUpdateHeld = clients.some(({ state }) => state.allocation !== undefined && !state.passesChecks);
+  for (const progress of clients.filter(({ stage }) => stage !== "done")) {
+    const { id, name } = progress.client;
+    const now = await nomad.clientDetails(id);
+    if (now?.isReady !== true || !now.isEligible) leftOut.push({ name, reason: "has stopped taking work" });
+    else problems.push({ name, reason: await clientReason(context, progress, isUpdateHeld) });
+  }
+  for (const { group, allocation } of missingTasks) {
+    const reason = await (allocation ? taskReason(context, allocation) : placementReason(context, CONTROLLER_JOB));
+    problems.push({ name: `${CONTROLLER_JOB}.${group}`, reason });
+  }
+  return { problems, leftOut };
+}
+
+async function clientReason(context: Context, { client, stage, state }: ClientProgress, isUpdateHeld: boolean) {
+  const { plan, supply } = context;
+  const { allocation, view } = state;
+  if (stage === "volumes")
+    return `Its volume is not ready: ${supply.problems.get(client.id) ?? "the client does not report it"}.`;
+  if (stage === "program")
+    return `It lacks the program: ${supply.problems.get(client.id) ?? "the upload has not begun"}. Without \`nomad alloc exec\`, use --url.`;
+  if (allocation === undefined)
+    return isUpdateHeld && plan.survey.sidecarJob !== undefined
+      ? "Not updated, because an update stops at the first sidecar that fails."
+      : placementReason(context, SIDECAR_JOB);
+  if (view?.trust === "pin-conflict")
+    return (
+      `Its name is pinned to another key. If the node was rebuilt, run \`nomad alloc exec ${allocation.id.slice(0, 8)} ` +
+      `/local/hypercore identity show\`, and then \`hypercore trust allow ${view.name}=KEY\`.`
+    );
+  if (stage === "pin" && view?.detail !== undefined) return `Its beacon is not trusted: ${view.detail}`;
+  if (stage !== "rank")
+    return taskReason(context, allocation, stage === "nomad" ? "Its sidecar cannot read Nomad" : undefined);
+  return state.ranks?.length === 0
+    ? "It has no rank. `hypercore policy list` and the controllers' logs can say why."
+    : `Its rank is 5, because it has no measurements. Open UDP port ${plan.listeners.ports["probe"] ?? 8_862} between the clients.`;
+}
+
+async function taskReason(
+  { connections, plan }: Context,
+  allocation: TaskAllocation,
+  what = "The task does not become healthy",
+) {
+  const problem = taskProblem(allocation, await readLog(connections, allocation));
+  const log = `\`nomad alloc logs -stderr ${allocation.id.slice(0, 8)}\``;
+  if (problem === undefined) return `${what}. See ${log}.`;
+  const address = plan.choices.settings["CONSUL_HTTP_ADDR"] ?? "";
+  const isAboutConsul = problem.includes("cannot reach Consul") || (address !== "" && problem.includes(address));
+  return `${what}: ${problem}. ${isAboutConsul ? "Correct --client-consul-addr or --client-consul-ca." : `See ${log}.`}`;
+}
+
+async function placementReason({ connections }: Context, jobId: string): Promise<string> {
+  const exhausted = [...new Set(await connections.nomad.exhaustedResources(jobId))];
+  const reason = exhausted.length === 0 ? "" : `, for lack of ${listText(exhausted)}`;
+  return `Nomad has not placed the task${reason}. See \`nomad job status ${jobId}\`.`;
+}
+
+/** A task that has never started has no log. */
+async function readLog({ nomad }: Connections, { id, task }: TaskAllocation): Promise<string> {
+  const chunks: Uint8Array[] = [];
+  try {
+    const request = { allocationId: id, task, stream: "stderr", follow: false, lastBytes: LOG_TAIL_BYTES } as const;
+    for await (const chunk of await nomad.logs(request, { signal: AbortSignal.timeout(10_000) })) chunks.push(chunk);
+  } catch (error) {
+    if (!(error instanceof AgentError)) throw error;
+  }
+  return Buffer.concat(chunks).toString();
+}

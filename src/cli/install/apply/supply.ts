@@ -1,0 +1,125 @@
+/** Gives clients what a task needs before it can start: its host volumes, and the uploaded program. */
+import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
+import type { NomadAdmin } from "../../../agents/nomad/admin/connect.js";
+import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
+import { NomadError } from "../../../agents/nomad/call.js";
+import { PROGRAM_VOLUME, STATE_VOLUME } from "../names.js";
+import type { Plan } from "../plan/plan.js";
+import type { Upload } from "../program.js";
+
+/** The tasks run as the user `nobody`. */
+const USER_ID = 65_534;
+/** Each upload passes through a Nomad server. */
+const MAX_CONCURRENT_CALLS = 4;
+const NO_VOLUME = 3;
+const HAS_PROGRAM = `[ -d /program ] || exit ${NO_VOLUME}; [ -e "/program/$0" ]`;
+/**
+ * $0 is the program's checksum, and $1 that of the compressed bytes. The program that the task runs stays until the next
+ * upload, so that Nomad can revert an update.
+ */
+const STORE_PROGRAM = `set -e
+eval "running=\\$SHA256_$ARCH"
+for file in /program/*; do [ "$file" = "/program/$running" ] || rm -f "$file"; done
+cat > "/program/$0.part"
+[ "$(sha256sum < "/program/$0.part")" = "$1  -" ] || { echo "the upload is damaged" >&2; exit 1; }
+mv "/program/$0.part" "/program/$0"`;
+
+export class Supply {
+  /** The last failure on each client, by its ID. */
+  readonly problems = new Map<string, string>();
+  readonly #withVolumes = new Set<string>();
+  readonly #withProgram = new Set<string>();
+  /** The allocations of a job that had a URL do not mount the program's volume. */
+  readonly #unusableAllocations = new Set<string>();
+
+  constructor(
+    private readonly nomad: NomadAdmin,
+    private readonly plan: Plan,
+    private readonly uploads: readonly Upload[],
+    private readonly onUpload: (client: string, sizeBytes: number) => void,
+  ) {}
+
+  hasVolumes(clientId: string): boolean {
+    return this.#withVolumes.has(clientId);
+  }
+
+  hasProgram(clientId: string): boolean {
+    return this.uploads.length === 0 || this.#withProgram.has(clientId);
+  }
+
+  /** An ineligible client gets its volumes too, so that its sidecar can start when it takes work again. */
+  async createVolumes(): Promise<void> {
+    const { nomad, plan, uploads } = this;
+    const names = [
+      ...(plan.choices.state === "volume" ? [STATE_VOLUME] : []),
+      ...(uploads.length > 0 ? [PROGRAM_VOLUME] : []),
+    ];
+    const pending = plan.clients.capable.filter(({ id, isReady }) => isReady && !this.hasVolumes(id));
+    const lacking = new Set<string>();
+    for (const name of names) {
+      // A static volume has no ID. A client reports a deleted dynamic one for some seconds, so Nomad's list decides.
+      const dynamic = pending.filter(({ volumes }) => volumes.get(name) !== "");
+      const states = new Map(
+        (dynamic.length === 0 ? [] : await nomad.volumes.named(name)).map((one) => [one.clientId, one.state]),
+      );
+      await forEachConcurrently(dynamic, MAX_CONCURRENT_CALLS, async ({ id }) => {
+        if (states.get(id) !== "ready") lacking.add(id);
+        if (!states.has(id))
+          await this.#attempt(id, () => nomad.volumes.create(name, id, USER_ID, { isShared: name === PROGRAM_VOLUME }));
+      });
+    }
+    for (const { id } of pending) if (!lacking.has(id)) this.#withVolumes.add(id);
+  }
+
+  /** Uploads through the running tasks of clients that lack the program, to at most `limit` clients in the given order. */
+  async upload(allocations: readonly TaskAllocation[], limit = Infinity): Promise<void> {
+    const clients = new Map(this.plan.clients.capable.map((client) => [client.id, client]));
+    const targets = new Map<ClientDetails, TaskAllocation>();
+    for (const allocation of allocations) {
+      const { id, clientId, isWanted, isTaskRunning } = allocation;
+      const client = clients.get(clientId);
+      const isUsable = isWanted && isTaskRunning && !this.#unusableAllocations.has(id);
+      if (client !== undefined && isUsable && !this.hasProgram(clientId) && !targets.has(client))
+        targets.set(client, allocation);
+    }
+    // A client that has failed comes last, so that it cannot keep the others waiting.
+    const queue = [...targets].sort(([a], [b]) => Number(this.problems.has(a.id)) - Number(this.problems.has(b.id)));
+    await forEachConcurrently(queue.slice(0, limit), MAX_CONCURRENT_CALLS, ([client, allocation]) =>
+      this.#attempt(client.id, () => this.#uploadTo(client, allocation)),
+    );
+  }
+
+  async #uploadTo(client: ClientDetails, { id, task }: TaskAllocation): Promise<void> {
+    const upload = this.uploads.find(({ architecture }) => architecture === client.architecture);
+    if (upload === undefined) return;
+    const run = (script: string, args: string[] = [], input?: Buffer) =>
+      this.nomad.execInTask({
+        allocationId: id,
+        task,
+        command: ["/bin/sh", "-c", script, upload.sha256, ...args],
+        input,
+      });
+    const found = await run(HAS_PROGRAM);
+    if (found.exitCode === NO_VOLUME) return void this.#unusableAllocations.add(id);
+    if (found.exitCode !== 0) {
+      const { bytes, sha256 } = await upload.compressed();
+      this.onUpload(client.name, bytes.length);
+      const { exitCode, stderr } = await run(STORE_PROGRAM, [sha256], bytes);
+      if (exitCode !== 0)
+        throw new NomadError("server", "exec", `the upload failed: ${stderr || `exit code ${exitCode}`}`);
+    }
+    this.#withProgram.add(client.id);
+  }
+
+  /** One client's failure does not stop the others, and the next round tries again. */
+  async #attempt(clientId: string, change: () => Promise<void>): Promise<void> {
+    try {
+      await change();
+      this.problems.delete(clientId);
+    } catch (error) {
+      if (!(error instanceof NomadError)) throw error;
+      this.problems.set(clientId, error.message);
+    }
+  }
+}

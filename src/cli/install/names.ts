@@ -1,0 +1,30 @@
+/** Names what an install creates. The files in nomad/jobs/ have the same names. */
+import { JOB_ID, VOLUME_NAME } from "../sources/volumes/state-volumes.js";
+
+export const SIDECAR_JOB = JOB_ID;
+export const CONTROLLER_JOB = `${JOB_ID}-controller`;
+export const STATE_VOLUME = VOLUME_NAME;
+export const PROGRAM_VOLUME = `${JOB_ID}-program`;
+/** Both jobs have the install's ID under this key of their `meta`. */
+export const INSTALL_ID_META = "install_id";
+
+/** Each of these roles has its own tokens, and its own Nomad variable with them. */
+export const TOKEN_ROLES = ["sidecar", "controller"] as const;
+export type TokenRole = (typeof TOKEN_ROLES)[number];
+
+/** Nomad lets only the tasks of that job and group read such a variable. */
+export const SECRETS_VARIABLES = {
+  sidecar: `nomad/jobs/${SIDECAR_JOB}/sidecar`,
+  controller: `nomad/jobs/${CONTROLLER_JOB}/controller`,
+} as const;
+
+/** The operator of nomad/sidecar.nomad.hcl has made these variables. An install reads them, and never changes them. */
+export const MANUAL_VARIABLES = ["", "/placer", "/placer-arm64"].map((group) => `nomad/jobs/${SIDECAR_JOB}${group}`);
+
+/**
+ * Names an ACL policy and its token. The install's random ID is recorded before either exists, so the name proves whose
+ * they are, and a run finds what an interrupted one has created.
+ */
+export function aclName(installId: string, role: string): string {
+  return `${JOB_ID}-${installId}-${role}`;
+}

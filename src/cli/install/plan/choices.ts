@@ -1,0 +1,97 @@
+/** Applies the flags of `hypercore install` to the choices of the earlier run, or to the defaults of a new install. */
+import { UsageError } from "../../command/failure.js";
+import { STATE_VOLUME } from "../names.js";
+import type { Choices, Tarball } from "../record.js";
+import type { Survey } from "../survey.js";
+import { changeSettings, type Files, portChange, type Settings, withHealthPort } from "./settings.js";
+
+/** A field is undefined if its flag is not given. */
+export interface InstallRequest {
+  /** The keys are names of settings. */
+  settings: ReadonlyMap<string, string>;
+  ports: Readonly<Record<"grpc" | "http" | "probe", number | undefined>>;
+  hasPlacement?: boolean | undefined;
+  followNamespaces?: readonly string[] | undefined;
+  datacenters?: readonly string[] | undefined;
+  pool?: string | undefined;
+  /** Each entry is a client's name, or the beginning of its ID. */
+  exclude?: readonly string[] | undefined;
+  downloads?: readonly Tarball[] | undefined;
+  mayCreateVolumes?: boolean | undefined;
+}
+
+export interface Configuration {
+  choices: Choices;
+  files: Files;
+}
+
+const DEFAULT_POLICIES = "cost-optimized,*";
+
+export function defaultChoices({ clients, consulAgent: { httpPort, httpsPort } }: Survey): Choices {
+  const canHaveVolume = clients.some(({ hasVolumePlugin, volumes }) => hasVolumePlugin || volumes.has(STATE_VOLUME));
+  return {
+    settings: {
+      // Plain HTTP is preferred, because on loopback it is as safe, and no certificate can expire.
+      CONSUL_HTTP_ADDR:
+        httpPort === undefined && httpsPort !== undefined
+          ? `https://127.0.0.1:${httpsPort}`
+          : `http://127.0.0.1:${httpPort ?? 8_500}`,
+      IBRL_BEACON_EVENTS: "off",
+      IBRL_NOMAD_POLICIES: DEFAULT_POLICIES,
+    },
+    hasPlacement: true,
+    followNamespaces: [],
+    datacenters: ["*"],
+    pool: "all",
+    excluded: [],
+    priority: 10,
+    stagger: "30s",
+    state: canHaveVolume ? "volume" : "sticky",
+    downloads: [],
+    mayCreateVolumes: false,
+  };
+}
+
+/** Throws SettingsError or UsageError. */
+export function applyRequest(
+  { choices, files }: Configuration,
+  request: InstallRequest,
+  survey: Survey,
+): Configuration {
+  const isTurnedOn = request.hasPlacement === true && !choices.hasPlacement;
+  const before: Settings = { ...(isTurnedOn && { IBRL_NOMAD_POLICIES: DEFAULT_POLICIES }), ...choices.settings };
+  const changed = changeSettings({ settings: before, files }, request.settings);
+  const ports = (["grpc", "http", "probe"] as const).flatMap((listener) => {
+    const port = request.ports[listener];
+    return port === undefined ? [] : [portChange(changed.settings, listener, port)];
+  });
+  const excluded = request.exclude?.flatMap((name) => clientIds(name, survey)) ?? choices.excluded;
+  return {
+    files: changed.files,
+    choices: {
+      ...choices,
+      settings: withHealthPort({ ...changed.settings, ...Object.fromEntries(ports) }),
+      hasPlacement: request.hasPlacement ?? choices.hasPlacement,
+      followNamespaces: request.followNamespaces ?? choices.followNamespaces,
+      datacenters: request.datacenters ?? choices.datacenters,
+      pool: request.pool ?? choices.pool,
+      excluded: [...new Set([...excluded, ...clientsWithOwnSidecar(survey)])].sort(),
+      downloads: request.downloads ?? choices.downloads,
+      mayCreateVolumes: request.mayCreateVolumes ?? choices.mayCreateVolumes,
+    },
+  };
+}
+
+function clientIds(wanted: string, { clients }: Survey): string[] {
+  const found = clients.filter(({ id, name }) => name === wanted || (wanted.length >= 8 && id.startsWith(wanted)));
+  if (found.length === 0) throw new UsageError(`--exclude: Nomad has no client ${wanted}.`);
+  return found.map(({ id }) => id);
+}
+
+/** A second sidecar would have another key. These clients stay excluded, also while their own sidecar is stopped. */
+function clientsWithOwnSidecar({ clients, otherSidecars, allocations }: Survey): string[] {
+  return clients
+    .filter(({ isReady, consulNode = "" }) => isReady && otherSidecars.includes(consulNode))
+    .map(({ id }) => id)
+    .filter((id) => !allocations.some(({ clientId }) => clientId === id));
+}

@@ -1,0 +1,211 @@
+/**
+ * Changes and checks the settings of an install. They are kept as the sidecar's environment variables. A setting that
+ * names a file is read on the workstation, and reaches the tasks through their Nomad variable.
+ */
+import { isUtf8 } from "node:buffer";
+import { createSecureContext } from "node:tls";
+import { consulSettingsFrom } from "../../../agents/consul/settings.js";
+import { readPemFile, rethrowAsSettingsError } from "../../../agents/pem.js";
+import { readFileUpTo } from "../../../agents/read-file.js";
+import { CA_AND_PROXY_VARIABLES } from "../../../agents/settings.js";
+import { checkBind } from "../../../api/guard/bind-address.js";
+import { hostPortText } from "../../../beacon/text/figure-text.js";
+import { nearestName } from "../../../beacon/text/nearest-name.js";
+import { checkRankedNames } from "../../../features/placement/config.js";
+import { shippedPolicies } from "../../../features/placement/packaged-files.js";
+import { PLACEMENT_SETTINGS } from "../../../features/placement/settings.js";
+import { readOperatorKeys } from "../../../runtime/settings/key-files.js";
+import { SettingsError } from "../../../runtime/settings/settings.js";
+import { appliesToController, resolveSettings, type SettingName, SETTINGS } from "../../../settings.js";
+import { capabilityNameError } from "../../../sidecar/measure/capabilities.js";
+import { parsePrice } from "../../../sidecar/measure/price.js";
+import { parsePriceSchedule } from "../../../sidecar/measure/price-schedule.js";
+import { parseTariff } from "../../../sidecar/measure/tariff.js";
+
+export type Settings = Readonly<Record<string, string>>;
+/** The keys are the names of the files in a task's directory /secrets, and of the items in its Nomad variable. */
+export type Files = ReadonlyMap<string, string>;
+
+/** The names of the items that the old job file has too are the same as there. */
+export const FILE_ITEMS: Settings = {
+  CONSUL_CACERT: "consul_ca",
+  CONSUL_CLIENT_CERT: "consul_cert",
+  CONSUL_CLIENT_KEY: "consul_key",
+  NOMAD_CACERT: "nomad_ca",
+  NOMAD_CLIENT_CERT: "nomad_cert",
+  NOMAD_CLIENT_KEY: "nomad_key",
+  IBRL_NOTIFY_URL_FILE: "notify_url",
+  IBRL_TLS_CERT_FILE: "tls_cert",
+  IBRL_TLS_KEY_FILE: "tls_key",
+  IBRL_TLS_CLIENT_CA_FILE: "tls_client_ca",
+  IBRL_BEACON_CA_FILE: "beacon_ca",
+  IBRL_BEACON_CERT_FILE: "beacon_cert",
+  IBRL_BEACON_KEY_FILE: "beacon_key",
+  IBRL_PROBE_KEY_FILE: "probe_secret",
+  IBRL_ALLOW_LIST: "allow_list",
+  IBRL_CLUSTER_POLICY: "cluster_policy",
+};
+/** Nomad stores at most 64 KiB in a variable. */
+const MAX_FILE_BYTES = 48_000;
+/** The install chooses these settings itself, or they would be wrong for all nodes but one. */
+const FIXED_SETTINGS = new Set<SettingName>(["enable-placement", "node-name", "consul-datacenter", "nomad-namespace"]);
+/** Nomad replaces such a text, as in `${attr.unique.network.ip-address}`, on each client. */
+const INTERPOLATION = /\$\{[\w.-]+\}/g;
+const DEFAULT_PROBE_PORT = 8_862;
+const HEALTH_ADDRESS = "127.0.0.1:8002";
+
+export const secretPath = (item: string) => `/secrets/${item}`;
+export const specOf = (variable: string) => SETTINGS.find(({ env }) => env === variable);
+export const isPlacementSetting = (variable: string) => PLACEMENT_SETTINGS.some(({ env }) => env === variable);
+/** Returns the name by which the operator changes the setting. */
+export const nameOf = (variable: string): string => specOf(variable)?.name ?? variable;
+
+/** Returns the items of the files that the settings name. */
+export function itemsOf(settings: Settings): string[] {
+  return Object.entries(FILE_ITEMS).flatMap(([variable, item]) =>
+    settings[variable] === secretPath(item) ? item : [],
+  );
+}
+
+/** A controller gets only the settings that it reads, so that a new price does not restart it. */
+export function splitSettings(settings: Settings): { sidecar: Settings; controller: Settings } {
+  const only = (isWanted: (variable: string) => boolean) =>
+    Object.fromEntries(Object.entries(settings).filter(([variable]) => isWanted(variable)));
+  return {
+    sidecar: only((variable) => !isPlacementSetting(variable)),
+    controller: only((variable) => {
+      const spec = specOf(variable);
+      return spec === undefined || (appliesToController(spec) && spec.group !== "Serving");
+    }),
+  };
+}
+
+/** Applies values by setting name, and reads the files among them. An empty value restores the default. */
+export function changeSettings(before: { settings: Settings; files: Files }, changes: ReadonlyMap<string, string>) {
+  const settings = { ...before.settings };
+  const files = new Map(before.files);
+  for (const [name, value] of changes) {
+    const variable = variableOf(name);
+    const item = FILE_ITEMS[variable];
+    if (value === "") delete settings[variable];
+    else if (item === undefined || (item === "cluster_policy" && shippedPolicies().has(value)))
+      settings[variable] = plainValue(variable, value);
+    else {
+      files.set(item, readSettingFile(nameOf(variable), item, value));
+      settings[variable] = secretPath(item);
+    }
+  }
+  return { settings, files };
+}
+
+/** Throws SettingsError unless the name is that of a setting's flag or variable, or of a proxy's variable. */
+export function variableOf(name: string): string {
+  if (CA_AND_PROXY_VARIABLES.some((variable) => variable === name)) return name;
+  const spec = SETTINGS.find((one) => one.name === name || one.env === name);
+  if (spec !== undefined) return spec.env;
+  const meant = nearestName(
+    name,
+    SETTINGS.map((one) => one.name),
+  );
+  const advice = meant === undefined ? "docs/reference/settings.md lists them." : `Did you mean ${meant}?`;
+  throw new SettingsError("--set", `${JSON.stringify(name)} is not a setting. ${advice}`);
+}
+
+function plainValue(variable: string, value: string): string {
+  const spec = specOf(variable);
+  const refuse = (problem: string) => new SettingsError(nameOf(variable), problem);
+  if (spec?.name === "notify-url") throw refuse("is a secret. Write it to a file, and use --notify-url-file");
+  if (spec?.secret === true || /\/\/[^/]*@/.test(value))
+    throw refuse("cannot have a token or password, because every reader of the job sees the settings");
+  if (spec?.kind === "path") throw refuse("names a file or directory on each host, which the job cannot see");
+  if (spec !== undefined && FIXED_SETTINGS.has(spec.name)) throw refuse("is chosen by the install");
+  return spec?.name === "operator-key" ? [...readOperatorKeys([value])].join(",") : value;
+}
+
+function readSettingFile(name: string, item: string, path: string): string {
+  if (item === "notify_url") {
+    const url = resolve({ IBRL_NOTIFY_URL_FILE: path }).webhook?.url().href;
+    if (url === undefined) throw new SettingsError(`--${name}`, `${path} is empty`);
+    return url;
+  }
+  if (/_(ca|cert)$/.test(item)) return readPemFile(name, path, "certificate").toString();
+  if (item.endsWith("_key")) return readPemFile(name, path, "private key").toString();
+  const content = readFileUpTo(path, MAX_FILE_BYTES, name);
+  if (isUtf8(content) && content.length > 0) return content.toString();
+  throw new SettingsError(name, `${path} must be a text, because a Nomad variable carries it to the clients`);
+}
+
+/** Parses the settings as a sidecar does at its start. Throws SettingsError or BindError, which name the flag. */
+export function parseSettings(settings: Settings, files: Files) {
+  const missing = Object.entries(FILE_ITEMS).find(([, item]) => itemsOf(settings).includes(item) && !files.has(item));
+  if (missing !== undefined)
+    throw new SettingsError(nameOf(missing[0]), "its file is not stored in Nomad. Give it again");
+  const known = Object.entries(settings).flatMap(([variable, value]): [string, string][] => {
+    if (variable.endsWith("_ADDR")) return [[variable, value.replace(INTERPOLATION, "127.0.0.1")]];
+    return value.search(INTERPOLATION) >= 0 || variable === "IBRL_NOTIFY_URL_FILE" ? [] : [[variable, value]];
+  });
+  const parsed = resolve(Object.fromEntries(known));
+  parsePrice("--beacon-price", parsed.beaconPrice);
+  parseTariff(parsed);
+  if (parsed.beaconPriceSchedule !== "") parsePriceSchedule(parsed.beaconPriceSchedule);
+  const problem = parsed.capabilities.map(capabilityNameError).find(Boolean);
+  if (problem !== undefined) throw new SettingsError("--capability", problem);
+  checkRankedNames(parsed.placement.rankedPolicies);
+  for (const [server, bind] of [
+    ["grpc", parsed.grpcBind],
+    ["http", parsed.httpBind],
+  ] as const)
+    checkBind(
+      server,
+      bind,
+      { insecureBind: parsed.insecureBind, mtls: parsed.tls?.[server] === true },
+      { warn: () => {} },
+    );
+  consulSettingsFrom(parsed.consulEnv);
+  for (const owner of ["consul", "nomad", "tls", "beacon"]) {
+    const [cert, key] = [`${owner}_cert`, `${owner}_key`].map((item) => files.get(item));
+    if (itemsOf(settings).includes(`${owner}_key`))
+      rethrowAsSettingsError(`${owner}_key`, "is not the key of its certificate", () =>
+        createSecureContext({ cert, key }),
+      );
+  }
+  return parsed;
+}
+
+/** The values are passed as flags, so that an error has the name that the operator has typed. */
+function resolve(settings: Settings) {
+  const flags = Object.fromEntries(Object.entries(settings).map(([variable, value]) => [nameOf(variable), value]));
+  return resolveSettings({ flags, env: {}, hostname: "", isRoot: false });
+}
+
+/** Nomad's health check has no client certificate, so an HTTP port with mTLS needs a second one without. */
+export function withHealthPort(settings: Settings): Settings {
+  const hasTls = "IBRL_TLS_CERT_FILE" in settings && settings["IBRL_TLS_PORTS"] !== "grpc";
+  return hasTls ? { IBRL_HEALTH_BIND_ADDR: HEALTH_ADDRESS, ...settings } : settings;
+}
+
+/** Returns the change that moves a listener to another port of the same address. */
+export function portChange(settings: Settings, listener: "grpc" | "http" | "probe", port: number): [string, string] {
+  const variable = `IBRL_${listener.toUpperCase()}_BIND_ADDR`;
+  const address = settings[variable] ?? hostPortText(listener === "probe" ? "0.0.0.0" : "127.0.0.1", port);
+  return [variable, address.replace(/:\d+$/, `:${port}`)];
+}
+
+/** Returns the ports that the job must reserve, and where Nomad checks the sidecar's health. */
+export function listenersOf(settings: Settings, { grpcBind, httpBind, healthBind, probeBind }: ParsedSettings) {
+  const ports: Record<string, number> = {
+    grpc: grpcBind.port,
+    http: httpBind.port,
+    ...(probeBind !== null && { probe: probeBind?.port ?? DEFAULT_PROBE_PORT }),
+    ...(healthBind !== undefined && { health: healthBind.port }),
+  };
+  if (new Set(Object.values(ports)).size < Object.keys(ports).length || Object.values(ports).includes(0))
+    throw new SettingsError("ports", `each needs a number of its own, but they are ${Object.values(ports).join(", ")}`);
+  const { host } = healthBind ?? httpBind;
+  const interpolated =
+    healthBind === undefined ? settings["IBRL_HTTP_BIND_ADDR"]?.match(INTERPOLATION)?.[0] : undefined;
+  const address = interpolated ?? (["0.0.0.0", "::", ""].includes(host) ? "127.0.0.1" : host);
+  return { ports, check: { address, port: healthBind === undefined ? "http" : "health" } };
+}
+
+export type ParsedSettings = ReturnType<typeof parseSettings>;

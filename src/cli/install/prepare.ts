@@ -1,0 +1,65 @@
+/** Does everything that `hypercore install` does before it asks: it reads the cluster, plans, and checks the plan. */
+import { randomBytes } from "node:crypto";
+import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { CommandError } from "../command/command-error.js";
+import { defaultOperatorFile, readOperatorKey } from "../local/operator-file.js";
+import type { Connections } from "./connections.js";
+import { SECRETS_VARIABLES } from "./names.js";
+import { applyRequest, type Configuration, defaultChoices, type InstallRequest } from "./plan/choices.js";
+import { planInstall, type PlanInput } from "./plan/plan.js";
+import { refusalsOf } from "./plan/refusals.js";
+import { readTakeover } from "./plan/takeover.js";
+import { surveyCluster } from "./survey.js";
+
+const OPERATOR_KEYS = "IBRL_OPERATOR_KEYS";
+
+/** Rejects with CommandError, which lists every reason against the install, or with the error of a wrong setting. */
+export async function prepareInstall(connections: Connections, request: InstallRequest) {
+  const survey = await surveyCluster(connections);
+  const { record, sidecarJob, variables } = survey;
+  const takeover = sidecarJob === undefined || survey.ownsSidecarJob ? undefined : readTakeover(sidecarJob, survey);
+  const storedFiles = new Map(Object.values(SECRETS_VARIABLES).flatMap((path) => [...(variables.get(path) ?? [])]));
+  const before: Configuration = takeover ?? { choices: record?.choices ?? defaultChoices(survey), files: storedFiles };
+  const configuration = applyRequest(before, request, survey);
+  const isNew = takeover === undefined && record?.choices === undefined;
+  const needsOperatorKey = isNew && !(OPERATOR_KEYS in configuration.choices.settings);
+  const hasKeyFile = existsSync(defaultOperatorFile());
+  const input: PlanInput = {
+    ...configuration,
+    survey,
+    takeover,
+    installId: record?.id ?? randomBytes(4).toString("hex"),
+    consulCa:
+      (await readConsulCa(connections, survey.consulAgent.usesConnectCa)) || (storedFiles.get("consul_ca") ?? ""),
+  };
+  const planWithKey = () => planInstall(withOperatorKey(input));
+  const plan = needsOperatorKey && hasKeyFile ? planWithKey() : planInstall(input);
+  const refusals = refusalsOf(plan, request);
+  if (refusals.length > 0) throw new CommandError("refused", `Nothing was changed.\n${refusals.join("\n")}`);
+  return {
+    plan,
+    /** A new key is created only after the operator has agreed. This function then plans again, with that key. */
+    planWithNewKey: needsOperatorKey && !hasKeyFile ? planWithKey : undefined,
+  };
+}
+
+function withOperatorKey(input: PlanInput): PlanInput {
+  const key = Buffer.from(readOperatorKey(defaultOperatorFile()).publicKey).toString("hex");
+  return { ...input, choices: { ...input.choices, settings: { ...input.choices.settings, [OPERATOR_KEYS]: key } } };
+}
+
+/** Returns only certificates, because a file or directory of CAs can also hold a key. */
+async function readConsulCa({ consulAdmin, consulTls: { caFile, caPath } }: Connections, usesConnectCa: boolean) {
+  const inDirectory = (path: string) =>
+    readdirSync(path, { recursive: true, encoding: "utf8" })
+      .sort()
+      .map((name) => join(path, name));
+  const paths = caFile === null ? (caPath === null ? [] : inDirectory(caPath)) : [caFile];
+  const texts = [
+    ...paths.filter((path) => existsSync(path) && statSync(path).isFile()).map((path) => readFileSync(path, "utf8")),
+    ...(usesConnectCa ? await consulAdmin.connectRoots() : []),
+  ];
+  const certificates = texts.join("\n").match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
+  return [...new Set(certificates)].map((certificate) => `${certificate}\n`).join("");
+}

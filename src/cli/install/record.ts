@@ -1,0 +1,68 @@
+/** Stores an install's ID and the operator's choices in a Nomad variable, so that a later run needs no file or flag. */
+import type { NomadAdmin } from "../../agents/nomad/admin/connect.js";
+import * as json from "../../beacon/json/json-fields.js";
+import { type RecordOf, stringEnum } from "../../beacon/records/fields.js";
+import { CommandError } from "../command/command-error.js";
+
+/** The path is outside nomad/jobs/, so no task can read it. */
+export const RECORD_VARIABLE = "hypercore-ibrl/install";
+
+export type Tarball = RecordOf<typeof tarballFields>;
+const tarballFields = {
+  /** This is Nomad's name of the CPU architecture. */
+  architecture: json.text,
+  /** The URL is empty if the program is uploaded. The checksum is then that of the uncompressed archive. */
+  url: json.string,
+  sha256: json.text,
+};
+
+export type Choices = RecordOf<typeof choiceFields>;
+const choiceFields = {
+  /** The keys are environment variables. A setting that names a file has that file's path in the task. */
+  settings: json.mapped(json.mapOf(json.string), (all): Readonly<Record<string, string>> => Object.fromEntries(all)),
+  hasPlacement: json.boolean,
+  /** Jobs in these namespaces can follow their ranks, besides those in the install's own. */
+  followNamespaces: json.array(json.text),
+  datacenters: json.array(json.text),
+  pool: json.text,
+  /** The clients with these IDs get no sidecar. */
+  excluded: json.array(json.text),
+  priority: json.count,
+  stagger: json.text,
+  state: stringEnum(["volume", "sticky"]),
+  /** The list is empty if the program is uploaded. */
+  downloads: json.array(json.object(tarballFields)),
+  /** The operator has allowed a task to create volumes, whatever Nomad's version. */
+  mayCreateVolumes: json.boolean,
+};
+
+const storedRecord = json.versioned(
+  json.object({
+    id: json.checked<string>("an ID", (id) => /^[\da-f]{8}$/.test(String(id))),
+    consulDatacenter: json.text,
+    /** The choices are absent after an uninstall that has kept the keys and the data in Consul. */
+    choices: json.optional(json.object(choiceFields)),
+  }),
+);
+
+export interface InstallRecord extends ReturnType<typeof storedRecord.read> {
+  /** This is the variable's modify index, or 0 before the first write. */
+  index: number;
+}
+
+/** Rejects with NomadError, or with CommandError if the variable is not a record. */
+export async function readRecord(nomad: Pick<NomadAdmin, "variable">): Promise<InstallRecord | undefined> {
+  const stored = await nomad.variable(RECORD_VARIABLE);
+  if (stored === undefined) return undefined;
+  const record = json.parse(stored.items.get("record"), storedRecord);
+  if (record !== undefined) return { ...record, index: stored.index };
+  throw new CommandError(
+    "invalid-record",
+    `The Nomad variable ${RECORD_VARIABLE} was edited, or written by a newer version of this command.`,
+  );
+}
+
+/** Rejects with NomadError, also if another run has written the record since it was read. */
+export async function writeRecord(nomad: Pick<NomadAdmin, "putVariable">, { index, ...record }: InstallRecord) {
+  await nomad.putVariable(RECORD_VARIABLE, new Map([["record", JSON.stringify({ v: 1, ...record })]]), index);
+}

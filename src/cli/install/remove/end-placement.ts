@@ -1,0 +1,69 @@
+/** Undoes in Nomad what the controllers did. Their leader has only seconds for that when it stops, and may be dead. */
+import { undefinedOnError } from "../../../agents/agent-error.js";
+import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { isRefusal } from "../../../agents/nomad/call.js";
+import type { NomadClient } from "../../../agents/nomad/eligibility.js";
+import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
+import { ledgerKey } from "../../../features/placement/leader/ledger-key.js";
+import { encodeLedger, type LedgerEntry, readLedger } from "../../../features/steering/ledger.js";
+import { forgetWrittenPolicies } from "../../../features/steering/ranks/policies/written-policies.js";
+import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
+import type { Connections } from "../connections.js";
+
+/** Something that stays behind, with the commands that remove it. */
+export interface Leftover {
+  what: string;
+  commands: readonly string[];
+}
+
+/** Each write of metadata makes Nomad evaluate the client's system jobs. */
+const MAX_CONCURRENT_WRITES = 2;
+
+/** Call it after the controllers have stopped. If other placers run, the ranks and the ledger must stay theirs. */
+export async function endPlacement(
+  connections: Connections,
+  { endsRanks }: { endsRanks: boolean },
+): Promise<Leftover[]> {
+  const { consul, consulAdmin, datacenter } = connections;
+  if ((await consul.nodeEntry(CONTROLLER_NODE)) !== null) await consulAdmin.deregister(CONTROLLER_NODE);
+  if (!endsRanks) return [];
+  await restoreEligibility(connections);
+  const commands = await removeRanks(connections);
+  await forgetWrittenPolicies(consul, datacenter);
+  return commands.length === 0 ? [] : [{ what: "Ranks on clients that are down. If they return", commands }];
+}
+
+async function restoreEligibility({ consul, nomad, datacenter }: Connections): Promise<void> {
+  const { ledger, index } = await readLedger(consul, datacenter);
+  if (ledger.notes.length === 0) return;
+  for (const entry of ledger.notes) {
+    const client = await undefinedOnError("not-found", nomad.eligibility.client(entry.clientId));
+    if (client !== undefined && isIneligibleByUs(entry, client)) await nomad.eligibility.setEligible(client.id, true);
+  }
+  await consul.kvPut(ledgerKey(datacenter), encodeLedger({ ...ledger, notes: [] }), { cas: index });
+}
+
+/** A client that an operator has drained or changed since is the operator's. */
+function isIneligibleByUs({ phase, isDryRun, clientIndex, lastDrain }: LedgerEntry, client: NomadClient): boolean {
+  const wasMadeEligible = client.changes.some(({ index, isEligible }) => index > clientIndex && isEligible);
+  const wasDrained = client.isDraining || client.lastDrain !== lastDrain;
+  return phase !== "operator" && !isDryRun && !client.isEligible && !wasMadeEligible && !wasDrained;
+}
+
+/** Returns the commands for the clients that cannot be reached. */
+async function removeRanks({ nomad }: Connections): Promise<string[]> {
+  const commands: string[] = [];
+  await forEachConcurrently(await nomad.clients(), MAX_CONCURRENT_WRITES, async ({ id, isReady }) => {
+    const keys = [...((await nomad.clientDetails(id))?.meta.keys() ?? [])].filter((key) =>
+      key.startsWith(RANK_KEY_PREFIX),
+    );
+    if (keys.length === 0) return;
+    try {
+      if (isReady) return await nomad.setNodeMeta(id, Object.fromEntries(keys.map((key) => [key, null])));
+    } catch (error) {
+      if (!isRefusal(error)) throw error;
+    }
+    commands.push(`nomad node meta apply -node-id ${id} -unset ${keys.join(",")}`);
+  });
+  return commands.sort();
+}

@@ -1,0 +1,92 @@
+/** Plans and carries out `hypercore uninstall`. The record is changed last, so a second run finishes an interrupted one. */
+import { FEDERATION_NODES_PREFIX, KV_ROOT, SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
+import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
+import { deleteSkippedNodes } from "../../../features/watchdog/skipped-nodes.js";
+import { systemClock } from "../../../runtime/clock.js";
+import { readInstances } from "../../../sidecar/watch/catalog.js";
+import { CommandError } from "../../command/command-error.js";
+import { deleteVolumes } from "../../sources/volumes/state-volumes.js";
+import { someNames } from "../../views/install/names.js";
+import { revokeAccess } from "../apply/access.js";
+import type { Connections } from "../connections.js";
+import { CONTROLLER_JOB, PROGRAM_VOLUME, SIDECAR_JOB, STATE_VOLUME } from "../names.js";
+import { spawnedWorkloadRefusal } from "../plan/refusals.js";
+import { RECORD_VARIABLE, writeRecord } from "../record.js";
+import { surveyCluster } from "../survey.js";
+import { endPlacement, type Leftover } from "./end-placement.js";
+import { manualLeftovers } from "./leftovers.js";
+import { purgeJob } from "./purge-job.js";
+
+export type Removal = NonNullable<Awaited<ReturnType<typeof planRemoval>>>;
+
+/** Returns undefined if nothing is installed. Rejects with CommandError, which lists every reason against it. */
+export async function planRemoval(connections: Connections, purges: boolean) {
+  const { nomad } = connections;
+  const survey = await surveyCluster(connections);
+  const { record, otherSidecars, otherPlacers } = survey;
+  if (survey.sidecarJob !== undefined && !survey.ownsSidecarJob && (record === undefined || purges))
+    throw new CommandError(
+      "not-ours",
+      `\`hypercore install\` did not submit the job ${SIDECAR_JOB}. docs/how-to/run-the-job-file.md says how to remove it.`,
+    );
+  if (record === undefined) return undefined;
+  // If the operator has gone back to the old job file, its placers own the ranks and the workloads.
+  const isReplaced = survey.sidecarJob !== undefined && !survey.ownsSidecarJob;
+  const endsRanks = record.choices?.hasPlacement === true && otherPlacers.length === 0 && !isReplaced;
+  const failedUpdates = endsRanks ? await nomad.userJobs.failedUpdates({}) : [];
+  const othersFailed = failedUpdates.map(({ jobId }) => jobId).filter((jobId) => jobId !== SIDECAR_JOB);
+  const refusals = [
+    ...(endsRanks ? spawnedWorkloadRefusal(survey) : []),
+    ...(purges && otherSidecars.length > 0
+      ? [
+          `--purge would delete the data of the sidecars that still run on ${someNames(otherSidecars)}. Stop them first.`,
+        ]
+      : []),
+    ...(othersFailed.length > 0
+      ? [`Removing the ranks would spread the failed update of ${someNames(othersFailed)}. Revert that job first.`]
+      : []),
+  ];
+  if (refusals.length > 0) throw new CommandError("refused", `Nothing was changed.\n${refusals.join("\n")}`);
+  const steeredJobs = endsRanks ? await nomad.userJobs.jobsNaming(`\${meta.${RANK_KEY_PREFIX}`, {}) : [];
+  return { survey, record, purges, isReplaced, endsRanks, steeredJobs };
+}
+
+/** Rejects with ConsulError, NomadError or CommandError. */
+export async function removeInstall(connections: Connections, removal: Removal, onStep: (text: string) => void) {
+  const { consul, nomad, datacenter } = connections;
+  const { survey, record, purges, isReplaced } = removal;
+  onStep("Stopping the controllers, and removing the ranks");
+  if (survey.ownsControllerJob || survey.controllerJob === undefined)
+    await purgeJob(nomad, CONTROLLER_JOB, systemClock);
+  const leftovers = await endPlacement(connections, removal);
+  onStep("Stopping the sidecars");
+  if (!isReplaced) await purgeJob(nomad, SIDECAR_JOB, systemClock);
+  await deleteSkippedNodes(consul, datacenter);
+
+  onStep(`Deleting the tokens, policies, variables and ${purges ? "volumes" : "uploaded programs"}`);
+  await revokeAccess(connections, record.id);
+  const hasVolumes = survey.clients.some(({ hasVolumePlugin }) => hasVolumePlugin);
+  for (const name of hasVolumes ? [PROGRAM_VOLUME, ...(purges ? [STATE_VOLUME] : [])] : []) {
+    const { failed } = await deleteVolumes(nomad.volumes, { name, force: purges }, systemClock);
+    if (purges && failed.length > 0)
+      throw new CommandError(
+        "volumes",
+        failed.map(({ client, reason }) => `The client ${client} keeps ${name}: ${reason}`).join("\n"),
+      );
+  }
+  if (purges) {
+    onStep("Deleting IBRL's data in Consul");
+    await purgeConsul(connections);
+    await nomad.deleteVariable(RECORD_VARIABLE);
+  } else await writeRecord(nomad, { id: record.id, consulDatacenter: datacenter, index: record.index });
+  const rest: Leftover[] = isReplaced ? [] : await manualLeftovers(connections, survey);
+  return [...leftovers, ...rest];
+}
+
+/** A federation server's data is not the install's. */
+async function purgeConsul({ consul, consulAdmin }: Connections): Promise<void> {
+  for (const key of (await consul.kvKeys(`${KV_ROOT}/`, { separator: "/" })).value)
+    if (!FEDERATION_NODES_PREFIX.startsWith(key)) await consulAdmin.kvDeletePrefix(key);
+  // The sidecar of a node that is down could not deregister.
+  for (const { node } of (await readInstances(consul)).value) await consulAdmin.deregister(node, SERVICE_NAME);
+}

@@ -1,0 +1,171 @@
+import { Flags, type Interfaces } from "@oclif/core";
+import { UsageError } from "../../cli/command/failure.js";
+import { PlainCommand } from "../../cli/command/plain-command.js";
+import { repeatable } from "../../cli/flags/flags.js";
+import type { InstallRequest } from "../../cli/install/plan/choices.js";
+import ClusterMetrics from "../cluster/metrics.js";
+
+/** Each of these flags is short for `--set SETTING=VALUE`. */
+const SETTING_OF_FLAG = {
+  "beacon-price": "beacon-price",
+  "beacon-price-to": "beacon-price-to",
+  "beacon-price-from": "beacon-price-from",
+  "traffic-meter": "traffic-meter",
+  "beacon-events": "beacon-events",
+  "notify-url-file": "notify-url-file",
+  "nomad-policies": "nomad-policies",
+  "client-consul-addr": "consul-http-addr",
+  "client-consul-ca": "consul-ca-file",
+  "client-consul-cert": "consul-client-cert",
+  "client-consul-key": "consul-client-key",
+} as const;
+
+const text = (helpGroup: string, helpValue: string, summary: string) => Flags.string({ helpGroup, helpValue, summary });
+const list = (helpGroup: string, helpValue: string, summary: string) =>
+  Flags.string({ helpGroup, helpValue, summary: `${summary} Repeatable.`, ...repeatable });
+const port = (summary: string) =>
+  Flags.integer({ helpGroup: "Settings", helpValue: "PORT", summary, min: 1_024, max: 65_535 });
+
+export default class Install extends PlainCommand {
+  static override summary = "Install IBRL on a Nomad cluster, or change or update it.";
+  static override description =
+    "The command reads the CONSUL_* and NOMAD_* variables, and needs management tokens if there are ACLs. It shows a plan, " +
+    "asks once, and waits until each client has a trusted sidecar and a rank.\n\n" +
+    "Nomad keeps your choices, so a later run needs only the flags that change something. An empty value restores a default. " +
+    "Run it again after an update of this command, or to serve a new client. See docs/how-to/install-as-nomad-job.md.";
+  static override examples = this.examplesWith(
+    "",
+    "--beacon-price 0.09 --beacon-price-to same-zone=0,other-zone=0.01 --zone-from-datacenter",
+    "--url https://files.example.com/hypercore-ibrl-linux-x64.tar.gz --yes",
+    "--set nomad-eligibility=on --dry-run --output ibrl/",
+  );
+  static override flags = {
+    yes: Flags.boolean({ char: "y", summary: "Do not ask." }),
+    "dry-run": Flags.boolean({ summary: "Only show the plan.", exclusive: ["yes"] }),
+    output: Flags.string({
+      summary: "With --dry-run, write the jobs, their variables and the ACL policies into this directory.",
+      helpValue: "DIR",
+      dependsOn: ["dry-run"],
+    }),
+    timeout: Flags.integer({
+      summary: "Give up if no client has advanced for this many seconds.",
+      helpValue: "SECONDS",
+      default: 180,
+      min: 10,
+    }),
+
+    "beacon-price": text("Settings", "PRICE", "Price of each node's traffic, in US dollars per GB."),
+    "beacon-price-to": text("Settings", "PRICES", "Prices by destination, such as same-zone=0,internet=0.09."),
+    "beacon-price-from": text("Settings", "PRICES", "Prices of incoming traffic, such as internet=0."),
+    "zone-from-datacenter": Flags.boolean({
+      helpGroup: "Settings",
+      summary: "Give a node without a zone its Nomad datacenter as the zone.",
+      allowNo: true,
+    }),
+    "traffic-meter": text("Settings", "nft|off", "Count each job's traffic. Default: off."),
+    "beacon-events": text("Settings", "on|off", "Also send beacons as Consul events. Default: off."),
+    "notify-url-file": text("Settings", "PATH", "File with the URL of the webhook for incidents."),
+    "grpc-port": port("Port of the gRPC API. Default: 8000."),
+    "http-port": port("Port of the web UI and the metrics. Default: 8001."),
+    "probe-port": port("Port for probes. Default: 8862."),
+    set: list(
+      "Settings",
+      "NAME=VALUE",
+      "Any setting of `hypercore sidecar`. A file is read here, and stored in Nomad.",
+    ),
+
+    placement: Flags.boolean({
+      helpGroup: "Placement",
+      summary: "Run the controllers, which rank the clients and need strong rights. Default: yes.",
+      allowNo: true,
+    }),
+    "nomad-policies": text("Placement", "NAMES", "Policies to rank by. Default: cost-optimized,*."),
+    "follow-namespace": list("Placement", "NAME", "Further Nomad namespace whose jobs may follow their ranks."),
+
+    "nomad-datacenter": list("Clients", "NAME", "Nomad datacenter that gets sidecars. Default: all."),
+    "node-pool": text("Clients", "NAME", "Node pool that gets sidecars. Default: all."),
+    exclude: list("Clients", "CLIENT", "Name or ID of a client that gets no sidecar."),
+    "client-consul-addr": text(
+      "Clients",
+      "URL",
+      "Address at which each client reaches its Consul agent. Default: loopback.",
+    ),
+    "client-consul-ca": text(
+      "Clients",
+      "PATH",
+      "CAs of the clients' Consul agents. Default: yours, and those of auto_encrypt.",
+    ),
+    "client-consul-cert": text("Clients", "PATH", "Client certificate that the tasks present to Consul."),
+    "client-consul-key": text("Clients", "PATH", "Private key of that certificate."),
+
+    url: list(
+      "Program",
+      "URL",
+      "Lasting address from which the clients download the tarball, one for each architecture.",
+    ),
+    sha256: Flags.string({
+      helpGroup: "Program",
+      helpValue: "SUM",
+      summary: "Checksum for each --url. Default: that of a download to this machine.",
+      dependsOn: ["url"],
+      ...repeatable,
+    }),
+    upload: Flags.boolean({
+      helpGroup: "Program",
+      summary: "Upload the program to each client. This is the default of a new install.",
+      exclusive: ["url"],
+    }),
+    "create-volumes": Flags.boolean({
+      helpGroup: "Program",
+      summary: "With --url, let a task create the volumes of new clients also if that is risky, as before Nomad 2.0.2.",
+      allowNo: true,
+    }),
+  };
+
+  async run() {
+    const { flags } = await this.parse(Install);
+    const { runInstall } = await import("../../cli/install/run-install.js");
+    const output = { log: (line: string) => this.log(line), note: (line: string) => this.logToStderr(line) };
+    const { document, operatorKeys } = await runInstall(requestOf(flags), flags, output);
+    if (document.problems.length > 0) process.exitCode = 1;
+    else if (!flags["dry-run"] && !this.jsonEnabled())
+      await ClusterMetrics.run(
+        ["--consul", "--format=table", ...operatorKeys.map((key) => `--operator-key=${key}`)],
+        this.config,
+      );
+    return document;
+  }
+}
+
+function requestOf(flags: Interfaces.InferredFlags<typeof Install.flags>): InstallRequest {
+  const settings = new Map<string, string>();
+  for (const [flag, name] of Object.entries(SETTING_OF_FLAG)) {
+    const value = flags[flag as keyof typeof SETTING_OF_FLAG];
+    if (value !== undefined) settings.set(name, value);
+  }
+  if (flags["zone-from-datacenter"] !== undefined)
+    settings.set("fallback-zone", flags["zone-from-datacenter"] ? "${node.datacenter}" : "");
+  for (const assignment of flags.set ?? []) {
+    const [, name, value] = /^(?:--)?([\w-]+)=(.*)$/s.exec(assignment) ?? [];
+    if (name === undefined || value === undefined)
+      throw new UsageError("--set must be NAME=VALUE, such as log-level=debug.");
+    settings.set(name, value);
+  }
+  const names = (given?: readonly string[]) =>
+    given
+      ?.flatMap((one) => one.split(","))
+      .map((one) => one.trim())
+      .filter(Boolean);
+  const datacenters = names(flags["nomad-datacenter"]);
+  return {
+    settings,
+    ports: { grpc: flags["grpc-port"], http: flags["http-port"], probe: flags["probe-port"] },
+    hasPlacement: flags.placement,
+    followNamespaces: names(flags["follow-namespace"]),
+    datacenters: datacenters?.length === 0 ? ["*"] : datacenters,
+    pool: flags["node-pool"] === "" ? "all" : flags["node-pool"],
+    exclude: names(flags.exclude),
+    downloads: flags.upload ? [] : undefined,
+    mayCreateVolumes: flags["create-volumes"],
+  };
+}

@@ -1,0 +1,40 @@
+import { Flags } from "@oclif/core";
+import { PlainCommand } from "../../cli/command/plain-command.js";
+import { stdoutTableOptions } from "../../cli/terminal/columns.js";
+
+export default class Uninstall extends PlainCommand {
+  static override summary = "Remove what `hypercore install` has created.";
+  static override description =
+    "The command shows what it will delete, and asks. It stops both jobs, removes the ranks, and deletes the install's " +
+    "tokens, ACL policies and Nomad variables. It prints the commands for anything that was made by hand. " +
+    "It needs the same variables and tokens as `hypercore install`.";
+  static override examples = this.examplesWith("", "--purge");
+  static override flags = {
+    purge: Flags.boolean({
+      summary: "Also delete the nodes' keys, and all of IBRL's data in Consul KV, including the bills.",
+    }),
+    yes: Flags.boolean({ char: "y", summary: "Do not ask." }),
+    "dry-run": Flags.boolean({ summary: "Only show what would be deleted.", exclusive: ["yes"] }),
+  };
+
+  async run() {
+    const { flags } = await this.parse(Uninstall);
+    const [{ withConnections }, { planRemoval, removeInstall }, { leftoversText, removalText }, { confirm }] =
+      await Promise.all([
+        import("../../cli/install/connections.js"),
+        import("../../cli/install/remove/uninstall.js"),
+        import("../../cli/views/install/outcome.js"),
+        import("../../cli/terminal/confirm.js"),
+      ]);
+    return withConnections(async (connections) => {
+      const removal = await planRemoval(connections, flags.purge);
+      if (removal === undefined) this.log(`IBRL is not installed in the Nomad namespace ${connections.namespace}.`);
+      else this.log(`${removalText(removal, stdoutTableOptions().columns)}\n`);
+      if (removal === undefined || flags["dry-run"]) return { schemaVersion: 1, removed: false, leftovers: [] };
+      if (!flags.yes) await confirm("Go ahead?");
+      const leftovers = await removeInstall(connections, removal, (step) => this.logToStderr(step));
+      this.log(`IBRL is removed.${leftovers.length === 0 ? "" : `\n${leftoversText(leftovers)}`}`);
+      return { schemaVersion: 1, removed: true, leftovers };
+    });
+  }
+}

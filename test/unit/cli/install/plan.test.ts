@@ -1,0 +1,326 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { ClientDetails } from "../../../../src/agents/nomad/admin/clients.js";
+import type { SubmittedJob } from "../../../../src/agents/nomad/admin/jobs.js";
+import { applyRequest, defaultChoices, type InstallRequest } from "../../../../src/cli/install/plan/choices.js";
+import { jobFilesOf } from "../../../../src/cli/install/plan/job-files.js";
+import { planInstall } from "../../../../src/cli/install/plan/plan.js";
+import { refusalsOf } from "../../../../src/cli/install/plan/refusals.js";
+import { readTakeover } from "../../../../src/cli/install/plan/takeover.js";
+import type { Survey } from "../../../../src/cli/install/survey.js";
+import { planText } from "../../../../src/cli/views/install/plan.js";
+import { tempDir } from "../../../harness/temp-dir.js";
+
+const DOWNLOAD = { architecture: "amd64", url: "https://files.example.com/ibrl.tar.gz", sha256: "a".repeat(64) };
+const STATIC_VOLUME = new Map([["hypercore-ibrl-state", ""]]);
+
+function client(name: string, more: Partial<ClientDetails> = {}): ClientDetails {
+  return {
+    id: `id-of-${name}`,
+    name,
+    isReady: true,
+    isEligible: true,
+    datacenter: "lis-a",
+    pool: "default",
+    meta: new Map(),
+    hasExecDriver: true,
+    volumes: new Map(),
+    reservedPorts: [],
+    version: "1.11.3",
+    architecture: "amd64",
+    consulNode: name,
+    consulDatacenter: "lis",
+    hasVolumePlugin: true,
+    zone: undefined,
+    ...more,
+  };
+}
+
+function surveyOf(more: Partial<Survey> = {}): Survey {
+  return {
+    namespace: "default",
+    datacenter: "lis",
+    consulVersion: "1.20.6",
+    consulHasAcls: true,
+    nomadHasAcls: true,
+    consulAgent: { httpPort: 8_500, httpsPort: 8_501, wantsClientCertificate: false, usesConnectCa: false },
+    consulNodes: [],
+    serverVersions: ["1.11.3"],
+    namespaces: ["default", "shop"],
+    record: undefined,
+    clients: [client("a"), client("b"), client("c")],
+    portUses: [],
+    allocations: [],
+    sidecarJob: undefined,
+    controllerJob: undefined,
+    ownsSidecarJob: false,
+    ownsControllerJob: false,
+    variables: new Map(),
+    leaderLock: undefined,
+    spawnedWorkloads: [],
+    otherSidecars: [],
+    otherPlacers: [],
+    ...more,
+  };
+}
+
+const onNomad = (version: string, more: Partial<ClientDetails> = {}): Partial<Survey> => ({
+  serverVersions: [version],
+  clients: ["a", "b"].map((name) => client(name, { version, ...more })),
+});
+
+type Flags = Partial<Omit<InstallRequest, "settings">> & { set?: Record<string, string> };
+
+function planned(facts: Partial<Survey> = {}, { set = {}, ...flags }: Flags = {}) {
+  const survey = surveyOf(facts);
+  const ports = { grpc: undefined, http: undefined, probe: undefined };
+  const request = { settings: new Map(Object.entries(set)), ports, ...flags };
+  const takeover = survey.sidecarJob && readTakeover(survey.sidecarJob, survey);
+  const configuration = applyRequest(
+    takeover ?? { choices: defaultChoices(survey), files: new Map() },
+    request,
+    survey,
+  );
+  const plan = planInstall({ ...configuration, survey, takeover, installId: "0123abcd", consulCa: "THE CA" });
+  const details = { differs: { sidecar: true, controller: true }, isNewProgram: false, newKeyFile: undefined };
+  return {
+    ...plan,
+    refusals: refusalsOf(plan, request).join("\n"),
+    text: planText(plan, details, 120).replace(/\s+/g, " "),
+    nomadRules: plan.rights.nomad.map(({ rules }) => rules).join(),
+    jobs: jobFilesOf(plan, [DOWNLOAD], { sidecar: 1, controller: 1 }),
+  };
+}
+
+describe("planInstall: rights", () => {
+  test.each([
+    ["1.10.5", false, "none"],
+    ["1.11.3", false, "restores"],
+    ["2.0.1", false, "restores"],
+    ["1.11.3", true, "creates"],
+    ["2.0.2+ent", false, "creates"],
+  ])("on Nomad %s with ACLs and a URL, --create-volumes=%s gives a task that %s", (version, mayCreateVolumes, task) => {
+    const plan = planned(onNomad(version), { downloads: [DOWNLOAD], mayCreateVolumes });
+    expect([plan.volumeTask, plan.newClientsJoin]).toEqual([task, task === "creates"]);
+    expect(plan.nomadRules.includes("host-volume-create")).toBe(task === "creates");
+    expect(plan.nomadRules).not.toMatch(/alloc-exec|host-volume-(delete|write)/);
+  });
+
+  test("one old client keeps the right to create volumes away, and gives the sidecars a token", () => {
+    const clients = [client("a", { version: "2.0.5" }), client("b", { version: "1.11.0" })];
+    const plan = planned({ serverVersions: ["2.0.5"], clients }, { downloads: [DOWNLOAD] });
+    expect(plan.nomadRules).not.toContain("host-volume-create");
+    expect(plan.tasks.sidecar.tokenItems).toEqual(["consul_token", "nomad_token"]);
+  });
+
+  test("--no-placement leaves no right to write in Nomad", () => {
+    const plan = planned({}, { hasPlacement: false });
+    expect(plan.nomadRules).not.toMatch(/write|submit-job|alloc-lifecycle/);
+    expect([plan.controllers, plan.rights.consul.map(({ role }) => role)]).toEqual([0, ["sidecar"]]);
+  });
+
+  test("jobs can be moved only in the install's namespace and in the named ones", () => {
+    const { nomadRules, refusals } = planned({}, { followNamespaces: ["shop", "shpo"] });
+    expect(nomadRules.match(/"\S+(?=" \{.*submit-job)/g)).toEqual(['"shop', '"shpo', '"default']);
+    expect(refusals).toBe("Nomad has no namespace shpo.");
+  });
+});
+
+describe("planInstall: clients", () => {
+  test("leaves out each client that cannot run the job, with the reason", () => {
+    const clients = [
+      client("ok"),
+      client("down", { isReady: false }),
+      client("drained", { isEligible: false }),
+      client("windows", { hasExecDriver: false }),
+      client("alone", { consulDatacenter: undefined }),
+      client("far", { consulDatacenter: "opo" }),
+      client("arm", { architecture: "arm64" }),
+      client("old", { hasVolumePlugin: false }),
+      client("packaged"),
+    ];
+    const plan = planned({ clients, otherSidecars: ["packaged"] }, { downloads: [DOWNLOAD] });
+    expect(plan.clients.leftOut.map(({ client: { name }, reason }) => `${name} ${reason}`)).toEqual([
+      "down is down",
+      "drained is not eligible",
+      "windows lacks the driver exec",
+      "alone has no Consul agent",
+      "far is in the Consul datacenter opo",
+      "arm needs a tarball for arm64",
+      "old lacks the host volume hypercore-ibrl-state",
+      "packaged has a sidecar of its own",
+    ]);
+    expect([plan.controllers, plan.choices.excluded]).toEqual([1, ["id-of-packaged"]]);
+  });
+
+  test("clients with a static volume join unattended, and without any volume the plan warns", () => {
+    const withVolume = planned(onNomad("1.8.4", { hasVolumePlugin: false, volumes: STATIC_VOLUME }), {
+      downloads: [DOWNLOAD],
+    });
+    expect([withVolume.choices.state, withVolume.volumeTask, withVolume.newClientsJoin]).toEqual([
+      "volume",
+      "none",
+      true,
+    ]);
+    const without = planned(onNomad("1.8.4", { hasVolumePlugin: false }), { downloads: [DOWNLOAD] });
+    expect(without.text).toContain("A drain can lose the key");
+  });
+
+  test.each<[string, Partial<Survey>, Flags, string]>([
+    ["a reserved port", onNomad("1.11.3", { reservedPorts: [{ first: 8_800, last: 8_900 }] }), {}, "--probe-port"],
+    ["all pools on Nomad 2.0.1", onNomad("2.0.1"), {}, "--node-pool"],
+    ["a pool without clients", {}, { pool: "edge" }, "a is in the node pool default"],
+    ["automatic volumes without a URL", {}, { mayCreateVolumes: true }, "needs --url"],
+  ])("refuses %s", (_, facts, flags, text) => {
+    expect(planned(facts, flags).refusals).toContain(text);
+  });
+});
+
+describe("planInstall: settings", () => {
+  test("a controller gets the policies but no price, and a sidecar the reverse", () => {
+    const { tasks } = planned({}, { set: { "beacon-price": "0.04", IBRL_LOG_LEVEL: "warn" } });
+    const common = {
+      CONSUL_HTTP_ADDR: "http://127.0.0.1:8500",
+      CONSUL_HTTP_TOKEN_FILE: "/secrets/consul_token",
+      IBRL_LOG_LEVEL: "warn",
+    };
+    expect(tasks.sidecar.settings).toEqual({ ...common, IBRL_BEACON_PRICE: "0.04", IBRL_BEACON_EVENTS: "off" });
+    expect(tasks.controller.settings).toEqual({ ...common, IBRL_NOMAD_POLICIES: "cost-optimized,*" });
+  });
+
+  test("a webhook reaches the sidecars' variable, and neither a job nor the plan", () => {
+    const file = join(tempDir("ibrl-install-"), "url");
+    writeFileSync(file, "\ufeff# Slack\r\nhttps://hooks.example.com/T0/very-secret\r\n");
+    const { tasks, jobs, text } = planned({}, { set: { "notify-url-file": file } });
+    expect([...tasks.sidecar.files]).toEqual([["notify_url", "https://hooks.example.com/T0/very-secret"]]);
+    expect(JSON.stringify(jobs) + text).not.toContain("very-secret");
+  });
+
+  test("Nomad's interpolation survives the var file, and the health check follows the address", () => {
+    const set = { "http-bind-addr": "${attr.unique.network.ip-address}:8001", "insecure-bind": "true" };
+    const { jobs, listeners } = planned({}, { set, ports: { grpc: undefined, http: 9_001, probe: undefined } });
+    expect(jobs.sidecar.variables).toContain('"IBRL_HTTP_BIND_ADDR": "$${attr.unique.network.ip-address}:9001"');
+    expect(listeners.check).toEqual({ address: "${attr.unique.network.ip-address}", port: "http" });
+  });
+
+  test.each([
+    ["beacon-prize", "1", "Did you mean beacon-price?"],
+    ["beacon-price", "cheap", "--beacon-price"],
+    ["beacon-price-to", "moon=1", "DESTINATION=PRICE"],
+    ["nomad-policies", "policies/near.json", "is not a policy name"],
+    ["traffic-meter", "on", "--traffic-meter"],
+    ["http-bind-addr", "0.0.0.0:8001", "no TLS"],
+    ["http-bind-addr", "127.0.0.1:8000", "number of its own"],
+    ["consul-token", "secret", "every reader of the job"],
+    ["HTTPS_PROXY", "http://me:secret@proxy:3128", "every reader of the job"],
+    ["job-templates", "/etc/templates", "on each host"],
+    ["consul-client-cert", "/nowhere.pem", "/nowhere.pem"],
+  ])("refuses %s=%s", (name, value, text) => {
+    expect(() => planned({}, { set: { [name]: value } })).toThrow(text);
+  });
+
+  test("the plan suggests datacenters as zones only if zones have prices and no client has one", () => {
+    const set = { "beacon-price-to": "other-zone=0.01" };
+    const suggests = (...args: Parameters<typeof planned>) => planned(...args).text.includes("--zone-from-datacenter");
+    expect([suggests({}, { set }), suggests(), suggests(onNomad("1.11.3", { zone: "z" }), { set })]).toEqual([
+      true,
+      false,
+      false,
+    ]);
+  });
+});
+
+describe("refusalsOf: other placers", () => {
+  const beside = (...policies: string[]): Partial<Survey> => ({
+    otherPlacers: ["db-1"],
+    leaderLock: Buffer.from(JSON.stringify({ node: "db-1", ranks: policies.map((policy) => ({ policy })) })),
+  });
+
+  test.each([
+    ["cost-optimized,*", ["cost-optimized"], true],
+    ["cost-optimized,*", [], true],
+    ["cost-optimized,*", ["cost-optimized", "near-pg", "*"], false],
+    ["low-latency,*", ["cost-optimized", "near-pg", "*"], true],
+    ["near-*,low-latency", ["low-latency", "near-pg", "near-*"], false],
+    ["near-*", ["low-latency", "near-*"], true],
+  ])("--nomad-policies %s beside a lock with %j: refused is %s", (ours, theirs, isRefused) => {
+    expect(planned(beside(...theirs), { set: { "nomad-policies": ours } }).refusals.includes("db-1")).toBe(isRefused);
+  });
+});
+
+describe("readTakeover", () => {
+  const ENV = {
+    NODE_ENV: "production",
+    IBRL_STATE_DIR: "/var/lib/hypercore-ibrl",
+    IBRL_BEACON_EVENTS: "",
+    IBRL_BEACON_PRICE: "0.02",
+    CONSUL_HTTP_ADDR: "https://127.0.0.1:8501",
+    CONSUL_HTTP_TOKEN_FILE: "/var/lib/hypercore-ibrl/consul-token",
+    CONSUL_CACERT: "/var/lib/hypercore-ibrl/ca.pem",
+  };
+  const PLACER = { IBRL_ENABLE_PLACEMENT: "true", IBRL_NOMAD_POLICIES: "near-*" };
+
+  function oldJob({ env = {}, placer = {}, task = {}, items = ["consul_token", "consul_ca"] } = {}): Partial<Survey> {
+    const group = (name: string, more: object) => ({
+      name,
+      isSticky: false,
+      tasks: [
+        {
+          driver: "exec",
+          user: "nobody",
+          args: [],
+          artifacts: [{}],
+          env: new Map(Object.entries({ ...ENV, ...env, ...more })),
+          ...task,
+        },
+      ],
+    });
+    const sidecarJob: SubmittedJob = {
+      version: 3,
+      isStopped: false,
+      isFinished: false,
+      meta: new Map(),
+      pool: "all",
+      datacenters: ["lis-*"],
+      priority: 20,
+      staggerNs: 45e9,
+      constraints: [{ LTarget: "${node.unique.id}", Operand: "!=", RTarget: "id-of-c" }],
+      groups: [group("sidecar", {}), ...(Object.keys(placer).length > 0 ? [group("placer", placer)] : [])],
+    };
+    const variables = new Map([["nomad/jobs/hypercore-ibrl", new Map(items.map((item) => [item, `old ${item}`]))]]);
+    return { sidecarJob, variables };
+  }
+
+  test("keeps the settings and the scope, leaves events on, and adds controllers only for placers", () => {
+    const plan = planned(oldJob({ placer: PLACER }), { downloads: [] });
+    expect(plan.refusals).toBe("");
+    expect(plan.choices).toMatchObject({ datacenters: ["lis-*"], excluded: ["id-of-c"], priority: 20, stagger: "45s" });
+    expect([plan.parsed.beaconEvents, plan.parsed.beaconPrice, plan.parsed.placement.rankedPolicies]).toEqual([
+      true,
+      "0.02",
+      ["near-*"],
+    ]);
+    expect([...plan.tasks.sidecar.files]).toEqual([["consul_ca", "old consul_ca"]]);
+    expect([plan.controllers, planned(oldJob()).controllers]).toEqual([2, 0]);
+  });
+
+  test.each<[string, Parameters<typeof oldJob>[0], string]>([
+    ["a token for each node", { items: ["consul_ca"] }, "its own Consul token"],
+    ["a CA on each host", { items: ["consul_token"] }, "--set consul-ca-file=FILE"],
+    ["a placer's file", { placer: { ...PLACER, IBRL_CLUSTER_POLICY: "/etc/policy.json" } }, "/etc/policy.json"],
+    [
+      "a placer's own price",
+      { placer: { ...PLACER, IBRL_BEACON_PRICE: "1" } },
+      "Only its placers have IBRL_BEACON_PRICE",
+    ],
+    ["the installed package", { task: { artifacts: [] } }, "installed on the hosts"],
+    ["another user", { task: { user: "ibrl" } }, "the user ibrl"],
+    ["a settings file", { task: { args: ["--config", "x.json"] } }, "a settings file"],
+  ])("refuses %s", (_, job, text) => {
+    expect(planned(oldJob(job), { downloads: [] }).refusals).toContain(text);
+  });
+
+  test("does not end unattended joins unasked", () => {
+    expect(planned(oldJob()).refusals).toContain("--upload");
+  });
+});
