@@ -55,7 +55,9 @@ const SUITES = [
   { name: "monthly-bill", command: long("monthly-bill") },
   // This suite checks the cost of known traffic. It needs root, nftables, Docker, micromamba and the CNI plug-ins.
   { name: "bills", command: long("bills", "cloud-bills", "dual-stack-bills", "firewalled-bills") },
-  { name: "journey", command: long("journey", "reboot", "failed-deployment") },
+  // This suite follows `hypercore install` and `uninstall`. It needs root, micromamba and Patroni.
+  { name: "journey", command: long("journey", "install-elsewhere") },
+  { name: "job-file", command: long("job-file", "reboot", "failed-deployment") },
   // These suites follow the page of the Nomad job, and need root and micromamba. Both write to packages/.
   { name: "job", command: long("nomad-job") },
   { name: "local-job", command: long("try-job") },

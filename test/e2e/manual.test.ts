@@ -28,7 +28,7 @@ const PAGES_BY_CLUSTER = {
 };
 /** These commands are left to e2e/package, e2e/plugin-host, integration/deployment, long/nomad-job and long/workstation. */
 const SKIPPED_COMMAND =
-  /^(#|npm|mycli|sudo|tar|cd|\.\/hypercore|docker|nomad|hypercore volume|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh | --among /;
+  /^(#|npm|mycli|sudo|tar|cd|\.\/hypercore|docker|nomad|hypercore (volume|install)|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh | --among /;
 const START_TIMEOUT_MS = 600_000; // Consul and Nomad may have to be built first.
 /** This command runs until Ctrl-C, so the test runs it in the background. */
 const LOSSY_COMMAND = /dev --lossy (\S+)/;

@@ -1,6 +1,6 @@
 /**
  * Runs nodes with Consul and Nomad in network namespaces, without sidecars, and a shell for the commands of
- * docs/how-to/install-as-nomad-job.md. The first node has the shell and a web server. The last node's Nomad client
+ * the manual's install pages. The first node has the shell and a web server. The last node's Nomad client
  * starts late, and one more namespace stays empty.
  */
 import { spawn } from "node:child_process";
@@ -22,6 +22,8 @@ import { beaconIn, instances, type ListedState } from "./observe.js";
 import { Lab } from "./lab.js";
 
 const NEWER_NOMAD = "1.11.3";
+/** An uploaded program needs these, which Nomad's default chroot has. */
+const UNPACKING_PROGRAMS = ["gzip", "tar", "sha256sum", "mkdir", "mv", "rm"].map((name) => `/usr/bin/${name}`);
 const WEB_PORT = "8099";
 /** The prefix is short, because the path of a task's socket has at most 107 bytes. */
 export const FOLDER_PREFIX = "ibrl";
@@ -40,6 +42,8 @@ interface Layout {
   servers: 1 | 3;
   rules: ConsulRules;
   nomadHasTls?: boolean;
+  /** The Nomad agents of this many last nodes start only when a test starts them. */
+  spareClients?: number;
   /** Each node has this zone in Consul's node meta, and as its Nomad datacenter. */
   zones?: readonly string[];
   /** This is added to the configuration of each Nomad agent. */
@@ -83,7 +87,7 @@ export class JobLab {
   constructor(
     private readonly nomad: Program,
     private readonly secured: boolean,
-    private readonly layout: Layout = { nodes: 3, servers: 1, rules: SHIPPED_RULES },
+    protected readonly layout: Layout = { nodes: 3, servers: 1, rules: SHIPPED_RULES },
   ) {}
 
   get cluster(): LocalCluster {
@@ -121,7 +125,7 @@ export class JobLab {
         ...(this.secured && { acl: { enabled: true } }),
       }),
     });
-    const early = this.#cluster.nodes.slice(0, -1);
+    const early = this.#cluster.nodes.slice(0, -(this.layout.spareClients ?? 1));
     await Promise.all([...early.map(({ index }) => this.startNomad(index)), this.#startWebServer()]);
     await this.#prepareShell(this.#cluster);
     failureDiagnostics.add(this.#diagnostics);
@@ -134,7 +138,7 @@ export class JobLab {
 
   async startNomad(index: number): Promise<void> {
     const node = this.node(index);
-    const files = Object.entries(execChroot([...nodeJsLibraries(), "/usr/sbin/nft"])).filter(
+    const files = Object.entries(execChroot([...nodeJsLibraries(), "/usr/sbin/nft", ...UNPACKING_PROGRAMS])).filter(
       ([path]) => !path.includes("python"),
     );
     node.nomad = node.createNomad({

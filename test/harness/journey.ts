@@ -10,23 +10,27 @@ export const WAIT = { timeoutMs: 300_000, everyMs: 1_000 };
 /** Each node is cheaper than the one before it. */
 const PRICES = ["0.09", "0.05", "0.01"];
 
-export const fromJobPage = (text: string) => printedCommands("install-as-nomad-job.md", text);
+export const fromJobPage = (text: string) => printedCommands("run-the-job-file.md", text);
 
 export class Journey extends JobLab {
   /** Starts all agents, and sets $ID1, $ID2 and so on to the clients' IDs. */
   override async start(): Promise<void> {
     for (const [index, price] of PRICES.entries()) this.clients[index] = { meta: { ibrl_price: price } };
-    const [tarball] = await Promise.all([packTarball(builtProject(), this.folder.path), super.start()]);
+    const [tarball] = await Promise.all([packTarball(builtProject()), super.start()]);
     this.publish(tarball);
-    const { length } = this.cluster.nodes;
-    await this.startNomad(length - 1);
+    const { nodes, spareClients } = this.layout;
+    if (spareClients === undefined) await this.startNomad(nodes - 1);
+    await this.awaitClients(nodes - (spareClients ?? 0));
+    // This only shortens each update.
+    this.env["NOMAD_VAR_stagger"] = "2s";
+  }
+
+  async awaitClients(length: number): Promise<void> {
     await eventually(async () => {
       const clients = await this.readNomad<{ ID: string; Name: string; Status: string }[]>("/v1/nodes");
       expect(clients.filter(({ Status }) => Status === "ready")).toHaveLength(length);
       for (const { ID, Name } of clients) this.env[Name.replace("node-", "ID")] = ID;
     }, WAIT);
-    // This only shortens each update.
-    this.env["NOMAD_VAR_stagger"] = "2s";
   }
 
   /** Waits until this many sidecars publish the capability, and returns their keys. */
@@ -47,7 +51,7 @@ export class Journey extends JobLab {
   }
 
   /** Kills these nodes, starts them when Nomad has marked them down, and waits until each has a new sidecar that is ready. */
-  async reboot(names: readonly string[], afterStart?: () => Promise<void>): Promise<void> {
+  async reboot(names: readonly string[], afterStart?: () => Promise<void>, httpPort = 8_001): Promise<void> {
     const nodes = this.cluster.nodes.filter(({ name }) => names.includes(name));
     for (const name of names) killNode(join(this.cluster.folder, name), FOLDER_PREFIX);
     await eventually(async () => !(await this.running("")).some(({ NodeName }) => names.includes(NodeName)), WAIT);
@@ -57,7 +61,7 @@ export class Journey extends JobLab {
       const sidecars = (await this.running()).map(({ NodeName }) => NodeName);
       expect(sidecars).toEqual(expect.arrayContaining([...names]));
       for (const { index } of nodes)
-        await this.space(index).exec("curl", "-fsS", "http://127.0.0.1:8001/readyz?joined");
+        await this.space(index).exec("curl", "-fsS", `http://127.0.0.1:${httpPort}/readyz?joined`);
     }, WAIT);
   }
 

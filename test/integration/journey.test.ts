@@ -1,37 +1,54 @@
-/** Runs the short form of test/long/journey.test.ts, on two nodes without ACLs. */
+/** Runs the short form of test/long/journey.test.ts, on two nodes with ACLs. The tests continue from one another. */
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
-import { newerNomad, printedCommands, whyNoNewerNomad } from "../harness/job-lab.js";
-import { fromJobPage, Journey } from "../harness/journey.js";
+import { CERTIFICATE_FLAGS, fromInstallPage, InstallLab } from "../harness/install-lab.js";
+import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 
 const TIMEOUT_MS = 600_000;
+const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl");
+const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
 let scratch: RunFolder;
-let lab: Journey;
+let lab: InstallLab;
+let before: string[];
 
 beforeAll(async () => {
   scratch = testRunFolder();
-  lab = new Journey(await newerNomad(scratch), false, { nodes: 2, servers: 1, rules: SHIPPED_RULES });
+  lab = new InstallLab(await newerNomad(scratch), true, { nodes: 2, servers: 1, rules: SHIPPED_RULES });
   await lab.start();
+  before = await lab.inventory();
 }, TIMEOUT_MS);
 afterAll(async () => {
   await lab?.end();
   await scratch?.remove();
 }, TIMEOUT_MS);
 
-testUnless(whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl"))(
-  "README's Nomad job: spawns a workload through a placer, and moves it off a drained node",
-  async () => {
-    const install = printedCommands("../../README.md", "state=dynamic").at(-1) ?? "";
-    await lab.run(install.replace("=URL", "=$URL").replace("=SUM", "=$SHA256"), ...fromJobPage("--new-key"));
-    await lab.turnOnPlacement();
+step("install: asks once, uploads the program, and ends with ranks and the listing", async () => {
+  const [command = ""] = fromInstallPage("install --beacon-price");
+  const output = await lab.run(`echo y | ${command} ${CERTIFICATE_FLAGS} 2>&1`);
+  expect(output).toMatch(/share one Consul token[^]*Go ahead\?[^]*^node-1 .* pinned [^]*^node-2 .* pinned /m);
+  const tokens = await lab.run(
+    "nomad var get -out=json nomad/jobs/hypercore-ibrl-controller/controller | jq -r '.Items | .consul_token, .nomad_token'",
+  );
+  const shown = output + (await lab.run("nomad job inspect hypercore-ibrl-controller"));
+  expect(
+    tokens
+      .trim()
+      .split("\n")
+      .filter((token) => token.length === 36 && !shown.includes(token)),
+  ).toHaveLength(2);
+  await lab.expectRanks("cost-optimized", "21");
+});
 
-    const spawned = await lab.run(...fromJobPage("cluster spawn"));
-    const [, first] = /^Failover: +if node-(\d) fails/m.exec(spawned) ?? [];
-    expect(first).toBeDefined();
-    await lab.run(`nomad node drain -enable -yes -detach $ID${first}`);
-    await lab.expectRunsOn("ibrl-", first === "1" ? "node-2" : "node-1");
-  },
-  TIMEOUT_MS,
-);
+step("install: a second run changes nothing", async () => {
+  const [inventory, sidecars] = [await lab.inventory(), await lab.sidecarIds()];
+  expect(await lab.install()).not.toMatch(/Uploading|Submitting/);
+  expect([await lab.inventory(), await lab.sidecarIds()]).toEqual([inventory, sidecars]);
+});
+
+step("uninstall --purge: leaves both agents as they were", async () => {
+  await lab.run("hypercore uninstall --purge --yes");
+  expect(await lab.inventory()).toEqual(before);
+  await lab.expectRanks("cost-optimized", "--");
+});

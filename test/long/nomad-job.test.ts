@@ -1,5 +1,5 @@
 /**
- * Runs the commands of docs/how-to/install-as-nomad-job.md as printed, on the pinned Nomad and on a newer one from
+ * Runs the commands of docs/how-to/run-the-job-file.md as printed, on the pinned Nomad and on a newer one from
  * conda-forge, without and with ACLs. The tests of each cluster continue from one another. HYPERCORE_TEST_TARBALL names
  * a tarball that is already built. journey.test.ts has dynamic volumes with ACLs.
  */
@@ -19,7 +19,7 @@ import { valueIn } from "../harness/soak/resource-usage.js";
 
 const TIMEOUT_MS = 900_000;
 const WAIT = { timeoutMs: 180_000, everyMs: 1_000 };
-const PAGE = "install-as-nomad-job.md";
+const PAGE = "run-the-job-file.md";
 const ONE_COMMAND = printedCommands(PAGE, "-var state=dynamic");
 const SETTINGS = printedCommands(PAGE, "--new-key");
 const ACLS = printedCommands(PAGE, "--role shared");
@@ -169,7 +169,7 @@ describe.each([
   });
 
   step("leaves no service, data or volume after the uninstall", async () => {
-    const [stop = "", deleteVolumes = ""] = printedCommands("upgrade.md", "volume delete");
+    const [stop = "", deleteVolumes = ""] = printedCommands(PAGE, "volume delete");
     await lab.run(stop);
     if (isDynamic) {
       expect(await lab.run(deleteVolumes)).toBe("Deleted 3 volumes\n");
@@ -207,7 +207,7 @@ describe.each([
   let releasedTarball: Buffer;
   beforeAll(async () => {
     released = await builtRelease(scratch, commit);
-    releasedTarball = await packTarball(released, scratch.path);
+    releasedTarball = await packTarball(released);
   }, TIMEOUT_MS);
 
   const runJob = (project: string, more = "") =>

@@ -1,0 +1,124 @@
+/** Runs `hypercore install` over the job file of release 0.7, without ACLs, and on Nomad 1.6.3. journey.test.ts has the rest. */
+import { rmSync, symlinkSync } from "node:fs";
+import { join } from "node:path";
+import { packTarball } from "../../src/dev/agents/job-tarball.js";
+import { findBinary } from "../../src/dev/binaries/binaries.js";
+import type { RunFolder } from "../../src/dev/run-folder.js";
+import { builtProject } from "../harness/built-cli.js";
+import { eventually, quiet, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { InstallLab } from "../harness/install-lab.js";
+import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
+import { fromJobPage, WAIT } from "../harness/journey.js";
+import { whyNoLab } from "../harness/lab.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
+
+const TIMEOUT_MS = 900_000;
+const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoRelease(LAST_RELEASE) ?? missing("/usr/bin/python3", "jq", "curl");
+const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const scratch: RunFolder = testRunFolder();
+let lab: InstallLab;
+
+afterAll(() => scratch.remove(), TIMEOUT_MS);
+
+/** The tests of each lab continue from one another. */
+function useLab(nodes: number, { isNewer, secured }: { isNewer: boolean; secured: boolean }): void {
+  beforeAll(async () => {
+    const nomad = await (isNewer ? newerNomad(scratch) : findBinary("nomad", { env: process.env, progress: quiet }));
+    lab = new InstallLab(nomad, secured, { nodes, servers: 1, rules: SHIPPED_RULES });
+    await lab.start();
+  }, TIMEOUT_MS);
+  afterAll(() => lab?.end(), TIMEOUT_MS);
+}
+
+describe("over the job file of the last release, with ACLs and placers", () => {
+  useLab(3, { isNewer: true, secured: true });
+  let keys: string[];
+  let manual: string[];
+
+  step("refuses while a spawned workload runs, and with the old tarball", async () => {
+    const released = await builtRelease(scratch, LAST_RELEASE);
+    lab.publish(await packTarball(released));
+    rmSync(join(lab.folder.path, "nomad"));
+    symlinkSync(join(released, "nomad"), join(lab.folder.path, "nomad"));
+    const withoutRun = (text: string) => fromJobPage(text).filter((command) => !command.startsWith("nomad job run"));
+    await lab.run(
+      ...["--new-key", "--role shared", "--role placer", "placer_settings"].flatMap(withoutRun),
+      `sed -i 's/IBRL_BEACON_PRICE /IBRL_CAPABILITIES = "gpu", &/' ibrl.vars.hcl`,
+      "echo 'grpc_port = 8010' >> ibrl.vars.hcl",
+      "nomad job run -detach -var-file=ibrl.vars.hcl nomad/sidecar.nomad.hcl",
+    );
+    await lab.keysWith("placer", 2);
+    await lab.expectRanks("cost-optimized", "321");
+    keys = await lab.keysWith("gpu", 3);
+    await lab.run(...fromJobPage("cluster spawn"));
+    expect(await lab.refusal("install")).toMatch(/would lose their failover: ibrl-/);
+    expect(await lab.refusal("install --url $URL")).toContain("not a tarball of this version");
+    expect(await lab.refusal("uninstall")).toContain("did not submit the job");
+    await lab.run("nomad job stop -purge $(nomad operator api '/v1/jobs?prefix=ibrl-' < /dev/null | jq -r '.[].ID')");
+    manual = (await lab.inventory()).filter((line) => /^(token|policy|acl|vars)/.test(line));
+  });
+
+  step("keeps every key, pin, rank and setting, and replaces the placers with controllers", async () => {
+    const pins = await lab.run("consul kv get -recurse ibrl/v1/pins/");
+    const output = await lab.install();
+    expect(output).toMatch(/taken over[^]*nomad var purge nomad\/jobs\/hypercore-ibrl\/placer/);
+    expect(await lab.keysWith("gpu", 3)).toEqual(keys);
+    expect([await lab.ranks("cost-optimized"), await lab.run("consul kv get -recurse ibrl/v1/pins/")]).toEqual([
+      "321",
+      pins,
+    ]);
+    expect(await lab.running("placer")).toEqual([]);
+    expect(await lab.run("consul kv get ibrl/v1/placement/dc1/mover")).toContain("hypercore-ibrl-controller");
+    expect(await lab.run("hypercore cluster metrics --grpc-addr 127.0.0.1:8010 --format table")).toMatch(
+      /node-3 .*pinned/,
+    );
+  });
+
+  step("uninstall leaves what was made by hand, and its printed commands delete that", async () => {
+    const output = await lab.run("hypercore uninstall --purge --yes");
+    expect(await lab.inventory()).toEqual(expect.arrayContaining(manual));
+    await lab.run(...(output.match(/^ {2}(nomad|consul) .*/gm) ?? []));
+    expect((await lab.inventory()).filter((line) => /ibrl-(shared|placer|eligibility)|^vars/.test(line))).toEqual([]);
+  });
+});
+
+describe("on Nomad 1.11.3 without ACLs", () => {
+  useLab(2, { isNewer: true, secured: false });
+
+  step("refuses a port that a job has, and installs with another", async () => {
+    const before = await lab.inventory();
+    const task = 'task "t" {\ndriver = "exec"\nconfig {\ncommand = "/usr/bin/sleep"\nargs = ["86400"]\n}\n}';
+    await lab.run(
+      `nomad job run - <<END\njob "shop" {\ngroup "g" {\nnetwork {\nport "web" { static = 8000 }\n}\n${task}\n}\n}\nEND`,
+    );
+    expect(await lab.refusal("install")).toMatch(/Port 8000 is taken on node-\d \(job shop\).*--grpc-port/);
+    await lab.install("--grpc-port 8100 --probe-port 9862");
+    await lab.expectRanks("cost-optimized", "21");
+    await lab.run("nomad job stop -purge shop", "hypercore uninstall --purge --yes");
+    expect(await lab.inventory()).toEqual(before);
+  });
+});
+
+describe("on Nomad 1.6.3", () => {
+  useLab(2, { isNewer: false, secured: false });
+
+  step("needs a URL, and then ranks, spawns and uninstalls", async () => {
+    const before = await lab.inventory();
+    lab.publish(await packTarball(builtProject()));
+    expect(await lab.refusal("install")).toContain("needs --url");
+    expect(await lab.install("--url $URL")).toMatch(/A drain can lose the key[^]*IBRL runs on 2 clients/);
+    await lab.expectRanks("cost-optimized", "21");
+    const spawn = "cluster spawn --policy cost-optimized --cpu 1 --mem 32 --image-ref 'exec:///usr/bin/sleep?arg=600'";
+    const [controller] = await lab.running("controller");
+    await eventually(
+      async () =>
+        expect(await lab.run(`nomad alloc exec ${controller?.ID} /local/hypercore ${spawn} --dry-run`)).toContain(
+          "node-2",
+        ),
+      WAIT,
+    );
+    await lab.run("hypercore uninstall --purge --yes");
+    expect(await lab.inventory()).toEqual(before);
+  });
+});
