@@ -7,8 +7,10 @@
 # `restore_sidecars`. It is safe with none of these, and on Nomad before 1.11. On Nomad 2.0.1, also set `node_pool` to
 # one pool. docs/reference/compatibility.md has the details.
 #
+# This file gains no features. `hypercore install` has safe jobs, and takes this one over.
+#
 # sidecar.vars.hcl has all variables: keep your own copy of it, since Nomad does not keep them.
-# docs/how-to/install-as-nomad-job.md has the steps.
+# docs/how-to/run-the-job-file.md has the steps.
 #
 # Everybody who can read the job sees these variables. Secrets are therefore files on each host, or items of the Nomad
 # variable nomad/jobs/hypercore-ibrl. Those of the placers are in nomad/jobs/hypercore-ibrl/placer.
@@ -493,7 +495,7 @@ job "hypercore-ibrl" {
         }, local.https ? local.https_env : {}, var.settings, group.value.is_placer ? local.placer_env : {})
 
         # The socket always needs a NOMAD_TOKEN. Without ACLs the task's identity is enough. With ACLs, Nomad before
-        # 1.11.1 does not accept an identity for /v1/agent/self, so the template replaces it with a token (docs/how-to/install-as-nomad-job.md).
+        # 1.11.1 does not accept an identity for /v1/agent/self, so the template replaces it with a token (docs/how-to/run-the-job-file.md).
         identity {
           env = true
         }
