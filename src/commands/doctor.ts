@@ -2,7 +2,7 @@ import { Args, Flags } from "@oclif/core";
 import { runUntilInterrupted } from "../cli/command/daemon.js";
 import { EXIT, UsageError } from "../cli/command/failure.js";
 import { PlainCommand } from "../cli/command/plain-command.js";
-import { failsOn } from "../cli/command/reading-command.js";
+import { failsOn } from "../cli/command/listing.js";
 import { repeatable } from "../cli/flags/flags.js";
 import { openConsul } from "../cli/sources/source.js";
 import { stdoutTableOptions } from "../cli/terminal/columns.js";

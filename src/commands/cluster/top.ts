@@ -5,7 +5,7 @@ import { DAY_MS } from "../../beacon/text/time-text.js";
 import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
 import { EXIT, describeFailure } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { failOnReasons } from "../../cli/command/reading-command.js";
+import { failOnReasons } from "../../cli/command/listing.js";
 import { failOnFlag, parseIntervalMs, sourceFlags } from "../../cli/flags/flags.js";
 import { readIncidents } from "../../cli/sources/incident-source.js";
 import { findAndReplayDecision } from "../../cli/sources/stored-decision.js";
