@@ -5,6 +5,7 @@
 import type { DependencyOutage } from "../trust/node-view.js";
 import { hasEnoughProbesToJudge, msUntilEnoughProbes } from "../quality/peer-measurements.js";
 import type { LinkView } from "../quality/links.js";
+import { omitUndefined } from "../omit-undefined.js";
 import type { SlowPort } from "../records/record.js";
 import { isAboutClock } from "./causes/clocks.js";
 import { withCounters } from "./causes/counters.js";
@@ -136,99 +137,122 @@ export function healthForWorkOf(inputs: ClusterHealthInputs): CurrentHealth {
   return currentHealthOf({ heeds: countsForWork, ...inputs });
 }
 
-function summaryOf(
-  whole: Diagnosis,
-  { ended, outageStartsMs }: History,
-  { nodes, silent, nowMs, heeds, areLinksDenied = false }: ClusterHealthInputs,
-): ClusterHealth {
+/** Adds the findings about nodes to the diagnosis, takes out what is silenced, and judges what is left. */
+function summaryOf(whole: Diagnosis, { ended, outageStartsMs }: History, inputs: ClusterHealthInputs): ClusterHealth {
+  const { nodes, silent, nowMs, heeds, areLinksDenied = false } = inputs;
   const outages = silent.filter((one) => one.source === "this-host" || outageHidesNodeStates(one, silent));
   const isConsulSilent = outages.some(({ source }) => source !== "this-host");
-  const lost = markCutOffHosts(
-    whole.missed.map((host) => {
-      const silentSinceMs = outageStartsMs.get(host.node);
-      return silentSinceMs === undefined ? host : { silentSinceMs, ...host };
+  const lost = unresponsiveHostsOf(whole, outageStartsMs);
+  // A fault of a Consul agent must not change where work runs.
+  const hints = agentHintsOf(heeds === countsForWork ? [] : nodes);
+  const ofNodes = nodeFindingsOf(whole, inputs, isConsulSilent);
+  const ofAgents = agentFindings(hints, [...whole.findings, ...ofNodes], lost);
+  const allFindings = [...withTraces(whole.findings, whole.present), ...ofNodes, ...ofAgents];
+
+  const silenceOf = silenceLookup(nodes, nowMs, heeds);
+  const rest = withoutSilenced({ ...whole, missed: lost, findings: allFindings }, silenceOf, nowMs);
+  const explained = (finding: Finding) => withCounters(finding, (node) => nodes.find(({ name }) => name === node));
+  const ofOwnNode = isConsulSilent ? ownNodeFinding(rest) : undefined;
+  const own = ofOwnNode && explained(ofOwnNode);
+  const findings = withAgentHints(withOwnFinding(rest.findings, own), hints);
+  const flapping = flappingFindings(rest).filter((finding) => silenceOf(finding) === undefined);
+  const faults = joinFaults(rest, findings, flapping.map(explained));
+
+  const { present, links: _links, faults: _faults, judged, ...diagnosis } = rest;
+  const facts: HealthFacts = {
+    ...diagnosis,
+    findings,
+    hosts: present.size + lost.length,
+    reached: [...present.values()].filter(({ alive }) => alive === true).length,
+    silent: outages,
+    faults: faults.map((fault) => ({ ...fault, finding: withAgentHint(fault.finding, hints) })),
+    ...omitUndefined({
+      isolated: isolatedNodeOf(rest, own, isConsulSilent),
+      downWorkloads: downWorkloadsOf(nodes),
+      areLinksDenied: areLinksDenied || undefined,
+      tested: summarizeLinkTests(unsilencedLinksOf(rest)),
     }),
-    whole.present.size,
-  );
-  const ofNodes = [
+    ...remarksOf(rest, inputs),
+    ...watchdogReportsOf(nodes),
+    measured: judged.length,
+    ...countUnmeasuredLinks(whole),
+    ended,
+  };
+  const state = stateOf(facts, present.size, nowMs);
+  const level = levelOf(state, facts);
+  return { state, level, isBad: level === "bad", ...facts };
+}
+
+type HealthFacts = Omit<ClusterHealth, "state" | "level" | "isBad">;
+
+function stateOf(facts: HealthFacts, presentNodes: number, nowMs: number): ClusterHealth["state"] {
+  const { silent, findings, missed, suspects, bad, refused, waiting, ended } = facts;
+  const last = ended.find(isBadFault);
+  return firstApplicableState({
+    "consul-silent": silent.length > 0 || findings.some(({ hint }) => hint?.type === "all-overdue"),
+    "hosts-down": missed.length > 0,
+    "hosts-bad": suspects.length > 0 || findings.some(isAboutClock),
+    "links-bad": bad.length > 0,
+    "hosts-refused": refused.length > 0,
+    "nothing-measured": presentNodes < 2 || facts.areLinksDenied === true,
+    measuring: waiting > 0,
+    over: last !== undefined && last.isCutShort !== true && last.untilMs > nowMs - SHOW_ENDED_FAULT_FOR_MS,
+  });
+}
+
+function levelOf(state: ClusterHealth["state"], facts: HealthFacts): ClusterHealth["level"] {
+  const isBadState = CLUSTER_STATES.indexOf(state) < CLUSTER_STATES.indexOf("measuring");
+  if (isBadState || facts.downWorkloads !== undefined) return "bad";
+  if (facts.findings.length > 0 || facts.noLeader !== undefined) return "degraded";
+  return state === "good" || state === "over" ? "good" : "unknown";
+}
+
+function unresponsiveHostsOf({ missed, present }: Diagnosis, outageStartsMs: History["outageStartsMs"]) {
+  const withStarts = missed.map((host) => {
+    const silentSinceMs = outageStartsMs.get(host.node);
+    return silentSinceMs === undefined ? host : { silentSinceMs, ...host };
+  });
+  return markCutOffHosts(withStarts, present.size);
+}
+
+/** While Consul is silent, old records do not show that a node has stopped publishing. */
+function nodeFindingsOf(whole: Diagnosis, { nodes, nowMs }: ClusterHealthInputs, isConsulSilent: boolean): Finding[] {
+  return [
     ...(isConsulSilent ? [] : notPublishingFindings(whole, nowMs)),
     ...nomadServerFindings(nodes, whole.present),
     ...nomadClientFindings(whole),
     ...tooBusyFindings(whole),
   ];
-  // A fault of a Consul agent must not change where work runs.
-  const hints = agentHintsOf(heeds === countsForWork ? [] : nodes);
-  ofNodes.push(...agentFindings(hints, [...whole.findings, ...ofNodes], lost));
-  const silenceOf = silenceLookup(nodes, nowMs, heeds);
-  const rest = withoutSilenced(
-    { ...whole, missed: lost, findings: [...withTraces(whole.findings, whole.present), ...ofNodes] },
-    silenceOf,
-    nowMs,
-  );
-  const { present, links: _links, faults: _faults, judged, ...diagnosis } = rest;
-  const { missed, suspects, bad, refused } = diagnosis;
-  const explained = (finding: Finding) => withCounters(finding, (node) => nodes.find(({ name }) => name === node));
-  const ofOwnNode = isConsulSilent ? ownNodeFinding(rest) : undefined;
-  const own = ofOwnNode && explained(ofOwnNode);
-  const slowPorts = [...present.values()].flatMap(
-    ({ name, state }) => state?.record.slowPorts?.map((port) => ({ node: name, ...port })) ?? [],
-  );
-  const stuckSender = [...present.values()].find(({ state }) => state?.record.hasOverdueMessage)?.name;
-  const ends = new Set(bad.flatMap(endsOf));
-  const justStarted = [...present.values()].filter((view) => ends.has(view.name) && hasJustStarted(view, nowMs));
+}
+
+function isolatedNodeOf({ present, missed }: Diagnosis, own: Finding | undefined, isConsulSilent: boolean) {
   const isAlone =
     present.size === 1 && missed.length > 1 && (isConsulSilent || missed.some(({ isCutOff }) => isCutOff));
   const [isolated] = isAlone ? present.keys() : (own?.nodes ?? []);
-  const findings = withAgentHints(withOwnFinding(diagnosis.findings, own), hints);
-  const waiting = countUnmeasuredLinks(whole);
-  const flapping = flappingFindings(rest).filter((finding) => silenceOf(finding) === undefined);
-  const last = ended.find(isBadFault);
-  const silencedLinks = new Set(diagnosis.silencedLinks.map(linkKeyOf));
-  const tested = summarizeLinkTests(
-    silencedLinks.size === 0 ? judged : judged.filter(({ a, b }) => !silencedLinks.has(linkKeyOf({ from: a, to: b }))),
+  return isolated;
+}
+
+function unsilencedLinksOf({ judged, silencedLinks }: Diagnosis & Silenced): Diagnosis["judged"] {
+  if (silencedLinks.length === 0) return judged;
+  const silenced = new Set(silencedLinks.map(linkKeyOf));
+  return judged.filter(({ a, b }) => !silenced.has(linkKeyOf({ from: a, to: b })));
+}
+
+/** Returns the fields that the outputs mention, and that affect neither the state nor the level. */
+function remarksOf({ present, bad }: Diagnosis, { nodes, nowMs }: ClusterHealthInputs) {
+  const views = [...present.values()];
+  const slowPorts = views.flatMap(
+    ({ name, state }) => state?.record.slowPorts?.map((port) => ({ node: name, ...port })) ?? [],
   );
-  const state = firstApplicableState({
-    "consul-silent": outages.length > 0 || findings.some(({ hint }) => hint?.type === "all-overdue"),
-    "hosts-down": missed.length > 0,
-    "hosts-bad": suspects.length > 0 || findings.some(isAboutClock),
-    "links-bad": bad.length > 0,
-    "hosts-refused": refused.length > 0,
-    "nothing-measured": present.size < 2 || areLinksDenied,
-    measuring: waiting.waiting > 0,
-    over: last !== undefined && last.isCutShort !== true && last.untilMs > nowMs - SHOW_ENDED_FAULT_FOR_MS,
+  const ends = new Set(bad.flatMap(endsOf));
+  const justStarted = views.filter((view) => ends.has(view.name) && hasJustStarted(view, nowMs));
+  return omitUndefined({
+    slowPorts: slowPorts.length > 0 ? slowPorts : undefined,
+    justStarted: justStarted.length > 0 ? justStarted.map(({ name }) => name) : undefined,
+    stuckSender: views.find(({ state }) => state?.record.hasOverdueMessage)?.name,
+    hasNoSidecar: nodes.every(({ trust }) => trust === "no-sidecar" || trust === "federated") || undefined,
+    isRaftWatched: views.some(({ state }) => state?.record.watchesRaft) || undefined,
   });
-  const downWorkloads = downWorkloadsOf(nodes);
-  const isBad = CLUSTER_STATES.indexOf(state) < CLUSTER_STATES.indexOf("measuring") || downWorkloads !== undefined;
-  const reports = watchdogReportsOf(nodes);
-  const isDegraded = findings.length > 0 || reports.noLeader !== undefined;
-  const isKnown = state === "good" || state === "over";
-  return {
-    ...diagnosis,
-    findings,
-    state,
-    isBad,
-    level: isBad ? "bad" : isDegraded ? "degraded" : isKnown ? "good" : "unknown",
-    hosts: present.size + lost.length,
-    reached: [...present.values()].filter(({ alive }) => alive === true).length,
-    silent: outages,
-    ...(isolated !== undefined && { isolated }),
-    faults: joinFaults(rest, findings, flapping.map(explained)).map((fault) => ({
-      ...fault,
-      finding: withAgentHint(fault.finding, hints),
-    })),
-    ...(slowPorts.length > 0 && { slowPorts }),
-    ...(justStarted.length > 0 && { justStarted: justStarted.map(({ name }) => name) }),
-    ...(stuckSender !== undefined && { stuckSender }),
-    ...(nodes.every(({ trust }) => trust === "no-sidecar" || trust === "federated") && { hasNoSidecar: true }),
-    ...(downWorkloads && { downWorkloads }),
-    ...reports,
-    ...(areLinksDenied && { areLinksDenied }),
-    ...(tested && { tested }),
-    ...([...present.values()].some(({ state: own }) => own?.record.watchesRaft) && { isRaftWatched: true }),
-    measured: judged.length,
-    ...waiting,
-    ended,
-  };
 }
 
 /** Puts `own` in place of the findings that it explains. */
