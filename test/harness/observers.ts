@@ -80,13 +80,13 @@ export function mesh(
         if (to === from) return [];
         const observed = seen(from, to);
         const isProbed = observed === null && seen(to, from) !== null;
-        const half =
+        const report =
           observed !== null
             ? observation(to, observed)
             : isProbed
               ? linkReportAbout(to, { sent: 0, received: 0, incoming: REFLECTOR })
               : undefined;
-        return half === undefined ? [] : [{ ...half, startMs: nowMs - 61_000, endMs: nowMs - 1_000 }];
+        return report === undefined ? [] : [{ ...report, startMs: nowMs - 61_000, endMs: nowMs - 1_000 }];
       }),
       { issuedAtMs: nowMs },
     ),

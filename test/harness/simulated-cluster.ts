@@ -219,7 +219,9 @@ export class SimulatedCluster {
       return opened.ok ? opened.verified.record : undefined;
     };
     const measured = ends.map(async ({ node, peer }) =>
-      (await recordOf(node))?.links?.some((half) => half.peer === peer && half.received > 0 && half.endMs > atMs),
+      (await recordOf(node))?.links?.some(
+        (report) => report.peer === peer && report.received > 0 && report.endMs > atMs,
+      ),
     );
     return {
       isPublished: (await recordOf(name))?.probe?.address === address,

@@ -152,7 +152,7 @@ export class SimulatedHost {
   /** On a `frozen` host, all processes are paused but the kernel runs. On a `stopped` host, the sidecar has exited. */
   sidecar: "running" | "frozen" | "stopped" = "running";
   /** A test can replace this function to falsify the host's link reports before they are published. */
-  forge: (half: SignedLinkReport) => SignedLinkReport = (half) => half;
+  forge: (report: SignedLinkReport) => SignedLinkReport = (report) => report;
   /** A test can replace this function to falsify the rest of the host's state. */
   forgeState: (state: NodeState) => NodeState = (state) => state;
   /** Returns how late a timer of the sidecar fires. A test replaces it to starve the sidecar of CPU time. */
@@ -300,7 +300,7 @@ export class SimulatedHost {
     const isDue = before === undefined || time.monoMs() >= this.#writeDueMs;
     const signed = this.#run.sign(isDue);
     if (signed === undefined || this.isFailed) return;
-    const state = this.forgeState({ ...signed, links: (signed.links ?? []).map((half) => this.forge(half)) });
+    const state = this.forgeState({ ...signed, links: (signed.links ?? []).map((report) => this.forge(report)) });
     if (!isDue && !hasStateChanged(before, state, 0)) return;
     this.published = asVerified(state);
     this.#writeDueMs = time.monoMs() + PUBLISH_INTERVAL_MS * (1 + 0.1 * random());

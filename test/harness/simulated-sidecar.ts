@@ -88,7 +88,7 @@ export class SimulatedSidecar {
   start(): void {
     const { host } = this;
     const { history, linkReports, bind } = this.#probe;
-    const own = () => ({ node: host.name, halves: host.sidecar === "running" ? linkReports() : [] });
+    const own = () => ({ node: host.name, reports: host.sidecar === "running" ? linkReports() : [] });
     const keep = (saved: SavedHistory): void => void (host.disk.history = saved);
     const deps = { history, clock: this.network.time, own, nodes: undefined, keep, onKept: rethrow };
     void recordHistory(deps, this.#exit.signal);

@@ -158,15 +158,15 @@ test("reputation: a node that signs invented probe times falls to 0, and its pee
   );
   if (!before.ok) throw new Error(before.detail);
   const { record } = before.verified;
-  const links = (record.links ?? []).map((half) => {
-    const { outgoing } = half;
-    if (outgoing === undefined) return half;
+  const links = (record.links ?? []).map((report) => {
+    const { outgoing } = report;
+    if (outgoing === undefined) return report;
     // Flip a bit in the last byte of each hash.
     const chunks = outgoing.chunks.map((octet, i) => ((i + 1) % CHUNK_BYTES === 0 ? octet ^ 1 : octet));
     return {
-      ...half,
-      received: half.sent,
-      rtt: half.rtt ?? { minUs: 1, p50Us: 1, p95Us: 1, p99Us: 1 },
+      ...report,
+      received: report.sent,
+      rtt: report.rtt ?? { minUs: 1, p50Us: 1, p95Us: 1, p99Us: 1 },
       outgoing: { ...outgoing, chunks },
     };
   });

@@ -114,7 +114,9 @@ function linksBetween(links: readonly LinkView[], isIncluded: (node: string) => 
 
 /** Returns whether the link has enough probes and neither end is still confirming a suspected fault. */
 function isDecided(link: LinkView): boolean {
-  return hasEnoughProbesToJudge(link) && link.fromA?.half.isUndecided !== true && link.fromB?.half.isUndecided !== true;
+  return (
+    hasEnoughProbesToJudge(link) && link.fromA?.report.isUndecided !== true && link.fromB?.report.isUndecided !== true
+  );
 }
 
 /**
@@ -125,7 +127,7 @@ function predatesOutage({ a, b, fromA, fromB }: LinkView, nodes: SignedLinks["no
   const isOutdated = (end: LinkEnd | undefined, signer: string, witness: string): boolean =>
     (nodes.get(witness)?.state?.record.otherFaults ?? []).some(
       ({ peer, fault: { what, sinceMs, untilMs } }) =>
-        peer === signer && what === "no-answer" && untilMs === undefined && (end?.half.endMs ?? Infinity) <= sinceMs,
+        peer === signer && what === "no-answer" && untilMs === undefined && (end?.report.endMs ?? Infinity) <= sinceMs,
     );
   return isOutdated(fromA, a.name, b.name) || isOutdated(fromB, b.name, a.name);
 }

@@ -192,7 +192,7 @@ function groupOf(node: string, { labelsOf }: Round): string {
 }
 
 function reportOf(node: string, { a, fromA, fromB }: ReportedLink): SignedLinkReport | undefined {
-  return (a.name === node ? fromA : fromB)?.half;
+  return (a.name === node ? fromA : fromB)?.report;
 }
 
 function isProbedByPeer({ link, peer }: WeighedLink): boolean {

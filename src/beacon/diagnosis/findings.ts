@@ -241,7 +241,7 @@ function findOutageHint(placed: PlacedFault, { kind }: LinkIssue, nodes: SignedL
 }
 
 function hasNeverWorked({ fromA, fromB }: ReportedLink, { sinceMs = Infinity }: Partial<LinkIssue> = {}): boolean {
-  const reports = [fromA, fromB].flatMap((end) => (end !== undefined && end.half.sent > 0 ? end.half : []));
+  const reports = [fromA, fromB].flatMap((end) => (end !== undefined && end.report.sent > 0 ? end.report : []));
   return reports.every(
     ({ received, watchedSinceMs = 0 }) => received === 0 && sinceMs - watchedSinceMs < FIRST_PROBES_MS,
   );
@@ -254,7 +254,7 @@ function findFirewallHint({ issues, explained }: PlacedFault, nodes: SignedLinks
   }
   const isArriving = [...explained].some(([{ a, fromA, fromB }, [issue]]) =>
     issue?.signers.some(({ node }) => {
-      const { isReceiving, endMs = 0 } = (node === a.name ? fromB : fromA)?.half ?? {};
+      const { isReceiving, endMs = 0 } = (node === a.name ? fromB : fromA)?.report ?? {};
       return isReceiving === true && endMs > (issue.sinceMs ?? 0) + MIN_REPORT_AFTER_OUTAGE_MS;
     }),
   );

@@ -81,7 +81,7 @@ export function isSlow(rttUs: number, usualUs: number): boolean {
 export function linkIssuesOf(link: LinkView, options: LinkIssueOptions): LinkIssue[] {
   const { a, b, fromA, fromB, aToBLossRatio = 0, bToALossRatio = 0, probedBy } = link;
   if (probedBy === undefined) return [];
-  const isJudged = fromA?.half.faults !== undefined || fromB?.half.faults !== undefined;
+  const isJudged = fromA?.report.faults !== undefined || fromB?.report.faults !== undefined;
   const isBack = aToBLossRatio === bToALossRatio ? probedBy === "b" : bToALossRatio > aToBLossRatio;
   const claims: LinkIssue[] = [];
   const claim = (fault: ReportedFault, ...signers: LinkNode[]): void => {
@@ -152,7 +152,7 @@ function activeFaults(
   peer: LinkNode,
   { badAfterMs = Infinity, hasRunSince, isInGracePeriod }: LinkIssueOptions,
 ): ReportedFault[] {
-  return (end?.half.faults ?? [])
+  return (end?.report.faults ?? [])
     .filter(
       ({ what, untilMs, becameUsual }) =>
         untilMs === undefined || (what !== "no-answer" && becameUsual !== true && untilMs > badAfterMs),
@@ -187,7 +187,7 @@ const MAX_RETURN_LOSS_SHARE = 0.1;
 
 function oneWayLossOf({ aToBLossRatio = 0, bToALossRatio = 0, fromA, fromB }: LinkView): number | undefined {
   const [more, less] = [Math.max(aToBLossRatio, bToALossRatio), Math.min(aToBLossRatio, bToALossRatio)];
-  const lost = [fromA, fromB].reduce((sum, end) => sum + (end ? end.half.sent - end.half.received : 0), 0);
+  const lost = [fromA, fromB].reduce((sum, end) => sum + (end ? end.report.sent - end.report.received : 0), 0);
   return lost >= MIN_LOST_FOR_DIRECTION && less < more * MAX_RETURN_LOSS_SHARE ? more : undefined;
 }
 

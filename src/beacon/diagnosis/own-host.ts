@@ -88,7 +88,7 @@ export function diagnoseHost(input: OwnHostDiagnosisInput): HostDiagnosis {
   const blamed = new Set(visible.flatMap((finding) => (finding.scope === "host" ? finding.nodes : [])));
   const signed = troubles.filter(isSigned);
   const unexplained = signed.filter((issue) => !endsOf(issue).some((node) => node !== own.name && blamed.has(node)));
-  const probed = links.filter(({ a, fromA }) => a.name === own.name && fromA !== undefined && fromA.half.sent > 0);
+  const probed = links.filter(({ a, fromA }) => a.name === own.name && fromA !== undefined && fromA.report.sent > 0);
   if (!probed.some(hasEnoughProbesToJudge)) return result;
   const isAffected =
     unexplained.length * 2 > probed.length || (unexplained.length > 0 && findings.some(isBoundaryOrClusterFinding));

@@ -34,7 +34,7 @@ export interface LinkNode {
  * `loss`, but still records which probes it saw.
  */
 export interface LinkEnd {
-  half: SignedLinkReport;
+  report: SignedLinkReport;
   /**
    * This is the time since the report's window ended. It is negative if the signer's clock is ahead of the reader's.
    */
@@ -110,12 +110,12 @@ export function oneSidedLinks(
   nowMs: number,
 ): LinkView[] {
   if (state === undefined || alive === false) return [];
-  return (state.record.links ?? []).flatMap((half): LinkView[] => {
-    const ageMs = nowMs - half.endMs;
-    if (half.sent === 0 || !isPeer(half.peer) || ageMs > state.record.validityMs) return [];
-    const fromA = withProbeLoss({ half, ageMs }, undefined);
+  return (state.record.links ?? []).flatMap((report): LinkView[] => {
+    const ageMs = nowMs - report.endMs;
+    if (report.sent === 0 || !isPeer(report.peer) || ageMs > state.record.validityMs) return [];
+    const fromA = withProbeLoss({ report, ageMs }, undefined);
     const fiveMinutes = worseWindowValues(fromA);
-    const ends = { a: { name, publicKey: state.key.hex }, b: { name: half.peer, publicKey: half.peerKey } };
+    const ends = { a: { name, publicKey: state.key.hex }, b: { name: report.peer, publicKey: report.peerKey } };
     const values = combineCurrentValues(fromA, undefined, fiveMinutes);
     return [{ state: "unconfirmed", probedBy: "a", fromA, fiveMinutes, ageMs, ...ends, ...values }];
   });
@@ -216,11 +216,11 @@ function toReportingNode(view: NodeView, nowMs: number): ReportingNode | undefin
     (view.fault?.what === "no-answer" && !isCurrent(view));
   if (state === undefined || isGone || nowMs - state.issuedAtMs > state.validityMs) return reporter;
   const reports = new Map<string, LinkEnd>();
-  for (const half of state.links ?? []) {
-    const ageMs = nowMs - half.endMs;
+  for (const report of state.links ?? []) {
+    const ageMs = nowMs - report.endMs;
     if (ageMs > state.validityMs || ageMs < -DEFAULT_SKEW_MS) continue;
-    const other = reports.get(half.peerKey);
-    if (other === undefined || half.endMs > other.half.endMs) reports.set(half.peerKey, { half, ageMs });
+    const other = reports.get(report.peerKey);
+    if (other === undefined || report.endMs > other.report.endMs) reports.set(report.peerKey, { report, ageMs });
   }
   reporter.reports = reports;
   reporter.tests = state;
@@ -234,7 +234,7 @@ function buildLinkView(a: ReportingNode, b: ReportingNode): LinkView {
   const ofA = reportAbout(b, a);
   const ofB = reportAbout(a, b);
   const joined: JoinedLink =
-    ofA === undefined || ofB === undefined ? { state: "unconfirmed" } : joinReports(ofA.half, ofB.half);
+    ofA === undefined || ofB === undefined ? { state: "unconfirmed" } : joinReports(ofA.report, ofB.report);
   if (ofA !== undefined) link.fromA = withProbeLoss(ofA, joined.fromA);
   if (ofB !== undefined) link.fromB = withProbeLoss(ofB, joined.fromB);
   const estimateUs =
@@ -320,7 +320,7 @@ function splitLoss(lossRatio: number, aToB: number, bToA: number): LinkValues {
 /** Returns an end's current values, or undefined if it sends no probes. */
 function currentValuesOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined): CurrentLinkValues | undefined {
   if (end?.loss === undefined) return undefined;
-  return end.half.present ?? deriveCurrentLinkValues(end.half, end.loss.ratio, other?.half);
+  return end.report.present ?? deriveCurrentLinkValues(end.report, end.loss.ratio, other?.report);
 }
 
 /**
@@ -329,16 +329,16 @@ function currentValuesOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined
  */
 function reportAbout({ isSupersededClone, node }: ReportingNode, from: ReportingNode): LinkEnd | undefined {
   const end = from.reports.get(node.publicKey);
-  return !isSupersededClone && end?.half.peer === node.name ? end : undefined;
+  return !isSupersededClone && end?.report.peer === node.name ? end : undefined;
 }
 
-function withProbeLoss({ half, ageMs }: LinkEnd, joined: LossFromBothEnds | undefined): LinkEnd {
-  return omitUndefined({ half, ageMs, loss: probeLoss(half, joined), joined });
+function withProbeLoss({ report, ageMs }: LinkEnd, joined: LossFromBothEnds | undefined): LinkEnd {
+  return omitUndefined({ report, ageMs, loss: probeLoss(report, joined), joined });
 }
 
 function worseWindowValues(fromA?: LinkEnd, fromB?: LinkEnd): LinkValues {
-  const a = fromA?.half;
-  const b = fromB?.half;
+  const a = fromA?.report;
+  const b = fromB?.report;
   const p50Us = maxDefined(a?.rtt?.p50Us, b?.rtt?.p50Us);
   const p95Us = maxDefined(a?.rtt?.p95Us, b?.rtt?.p95Us);
   const lossRatio = maxDefined(fromA?.loss?.ratio, fromB?.loss?.ratio);
@@ -389,10 +389,10 @@ export function explainsLoss(explained: number, ratio: number): boolean {
 }
 
 /** Returns undefined for an end that sends no probes. */
-export function probeLoss(half: SignedLinkReport, joined?: LossFromBothEnds): ProbeLoss | undefined {
-  if (half.sent === 0) return undefined;
-  const claimed = (half.sent - half.received) / half.sent;
-  const own = selfReportedLossSplit(half);
+export function probeLoss(report: SignedLinkReport, joined?: LossFromBothEnds): ProbeLoss | undefined {
+  if (report.sent === 0) return undefined;
+  const claimed = (report.sent - report.received) / report.sent;
+  const own = selfReportedLossSplit(report);
   const shown = joined === undefined ? NO_LOSS : lossSplitFromCounts(joined, joined.sent);
   const split = own.out + own.back > shown.out + shown.back ? own : shown;
   const explained = split.out + split.back;

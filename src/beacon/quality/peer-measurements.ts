@@ -23,15 +23,15 @@ export function hasEnoughProbesToJudge({ fromA, fromB }: Pick<LinkView, "fromA" 
 }
 
 function hasEnoughProbes(end: LinkEnd | undefined): boolean {
-  const { sent = 0, faults } = end?.half ?? {};
+  const { sent = 0, faults } = end?.report ?? {};
   return sent >= MIN_PROBES_TO_JUDGE_LINK || faults?.some(({ untilMs }) => untilMs === undefined) === true;
 }
 
 /** Estimates the time until the link has enough probes, from the rate at which they are sent. */
 export function msUntilEnoughProbes({ fromA, fromB }: Pick<LinkView, "fromA" | "fromB">): number {
   const left = [fromA, fromB].flatMap((end) => {
-    if (end === undefined || end.half.sent === 0) return [];
-    const { sent, startMs, endMs } = end.half;
+    if (end === undefined || end.report.sent === 0) return [];
+    const { sent, startMs, endMs } = end.report;
     return [((MIN_PROBES_TO_JUDGE_LINK - sent) * (endMs - startMs)) / sent - end.ageMs];
   });
   return left.length === 0 ? 0 : Math.min(...left);

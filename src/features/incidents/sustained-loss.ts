@@ -65,7 +65,7 @@ function figureOf(samples: readonly Sample[]): { lossRatio: number; isEarly: boo
 }
 
 function reportsOf({ fromA, fromB }: LinkView): SignedLinkReport[] {
-  return [fromA, fromB].flatMap((end) => end?.half ?? []);
+  return [fromA, fromB].flatMap((end) => end?.report ?? []);
 }
 
 function namesLoss({ faults = [] }: SignedLinkReport): boolean {

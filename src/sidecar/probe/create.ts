@@ -187,8 +187,8 @@ export function createProbe(
     linkReports: () => links.linkReports(),
     bind: () => (isOn ? port.bind() : undefined),
     stateFields: () => {
-      const [halves, observations] = [links.linkReports(), links.observations()];
-      const otherFaults = links.otherFaults(halves);
+      const [reports, observations] = [links.linkReports(), links.observations()];
+      const otherFaults = links.otherFaults(reports);
       const { traces } = tracer;
       return {
         ...(port.contact && { probe: port.contact, draws: observerSeeds(secret, clock.nowMs()) }),
@@ -198,7 +198,7 @@ export function createProbe(
           ...links.stallFields(),
           unknownSender: asked.unknownSender,
         }),
-        ...(halves.length > 0 && { links: halves }),
+        ...(reports.length > 0 && { links: reports }),
         ...(traces.length > 0 && { traces }),
         ...(observations.length > 0 && { observations }),
         ...(otherFaults.length > 0 && { otherFaults }),

@@ -356,7 +356,7 @@ export function preferProbeReplies(views: readonly NodeView[], nowMs: number): v
     if (nowMs - (fault.sinceMs ?? serverDiedAtMs) > SIDECAR_DOWN_GRACE_MS) continue;
     links ??= measuredLinks(views, nowMs);
     const reports = links.flatMap(({ a, b, fromA, fromB }) =>
-      a.name === name ? (fromB?.half ?? []) : b.name === name ? (fromA?.half ?? []) : [],
+      a.name === name ? (fromB?.report ?? []) : b.name === name ? (fromA?.report ?? []) : [],
     );
     const reportedFaults = reports.flatMap(({ sent, faults }) => (sent > 0 && faults !== undefined ? [faults] : []));
     const isSilent = reportedFaults.flat().some(({ what, untilMs }) => what === "no-answer" && untilMs === undefined);

@@ -99,7 +99,7 @@ export function createView(
   const historyDeps: RecordHistoryDeps = {
     history,
     clock,
-    own: () => ({ node: self.nodeRef?.node ?? "", halves: probe.linkReports() }),
+    own: () => ({ node: self.nodeRef?.node ?? "", reports: probe.linkReports() }),
     nodes: async () => (keepsAllLinks() ? view.list() : []),
     keep: (all) => writeHistory(settings.stateDir, all),
     onKept: consulHealth.health("link history on disk").onResult,

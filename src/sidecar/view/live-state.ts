@@ -118,7 +118,7 @@ export class PageStateCache {
 function toPageLink(link: LinkView, indexes: ReadonlyMap<string, number>): PageLink {
   return omitUndefined({
     ends: [link.fromA, link.fromB].map((end) => {
-      const { sent = 0, received = 0, rtt } = end?.half ?? {};
+      const { sent = 0, received = 0, rtt } = end?.report ?? {};
       return omitUndefined({ sent, received, ageMs: end?.ageMs, p50Us: rtt?.p50Us });
     }),
     ...link,

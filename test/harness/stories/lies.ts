@@ -27,10 +27,10 @@ export function liarOf(lies: readonly Lie[], seed: number, startMs: number): (st
     const round = Math.floor(Math.min(LYING_VARIES_S, (state.issuedAtMs - startMs) / 1_000) / LIE_CHANGE_S);
     const atMs = startMs + 1_000 * round * LIE_CHANGE_S;
     const randomFor = (host: number): Random => seededRandom(Math.imul(seed, 7_919) + 1_000 * round + host);
-    const links = (state.links ?? []).flatMap((half) => {
-      const random = randomFor(numberOf(half.peer));
+    const links = (state.links ?? []).flatMap((report) => {
+      const random = randomFor(numberOf(report.peer));
       if (lies.includes("withholds links") && random() < 0.4) return [];
-      return [lies.reduce((report, lie) => falsify(report, lie, random, atMs, randomFor(0)), half)];
+      return [lies.reduce((forged, lie) => falsify(forged, lie, random, atMs, randomFor(0)), report)];
     });
     const group = `group-${Math.floor(3 * randomFor(0)())}`;
     // Every liar spreads hearsay while its lies vary, if possible about a peer that it also accuses.
@@ -52,26 +52,29 @@ function numberOf(host: string): number {
 }
 
 /** `random` differs for each link, and `shared` is the same for all. */
-function falsify(half: SignedLinkReport, lie: Lie, random: Random, atMs: number, shared: Random): SignedLinkReport {
+function falsify(report: SignedLinkReport, lie: Lie, random: Random, atMs: number, shared: Random): SignedLinkReport {
   switch (lie) {
     case "accuses a few":
-      return random() < 0.35 ? withFault(half, inventFault(random, atMs)) : half;
+      return random() < 0.35 ? withFault(report, inventFault(random, atMs)) : report;
     case "accuses all":
-      return withFault(half, inventFault(shared, atMs));
+      return withFault(report, inventFault(shared, atMs));
     case "hides its faults": {
-      const { isUndecided: _, direction: __, ...rest } = half;
+      const { isUndecided: _, direction: __, ...rest } = report;
       const present = { lossRatio: 0, rtt: { p50Us: 300, p95Us: 350 } };
-      return half.sent === 0 ? half : { ...rest, received: half.sent, faults: [], present };
+      return report.sent === 0 ? report : { ...rest, received: report.sent, faults: [], present };
     }
     case "denies the probes":
-      return half.incoming && random() < 0.5 ? { ...half, incoming: withFalseHashes(half.incoming) } : half;
+      return report.incoming && random() < 0.5 ? { ...report, incoming: withFalseHashes(report.incoming) } : report;
     case "false times": {
       const [sinceMs, watchedSinceMs] = [atMs - pick(random, FALSE_AGES_MS), atMs - pick(random, FALSE_AGES_MS)];
-      const faults = half.faults?.map((fault) => ({ ...fault, sinceMs: Math.min(sinceMs, fault.untilMs ?? sinceMs) }));
-      return { ...half, watchedSinceMs, ...(faults && { faults }), ...(random() < 0.3 && { isUndecided: true }) };
+      const faults = report.faults?.map((fault) => ({
+        ...fault,
+        sinceMs: Math.min(sinceMs, fault.untilMs ?? sinceMs),
+      }));
+      return { ...report, watchedSinceMs, ...(faults && { faults }), ...(random() < 0.3 && { isUndecided: true }) };
     }
     default:
-      return half;
+      return report;
   }
 }
 
@@ -85,11 +88,11 @@ function inventFault(random: Random, sinceMs: number): LinkFault {
 }
 
 /** The liar also claims to probe a peer that it only answers, and signs current values that match the fault. */
-function withFault(half: SignedLinkReport, fault: LinkFault): SignedLinkReport {
+function withFault(report: SignedLinkReport, fault: LinkFault): SignedLinkReport {
   const { lossRatio = 0, rttUs = 0 } = fault;
-  const sent = Math.max(half.sent, 300);
+  const sent = Math.max(report.sent, 300);
   const present = { lossRatio, rtt: { p50Us: rttUs, p95Us: rttUs } };
-  return { ...half, sent, received: Math.max(1, Math.round(sent * (1 - lossRatio))), faults: [fault], present };
+  return { ...report, sent, received: Math.max(1, Math.round(sent * (1 - lossRatio))), faults: [fault], present };
 }
 
 function withFalseHashes(record: ExchangeRecord): ExchangeRecord {

@@ -89,7 +89,7 @@ test(
     const stored = parseSignedDocument(Buffer.from(await kvText(liar.consul, stateKey(liar.name))));
     const { record } = open(stored?.sealed ?? new Uint8Array());
     const faults = [{ what: "loss", sinceMs: record.issuedAtMs - 1_000, lossRatio: 0.5 } as const];
-    const links = (record.links ?? []).map((half) => ({ ...half, faults }));
+    const links = (record.links ?? []).map((report) => ({ ...report, faults }));
     const lies = open(signRecord(STATE, { ...record, sequence: record.sequence + 1_000, links }, identity));
     // Each node's output shows the link once it has read the false record.
     await eventually(async () => {

@@ -55,7 +55,7 @@ export function hasFaultSeverityChanged(
   const areApart = (a = 0, b = 0): boolean => Math.max(a, b) > REPUBLISH_FACTOR * Math.min(a, b);
   return now.some(({ peerKey, faults = [], present }) => {
     const [delay, loss] = [findActiveFault(faults, "slow"), findActiveFault(faults, "loss")];
-    const published = before.find((half) => half.peerKey === peerKey)?.present;
+    const published = before.find((report) => report.peerKey === peerKey)?.present;
     if (present === undefined || published === undefined) return false;
     // A short loss can end before its link has had its turn to be examined, so that no fault's end is published.
     const hasEndedUnnamed =

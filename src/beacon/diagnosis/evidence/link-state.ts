@@ -76,7 +76,7 @@ export class SoughtFault {
     const isRecent = similar !== undefined && this.isRecent(similar);
     // After a repair, links recover one by one. The first ones must not shift the blame to the nodes of the last ones.
     const spreadMs = Math.max(DETECTION_SPREAD_MS, kind === "loss" ? LOSS_RECOVERY_MS / this.#size : 0);
-    const ended = [...(link.fromA?.half.faults ?? []), ...(link.fromB?.half.faults ?? [])]
+    const ended = [...(link.fromA?.report.faults ?? []), ...(link.fromB?.report.faults ?? [])]
       .filter(({ untilMs = 0 }) => untilMs > Math.max(this.#sinceMs, atMs - spreadMs) && untilMs <= atMs)
       .map(classify);
     const isAffected =
@@ -111,7 +111,7 @@ export class SoughtFault {
     if (!this.#kinds.has("loss") && this.kind !== "flapping") return false;
     const { window, present } = (this.#maxLoss ??= this.#findMaxLoss());
     const isAbove = (end: ReportedLink["fromA"]): boolean =>
-      isCurrent(end, atMs) && (end.half.present?.lossRatio ?? 0) > present;
+      isCurrent(end, atMs) && (end.report.present?.lossRatio ?? 0) > present;
     return lostShareOf(link, atMs) > window || isAbove(link.fromA) || isAbove(link.fromB);
   }
 
@@ -132,7 +132,7 @@ export class SoughtFault {
 
   #stateWithoutFault({ a, fromA, fromB }: ReportedLink, node: string): LinkState {
     let state: LinkState = "later";
-    for (const report of a.name === node ? [fromA?.half, fromB?.half] : [fromB?.half, fromA?.half]) {
+    for (const report of a.name === node ? [fromA?.report, fromB?.report] : [fromB?.report, fromA?.report]) {
       if (report === undefined || report.sent === 0 || (report.watchedSinceMs ?? 0) > this.atMs) continue;
       // A peer that scans all its links for a fault of its own casts no doubt on this node's scan.
       const hasPassedScan = state === "good" && this.kind !== undefined && KINDS[this.kind].test === "scan";
@@ -163,7 +163,7 @@ export class SoughtFault {
 
 /** Returns whether the end has a report whose window includes the moment in question. */
 function isCurrent(end: ReportedLink["fromA"], atMs: number): end is NonNullable<typeof end> {
-  return end !== undefined && end.half.startMs <= atMs;
+  return end !== undefined && end.report.startMs <= atMs;
 }
 
 function classify(fault: LinkFault): Fault {
@@ -175,7 +175,7 @@ function lostShareOf({ fromA, fromB }: ReportedLink, atMs: number): number {
   let [allSent, allLost] = [0, 0];
   for (const end of [fromA, fromB]) {
     if (!isCurrent(end, atMs)) continue;
-    const { sent, received, longestBurst, present } = end.half;
+    const { sent, received, longestBurst, present } = end.report;
     // An interruption is no loss, and only the current value leaves it out.
     const maxRatio = longestBurst >= MIN_INTERRUPTION_PROBES ? (present?.lossRatio ?? 0) : 1;
     allSent += sent;

@@ -6,8 +6,8 @@ import type { LinkIssue } from "../link-issue.js";
 export interface ReportedLink {
   a: { name: string };
   b: { name: string };
-  fromA?: { half: SignedLinkReport } | undefined;
-  fromB?: { half: SignedLinkReport } | undefined;
+  fromA?: { report: SignedLinkReport } | undefined;
+  fromB?: { report: SignedLinkReport } | undefined;
 }
 
 export interface HostLabels {

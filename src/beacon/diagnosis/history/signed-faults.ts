@@ -79,8 +79,8 @@ export function signedFaultsOf(
     for (const report of reports.filter(({ sent }) => sent > 0)) {
       const link = linkOf(node, report.peer);
       // That a link is undecided now says nothing about the past.
-      const half = report.isUndecided ? omitUndefined({ ...report, isUndecided: undefined }) : report;
-      link[link.a.name === node ? "fromA" : "fromB"] = { half };
+      const decided = report.isUndecided ? omitUndefined({ ...report, isUndecided: undefined }) : report;
+      link[link.a.name === node ? "fromA" : "fromB"] = { report: decided };
     }
   return { faults, network: networkOf(links.values(), (node) => states.get(node) ?? {}) };
 }

@@ -30,7 +30,7 @@ export function summarizeLinkTests(links: readonly LinkView[]): LinkTestSummary 
   let packetBytes = Infinity;
   let paths = Infinity;
   for (const { a, b, fromA, fromB, rtt } of links) {
-    const reports = [fromA?.half, fromB?.half].filter((report) => report !== undefined);
+    const reports = [fromA?.report, fromB?.report].filter((report) => report !== undefined);
     const sent = reports.reduce((sum, report) => sum + report.sent, 0);
     const lost = reports.reduce((sum, report) => sum + report.sent - report.received, 0);
     // This approximates the upper bound of a Poisson count, and is the rule of three if nothing was lost.

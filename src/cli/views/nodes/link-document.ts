@@ -73,8 +73,8 @@ function nodeJson({ name, publicKey }: LinkNode) {
   return { node: name, publicKey };
 }
 
-function linkEndJson({ half, ageMs, loss, joined }: LinkEnd) {
-  const { startMs, endMs, sent, received, rtt, pdv, duplicates, reordered, longestBurst } = half;
+function linkEndJson({ report, ageMs, loss, joined }: LinkEnd) {
+  const { startMs, endMs, sent, received, rtt, pdv, duplicates, reordered, longestBurst } = report;
   return {
     startMs,
     endMs,
@@ -87,7 +87,7 @@ function linkEndJson({ half, ageMs, loss, joined }: LinkEnd) {
       p95Ms: usToMs(rtt.p95Us),
       p99Ms: usToMs(rtt.p99Us),
     },
-    jitter: durationJson(half.jitterUs),
+    jitter: durationJson(report.jitterUs),
     pdv: pdv && { p95Ms: usToMs(pdv.p95Us), p99Ms: usToMs(pdv.p99Us) },
     /** The loss is null if this node only reflects the link's probes and sends none. */
     loss: loss && {

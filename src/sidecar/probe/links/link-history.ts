@@ -148,7 +148,7 @@ export interface RecordHistoryDeps {
   history: LinkHistory;
   clock: Clock;
   /** Returns this node's name and its own link reports. */
-  own: () => { node: string; halves: readonly SignedLinkReport[] };
+  own: () => { node: string; reports: readonly SignedLinkReport[] };
   /** Reads all nodes of the cluster. It is undefined if this sidecar places no jobs. */
   nodes: (() => Promise<NodeView[]>) | undefined;
   /** Writes the history to disk. It throws StateError. */
@@ -169,10 +169,12 @@ export function recordHistory(
     await clock.sleep(HISTORY_STEP_MS - (clock.nowMs() % HISTORY_STEP_MS) - 1_000, signal);
     const nowMs = clock.nowMs();
     const all = (await nodes?.().catch(() => undefined)) ?? [];
-    const { node, halves } = own();
+    const { node, reports } = own();
     history.add(nowMs, [
       ...measuredLinks(all, nowMs).map((link) => [link.a.name, link.b.name, stepStatsOf(link)] as const),
-      ...halves.filter(({ sent }) => sent > 0).map((report) => [node, report.peer, stepStatsOfReport(report)] as const),
+      ...reports
+        .filter(({ sent }) => sent > 0)
+        .map((report) => [node, report.peer, stepStatsOfReport(report)] as const),
     ]);
     keep(history.all());
   };

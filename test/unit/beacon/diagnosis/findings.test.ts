@@ -51,8 +51,8 @@ function cluster(
 }
 const json = (nodes: NodeView[]) => verdictJson(clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS }), NOW_MS);
 const found = (nodes: NodeView[]) => json(nodes).findings.map(({ level, scope, text }) => `${level} ${scope}: ${text}`);
-const ofHost = (host: number, half: ReportOverrides) => (from: number, to: number) =>
-  from === host || to === host ? half : undefined;
+const ofHost = (host: number, report: ReportOverrides) => (from: number, to: number) =>
+  from === host || to === host ? report : undefined;
 
 describe("findingsOf: boundaries", () => {
   const across = (last: number) => (from: number, to: number) => (from <= last !== to <= last ? LOSS : undefined);
@@ -89,14 +89,14 @@ describe("findingsOf: boundaries", () => {
 
 describe("findingsOf: faulty nodes", () => {
   test("blames no node for anything that a single node signs", () => {
-    const half = fc.option(
+    const report = fc.option(
       fc.constantFrom(LOSS, signs("no-answer"), signs("large-packets"), signs("host-stalled"), {
         isUndecided: true as const,
       }),
       { nil: undefined },
     );
     fc.assert(
-      fc.property(fc.integer({ min: 3, max: 8 }), fc.array(half, { minLength: 9, maxLength: 9 }), (size, lies) => {
+      fc.property(fc.integer({ min: 3, max: 8 }), fc.array(report, { minLength: 9, maxLength: 9 }), (size, lies) => {
         const nodes = cluster(size, (from, to) => (from === 1 ? lies[to] : undefined));
         expect(json(nodes).findings.filter(({ scope }) => scope !== "link")).toEqual([]);
         expect(nodesWithWarnings(nodes, NOW_MS).size).toBe(0);
@@ -327,7 +327,7 @@ describe("findingsOf: a fault that many links share", () => {
   test("blames no node at a slow line if its only neighbour is blamed for another fault", () => {
     const nodes = cluster(7, (from, to) => {
       const delay = from <= 2 !== to <= 2 ? slow : undefined;
-      return { faults: [delay, ofHost(2, signs("dead-paths"))(from, to)].flatMap((half) => half?.faults ?? []) };
+      return { faults: [delay, ofHost(2, signs("dead-paths"))(from, to)].flatMap((report) => report?.faults ?? []) };
     });
     expect(blamed(nodes)).toEqual(["bad host: h2 has a bad path."]);
   });
@@ -443,8 +443,8 @@ describe("findingsOf: self-reported hints", () => {
     ["the port is closed", {}, {}, /^Open the probe port/],
     ["only replies are dropped", { isReceiving: true }, {}, /^Probes arrive and replies do not/],
     ["a gateway rewrites addresses", {}, { unknownSender: "10.98.0.1" }, /^Probes reach h\d from 10\.98\.0\.1/],
-  ])("advises the right firewall change for blocked probes if %s", (_, half, stateOf, advice) => {
-    const blocked = { ...signs("no-answer", { tcpPasses: true }), ...half };
+  ])("advises the right firewall change for blocked probes if %s", (_, report, stateOf, advice) => {
+    const blocked = { ...signs("no-answer", { tcpPasses: true }), ...report };
     expect(
       json(
         cluster(

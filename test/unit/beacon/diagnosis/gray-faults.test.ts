@@ -162,7 +162,7 @@ describe("clusterHealthOf: simulated liar", () => {
   test("blames no node for the faults that one lying node signs", async () => {
     const network = new SimulatedNetwork(4, SEED);
     const faults = [{ what: "loss", sinceMs: network.time.nowMs(), lossRatio: 0.5 }] as const;
-    network.host(1).forge = (half) => ({ ...half, faults });
+    network.host(1).forge = (report) => ({ ...report, faults });
     await network.time.pass(3 * MINUTE_MS);
     const { findings, suspects } = network.verdict();
     expect([suspects, findings.map(({ scope }) => scope)]).toEqual([[], ["link", "link", "link"]]);

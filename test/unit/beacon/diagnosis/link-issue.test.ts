@@ -86,8 +86,8 @@ describe("compareIssues", () => {
 
 describe("linkIssuesOf: signed faults", () => {
   test("uses the ends' active faults instead of the five-minute values", () => {
-    const ended = { half: { faults: [{ what: "loss", sinceMs: 1_000, untilMs: 2_000 }] } };
-    const now = { half: { faults: [{ what: "slow", sinceMs: 5_000, rttUs: 41_000, usualUs: 500 }] } };
+    const ended = { report: { faults: [{ what: "loss", sinceMs: 1_000, untilMs: 2_000 }] } };
+    const now = { report: { faults: [{ what: "slow", sinceMs: 5_000, rttUs: 41_000, usualUs: 500 }] } };
     const lossy = { lossRatio: 0.12, aToBLossRatio: 0.12 };
     expect(linkIssuesOf(link("n1", "n2", { ...lossy, fromA: ended } as never), {})).toEqual([]);
     expect(linkIssuesOf(link("n1", "n2", { ...lossy, fromA: ended, fromB: now } as never), {})[0]).toMatchObject({

@@ -50,7 +50,7 @@ function cluster({
     numbers.slice(a).map((b) => {
       const pair = `${String(a)}-${String(b)}`;
       const fault = faults[pair];
-      const half = {
+      const report = {
         sent: sent(pair),
         received: sent(pair),
         scanned: { paths: 32, packetBytes: 1_500, tcp: true },
@@ -65,8 +65,8 @@ function cluster({
         probedBy: "both",
         lossRatio: 0,
         rtt: { p50Us: 500, p95Us: 900 },
-        fromA: { half, ageMs: 0 },
-        fromB: { half, ageMs: 0 },
+        fromA: { report, ageMs: 0 },
+        fromB: { report, ageMs: 0 },
       } as unknown as LinkView;
     }),
   );
@@ -74,7 +74,7 @@ function cluster({
   const hasPast = Object.values(faults).some(({ untilMs }) => untilMs !== undefined);
   const stateOf = (node: string) => {
     const own = links.flatMap(({ a, b, fromA }) =>
-      [a.name, b.name].includes(node) ? [{ ...fromA?.half, peer: (a.name === node ? b : a).name }] : [],
+      [a.name, b.name].includes(node) ? [{ ...fromA?.report, peer: (a.name === node ? b : a).name }] : [],
     );
     return { state: { record: { node, issuedAtMs: NOW_MS, links: own } } } as unknown as Partial<NodeView>;
   };
@@ -584,7 +584,7 @@ describe("statusLineOf: links without a result", () => {
   const undecided = (of: Cluster): ClusterHealthInputs => {
     const inputs = cluster(of);
     for (const { a, fromA } of inputs.links ?? [])
-      if (a.name === "node-1") Object.assign(fromA?.half ?? {}, { isUndecided: true });
+      if (a.name === "node-1") Object.assign(fromA?.report ?? {}, { isUndecided: true });
     return inputs;
   };
 
@@ -667,8 +667,8 @@ describe("statusLineOf: what was tested", () => {
   test("does not list TCP if it passed in only one direction of a link", () => {
     const inputs = cluster();
     const [link] = inputs.links ?? [];
-    const half = { ...link?.fromB?.half, scanned: { paths: 32, packetBytes: 1_500, tcp: false } };
-    Object.assign(link ?? {}, { fromB: { half, ageMs: 0 } });
+    const report = { ...link?.fromB?.report, scanned: { paths: 32, packetBytes: 1_500, tcp: false } };
+    Object.assign(link ?? {}, { fromB: { report, ageMs: 0 } });
     expect(lineFor(inputs).basis).toContain("32 paths. Not tested: TCP, bandwidth");
   });
 

@@ -42,9 +42,9 @@ function bothEnds(list: readonly Fate[]): { acknowledged: Seen[]; answered: Seen
   };
 }
 
-const half = (parts: Partial<LinkReport>): LinkReport => ({ startMs: 0, endMs: 60_000, received: 0, ...parts });
+const report = (parts: Partial<LinkReport>): LinkReport => ({ startMs: 0, endMs: 60_000, received: 0, ...parts });
 const join = (outgoing?: ExchangeRecord, incoming?: ExchangeRecord): ReturnType<typeof joinReports> =>
-  joinReports(half(outgoing === undefined ? {} : { outgoing }), half(incoming === undefined ? {} : { incoming }));
+  joinReports(report(outgoing === undefined ? {} : { outgoing }), report(incoming === undefined ? {} : { incoming }));
 
 const clean = bothEnds(Array.from<Fate>({ length: 64 }).fill("back"));
 const honest = record(clean.answered, 64);
@@ -186,12 +186,12 @@ describe("joinReports: round-trip times", () => {
     [100_000, 126_000, true],
   ])("with medians of %i and %i µs, disputes the link: %s", (a, b, apart) => {
     const received = 20;
-    const link = joinReports(half({ rtt: rttOf(a), received }), half({ rtt: rttOf(b), received }));
+    const link = joinReports(report({ rtt: rttOf(a), received }), report({ rtt: rttOf(b), received }));
     expect(link.reason).toBe(apart ? "rtt-apart" : undefined);
     const [few, later] = [{ received: 19 }, { startMs: 50_000, endMs: 110_000 }];
     for (const other of [few, later])
       expect(
-        joinReports(half({ rtt: rttOf(a), received }), half({ rtt: rttOf(b), received, ...other })).reason,
+        joinReports(report({ rtt: rttOf(a), received }), report({ rtt: rttOf(b), received, ...other })).reason,
       ).toBeUndefined();
   });
 });

@@ -58,8 +58,13 @@ describe("linksOf", () => {
       aToBLossRatio: 0,
       bToALossRatio: 0,
       ageMs: 4_000,
-      fromA: { ageMs: 1_000, loss: { ratio: 0 }, joined: { sent: 64, compared: 64 }, half: { pdv: { p95Us: 3_000 } } },
-      fromB: { ageMs: 4_000, half: { duplicates: 2, reordered: 1, longestBurst: 3 } },
+      fromA: {
+        ageMs: 1_000,
+        loss: { ratio: 0 },
+        joined: { sent: 64, compared: 64 },
+        report: { pdv: { p95Us: 3_000 } },
+      },
+      fromB: { ageMs: 4_000, report: { duplicates: 2, reordered: 1, longestBurst: 3 } },
     });
     expect(link).not.toHaveProperty("reason");
     expect(link.fromB).not.toHaveProperty("joined");
@@ -102,7 +107,7 @@ describe("linksOf", () => {
       linkedView(1, [linkReportAbout(2, { outgoing })]),
       linkedView(2, [reflectorLinkReport(1, incoming)]),
     ]);
-    expect(link).toMatchObject({ state: "agreed", probedBy: "a", fromB: { half: { sent: 0 } } });
+    expect(link).toMatchObject({ state: "agreed", probedBy: "a", fromB: { report: { sent: 0 } } });
     expect(link.fromB).not.toHaveProperty("loss");
   });
 
@@ -147,11 +152,11 @@ describe("linksOf", () => {
 
   test("uses the newer of two reports about one peer", () => {
     const old = linkReportAbout(2, { endMs: NOW_MS - 90_000, startMs: NOW_MS - 120_000, jitterUs: 1 });
-    for (const halves of [
+    for (const reports of [
       [old, linkReportAbout(2)],
       [linkReportAbout(2), old],
     ])
-      expect(onlyLink([linkedView(1, halves), linkedView(2, [])])).toMatchObject({ jitterUs: 500 });
+      expect(onlyLink([linkedView(1, reports), linkedView(2, [])])).toMatchObject({ jitterUs: 500 });
   });
 
   test("ignores a report about a clone that has the node's key but another name", () => {
@@ -224,24 +229,24 @@ describe("linksOf: dead links", () => {
 });
 
 describe("linksOf: loss by direction", () => {
-  const half = (parts: Parameters<typeof linkReportAbout>[1]): LinkView =>
+  const report = (parts: Parameters<typeof linkReportAbout>[1]): LinkView =>
     onlyLink([linkedView(1, [linkReportAbout(2, parts)]), linkedView(2, [])]);
 
   test("uses the reflector's sequence numbers if they explain the loss", () => {
-    const link = half({ sent: 100, received: 90, direction: { forwardLost: 2, backwardLost: 8 } });
+    const link = report({ sent: 100, received: 90, direction: { forwardLost: 2, backwardLost: 8 } });
     expect(link).toMatchObject({ lossRatio: 0.1, aToBLossRatio: 0.02 });
     expect(link.bToALossRatio).toBeCloseTo(8 / 98, 9); // The reflector replied to 98 probes.
   });
 
   test("is absent if most of the loss is undetermined, and 0 if nothing was lost", () => {
-    expect(half({ sent: 100, received: 90, direction: { forwardLost: 2, backwardLost: 0 } })).not.toHaveProperty(
+    expect(report({ sent: 100, received: 90, direction: { forwardLost: 2, backwardLost: 0 } })).not.toHaveProperty(
       "aToBLossRatio",
     );
-    expect(half({ sent: 100, received: 90 })).not.toHaveProperty("bToALossRatio");
-    expect(half({ sent: 100, received: 99, direction: { forwardLost: 40, backwardLost: 40 } })).toMatchObject({
+    expect(report({ sent: 100, received: 90 })).not.toHaveProperty("bToALossRatio");
+    expect(report({ sent: 100, received: 99, direction: { forwardLost: 40, backwardLost: 40 } })).toMatchObject({
       lossRatio: 0.01,
     });
-    expect(half({ sent: 100, received: 100 })).toMatchObject({ aToBLossRatio: 0, bToALossRatio: 0 });
+    expect(report({ sent: 100, received: 100 })).toMatchObject({ aToBLossRatio: 0, bToALossRatio: 0 });
   });
 
   test("is absent if the end with high loss has no direction, even if the other end lost nothing", () => {
@@ -250,8 +255,8 @@ describe("linksOf: loss by direction", () => {
     const link = onlyLink([linkedView(1, [a]), linkedView(2, [b])]);
     expect(link).toMatchObject({
       lossRatio: 65 / 255,
-      fromA: { half: { sent: 255 } },
-      fromB: { half: { sent: 16 }, loss: { ratio: 0, out: 0, back: 0 } },
+      fromA: { report: { sent: 255 } },
+      fromB: { report: { sent: 16 }, loss: { ratio: 0, out: 0, back: 0 } },
     });
     for (const direction of ["aToBLossRatio", "bToALossRatio"]) expect(link).not.toHaveProperty(direction);
   });
@@ -349,7 +354,7 @@ describe("linksOf: one end lies", () => {
       linkedView(1, [spotless]),
       linkedView(2, [{ ...honest.b, incoming: recordOf(truth.reflector, 64) }]),
     ]);
-    expect(link).toMatchObject({ lossRatio: 3 / 64, aToBLossRatio: 1 / 64, fromA: { half: { received: 64 } } });
+    expect(link).toMatchObject({ lossRatio: 3 / 64, aToBLossRatio: 1 / 64, fromA: { report: { received: 64 } } });
   });
 
   test("disputes a reply that the reflector denies", () => {

@@ -41,12 +41,12 @@ describe("reputationsOf", () => {
         ? state
         : signedState(
             i + 1,
-            (state.record.links ?? []).map((half) => {
-              const { outgoing } = half;
-              return half.peerKey !== keyOf(1) || outgoing === undefined
-                ? half
+            (state.record.links ?? []).map((report) => {
+              const { outgoing } = report;
+              return report.peerKey !== keyOf(1) || outgoing === undefined
+                ? report
                 : {
-                    ...half,
+                    ...report,
                     received: 32,
                     outgoing: { ...outgoing, chunks: outgoing.chunks.slice(0, 2 * CHUNK_BYTES) },
                   };
@@ -116,15 +116,15 @@ describe("reputationsOf", () => {
     const stale = mesh(4).map(({ record }, i) =>
       signedState(
         i + 1,
-        (record.links ?? []).map((half) => ({ ...half, startMs: NOW_MS - 400_000, endMs: NOW_MS - 300_001 })),
+        (record.links ?? []).map((report) => ({ ...report, startMs: NOW_MS - 400_000, endMs: NOW_MS - 300_001 })),
       ),
     );
     expect(reputationsOf(stale)).toMatchObject({ observing: 0 });
     const twice = mesh(4).map(({ record }, i) =>
       signedState(
         i + 1,
-        (record.links ?? []).flatMap((half) =>
-          [{ ...half, endMs: NOW_MS - 20_000, received: 0 }, half].map(({ rtt, ...rest }) =>
+        (record.links ?? []).flatMap((report) =>
+          [{ ...report, endMs: NOW_MS - 20_000, received: 0 }, report].map(({ rtt, ...rest }) =>
             rest.received === 0 || rtt === undefined ? rest : { ...rest, rtt },
           ),
         ),
@@ -223,7 +223,7 @@ describe("reputationBytes and verifyExport", () => {
   test("score an export of release 0.1 by its own rules, in which differing medians count as 0", () => {
     const rtt = { minUs: 9_000, p50Us: 30_000, p95Us: 40_000, p99Us: 50_000 };
     const [first, ...others] = mesh(4);
-    const slower = (first?.record.links ?? []).map((half) => ({ ...half, rtt }));
+    const slower = (first?.record.links ?? []).map((report) => ({ ...report, rtt }));
     const apart = buildRecordExport(
       { states: [signedState(1, slower), ...others], rotations: [] },
       { datacenter: "dc1", readAtMs: NOW_MS },

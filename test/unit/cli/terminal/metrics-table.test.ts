@@ -99,7 +99,7 @@ describe("metricsTable", () => {
   const links = [1, 2, 3].map((seed) => [1, 2, 3].filter((peer) => peer !== seed).map((peer) => linkReportAbout(peer)));
   /** These three nodes have measured each other. */
   const measured = withNetworkValues(
-    links.map((halves, i) => linkedView(i + 1, halves, { version: "0.2.0" })),
+    links.map((reports, i) => linkedView(i + 1, reports, { version: "0.2.0" })),
     NOW_MS,
   );
   const at = (columns: number) => ({ columns, color: false });

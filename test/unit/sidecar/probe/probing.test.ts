@@ -124,8 +124,8 @@ describe("Probing", () => {
   test("observes unlinked peers in rotation, and computes the summary from its links only", async () => {
     node = new ProbingNode(20, 8);
     await node.pass(300_000);
-    const halves = node.probing.linkReports();
-    const linked = halves.filter(({ sent }) => sent > 0).map(({ peer }) => peer);
+    const reports = node.probing.linkReports();
+    const linked = reports.filter(({ sent }) => sent > 0).map(({ peer }) => peer);
     expect(linked).toHaveLength(8);
     const others = node.known
       .map(({ name }) => name)
@@ -134,7 +134,7 @@ describe("Probing", () => {
     expect(node.probing.observations()).toEqual(others.map((peer) => ({ peer, scorePpm: 1_000_000 })));
     // A peer that probes this node for only one slot signs no link report, so this node has none to confirm.
     expect(
-      halves
+      reports
         .filter(({ sent }) => sent === 0)
         .map(({ peer }) => peer)
         .sort(),

@@ -50,7 +50,7 @@ describe("hasStateChanged", () => {
   });
 
   test("reports a link's first measurement or a new session, but not its changing values", () => {
-    const half = {
+    const report = {
       peerKey: "ab".repeat(32),
       peer: "n2",
       startMs: 0,
@@ -64,20 +64,20 @@ describe("hasStateChanged", () => {
     const rtt = { minUs: 1, p50Us: 2, p95Us: 3, p99Us: 4 };
     const exchanges = { session: 1, firstChunk: 0, lastChunk: 0, chunks: new Uint8Array() };
     const none = state();
-    const begun = state({ links: [half] });
-    const measured = state({ links: [{ ...half, rtt, received: 1 }] });
-    const slower = state({ links: [{ ...half, rtt: { ...rtt, p99Us: 900_000 }, received: 1 }] });
-    const comparable = state({ links: [{ ...half, rtt, received: 1, outgoing: exchanges }] });
+    const begun = state({ links: [report] });
+    const measured = state({ links: [{ ...report, rtt, received: 1 }] });
+    const slower = state({ links: [{ ...report, rtt: { ...rtt, p99Us: 900_000 }, received: 1 }] });
+    const comparable = state({ links: [{ ...report, rtt, received: 1, outgoing: exchanges }] });
     expect(hasStateChanged(none, begun, 0)).toBe(true);
     expect(hasStateChanged(begun, measured, 0)).toBe(true);
     expect(hasStateChanged(measured, slower, 0)).toBe(false);
     expect(hasStateChanged(slower, comparable, 0)).toBe(true);
     const anew = { ...exchanges, session: 2 };
-    expect(hasStateChanged(comparable, state({ links: [{ ...half, rtt, received: 1, outgoing: anew }] }), 0)).toBe(
+    expect(hasStateChanged(comparable, state({ links: [{ ...report, rtt, received: 1, outgoing: anew }] }), 0)).toBe(
       true,
     );
     const links = Array.from({ length: 9 }, (_, i) => ({
-      ...half,
+      ...report,
       peer: `peer-${String(i)}`,
       peerKey: String(i).repeat(64),
       rtt,
@@ -108,7 +108,7 @@ describe("hasStateChanged", () => {
       faults: [] as LinkFault[],
     }));
     const withFaults = (...faults: LinkFault[]) =>
-      state({ links: links.map((half, i) => (i === 3 ? { ...half, faults } : half)) });
+      state({ links: links.map((report, i) => (i === 3 ? { ...report, faults } : report)) });
     const loss: LinkFault = { what: "loss", sinceMs: 5, lossRatio: 0.1 };
     const good = withFaults();
     expect(hasStateChanged(good, withFaults(loss), 0)).toBe(true);

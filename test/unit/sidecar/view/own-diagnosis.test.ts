@@ -147,7 +147,7 @@ describe("OwnDiagnosis", () => {
   test.each([3, 6])("a node that reports faults on all its links leaves the others good: %i nodes", async (size) => {
     const { network, diagnoses } = await warmedUp(size);
     const faults = [{ what: "loss", sinceMs: network.time.nowMs(), lossRatio: 0.5 } as const];
-    network.host(1).forge = (half) => ({ ...half, faults });
+    network.host(1).forge = (report) => ({ ...report, faults });
     await network.time.pass(60_000);
     expect(diagnoses.reads).toBeGreaterThan(0);
     expect([diagnoses.states().slice(1), diagnoses.badAtMs.size]).toEqual([all(size - 1, "good"), 0]);

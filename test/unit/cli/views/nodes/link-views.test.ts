@@ -159,8 +159,8 @@ describe("linkTable", () => {
 
   test("like linkMatrix, shows a dispute only if one end signed packets that the other did not see", () => {
     const shifted = clean.sender.map((item) => ({ ...item, answered: item.answered + 1n }));
-    const of = (half: Parameters<typeof linkReportAbout>[1]) =>
-      linksOf([linkedView(1, [linkReportAbout(2, half)]), linkedView(2, [linkReportAbout(1, { incoming })])], NOW_MS);
+    const of = (report: Parameters<typeof linkReportAbout>[1]) =>
+      linksOf([linkedView(1, [linkReportAbout(2, report)]), linkedView(2, [linkReportAbout(1, { incoming })])], NOW_MS);
     const [forged, apart] = [of({ outgoing: recordOf(shifted, 64) }), of({ outgoing, rtt: slow })];
     expect(linkTable(forged, { ...pipe, color: true })).toContain("\u001b[31mdisputed: hash-mismatch");
     expect(linkMatrix(forged, pipe)).toContain("10.00!");

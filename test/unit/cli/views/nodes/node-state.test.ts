@@ -12,14 +12,14 @@ const SEEDS = [1, 2, 3, 4, 5];
 const SINCE = { sinceMs: NOW_MS - 60_000 };
 
 /** Returns five nodes that measure each other. `bad` names the faulty links, such as "1-3". */
-function cluster(bad: readonly string[], fault: LinkFault, half: Partial<SignedLinkReport> = {}): NodeView[] {
+function cluster(bad: readonly string[], fault: LinkFault, report: Partial<SignedLinkReport> = {}): NodeView[] {
   const isBad = (a: number, b: number) => bad.includes(`${String(Math.min(a, b))}-${String(Math.max(a, b))}`);
-  const halves = (seed: number) =>
+  const reports = (seed: number) =>
     SEEDS.filter((peer) => peer !== seed).map((peer) =>
-      linkReportAbout(peer, { faults: isBad(seed, peer) ? [fault] : [], ...half }),
+      linkReportAbout(peer, { faults: isBad(seed, peer) ? [fault] : [], ...report }),
     );
   return withNetworkValues(
-    SEEDS.map((seed) => linkedView(seed, halves(seed))),
+    SEEDS.map((seed) => linkedView(seed, reports(seed))),
     NOW_MS,
   );
 }

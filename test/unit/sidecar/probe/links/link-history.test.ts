@@ -113,7 +113,7 @@ describe("recordHistory", () => {
       {
         history: new LinkHistory(readHistory(folder)),
         clock: time,
-        own: () => ({ node: "node-3", halves: [linkReportAbout(1)] }),
+        own: () => ({ node: "node-3", reports: [linkReportAbout(1)] }),
         nodes,
         keep: (all) => writeHistory(folder, all),
         onKept: (error) => errors.push(error),
@@ -142,7 +142,7 @@ describe("recordHistory", () => {
       {
         history,
         clock: time,
-        own: () => ({ node: "node-3", halves: [linkReportAbout(1)] }),
+        own: () => ({ node: "node-3", reports: [linkReportAbout(1)] }),
         nodes: () => Promise.reject(new Error("Consul has no leader")),
         keep: () => {},
         onKept: () => {},
