@@ -4,11 +4,12 @@
  * the start: the next check notices a failure, and the job's meta counts it.
  */
 import type { Logger } from "pino";
-import type { NomadJobs } from "../../../agents/nomad/api.js";
+import type { JobAllocation, NomadJobs } from "../../../agents/nomad/api.js";
 import { type PassedOverNode, parsePassedOver, reservedBandwidthKbit } from "../../../agents/nomad/job-meta.js";
 import type { Clock } from "../../../runtime/clock.js";
+import type { NodeChoice } from "../choose/node-selection.js";
 import type { Deadline } from "../deadline.js";
-import type { JobPlacement } from "../job-placement.js";
+import type { JobPlacement, JobToPlace } from "../job-placement.js";
 import { stopTimeoutFields } from "../job/client-stops.js";
 import { buildMovedJob } from "../job/job.js";
 import { parseImageReference } from "../job/reference.js";
@@ -17,14 +18,27 @@ import { PlacementError } from "../../placement/placement-error.js";
 import { MHZ_PER_CORE } from "../spawn-order.js";
 import { lastTaskExit } from "../workload-status.js";
 import type { ClientDisconnects } from "./client-disconnects.js";
-import { type JobChecks, type PlacedJob, toPlacedJob } from "./job-check.js";
+import { type JobChecks, type JobToMove, type PlacedJob, toPlacedJob } from "./job-check.js";
 import type { LeaderLock } from "../../placement/leader/leader-lock.js";
+import { type DueMove, type FailedSearch, type MovePlan, type NoMove, planMove, whyNoMove } from "./move-plan.js";
 import { needsNewStopTimeout } from "./move-rules.js";
 import type { MoveOutcomes } from "./placement-outcomes.js";
 import type { PolicyWatch } from "./policy-watch.js";
 import { isBetterForTraffic } from "./rebalance-targets.js";
 
 type RegisteredJob = NonNullable<Awaited<ReturnType<NomadJobs["document"]>>>;
+
+interface CheckedJob extends JobToMove {
+  registered: RegisteredJob;
+  newest: JobAllocation | undefined;
+}
+
+/** `overtaken` means that another leader has the lock, or that the job was changed. The next check sees the result. */
+type MoveOutcome =
+  | { state: "moved" }
+  | { state: "overtaken" }
+  | { state: "not-better"; node: string }
+  | ({ state: "no-node" } & FailedSearch);
 
 const MAX_NODES_TRIED = 10;
 const SERVICE_EXITED_REASON = "its program ended with exit code 0, and a service must continue to run";
@@ -55,113 +69,113 @@ export class JobMoves {
     deadline: Deadline,
     signal: AbortSignal,
   ): Promise<string | undefined> {
-    const { nomad, placement, policies, lock, clock, logger, metrics } = this.deps;
-    const current = await nomad.document(id, deadline);
-    const job =
-      current === null ? undefined : toPlacedJob(current.job, (await nomad.jobAllocations(id, deadline)).value);
-    if (current === null || job === undefined) return undefined;
-    // An earlier version on the same client still counts: if the node is cut off, that allocation may still run.
-    const allocations =
-      job.meta.placed.again === undefined
-        ? job.allocations.filter(
-            ({ jobVersion, nodeId }) => jobVersion === current.version || nodeId === job.pinnedNodeId,
-          )
-        : job.allocations;
-    const leaving = await this.deps.checks.check({ ...job, allocations }, deadline);
-    if (leaving === undefined) return undefined;
-    const { meta, moveDecision, mayGoTo } = leaving;
-    const { placed, source, policy: file } = meta;
-    const [newest] = allocations;
+    const job = await this.#readAndCheck(id, deadline);
+    if (job === undefined) return undefined;
+    const { registered, meta, newest, moveDecision, mayGoTo } = job;
     if (needsNewStopTimeout(moveDecision))
-      await this.#assignNewStopTimeout(current, meta, newest?.nodeId ?? "", deadline, signal);
+      await this.#assignNewStopTimeout(registered, meta, newest?.nodeId ?? "", deadline, signal);
     if (moveDecision.state !== "move") return undefined;
-    const { cause, atOnce, moves, tried } = moveDecision;
-    const isUnscheduled = newest?.jobVersion !== current.version && ["unplaced", "stopped", "failed"].includes(cause);
-    if (isUnscheduled && (await this.#isBeingScheduled(current, deadline))) return undefined;
-    if (cause === "failed" && newest !== undefined && lastTaskExit(newest)?.exitCode === 0) {
+    const due: DueMove = { ...moveDecision, from: meta.placed.node, mayGoTo };
+
+    if (lacksAllocation(job, due) && (await this.#isBeingScheduled(registered, deadline))) return undefined;
+    if (hasExitedWithZero(job, due)) {
       if (isFirstAttempt)
-        logger.error(
-          { job: id, node: placed.node },
+        this.deps.logger.error(
+          { job: id, node: due.from },
           `workload is stuck: ${SERVICE_EXITED_REASON}. Use \`hypercore cluster run\` for a program that ends`,
         );
       return SERVICE_EXITED_REASON;
     }
 
-    const { violations, targets } = policies.resultsFor(file) ?? {};
-    const steady = cause === "policy" ? violations : undefined;
-    const better = cause === "rebalance" ? targets?.targetFor(placed.node) : undefined;
-    const move = { from: placed.node, cause, broken: [], ...steady?.violationOf(placed.node) };
-    const generation = source.generation + 1;
+    const outcome = await this.#registerOnBestNode(job, due, deadline, signal);
+    if (outcome.state === "moved" || outcome.state === "overtaken") return undefined;
+    if (outcome.state === "not-better")
+      return `${outcome.node} has a better score, but not with this workload's measured traffic`;
+    const noMove = whyNoMove(due, outcome);
+    if (isFirstAttempt) this.#logNoMove(id, due, noMove, outcome);
+    return noMove.text;
+  }
+
+  /** Resolves with undefined if the job is gone, or can stay on its node. */
+  async #readAndCheck(id: string, deadline: Deadline): Promise<CheckedJob | undefined> {
+    const { nomad, checks } = this.deps;
+    const registered = await nomad.document(id, deadline);
+    if (registered === null) return undefined;
+    const job = toPlacedJob(registered.job, (await nomad.jobAllocations(id, deadline)).value);
+    if (job === undefined) return undefined;
+    // An earlier version on the same client still counts: if the node is cut off, that allocation may still run.
+    const counts = ({ jobVersion, nodeId }: JobAllocation) =>
+      jobVersion === registered.version || nodeId === job.pinnedNodeId;
+    const allocations = job.meta.placed.again === undefined ? job.allocations.filter(counts) : job.allocations;
+    const leaving = await checks.check({ ...job, allocations }, deadline);
+    return leaving && { ...leaving, registered, newest: allocations[0] };
+  }
+
+  async #registerOnBestNode(
+    job: CheckedJob,
+    due: DueMove,
+    deadline: Deadline,
+    signal: AbortSignal,
+  ): Promise<MoveOutcome> {
+    const { placement, policies, lock, clock } = this.deps;
+    const plan = planMove(due, policies.resultsFor(job.meta.policy));
     const rejected: PassedOverNode[] = [];
-    let noMatch: string | undefined;
     try {
-      const wanted = {
-        job: id,
-        move,
-        // A workload that is down may move to a node that breaks its policy's limits. A running workload waits for a
-        // node that satisfies them.
-        limits: cause === "policy" || cause === "rebalance" ? ("hard" as const) : ("rank" as const),
-        driver: parseImageReference(source.imageRef).driver,
-        policy: placement.openRequestPolicy(file, true).policy,
-        allowOverlap: source.allowOverlap,
-        maxNodes: MAX_NODES_TRIED,
-        dryRun: false,
-        cpuMhz: meta.cpuMhz ?? source.cores * MHZ_PER_CORE,
-        memoryMb: source.memoryMb,
-        promisedKbit: reservedBandwidthKbit(current.job.meta),
-        rejected,
-        mayTake: (node: string) =>
-          !tried.includes(node) &&
-          mayGoTo !== (node === placed.node ? "other-nodes" : "same-node") &&
-          (steady?.isStableTarget(node) ?? true) &&
-          (better === undefined || better.to === node),
-      };
-      for await (const choice of placement.choices(wanted, deadline)) {
-        const { name: node } = choice.node;
-        if (better !== undefined && !isBetterForTraffic(choice.decision, placed.node, better))
-          return `${node} has a better score, but not with this workload's measured traffic`;
-        const { id: decisionId } = choice.sealed;
-        const to = {
-          node,
-          atMs: clock.nowMs(),
-          moves,
-          tried,
-          stopAfterMs: choice.stop?.afterMs ?? 0,
-          killMs: placed.killMs,
-          ...parsePassedOver([
-            ...tried.map((failed) => ({ node: failed, reason: "the workload failed there" })),
-            ...rejected,
-          ]),
-        };
-        const next = { ...meta, source: { ...source, decisionId, generation }, placed: to };
-        const document = buildMovedJob(current.document, next, choice.nomadNodeId, atOnce, choice.stop?.clause);
-        if ((await placement.plan(wanted, choice, document, deadline)) === undefined) continue;
-        if (!(await lock.stillHeld(signal))) return undefined;
-        const index = await placement.register(choice, document, current.job.modifyIndex, deadline);
-        if (index === undefined) return undefined; // Somebody else has changed the job. The next check sees the result.
-        metrics.workloadMoved(cause);
-        this.deps.outcomes.recordMove(id, cause, placed.node, node);
-        logger.warn({ job: id, ...move, to: node, generation, decision: decisionId }, "workload moved");
-        return undefined;
+      const request = this.#requestFor(job, plan, rejected);
+      for await (const choice of placement.choices(request, deadline)) {
+        if (plan.target !== undefined && !isBetterForTraffic(choice.decision, due.from, plan.target))
+          return { state: "not-better", node: choice.node.name };
+        const meta = metaAfterMove(job.meta, due, choice, rejected, clock.nowMs());
+        const { nomadNodeId, stop } = choice;
+        const document = buildMovedJob(job.registered.document, meta, nomadNodeId, due.atOnce, stop?.clause);
+        if ((await placement.plan(request, choice, document, deadline)) === undefined) continue;
+        if (!(await lock.stillHeld(signal))) return { state: "overtaken" };
+        const index = await placement.register(choice, document, job.registered.job.modifyIndex, deadline);
+        if (index === undefined) return { state: "overtaken" };
+        this.#recordMove(job.id, due, plan, meta);
+        return { state: "moved" };
       }
+      return { state: "no-node", error: undefined, rejected };
     } catch (error) {
       if (!(error instanceof PlacementError)) throw error;
-      noMatch = error.message;
+      return { state: "no-node", error: error.message, rejected };
     }
+  }
 
-    if (mayGoTo === "same-node") return `it waits for ${placed.node}, which had lost contact with Nomad's servers`;
-    const hasFailedOnAll = noMatch === undefined && rejected.length === 0 && tried.length > 0;
-    if (isFirstAttempt && hasFailedOnAll && cause === "failed")
+  /** Throws PlacementError if the job's policy cannot be opened. */
+  #requestFor({ id, meta, registered }: CheckedJob, plan: MovePlan, rejected: PassedOverNode[]): JobToPlace {
+    const { source } = meta;
+    return {
+      job: id,
+      move: plan.reason,
+      limits: plan.limits,
+      mayTake: plan.mayTake,
+      driver: parseImageReference(source.imageRef).driver,
+      policy: this.deps.placement.openRequestPolicy(meta.policy, true).policy,
+      allowOverlap: source.allowOverlap,
+      maxNodes: MAX_NODES_TRIED,
+      dryRun: false,
+      cpuMhz: meta.cpuMhz ?? source.cores * MHZ_PER_CORE,
+      memoryMb: source.memoryMb,
+      promisedKbit: reservedBandwidthKbit(registered.job.meta),
+      rejected,
+    };
+  }
+
+  #recordMove(id: string, { cause, from }: DueMove, { reason }: MovePlan, { source, placed }: PlacedJob["meta"]): void {
+    const { metrics, outcomes, logger } = this.deps;
+    const { generation, decisionId: decision } = source;
+    metrics.workloadMoved(cause);
+    outcomes.recordMove(id, cause, from, placed.node);
+    logger.warn({ job: id, ...reason, to: placed.node, generation, decision }, "workload moved");
+  }
+
+  #logNoMove(id: string, { from, cause, tried }: DueMove, { state }: NoMove, { error, rejected }: FailedSearch): void {
+    const { logger } = this.deps;
+    if (state === "waits-for-node" || cause === "rebalance") return;
+    if (state === "failed-everywhere" && cause === "failed")
       logger.error({ job: id, nodes: tried }, "workload is stuck: it failed on every node that can run it");
-    else if (isFirstAttempt && cause !== "rebalance")
-      logger.warn(
-        { job: id, from: placed.node, cause, reason: noMatch, rejected },
-        "found no node to move a workload to",
-      );
-    if (hasFailedOnAll) return "it failed on every node that can run it";
-    return (
-      noMatch ?? (rejected.map(({ node, reason }) => `${node}: ${reason}`).join("; ") || "no other node can run it")
-    );
+    else logger.warn({ job: id, from, cause, reason: error, rejected }, "found no node to move a workload to");
   }
 
   /** The allocations are read after the queue, so that one which Nomad creates in between is not missed. */
@@ -195,4 +209,37 @@ export class JobMoves {
       deadline,
     );
   }
+}
+
+/** Returns true if the cause of the move may be only that Nomad has not scheduled the job's current version yet. */
+function lacksAllocation({ newest, registered }: CheckedJob, { cause }: DueMove): boolean {
+  return newest?.jobVersion !== registered.version && ["unplaced", "stopped", "failed"].includes(cause);
+}
+
+/** Such a program would end on any other node too. */
+function hasExitedWithZero({ newest }: CheckedJob, { cause }: DueMove): boolean {
+  return cause === "failed" && newest !== undefined && lastTaskExit(newest)?.exitCode === 0;
+}
+
+function metaAfterMove(
+  meta: PlacedJob["meta"],
+  { moves, tried }: DueMove,
+  choice: NodeChoice,
+  rejected: readonly PassedOverNode[],
+  nowMs: number,
+): PlacedJob["meta"] {
+  const failed = tried.map((node) => ({ node, reason: "the workload failed there" }));
+  return {
+    ...meta,
+    source: { ...meta.source, decisionId: choice.sealed.id, generation: meta.source.generation + 1 },
+    placed: {
+      node: choice.node.name,
+      atMs: nowMs,
+      moves,
+      tried,
+      stopAfterMs: choice.stop?.afterMs ?? 0,
+      killMs: meta.placed.killMs,
+      ...parsePassedOver([...failed, ...rejected]),
+    },
+  };
 }
