@@ -1,6 +1,7 @@
 /** Tests that the proxy is selected by the rules of Go's HTTP clients, as in `consul` and `nomad`. */
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
+import { jest } from "@jest/globals";
 import { connectNomad } from "../../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../../src/agents/nomad/settings.js";
 import { proxyFromEnv } from "../../../src/agents/proxy.js";
@@ -59,7 +60,12 @@ describe("proxyFromEnv", () => {
 
 describe("TunnelAgent", () => {
   let stopProxy: () => void;
-  afterEach(() => stopProxy());
+  // The tunnel's own timeout then never passes, so a call that waits for it does not end.
+  beforeEach(() => void jest.useFakeTimers({ doNotFake: ["nextTick", "setImmediate", "queueMicrotask"] }));
+  afterEach(() => {
+    jest.useRealTimers();
+    stopProxy();
+  });
 
   /** Returns a Nomad client whose proxy calls `onConnect` for each CONNECT request, and never opens a tunnel. */
   async function clientBehindProxy(onConnect: (socket: Socket) => void) {
@@ -89,13 +95,13 @@ describe("TunnelAgent", () => {
   });
 
   test("lets a call time out if the proxy never responds", async () => {
-    const nomad = await clientBehindProxy(() => {});
+    const nomad = await clientBehindProxy(() => jest.advanceTimersByTime(50));
     await expect(nomad.self({ timeoutMs: 50 })).rejects.toMatchObject({ code: "timeout" });
-  }, 5_000);
+  });
 
   test("lets a call be aborted while it waits for the proxy", async () => {
     const controller = new AbortController();
     const nomad = await clientBehindProxy(() => controller.abort());
     await expect(nomad.self({ signal: controller.signal })).rejects.toMatchObject({ code: "aborted" });
-  }, 5_000);
+  });
 });
