@@ -112,10 +112,15 @@ test("web UI: names a slow node within a minute, marks its row and column, and s
   const ending = new AbortController();
   const slow = disturbNode(join(cluster.folder, "node-3"), "slow", TEST_FOLDER_PREFIX, ending.signal);
   try {
-    // A line about one of the node's links can begin with its name too.
-    const namesNode = /^node-3 (?![↔→])/;
-    await eventually(async () => expect(await suspect()).toMatch(namesNode), { timeoutMs: 60_000, everyMs: 500 });
-    expect(await page.locator("[role=grid] th.suspect").allInnerTexts()).toEqual(["node-3", "node-3"]);
+    // A degraded finding, such as a stall, also begins with the node's name, but only a bad node is marked.
+    await eventually(
+      async () => {
+        expect(await page.locator("[role=grid] th.suspect").allInnerTexts()).toEqual(["node-3", "node-3"]);
+        // A line about one of the node's links can begin with its name too.
+        expect(await suspect()).toMatch(/^node-3 (?![↔→])/);
+      },
+      { timeoutMs: 60_000, everyMs: 500 },
+    );
     await picture("bad");
     await page.getByRole("tab", { name: "Faults" }).click();
     await page
