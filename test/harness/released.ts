@@ -1,13 +1,25 @@
 /** Builds earlier releases from the Git history, for tests of clusters that run mixed versions. */
 import { execFile, execFileSync } from "node:child_process";
-import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { createHash } from "node:crypto";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { projectRoot } from "../../src/dev/project-root.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
+import { TEST_CACHE } from "./needs.js";
 import { packagesFor } from "./release-packages.js";
 
-const FIRST_RELEASE = "bab812383d03e9df1f17e569261726a07360758a";
+export const FIRST_RELEASE = "bab812383d03e9df1f17e569261726a07360758a";
 /** Release 0.2 is the last release whose sidecars do not scan links. */
 export const RELEASE_0_2 = "33d0764bc9a3781d0092f2a8a7bd33485d934691";
 /** Release 0.3 is the last release whose sidecars send their scans in bursts. */
@@ -32,10 +44,37 @@ export function whyNoRelease(commit = FIRST_RELEASE): string | null {
   }
 }
 
-/** Builds the release and returns its directory, for `Host.project`. */
+/** Copies the built release into the folder, and returns its directory, for `Host.project`. */
 export async function builtRelease(folder: RunFolder, commit = FIRST_RELEASE): Promise<string> {
-  const root = projectRoot();
   const project = join(folder.path, `released-${commit.slice(0, 7)}`);
+  // The test gets a copy, because it may change the release or run it as another user.
+  await run("cp", ["-a", `${await cachedRelease(commit)}/.`, project]);
+  return project;
+}
+
+/** A build links to this checkout's packages, so it is kept until they change. */
+async function cachedRelease(commit: string): Promise<string> {
+  const root = projectRoot();
+  const hash = createHash("sha256")
+    .update(`${root} ${process.version}`)
+    .update(readFileSync(join(root, "package-lock.json")))
+    .digest("hex");
+  const directory = join(TEST_CACHE, `release-${commit.slice(0, 7)}-${hash.slice(0, 16)}`);
+  if (existsSync(directory)) return directory;
+  mkdirSync(TEST_CACHE, { recursive: true });
+  const scratch = mkdtempSync(`${directory}-`);
+  try {
+    await buildRelease(commit, join(scratch, "project"));
+    // Another test file can have built the same release meanwhile.
+    if (!existsSync(directory)) renameSync(join(scratch, "project"), directory);
+  } finally {
+    rmSync(scratch, { recursive: true, force: true });
+  }
+  return directory;
+}
+
+async function buildRelease(commit: string, project: string): Promise<void> {
+  const root = projectRoot();
   const packages = join(project, "node_modules");
   mkdirSync(packages, { recursive: true });
   const archive = `${project}.tar`;
@@ -49,5 +88,4 @@ export async function builtRelease(folder: RunFolder, commit = FIRST_RELEASE): P
   const config = join(project, "tsconfig.json");
   writeFileSync(config, readFileSync(config, "utf8").replace('"compilerOptions": {', '$& "noCheck": true,'));
   await run(process.execPath, [join(project, "scripts/build.mjs")], { cwd: project });
-  return project;
 }
