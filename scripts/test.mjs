@@ -1,5 +1,5 @@
 // `npm test` installs and builds what is missing, and runs the static checks, the unit tests and the main scenarios on
-// real agents. Clusters that share a CPU disturb each other, so it starts several jests (jest/lanes.mjs) and adds up
+// real agents. Clusters that share a CPU disturb each other, so it runs jest in stages (jest/lanes.mjs) and adds up
 // their results. With arguments, it is plain jest, unless one of them is an option below.
 import "./node-version.mjs";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -27,6 +27,11 @@ const OPTIONS = {
   "no-skips": { type: "boolean" },
 };
 const JEST = [process.execPath, ...JEST_NODE_FLAGS, join(root, "node_modules/jest/bin/jest.js")];
+const PARALLEL_FLAGS = {
+  none: "--runInBand",
+  workers: "--maxWorkers=2",
+  lanes: `--runner=${join(root, "scripts/jest/lane-runner.mjs")}`,
+};
 /** If jest has not exited this long after writing its results, a test has leaked a handle, and the run fails. */
 const JEST_EXIT_TIMEOUT_MS = 20_000;
 
@@ -60,13 +65,13 @@ async function runAll(paths) {
 
   const endSampling = isSample ? startSampling() : undefined;
   const checks = isWholeRun ? check(inBackground(createProgress()), () => interrupted) : undefined;
-  const unitTests = summary.timed("unit tests", () => runJest({ files: files.filter(isUnit), workers: 2 }));
+  const unitTests = summary.timed("unit tests", () => runJest({ files: files.filter(isUnit), parallel: "workers" }));
   // The main scenarios mostly wait, so only they run beside the unit tests.
   if (!isSample) await unitTests;
-  for (const { name, lanes } of stagesOnAgents(onAgents)) {
+  for (const stage of stagesOnAgents(onAgents)) {
     if (interrupted) break;
     await stopStaleClusters();
-    const results = (await summary.timed(name, () => Promise.all(lanes.map(runJest)))).flat();
+    const results = await summary.timed(stage.name, () => runJest(stage));
     await unitTests;
     summary.add(isWholeRun || options.again ? await summary.timed("retries", () => retryFailed(results)) : results);
     for (const directory of await stopStaleClusters()) summary.fail(`a test left a cluster behind: ${directory}`);
@@ -110,22 +115,21 @@ async function retryFailed(results) {
   const failed = results.filter(({ status }) => status === "failed");
   if (interrupted || failed.length === 0) return results;
   await stopStaleClusters();
-  const retried = await runJest({ files: failed.map(({ name }) => name), workers: 1 });
+  const retried = await runJest({ files: failed.map(({ name }) => name), parallel: "none" });
   const failedAgain = retried.flatMap(failuresOf);
   summary.flaky.push(...failed.flatMap(failuresOf).filter((test) => !failedAgain.includes(test)));
   return [...results.filter((result) => !failed.includes(result)), ...retried];
 }
 
 /** Resolves with jest's result for each file. */
-async function runJest({ files, workers }) {
+async function runJest({ files, parallel }) {
   if (files.length === 0) return [];
   const directory = mkdtempSync(join(tmpdir(), "hypercore-jest-"));
   const resultFile = join(directory, "result.json");
   const flags = [
     "--json",
     `--outputFile=${resultFile}`,
-    workers === 1 || files.length === 1 ? "--runInBand" : `--maxWorkers=${workers}`,
-    ...(files.every(isUnit) ? [] : [`--testSequencer=${join(root, "scripts/jest/lanes.mjs")}`]),
+    PARALLEL_FLAGS[files.length === 1 ? "none" : parallel],
     // Jest's own summary would repeat every path.
     `--reporters=${join(root, "scripts/jest/reporter.mjs")}`,
   ];

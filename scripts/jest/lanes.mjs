@@ -1,5 +1,5 @@
-// Decides which test files on real agents run side by side, and in which order. A lane is one jest with its own workers.
-// Its listed files start in the order of the list, and before all others, so that no long file runs alone at the end.
+// Decides which test files on real agents run side by side, and in which order. A lane runs one file after the other.
+// Listed files start in the order of their list, and before all others, so that no long file runs alone at the end.
 import { join } from "node:path";
 import { root } from "../children.mjs";
 
@@ -10,7 +10,6 @@ const MAIN_SCENARIOS = ["integration/listing", "integration/reasons", "e2e/clust
  * that the others do. Large clusters alternate with small ones.
  */
 const WAITING_TESTS = [
-  "integration/mended",
   "e2e/manual",
   "integration/lab-names",
   "integration/forged-records",
@@ -21,19 +20,23 @@ const WAITING_TESTS = [
   "integration/node-metadata",
   "integration/secured-consul",
   "integration/beacon-network",
-  "integration/fault-servers",
   "integration/contradictions",
   "integration/stolen-token",
   "integration/lab-ipv6",
   "integration/lab-left-out",
   "integration/lab-suspended",
-  "integration/fault-partition",
   "integration/gone-servers",
+].map(pathOf);
+/** These waiting tests have a small cluster without Nomad, and poll its HTTP APIs and not commands. */
+const LIGHT_TESTS = [
+  "integration/mended",
+  "integration/fault-servers",
+  "integration/fault-partition",
   "integration/rotation",
-  "integration/lab-without-events",
   "integration/prometheus",
   "integration/pins",
   "integration/fault-agent",
+  "integration/lab-without-events",
   "integration/shared-probe-key",
 ].map(pathOf);
 /** These are the other test files that take more than a minute. */
@@ -78,50 +81,42 @@ const TIMING_TESTS = [
  */
 const LONE_TESTS = ["integration/distribution"].map(pathOf);
 
-/** Three busy clusters nearly fill two cores. A fourth stalls the others until their tests fail. */
-const CLUSTER_WORKERS = 3;
 /**
- * Two busy clusters leave enough CPU time for two that wait. A cluster at rest takes up to a third of a core, and the
- * tests' commands get what remains. With a fifth cluster, they starve on a slow machine.
+ * Each lane takes its next file from the first of its kinds that has one left. Two busy clusters leave enough CPU time
+ * for two that wait and a light one. Three nearly fill two cores, and a fourth stalls the others until their tests fail.
  */
-const BUSY_WORKERS = 2;
-const WAITING_WORKERS = 2;
+export const LANES = [
+  ["busy", "waiting", "light"],
+  ["busy", "waiting", "light"],
+  ["waiting", "busy", "light"],
+  ["waiting"],
+  ["light"],
+];
+
+export function kindOf(file) {
+  if (LIGHT_TESTS.includes(file)) return "light";
+  return WAITING_TESTS.includes(file) ? "waiting" : "busy";
+}
 
 export const isMainScenario = (file) => MAIN_SCENARIOS.includes(file);
 export const isUnit = (file) => file.startsWith(join(root, "test/unit/"));
 const isTiming = (file) => TIMING_TESTS.includes(file);
 const isLone = (file) => LONE_TESTS.includes(file) || file.startsWith(join(root, "test/long/"));
 
-/** Returns the stages, which run one after the other. The lanes of a stage run side by side. */
+/** Returns the stages, which run one after the other. */
 export function stagesOnAgents(files) {
   return [
-    { name: "tests on agents", lanes: splitIntoLanes(files.filter((file) => !isTiming(file) && !isLone(file))) },
-    { name: "tests of timing", lanes: [{ files: files.filter(isTiming), workers: CLUSTER_WORKERS }] },
-    { name: "tests that run alone", lanes: [{ files: files.filter(isLone), workers: 1 }] },
-  ].filter(({ lanes }) => lanes[0].files.length > 0);
+    { name: "tests on agents", files: files.filter((file) => !isTiming(file) && !isLone(file)), parallel: "lanes" },
+    { name: "tests of timing", files: files.filter(isTiming), parallel: "lanes" },
+    { name: "tests that run alone", files: files.filter(isLone), parallel: "none" },
+  ].filter((stage) => stage.files.length > 0);
 }
 
-/** The waiting tests get their own lane if both kinds can fill their workers. */
-function splitIntoLanes(files) {
-  const waiting = files.filter((file) => WAITING_TESTS.includes(file));
-  const busy = files.filter((file) => !WAITING_TESTS.includes(file));
-  if (waiting.length < WAITING_WORKERS || busy.length < BUSY_WORKERS) return [{ files, workers: CLUSTER_WORKERS }];
-  return [
-    { files: busy, workers: BUSY_WORKERS },
-    { files: waiting, workers: WAITING_WORKERS },
-  ];
-}
-
-/** Starts the files in the order of the lists above. In a clean clone, jest would order them by their size. */
-export default class ListedOrder {
-  sort(tests) {
-    const listed = [...WAITING_TESTS, ...LONG_BUSY_TESTS, ...TIMING_TESTS];
-    const placeOf = ({ path }) => (listed.includes(path) ? listed.indexOf(path) : listed.length);
-    return tests.toSorted((a, b) => placeOf(a) - placeOf(b) || a.path.localeCompare(b.path));
-  }
-
-  /** Jest requires this method, but the order does not depend on earlier runs. */
-  cacheResults() {}
+/** Orders two files as the lists above do. In a clean clone, jest would order them by their size. */
+export function compareFiles(a, b) {
+  const listed = [...WAITING_TESTS, ...LIGHT_TESTS, ...LONG_BUSY_TESTS, ...TIMING_TESTS];
+  const placeOf = (file) => (listed.includes(file) ? listed.indexOf(file) : listed.length);
+  return placeOf(a) - placeOf(b) || a.localeCompare(b);
 }
 
 function pathOf(name) {
