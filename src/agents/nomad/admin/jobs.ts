@@ -36,7 +36,7 @@ export function jobFileCalls(send: SendNomadCall) {
       send({ ...JOB_LIST, query: { prefix, namespace: "*" } }, (value) =>
         jobNames(value, (job) => job["Stop"] !== true),
       ),
-    /** The list includes ended allocations, also those of a purged job. */
+    /** The list includes the ended allocations that Nomad still keeps. */
     taskAllocations: (jobId: string) => {
       const query = { filter: `JobID == ${JSON.stringify(jobId)}` };
       return send(jobRead("allocations", "/v1/allocations", query), json.array(taskAllocation).read);

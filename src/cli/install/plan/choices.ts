@@ -92,6 +92,6 @@ function clientIds(wanted: string, { clients }: Survey): string[] {
 function clientsWithOwnSidecar({ clients, otherSidecars, allocations }: Survey): string[] {
   return clients
     .filter(({ isReady, consulNode = "" }) => isReady && otherSidecars.includes(consulNode))
-    .map(({ id }) => id)
-    .filter((id) => !allocations.some(({ clientId }) => clientId === id));
+    .filter(({ id, volumes }) => !volumes.get(STATE_VOLUME) && !allocations.some(({ clientId }) => clientId === id))
+    .map(({ id }) => id);
 }

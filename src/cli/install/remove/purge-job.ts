@@ -1,5 +1,4 @@
 /** Stops a job of the install. */
-import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { NomadAdmin } from "../../../agents/nomad/admin/connect.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { CommandError } from "../../command/command-error.js";
@@ -10,11 +9,13 @@ const POLL_INTERVAL_MS = 1_000;
 
 /** Resolves when no task of the job runs, because a task needs its tokens to leave the cluster. */
 export async function purgeJob(nomad: NomadAdmin, jobId: string, clock: Pick<Clock, "monoMs" | "sleep">) {
-  await undefinedOnError("not-found", nomad.stop(jobId, { purge: true }));
+  if ((await nomad.submittedJob(jobId)) === undefined) return;
+  // A purge also deletes the allocations at once, which would hide that their tasks still run.
+  await nomad.stop(jobId);
   const deadlineMs = clock.monoMs() + STOP_TIMEOUT_MS;
   for (;;) {
     const running = (await nomad.taskAllocations(jobId)).find(({ hasEnded }) => !hasEnded);
-    if (running === undefined) return;
+    if (running === undefined) return nomad.stop(jobId, { purge: true });
     if (clock.monoMs() > deadlineMs)
       throw new CommandError("timeout", `The allocation ${running.id} of ${jobId} still runs. Run the command again.`);
     await clock.sleep(POLL_INTERVAL_MS);

@@ -56,8 +56,7 @@ export async function removeInstall(connections: Connections, removal: Removal, 
   const { consul, nomad, datacenter } = connections;
   const { survey, record, purges, isReplaced } = removal;
   onStep("Stopping the controllers, and removing the ranks");
-  if (survey.ownsControllerJob || survey.controllerJob === undefined)
-    await purgeJob(nomad, CONTROLLER_JOB, systemClock);
+  if (survey.ownsControllerJob) await purgeJob(nomad, CONTROLLER_JOB, systemClock);
   const leftovers = await endPlacement(connections, removal);
   onStep("Stopping the sidecars");
   if (!isReplaced) await purgeJob(nomad, SIDECAR_JOB, systemClock);
