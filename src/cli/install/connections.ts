@@ -1,5 +1,6 @@
 /** Connects to Consul and Nomad with the variables of their own commands, and checks that the tokens suffice. */
 import { type ConsulAdmin, connectConsulAdmin } from "../../agents/consul/admin.js";
+import { ConsulError } from "../../agents/consul/api.js";
 import type { ConsulConnection } from "../../agents/consul/connect.js";
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { connectNomadAdmin, type NomadAdmin } from "../../agents/nomad/admin/connect.js";
@@ -25,8 +26,8 @@ export interface Connections {
   consulTls: AgentTls;
 }
 
-const NOMAD_TOKEN_ADVICE =
-  "Set NOMAD_TOKEN to a management token, because this command manages ACL policies and tokens.";
+const tokenAdvice = (variable: string) =>
+  `Set ${variable} to a management token, because this command manages ACL policies and tokens.`;
 
 /** Rejects with CommandError if a token lacks a right, and with the errors of both clients. */
 export async function withConnections<T>(use: (connections: Connections) => Promise<T>): Promise<T> {
@@ -39,7 +40,7 @@ export async function withConnections<T>(use: (connections: Connections) => Prom
   const { consul, datacenter: named } = await openConsul(undefined);
   try {
     const nomadHasAcls = await checkNomad(nomad);
-    const { datacenter, version, hasAcls = false } = await consul.self();
+    const { datacenter, version, hasAcls = false } = await consul.self().catch(rethrowWithTokenAdvice);
     if (named !== undefined && named !== datacenter)
       throw new UsageError(`CONSUL_HTTP_ADDR names an agent in ${datacenter}. Set it to an agent in ${named}.`);
     if (hasAcls) await checkConsulToken(consul);
@@ -56,11 +57,13 @@ async function checkNomad(nomad: NomadAdmin): Promise<boolean> {
   try {
     const { aclEnabled } = await nomad.self();
     if (!aclEnabled || (await nomad.isManagementToken())) return aclEnabled;
-    throw new CommandError("permission", `The Nomad token is not a management token.\n${NOMAD_TOKEN_ADVICE}`);
+    throw new CommandError("permission", `The Nomad token is not a management token.\n${tokenAdvice("NOMAD_TOKEN")}`);
   } catch (error) {
     if (!(error instanceof NomadError)) throw error;
     const advice =
-      error.code === "permission" ? NOMAD_TOKEN_ADVICE : "Set the NOMAD_* variables so that `nomad node status` works.";
+      error.code === "permission"
+        ? tokenAdvice("NOMAD_TOKEN")
+        : "Set the NOMAD_* variables so that `nomad node status` works.";
     throw new CommandError(error.code, `${error.message}\n${advice}`);
   }
 }
@@ -72,9 +75,11 @@ async function checkConsulToken(consul: ConsulConnection): Promise<void> {
     { resource: "node", name: CONTROLLER_NODE },
   ]);
   if (denied.length === 0) return;
-  throw new CommandError(
-    "permission",
-    `The Consul token lacks ${denied.map(({ resource }) => `${resource}:write`).join(", ")}.\n` +
-      "Set CONSUL_HTTP_TOKEN to a management token, because this command manages ACL policies and tokens.",
-  );
+  const rights = denied.map(({ resource }) => `${resource}:write`).join(", ");
+  throw new CommandError("permission", `The Consul token lacks ${rights}.\n${tokenAdvice("CONSUL_HTTP_TOKEN")}`);
+}
+
+function rethrowWithTokenAdvice(error: unknown): never {
+  const isDenied = error instanceof ConsulError && error.code === "permission";
+  throw isDenied ? new CommandError(error.code, `${error.message}\n${tokenAdvice("CONSUL_HTTP_TOKEN")}`) : error;
 }

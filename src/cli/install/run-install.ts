@@ -2,7 +2,7 @@
 import { listText } from "../../beacon/text/figure-text.js";
 import { createOperatorKey, defaultOperatorFile } from "../local/operator-file.js";
 import { stdoutTableOptions } from "../terminal/columns.js";
-import { confirm } from "../terminal/confirm.js";
+import { confirm, requireAnswerForJson } from "../terminal/confirm.js";
 import { pluralize } from "../terminal/format-values.js";
 import { leftoversText, problemsText, progressText } from "../views/install/outcome.js";
 import { planText } from "../views/install/plan.js";
@@ -20,6 +20,7 @@ import { packUpload, resolveDownloads, type Upload } from "./program.js";
 import { manualLeftovers } from "./remove/leftovers.js";
 
 interface InstallFlags {
+  json?: boolean | undefined;
   yes: boolean;
   "dry-run": boolean;
   output?: string | undefined;
@@ -38,6 +39,7 @@ export interface Output {
 const PROGRESS_INTERVAL_MS = 5_000;
 
 export async function runInstall(request: InstallRequest, flags: InstallFlags, output: Output) {
+  requireAnswerForJson(flags);
   return withConnections(async (connections) => {
     const downloads = flags.url ? await resolveDownloads(flags.url, flags.sha256 ?? []) : request.downloads;
     const { plan: shown, planWithNewKey } = await prepareInstall(connections, { ...request, downloads });

@@ -43,6 +43,7 @@ export async function surveyCluster(connections: Connections) {
     nomad.submittedJob(CONTROLLER_JOB),
     consul.kvGet(leaderLockKey(datacenter)),
   ]);
+  const movingJobs = await Promise.all([nomad.eligibility.followingJobs(), nomad.eligibility.movableJobs()]);
   const served = new Set(allocations.filter(({ hasEnded }) => !hasEnded).map(({ clientId }) => clientId));
   const jobNodes = new Set(clients.filter(({ id }) => served.has(id)).map(({ consulNode }) => consulNode));
   const isOwn = (job: SubmittedJob | undefined) => record !== undefined && job?.meta.get(INSTALL_ID_META) === record.id;
@@ -69,6 +70,8 @@ export async function surveyCluster(connections: Connections) {
     /** This is the value of the placement leader's lock, if somebody holds it. */
     leaderLock: lock.value?.session === undefined ? undefined : lock.value.value,
     spawnedWorkloads: await readSpawnedWorkloads(nomad),
+    /** These namespaces have jobs that ask to be moved. */
+    movingNamespaces: [...new Set(movingJobs.flat().map((job) => job.namespace))].sort(),
     ...(await readOtherSidecars(connections, jobNodes)),
   };
 }

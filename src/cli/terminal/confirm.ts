@@ -3,6 +3,11 @@ import { createInterface } from "node:readline";
 import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
 
+/** With --json, the plan is not printed, so nobody could answer. Throws UsageError. */
+export function requireAnswerForJson(flags: { json?: boolean | undefined; yes: boolean; "dry-run": boolean }): void {
+  if (flags.json === true && !flags.yes && !flags["dry-run"]) throw new UsageError("--json needs --yes or --dry-run.");
+}
+
 /** Rejects with CommandError unless the answer is yes, and with UsageError if standard input ends without one. */
 export async function confirm(question: string): Promise<void> {
   process.stderr.write(`${question} [y/N] `);

@@ -19,13 +19,18 @@ export default class Uninstall extends PlainCommand {
 
   async run() {
     const { flags } = await this.parse(Uninstall);
-    const [{ withConnections }, { planRemoval, removeInstall }, { leftoversText, removalText }, { confirm }] =
-      await Promise.all([
-        import("../../cli/install/connections.js"),
-        import("../../cli/install/remove/uninstall.js"),
-        import("../../cli/views/install/outcome.js"),
-        import("../../cli/terminal/confirm.js"),
-      ]);
+    const [
+      { withConnections },
+      { planRemoval, removeInstall },
+      { leftoversText, removalText },
+      { confirm, requireAnswerForJson },
+    ] = await Promise.all([
+      import("../../cli/install/connections.js"),
+      import("../../cli/install/remove/uninstall.js"),
+      import("../../cli/views/install/outcome.js"),
+      import("../../cli/terminal/confirm.js"),
+    ]);
+    requireAnswerForJson(flags);
     return withConnections(async (connections) => {
       const removal = await planRemoval(connections, flags.purge);
       if (removal === undefined) this.log(`IBRL is not installed in the Nomad namespace ${connections.namespace}.`);

@@ -71,6 +71,11 @@ export function planInstall({ survey, installId, takeover, choices, files, consu
     /** Two controllers cannot share a client. */
     controllers: hasPlacement ? Math.min(2, clients.wanted.length) : 0,
     volumeTask,
+    /** The controllers may not move the jobs in these namespaces that ask for it. */
+    unservedNamespaces:
+      hasPlacement && survey.nomadHasAcls
+        ? survey.movingNamespaces.filter((name) => name !== survey.namespace && !followNamespaces.includes(name))
+        : [],
     /** A pattern can match no policy, and then there are no ranks to wait for. */
     expectsRanks: hasPlacement && parsed.placement.rankedPolicies.some((entry) => !isPattern(entry)),
     newClientsJoin: choices.downloads.length > 0 && (volumeTask === "creates" || !usesDynamicState(survey, choices)),

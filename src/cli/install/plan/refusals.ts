@@ -98,11 +98,16 @@ export function spawnedWorkloadRefusal({ spawnedWorkloads, otherPlacers }: Surve
   ];
 }
 
-function* takeoverRefusals({ survey, choices, takeover }: Plan, request: InstallRequest): Generator<string> {
+function* takeoverRefusals(
+  { survey, choices, takeover, unservedNamespaces }: Plan,
+  request: InstallRequest,
+): Generator<string> {
   if (takeover === undefined) return;
   const changed = new Set([...request.settings.keys()].map(variableOf));
   for (const { text, variable = "" } of takeover.obstacles) if (!changed.has(variable)) yield text;
   if (takeover.choices.hasPlacement) yield* spawnedWorkloadRefusal(survey);
+  if (takeover.choices.hasPlacement && unservedNamespaces.length > 0 && request.followNamespaces === undefined)
+    yield `Its placers may be moving jobs in ${listText(unservedNamespaces)}. Give --follow-namespace with each that may still follow.`;
   if (takeover.servedNewClients && request.downloads === undefined)
     yield "Its new clients join unattended. To keep that, give this version's tarball with --url. Otherwise add --upload.";
   const running = new Set(survey.allocations.filter(({ hasEnded }) => !hasEnded).map(({ clientId }) => clientId));

@@ -114,7 +114,7 @@ function settingLines({ survey, choices, takeover, tasks, parsed, clients }: Pla
   ];
 }
 
-function rightLines({ survey, choices, parsed, controllers, volumeTask }: Plan) {
+function rightLines({ survey, choices, parsed, controllers, volumeTask, unservedNamespaces }: Plan) {
   if (!survey.consulHasAcls && !survey.nomadHasAcls) return ["Without ACLs, every task has all rights."];
   const namespaces = listText([...new Set([survey.namespace, ...choices.followNamespaces])]);
   return [
@@ -123,6 +123,8 @@ function rightLines({ survey, choices, parsed, controllers, volumeTask }: Plan) 
     controllers > 0 &&
       "Controllers: write ranks and IBRL's lock, and read all services. Nomad has no narrower rights, so they can " +
         `also drain any client, and run or stop any job in the namespace ${namespaces}.`,
+    unservedNamespaces.length > 0 &&
+      `Jobs in ${listText(unservedNamespaces)} ask to be moved, and stay unless you add --follow-namespace.`,
     volumeTask !== "none" &&
       `The task for rebooted clients: read and evaluate the jobs in the namespace ${survey.namespace}${volumeTask === "creates" ? ", and create volumes" : ""}.`,
   ];

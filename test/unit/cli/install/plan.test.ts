@@ -58,6 +58,7 @@ function surveyOf(more: Partial<Survey> = {}): Survey {
     variables: new Map(),
     leaderLock: undefined,
     spawnedWorkloads: [],
+    movingNamespaces: [],
     otherSidecars: [],
     otherPlacers: [],
     ...more,
@@ -318,6 +319,12 @@ describe("readTakeover", () => {
     ["a settings file", { task: { args: ["--config", "x.json"] } }, "a settings file"],
   ])("refuses %s", (_, job, text) => {
     expect(planned(oldJob(job), { downloads: [] }).refusals).toContain(text);
+  });
+
+  test("does not strand the following jobs of another namespace unasked", () => {
+    const facts = { ...oldJob({ placer: PLACER }), movingNamespaces: ["default", "shop"] };
+    expect(planned(facts, { downloads: [] }).refusals).toContain("moving jobs in shop");
+    expect(planned(facts, { downloads: [], followNamespaces: ["shop"] }).refusals).toBe("");
   });
 
   test("does not end unattended joins unasked", () => {
