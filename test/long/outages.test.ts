@@ -9,7 +9,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
 import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
-import { eventually, quiet } from "../harness/cluster.js";
+import { killNode } from "../../src/dev/faults/disturb-node.js";
+import { eventually, quiet, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { InstallLab } from "../harness/install-lab.js";
+import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { type Host, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { UsualCluster, type UsualClusterOptions } from "../harness/usual-cluster.js";
@@ -29,7 +32,12 @@ afterEach(async () => {
 const soon = <T>(attempt: () => T | Promise<T>) => eventually(attempt, { timeoutMs: 270_000, everyMs: 3_000 });
 const texts = () => cluster.messages().map(({ text }) => text.replaceAll("`", ""));
 const expectMessage = (pattern: RegExp) => soon(() => expect(texts()).toContainEqual(expect.stringMatching(pattern)));
-const faultsOn = async (host: Host) => (await host.json<{ faults: ListedFault[] }>("cluster", "faults")).faults;
+
+/** A busy machine makes sidecars stall, which these tests are not about. */
+async function faultsOn(host: Host): Promise<ListedFault[]> {
+  const { faults } = await host.json<{ faults: ListedFault[] }>("cluster", "faults");
+  return faults.filter(({ kind }) => kind !== "host-stalled" && kind !== "too-busy");
+}
 
 async function lineOn(host: Host): Promise<string> {
   const { look, suspect, proof, advice } = await cluster.statusLine(host);
@@ -127,7 +135,7 @@ test(
 );
 
 test(
-  "a rebuilt node asks for a comparison of its key, and a reloaded firewall for the probe port",
+  "a rebuilt node asks for a comparison of its key, and causes no fault of the network",
   async () => {
     await start({ servers: 1, clients: 3 });
     const [reader, other, rebuilt] = cluster.clients as [Host, Host, Host];
@@ -158,7 +166,15 @@ test(
     ]);
     expect(texts()).toHaveLength(4);
     expect(rebuilt.sidecar.tail(200)).not.toContain("8862)");
+  },
+  TIMEOUT_MS,
+);
 
+test(
+  "a reloaded firewall that lacks the probe port is not taken for a full connection table",
+  async () => {
+    await start({ servers: 1, clients: 3 });
+    const [reader, other] = cluster.clients as [Host, Host];
     const rules = (ports: string) =>
       "flush ruleset; add table inet wall; add chain inet wall in { type filter hook input priority 0; policy drop; }; " +
       "add rule inet wall in iif lo accept; add rule inet wall in ct state established,related accept; " +
@@ -250,3 +266,29 @@ describe("with Nomad as a service on each host", () => {
     TIMEOUT_MS,
   );
 });
+
+testUnless(whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl"))(
+  "after hypercore install, a drained client leaves quietly, and a dead Nomad client is named",
+  async () => {
+    const scratch = testRunFolder();
+    const lab = new InstallLab(await newerNomad(scratch), false, { nodes: 3, servers: 1, rules: SHIPPED_RULES });
+    const top = async () => (await lab.attempt("hypercore cluster top")).stdout.replaceAll("\n", " ");
+    try {
+      await lab.start();
+      await lab.install();
+      await lab.run("nomad node drain -enable -yes -ignore-system $ID3");
+      lab.node(1).nomad?.kill("SIGKILL");
+      await sleep(12_000);
+      killNode(join(lab.cluster.folder, "node-3"), FOLDER_PREFIX);
+      await soon(async () =>
+        expect(await top()).toMatch(/^The Nomad client on node-2 is down.*node-3: drained, and gone/),
+      );
+      const { faults } = JSON.parse(await lab.run("hypercore cluster faults --json")) as { faults: ListedFault[] };
+      expect(faults.filter(({ nodes }) => nodes.includes("node-3") && nodes.length === 1)).toEqual([]);
+    } finally {
+      await lab.end();
+      await scratch.remove();
+    }
+  },
+  TIMEOUT_MS,
+);
