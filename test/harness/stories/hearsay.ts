@@ -1,7 +1,7 @@
 /** Invents every field that one node can sign about others, except its link reports, which lies.ts falsifies. */
 import { AGENT_CAUSE_NAMES } from "../../../src/beacon/diagnosis/causes/agent-causes.js";
 import type { NodeState } from "../../../src/beacon/records/record.js";
-import { decodeState, encodeState } from "../../../src/beacon/records/codecs/state-codec.js";
+import { decodeState, encodeState, MAX_AGENT_FAULTS } from "../../../src/beacon/records/codecs/state-codec.js";
 import { keyOf } from "../links.js";
 import { state } from "../records.js";
 
@@ -13,8 +13,11 @@ export function hearsayAbout(victim: { name: string; number: number }, text: str
   const peer = victim.name;
   const peerKey = keyOf(victim.number);
   const faults = ["no-answer", "flapping", "loss"] as const;
+  // A state has no room for all causes, so the victims get different ones.
+  const causes =
+    victim.number % 2 === 0 ? AGENT_CAUSE_NAMES.slice(0, MAX_AGENT_FAULTS) : AGENT_CAUSE_NAMES.slice(-MAX_AGENT_FAULTS);
   const fields: Partial<NodeState> = {
-    agentFaults: AGENT_CAUSE_NAMES.map((cause) => ({ cause, node: peer, address: text, sinceMs: atMs })),
+    agentFaults: causes.map((cause) => ({ cause, node: peer, address: text, sinceMs: atMs })),
     otherFaults: faults.map((what) => ({ peer, fault: { what, sinceMs: atMs, lossRatio: 1, interruptions: 9 } })),
     traces: [{ peer, atMs, port: 8862, failingPorts: [1], bridge: text }],
     unknownSender: text,
