@@ -1,4 +1,6 @@
 import { KINDS } from "../../../../src/beacon/diagnosis/kinds.js";
+import { adviceText } from "../../../../src/beacon/diagnosis/wording.js";
+import { SimulatedNetwork } from "../../../harness/simulated-network.js";
 
 describe("the cure of new-flows", () => {
   const unchanged = [{ read: ["carrier", "conntrack"], causes: [] }];
@@ -16,5 +18,18 @@ describe("the cure of new-flows", () => {
     expect(KINDS["new-flows"].cure?.({ where: "of db-7", node: "db-7", scope: "host", worst, counters })).toMatch(
       advice,
     );
+  });
+
+  test.each([
+    [["probe"], "open the probe port"],
+    [["probe", "tcp"], "nf_conntrack_max"],
+  ])("follows the scans of a node that drops new flows of %j", async (protocols, advice) => {
+    const network = new SimulatedNetwork(4, 5);
+    await network.time.pass(60_000);
+    network.impairment = ({ to, protocol, isNewFlow }) =>
+      to === 2 && isNewFlow && protocols.includes(protocol) ? undefined : 0;
+    await network.time.pass(200_000);
+    const findings = network.verdict().findings.map((finding) => [finding.kind, adviceText(finding)]);
+    expect(findings).toEqual([["new-flows", expect.stringContaining(advice)]]);
   });
 });
