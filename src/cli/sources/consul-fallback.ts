@@ -4,28 +4,50 @@
  */
 import { once } from "node:events";
 import { connect } from "node:net";
+import type { AgentSelf } from "../../agents/consul/api.js";
 import { parseHostAndPort } from "../../agents/setting-text.js";
 import { addressFromEnv, type Environment } from "../../agents/settings.js";
 import { isOtherHost } from "../flags/other-host.js";
 
 const CONNECT_TIMEOUT_MS = 3_000;
 
+type AgentIdentity = Pick<AgentSelf, "address" | "nodeName">;
+
 /**
- * Resolves with true, and says so on stderr, if the sidecar's port refuses connections and Consul is on another host.
- * With `acceptsLocalAgent`, Consul can be anywhere.
+ * Resolves with true, and says so on stderr, if the sidecar's port refuses connections and Consul is on another host,
+ * also behind a tunnel. With `acceptsLocalAgent`, Consul can be anywhere.
  */
 export async function fallsBackToConsul(
   sidecarAddress: string,
   env: Environment,
-  { acceptsLocalAgent = false } = {},
+  { acceptsLocalAgent = false, readAgent = readOwnAgent } = {},
 ): Promise<boolean> {
   const consulHost = consulHostOf(env);
-  if (consulHost === undefined || !(acceptsLocalAgent || isOtherHost(consulHost))) return false;
-  if (!(await isRefused(sidecarAddress))) return false;
+  if (consulHost === undefined || !(await isRefused(sidecarAddress))) return false;
+  if (!acceptsLocalAgent && !isOtherHost(consulHost) && !isElsewhere(await readAgent(env))) return false;
   process.stderr.write(
     `No sidecar runs at ${sidecarAddress}. Reading from Consul at ${consulHost}, as with --consul.\n`,
   );
   return true;
+}
+
+/** Behind NAT, an agent on this host advertises a foreign address too, so its name must also differ. */
+function isElsewhere(agent: AgentIdentity | undefined): boolean {
+  return agent !== undefined && isOtherHost(agent.address) && isOtherHost(agent.nodeName);
+}
+
+/** Resolves with undefined on any error, which leaves the command to report the missing sidecar. */
+async function readOwnAgent(env: Environment): Promise<AgentIdentity | undefined> {
+  const [{ connectConsul }, { consulSettingsFrom }] = await Promise.all([
+    import("../../agents/consul/connect.js"),
+    import("../../agents/consul/settings.js"),
+  ]);
+  try {
+    const consul = connectConsul(consulSettingsFrom(env));
+    return await consul.self({ signal: AbortSignal.timeout(CONNECT_TIMEOUT_MS) }).finally(() => consul.close());
+  } catch {
+    return undefined;
+  }
 }
 
 function consulHostOf(env: Environment): string | undefined {

@@ -3,6 +3,12 @@ import { jest } from "@jest/globals";
 import { fallsBackToConsul } from "../../../../src/cli/sources/consul-fallback.js";
 import { MisbehavingServer } from "../../../harness/misbehaving-server.js";
 
+const AGENTS: Partial<Record<string, { address: string; nodeName: string }>> = {
+  "closed, behind a tunnel": { address: "198.51.100.7", nodeName: "server-7" },
+  "closed, behind NAT": { address: "198.51.100.7", nodeName: hostname() },
+  "closed, on a node": { address: "127.0.0.3", nodeName: "node-3" },
+};
+
 describe("fallsBackToConsul", () => {
   afterEach(() => void jest.restoreAllMocks());
 
@@ -14,6 +20,9 @@ describe("fallsBackToConsul", () => {
     ["http://localhost:8500", "closed", false],
     [`${hostname()}:8500`, "closed", false],
     ["unix:///run/consul.sock", "closed", false],
+    ["127.0.0.1:18500", "closed, behind a tunnel", true],
+    ["127.0.0.1:8500", "closed, behind NAT", false],
+    ["127.0.0.1:8500", "closed, on a node", false],
     ["not an address", "closed", false],
     ["127.0.0.1:18500", "closed, for a policy", true],
     ["unix:///run/consul.sock", "closed, for a policy", true],
@@ -27,7 +36,7 @@ describe("fallsBackToConsul", () => {
     const result = await fallsBackToConsul(
       address,
       { CONSUL_HTTP_ADDR: consul },
-      { acceptsLocalAgent: port.endsWith("policy") },
+      { acceptsLocalAgent: port.endsWith("policy"), readAgent: async () => AGENTS[port] },
     );
     await server.stop();
     expect(result).toBe(expected);
