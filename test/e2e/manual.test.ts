@@ -26,7 +26,10 @@ const PAGES_BY_CLUSTER = {
   ],
   tour: ["docs/start/try-it.md"],
 };
-/** These commands are left to e2e/package, e2e/plugin-host, integration/deployment, long/nomad-job and long/workstation. */
+/**
+ * These commands are left to e2e/package, e2e/plugin-host, integration/deployment and long/nomad-job. The local cluster
+ * ranks no stored policy, which --among needs.
+ */
 const SKIPPED_COMMAND =
   /^(#|npm|mycli|sudo|tar|cd|\.\/hypercore|docker|nomad|hypercore (volume|install)|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh | --among /;
 const START_TIMEOUT_MS = 600_000; // Consul and Nomad may have to be built first.

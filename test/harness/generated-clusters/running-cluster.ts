@@ -38,7 +38,13 @@ export class RunningCluster extends RankedCluster {
   #measured: NodeView[] | undefined;
 
   constructor(readonly generated: GeneratedCluster) {
-    super(generated.nodes.map(({ zone: _, ...node }, i) => ({ ...node, runsDatabase: i === generated.database })));
+    super(
+      generated.nodes.map((node, i) => ({
+        ...node,
+        zone: `zone-${node.zone}`,
+        runsDatabase: i === generated.database,
+      })),
+    );
   }
 
   /** The first use starts the keeper. */

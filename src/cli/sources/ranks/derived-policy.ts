@@ -49,7 +49,8 @@ export async function likePolicy(name: string, like: string, among: readonly Nod
 }
 
 /** If there are selectors, they replace those of the template. */
-function fileOf(name: string, among: readonly NodeSelector[], { $schema: _, ...template }: FileV2): Uint8Array {
+function fileOf(name: string, among: readonly NodeSelector[], file: FileV2): Uint8Array {
+  const { $schema: _, ...template } = file;
   const kept = (template.tags ?? []).filter((tag) => among.length === 0 || !tag.startsWith(AMONG_TAG_PREFIX));
   const added = new Set(among.map((selector) => AMONG_TAG_PREFIX + formatNodeSelector(selector)).sort());
   return Buffer.from(`${JSON.stringify({ ...template, name, tags: [...kept, ...added] }, null, 2)}\n`);
