@@ -1,4 +1,4 @@
-/** Runs Debian's Patroni and PostgreSQL on nodes of a JobLab. They register the Consul service `postgres`. */
+/** Runs Debian's Patroni and PostgreSQL on nodes of a lab. They register the Consul service `postgres`. */
 import { execFileSync } from "node:child_process";
 import { copyFileSync, existsSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -14,18 +14,23 @@ export const whyNoPatroni = ["/usr/bin/patroni", "/usr/lib/python3/dist-packages
   ? null
   : "needs the Debian packages patroni, python3-consul and postgresql";
 
+/** If `env` has a Consul token, Consul also has mTLS, with the files of a JobLab in `folder`. */
+interface PatroniLab extends Pick<JobLab, "space" | "folder" | "env"> {
+  node(index: number): { name: string };
+}
+
 export class Patroni {
   /** PostgreSQL refuses to run as root, so this directory belongs to its own user. */
   readonly #folder = testRunFolder();
   readonly #members: ManagedProcess[] = [];
 
-  constructor(private readonly lab: JobLab) {}
+  constructor(private readonly lab: PatroniLab) {}
 
   /** The first member becomes the primary. */
   async add(index: number): Promise<void> {
     const { path } = this.#folder;
     const [space, { name }] = [this.lab.space(index), this.lab.node(index)];
-    for (const file of ["ca.pem", "client.pem", "client-key.pem"])
+    for (const file of this.lab.env["CONSUL_HTTP_TOKEN"] ? ["ca.pem", "client.pem", "client-key.pem"] : [])
       copyFileSync(join(this.lab.folder.path, file), join(path, file));
     const config = join(path, `${name}.yml`);
     writeFileSync(config, JSON.stringify(this.#config(name, space.address)));
@@ -50,12 +55,13 @@ export class Patroni {
   #config(name: string, address: string) {
     const { path } = this.#folder;
     const at = (port: number) => ({ listen: `${address}:${port}`, connect_address: `${address}:${port}` });
+    const token = this.lab.env["CONSUL_HTTP_TOKEN"];
     const tls = { scheme: "https", verify: true, cacert: "ca.pem", cert: "client.pem", key: "client-key.pem" };
     return {
       scope: "postgres",
       name,
       restapi: at(8008),
-      consul: { host: "127.0.0.1:8500", token: this.lab.env["CONSUL_HTTP_TOKEN"], register_service: true, ...tls },
+      consul: { host: "127.0.0.1:8500", register_service: true, ...(token && { token, ...tls }) },
       bootstrap: { dcs: { loop_wait: 5, ttl: 60 }, initdb: ["no-sync"] },
       watchdog: { mode: "off" },
       postgresql: {

@@ -64,7 +64,7 @@ export class ZonedLab {
   readonly leader: Host;
   readonly server: NomadAgent;
 
-  private constructor(
+  constructor(
     readonly lab: Lab,
     private readonly nomadPath: string,
   ) {

@@ -2,6 +2,8 @@
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import type { Rank } from "../../../../../src/features/steering/ranks/rank.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
+import { type Job, NODE_CAPACITY, Scheduler } from "../../../../harness/generated-clusters/scheduler.js";
+import { seededRandom } from "../../../../harness/seeded-random.js";
 
 const Affinities = rankAffinities("near");
 const FAILED_OVER = { id: "second", isFollowedQuickly: true };
@@ -187,4 +189,37 @@ describe("RankFollower on 300 nodes", () => {
     expect([model.calls.length, await reasons()]).toEqual([stops, expect.stringMatching(reason)]);
     expect(model.plannedOn.filter(({ length }) => length === 300).length).toBeLessThanOrEqual(1);
   });
+});
+
+describe("RankFollower on 500 nodes, with the model of Nomad's scheduler", () => {
+  test.each([
+    [1, 0],
+    [12, 20],
+    [167, 30],
+  ])(
+    "with room on %i of 167 best nodes, moves at least %i of 30 copies, with few misses",
+    async (roomy, minGains) => {
+      const ranks = Array.from({ length: 500 }, (_, i): Rank => (i < 167 ? 1 : 3));
+      const { model, add, pass } = cluster(ranks);
+      model.target = FAILED_OVER;
+      const clients = ranks.map((rank) => ({ datacenter: "dc1", isDown: false, rank }));
+      const scheduler = new Scheduler({ algorithm: "binpack", countsZeroAffinity: true }, clients, seededRandom(roomy));
+      const copy: Job = { id: "copy", count: 1, size: NODE_CAPACITY / 10, isRanked: true, datacenter: "*" };
+      for (let node = roomy; node < 167; node++)
+        scheduler.assign({ ...copy, id: `${node}`, size: NODE_CAPACITY }, 0, node);
+      const fitsOn = (id: string) => scheduler.usedOn(Number(id.slice(7)) - 1) < NODE_CAPACITY;
+      const jobs = "abcdefghij".split("").map((name) => Object.assign(add(name, [498, 499, 500]), { fitsOn }));
+      let gains = 0;
+      model.beforeCall = () => {
+        const replacement = { ...copy, id: `replacement-${model.calls.length}` };
+        scheduler.deploy(replacement);
+        const node = scheduler.copiesOf(replacement)[0]!;
+        gains += Number(ranks[node] === 1);
+        for (const job of jobs) job.replacesOn = node + 1;
+      };
+      await pass(6);
+      expect(gains).toBeGreaterThanOrEqual(Math.max(minGains, (2 / 3) * model.calls.length));
+    },
+    120_000,
+  );
 });
