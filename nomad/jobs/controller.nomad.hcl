@@ -105,8 +105,14 @@ job "hypercore-ibrl-controller" {
 
       # Nomad replaces no allocation of a failed deployment.
       update {
-        healthy_deadline  = "8760h"
-        progress_deadline = "8761h"
+        healthy_deadline  = "3m"
+        progress_deadline = "8760h"
+      }
+
+      # By default, a drain would wait for ever for the other controller if that has no client left.
+      migrate {
+        max_parallel     = group.value.count
+        healthy_deadline = "3m"
       }
 
       network {

@@ -86,8 +86,10 @@ describe("over the job file of the last release, with ACLs and placers", () => {
 describe("on Nomad 1.11.3 without ACLs", () => {
   useLab(2, { isNewer: true, secured: false });
 
+  let before: string[];
+
   step("refuses a port that a job has, and installs with another", async () => {
-    const before = await lab.inventory();
+    before = await lab.inventory();
     const task = 'task "t" {\ndriver = "exec"\nconfig {\ncommand = "/usr/bin/sleep"\nargs = ["86400"]\n}\n}';
     await lab.run(
       `nomad job run - <<END\njob "shop" {\ngroup "g" {\nnetwork {\nport "web" { static = 8000 }\n}\n${task}\n}\n}\nEND`,
@@ -95,7 +97,14 @@ describe("on Nomad 1.11.3 without ACLs", () => {
     expect(await lab.refusal("install")).toMatch(/Port 8000 is taken on node-\d \(job shop\).*--grpc-port/);
     await lab.install("--grpc-port 8100 --probe-port 9862");
     await lab.expectRanks("cost-optimized", "21");
-    await lab.run("nomad job stop -purge shop", "hypercore uninstall --purge --yes");
+  });
+
+  step("does not hold up a drain of all clients, and uninstalls then", async () => {
+    await lab.run(
+      "nomad job stop -purge shop",
+      "for id in $ID1 $ID2; do timeout 120 nomad node drain -enable -yes $id; done",
+    );
+    await lab.run("hypercore uninstall --purge --yes");
     expect(await lab.inventory()).toEqual(before);
   });
 });

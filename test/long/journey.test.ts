@@ -6,6 +6,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { killNode } from "../../src/dev/faults/disturb-node.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
+import { builtProject } from "../harness/built-cli.js";
 import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS, fromInstallPage, InstallLab } from "../harness/install-lab.js";
 import { FOLDER_PREFIX, newerNomad, printedCommands, whyNoNewerNomad } from "../harness/job-lab.js";
@@ -130,25 +131,16 @@ step("a bad update stops at one client, which is named with the reason", async (
   const { code, stderr } = await lab.attempt(
     "hypercore install --yes --timeout 60 --client-consul-addr https://127.0.0.1:8599",
   );
-  expect([code, stderr]).toEqual([1, expect.stringMatching(/^node-\d: .*8599.*--client-consul-addr/m)]);
+  expect([code, stderr]).toEqual([1, expect.stringMatching(/^node-\d.*: .*8599.*--client-consul-addr/m)]);
   expect((await lab.sidecarIds()).filter((id) => running.includes(id))).toHaveLength(2);
   await lab.install("--client-consul-addr https://127.0.0.1:8500");
   expect((await lab.keysWith("exec", 3)).slice(0, 2)).toEqual(keys);
 });
 
 step("Nomad's server survives plans of the job that it rejects", async () => {
-  const eligibility = (value: string) =>
-    `$curl "$NOMAD_ADDR/v1/node/$ID4/eligibility" -d '{"NodeID": "'$ID4'", "Eligibility": "${value}"}'`;
   const isRejected = () => readFileSync(lab.node(0).nomad?.logFile ?? "", "utf8").includes("plan for node rejected");
-  for (let round = 0; round < 150 && !isRejected(); round += 1) {
-    const sidecar = (await lab.running("sidecar")).find(({ NodeName }) => NodeName === "node-4");
-    await lab.run(
-      'curl="curl -sS --cacert $NOMAD_CACERT --cert $NOMAD_CLIENT_CERT --key $NOMAD_CLIENT_KEY -H X-Nomad-Token:$NOMAD_TOKEN"',
-      eligibility("ineligible"),
-      sidecar ? `$curl -X POST "$NOMAD_ADDR/v1/allocation/${sidecar.ID}/stop"; sleep 3` : "",
-      `${eligibility("eligible")} & sleep 0.00${round % 10}; ${eligibility("ineligible")}; wait`,
-    );
-  }
+  const race = join(builtProject(), "build/test/harness/eligibility-race-worker.js");
+  for (let round = 0; round < 10 && !isRejected(); round += 1) await lab.run(`'${process.execPath}' '${race}' $ID4`);
   expect([isRejected(), lab.node(0).nomad?.running]).toEqual([true, true]);
   await lab.run("nomad node eligibility -enable $ID4");
   await lab.keysWith("exec", 3);
@@ -177,7 +169,7 @@ step("every client is replaced unattended, and the job is beside its database ag
   await lab.startNomad(4);
   await lab.startNomad(5);
   await lab.awaitClients(6);
-  await lab.run("nomad node drain -enable -yes $ID2");
+  await lab.run("timeout 120 nomad node drain -enable -yes $ID2");
   for (const name of ["node-2", "node-3", "node-4"]) killNode(join(lab.cluster.folder, name), FOLDER_PREFIX);
   await eventually(async () => expect(await nodesOf("sidecar")).toEqual(["node-5", "node-6"]), WAIT);
   await eventually(async () => expect(await nodesOf("controller")).toEqual(["node-5", "node-6"]), WAIT);
