@@ -29,7 +29,8 @@ export function cureLines({ selectors }: Mismatch, ranking: GroupRanking, contex
     `  hypercore ${[...words, ...context.sourceArguments].map(quoteForShell).join(" ")}`;
   const isRanked = context.rankedNames.some((entry) => entry === name || matchesPattern(entry, name));
   const isHard = group.requirements.some(({ constraint }) => policyOfAttribute(constraint?.attribute ?? "") === policy);
-  const restart = `nomad job restart -reschedule -group=${quoteForShell(group.name)} ${jobArguments(job)}`;
+  // By default, the command asks what to do after an error, and so refuses to run in a script.
+  const restart = `nomad job restart -reschedule -on-error=fail -group=${quoteForShell(group.name)} ${jobArguments(job)}`;
   return [
     ...(isRanked ? [] : ["First add the pattern * to --nomad-policies of each placer or controller."]),
     "To rank the nodes that the job may use, run:",

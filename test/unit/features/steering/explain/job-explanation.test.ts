@@ -144,7 +144,7 @@ describe("explainJob, if the ranks do not fit the group", () => {
     const setting = { on: [5], ...ON_WORKERS, job, rankedNames: ["fast", "near-*"], sourceArguments: ["--consul"] };
     const { groups } = await explanationOf(setting, { namespace: "shop", jobId: "my api" });
     expect(groups[0]?.cure.join("\n")).toMatch(
-      /^First add the pattern \*.*=worker --consul\n.*--hard --consul\n.*restart -reschedule -group=web -namespace=shop 'my api'$/s,
+      /^First add the pattern \*.*=worker --consul\n.*--hard --consul\n.*restart -reschedule -on-error=fail -group=web -namespace=shop 'my api'$/s,
     );
   });
 
