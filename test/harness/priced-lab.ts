@@ -1,0 +1,94 @@
+/**
+ * Runs a lab as `hypercore install` leaves it: a sidecar with a price beside each Nomad client, and a controller that
+ * leads. The operator's workstation has no agent, and only the variables CONSUL_HTTP_ADDR and NOMAD_ADDR.
+ */
+import { mkdirSync, symlinkSync } from "node:fs";
+import { join } from "node:path";
+import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
+import { findBinary } from "../../src/dev/binaries/binaries.js";
+import { RunFolder } from "../../src/dev/run-folder.js";
+import { rankKey } from "../../src/features/steering/ranks/rank.js";
+import { builtProject, type Finished } from "./built-cli.js";
+import { failureDiagnostics, quiet } from "./cluster.js";
+import { FOLDER_PREFIX, newerNomad } from "./job-lab.js";
+import { type Host, Lab } from "./lab.js";
+import { ZonedLab } from "./zoned-lab.js";
+
+export interface PricedClient {
+  /** The price is in US dollars per GB. */
+  price: number;
+  /** These settings are added to the `client` block of the host's Nomad agent. */
+  client?: object;
+}
+
+export class PricedLab {
+  private constructor(
+    /** This object submits and lists the jobs. Its zones have no meaning here. */
+    readonly jobs: ZonedLab,
+    private readonly workstation: Host,
+    private readonly controller: ManagedProcess,
+  ) {}
+
+  /** Uses Nomad 1.11.3, unless NOMAD_BIN names another. */
+  static async start(clients: readonly PricedClient[], ...controllerFlags: string[]): Promise<PricedLab> {
+    await RunFolder.cleanStale(FOLDER_PREFIX);
+    // With the usual prefix, the path of an allocation's socket for Connect would be too long.
+    const folder = RunFolder.create(FOLDER_PREFIX);
+    const nomadPath = process.env["NOMAD_BIN"] ?? (await newerNomad(folder)).path;
+    const consul = await findBinary("consul", { env: process.env, progress: quiet });
+    // Nomad runs `consul` for a job with Connect, and the workstation runs the other two.
+    const programs = { consul: consul.path, nomad: nomadPath, hypercore: join(builtProject(), "bin/run.js") };
+    const bin = join(folder.path, "bin");
+    mkdirSync(bin);
+    for (const [name, path] of Object.entries(programs)) symlinkSync(path, join(bin, name));
+    const lab = await Lab.start(clients.length, {
+      folder,
+      spare: 1,
+      nomad: clients.length,
+      agentsEnv: { ...process.env, NOMAD_BIN: nomadPath },
+      consul: { client_addr: "0.0.0.0", connect: { enabled: true }, ports: { grpc: 8502 } },
+      before: (host) => {
+        const { price, client } = clients[host.number - 1] ?? {};
+        host.flags = [`--beacon-price=${price}`];
+        host.nomadConfig["client"] = { network_interface: "eth0", cni_path: "/usr/lib/cni", ...client };
+        host.env["PATH"] = `${bin}:${host.env["PATH"]}`;
+      },
+    });
+    const [first, workstation] = [lab.hosts[0], lab.hosts.at(-1)] as [Host, Host];
+    workstation.env["CONSUL_HTTP_ADDR"] = `${first.address}:8500`;
+    workstation.env["NOMAD_ADDR"] = `http://${first.address}:4646`;
+    const stateFlag = `--state-dir=${join(folder.path, "controller")}`;
+    const [command = "", ...args] = [...first.space.prefix, process.execPath, programs.hypercore];
+    const controller = new ManagedProcess({
+      name: "controller",
+      command,
+      args: [...args, "controller", stateFlag, ...controllerFlags],
+      env: first.env,
+      cwd: folder.path,
+      logFile: join(folder.path, "controller.log"),
+      run: folder,
+    });
+    await controller.start();
+    failureDiagnostics.add(async () => controller.tail(20));
+    return new PricedLab(new ZonedLab(lab, nomadPath), workstation, controller);
+  }
+
+  async end(): Promise<void> {
+    await this.controller.stop();
+    await this.jobs.lab.end();
+  }
+
+  /** Returns one character for each client: the rank that Nomad shows, or "-". */
+  async ranks(policy: string): Promise<string> {
+    const hosts = this.jobs.lab.hosts.filter((host) => host !== this.workstation);
+    const clients = await Promise.all(hosts.map((host) => this.jobs.client(host)));
+    return clients.map(({ Meta }) => Meta[rankKey(policy)] ?? "-").join("");
+  }
+
+  /** Runs a line of shell on the workstation, and rejects if it fails. */
+  async shell(line: string): Promise<Finished> {
+    const result = await this.workstation.exec("sh", "-c", line);
+    if (result.code !== 0) throw new Error(`${line}: ${result.stdout}${result.stderr}`);
+    return result;
+  }
+}
