@@ -46,6 +46,8 @@ const SUITES = [
   // This suite tests twelve shapes of job files with ranks, and a job that follows them. It needs root.
   { name: "job-shapes", command: long("job-shapes") },
   { name: "following", command: long("following") },
+  // This suite runs the cures of `cluster explain`. It needs root, micromamba and the CNI plug-ins.
+  { name: "job-constraints", command: long("job-constraints") },
   // This suite measures how groups of three, two and one follow Patroni. It needs root, micromamba and Patroni.
   { name: "switchovers", command: long("switchovers") },
   // This suite places 200 workloads beside a lossy node.
