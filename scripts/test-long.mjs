@@ -58,7 +58,7 @@ const SUITES = [
   // This suite checks two months' bills beside release 0.5. It needs root, nftables and Chromium.
   { name: "monthly-bill", command: long("monthly-bill") },
   // This suite checks the cost of known traffic. It needs root, nftables, Docker, micromamba and the CNI plug-ins.
-  { name: "bills", command: long("bills", "cloud-bills", "dual-stack-bills", "firewalled-bills") },
+  { name: "bills", command: long("bills", "cloud-bills", "complete-bills", "dual-stack-bills", "firewalled-bills") },
   // This suite follows `hypercore install` and `uninstall`. It needs root, micromamba and Patroni.
   { name: "journey", command: long("journey", "install-elsewhere") },
   { name: "job-file", command: long("job-file", "reboot", "failed-deployment") },

@@ -239,14 +239,14 @@ export class Host {
   }
 
   /** Adds a Nomad agent and enables placement from the next start. The first host runs the Nomad server. */
-  placeWith(binary: string): void {
+  placeWith(binary: string, { isClient = true } = {}): void {
     const [server = ""] = this.#servers;
     this.nomad = new NomadAgent({
       nodeName: this.name,
       address: this.address,
       ports: DEFAULT_PORTS,
       bootstrapExpect: this.number === 1 ? 1 : null,
-      client: true,
+      client: isClient,
       serverSerf: [],
       serverRpc: [`${server}:${String(DEFAULT_PORTS.nomadRpc)}`],
       consul: { address: this.agent.httpAddr },
