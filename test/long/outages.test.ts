@@ -119,7 +119,7 @@ test(
 
     await fillDisk(dedicated);
     const lines = await linesUntil(cluster.clients, (all) =>
-      all.every((line) => /^bad: Consul accepts no writes/.test(line)),
+      all.every((line) => line.startsWith("bad: Consul accepts no writes")),
     );
     expect(lines.filter((line) => /cut off|TCP 8300/.test(line))).toEqual([]);
     await soon(async () => expect(await lineFromConsul(reader)).toMatch(/^bad: All records have stopped changing/));

@@ -91,8 +91,9 @@ function firstFiring({ finding }: IncidentState): Outbox {
   return { status: "firing", sent: 0, due: ["firing"], ...(finding.scope === "link" && { isAboutLink: true }) };
 }
 
-function firingAgain({ wasSilenced: _, ...outbox }: Outbox): Outbox {
-  return append({ ...outbox, hasReturned: true }, "firing");
+function firingAgain(outbox: Outbox): Outbox {
+  const { wasSilenced: _, ...unsilenced } = outbox;
+  return append({ ...unsilenced, hasReturned: true }, "firing");
 }
 
 function whileFiring(outbox: Outbox, incident: IncidentState, nowMs: number): Outbox {
@@ -104,8 +105,9 @@ function whileFiring(outbox: Outbox, incident: IncidentState, nowMs: number): Ou
 }
 
 /** The diagnosis has traced a link's fault to a node. A message that is still due will say so. */
-function afterLocating({ isAboutLink: _, ...outbox }: Outbox): Outbox {
-  return outbox.due.length > 0 ? outbox : append(outbox, "firing");
+function afterLocating(outbox: Outbox): Outbox {
+  const { isAboutLink: _, ...located } = outbox;
+  return located.due.length > 0 ? located : append(located, "firing");
 }
 
 /** A fault that hovers around the limit of its silence must not cause a message at each crossing. */
