@@ -5,9 +5,10 @@
  */
 import { listCluster } from "../../src/api/client/client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
+import type { WriteReason } from "../../src/sidecar/publish/throttled-writer.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
-import { listed, listedNode, metric, sidecarOf, stateIn } from "../harness/observe.js";
+import { listed, metric, sidecarOf } from "../harness/observe.js";
 
 /** This many failed requests and ticks show that the loops keep retrying while their backoff grows. */
 const FAILED_REQUESTS = 5;
@@ -24,6 +25,8 @@ beforeAll(async () => {
       "--measure-interval=2s",
       `--publish-interval-min=${String(HEARTBEAT_MS)}ms`,
       "--validity-min=300s",
+      // The reason for a write is logged at this level.
+      "--log-level=debug",
     ],
   });
 }, 180_000);
@@ -167,16 +170,7 @@ test("Consul without quorum: every output reports it, the log has one line per c
     { timeoutMs: 60_000 },
   );
   const [survivor, halted, dead] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
-  // A young link that gets its first measurement after the outage would rightly cause one more write.
-  await eventually(
-    async () => {
-      const { links } = stateIn(await listedNode(sidecarOf(survivor), survivor.name)) ?? {};
-      const measured = links?.filter(({ rtt, scanned, outgoing, incoming }) => rtt && scanned && outgoing && incoming);
-      expect(measured).toHaveLength(2);
-    },
-    { timeoutMs: 120_000 },
-  );
-  const linesBefore = sidecarOf(survivor).tail(10_000).split("\n").length;
+  const linesBefore = linesAboveDebug(survivor);
   const cutAtMs = performance.now();
   for (const { consul } of [halted, dead]) consul.pause();
   sidecarOf(dead).kill("SIGKILL");
@@ -244,7 +238,7 @@ test("Consul without quorum: every output reports it, the log has one line per c
   const lines = dependencyLines(survivor);
   expect(lines.get("consul leader")?.at(-1)).toBe("Dependency is down");
   for (const said of lines.values()) expect(said.filter((line, i) => line === said[i - 1])).toEqual([]);
-  const newLines = sidecarOf(survivor).tail(10_000).split("\n").length - linesBefore;
+  const newLines = linesAboveDebug(survivor) - linesBefore;
   printFigure(
     "log lines in an outage",
     `${String(newLines)} in ${((performance.now() - cutAtMs) / 1_000).toFixed(0)} s`,
@@ -262,13 +256,14 @@ test("Consul without quorum: every output reports it, the log has one line per c
     },
     { timeoutMs: 60_000, everyMs: 100 },
   );
-  // Missed writes are not made up for. There is one write, and at most one more because a link has come back.
+  // Missed writes are not made up for. A changed value, such as a link that has come back, is a reason of its own.
   await new Promise((resolve) => setTimeout(resolve, HEARTBEAT_MS / 2));
-  const after = await writes(survivor, "kv");
+  const reasons = stateWriteReasons(survivor).slice(before);
   // This is 0 unless the machine stalled.
   const dueSince = Math.floor((performance.now() - unwrittenMs) / HEARTBEAT_MS);
-  expect(after).toBeLessThanOrEqual(before + 2 + dueSince);
-  expect(sidecarOf(survivor).tail(10_000)).not.toContain("another process uses this node's key");
+  expect(reasons).not.toEqual([]);
+  expect(reasons.filter((reason) => reason !== "changed").length).toBeLessThanOrEqual(1 + dueSince);
+  expect(sidecarOf(survivor).tail(Infinity)).not.toContain("another process uses this node's key");
   // Consul can need a reconnect of its gossip and a reconciliation of its catalog, which run every 30 and 60 s.
   await eventually(
     async () =>
@@ -323,13 +318,33 @@ function printFigure(what: string, value: string): void {
   process.stdout.write(`${what}: ${value}\n`);
 }
 
+interface LogLine {
+  level: string;
+  msg: string;
+  dependency?: string;
+  target?: string;
+  why?: WriteReason;
+}
+
+/** Returns the sidecar's log, oldest line first. */
+function logOf(node: LocalNode): LogLine[] {
+  const lines = sidecarOf(node).tail(Infinity).split("\n");
+  return lines.map((line) => (/^\{.*\}$/.test(line) ? (JSON.parse(line) as LogLine) : { level: "none", msg: line }));
+}
+
+function linesAboveDebug(node: LocalNode): number {
+  return logOf(node).filter(({ level }) => level !== "debug").length;
+}
+
+/** Returns the reason for each write of the node's state to KV, oldest first. */
+function stateWriteReasons(node: LocalNode): WriteReason[] {
+  return logOf(node).flatMap(({ target, why }) => (target === "kv" && why !== undefined ? why : []));
+}
+
 /** Returns the sidecar's log messages about each dependency, oldest first. */
 function dependencyLines(node: LocalNode): Map<string, string[]> {
   const said = new Map<string, string[]>();
-  for (const line of sidecarOf(node).tail(10_000).split("\n")) {
-    if (!line.includes('"dependency"')) continue;
-    const { dependency, msg } = JSON.parse(line) as { dependency: string; msg: string };
-    said.set(dependency, [...(said.get(dependency) ?? []), msg]);
-  }
+  for (const { dependency, msg } of logOf(node))
+    if (dependency !== undefined) said.set(dependency, [...(said.get(dependency) ?? []), msg]);
   return said;
 }
