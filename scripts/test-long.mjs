@@ -21,6 +21,11 @@ const SUITES = [
   // These suites take clusters through all states, and through an update from release 0.1. They need root and nftables.
   { name: "states", command: long("lab-states", "lab-blame") },
   { name: "releases", command: long("lab-releases") },
+  {
+    name: "first-release",
+    command: test("test/integration/keys-and-releases.test.ts"),
+    env: { HYPERCORE_TEST_FIRST_RELEASE: "1" },
+  },
   // This suite restarts agents and leaders in quick succession, and looks for leaks.
   { name: "restarts", command: long("restarts") },
   // This suite tests placement under random faults. HYPERCORE_TEST_SEED repeats a run.

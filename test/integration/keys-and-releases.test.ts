@@ -1,6 +1,9 @@
 /**
- * Tests a cluster with mixed releases. host-1 runs release 0.1, host-2 the current code and host-4 the last release. All
- * of them must follow the key of host-3, which changes between these versions.
+ * Tests a cluster with mixed releases. host-1 runs an earlier release and host-2 the current code. Both must follow the
+ * key of host-3, which changes between these versions.
+ *
+ * The earlier release is the last one. With HYPERCORE_TEST_FIRST_RELEASE=1, which the long suite `first-release` sets,
+ * it is release 0.1.
  */
 import { mkdirSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -11,29 +14,28 @@ import { eventually, testRunFolder } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { testUnless } from "../harness/needs.js";
 import type { ListedState } from "../harness/observe.js";
-import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
+import { builtRelease, FIRST_RELEASE, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 
-const test = testUnless(whyNoLab ?? whyNoRelease());
+const EARLIER_RELEASE = process.env["HYPERCORE_TEST_FIRST_RELEASE"] === "1" ? FIRST_RELEASE : LAST_RELEASE;
+const test = testUnless(whyNoLab ?? whyNoRelease(EARLIER_RELEASE));
 const WITHIN = { timeoutMs: 150_000, everyMs: 2_000 };
 const TEST_TIMEOUT_MS = 400_000;
 
 let folder: RunFolder;
 let lab: Lab;
-let [oldOne, newOne, changing, lastOne]: Host[] = [];
+let [oldOne, newOne, changing]: Host[] = [];
 let released: string;
-let lastRelease: string;
 
 beforeAll(async () => {
   folder = testRunFolder();
-  released = await builtRelease(folder);
-  lastRelease = await builtRelease(folder, LAST_RELEASE);
-  lab = await Lab.start(4, {
+  released = await builtRelease(folder, EARLIER_RELEASE);
+  lab = await Lab.start(3, {
     before: (host) => {
       host.env["HOME"] = join(folder.path, host.name);
-      if (host.number !== 2) host.project = host.number === 4 ? lastRelease : released;
+      if (host.number !== 2) host.project = released;
     },
   });
-  [oldOne, newOne, changing, lastOne] = lab.hosts as [Host, Host, Host, Host];
+  [oldOne, newOne, changing] = lab.hosts as [Host, Host, Host];
 }, 300_000);
 afterAll(async () => {
   await lab?.end();
@@ -43,7 +45,7 @@ afterAll(async () => {
 /** Returns the trust state and key of host-3, as the sidecar of each release lists them. */
 async function listedByEach(): Promise<string[][]> {
   return Promise.all(
-    [oldOne, newOne, lastOne].map(async (host) => {
+    [oldOne, newOne].map(async (host) => {
       const { stdout } = await (host as Host).exec("curl", "-s", "127.0.0.1:8001/list");
       const { states = [] } = (JSON.parse(stdout) as { response: { states?: ListedState[] } }).response;
       const { trust = "", sealed_beacon: sealed = "" } = states.find(({ node }) => node.name === "host-3") ?? {};
@@ -56,19 +58,20 @@ const ownKey = async (): Promise<string> => {
   const folder = `--state-dir=${host.sidecar.stateFolder}`;
   return (await host.json<{ publicKey: string }>("identity", "show", folder)).publicKey;
 };
-const expectPinned = async (): Promise<void> => {
-  const key = await ownKey();
-  expect(await listedByEach()).toEqual([
-    ["pinned", key],
-    ["pinned", key],
-    ["pinned", key],
-  ]);
-};
+const untilPinned = (key: string) =>
+  eventually(
+    async () =>
+      expect(await listedByEach()).toEqual([
+        ["pinned", key],
+        ["pinned", key],
+      ]),
+    WITHIN,
+  );
 
 test(
-  "cluster metrics: this command and that of the last release verify the records of every version",
+  "cluster metrics: the commands of both releases verify the records of both",
   async () => {
-    for (const host of [newOne, lastOne] as Host[])
+    for (const host of [oldOne, newOne] as Host[])
       await eventually(async () => {
         const { nodes } = await host.json<{ nodes: unknown[] }>("cluster", "metrics", "--consul");
         expect(nodes).toMatchObject(lab.hosts.map(() => ({ trust: "pinned" })));
@@ -78,29 +81,28 @@ test(
 );
 
 test.each([
-  ["release 0.1", () => released],
+  ["the earlier release", () => released],
   ["the current code", builtProject],
-  ["the last release", () => lastRelease],
-  ["release 0.1 again", () => released],
+  ["the earlier release again", () => released],
 ])(
-  "key rotation: a node that switches to %s keeps its key, and all releases follow its rotation",
+  "key rotation: a node that switches to %s keeps its key, and both releases follow its rotation",
   async (_, project) => {
     const host = changing as Host;
     const publicKey = await ownKey();
     await host.sidecar.stop();
     host.project = project();
     await host.sidecar.start();
-    await eventually(expectPinned, WITHIN);
+    await untilPinned(publicKey);
     expect(await ownKey()).toBe(publicKey);
     expect(await host.run("identity", "rotate", `--state-dir=${host.sidecar.stateFolder}`)).toMatchObject({ code: 0 });
     await eventually(async () => expect(await ownKey()).not.toBe(publicKey), WITHIN);
-    await eventually(expectPinned, WITHIN);
+    await untilPinned(await ownKey());
   },
   TEST_TIMEOUT_MS,
 );
 
 test(
-  "update: a node with a new state directory takes over the key of a manual run of release 0.1",
+  "update: a node with a new state directory takes over the key of a manual run of the earlier release",
   async () => {
     const host = changing as Host;
     const publicKey = await ownKey();
@@ -110,7 +112,7 @@ test(
     renameSync(host.sidecar.stateFolder, tried);
     host.project = builtProject();
     await host.sidecar.start();
-    await eventually(expectPinned, WITHIN);
+    await untilPinned(publicKey);
     expect(await ownKey()).toBe(publicKey);
   },
   TEST_TIMEOUT_MS,
@@ -126,22 +128,17 @@ test(
       rmSync(path, { recursive: true, force: true });
     await host.sidecar.start();
     await eventually(
-      async () =>
-        expect((await listedByEach()).map(([trust]) => trust)).toEqual([
-          "pin-conflict",
-          "pin-conflict",
-          "pin-conflict",
-        ]),
+      async () => expect((await listedByEach()).map(([trust]) => trust)).toEqual(["pin-conflict", "pin-conflict"]),
       WITHIN,
     );
     const publicKey = await ownKey();
     const mistake = ["trust", "pin", "host-3", formerKey, "--replace", `--state-dir=${newOne?.sidecar.stateFolder}`];
     expect((await newOne?.run(...mistake))?.stderr).toContain(`has the key ${publicKey}, and not this one`);
-    for (const one of [oldOne, newOne, lastOne] as Host[])
+    for (const one of [oldOne, newOne] as Host[])
       expect(
         await one.run("trust", "pin", "host-3", publicKey, "--replace", `--state-dir=${one.sidecar.stateFolder}`),
       ).toMatchObject({ code: 0 });
-    await eventually(expectPinned, WITHIN);
+    await untilPinned(publicKey);
   },
   TEST_TIMEOUT_MS,
 );
