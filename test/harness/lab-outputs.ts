@@ -3,7 +3,7 @@ import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
 import type { PageState } from "../../src/sidecar/view/live-state.js";
 import { statusLineOf } from "../../src/cli/views/nodes/status-line.js";
 import type { Host } from "./lab.js";
-import { metric } from "./observe.js";
+import { listed, metric, stateIn } from "./observe.js";
 
 const JSON_COMMANDS = ["top", "links", "metrics", "list"] as const;
 
@@ -87,6 +87,8 @@ const SETTLE_MS = 20_000;
  * `sinceMs`.
  */
 export async function expectLinksMeasured(by: Host, sinceMs: number, ...hosts: string[]): Promise<void> {
+  // Tests poll this for minutes, so the command runs only once the sidecar has the reports that it needs.
+  await expectReportsAfter(by, sinceMs + SETTLE_MS, hosts);
   const { links, verdict } = await by.json<LinksDocument>("cluster", "links");
   const found = links.flatMap(({ a, b, state, fromA, fromB }) => {
     const isNew = Math.min(fromA?.endMs ?? 0, fromB?.endMs ?? 0) > sinceMs + SETTLE_MS;
@@ -95,4 +97,17 @@ export async function expectLinksMeasured(by: Host, sinceMs: number, ...hosts: s
   const names = [...hosts].sort();
   const all = names.flatMap((a, i) => names.slice(i + 1).map((b) => `${a} ${b} agreed true`));
   expect([verdict.links.bad, ...found.sort()]).toEqual([0, ...all]);
+}
+
+/** The clocks of a lab can be this far ahead of the test's. */
+const MAX_CLOCK_OFFSET_MS = 86_400_000;
+
+async function expectReportsAfter(by: Host, endMs: number, hosts: readonly string[]): Promise<void> {
+  const reported = (await listed(by.sidecar)).flatMap((state) =>
+    (stateIn(state, MAX_CLOCK_OFFSET_MS)?.links ?? [])
+      .filter((report) => report.endMs > endMs)
+      .map(({ peer }) => `${state.node.name} about ${peer}`),
+  );
+  const wanted = hosts.flatMap((node) => hosts.filter((peer) => peer !== node).map((peer) => `${node} about ${peer}`));
+  expect(reported).toEqual(expect.arrayContaining(wanted));
 }

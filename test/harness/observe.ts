@@ -15,7 +15,7 @@ export interface ListedState {
   sealed_state?: string;
 }
 
-export async function listed(sidecar: SidecarProcess): Promise<ListedState[]> {
+export async function listed(sidecar: Pick<SidecarProcess, "getJson">): Promise<ListedState[]> {
   const { response } = await sidecar.getJson<{ response: { states?: ListedState[] } }>("/list");
   return response.states ?? [];
 }
@@ -27,8 +27,8 @@ export async function listedNode(sidecar: SidecarProcess, name: string): Promise
 }
 
 /** Returns the node's signed state, or undefined if it has no valid one. */
-export function stateIn({ node, sealed_state: sealed = "" }: ListedState) {
-  const context = { node: node.name, datacenter: node.datacenter, nowMs: Date.now(), skewMs: 60_000 };
+export function stateIn({ node, sealed_state: sealed = "" }: ListedState, skewMs = 60_000) {
+  const context = { node: node.name, datacenter: node.datacenter, nowMs: Date.now(), skewMs };
   const opened = verifyRecord(STATE, Buffer.from(sealed, "base64"), context);
   return opened.ok ? opened.verified.record : undefined;
 }

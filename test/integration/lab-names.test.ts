@@ -5,6 +5,7 @@ import { pinKey, stateDocument, stateKey } from "../../src/beacon/records/consul
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { testUnless } from "../harness/needs.js";
+import { listed } from "../harness/observe.js";
 import { identity, verifiedState } from "../harness/records.js";
 import { copyStateDirectory } from "../harness/state-copy.js";
 import { tempDir } from "../harness/temp-dir.js";
@@ -50,6 +51,11 @@ const trustSeenBy = async (host: Host): Promise<Record<string, string>> => {
 };
 const expectAllPinned = async (...names: string[]): Promise<void> => {
   const expected = Object.fromEntries(names.map((name) => [name, "pinned"]));
+  // The commands take far more CPU time than these requests, so they run only once the sidecars agree.
+  for (const { sidecar } of hosts) {
+    const states = await listed(sidecar);
+    expect(Object.fromEntries(states.map(({ node, trust }) => [node.name, trust]))).toMatchObject(expected);
+  }
   for (const host of hosts) expect(await trustSeenBy(host)).toMatchObject(expected);
 };
 const statusLinesOf = async (host: Host): Promise<string> =>
