@@ -66,6 +66,8 @@ const SUITES = [
   { name: "monthly-bill", command: long("monthly-bill") },
   // This suite checks the cost of known traffic. It needs root, nftables, Docker, micromamba and the CNI plug-ins.
   { name: "bills", command: long("bills", "cloud-bills", "complete-bills", "dual-stack-bills", "firewalled-bills") },
+  // This suite runs controllers beside a placer of release 0.7, on a Consul with ACLs.
+  { name: "controller", command: long("controller") },
   // This suite follows `hypercore install` and `uninstall`. It needs root, micromamba and Patroni.
   { name: "journey", command: long("journey", "install-elsewhere") },
   { name: "job-file", command: long("job-file", "reboot", "failed-deployment") },
