@@ -17,6 +17,7 @@ import { jobFilesOf } from "./plan/job-files.js";
 import type { Plan } from "./plan/plan.js";
 import { prepareInstall } from "./prepare.js";
 import { packUpload, resolveDownloads, type Upload } from "./program.js";
+import type { Tarball } from "./record.js";
 import { manualLeftovers } from "./remove/leftovers.js";
 
 interface InstallFlags {
@@ -50,12 +51,9 @@ export async function runInstall(request: InstallRequest, flags: InstallFlags, o
       sidecar: await connections.nomad.differs(jobs.sidecar),
       controller: jobs.controller !== undefined && (await connections.nomad.differs(jobs.controller)),
     };
-    const running = shown.survey.sidecarJob?.groups[0]?.tasks[0]?.env;
-    const isNewProgram = tarballs.some(({ architecture, sha256 }) => running?.get(`SHA256_${architecture}`) !== sha256);
     const newKeyFile = planWithNewKey && defaultOperatorFile();
-    output.log(
-      `${planText(shown, { differs, isNewProgram: running !== undefined && isNewProgram, newKeyFile }, stdoutTableOptions().columns)}\n`,
-    );
+    const details = { differs, isNewProgram: isNewProgram(shown, tarballs), newKeyFile };
+    output.log(`${planText(shown, details, stdoutTableOptions().columns)}\n`);
     if (flags.output !== undefined)
       output.log(`Wrote ${listText(writeFilesForGit(flags.output, jobs, shown.rights))} to ${flags.output}.`);
     if (flags["dry-run"]) {
@@ -66,6 +64,14 @@ export async function runInstall(request: InstallRequest, flags: InstallFlags, o
     if (newKeyFile !== undefined) createOperatorKey(newKeyFile);
     return carryOut(connections, planWithNewKey?.() ?? shown, { uploads, timeoutMs: flags.timeout * 1_000 }, output);
   });
+}
+
+function isNewProgram({ survey }: Plan, tarballs: readonly Tarball[]): boolean {
+  const running = survey.sidecarJob?.groups[0]?.tasks[0]?.env;
+  return (
+    running !== undefined &&
+    tarballs.some(({ architecture, sha256 }) => running.get(`SHA256_${architecture}`) !== sha256)
+  );
 }
 
 async function packUploads({ choices, clients }: Plan, { note }: Output): Promise<Upload[]> {

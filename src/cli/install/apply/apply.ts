@@ -27,8 +27,6 @@ export interface ApplyOptions extends Pick<RolloutDeps, "timeoutMs" | "onProgres
 export async function applyPlan(connections: Connections, plan: Plan, { uploads, onStep, ...options }: ApplyOptions) {
   const { nomad, datacenter } = connections;
   const { survey, choices, installId } = plan;
-  const saveChoices = () =>
-    writeRecord(nomad, { id: installId, consulDatacenter: datacenter, choices, index: survey.record?.index ?? 0 });
   const endsPlacement = survey.record?.choices?.hasPlacement === true && !choices.hasPlacement;
   if (survey.ownsControllerJob && (endsPlacement || (plan.controllers === 0 && plan.volumeTask === "none"))) {
     onStep(`Stopping the job ${CONTROLLER_JOB}`);
@@ -38,7 +36,13 @@ export async function applyPlan(connections: Connections, plan: Plan, { uploads,
   const leftovers = endsPlacement
     ? await endPlacement(connections, { endsRanks: survey.otherPlacers.length === 0 })
     : [];
-  if (!isDeepStrictEqual(survey.record?.choices, choices)) await saveChoices();
+  if (!isDeepStrictEqual(survey.record?.choices, choices))
+    await writeRecord(nomad, {
+      id: installId,
+      consulDatacenter: datacenter,
+      choices,
+      index: survey.record?.index ?? 0,
+    });
 
   onStep("Checking the tokens and volumes");
   const jobs = jobFilesOf(plan, uploads.length > 0 ? uploads : choices.downloads, await grantAccess(connections, plan));

@@ -12,7 +12,7 @@ import { readCluster } from "../../sources/consul-reader.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
 import type { Plan } from "../plan/plan.js";
-import { type ClientState, isBroken, type Stage, stageOf, STAGES } from "./stages.js";
+import { type ClientState, isBroken, needsEvaluation, type Stage, stageOf, STAGES } from "./stages.js";
 import type { Supply } from "./supply.js";
 
 export interface RolloutDeps {
@@ -83,13 +83,8 @@ export class Rollout {
         onProgress(stages);
         if (stages.every((stage) => stage === "done") && result.missingTasks.length === 0) return result;
         const progress = stages.reduce((sum, stage) => sum + STAGES.indexOf(stage), this.#passing.size);
-        const hasBroken = result.clients.some(({ stage, state }) => stage !== "done" && isBroken(state));
         if (progress > best.progress) best = { progress, atMs: clock.monoMs() };
-        else if (
-          stalledMs >
-          (hasBroken && !stages.includes("rank") ? Math.min(timeoutMs, TIMEOUT_BESIDE_BROKEN_MS) : timeoutMs)
-        )
-          return result;
+        else if (stalledMs > patienceMs(result.clients, timeoutMs)) return result;
       }
       await clock.sleep(Math.max(POLL_INTERVAL_MS, POLL_INTERVAL_PER_CLIENT_MS * plan.clients.wanted.length));
     }
@@ -112,7 +107,8 @@ export class Rollout {
     const controllers = currentOf(ofControllers, versions.controller);
     await this.#readChecks([...sidecars, ...controllers.filter(({ group }) => group === "controller")]);
     const clients = await this.#readClients(sidecars);
-    await this.#evaluateIfSafe(clients);
+    const isUpdating = ofSidecars.some(({ jobVersion, hasEnded }) => jobVersion !== versions.sidecar && !hasEnded);
+    if (needsEvaluation(clients, isUpdating)) await this.#evaluate();
     return { clients, missingTasks: this.#missingTasks(controllers) };
   }
 
@@ -150,17 +146,9 @@ export class Rollout {
     return plan.clients.wanted.map(progressOf);
   }
 
-  /**
-   * Nomad does not always place a sidecar when its volume becomes ready, and after a failed deployment it updates one
-   * client for each evaluation. An evaluation would also spread a bad update, so all updated sidecars must be healthy.
-   */
-  async #evaluateIfSafe(clients: readonly ClientProgress[]): Promise<void> {
+  async #evaluate(): Promise<void> {
     const { connections, clock } = this.deps;
-    const isWaiting = clients.some(({ stage }) => stage === "allocation");
-    const isHealthy = clients.every(
-      ({ state }) => state.allocation === undefined || state.passesChecks || !state.allocation.isWanted,
-    );
-    if (!isWaiting || !isHealthy || clock.monoMs() - this.#evaluatedAtMs < EVALUATION_INTERVAL_MS) return;
+    if (clock.monoMs() - this.#evaluatedAtMs < EVALUATION_INTERVAL_MS) return;
     this.#evaluatedAtMs = clock.monoMs();
     await connections.nomad.volumes.evaluateJob(SIDECAR_JOB);
   }
@@ -175,6 +163,13 @@ export class Rollout {
       return ofGroup.filter(isUp).length >= count ? [] : { group, allocation: ofGroup.findLast((one) => !isUp(one)) };
     });
   }
+}
+
+/** A rank can take a minute without any sign of progress, so a client that waits for one gets the whole time. */
+function patienceMs(clients: readonly ClientProgress[], timeoutMs: number): number {
+  const hasBroken = clients.some(({ stage, state }) => stage !== "done" && isBroken(state));
+  const awaitsRank = clients.some(({ stage }) => stage === "rank");
+  return hasBroken && !awaitsRank ? Math.min(timeoutMs, TIMEOUT_BESIDE_BROKEN_MS) : timeoutMs;
 }
 
 /** Returns the allocations of this version of the job, the oldest first. */

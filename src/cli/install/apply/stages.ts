@@ -31,6 +31,16 @@ export function stageOf({ hasVolumes, allocation, hasProgram, passesChecks, view
   return ranks === undefined || ranks.some((rank) => rank !== RANK.noData) ? "done" : "rank";
 }
 
+/**
+ * Nomad does not always place a sidecar when its volume becomes ready, and never replaces a failed one by itself. After
+ * a failed deployment, each evaluation updates one more client, so during an update all new sidecars must be healthy.
+ */
+export function needsEvaluation(clients: readonly { stage: Stage; state: ClientState }[], isUpdating: boolean) {
+  const isHealthy = ({ allocation, passesChecks }: ClientState) => allocation?.isWanted !== true || passesChecks;
+  const isSafe = !isUpdating || clients.every(({ state }) => isHealthy(state));
+  return isSafe && clients.some(({ stage }) => stage === "allocation");
+}
+
 /** Returns true if waiting will not help. */
 export function isBroken({ allocation, view }: Pick<ClientState, "allocation" | "view">): boolean {
   const restarts = allocation?.events.filter(({ type }) => type === "Restarting").length ?? 0;
