@@ -33,8 +33,7 @@ import IdentityAdopt from "./identity/adopt.js";
 import IdentityExport from "./identity/export.js";
 import IdentityRotate from "./identity/rotate.js";
 import IdentityShow from "./identity/show.js";
-import Install from "./install/install.js";
-import Uninstall from "./install/uninstall.js";
+import Install from "./install.js";
 import NotifyTest from "./notify/test.js";
 import PolicyCheck from "./policy/check.js";
 import PolicyGet from "./policy/get.js";
@@ -63,6 +62,7 @@ import TrustPin from "./trust/pin.js";
 import TrustRecompute from "./trust/recompute.js";
 import TrustShow from "./trust/show.js";
 import TrustUnpin from "./trust/unpin.js";
+import Uninstall from "./uninstall.js";
 import VolumeCreate from "./volume/create.js";
 import VolumeDelete from "./volume/delete.js";
 

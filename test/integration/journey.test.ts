@@ -47,8 +47,15 @@ step("install: a second run changes nothing", async () => {
   expect([await lab.inventory(), await lab.sidecarIds()]).toEqual([inventory, sidecars]);
 });
 
+step("uninstall: removes the ranks, and keeps the keys and their pins", async () => {
+  await lab.run("hypercore uninstall --yes");
+  const kept = (await lab.inventory()).filter((line) => !before.includes(line) && !line.startsWith("ibrl/"));
+  expect(kept).toEqual(["vars hypercore-ibrl/install", ...Array(2).fill("volumes?type=host hypercore-ibrl-state")]);
+  expect(await lab.run("consul kv get -keys ibrl/v1/pins/dc1/")).toMatch(/node-1[^]*node-2/);
+  await lab.expectRanks("cost-optimized", "--");
+});
+
 step("uninstall --purge: leaves both agents as they were", async () => {
   await lab.run("hypercore uninstall --purge --yes");
   expect(await lab.inventory()).toEqual(before);
-  await lab.expectRanks("cost-optimized", "--");
 });

@@ -160,7 +160,7 @@ step("one run adds a URL, a webhook and mTLS for the metrics", async () => {
   );
   expect(output).toContain("CVE-2026-7474");
   expect(output + (await lab.run("nomad job inspect hypercore-ibrl"))).not.toContain("secret-path");
-  expect(await lab.run(scrape.replace(":8001", ":8011"))).toContain("hypercore_ibrl_");
+  expect(await lab.run(scrape)).toContain("hypercore_ibrl_");
   await lab.run(`ALLOC=${(await lab.sidecarIds())[0]}`, ...printedCommands("get-notified.md", "$ALLOC"));
   expect(readFileSync(messages, "utf8")).toContain("test");
 });

@@ -1,5 +1,7 @@
 /** Plans and carries out `hypercore uninstall`. The record is changed last, so a second run finishes an interrupted one. */
+import type { NomadVolumes } from "../../../agents/nomad/volumes.js";
 import { FEDERATION_NODES_PREFIX, KV_ROOT, SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
+import { isVersionAtLeast } from "../../../dev/binaries/program.js";
 import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
 import { deleteSkippedNodes } from "../../../features/watchdog/skipped-nodes.js";
 import { systemClock } from "../../../runtime/clock.js";
@@ -64,15 +66,8 @@ export async function removeInstall(connections: Connections, removal: Removal, 
 
   onStep(`Deleting the tokens, policies, variables and ${purges ? "volumes" : "uploaded programs"}`);
   await revokeAccess(connections, record.id);
-  const hasVolumes = survey.clients.some(({ hasVolumePlugin }) => hasVolumePlugin);
-  for (const name of hasVolumes ? [PROGRAM_VOLUME, ...(purges ? [STATE_VOLUME] : [])] : []) {
-    const { failed } = await deleteVolumes(nomad.volumes, { name, force: purges }, systemClock);
-    if (purges && failed.length > 0)
-      throw new CommandError(
-        "volumes",
-        failed.map(({ client, reason }) => `The client ${client} keeps ${name}: ${reason}`).join("\n"),
-      );
-  }
+  if (survey.serverVersions.every((version) => isVersionAtLeast(version, "1.10")))
+    leftovers.push(...(await removeVolumes(nomad.volumes, purges)));
   if (purges) {
     onStep("Deleting IBRL's data in Consul");
     await purgeConsul(connections);
@@ -80,6 +75,17 @@ export async function removeInstall(connections: Connections, removal: Removal, 
   } else await writeRecord(nomad, { id: record.id, consulDatacenter: datacenter, index: record.index });
   const rest: Leftover[] = isReplaced ? [] : await manualLeftovers(connections, survey);
   return [...leftovers, ...rest];
+}
+
+/** Without --purge, a client that is down keeps its volume, because it may only be switched off. */
+async function removeVolumes(volumes: NomadVolumes, purges: boolean): Promise<Leftover[]> {
+  const commands: string[] = [];
+  for (const name of purges ? [PROGRAM_VOLUME, STATE_VOLUME] : [PROGRAM_VOLUME]) {
+    const { failed } = await deleteVolumes(volumes, { name, force: purges }, systemClock);
+    if (failed.length > 0)
+      commands.push(...(await volumes.named(name)).map(({ id }) => `nomad volume delete -type host ${id}`));
+  }
+  return commands.length === 0 ? [] : [{ what: "Volumes on clients that are down. If they return", commands }];
 }
 
 /** A federation server's data is not the install's. */

@@ -1,6 +1,6 @@
 import { Flags } from "@oclif/core";
-import { PlainCommand } from "../../cli/command/plain-command.js";
-import { stdoutTableOptions } from "../../cli/terminal/columns.js";
+import { PlainCommand } from "../cli/command/plain-command.js";
+import { stdoutTableOptions } from "../cli/terminal/columns.js";
 
 export default class Uninstall extends PlainCommand {
   static override summary = "Remove what `hypercore install` has created.";
@@ -12,6 +12,7 @@ export default class Uninstall extends PlainCommand {
   static override flags = {
     purge: Flags.boolean({
       summary: "Also delete the nodes' keys, and all of IBRL's data in Consul KV, including the bills.",
+      default: false,
     }),
     yes: Flags.boolean({ char: "y", summary: "Do not ask." }),
     "dry-run": Flags.boolean({ summary: "Only show what would be deleted.", exclusive: ["yes"] }),
@@ -25,10 +26,10 @@ export default class Uninstall extends PlainCommand {
       { leftoversText, removalText },
       { confirm, requireAnswerForJson },
     ] = await Promise.all([
-      import("../../cli/install/connections.js"),
-      import("../../cli/install/remove/uninstall.js"),
-      import("../../cli/views/install/outcome.js"),
-      import("../../cli/terminal/confirm.js"),
+      import("../cli/install/connections.js"),
+      import("../cli/install/remove/uninstall.js"),
+      import("../cli/views/install/outcome.js"),
+      import("../cli/terminal/confirm.js"),
     ]);
     requireAnswerForJson(flags);
     return withConnections(async (connections) => {

@@ -1,9 +1,9 @@
 import { Flags, type Interfaces } from "@oclif/core";
-import { UsageError } from "../../cli/command/failure.js";
-import { PlainCommand } from "../../cli/command/plain-command.js";
-import { repeatable } from "../../cli/flags/flags.js";
-import type { InstallRequest } from "../../cli/install/plan/choices.js";
-import ClusterMetrics from "../cluster/metrics.js";
+import { UsageError } from "../cli/command/failure.js";
+import { PlainCommand } from "../cli/command/plain-command.js";
+import { repeatable } from "../cli/flags/flags.js";
+import type { InstallRequest } from "../cli/install/plan/choices.js";
+import ClusterMetrics from "./cluster/metrics.js";
 
 /** Each of these flags is short for `--set SETTING=VALUE`. */
 const SETTING_OF_FLAG = {
@@ -124,7 +124,7 @@ export default class Install extends PlainCommand {
 
   async run() {
     const { flags } = await this.parse(Install);
-    const { runInstall } = await import("../../cli/install/run-install.js");
+    const { runInstall } = await import("../cli/install/run-install.js");
     const output = { log: (line: string) => this.log(line), note: (line: string) => this.logToStderr(line) };
     const { document, operatorKeys } = await runInstall(requestOf(flags), flags, output);
     if (document.problems.length > 0) process.exitCode = 1;
