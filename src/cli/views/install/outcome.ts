@@ -3,6 +3,7 @@ import { listText } from "../../../beacon/text/figure-text.js";
 import type { Problem } from "../../install/apply/problems.js";
 import { type Stage, STAGES } from "../../install/apply/stages.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../../install/names.js";
+import { RECORD_VARIABLE } from "../../install/record.js";
 import type { Leftover } from "../../install/remove/end-placement.js";
 import type { Removal } from "../../install/remove/uninstall.js";
 import { joinLines } from "../../terminal/printable.js";
@@ -59,7 +60,7 @@ export function removalText({ survey, record, purges, endsRanks, steeredJobs }: 
         purges && `For good, the ${data}.`,
       ],
       Keeps: [
-        !purges && `The ${data}. --purge deletes them.`,
+        !purges && `The ${data}. --purge deletes them, and the variable ${RECORD_VARIABLE}.`,
         !purges &&
           isSticky &&
           "The keys have no volume, so they are lost all the same. Use --purge before you install again.",
