@@ -10,6 +10,7 @@ const MAIN_SCENARIOS = ["integration/listing", "integration/reasons", "e2e/clust
  * that the others do. Large clusters alternate with small ones.
  */
 const WAITING_TESTS = [
+  "integration/mended",
   "e2e/manual",
   "integration/lab-names",
   "integration/forged-records",
@@ -20,17 +21,13 @@ const WAITING_TESTS = [
   "integration/node-metadata",
   "integration/secured-consul",
   "integration/beacon-network",
+  "integration/fault-servers",
   "integration/contradictions",
   "integration/stolen-token",
   "integration/lab-ipv6",
   "integration/lab-left-out",
   "integration/lab-suspended",
   "integration/gone-servers",
-].map(pathOf);
-/** These waiting tests have a small cluster without Nomad, and poll its HTTP APIs and not commands. */
-const LIGHT_TESTS = [
-  "integration/mended",
-  "integration/fault-servers",
   "integration/fault-partition",
   "integration/rotation",
   "integration/prometheus",
@@ -83,18 +80,11 @@ const LONE_TESTS = ["integration/distribution"].map(pathOf);
 
 /**
  * Each lane takes its next file from the first of its kinds that has one left. Two busy clusters leave enough CPU time
- * for two that wait and a light one. Three nearly fill two cores, and a fourth stalls the others until their tests fail.
+ * for two that wait. Three nearly fill two cores. With a fifth cluster, the tests starve on a slow machine.
  */
-export const LANES = [
-  ["busy", "waiting", "light"],
-  ["busy", "waiting", "light"],
-  ["waiting", "busy", "light"],
-  ["waiting"],
-  ["light"],
-];
+export const LANES = [["busy", "waiting"], ["busy", "waiting"], ["waiting", "busy"], ["waiting"]];
 
 export function kindOf(file) {
-  if (LIGHT_TESTS.includes(file)) return "light";
   return WAITING_TESTS.includes(file) ? "waiting" : "busy";
 }
 
@@ -114,7 +104,7 @@ export function stagesOnAgents(files) {
 
 /** Orders two files as the lists above do. In a clean clone, jest would order them by their size. */
 export function compareFiles(a, b) {
-  const listed = [...WAITING_TESTS, ...LIGHT_TESTS, ...LONG_BUSY_TESTS, ...TIMING_TESTS];
+  const listed = [...WAITING_TESTS, ...LONG_BUSY_TESTS, ...TIMING_TESTS];
   const placeOf = (file) => (listed.includes(file) ? listed.indexOf(file) : listed.length);
   return placeOf(a) - placeOf(b) || a.localeCompare(b);
 }

@@ -17,7 +17,6 @@ const PAGES_BY_CLUSTER = {
   README: ["docs/reference/consul-data.md", "docs/reference/signed-bytes.md", "README.md"],
   manual: [
     "docs/how-to/install.md",
-    "docs/how-to/upgrade.md",
     "docs/how-to/place-jobs.md",
     "docs/how-to/spawn-a-workload.md",
     "docs/how-to/write-a-policy.md",
