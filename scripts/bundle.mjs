@@ -97,8 +97,8 @@ function bundleShared([file, modules]) {
     stdin: { contents, resolveDir: root },
     outfile: `${OUTPUT}/${file}`,
     format: "cjs",
-    // Nothing here uses the admin services of grpc-js, so no stack trace shows these names.
-    minifyIdentifiers: modules.includes(PROTO_LOADER),
+    // These are libraries and generated code, whose local names do not help in a stack trace.
+    minifyIdentifiers: true,
     define: {
       // bin/run.js checks the version of Node.js, and oclif's check would look for its own package.json.
       "process.env.OCLIF_DISABLE_ENGINE_WARNING": '"1"',
