@@ -3,6 +3,35 @@
 #
 #   nomad job run -var-file=sidecar.vars.hcl sidecar.nomad.hcl
 #
+# For a new cluster, use `hypercore install` instead. docs/how-to/run-the-job-file.md has the commands for this job.
+#
+# Each client needs UDP port 8862 open, 192 MB of memory (384 MB on a placer), and about 140 MB of disk for each allocation.
+# If Nomad's data_dir is on a file system of its own, each task also gets a copy of the chroot. A client on which the memory
+# or a port is not free gets no sidecar.
+#
+# The manual's commands under "With ACLs" need management tokens, and the files ca.pem, client.pem and client-key.pem with
+# which a client calls Consul. Change them as follows:
+#
+#   - If Nomad has no ACLs, skip `nomad acl` and `volume create`, and do not set create_volumes. Anyone who reaches Nomad's
+#     API can then read the Consul token.
+#   - If Consul has no ACLs, skip the `consul acl` commands, and store only the certificates with `nomad var put`.
+#   - If Consul has no TLS, leave out the three files and consul_http_addr.
+#   - If Consul has auto_encrypt, first complete ca.pem (docs/how-to/secure-consul.md).
+#   - If Consul's datacenter is not dc1, put its name after --datacenter.
+#   - If state is not "dynamic", skip `volume create`.
+#   - With arm64_tarball_url, attach the policies of the group volumes to volumes-arm64 too. The variable of the placers
+#     on arm64 is nomad/jobs/hypercore-ibrl/placer-arm64.
+#
+# With state = "host", each node can have its own Consul token, and its sidecar returns by itself after a drain or a reboot.
+# If Nomad has ACLs, the job still needs the manual's policy ibrl-sidecar. Do this on each host:
+#
+#   1. Create the state directory, and put the node's token into it. If Consul uses HTTPS, add the three PEM files.
+#        sudo install -d -m 0700 -o nobody /var/lib/hypercore-ibrl
+#        sudo install -m 0400 -o nobody consul-token /var/lib/hypercore-ibrl/
+#   2. If you ran a sidecar manually, stop it, and run `sudo ./hypercore identity adopt`. The other nodes expect its key.
+#   3. Add this line to Nomad's client block, and restart Nomad. The node keeps this volume if you change to "dynamic".
+#        host_volume "hypercore-ibrl-state" { path = "/var/lib/hypercore-ibrl" }
+#
 # To run the installed npm package instead of a tarball, do this on each host:
 #
 #   1. Install the package and create its user (docs/how-to/install.md, "With npm and systemd"), but not its service.
@@ -20,11 +49,13 @@ arm64_tarball_url    = ""
 arm64_tarball_sha256 = ""
 
 # Each host's key is in a static host volume ("host"), in a dynamic host volume ("dynamic", from Nomad 1.10), or for a trial
-# on the allocation's disk ("sticky"). A change to or from "sticky" loses the keys.
+# on the allocation's disk ("sticky"). A change to or from "sticky" loses the keys. So does the garbage collection after a drain or
+# a stop, and anyone who may run `nomad alloc fs` can read a "sticky" key. A job that mounts a volume can read the key in it.
+# With "dynamic", Nomad reports "missing compatible host volumes" until they exist, and Nomad 1.10 then exits with code 2.
 state = "host"
 
-# With "dynamic", one task in the cluster creates the missing volumes. Set this to false if Nomad has ACLs and is older than
-# 2.0.1, and run `hypercore volume create` yourself.
+# With "dynamic", one task in the cluster creates the missing volumes, and needs 128 MB of memory. Set this to false if Nomad
+# has ACLs and is older than 2.0.2, and run `hypercore volume create` yourself.
 create_volumes = true
 
 # That task also gives a rebooted client its sidecar back. If create_volumes is false, set this to true to keep that part.
@@ -36,6 +67,7 @@ settings = {}
 
 # List the node IDs of two or three Nomad clients whose sidecars place workloads, and give them further settings, such as
 # { IBRL_NOMAD_POLICIES = "cost-optimized" }. Their tokens belong in the Nomad variable nomad/jobs/hypercore-ibrl/placer.
+# Placers need the state "host" or "dynamic". With Nomad 1.6 and no ACLs, they also need nomad_addr, such as http://127.0.0.1:4646.
 placers         = []
 placer_settings = {}
 
@@ -57,6 +89,7 @@ node_program = "/usr/bin/node"
 hypercore    = "/usr/lib/node_modules/hypercore-ibrl/bin/run.js"
 
 # This user owns the state directory, and must not be root. "" means the user nobody with a tarball, otherwise hypercore-ibrl.
+# Every other program of this user can read the node's key.
 user = ""
 
 # Set the ID of that user. It owns the dynamic volumes, and the files from the Nomad variable.
