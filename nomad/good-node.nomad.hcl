@@ -6,6 +6,17 @@
 #
 # The max_ variables add limits, and -1 means no limit. A limit also rejects a host whose value is unknown. If no host
 # is left, the job waits, and Nomad tries again when a host's metadata changes.
+#
+# The sidecars write these keys below meta.unique.ibrl:
+#
+#   state                                 good, degraded or bad
+#   latency_ms, jitter_ms, queue_depth    the node's own measurements (docs/explain/measurements.md)
+#   packet_loss                           in percent
+#   price_per_gb, price_set               the base price in US dollars, and false if that is only the default
+#   bandwidth_mbit, bandwidth_free_mbit   the outgoing bandwidth, of which a constraint reserves none
+#
+# An unknown value has no key, so the node passes !=, and fails = and <=. Small changes are not written, so a latency can
+# be off by 0.5 ms or 20 %. If a sidecar is killed, delete its keys with `nomad node meta apply -node-id=ID -unset=KEY,...`.
 
 variable "driver" {
   type    = string
