@@ -1,9 +1,10 @@
 /** Runs `hypercore install` and `uninstall` in the shell of a Journey, and reads what they have left in both agents. */
-import { writeFileSync } from "node:fs";
+import { rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { packTarball } from "../../src/dev/agents/job-tarball.js";
 import { eventually } from "./cluster.js";
 import { printedCommands } from "./job-lab.js";
-import { Journey, WAIT } from "./journey.js";
+import { fromJobPage, Journey, WAIT } from "./journey.js";
 
 export const fromInstallPage = (text: string) => printedCommands("install-as-nomad-job.md", text);
 
@@ -14,6 +15,20 @@ export class InstallLab extends Journey {
   /** Returns what the command has printed to both streams. Throws if it fails. */
   install(flags = ""): Promise<string> {
     return this.run(`hypercore install --yes ${flags} 2>&1`);
+  }
+
+  /** Runs the job file of a built release by the manual, with ACLs and two placers. `commands` run just before the job. */
+  async runJobFileOf(release: string, ...commands: string[]): Promise<void> {
+    this.publish(await packTarball(release));
+    rmSync(join(this.folder.path, "nomad"));
+    symlinkSync(join(release, "nomad"), join(this.folder.path, "nomad"));
+    const withoutRun = (text: string) => fromJobPage(text).filter((command) => !command.startsWith("nomad job run"));
+    await this.run(
+      ...["--new-key", "--role shared", "--role placer", "placer_settings"].flatMap(withoutRun),
+      ...commands,
+      "nomad job run -detach -var-file=ibrl.vars.hcl nomad/sidecar.nomad.hcl",
+    );
+    await this.keysWith("placer", 2);
   }
 
   /** Returns the message of a command that must exit with 1, on one line. */

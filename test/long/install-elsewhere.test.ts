@@ -1,6 +1,4 @@
 /** Runs `hypercore install` over the job file of release 0.7, without ACLs, and on Nomad 1.6.3. journey.test.ts has the rest. */
-import { rmSync, symlinkSync } from "node:fs";
-import { join } from "node:path";
 import { packTarball } from "../../src/dev/agents/job-tarball.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
@@ -37,18 +35,11 @@ describe("over the job file of the last release, with ACLs and placers", () => {
   let manual: string[];
 
   step("refuses while a spawned workload runs, and with the old tarball", async () => {
-    const released = await builtRelease(scratch, LAST_RELEASE);
-    lab.publish(await packTarball(released));
-    rmSync(join(lab.folder.path, "nomad"));
-    symlinkSync(join(released, "nomad"), join(lab.folder.path, "nomad"));
-    const withoutRun = (text: string) => fromJobPage(text).filter((command) => !command.startsWith("nomad job run"));
-    await lab.run(
-      ...["--new-key", "--role shared", "--role placer", "placer_settings"].flatMap(withoutRun),
+    await lab.runJobFileOf(
+      await builtRelease(scratch, LAST_RELEASE),
       `sed -i 's/IBRL_BEACON_PRICE /IBRL_CAPABILITIES = "gpu", &/' ibrl.vars.hcl`,
       "echo 'grpc_port = 8010' >> ibrl.vars.hcl",
-      "nomad job run -detach -var-file=ibrl.vars.hcl nomad/sidecar.nomad.hcl",
     );
-    await lab.keysWith("placer", 2);
     await lab.expectRanks("cost-optimized", "321");
     keys = await lab.keysWith("gpu", 3);
     await lab.run(...fromJobPage("cluster spawn"));

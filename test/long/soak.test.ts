@@ -1,16 +1,16 @@
 /**
  * Runs a secured cluster for 90 minutes, or for HYPERCORE_TEST_SOAK_MINUTES, in rounds of ten minutes. In each round a
  * fault begins and is repaired, one client replaces another, and the leader of Consul or Nomad crashes. The cluster
- * starts with the last release, and is updated before the first fault. During the second fault, Nomad replaces all
- * sidecars once more. A job that follows a policy must leave each node that loses packets, and end on the cheap nodes.
+ * starts with the job file of the last release, which `hypercore install` takes over before the first fault. During the
+ * second fault, another install replaces all sidecars. A job that follows a policy must leave each node that loses
+ * packets, and end on the cheap nodes.
  *
  * A failed step does not end the run, so that a week is not lost to it. Each event is printed when it happens.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { findBinary } from "../../src/dev/binaries/binaries.js";
 import type { LocalNode } from "../../src/dev/local-cluster.js";
-import { builtProject } from "../harness/built-cli.js";
-import { eventually, quiet } from "../harness/cluster.js";
+import { eventually, testRunFolder } from "../harness/cluster.js";
+import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { instances } from "../harness/observe.js";
@@ -31,14 +31,19 @@ const minutes = Number(process.env["HYPERCORE_TEST_SOAK_MINUTES"] ?? 90);
 if (!(minutes >= 10 && minutes <= MAX_MINUTES))
   throw new Error(`HYPERCORE_TEST_SOAK_MINUTES must be a number from 10 to ${MAX_MINUTES}`);
 const rounds = Math.ceil((minutes * MINUTE_MS) / ROUND_MS);
-const whyNot = whyNoLab ?? missing("/usr/bin/python3", "jq", "nft", "curl") ?? whyNoRelease(LAST_RELEASE);
+const whyNot =
+  whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "nft", "curl") ?? whyNoRelease(LAST_RELEASE);
 
+const scratch = testRunFolder();
 let lab: SoakCluster;
 /** These are the node that is faulty now, or the two ends of the faulty link. */
 let faulty: string[] = [];
 const failures: string[] = [];
 
-afterAll(() => lab?.end(), 5 * MINUTE_MS);
+afterAll(async () => {
+  await lab?.end();
+  await scratch.remove();
+}, 5 * MINUTE_MS);
 
 const note = (text: string) => void process.stderr.write(`${new Date().toISOString().slice(0, 19)} ${text}\n`);
 const namesOf = (nodes: LocalNode[]) => nodes.map(({ name }) => name);
@@ -124,12 +129,16 @@ function isFaultyNode(name: string): boolean {
   return faulty.length === 1 && faulty[0] === name;
 }
 
-async function update(): Promise<void> {
+/** Runs a change that replaces every sidecar, and expects each node to keep its key. */
+async function replaceSidecars(change: () => Promise<unknown>): Promise<void> {
   const keys = async () => (await lab.beacons()).map(({ key }) => key);
-  const before = await keys();
-  await lab.deploy(builtProject(), { IBRL_NOMAD_POLICIES: POLICY });
+  const [before, replaced] = [await keys(), await lab.sidecarIds()];
+  await change();
+  expect((await lab.sidecarIds()).filter((id) => !replaced.includes(id))).toHaveLength(lab.members.length);
   await within(2, async () => expect(await keys()).toEqual(before));
 }
+
+const restartSidecars = () => replaceSidecars(() => lab.install("--set capabilities=restarted"));
 
 async function crashLeader(program: "consul" | "nomad"): Promise<void> {
   const leader = await lab.leader(program);
@@ -145,25 +154,16 @@ async function recover(): Promise<void> {
   faulty = [];
 }
 
-async function updateFromLastRelease(): Promise<void> {
-  const workloads = async () => (await lab.running("work")).map(({ ID }) => ID).sort();
-  const before = await workloads();
-  await step("rolling update from the last release", update);
-  await recover();
-  await step("no workload has moved", async () => expect(await workloads()).toEqual(before));
-}
-
 async function playRound(round: number, fault: Fault, endMs: number): Promise<void> {
   const earlier = lab.messages().length;
   const messages = () => lab.messages().slice(earlier);
   const told = (wanted: string) => within(7, () => messages().some(({ status }) => status === wanted));
-  if (round === 0) await updateFromLastRelease();
   faulty = namesOf(fault.nodes);
   note(`Round ${round + 1} of ${rounds}: ${fault.title} at ${faulty.join(" and ")}`);
   note(`The follower runs on ${(await followerNodes()).join(", ")}`);
   const repair = await fault.begin();
   await step("firing", () => told("firing"));
-  await (round === 1 ? step("rolling restart", update) : sleep(MINUTE_MS));
+  await (round === 1 ? step("rolling restart", restartSidecars) : sleep(MINUTE_MS));
   if (fault.kind === "loss") await step("the follower leaves", () => waitForFollower((node) => !faulty.includes(node)));
   await step("still firing", () => expect(messages().at(-1)?.status).toBe("firing"));
   await step("resolved", () => repair().then(() => told("resolved")));
@@ -183,23 +183,25 @@ async function playRound(round: number, fault: Fault, endMs: number): Promise<vo
 }
 
 async function startCluster(): Promise<void> {
-  lab = new SoakCluster(await findBinary("nomad", { env: process.env, progress: quiet }));
-  const released = await builtRelease(lab.folder, LAST_RELEASE);
+  lab = new SoakCluster(await newerNomad(scratch));
+  const released = await builtRelease(scratch, LAST_RELEASE);
   await lab.start();
   note(`Until the end, the logs are in ${lab.cluster.folder}`);
-  await lab.deploy(released);
-  const spawn = "hypercore cluster spawn --image-ref 'raw_exec:///bin/sleep?arg=infinity' --cpu 0.05 --mem 16";
+  await lab.runJobFileOf(released);
   await within(3, async () => expect(await nodesTagged("network-good")).toEqual(namesOf(lab.members)));
-  // The first workload's policy enforces a limit on reputation, which the update must not violate.
-  for (let i = 0; i < WORKLOADS; i += 1) {
-    const policy = i === 0 ? `--policy ${released}/nomad/policies/high-trust.json` : "";
-    await within(2, () => lab.run(`${spawn} ${policy} --allow-overlap --request-id soak-${i}`));
-  }
-  // The last release may write no ranks, and the job must start without them.
+  await within(5, async () => expect(await lab.ranks(POLICY)).toMatch(/^[2-4]{2}11[2-4]$/));
   await lab.runFollower(POLICY);
   await waitForFollower(() => true);
+
+  const copies = async () => (await lab.running("api")).map(({ ID }) => ID).sort();
+  const before = await copies();
+  await replaceSidecars(() => lab.takeOver());
+  note("The install has taken over the last release");
+  // The takeover refuses spawned workloads, so they start now. The first one's policy enforces a limit on reputation.
+  for (let i = 0; i < WORKLOADS; i += 1)
+    await within(2, () => lab.spawn(`${i === 0 ? "--policy high-trust" : ""} --allow-overlap --request-id soak-${i}`));
   await within(3, expectHealthy);
-  expect(lab.messages()).toEqual([]);
+  expect([await copies(), lab.messages()]).toEqual([before, []]);
 }
 
 /** A restart would hide a leak, so the servers' sidecars must have run since the second round. */

@@ -1,38 +1,32 @@
 /**
  * Runs the cluster of the long soak as an operator would. Three servers and a client stay, and two more clients take
- * turns. Consul has ACLs with a token for each node, mTLS and gossip encryption, and Nomad has ACLs. The sidecars run as
- * the Nomad job, with default timings, placement, ranks and a webhook.
+ * turns. Consul has ACLs, mTLS and gossip encryption, and Nomad has ACLs. The sidecars have default timings and a webhook.
  */
-import { chownSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { packTarball } from "../../../src/dev/agents/job-tarball.js";
 import type { Program } from "../../../src/dev/binaries/program.js";
 import { killNode } from "../../../src/dev/faults/disturb-node.js";
 import type { LocalNode } from "../../../src/dev/local-cluster.js";
-import { eventually, PLACER_RULES } from "../cluster.js";
-import { FOLDER_PREFIX, JobLab } from "../job-lab.js";
-import { NOBODY } from "../lab.js";
+import { builtProject } from "../built-cli.js";
+import { eventually, SHIPPED_RULES } from "../cluster.js";
+import { InstallLab } from "../install-lab.js";
+import { FOLDER_PREFIX } from "../job-lab.js";
+import { fromJobPage } from "../journey.js";
 import { type Received, WEBHOOK } from "../notified-cluster.js";
 import { taskBlock } from "../zoned-lab.js";
 import { leaderOf } from "./servers.js";
 
 const NODES = 6;
-const SETTINGS = { "enable-placement": true, "job-drivers": ["raw_exec"] };
 /** The two cheap nodes are those that lose packets, each in another round. */
 const PRICES = ["0.09", "0.09", "0.01", "0.01", "0.09", "0.09"];
-const CREDENTIALS = {
-  "consul-token": "CONSUL_HTTP_TOKEN_FILE",
-  "ca.pem": "CONSUL_CACERT",
-  "client.pem": "CONSUL_CLIENT_CERT",
-  "client-key.pem": "CONSUL_CLIENT_KEY",
-};
 
-export class SoakCluster extends JobLab {
+export class SoakCluster extends InstallLab {
   readonly #messageFile = join(this.folder.path, "messages");
   #turns = 0;
 
   constructor(nomad: Program) {
-    super(nomad, true, { nodes: NODES, servers: 3, rules: PLACER_RULES });
+    super(nomad, true, { nodes: NODES, spareClients: 1, servers: 3, rules: SHIPPED_RULES });
   }
 
   get servers(): LocalNode[] {
@@ -56,45 +50,30 @@ export class SoakCluster extends JobLab {
     await super.start();
     await this.node(NODES - 1).consul.stop();
     writeFileSync(this.#messageFile, "");
-    const receiver = this.space(NODES);
-    await receiver.start("webhook", process.execPath, "-e", WEBHOOK, this.#messageFile, "", "");
-    await this.run(
-      "nomad acl policy apply ibrl-placer nomad/acl/nomad-placer.hcl",
-      "nomad acl policy apply ibrl-eligibility nomad/acl/nomad-eligibility.hcl",
-      "nomad acl token create -policy=ibrl-placer -policy=ibrl-eligibility -json | jq -j .SecretID |",
-      `nomad var put -out=none nomad/jobs/hypercore-ibrl nomad_token=- notify_url=http://${receiver.address}:8080/`,
-    );
+    await this.space(NODES).start("webhook", process.execPath, "-e", WEBHOOK, this.#messageFile, "", "");
   }
 
-  /** Prepares a static host volume first, which has the node's own token and price. */
   override startNomad(index: number): Promise<void> {
-    const path = join(this.folder.path, `state-${index}`);
-    mkdirSync(path, { mode: 0o700 });
-    chownSync(path, NOBODY, NOBODY);
-    writeFileSync(join(path, "settings.json"), JSON.stringify({ ...SETTINGS, "beacon-price": PRICES[index] }));
-    for (const [name, variable] of Object.entries(CREDENTIALS)) {
-      writeFileSync(join(path, name), readFileSync(this.node(index).sidecarEnv[variable] ?? ""), { mode: 0o400 });
-      chownSync(join(path, name), NOBODY, NOBODY);
-    }
-    this.clients[index] = { host_volume: [{ "hypercore-ibrl-state": [{ path }] }] };
+    this.clients[index] = { meta: { ibrl_price: PRICES[index] } };
     return super.startNomad(index);
   }
 
-  /** Runs the job file and tarball of a built project, and waits until Nomad has replaced every sidecar. */
-  async deploy(project: string, settings: Record<string, string> = {}): Promise<void> {
-    const replaced = (await this.running()).map(({ ID }) => ID);
-    this.publish(await packTarball(project));
-    await this.run(
-      "nomad job run -detach -var tarball_url=$URL -var tarball_sha256=$SHA256 -var settings_file=settings.json " +
-        "-var consul_http_addr=https://127.0.0.1:8501 -var consul_client_certificate=true " +
-        `-var 'settings=${JSON.stringify(settings)}' ` +
-        `-var release=${Date.now()} ${join(project, "nomad/sidecar.nomad.hcl")}`,
-    );
-    const started = async () => (await this.running()).filter(({ ID }) => !replaced.includes(ID));
-    await eventually(async () => expect(await started()).toHaveLength(this.members.length), {
-      timeoutMs: 360_000,
-      everyMs: 3_000,
-    });
+  override runJobFileOf(release: string): Promise<void> {
+    const address = `echo http://${this.space(NODES).address}:8080/ > notify-url`;
+    return super.runJobFileOf(release, address, ...fromJobPage("notify_url=@notify-url"));
+  }
+
+  /** Installs this checkout from a URL, so that a new client gets its sidecar unattended. */
+  async takeOver(): Promise<void> {
+    this.publish(await packTarball(builtProject()));
+    await this.install("--url $URL --create-volumes");
+  }
+
+  /** Starts a workload through a controller. */
+  async spawn(flags: string): Promise<void> {
+    const program = "--image-ref 'exec:///usr/bin/sleep?arg=infinity' --cpu 0.05 --mem 64";
+    const controller = "-group controller -job hypercore-ibrl-controller";
+    await this.run(`nomad alloc exec ${controller} /local/hypercore cluster spawn ${program} ${flags}`);
   }
 
   /** Runs three copies of the group `api`, which follow the ranks of the policy. */
