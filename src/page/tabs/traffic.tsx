@@ -31,8 +31,8 @@ function Month(summary: MonthSummary) {
   if (jobs.length + others.length + rejected === 0)
     return (
       <p>
-        No node has reported traffic this month. To count it, start each sidecar with <code>--traffic-meter nft</code>,
-        or set <code>count_traffic = true</code> for the Nomad job. docs/how-to/report-traffic.md has the steps.
+        No node has reported traffic this month. To count it, give <code>--traffic-meter nft</code> to{" "}
+        <code>hypercore install</code>, or to each sidecar. docs/how-to/report-traffic.md has the steps.
       </p>
     );
   const rows = [
