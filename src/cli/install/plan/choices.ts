@@ -60,7 +60,7 @@ export function applyRequest(
 ): Configuration {
   const isTurnedOn = request.hasPlacement === true && !choices.hasPlacement;
   const before: Settings = { ...(isTurnedOn && { IBRL_NOMAD_POLICIES: DEFAULT_POLICIES }), ...choices.settings };
-  const changed = changeSettings({ settings: before, files }, request.settings);
+  const changed = changeSettings({ settings: before, files }, request.settings, defaultChoices(survey).settings);
   const ports = (["grpc", "http", "probe"] as const).flatMap((listener) => {
     const port = request.ports[listener];
     return port === undefined ? [] : [portChange(changed.settings, listener, port)];

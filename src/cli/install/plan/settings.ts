@@ -80,12 +80,20 @@ export function splitSettings(settings: Settings): { sidecar: Settings; controll
   };
 }
 
-/** Applies values by setting name, and reads the files among them. An empty value restores the default. */
-export function changeSettings(before: { settings: Settings; files: Files }, changes: ReadonlyMap<string, string>) {
+/**
+ * Applies values by setting name, and reads the files among them. An empty value restores the value in `defaults`, or
+ * else the sidecar's own default.
+ */
+export function changeSettings(
+  before: { settings: Settings; files: Files },
+  changes: ReadonlyMap<string, string>,
+  defaults: Settings,
+) {
   const settings = { ...before.settings };
   const files = new Map(before.files);
-  for (const [name, value] of changes) {
+  for (const [name, given] of changes) {
     const variable = variableOf(name);
+    const value = given === "" ? (defaults[variable] ?? "") : given;
     const item = FILE_ITEMS[variable];
     if (value === "") delete settings[variable];
     else if (item === undefined || (item === "cluster_policy" && shippedPolicies().has(value)))

@@ -189,6 +189,21 @@ describe("planInstall: settings", () => {
     expect(tasks.controller.settings).toEqual({ ...common, IBRL_NOMAD_POLICIES: "cost-optimized,*" });
   });
 
+  test("an empty value restores the default of a new install, and not that of a sidecar", () => {
+    const survey = surveyOf();
+    const choices = defaultChoices(survey);
+    const chosen = {
+      CONSUL_HTTP_ADDR: "http://10.0.0.1:18500",
+      IBRL_BEACON_EVENTS: "on",
+      IBRL_NOMAD_POLICIES: "balanced",
+      IBRL_BEACON_PRICE: "0.04",
+    };
+    const settings = new Map(Object.keys(chosen).map((name) => [name, ""]));
+    const ports = { grpc: undefined, http: undefined, probe: undefined };
+    const before = { choices: { ...choices, settings: chosen }, files: new Map() };
+    expect(applyRequest(before, { settings, ports }, survey).choices.settings).toEqual(choices.settings);
+  });
+
   test("a webhook reaches the sidecars' variable, and neither a job nor the plan", () => {
     const file = join(tempDir("ibrl-install-"), "url");
     writeFileSync(file, "\ufeff# Slack\r\nhttps://hooks.example.com/T0/very-secret\r\n");
