@@ -92,7 +92,36 @@ export function followingCopies(
 
 /** Returns the clients that take work, are clearly better, and are a reason to stop the copy. */
 export function betterClients(
-  { client: own, policy, rank, isOnFaultyNode }: RankedCopy,
+  copy: RankedCopy,
+  job: MovableJob,
+  clients: readonly RankedClient[],
+  scope: RankScope,
+): RankedClient[] {
+  return alternatives(copy, job, clients, scope).filter(({ ranks }) =>
+    isClearlyWorse(copy.rank, ranks.get(copy.policy)),
+  );
+}
+
+/**
+ * Returns true if the copy might have a better client once the ranks have settled. A client has no rank while that is
+ * changing, and one node's reboot can change the ranks of the others. `rankNow` is the rank of the copy's own client.
+ */
+export function mayHaveBetterClient(
+  copy: RankedCopy,
+  rankNow: Rank | undefined,
+  job: MovableJob,
+  clients: readonly RankedClient[],
+  scope: RankScope,
+): boolean {
+  if (rankNow === undefined) return true;
+  return alternatives(copy, job, clients, scope).some(({ ranks }) =>
+    isClearlyWorse(rankNow, ranks.get(copy.policy) ?? RANK.best),
+  );
+}
+
+/** Returns the clients that take work, and for whose better rank the copy may be stopped. */
+function alternatives(
+  { client: own, isOnFaultyNode }: RankedCopy,
   job: MovableJob,
   clients: readonly RankedClient[],
   { isByDatacenter, isAcrossPools }: RankScope,
@@ -100,10 +129,9 @@ export function betterClients(
   const mayCross = isOnFaultyNode || (job.crossesDatacenters && !isByDatacenter);
   const mayChangePool = job.pool === ALL_POOLS && (isOnFaultyNode || isAcrossPools);
   return clients.filter(
-    ({ pool, datacenter, isSchedulable, ranks }) =>
+    ({ pool, datacenter, isSchedulable }) =>
       isSchedulable &&
       (mayChangePool || pool === own.pool) &&
-      isClearlyWorse(rank, ranks.get(policy)) &&
       (mayCross ? allowsDatacenter(job.datacenters, datacenter) : datacenter === own.datacenter),
   );
 }

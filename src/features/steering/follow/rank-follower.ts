@@ -17,6 +17,7 @@ import {
   countReachable,
   followingCopies,
   isSingle,
+  mayHaveBetterClient,
   minHealthyOthers,
   type RankedCopy,
   targetsOf,
@@ -132,7 +133,12 @@ export class RankFollower {
     const usable = search.clients.filter(({ id }) => !search.avoided.has(id));
     const betterThan = (copy: RankedCopy) => betterClients(copy, check.job, usable, this.deps.scopeOf(copy.policy));
     const worse = check.copies.filter((copy) => betterThan(copy).length > 0);
-    for (const wait of this.#waits.update(name, worse)) {
+    const isUndecided = (copy: RankedCopy) => {
+      const rankNow = search.clients.find(({ id }) => id === copy.client.id)?.ranks.get(copy.policy);
+      const isLive = check.live.some(({ id }) => id === copy.allocation.id);
+      return isLive && mayHaveBetterClient(copy, rankNow, check.job, usable, this.deps.scopeOf(copy.policy));
+    };
+    for (const wait of this.#waits.update(name, worse, isUndecided)) {
       const targets = await this.#targetsNow(wait, betterThan(wait.copy), check, search);
       wait.reason = typeof targets === "string" ? targets : "It is being moved.";
       if (typeof targets !== "string") return this.#beginMove(wait.copy, targets, check, search);

@@ -21,12 +21,15 @@ export interface Wait {
   /** This is the same moment in Unix time, and is only shown. */
   sinceMs: number;
   pausedAtMonoMs: number | undefined;
+  /** Ranks that are changing decide whether the copy still has a better node. */
+  isUndecided: boolean;
   /** This sentence says why the copy has not moved. */
   reason: string;
 }
 
 const FIRST_REASON = "It waits for its turn, because one allocation of a job moves at a time.";
 const PAUSED_REASON = "Its wait is paused, because the leader cannot read the policy or find its service.";
+const UNDECIDED_REASON = "Its wait is paused while the ranks change.";
 /** After a longer pause, the time before it says nothing about the present ranks. */
 const MAX_PAUSE_MS = 900_000;
 
@@ -40,10 +43,7 @@ export class Waits {
   }
 
   stays(): Following["stays"] {
-    return this.#all().map(({ copy, pausedAtMonoMs, reason }) => ({
-      allocationId: copy.allocation.id,
-      reason: pausedAtMonoMs === undefined ? reason : PAUSED_REASON,
-    }));
+    return this.#all().map((wait) => ({ allocationId: wait.copy.allocation.id, reason: shownReason(wait) }));
   }
 
   /** Forgets all other jobs. */
@@ -52,46 +52,61 @@ export class Waits {
   }
 
   pauseAll(): void {
-    for (const wait of this.#all()) wait.pausedAtMonoMs ??= this.deps.clock.monoMs();
+    for (const wait of this.#all()) this.#pause(wait);
   }
 
   /** Resumes the waits whose ranks are known, and pauses the others. A poor rank is known without the target. */
   resumeKnown(): void {
-    const monoMs = this.deps.clock.monoMs();
-    const pausedMs = ({ pausedAtMonoMs = monoMs }: Wait) => monoMs - pausedAtMonoMs;
     for (const [key, waits] of this.#byJob)
       this.#byJob.set(
         key,
-        waits.filter((wait) => pausedMs(wait) <= MAX_PAUSE_MS),
+        waits.filter((wait) => this.#pausedMs(wait) <= MAX_PAUSE_MS),
       );
     for (const wait of this.#all()) {
-      if (this.#isUnknown(wait) && wait.copy.rank !== RANK.poor) {
-        wait.pausedAtMonoMs ??= monoMs;
-      } else {
-        wait.sinceMonoMs += pausedMs(wait);
-        wait.sinceMs += Math.round(pausedMs(wait));
-        wait.pausedAtMonoMs = undefined;
-      }
+      if (wait.isUndecided || (this.#isUnknown(wait) && wait.copy.rank !== RANK.poor)) this.#pause(wait);
+      else this.#resume(wait);
     }
   }
 
   /**
    * Returns a wait for each of the job's `worse` copies. It begins again if the target has moved. The job's other waits
-   * end, unless their ranks are unknown.
+   * end, unless their ranks are unknown or `isUndecided`.
    */
-  update(name: JobName, worse: readonly RankedCopy[]): Wait[] {
+  update(name: JobName, worse: readonly RankedCopy[], isUndecided: (copy: RankedCopy) => boolean): Wait[] {
     const { targetOf, clock } = this.deps;
     const before = new Map(this.of(name).map((wait) => [wait.copy.allocation.id, wait]));
     const waits = worse.map((copy): Wait => {
       const last = before.get(copy.allocation.id);
       before.delete(copy.allocation.id);
       const targetId = targetOf(copy.policy)?.id ?? last?.targetId;
+      if (last?.isUndecided === true) this.#resume(last);
       if (last !== undefined && (last.targetId === targetId || copy.isOnFaultyNode)) return { ...last, copy, targetId };
       const beginning = { sinceMonoMs: clock.monoMs(), sinceMs: clock.nowMs(), pausedAtMonoMs: undefined };
-      return { copy, targetId, reason: FIRST_REASON, ...beginning };
+      return { copy, targetId, reason: FIRST_REASON, isUndecided: false, ...beginning };
     });
-    this.#byJob.set(jobKey(name), [...waits, ...[...before.values()].filter((wait) => this.#isUnknown(wait))]);
+    for (const wait of before.values()) {
+      wait.isUndecided = !this.#isUnknown(wait) && isUndecided(wait.copy);
+      if (wait.isUndecided) this.#pause(wait);
+    }
+    const kept = [...before.values()].filter((wait) => wait.isUndecided || this.#isUnknown(wait));
+    this.#byJob.set(jobKey(name), [...waits, ...kept]);
     return waits;
+  }
+
+  #pause(wait: Wait): void {
+    wait.pausedAtMonoMs ??= this.deps.clock.monoMs();
+  }
+
+  #resume(wait: Wait): void {
+    const pausedMs = this.#pausedMs(wait);
+    wait.sinceMonoMs += pausedMs;
+    wait.sinceMs += Math.round(pausedMs);
+    wait.pausedAtMonoMs = undefined;
+    wait.isUndecided = false;
+  }
+
+  #pausedMs({ pausedAtMonoMs }: Wait): number {
+    return pausedAtMonoMs === undefined ? 0 : this.deps.clock.monoMs() - pausedAtMonoMs;
   }
 
   #all(): Wait[] {
@@ -101,4 +116,9 @@ export class Waits {
   #isUnknown({ copy }: Wait): boolean {
     return this.deps.targetOf(copy.policy) === undefined;
   }
+}
+
+function shownReason({ isUndecided, pausedAtMonoMs, reason }: Wait): string {
+  if (isUndecided) return UNDECIDED_REASON;
+  return pausedAtMonoMs === undefined ? reason : PAUSED_REASON;
 }

@@ -146,6 +146,10 @@ describe("RankFollower", () => {
     ["the service is missing", 3, 1, { target: undefined, ranks: [1, 1, 5] }],
     ["the nodes' conditions are unknown", 10, 1, { answers: { consul: true, view: false, nomad: true } }],
     ["Consul fails", 0.5, 1, { answers: { consul: false, view: true, nomad: true } }],
+    ["its node's rank is changing", 3, 1, { ranks: [1, 1, undefined] }],
+    ["the better nodes' ranks are changing", 3, 1, { ranks: [undefined, undefined, 3] }],
+    ["its node is best, although another rank is changing", 3, 5, { ranks: [undefined, 1, 1] }],
+    ["its node's rank is changing", 20, 5, { ranks: [1, 1, undefined] }],
     ["the ranks are stale", 20, 5, { ranks: undefined }],
   ])("does not count the time in which %s: after %d minutes, it waits for %d more", async (_, paused, left, outage) => {
     const { model, pass } = following([1, 1, 3], [1, 2, 3]);
