@@ -2,10 +2,10 @@
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import { isRefusal } from "../../../agents/nomad/call.js";
-import type { NomadClient } from "../../../agents/nomad/eligibility.js";
 import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
 import { ledgerKey } from "../../../features/placement/leader/ledger-key.js";
-import { encodeLedger, type LedgerEntry, readLedger } from "../../../features/steering/ledger.js";
+import { isIneligibleByUs } from "../../../features/steering/eligibility/eligibility-rules.js";
+import { encodeLedger, readLedger } from "../../../features/steering/ledger.js";
 import { forgetWrittenPolicies } from "../../../features/steering/ranks/policies/written-policies.js";
 import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
 import type { Connections } from "../connections.js";
@@ -41,13 +41,6 @@ async function restoreEligibility({ consul, nomad, datacenter }: Connections): P
     if (client !== undefined && isIneligibleByUs(entry, client)) await nomad.eligibility.setEligible(client.id, true);
   }
   await consul.kvPut(ledgerKey(datacenter), encodeLedger({ ...ledger, notes: [] }), { cas: index });
-}
-
-/** A client that an operator has drained or changed since is the operator's. */
-function isIneligibleByUs({ phase, isDryRun, clientIndex, lastDrain }: LedgerEntry, client: NomadClient): boolean {
-  const wasMadeEligible = client.changes.some(({ index, isEligible }) => index > clientIndex && isEligible);
-  const wasDrained = client.isDraining || client.lastDrain !== lastDrain;
-  return phase !== "operator" && !isDryRun && !client.isEligible && !wasMadeEligible && !wasDrained;
 }
 
 /** Returns the commands for the clients that cannot be reached. */

@@ -182,27 +182,39 @@ function nextTransition(note: LedgerEntry, input: EligibilityInput, release: str
     if (mode === "on" || mode === "off") return {};
     return release === undefined || mode === "stopping" ? { note } : { action: { what: "eligible", reason: release } };
   }
-  const changes = client.changes.filter(({ index }) => index > note.clientIndex);
-  if (client.isDraining || client.lastDrain !== note.lastDrain)
-    return leaveToOperator(note, input, "An operator has drained it.");
-  if (note.phase === "enabling" && client.isEligible) return { action: { what: "eligible", reason: note.reason } };
-  if (changes.some(({ isEligible }) => isEligible) || (note.phase === "ineligible" && client.isEligible))
-    return leaveToOperator(note, input, "An operator has changed its eligibility.");
-  if (note.phase === "enabling") return { note, call: "enable" };
+  const takeover = reasonToLeaveToOperator(note, client);
+  if (takeover !== undefined) return leaveToOperator(note, input, takeover);
+  if (note.phase === "enabling")
+    return client.isEligible ? { action: { what: "eligible", reason: note.reason } } : { note, call: "enable" };
   if (note.phase === "ineligible")
     return release === undefined
       ? { note }
       : { note: { ...note, phase: "enabling", atMs: nowMs, reason: release }, call: "enable" };
-  if (!client.isEligible)
-    return changes.some(({ atMs }) => atMs > note.atMs + CALL_LOST_AFTER_MS)
-      ? leaveToOperator(note, input, "An operator has made it ineligible.")
-      : confirmIneligible(note);
+  if (!client.isEligible) return confirmIneligible(note);
   // Nomad does not show the requested change yet. The entry stays for as long as the request might still be in flight.
   const ageMs = Math.abs(nowMs - note.atMs);
   const isWanted =
     release === undefined && shouldMakeIneligible(note.node, input) && verifiedClient(note, input) === client;
   if (!isWanted) return ageMs > CALL_LOST_AFTER_MS ? {} : { note };
   return { note: ageMs > CALL_LOST_AFTER_MS / 2 ? { ...note, atMs: nowMs } : note, call: "disable" };
+}
+
+/** Returns true if the client is ineligible because of this entry, and no operator has taken it over. */
+export function isIneligibleByUs(note: LedgerEntry, client: NomadClient): boolean {
+  if (note.phase === "operator" || note.isDryRun || client.isEligible) return false;
+  return reasonToLeaveToOperator(note, client) === undefined;
+}
+
+/** Returns a reason if the client shows a change that none of the entry's own calls explains. */
+function reasonToLeaveToOperator(note: LedgerEntry, client: NomadClient): string | undefined {
+  if (client.isDraining || client.lastDrain !== note.lastDrain) return "An operator has drained it.";
+  if (note.phase === "enabling" && client.isEligible) return undefined;
+  const changes = client.changes.filter(({ index }) => index > note.clientIndex);
+  if (changes.some(({ isEligible }) => isEligible) || (note.phase === "ineligible" && client.isEligible))
+    return "An operator has changed its eligibility.";
+  const isAfterOwnCall = changes.some(({ atMs }) => atMs > note.atMs + CALL_LOST_AFTER_MS);
+  if (note.phase === "disabling" && !client.isEligible && isAfterOwnCall) return "An operator has made it ineligible.";
+  return undefined;
 }
 
 function confirmIneligible(note: LedgerEntry): EntryTransition {

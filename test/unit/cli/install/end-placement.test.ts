@@ -1,0 +1,92 @@
+/** Tests which clients an uninstall makes eligible, with the ledger that a real leader left when it died. */
+import type { Connections } from "../../../../src/cli/install/connections.js";
+import { endPlacement } from "../../../../src/cli/install/remove/end-placement.js";
+import { EligibilityModel } from "../../../harness/eligibility-model.js";
+
+const UNTIL_INELIGIBLE_S = 150;
+
+function uninstall(model: EligibilityModel, endsRanks = true) {
+  const consul = Object.assign(model.kv, { nodeEntry: async () => null });
+  const nomad = { eligibility: model.nomad(), clients: async () => [] };
+  return endPlacement({ consul, nomad, datacenter: "dc1" } as unknown as Connections, { endsRanks });
+}
+
+/** Nodes 3 and 7 are bad. An operator has made node 12 ineligible and drained node 13, so two more can be taken out. */
+function cluster(): EligibilityModel {
+  const model = new EligibilityModel(24);
+  for (const n of [3, 7]) model.set(n, "bad");
+  model.setEligible(model.client(12), false);
+  model.drain(13);
+  return model;
+}
+
+async function leadAndDie(model: EligibilityModel, mode: "on" | "dry-run" = "on"): Promise<void> {
+  model.startLeader(mode);
+  await model.pass(UNTIL_INELIGIBLE_S);
+  model.killLeader();
+  await model.pass(600);
+}
+
+const phases = async (model: EligibilityModel) => (await model.ledger()).notes.map(({ phase }) => phase);
+
+describe("endPlacement", () => {
+  test.each<[string, (model: EligibilityModel) => void, number[]]>([
+    ["has done nothing", () => {}, [12, 13]],
+    ["has drained one of them", (model) => model.drain(7), [7, 12, 13]],
+    ["is draining one of them", (model) => (model.client(7).isDraining = true), [7, 12, 13]],
+    [
+      "has made one of them eligible and ineligible again",
+      (model) => [true, false].forEach((isEligible) => model.setEligible(model.client(7), isEligible)),
+      [7, 12, 13],
+    ],
+    ["has purged one of them", (model) => model.failures.set("read client-3", "not-found"), [3, 12, 13]],
+  ])("makes the leader's clients eligible, and no others, if the operator %s", async (_, operate, left) => {
+    const model = cluster();
+    await leadAndDie(model);
+    expect(model.ineligible).toEqual([3, 7, 12, 13]);
+    operate(model);
+    await uninstall(model);
+    expect([model.ineligible, await phases(model)]).toEqual([left, []]);
+  });
+
+  test("leaves a bad client that an operator took out first", async () => {
+    const model = cluster();
+    model.setEligible(model.client(7), false);
+    await leadAndDie(model);
+    expect(await phases(model)).toEqual(["ineligible", "operator"]);
+    await uninstall(model);
+    expect(model.ineligible).toEqual([7, 12, 13]);
+  });
+
+  test("leaves a client that an operator took out during a dry run", async () => {
+    const model = cluster();
+    await leadAndDie(model, "dry-run");
+    model.setEligible(model.client(7), false);
+    await uninstall(model);
+    expect([model.ineligible, model.calls]).toEqual([[7, 12, 13], []]);
+  });
+
+  test("tells a call that the leader never confirmed from an operator's later one", async () => {
+    const model = cluster();
+    model.failures.set("client-7 ineligible", "unreachable");
+    model.afterCall = () => model.killLeader();
+    await leadAndDie(model);
+    expect([model.ineligible, await phases(model)]).toEqual([
+      [3, 12, 13],
+      ["disabling", "disabling"],
+    ]);
+    model.setEligible(model.client(7), false);
+    await uninstall(model);
+    expect(model.ineligible).toEqual([7, 12, 13]);
+  });
+
+  test("changes nothing while other placers run", async () => {
+    const model = cluster();
+    await leadAndDie(model);
+    await uninstall(model, false);
+    expect([model.ineligible, await phases(model)]).toEqual([
+      [3, 7, 12, 13],
+      ["ineligible", "ineligible"],
+    ]);
+  });
+});
