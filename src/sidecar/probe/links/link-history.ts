@@ -41,6 +41,7 @@ export interface SavedHistory {
 }
 
 export class LinkHistory {
+  /** The map is ordered by each link's last write, and the file keeps that order. */
   readonly #links: Map<string, Uint8Array>;
   /**
    * The list says which 5-minute step each position of the ring buffer holds. It keeps values that were written under a
@@ -73,7 +74,13 @@ export class LinkHistory {
         [encodeTime(moment.p50Us), encodeTime(moment.p95Us), encodeLoss(to), encodeLoss(from)],
         place * BYTES_PER_STEP,
       );
-      if (this.#links.has(key) || this.#links.size < MAX_LINKS) this.#links.set(key, values);
+      this.#links.delete(key);
+      this.#links.set(key, values);
+    }
+    // Peers rotate, so the links that ended first must make room for the present ones.
+    for (const key of this.#links.keys()) {
+      if (this.#links.size <= MAX_LINKS) break;
+      this.#links.delete(key);
     }
   }
 

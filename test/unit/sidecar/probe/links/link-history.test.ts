@@ -92,6 +92,22 @@ describe("LinkHistory", () => {
     expect(history.all().links.size).toBe(8_000);
   });
 
+  test("drops the links that ended first if it is full, also after a restart", () => {
+    const linksOf = (node: string, length: number) =>
+      Array.from({ length }, (_, i) => [node, `peer-${String(i)}`, good] as const);
+    const before = new LinkHistory();
+    before.add(AT_MS, [...linksOf("lasting", 500), ...linksOf("first", 4_000)]);
+    before.add(AT_MS + HISTORY_STEP_MS, [...linksOf("lasting", 500), ...linksOf("second", 3_500)]);
+    const stateDir = tempDir("history-");
+    writeHistory(stateDir, before.all());
+    const history = new LinkHistory(readHistory(stateDir));
+    const atMs = AT_MS + 2 * HISTORY_STEP_MS;
+    history.add(atMs, [...linksOf("third", 4_000), ...linksOf("lasting", 500)]);
+    const stepsOf = (node: string) => history.daySeries(node, "peer-0", atMs).filter(Boolean).length;
+    expect(["lasting", "first", "second", "third"].map(stepsOf)).toEqual([3, 0, 1, 1]);
+    expect(history.all().links.size).toBe(8_000);
+  });
+
   test("returns an empty day for a link that it does not know", () => {
     const history = new LinkHistory();
     history.add(AT_MS, [["a", "b", good]]);
