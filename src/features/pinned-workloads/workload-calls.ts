@@ -34,7 +34,8 @@ const RESPONSE_MARGIN_MS = 300;
 const ALLOCATION_PREFIX = /^[0-9a-f]{8}(?:-[0-9a-f-]{0,27})?$/;
 const CONTROLLER_ADVICE =
   "The controller can, but listens only on its own host. Run the command in its task: " +
-  "`nomad alloc exec -group controller -job hypercore-ibrl-controller /local/hypercore cluster ...`";
+  "`nomad alloc exec -group controller -job hypercore-ibrl-controller /local/hypercore cluster ...`. " +
+  "Before Nomad 1.10, name its allocation instead of the group and job";
 
 export interface WorkloadCallsDeps {
   /** The placer is undefined if this sidecar runs without --enable-placement. */
