@@ -244,9 +244,14 @@ export class PinStore {
     return followed;
   }
 
+  /** Returns the keys that the node has rotated away from. Unlike its rotations, they are known right after a restart. */
+  formerKeysOf(node: string, datacenter: string): readonly string[] {
+    return this.#entryOf({ node, datacenter })?.pin.formerKeys ?? [];
+  }
+
   /** Returns whether the node used this key before it rotated to its current one. */
   isFormerKey(node: string, datacenter: string, publicKeyHex: string): boolean {
-    return this.#entryOf({ node, datacenter })?.pin.formerKeys?.includes(publicKeyHex) === true;
+    return this.formerKeysOf(node, datacenter).includes(publicKeyHex);
   }
 
   /**

@@ -26,7 +26,7 @@ export function createUptime(
     peerRecords,
     peers,
     reach: () => prober.reach.list(),
-    formerKeysOf: (node) => pins.rotationsOf(node, self.nodeRef?.datacenter ?? "").map(({ oldKey }) => oldKey),
+    formerKeysOf: (node) => pins.formerKeysOf(node, self.nodeRef?.datacenter ?? ""),
     canJudge: () => consulHealth.isCatalogCurrent && !self.problems.has("clock"),
   });
   const diskHealth = consulHealth.health("uptime on disk");

@@ -18,6 +18,16 @@ describe("PinStore.rotationsOf", () => {
   });
 });
 
+describe("PinStore.formerKeysOf", () => {
+  test("knows the former keys after a restart, before any rotation is read again", () => {
+    const running = new PinStore([pin(1)]);
+    running.applyRotations([rotation(1, 2, 5), rotation(2, 3, 9)]);
+    const restarted = new PinStore(running.all());
+    expect(restarted.formerKeysOf("n1", "dc1")).toEqual([1, 2].map(keyHex));
+    expect(restarted.formerKeysOf("n2", "dc1")).toEqual([]);
+  });
+});
+
 describe("PinStore.replace", () => {
   test("trusts only the new pins, and changes the version", () => {
     const pins = new PinStore([pin(1), pin(3, { node: "n2" })]);
