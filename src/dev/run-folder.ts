@@ -129,11 +129,13 @@ export class RunFolder {
    * spawn one.
    */
   async endProcesses(): Promise<void> {
-    const deadline = performance.now() + KILL_TIMEOUT_MS;
+    let deadline: number | undefined;
     for (let left = this.survivors(); left.length > 0; left = this.survivors()) {
+      for (const pid of left) signalIfAlive(pid, "SIGKILL");
+      // The time counts from the first signal, because on a busy machine the search alone can take seconds.
+      deadline ??= performance.now() + KILL_TIMEOUT_MS;
       if (performance.now() > deadline)
         throw new Error(`These processes of ${this.path} do not end: ${left.join(", ")}`);
-      for (const pid of left) signalIfAlive(pid, "SIGKILL");
       await sleep(20);
     }
   }
