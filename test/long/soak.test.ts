@@ -138,7 +138,7 @@ async function replaceSidecars(change: () => Promise<unknown>): Promise<void> {
   await within(2, async () => expect(await keys()).toEqual(before));
 }
 
-const restartSidecars = () => replaceSidecars(() => lab.install("--set capabilities=restarted"));
+const restartSidecars = () => replaceSidecars(() => lab.install("--set capability=restarted"));
 
 async function crashLeader(program: "consul" | "nomad"): Promise<void> {
   const leader = await lab.leader(program);
