@@ -202,6 +202,7 @@ job "hypercore-ibrl-controller" {
                 : > looked && sleep 1
                 [ "/program/$sha256.part" -nt looked ] && idle=0
               done
+              [ -e "/program/$sha256" ] || { echo "The program is not found, because no upload has reached this client" >&2; exit 1; }
               gzip -dc "/program/$sha256" > program.tar
               echo "$sha256  program.tar" | sha256sum -c >&2
               mkdir -p unpacked && tar -xf program.tar -C unpacked && rm program.tar && mv unpacked "$ARCH"

@@ -17,6 +17,15 @@ export class InstallLab extends Journey {
     return this.run(`hypercore install --yes ${flags} 2>&1`);
   }
 
+  /** Kills an install as soon as it prints this text. */
+  async interruptInstall(text: string, flags: string): Promise<void> {
+    await this.run(
+      `hypercore install --yes ${flags} > interrupted.log 2>&1 &`,
+      `timeout 300 sh -c 'until grep -q "${text}" interrupted.log; do sleep 0.1; done'`,
+      "kill -KILL $!; rm interrupted.log",
+    );
+  }
+
   /** Runs the job file of a built release by the manual, with ACLs and two placers. `commands` run just before the job. */
   async runJobFileOf(release: string, ...commands: string[]): Promise<void> {
     this.publish(await packTarball(release));

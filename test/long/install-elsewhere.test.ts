@@ -5,7 +5,7 @@ import type { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, quiet, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { InstallLab } from "../harness/install-lab.js";
-import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
+import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { fromJobPage, WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
@@ -79,14 +79,24 @@ describe("on Nomad 1.11.3 without ACLs", () => {
 
   let before: string[];
 
-  step("refuses a port that a job has, and installs with another", async () => {
+  step("refuses a port that a job has", async () => {
     before = await lab.inventory();
     const task = 'task "t" {\ndriver = "exec"\nconfig {\ncommand = "/usr/bin/sleep"\nargs = ["86400"]\n}\n}';
     await lab.run(
       `nomad job run - <<END\njob "shop" {\ngroup "g" {\nnetwork {\nport "web" { static = 8000 }\n}\n${task}\n}\n}\nEND`,
     );
     expect(await lab.refusal("install")).toMatch(/Port 8000 is taken on node-\d \(job shop\).*--grpc-port/);
-    await lab.install("--grpc-port 8100 --probe-port 9862");
+  });
+
+  step("finishes a run whose tasks have given up waiting for the upload", async () => {
+    const flags = "--grpc-port 8100 --probe-port 9862";
+    await lab.interruptInstall("Submitting the sidecar", flags);
+    await eventually(async () => {
+      const allocations = await lab.readNomad<Allocation[]>("/v1/allocations");
+      expect(allocations).toContainEqual(expect.objectContaining({ TaskGroup: "volumes", ClientStatus: "failed" }));
+    }, WAIT);
+    await lab.install(flags);
+    expect(await lab.running("volumes")).toHaveLength(1);
     await lab.expectRanks("cost-optimized", "21");
   });
 

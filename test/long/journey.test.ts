@@ -14,6 +14,7 @@ import { WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { WEBHOOK } from "../harness/notified-cluster.js";
+import { beaconIn, instances } from "../harness/observe.js";
 import { Patroni, whyNoPatroni } from "../harness/patroni.js";
 
 const TIMEOUT_MS = 900_000;
@@ -85,11 +86,7 @@ step("install changes nothing if it refuses, is declined, or has --dry-run", asy
 
 step("a run that was killed three times is finished by the next, with one token for each role", async () => {
   for (const line of ["Checking the tokens", "Submitting the sidecar", "Uploading"])
-    await lab.run(
-      `hypercore install --yes ${FLAGS} > interrupted.log 2>&1 &`,
-      `timeout 300 sh -c 'until grep -q "${line}" interrupted.log; do sleep 0.1; done'`,
-      "kill -KILL $!; rm interrupted.log",
-    );
+    await lab.interruptInstall(line, FLAGS);
   expect(await lab.install(FLAGS)).toContain("IBRL runs on 2 clients");
   const added = (await lab.inventory()).filter((line) => !before.includes(line));
   expect(added.filter((line) => line.startsWith("token "))).toHaveLength(2);
@@ -180,7 +177,8 @@ step("every client is replaced unattended, and the job is beside its database ag
 });
 
 step("uninstall keeps keys and policies, so that a new install continues with them", async () => {
-  const keysNow = async () => (await lab.beacons()).slice(-2).map(({ key }) => key);
+  // The catalog still has the expired beacons of the replaced clients.
+  const keysNow = async () => (await instances(lab.node(0).consul)).slice(-2).map((one) => beaconIn(one).key);
   const kept = await keysNow();
   const [uninstall = ""] = fromInstallPage("hypercore uninstall");
   expect(await lab.run(`echo y | ${uninstall}`)).toMatch(/name ranks.*api[^]*nomad node meta apply/);

@@ -108,8 +108,14 @@ export class Rollout {
     await this.#readChecks([...sidecars, ...controllers.filter(({ group }) => group === "controller")]);
     const clients = await this.#readClients(sidecars);
     const isUpdating = ofSidecars.some(({ jobVersion, hasEnded }) => jobVersion !== versions.sidecar && !hasEnded);
-    if (needsEvaluation(clients, isUpdating)) await this.#evaluate();
-    return { clients, missingTasks: this.#missingTasks(controllers) };
+    const missingTasks = this.#missingTasks(controllers);
+    // Nomad does not replace a task that has failed during a deployment after it was healthy, until the next evaluation.
+    const hasFailedTask = missingTasks.some(({ allocation }) => allocation?.hasEnded === true);
+    await this.#evaluate([
+      ...(needsEvaluation(clients, isUpdating) ? [SIDECAR_JOB] : []),
+      ...(hasFailedTask ? [CONTROLLER_JOB] : []),
+    ]);
+    return { clients, missingTasks };
   }
 
   async #readChecks(allocations: readonly TaskAllocation[]): Promise<void> {
@@ -146,11 +152,11 @@ export class Rollout {
     return plan.clients.wanted.map(progressOf);
   }
 
-  async #evaluate(): Promise<void> {
+  async #evaluate(jobIds: readonly string[]): Promise<void> {
     const { connections, clock } = this.deps;
-    if (clock.monoMs() - this.#evaluatedAtMs < EVALUATION_INTERVAL_MS) return;
+    if (jobIds.length === 0 || clock.monoMs() - this.#evaluatedAtMs < EVALUATION_INTERVAL_MS) return;
     this.#evaluatedAtMs = clock.monoMs();
-    await connections.nomad.volumes.evaluateJob(SIDECAR_JOB);
+    for (const id of jobIds) await connections.nomad.volumes.evaluateJob(id);
   }
 
   #missingTasks(allocations: readonly TaskAllocation[]): RolloutResult["missingTasks"] {
