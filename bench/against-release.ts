@@ -1,6 +1,6 @@
 /**
- * Compares the cost of an idle sidecar and of `cluster metrics` with the last release. Two labs with default settings
- * run side by side, one for each version. The kernel counts the bytes and the conntrack entries.
+ * Compares the cost of an idle sidecar and of `cluster metrics` with the last release. Two labs with the settings of
+ * `hypercore install` run side by side, one for each version. The kernel counts the bytes and the conntrack entries.
  */
 import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -83,6 +83,7 @@ async function startLab(project: string, hosts: number): Promise<Lab> {
   const lab = await Lab.start(0, { spare: hosts });
   const start = async (host: Host): Promise<void> => {
     host.project = project;
+    host.flags.push("--beacon-events=off");
     host.dropRoot();
     await host.space.exec("nft", COUNTING_RULES);
     await host.start();
