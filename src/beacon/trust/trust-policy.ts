@@ -13,6 +13,9 @@ import { type KeyClaim, type KeyTrustDecision, pinConflict, type PinStore } from
 export const TRUST_MODES = ["first-use", "allow-list", "open"] as const;
 export type TrustMode = (typeof TRUST_MODES)[number];
 
+/** The command that accepts a key depends on who gives the advice. */
+type Reader = "service" | "nomad-task" | "command";
+
 export class TrustPolicy {
   constructor(
     readonly mode: TrustMode,
@@ -20,8 +23,7 @@ export class TrustPolicy {
     readonly lists: AllowListStore,
     /** Returns the wall-clock time in Unix milliseconds. */
     private readonly nowMs: () => number,
-    /** A Nomad job installs no `hypercore` on the nodes, so its advice names the script in its tasks. */
-    private readonly isNomadTask = false,
+    private readonly reader: Reader = "service",
   ) {}
 
   /** Decides whether the key is trusted for the node. All trust in keys goes through this method. */
@@ -60,8 +62,15 @@ export class TrustPolicy {
   }
 
   howToAccept(node: string, publicKeyHex: string): string {
-    if (this.lists.hasOperator) return `\`hypercore trust allow ${node}=${publicKeyHex}\``;
-    if (!this.isNomadTask) return this.pins.howToAccept(node, publicKeyHex);
+    const [allow, pin] = [
+      `\`hypercore trust allow ${node}=${publicKeyHex}\``,
+      this.pins.howToAccept(node, publicKeyHex),
+    ];
+    if (this.lists.hasOperator) return allow;
+    if (this.reader === "service") return pin;
+    // A command that reads Consul cannot tell which operator keys the sidecars know.
+    if (this.reader === "command") return `${allow}, or if the sidecars know no operator key, ${pin}`;
+    // A Nomad job installs no `hypercore` on the nodes, so the advice names the script in its tasks.
     const command = `nomad alloc exec ALLOC /local/hypercore trust pin ${node} ${publicKeyHex} --replace`;
     return `\`${command}\` for each sidecar, first ${node}'s`;
   }

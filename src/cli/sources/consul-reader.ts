@@ -64,7 +64,7 @@ export async function readCluster(
   onProgress(`reading ${datacenter}`);
   const pins = new PinStore([]);
   const lists = new AllowListStore(trust.operators);
-  const registry = new Registry(new TrustPolicy(trust.mode, pins, lists, () => systemClock.nowMs()));
+  const registry = new Registry(new TrustPolicy(trust.mode, pins, lists, () => systemClock.nowMs(), "command"));
   const intake = new RecordIntake(registry, systemClock, { accepted: () => {}, rejected: () => {} });
   const readRecords = async () => {
     const read = await readInstances(consul, call);

@@ -79,7 +79,13 @@ export function createWatch(
   const lists = new AllowListStore(inputs.operatorKeys);
   if (settings.allowListFile !== "" && !lists.hasOperator)
     logger.warn({ file: settings.allowListFile }, "--allow-list has no effect without --operator-key");
-  const trust = new TrustPolicy(settings.trustMode, pins, lists, () => clock.nowMs(), settings.isNomadTask);
+  const trust = new TrustPolicy(
+    settings.trustMode,
+    pins,
+    lists,
+    () => clock.nowMs(),
+    settings.isNomadTask ? "nomad-task" : "service",
+  );
   metrics.setTrustMode(trust.mode);
   if (trust.mode === "open") logger.warn({}, 'trust mode is "open": all nodes are shown as unverified');
 

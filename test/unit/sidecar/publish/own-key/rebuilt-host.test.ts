@@ -80,8 +80,16 @@ describe("TrustPolicy with a reinstalled node", () => {
     ],
   ])("in a Nomad job, names a command that needs no login to a node", (operators, advice) => {
     const { pins, trust } = reader(operators);
-    const inJob = new TrustPolicy("first-use", pins, trust.lists, () => NOW_MS, true);
+    const inJob = new TrustPolicy("first-use", pins, trust.lists, () => NOW_MS, "nomad-task");
     expect(inJob.howToAccept("n1", keyHex(2))).toBe(advice);
+  });
+
+  test("on a workstation that was given no operator key, names the operator's command first", () => {
+    const { pins, trust } = reader([]);
+    const command = new TrustPolicy("first-use", pins, trust.lists, () => NOW_MS, "command");
+    expect(command.howToAccept("n1", keyHex(2))).toMatch(
+      /^`hypercore trust allow n1=\w{64}`, or if the sidecars know no operator key, `sudo hypercore trust pin n1 /,
+    );
   });
 });
 
