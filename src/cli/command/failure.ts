@@ -55,7 +55,10 @@ export const CONSUL_ADVICE: Partial<Record<ConsulErrorCode, readonly string[]>> 
   permission: [
     "Set CONSUL_HTTP_TOKEN or CONSUL_HTTP_TOKEN_FILE to a token with this permission. `hypercore acl render` prints the policies.",
   ],
-  "no-leader": ["Consul has no leader at the moment. Try again when its servers have elected one."],
+  "no-leader": [
+    "Consul has no leader at the moment. Try again when its servers have elected one.",
+    "If that takes more than a minute, look at the servers, and at their disks, which may be full.",
+  ],
 };
 
 export function describeFailure(error: unknown, command: CommandFlags): CommandFailure {

@@ -113,6 +113,7 @@ function faultState({ view, finding }: NodeFacts, nowMs: number): StateText | un
 }
 
 function shortText(finding: PresentFault["finding"]): string {
+  if (finding.hint?.type === "nomad-client") return "Nomad is down";
   return isAboutClock(finding) ? "wrong clock" : KINDS[finding.kind].words.short;
 }
 

@@ -53,6 +53,9 @@ export function consulAdvice({ source, reason, detail = "", downServers }: Depen
   const { advice } = splitAdvice(detail);
   if (advice !== undefined) return advice;
   if (reason === "refused") return "Look at the sidecar's Consul token.";
+  // A server that cannot write its log gives up the leadership.
+  if (reason === "no-leader")
+    return "Look at Consul's servers, at their disks, which may be full, and at the way to them (TCP 8300 by default).";
   // An agent that cannot reach its servers can hang too.
   return source === "consul-agent"
     ? "Look at this node's Consul agent, at its way to the servers (TCP 8300 by default), and at the sidecar's CONSUL_HTTP_ADDR."

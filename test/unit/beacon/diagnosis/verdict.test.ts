@@ -230,7 +230,7 @@ describe("statusLineOf", () => {
       { silent: [noLeader("03:12:13")] },
       "Consul has no leader.",
       "Since 03:12:13 UTC. This sidecar still reaches all 4 other nodes. Other values are up to 27 s old. All 10 links are good.",
-      "Look at Consul's servers, and at the way to them (TCP 8300 by default).",
+      "Look at Consul's servers, at their disks, which may be full, and at the way to them (TCP 8300 by default).",
     ],
     [
       "over",
