@@ -49,8 +49,10 @@ export async function explainJobs(
     const [status, failure] = [statusOf(policy), failures.get(policy)];
     // No setting of the leader helps a policy that is gone.
     if (failure !== undefined && !currentPolicies.includes(policy)) return `The ranks are frozen, because ${failure}.`;
+    // The leader's warnings do not name their policy.
+    const prefix = policies.length > 1 && currentPolicies.includes(policy) ? `${policy}: ` : "";
     return [
-      ...rankStatusWarnings(policy, status),
+      ...rankStatusWarnings(policy, status).map((warning) => prefix + warning),
       ...(failure === undefined ? [] : [`Cannot compare the nodes: ${failure}`]),
     ];
   });

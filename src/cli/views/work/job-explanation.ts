@@ -69,7 +69,10 @@ function summaryText(group: GroupExplanation): string {
   const { best, total } = countCopies(group);
   const copies = `${total} ${total === 1 ? "copy" : "copies"}`;
   const policy = `policy ${group.policy}${group.areRanksCurrent ? "" : ", whose ranks are frozen"}`;
-  return best === undefined ? `${copies}, with the ${policy}` : `${best} of ${copies} on the best nodes by ${policy}`;
+  if (best === undefined) return `${copies}, with the ${policy}`;
+  return group.reasonNotSteered === null
+    ? `${best} of ${copies} on the best nodes by ${policy}`
+    : `not steered by ${policy}, with ${best} of ${copies} on the best nodes that it may use`;
 }
 
 function followingText({ reasonNotToFollow, areRanksCurrent, reasonNotSteered, deploymentWait }: GroupExplanation) {

@@ -86,7 +86,7 @@ const explained = async (setting: Setting) => jobExplanationText(await explanati
 describe("explainJob, if the ranks do not fit the group", () => {
   test("compares only the allowed nodes, names the constraint, and prints the cure", async () => {
     expect((await explained({ on: [5, 5, 3], ...ON_WORKERS })).split("\n")).toEqual([
-      "Job api, group web: 1 of 3 copies on the best nodes by policy fast.",
+      "Job api, group web: not steered by policy fast, with 1 of 3 copies on the best nodes that it may use.",
       "The best nodes, such as node-1, are ruled out by the job's constraint ${node.class} = worker.",
       "The job asks to follow the ranks, but those do not fit it.",
       "",
