@@ -138,7 +138,7 @@ function hiddenColumns({ rows, total, by }: UsageDocument): string[] {
   return hidden;
 }
 
-function explanations({ rows, total, remainder, missing }: UsageDocument): string[] {
+function explanations({ rows, total, remainder, missing, rejected, broken }: UsageDocument): string[] {
   const lines: string[] = [];
   if (remainder?.isInTotal === true) {
     const amount = amountText(remainder);
@@ -155,6 +155,9 @@ function explanations({ rows, total, remainder, missing }: UsageDocument): strin
   }
   if (missing.length > 0 && amountText(total)?.endsWith("+"))
     lines.push("An amount with + can lack traffic from the missing times below.");
+  const hasAllReports = [missing, rejected, broken].every(({ length }) => length === 0);
+  if (rows.length > 0 && hasAllReports && !total.incomplete && total.unsetPriceBytes === 0)
+    lines.push("The total is complete.");
   return lines;
 }
 

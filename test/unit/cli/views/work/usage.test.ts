@@ -207,6 +207,7 @@ describe("usageDocument, usageTable and usageCsv", () => {
       "node-3  1.00 MB  50.0 MB     $0.01  $0.000510        0 B  -",
       "total   2.00 MB   100 MB     $0.01   $0.00102    40.0 MB  1 agreed",
       "Downloads were charged from: unknown.",
+      "The total is complete.",
     ]);
     const unpriced = usageDocument(
       read([statement({ ...metered, isDefaultPrice: true, rows: [row()] })]),
