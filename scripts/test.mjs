@@ -3,7 +3,7 @@
 // their results. With arguments, it is plain jest, unless one of them is an option below.
 import "./node-version.mjs";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
 import { isDeepStrictEqual, parseArgs } from "node:util";
 import { createProgress, inBackground } from "../src/dev/progress.js";
@@ -66,8 +66,8 @@ async function runAll(paths) {
   const endSampling = isSample ? startSampling() : undefined;
   const checks = isWholeRun ? check(inBackground(createProgress()), () => interrupted) : undefined;
   const unitTests = summary.timed("unit tests", () => runJest({ files: files.filter(isUnit), parallel: "workers" }));
-  // The main scenarios mostly wait, so only they run beside the unit tests.
-  if (!isSample) await unitTests;
+  // The main scenarios mostly wait, so only they run beside the unit tests. On a single core they would starve.
+  if (!isSample || availableParallelism() === 1) await unitTests;
   for (const stage of stagesOnAgents(onAgents)) {
     if (interrupted) break;
     await stopStaleClusters();
