@@ -48,7 +48,7 @@ const SUITES = [
   { name: "database", command: long("database") },
   // This suite tests three datacenters with delays and ACLs, and the manual's federation. It needs root.
   { name: "datacenters", command: long("datacenters") },
-  // This suite takes 90 minutes, or HYPERCORE_TEST_SOAK_MINUTES. It needs root and nftables.
+  // This suite takes 90 minutes, or HYPERCORE_TEST_SOAK_MINUTES. It needs root, nftables and micromamba.
   { name: "soak", command: long("soak") },
   // This suite tests twelve shapes of job files with ranks, and a job that follows them. It needs root.
   { name: "job-shapes", command: long("job-shapes") },
