@@ -137,10 +137,14 @@ async function pageState(): Promise<string> {
   return text;
 }
 
-async function runningOn(name: string): Promise<string[]> {
+async function allocationsOf(name: string): Promise<{ NodeName: string; ClientStatus: string }[]> {
   const nomad = node(0).nomad as ManagedService;
   const job = (await nomad.getJson<{ ID: string; Name: string }[]>("/v1/jobs")).find(({ Name }) => Name === name);
-  const all = await nomad.getJson<{ NodeName: string; ClientStatus: string }[]>(`/v1/job/${job?.ID}/allocations`);
+  return nomad.getJson(`/v1/job/${job?.ID}/allocations`);
+}
+
+async function runningOn(name: string): Promise<string[]> {
+  const all = await allocationsOf(name);
   return all.filter(({ ClientStatus }) => ClientStatus === "running").map(({ NodeName }) => NodeName);
 }
 
@@ -168,6 +172,10 @@ describe("hypercore controller", () => {
     await Promise.all(controllers.map((one) => one.restart()));
     await waitForRanks(cluster, COST, "3115");
     expect(await lockHolder()).toBe("node-2");
+    const oldPlacer = { IBRL_GRPC_ADDR: sidecar(1).grpcAddr, IBRL_API_TOKEN_FILE: sidecar(1).apiTokenFile };
+    expect(await runCli(["cluster", "spawn", ...SLEEPER, "--name=old"], oldPlacer, released)).toMatchObject({
+      code: 0,
+    });
   });
 
   step("takes over, and ranks by a new price with the shipped ACL policy", async () => {
@@ -227,6 +235,13 @@ describe("hypercore controller", () => {
       expect(await statusText()).not.toContain(NO_LEADER);
     },
   );
+
+  step("has inherited the old placer's workload, which no hand-over has moved or restarted", async () => {
+    const [leader] = await controllersByRole();
+    expect(await allocationsOf("old")).toMatchObject([{ ClientStatus: "running" }]);
+    await eventually(async () => expect(await leader.hypercore("cluster", "stop", "old")).toMatchObject({ code: 0 }));
+    await eventually(async () => expect(await runningOn("old")).toEqual([]));
+  });
 
   step("lets the status line name a new client, unless the install has seen it", async () => {
     const env = await environmentWithRules(cluster, "installer", 'key_prefix "ibrl/" { policy = "write" }');
