@@ -45,6 +45,16 @@ describe("nodeStates", () => {
     expect(texts(nodes)).toEqual(["good", "good", "good", "stalls 1 min", "good"]);
   });
 
+  test("says that a node's Nomad client is down, and not that its network is faulty", () => {
+    const healthy = cluster([], { what: "no-answer", ...SINCE });
+    const reports = [1, 3, 4, 5].map((peer) => linkReportAbout(peer));
+    const nodes = healthy.with(1, linkedView(2, reports, { nomadDownSinceMs: SINCE.sinceMs }));
+    expect(nodeStates(nodes, NOW_MS).slice(0, 2)).toEqual([
+      { text: "good", tone: "good" },
+      { text: "Nomad is down 1 min", tone: "degraded" },
+    ]);
+  });
+
   test("uses the whole cluster's verdict for a subset of the nodes", () => {
     const nodes = cluster(["1-3", "2-3", "3-4", "3-5"], { what: "slow", rttUs: 90_000, usualUs: 500, ...SINCE });
     const verdict = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
