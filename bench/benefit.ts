@@ -35,7 +35,8 @@ const FLAGS = { layouts: 6, "hosts-per-zone": 3, "delay-ms": 30, seed: 1 };
 await runBench(FLAGS, async ({ layouts, "hosts-per-zone": hostsPerZone, "delay-ms": delayMs, seed }, signal) => {
   const skipReason = whyNoLab ?? missing("curl") ?? (existsSync("/usr/bin/redis-server") ? null : "needs redis-server");
   if (skipReason !== null) throw new Error(`This benchmark ${skipReason}.`);
-  const zoned = await ZonedLab.start(hostsPerZone, delayMs, FOLLOW_AFTER, { hasDatacenters: true });
+  const flags = ["--beacon-events=off"]; // This is the setting of `hypercore install`.
+  const zoned = await ZonedLab.start(hostsPerZone, delayMs, FOLLOW_AFTER, { hasDatacenters: true, flags });
   try {
     signal.throwIfAborted();
     const aborted = new Promise<never>((_, reject) => signal.addEventListener("abort", reject));

@@ -72,12 +72,12 @@ export class ZonedLab {
     this.server = this.leader.nomad as NomadAgent;
   }
 
-  /** With `hasDatacenters`, each zone is a Nomad datacenter. */
+  /** With `hasDatacenters`, each zone is a Nomad datacenter. Every sidecar gets the `flags`. */
   static async start(
     hostsPerZone: number,
     delayMs: number,
     followAfter: string,
-    { hasDatacenters = false } = {},
+    { hasDatacenters = false, flags = [] }: { hasDatacenters?: boolean; flags?: readonly string[] } = {},
   ): Promise<ZonedLab> {
     const { path } = await findBinary("nomad", { env: process.env, progress: quiet });
     const lab = await Lab.start(2 * hostsPerZone, {
@@ -88,7 +88,7 @@ export class ZonedLab {
         if (hasDatacenters) host.nomadConfig["datacenter"] = zone;
         if (host.number > 1) host.flags = [];
         else host.flags.push("--nomad-policies=near-db,cost-optimized", `--nomad-follow-after=${followAfter}`);
-        host.flags.push(...tariffFlags(PROVIDERS[zone]));
+        host.flags.push(...tariffFlags(PROVIDERS[zone]), ...flags);
       },
     });
     const zoned = new ZonedLab(lab, path);
