@@ -1,10 +1,12 @@
 /** Reads and diagnoses the whole cluster for the writer. This keeps the sidecar's cluster watch running. */
+import { findPossibleGroup } from "../../beacon/diagnosis/causes/closed-group.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { silenceLookup } from "../../beacon/diagnosis/silences/matching.js";
 import type { EndedFault, Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
 import type { Incident } from "../../beacon/incidents/incident.js";
 import { endedFaultsOf } from "../../beacon/incidents/relation.js";
+import { CLOSED_GROUP_WAIT_MS } from "../../beacon/incidents/waits.js";
 import type { LinkView } from "../../beacon/quality/links.js";
 import { isNotInFuture } from "../../beacon/records/record.js";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
@@ -24,6 +26,7 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
   const { clock } = core.runtime;
   const readActions = actionReader(core);
   const linkWaits = new LinkWaits();
+  const outageWait = new OutageWait();
   const loss = new SustainedLoss();
   const restarts = new Restarts();
   return async (signal) => {
@@ -44,12 +47,14 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
     const ended = checkedAgainst(nodes, endedFaultsOf(verdict));
     // A node with a new key is back, which ends its outage.
     const measured = new Set([...namesOf(nodes.filter(isMeasured)), ...rekeyed.map(({ node }) => node)]);
+    const awaitsNode = linkWaits.update(present, { links, undecided: verdict.undecided }, clock.monoMs());
+    const awaitsGroup = outageWait.update(nodes, clock.monoMs());
     return {
       present,
       ended,
       actions: await readActions([...present, ...ended], signal),
       statusOf: faultStatusLookup(nodes, links, restarts.update(nodes, clock.monoMs()), nowMs),
-      isBeingLocated: linkWaits.update(present, { links, undecided: verdict.undecided }, clock.monoMs()),
+      isBeingLocated: (fault) => (fault.finding.scope === "link" ? awaitsNode(fault) : awaitsGroup(fault)),
       isMeasured: (node) => measured.has(node),
       isMember: (node) => nodes.some(({ name, alive }) => name === node && alive !== false),
     };
@@ -120,6 +125,20 @@ class LinkWaits {
       const waitedMs = monoMs - (firstSeenMs.get(linkOf(fault))?.[fault.finding.level] ?? 0);
       return waitedMs < waitForNodeMs(fault.finding, { findings, ...evidence });
     };
+  }
+}
+
+/** Times how long some nodes have looked like the beginning of a closed group, whose members Consul calls failed by turns. */
+class OutageWait {
+  #firstSeenMs: number | undefined;
+
+  /** Takes the nodes of one round. The returned function says whether a fault must still wait. */
+  update(nodes: readonly NodeView[], monoMs: number) {
+    const group = findPossibleGroup(nodes);
+    this.#firstSeenMs = group.size === 0 ? undefined : (this.#firstSeenMs ?? monoMs);
+    const isEarly = monoMs - (this.#firstSeenMs ?? monoMs) < CLOSED_GROUP_WAIT_MS;
+    return ({ condition, finding }: Fault): boolean =>
+      isEarly && condition !== undefined && finding.nodes.some((node) => group.has(node));
   }
 }
 

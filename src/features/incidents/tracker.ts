@@ -33,7 +33,7 @@ export interface Observation {
   isMeasured: (node: string) => boolean;
   /** Returns whether the node is a live member. For a server, which may have no links, that is the recovery. */
   isMember?: (node: string) => boolean;
-  /** Returns true for the new fault of a link while other links suggest that the diagnosis will soon name a node. */
+  /** Returns true for a new fault while the diagnosis may soon name a wider place: a link's node, or a node's group. */
   isBeingLocated: (fault: Fault) => boolean;
   /** Returns whether the links at the incident's place still have its fault. */
   statusOf?: (incident: Incident) => FaultStatus;
@@ -109,7 +109,7 @@ class Round {
 
   open(fault: Fault): void {
     const sinceMs = Math.min(fault.finding.sinceMs ?? this.nowMs, this.nowMs);
-    if (!this.#isSteady(fault) || this.#awaitsNodeFinding(fault)) return;
+    if (!this.#isSteady(fault) || this.observation.isBeingLocated(fault) || this.#awaitsNodeFinding(fault)) return;
     const earlier = this.#atPlaceOf(fault);
     if (earlier !== undefined && hasLinkTurnedBad(earlier, fault)) this.#continue(earlier, fault);
     else if (hasRoomFor(fault, [...this.#open.values()])) this.#put(this.#create(fault, sinceMs), true);
@@ -241,7 +241,7 @@ class Round {
       nodes.some(
         (node) => relationOf(one, { finding: { ...fault.finding, scope: "host", nodes: [node] } }) === "narrower",
       );
-    return this.observation.isBeingLocated(fault) || [...this.#open.values()].some(isFirstLink);
+    return [...this.#open.values()].some(isFirstLink);
   }
 
   #isFree({ id, partOf }: Incident): boolean {

@@ -54,6 +54,17 @@ export function findClosedGroup(nodes: readonly NodeView[], nowMs: number): Set<
   return isMostlyWithin && isClosed ? group : new Set();
 }
 
+/**
+ * Returns the nodes that may yet turn out to be a closed group, because none of them reaches more than one peer. Sidecars
+ * that start in such a group learn of their peers slowly, so Consul can call them failed before they have probed each other.
+ */
+export function findPossibleGroup(nodes: readonly NodeView[]): Set<string> {
+  const isolated = nodes.filter(
+    ({ trust, state }) => isTrusted(trust) && state && (state.record.links ?? []).filter(isAnswered).length <= 1,
+  );
+  return new Set(isolated.length > MIN_SILENT_PEERS ? isolated.map(({ name }) => name) : []);
+}
+
 /** The outage of a peer that Consul calls failed is signed outside the link reports. */
 function silentPeersOf({ links = [], otherFaults = [] }: NodeState): string[] {
   const silent = [...links.filter(isSilent), ...otherFaults.filter(({ fault }) => isLastingOutage(fault))];

@@ -4,14 +4,28 @@ import { withDueMessage, withSentCount } from "../../../../src/beacon/incidents/
 import { incidentText } from "../../../../src/beacon/incidents/wording.js";
 import { omitUndefined } from "../../../../src/beacon/omit-undefined.js";
 import { measuredLinks } from "../../../../src/beacon/quality/links.js";
+import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import type { Core } from "../../../../src/feature.js";
 import { clusterObserver } from "../../../../src/features/incidents/observer.js";
 import { asStored } from "./some-faults.js";
 import { trackIncidents } from "../../../../src/features/incidents/tracker.js";
+import type { Clock } from "../../../../src/runtime/clock.js";
+import { linkedView, linkReportAbout } from "../../../harness/links.js";
+import { NOW_MS } from "../../../harness/records.js";
 import { SimulatedNetwork } from "../../../harness/simulated-network.js";
 import { sampled } from "../../../harness/sampling.js";
 
 type Phase = readonly [lossRatio: number, seconds: number, sidecar?: "stop" | "restart"];
+
+function observerOf(views: () => readonly NodeView[], clock: Pick<Clock, "nowMs" | "monoMs">) {
+  return clusterObserver({
+    view: { peek: async () => views(), cache: { links: measuredLinks }, outages: () => [] },
+    watch: { demand: { keepAlive: () => {} } },
+    runtime: { clock },
+    self: {},
+    agents: {},
+  } as unknown as Core);
+}
 
 /**
  * Plays a fault of one node, or of the link between two, among four nodes, and looks at it as the writer does. The
@@ -20,13 +34,7 @@ type Phase = readonly [lossRatio: number, seconds: number, sidecar?: "stop" | "r
 async function play(place: readonly number[], phases: readonly Phase[], earlier: readonly Phase[] = []) {
   const network = new SimulatedNetwork(4, 1);
   const { time, random } = network;
-  const observe = clusterObserver({
-    view: { peek: async () => network.views(), cache: { links: measuredLinks }, outages: () => [] },
-    watch: { demand: { keepAlive: () => {} } },
-    runtime: { clock: time },
-    self: {},
-    agents: {},
-  } as unknown as Core);
+  const observe = observerOf(() => network.views(), time);
   let [incidents, previous]: [Incident[], readonly Fault[]] = [[], []];
   const firing: string[] = [];
   const tell = (incident: Incident): Incident => {
@@ -127,5 +135,40 @@ describe("clusterObserver with trackIncidents, on a simulated network", () => {
     ];
     const { incidents } = await play([1, 3], [...Array.from({ length: 5 }, () => minute).flat(), [0, 180]]);
     expect(incidents.map((one) => incidentText(one))).toEqual([expect.stringContaining("did not answer 5 times")]);
+  });
+});
+
+describe("the outage of node-4 among five nodes", () => {
+  const SEEDS = [1, 2, 3, 4, 5];
+  const FAILED = { alive: false, fault: { what: "node-down" } } as const;
+  const allBut = (seed: number) => SEEDS.filter((peer) => peer !== seed);
+
+  /** Returns the seconds until its incident opens. At each time, a node has replies from the peers that `reached` names. */
+  async function secondsUntilIncident(reached: (seed: number, atS: number) => number[]): Promise<number | undefined> {
+    let [atS, previous]: [number, readonly Fault[]] = [0, []];
+    const clock = { nowMs: () => NOW_MS + atS * 1_000, monoMs: () => atS * 1_000 };
+    const viewOf = (seed: number) => {
+      const links = reached(seed, atS).map((peer) => linkReportAbout(peer));
+      return linkedView(seed, links, { issuedAtMs: clock.nowMs() }, seed === 4 ? FAILED : {});
+    };
+    const observe = observerOf(() => SEEDS.map(viewOf), clock);
+    for (; atS < 300; atS += 5) {
+      const observation = (await observe(new AbortController().signal))!;
+      const incidents = trackIncidents([], { ...observation, previous }, clock.nowMs());
+      if (incidents.some(({ finding }) => finding.nodes.includes("node-4"))) return atS;
+      previous = observation.present;
+    }
+    return undefined;
+  }
+
+  test.each<[string, number, (seed: number, atS: number) => number[]]>([
+    ["all nodes have reached each other", 5, allBut],
+    ["it alone has reached no peer", 5, (seed) => (seed === 4 ? [] : allBut(seed))],
+    ["it has reached its peers, and three others have not", 5, (seed) => (seed >= 4 ? allBut(seed) : [])],
+    ["the others reach their peers after 20 s", 20, (seed, atS) => (seed === 4 || atS < 20 ? [] : allBut(seed))],
+    ["the clients reach only node-1", 150, (seed) => (seed === 1 ? allBut(seed) : [1])],
+    ["no node reaches a peer", 150, () => []],
+  ])("if %s, is an incident after %i s", async (_, seconds, reached) => {
+    expect(await secondsUntilIncident(reached)).toBe(seconds);
   });
 });
