@@ -190,9 +190,10 @@ test("status line: a cut-off node reports that nobody responds, and the others r
   await five.cut();
   await expectStatusLine("host-5 is down.", [one, two]);
   await expectStatusLine("Four nodes and Consul do not answer.", [five]);
-  const { verdict } = await five.json<{ verdict: OutputSnapshot["verdict"] }>("cluster", "top");
-  expect(verdict.proof).toMatch(/^They vanished together at .*, as in a partition\./);
-  expect(verdict.advice).toBe("No other node answers: look at host-5's own network first.");
+  const top = await five.json<{ verdict: OutputSnapshot["verdict"] }>("cluster", "top");
+  expect(top).toHaveProperty("verdict");
+  expect(top.verdict.proof).toMatch(/^They vanished together at .*, as in a partition\./);
+  expect(top.verdict.advice).toBe("No other node answers: look at host-5's own network first.");
 }, 300_000);
 
 test("force-leave: the node is not reported as down, counted or routed to", async () => {
