@@ -107,6 +107,8 @@ export class ClusterView {
   #snapshot = NO_SNAPSHOT;
   readonly #formerStates = new FormerStates();
   #pendingRead: Promise<void> | undefined;
+  /** A listing has waited for the first read, and had to go on without it. */
+  #isFirstReadOverdue = false;
   /** All states were last read at this monotonic time. */
   #fullReadAtMs = Number.NEGATIVE_INFINITY;
 
@@ -159,6 +161,7 @@ export class ClusterView {
   /** Drops the snapshot. Call it when the cluster watch stops. */
   forget(): void {
     this.#snapshot = NO_SNAPSHOT;
+    this.#isFirstReadOverdue = false;
     this.#fullReadAtMs = Number.NEGATIVE_INFINITY;
   }
 
@@ -182,7 +185,8 @@ export class ClusterView {
       .then(() => onRead(undefined), onRead)
       .finally(() => (this.#pendingRead = undefined));
     const { consulHealth, signal } = this.deps;
-    const firstWaitMs = consulHealth.outages().some(isCutOff) ? CUT_OFF_TIMEOUT_MS : FIRST_READ_TIMEOUT_MS;
+    const isInVain = consulHealth.outages().some((outage) => this.#isFirstReadOverdue || isCutOff(outage));
+    const firstWaitMs = isInVain ? CUT_OFF_TIMEOUT_MS : FIRST_READ_TIMEOUT_MS;
     const waitMs =
       this.#snapshot.atMs === Number.NEGATIVE_INFINITY
         ? firstWaitMs
@@ -192,6 +196,7 @@ export class ClusterView {
     // Consul's health is polled in parallel, so that a request that times out can name the dependency that is down.
     void consulHealth.poll(signal);
     await waitAtMost(clock, waitMs, this.#pendingRead);
+    this.#isFirstReadOverdue = this.#snapshot === NO_SNAPSHOT;
   }
 
   /** Returns a node's state. For this node it prefers the one in memory, which is newer and does not need Consul. */

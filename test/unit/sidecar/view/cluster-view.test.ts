@@ -119,6 +119,19 @@ describe("ClusterView", () => {
     expect(clock.ms).toBe(waitMs);
   });
 
+  test("lets only one listing wait for a first read that an outage of Consul holds up", async () => {
+    const { clock, state, shown } = fixture();
+    state.answer = () => new Promise(() => {});
+    state.outages = [{ source: "consul-servers", reason: "no-leader", forMs: 90_000, sinceMs: NOW_MS - 90_000 }];
+    await shown();
+    await shown();
+    expect(clock.ms).toBe(8_500);
+    // Without an outage, the read is only slow, as in a large cluster.
+    state.outages = [];
+    await shown();
+    expect(clock.ms).toBe(16_500);
+  });
+
   test.each([
     ["a drained client", { isDrained: true }, undefined, true],
     ["a client that was not drained", {}, undefined, undefined],
