@@ -10,7 +10,7 @@ import { type Host, Lab, NOBODY, whyNoLab } from "../test/harness/lab.js";
 import { PROBE_PORT } from "../test/harness/lab-faults.js";
 import { missing } from "../test/harness/needs.js";
 import { builtRelease, LAST_RELEASE, whyNoRelease } from "../test/harness/released.js";
-import { clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
+import { childCpuTicks, clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
 import { median, type Report, runBench } from "./report.js";
 
 const SAMPLE_INTERVAL_MS = 5_000;
@@ -40,6 +40,12 @@ const FIGURES = [
 ] as const;
 type Figures = Record<(typeof FIGURES)[number]["key"], number>;
 
+/** Other load on the machine distorts the elapsed time of a command far more than its CPU time. */
+interface Times {
+  elapsedMs: number;
+  cpuMs: number;
+}
+
 // The warm-up is long because CPU use only settles after V8 has compiled for some minutes.
 const DEFAULTS = { hosts: 9, "warm-up": 600, seconds: 600 };
 
@@ -57,8 +63,11 @@ async function measure({ hosts, "warm-up": warmUpS, seconds }: typeof DEFAULTS, 
       const of = (figures: readonly Figures[]) => median(figures.map((each) => each[key]));
       return { what, today: of(today), released: of(released), limit };
     });
-    const [todayMs = NaN, releasedMs = NaN] = await timeListings(labs, signal);
-    const listing = { what: "cluster metrics, ms", today: todayMs, released: releasedMs, limit: MAX_RATIO };
+    const [ofToday, ofRelease] = (await timeListings(labs, signal)) as [Times, Times];
+    const listings = [
+      { what: "cluster metrics, ms", today: ofToday.elapsedMs, released: ofRelease.elapsedMs, limit: MAX_RATIO },
+      { what: "cluster metrics, CPU ms", today: ofToday.cpuMs, released: ofRelease.cpuMs, limit: MAX_RATIO },
+    ];
     return {
       title: `A sidecar at rest, ${String(hosts)} hosts`,
       method:
@@ -72,7 +81,7 @@ async function measure({ hosts, "warm-up": warmUpS, seconds }: typeof DEFAULTS, 
         { key: "ratio", heading: "Ratio", digits: 2 },
         { key: "limit", heading: "Limit", digits: 2 },
       ],
-      rows: [...atRest, listing].map((row) => ({ ...row, ratio: row.today / row.released })),
+      rows: [...atRest, ...listings].map((row) => ({ ...row, ratio: row.today / row.released })),
     };
   } finally {
     await Promise.all(labs.map((lab) => lab.end()));
@@ -92,19 +101,23 @@ async function startLab(project: string, hosts: number): Promise<Lab> {
   return lab;
 }
 
-/** Returns the median run time in each lab. The labs take turns, so that other load affects them alike. */
-async function timeListings(labs: readonly Lab[], signal: AbortSignal): Promise<number[]> {
-  const series = labs.map(({ hosts }) => ({ host: hosts[1] as Host, timesMs: [] as number[] }));
+/** Returns the median times in each lab. The labs take turns, so that other load affects them alike. */
+async function timeListings(labs: readonly Lab[], signal: AbortSignal): Promise<Times[]> {
+  const series = labs.map(({ hosts }) => ({ host: hosts[1] as Host, runs: [] as Times[] }));
+  const msPerTick = 1_000 / clockTicksPerSecond();
   for (let run = 0; run < COMMAND_RUNS; run += 1) {
     signal.throwIfAborted();
-    for (const { host, timesMs } of series) {
-      const fromMs = performance.now();
+    for (const { host, runs } of series) {
+      const [fromMs, ticks] = [performance.now(), childCpuTicks(process.pid)];
       const { code, stderr } = await host.run("cluster", "metrics");
       if (code !== 0) throw new Error(stderr);
-      timesMs.push(performance.now() - fromMs);
+      runs.push({ elapsedMs: performance.now() - fromMs, cpuMs: (childCpuTicks(process.pid) - ticks) * msPerTick });
     }
   }
-  return series.map(({ timesMs }) => median(timesMs));
+  return series.map(({ runs }) => ({
+    elapsedMs: median(runs.map(({ elapsedMs }) => elapsedMs)),
+    cpuMs: median(runs.map(({ cpuMs }) => cpuMs)),
+  }));
 }
 
 async function observe(host: Host, seconds: number, signal: AbortSignal): Promise<Figures> {

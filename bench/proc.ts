@@ -12,10 +12,18 @@ export function clockTicksPerSecond(): number {
 
 /** Returns the user and system time that all threads of the process have used so far. */
 export function cpuTicks(pid: number): number {
+  return statField(pid, 14) + statField(pid, 15);
+}
+
+/** Returns the user and system time of the process's children that have ended. */
+export function childCpuTicks(pid: number): number {
+  return statField(pid, 16) + statField(pid, 17);
+}
+
+/** The fields have their numbers in proc(5). Field 2 may hold spaces and brackets, so this counts from its end. */
+function statField(pid: number, field: number): number {
   const stat = readFileSync(`/proc/${String(pid)}/stat`, "utf8");
-  // The command in field 2 may hold spaces and brackets, so count from its last bracket: utime is field 14, stime 15.
-  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  return Number(fields[11]) + Number(fields[12]);
+  return Number(stat.slice(stat.lastIndexOf(")") + 2).split(" ")[field - 3]);
 }
 
 export function memory(pid: number): { rssMb: number; pssMb: number | undefined } {
