@@ -96,6 +96,7 @@ async function measureLayouts(zoned: ZonedLab, layouts: number, random: () => nu
     await zoned.runJob("api-hand", apiJob(onlyOn(zoned.hostsIn(zone))));
     database = await moveDatabase(zoned, zone);
     await eventually(() => hasFinishedFollowing(zoned, zone), PATIENTLY);
+    for (const { reason } of (await zoned.ledger()).following?.stays ?? []) console.error(`A copy stays: ${reason}`);
     for (const way of WAYS) samples.push(...(await measureApi(zoned, way, database, "API after the database moved")));
     for (const way of WAYS) await zoned.nomad(["job", "stop", "-detach", `api-${way}`]);
   }
