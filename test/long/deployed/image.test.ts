@@ -227,6 +227,7 @@ describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${
         );
         expect(checks.map(({ Check, Status }) => `${Check} ${Status}`).sort()).toEqual([
           "alive success",
+          "joined success",
           "ready success",
         ]);
       }
