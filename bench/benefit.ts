@@ -96,7 +96,7 @@ async function measureLayouts(zoned: ZonedLab, layouts: number, random: () => nu
     await zoned.runJob("api-hand", apiJob(onlyOn(zoned.hostsIn(zone))));
     database = await moveDatabase(zoned, zone);
     await eventually(() => hasFinishedFollowing(zoned, zone), PATIENTLY);
-    for (const { reason } of (await zoned.ledger()).following?.stays ?? []) console.error(`A copy stays: ${reason}`);
+    for (const { reason } of await finalStays(zoned)) console.error(`A copy stays: ${reason}`);
     for (const way of WAYS) samples.push(...(await measureApi(zoned, way, database, "API after the database moved")));
     for (const way of WAYS) await zoned.nomad(["job", "stop", "-detach", `api-${way}`]);
   }
@@ -115,9 +115,14 @@ async function moveDatabase(zoned: ZonedLab, zone: Zone): Promise<Host> {
 /** Returns true if each copy is in the zone, or the leader has given up on it. */
 async function hasFinishedFollowing(zoned: ZonedLab, zone: Zone): Promise<boolean> {
   const copies = await zoned.healthy("api-policy", COPIES);
-  const stays = (await zoned.ledger()).following?.stays ?? [];
-  const givenUp = stays.filter(({ reason }) => /gained nothing|has room/.test(reason)).map((stay) => stay.allocationId);
+  const givenUp = (await finalStays(zoned)).map((stay) => stay.allocationId);
   return copies.every(({ ID, NodeName }) => zoned.zoneOf(NodeName) === zone || givenUp.includes(ID));
+}
+
+/** Returns the leader's entries for the copies on which it has given up. */
+async function finalStays(zoned: ZonedLab) {
+  const stays = (await zoned.ledger()).following?.stays ?? [];
+  return stays.filter(({ reason }) => /gained nothing|has room/.test(reason));
 }
 
 /** Each copy gets the same number of requests, as behind a round-robin balancer. */
