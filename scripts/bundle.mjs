@@ -90,20 +90,39 @@ function bundleListings() {
   });
 }
 
-function bundleShared([file, modules]) {
+async function bundleShared([file, modules]) {
   const contents = modules.map((name) => `exports["${name}"] = require("${name}");`).join("\n");
-  return build({
+  const outfile = `${OUTPUT}/${file}`;
+  const result = await build({
     ...COMMON_OPTIONS,
     stdin: { contents, resolveDir: root },
-    outfile: `${OUTPUT}/${file}`,
+    outfile,
     format: "cjs",
-    // These are libraries and generated code, whose local names do not help in a stack trace.
-    minifyIdentifiers: true,
     define: {
       // bin/run.js checks the version of Node.js, and oclif's check would look for its own package.json.
       "process.env.OCLIF_DISABLE_ENGINE_WARNING": '"1"',
     },
     plugins: modules.includes(PROTO_LOADER) ? [] : [redirectToShared(/^@grpc\/proto-loader$/)],
+  });
+  await shortenNames(outfile);
+  return result;
+}
+
+/**
+ * The local names of libraries and generated code do not help in a stack trace. This is a pass of its own, because
+ * esbuild wraps each module in an arrow function if it shortens names while it bundles. V8 scans the functions inside
+ * an arrow function again at each start, which makes a short command a tenth slower.
+ */
+function shortenNames(file) {
+  return build({
+    ...COMMON_OPTIONS,
+    bundle: false,
+    external: [],
+    entryPoints: [file],
+    outfile: file,
+    allowOverwrite: true,
+    format: "cjs",
+    minifyIdentifiers: true,
   });
 }
 
