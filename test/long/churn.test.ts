@@ -24,6 +24,8 @@ const durationMs = MINUTE_MS * Number(process.env["HYPERCORE_TEST_CHURN_MINUTES"
 const seed = Number(process.env["HYPERCORE_TEST_SEED"] ?? Math.floor(Math.random() * 1_000_000));
 /** These nodes get the faults. node-1, which runs the Consul and Nomad servers, and node-2 stay healthy. */
 const CHURNED_NODES = [2, 3, 4];
+/** A Nomad client that has just resumed can still start an allocation that the servers have replaced meanwhile. */
+const CATCH_UP_MS = 10_000;
 /** This node dies a minute before the end and stays dead. */
 const doomed = CHURNED_NODES[seed % CHURNED_NODES.length] as number;
 
@@ -252,6 +254,7 @@ test(
     );
     await spawning;
     note("the churn is over");
+    await sleep(CATCH_UP_MS);
     try {
       await eventually(
         async () => {
