@@ -4,7 +4,7 @@
 
 variable "image" {
   type    = string
-  default = "hypercore-ibrl:0.7.0"
+  default = "hypercore-ibrl:0.8.0"
 }
 
 variable "datacenters" {
