@@ -7,8 +7,7 @@ import { eventually, startTestCluster, stopTestCluster } from "../harness/cluste
 import { listedNode, metric, sidecarOf } from "../harness/observe.js";
 import { tempDir } from "../harness/temp-dir.js";
 
-/** A sidecar that a busy machine stalls at its start signs no latency for a minute. */
-const WITHIN = { timeoutMs: 120_000 };
+const WITHIN = { timeoutMs: 60_000 };
 let folder: string;
 let cluster: LocalCluster;
 let nodes: [LocalNode, LocalNode, LocalNode];
@@ -57,4 +56,4 @@ test("--probe-key-file: nodes with the same secret measure each other, and probe
       await metric(sidecarOf(third), "hypercore_ibrl_reflector_dropped_total", { reason: "bad-hmac" }),
     ).toBeGreaterThan(0);
   }, WITHIN);
-}, 150_000);
+}, 90_000);

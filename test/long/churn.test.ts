@@ -260,7 +260,7 @@ test(
         async () => {
           for (const workload of workloads) await expectRunsOnce(workload);
         },
-        { timeoutMs: 5 * MINUTE_MS, everyMs: 1_000 },
+        { timeoutMs: 5 * MINUTE_MS - CATCH_UP_MS, everyMs: 1_000 },
       ).catch(async (error: unknown) => {
         for (const status of await fetchWorkloadStatuses(undefined, { address })) {
           note(`wrong: ${JSON.stringify(status)}`);
