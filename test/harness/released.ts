@@ -30,8 +30,10 @@ export const RELEASE_0_4 = "e10e4d226cdf554e203873f78cbb75ef7c665a9e";
 export const RELEASE_0_5 = "d7fda7bb4512df3350b887b5ea6dd55364e85baa";
 /** Release 0.6 is the last release that ranks the nodes of each Nomad datacenter separately. */
 export const RELEASE_0_6 = "2faa1a6fe5fa02c04dd43758925ce55983e0c01a";
+/** Release 0.7 is the last release without `hypercore install` and controllers. */
+export const RELEASE_0_7 = "44b8d0160e6fb041c6ad5a99f64da57dd21de562";
 /** CI and bench/against-release.ts run beside this release, from which users update. */
-export const LAST_RELEASE = "44b8d016";
+export const LAST_RELEASE = "359b8342";
 const run = promisify(execFile);
 
 /** Returns a skip reason for `testUnless` if the commit is missing, as in a shallow clone or an unpacked archive. */

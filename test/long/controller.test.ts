@@ -30,10 +30,10 @@ import { securedBy } from "../harness/consul-security.js";
 import { testUnless } from "../harness/needs.js";
 import { metric } from "../harness/observe.js";
 import { waitForRanks } from "../harness/ranked-jobs.js";
-import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
+import { builtRelease, RELEASE_0_7, whyNoRelease } from "../harness/released.js";
 import { environmentWithRules, refusals } from "../harness/secured.js";
 
-const step = (title: string, run: () => Promise<void>) => testUnless(whyNoRelease(LAST_RELEASE))(title, run, 600_000);
+const step = (title: string, run: () => Promise<void>) => testUnless(whyNoRelease(RELEASE_0_7))(title, run, 600_000);
 const PATIENTLY = { timeoutMs: 180_000, everyMs: 1_000 };
 const COST = "cost-optimized";
 const PLACEMENT_FLAGS = [`--nomad-policies=${COST}`, "--job-drivers=raw_exec"];
@@ -156,7 +156,7 @@ afterAll(async () => {
 
 describe("hypercore controller", () => {
   step("is ready, and waits behind a placer of the last release", async () => {
-    released = await builtRelease(folder, LAST_RELEASE);
+    released = await builtRelease(folder, RELEASE_0_7);
     cluster = await startTestCluster({ nodes: 4, nomad: true, sidecars: false, secured: securedBy(PLACER_RULES) });
     sidecars = sidecarFlags.map((args, index) => {
       const { name, address, ports, consul, sidecarEnv: env } = node(index);

@@ -9,10 +9,10 @@ import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab
 import { fromJobPage, WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
+import { builtRelease, RELEASE_0_7, whyNoRelease } from "../harness/released.js";
 
 const TIMEOUT_MS = 900_000;
-const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoRelease(LAST_RELEASE) ?? missing("/usr/bin/python3", "jq", "curl");
+const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoRelease(RELEASE_0_7) ?? missing("/usr/bin/python3", "jq", "curl");
 const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
 const scratch: RunFolder = testRunFolder();
 let lab: InstallLab;
@@ -36,7 +36,7 @@ describe("over the job file of the last release, with ACLs and placers", () => {
 
   step("refuses while a spawned workload runs, and with the old tarball", async () => {
     await lab.runJobFileOf(
-      await builtRelease(scratch, LAST_RELEASE),
+      await builtRelease(scratch, RELEASE_0_7),
       `sed -i 's/IBRL_BEACON_PRICE /IBRL_CAPABILITIES = "gpu", &/' ibrl.vars.hcl`,
       "echo 'grpc_port = 8010' >> ibrl.vars.hcl",
     );

@@ -14,7 +14,7 @@ import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { instances } from "../harness/observe.js";
-import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
+import { builtRelease, RELEASE_0_7, whyNoRelease } from "../harness/released.js";
 import { SoakCluster } from "../harness/soak/cluster.js";
 import { type Fault, faultOfRound } from "../harness/soak/faults.js";
 import { ResourceUsage, valueIn } from "../harness/soak/resource-usage.js";
@@ -32,7 +32,7 @@ if (!(minutes >= 10 && minutes <= MAX_MINUTES))
   throw new Error(`HYPERCORE_TEST_SOAK_MINUTES must be a number from 10 to ${MAX_MINUTES}`);
 const rounds = Math.ceil((minutes * MINUTE_MS) / ROUND_MS);
 const whyNot =
-  whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "nft", "curl") ?? whyNoRelease(LAST_RELEASE);
+  whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "nft", "curl") ?? whyNoRelease(RELEASE_0_7);
 
 const scratch = testRunFolder();
 let lab: SoakCluster;
@@ -184,7 +184,7 @@ async function playRound(round: number, fault: Fault, endMs: number): Promise<vo
 
 async function startCluster(): Promise<void> {
   lab = new SoakCluster(await newerNomad(scratch));
-  const released = await builtRelease(scratch, LAST_RELEASE);
+  const released = await builtRelease(scratch, RELEASE_0_7);
   await lab.start();
   note(`Until the end, the logs are in ${lab.cluster.folder}`);
   await lab.runJobFileOf(released);
