@@ -1,6 +1,7 @@
 /** Builds what steering and pinned workloads share: policies, signed decisions and the election of the leader. */
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Core, Feature } from "../../feature.js";
+import type { Loops } from "../../runtime/loops.js";
 import { hasControllerNode } from "../../sidecar/self/controller-sessions.js";
 import { policyApi } from "./api/calls.js";
 import { createPolicyComponents } from "./policies/create.js";
@@ -8,6 +9,7 @@ import type { PlacementConfig } from "./config.js";
 import { LeaderLock } from "./leader/leader-lock.js";
 import { OwnPermissions } from "./leader/own-permissions.js";
 import { isPlacer, PLACER_CAPABILITY } from "./leader/placers.js";
+import { probeWrites } from "./leader/write-probe.js";
 import type { PolicyService } from "./api/policy-calls.js";
 
 /** Steering lies above this layer, but reports through the leader's lock and the gRPC service Policies. */
@@ -21,7 +23,7 @@ export type Placement = ReturnType<typeof createPlacement>;
 export function createPlacement(core: Core, config: PlacementConfig, steering: SteeringReports) {
   const { agents, self, view } = core;
   const { clock } = core.runtime;
-  const { consul } = agents;
+  const { consul, consulHealth } = agents;
   const { settings, clusterPolicy } = config;
   const { decisions, stored, wasm, service, queries } = createPolicyComponents(core, config);
   // Nomad can place jobs only on this cluster's nodes.
@@ -45,8 +47,12 @@ export function createPlacement(core: Core, config: PlacementConfig, steering: S
     ranks: () => steering.rankStatus(),
     mayLead: () => permissions.mayLead(),
   });
+  const loops: Loops = {
+    "placer permissions": (signal) => permissions.run(signal),
+    "write probe": core.settings.isController ? probeWrites({ consul, consulHealth, self, clock }) : undefined,
+  };
   const feature: Feature = {
-    loops: settings.placer ? { "placer permissions": (signal) => permissions.run(signal) } : {},
+    loops: settings.placer ? loops : {},
     calls: [policyApi({ ...service, rankedJob: steering.rankedJob, removePolicy: steering.removePolicy }, queries)],
     publishes: {
       get capabilities() {
