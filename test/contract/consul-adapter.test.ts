@@ -103,7 +103,7 @@ describe("connectConsul on a real agent", () => {
     const { signal } = new AbortController();
     const leader = () => {
       const of = { consul: api, clock: systemClock, self: { nodeRef: { node: "contract-1", datacenter: "dc1" } } };
-      return new LeaderLock(partialDeps(of));
+      return new LeaderLock(partialDeps({ nomadAccess: { test: async () => true, forget: () => {} }, ...of }));
     };
     const [first, second] = [leader(), leader()];
     expect(await first.hold(signal)).toBe(true);

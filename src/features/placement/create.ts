@@ -1,12 +1,13 @@
 /** Builds what steering and pinned workloads share: policies, signed decisions and the election of the leader. */
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Core, Feature } from "../../feature.js";
-import type { Loops } from "../../runtime/loops.js";
+import { every, type Loops } from "../../runtime/loops.js";
 import { hasControllerNode } from "../../sidecar/self/controller-sessions.js";
 import { policyApi } from "./api/calls.js";
 import { createPolicyComponents } from "./policies/create.js";
 import type { PlacementConfig } from "./config.js";
 import { LeaderLock } from "./leader/leader-lock.js";
+import { NOMAD_TEST_INTERVAL_MS, NomadAccess } from "./leader/nomad-access.js";
 import { OwnPermissions } from "./leader/own-permissions.js";
 import { isPlacer, PLACER_CAPABILITY } from "./leader/placers.js";
 import { probeWrites } from "./leader/write-probe.js";
@@ -22,7 +23,7 @@ export type Placement = ReturnType<typeof createPlacement>;
 /** Without --enable-placement, the feature runs no loop, but still stores and evaluates policies. */
 export function createPlacement(core: Core, config: PlacementConfig, steering: SteeringReports) {
   const { agents, self, view } = core;
-  const { clock } = core.runtime;
+  const { clock, logger } = core.runtime;
   const { consul, consulHealth } = agents;
   const { settings, clusterPolicy } = config;
   const { decisions, stored, wasm, service, queries } = createPolicyComponents(core, config);
@@ -39,6 +40,9 @@ export function createPlacement(core: Core, config: PlacementConfig, steering: S
       (await nodes()).some((node) => node.name !== self.nodeRef?.node && isPlacer(node)) ||
       (!core.settings.isController && (await hasControllerNode(consul).catch(() => false))),
   });
+  const { isController } = core.settings;
+  const host = () => consulHealth.agent?.nodeName ?? "";
+  const nomadAccess = new NomadAccess({ nomad: agents.nomad, consul, self, host, isController, clock, logger });
   const lock = new LeaderLock({
     consul,
     clock,
@@ -46,10 +50,14 @@ export function createPlacement(core: Core, config: PlacementConfig, steering: S
     eligibility: settings.eligibility,
     ranks: () => steering.rankStatus(),
     mayLead: () => permissions.mayLead(),
+    nomadAccess,
   });
+  // The test has its own loop, so that a hanging Nomad does not delay the renewal of the lock.
+  const testNomad = (signal: AbortSignal) => lock.isHeld && nomadAccess.testAsLeader(signal);
   const loops: Loops = {
     "placer permissions": (signal) => permissions.run(signal),
-    "write probe": core.settings.isController ? probeWrites({ consul, consulHealth, self, clock }) : undefined,
+    "nomad access": every(clock, NOMAD_TEST_INTERVAL_MS, testNomad, consulHealth.health("consul leader problem")),
+    "write probe": isController ? probeWrites({ consul, consulHealth, self, clock }) : undefined,
   };
   const feature: Feature = {
     loops: settings.placer ? loops : {},

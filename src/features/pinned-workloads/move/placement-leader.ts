@@ -85,7 +85,7 @@ const RELEASE_TIMEOUT_MS = 2_000;
 export interface PlacementLeaderDeps {
   nomad: NomadJobs;
   consul: Pick<ConsulApi, "nodes" | "failedNodes">;
-  lock: Pick<LeaderLock, "hold" | "stillHeld" | "publishBlockedMoves" | "release">;
+  lock: Pick<LeaderLock, "hold" | "stillHeld" | "publishBlockedMoves" | "release" | "lacksNomad">;
   placement: JobPlacement;
   stopClaims: Pick<StopClaims, "claim">;
   selection: Pick<NodeSelection, "nomadClientIds">;
@@ -374,7 +374,7 @@ export class PlacementLeader {
     for (const part of [this.deps.policies, this.#overview, this.#disconnects, this.#checks, this.#outcomes])
       part.forget();
     this.#retainSearches(new Set());
-    this.#lastSeenJobs = [];
+    if (!this.deps.lock.lacksNomad) this.#lastSeenJobs = [];
     this.deps.metrics.setStuck(undefined);
   }
 

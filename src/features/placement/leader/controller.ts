@@ -13,7 +13,7 @@ const JOINED_INTERVAL_MS = 30_000;
 
 export function createControllerMembership({ settings, runtime, agents, self, watch }: Core): Feature {
   const { consul, consulHealth, nomad } = agents;
-  /** The flag stays true during an outage, because a controller on another client would fare no better. */
+  /** The flag stays true during an outage, which must not fail a deployment. The lock goes to another controller. */
   let isReady = false;
   const join = async (signal: AbortSignal): Promise<void> => {
     const agent = await consulHealth.poll(signal);

@@ -3,6 +3,7 @@
  * (Serf). If only its sidecar fails, the lock expires 10 to 20 s after the last renewal. A graceful shutdown releases
  * it at once. The next sidecar gets the lock 1 s later. A process that was paused may have lost the lock, so the leader
  * checks it again before each change. The other sidecars wait with a blocking query and need no session.
+ * Only a process that can read Nomad takes or keeps the lock.
  */
 import * as json from "../../../beacon/json/json-fields.js";
 import type { ConsulConnection } from "../../../agents/consul/connect.js";
@@ -10,6 +11,7 @@ import { CONTROLLER_NODE, placementPrefix } from "../../../beacon/records/consul
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import { stringEnum } from "../../../beacon/records/fields.js";
+import type { NomadAccess } from "./nomad-access.js";
 
 /** Consul allows no shorter session TTL. */
 const SESSION_TTL_MS = 10_000;
@@ -77,6 +79,7 @@ export interface LeaderLockDeps {
   ranks?: () => readonly object[];
   /** While this returns false, the sidecar leaves the lock to the others. */
   mayLead?: () => Promise<boolean>;
+  nomadAccess: Pick<NomadAccess, "isLost" | "test" | "forget" | "reportProblem">;
 }
 
 export class LeaderLock {
@@ -88,6 +91,16 @@ export class LeaderLock {
 
   constructor(private readonly deps: LeaderLockDeps) {}
 
+  /** Returns true if this process held the lock at the last read. */
+  get isHeld(): boolean {
+    return this.#state.role === "leader";
+  }
+
+  /** Returns true while this process leaves the lock free, because it cannot read Nomad. */
+  get lacksNomad(): boolean {
+    return this.deps.nomadAccess.isLost;
+  }
+
   /** Returns true if another sidecar, and not a controller, held the lock at the last read. */
   get isHeldByOtherPlacer(): boolean {
     return this.#state.role === "follower" && !this.#state.isController;
@@ -98,11 +111,17 @@ export class LeaderLock {
    * sidecar held the lock at the last call, it first waits up to a minute for a change. Rejects with ConsulError.
    */
   async hold(signal: AbortSignal): Promise<boolean> {
-    const { consul, clock, self } = this.deps;
+    const { consul, clock, self, nomadAccess } = this.deps;
     const nodeRef = self.nodeRef;
     if (nodeRef === undefined) return false;
     if ((await this.deps.mayLead?.()) === false) {
+      nomadAccess.forget();
       await this.release(signal);
+      return false;
+    }
+    if (this.isHeld && nomadAccess.isLost) {
+      // The reason comes first, so that the next leader finds and deletes it.
+      await nomadAccess.reportProblem(signal).finally(() => this.release(signal));
       return false;
     }
     const key = leaderLockKey(nodeRef.datacenter);
@@ -116,6 +135,11 @@ export class LeaderLock {
       // A key without a session is not locked: it was written by hand, or restored from a backup.
       if (value?.session !== undefined) {
         this.#state = { role: "follower", index, isController: parseLeaderLock(value.value)?.node === CONTROLLER_NODE };
+        nomadAccess.forget();
+        return false;
+      }
+      if (!(await nomadAccess.test(signal))) {
+        await nomadAccess.reportProblem(signal);
         return false;
       }
     }

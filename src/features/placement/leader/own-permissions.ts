@@ -15,7 +15,7 @@ const TEST_INTERVAL_MS = 300_000;
 /** This interval applies while a permission is missing or unknown. A spawn also repeats a test that is older. */
 const RETEST_INTERVAL_MS = 15_000;
 const JOIN_POLL_INTERVAL_MS = 1_000;
-const NO_JOB_ID = "ibrl-may-read";
+export const NO_JOB_ID = "ibrl-may-read";
 
 /** The parts of a spawn's result that depend on the permissions. */
 interface Spawned {

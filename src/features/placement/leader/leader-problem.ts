@@ -1,0 +1,38 @@
+/**
+ * Stores why a controller or a placer cannot lead. The reason has its own key, because Consul deletes the lock's value
+ * with the leader's session.
+ */
+import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
+import * as json from "../../../beacon/json/json-fields.js";
+import { placementPrefix } from "../../../beacon/records/consul-documents.js";
+
+export interface LeaderProblem {
+  /** The Consul node on which the controller or the placer runs. */
+  host: string;
+  isController: boolean;
+  /** The flag is true if Nomad refuses the token, and false if Nomad does not answer. */
+  isRefused: boolean;
+  error: string;
+}
+
+const leaderProblem = json.versioned(
+  json.object({ host: json.string, isController: json.boolean, isRefused: json.boolean, error: json.string }),
+);
+
+export function leaderProblemKey(datacenter: string): string {
+  return `${placementPrefix(datacenter)}leader-problem`;
+}
+
+export function encodeLeaderProblem(problem: LeaderProblem): string {
+  return JSON.stringify({ v: 1, ...problem });
+}
+
+/** Rejects with ConsulError. */
+export async function readLeaderProblem(
+  consul: Pick<ConsulApi, "kvGet">,
+  datacenter: string,
+  options?: CallOptions,
+): Promise<LeaderProblem | undefined> {
+  const { value: entry } = await consul.kvGet(leaderProblemKey(datacenter), options);
+  return json.parse(entry?.value, leaderProblem);
+}
