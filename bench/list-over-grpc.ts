@@ -18,7 +18,7 @@ import { cluster } from "../src/proto/messages.js";
 import { buildListResponse } from "../src/api/messages/contract.js";
 import { ClusterServiceDefinition } from "../src/api/messages/service-definition.js";
 import { GrpcApi } from "../src/api/server/grpc-server.js";
-import { projectRoot } from "../src/dev/project-root.js";
+import { projectRoot } from "../src/runtime/project-root.js";
 import { PlacementError } from "../src/features/placement/placement-error.js";
 import { linkedView } from "../test/harness/links.js";
 import { fullView } from "../test/harness/node-views.js";

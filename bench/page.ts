@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Browser } from "playwright-core";
-import { projectRoot } from "../src/dev/project-root.js";
+import { projectRoot } from "../src/runtime/project-root.js";
 import { launchBrowser } from "../test/harness/browser.js";
 import { servePage } from "../test/harness/shown-cluster.js";
 import { median, type Report, runBench } from "./report.js";

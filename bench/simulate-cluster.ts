@@ -5,7 +5,7 @@
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { projectRoot } from "../src/dev/project-root.js";
+import { projectRoot } from "../src/runtime/project-root.js";
 import { computeCadence, TYPICAL_BEACON_BYTES } from "../src/sidecar/self/cadence.js";
 import { STARTUP_SPREAD_PER_NODE_MS } from "../src/sidecar/publish/first-write.js";
 import { SimulatedCluster } from "../test/harness/simulated-cluster.js";

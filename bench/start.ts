@@ -9,7 +9,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type LocalCluster, startLocalCluster } from "../src/dev/local-cluster.js";
 import { createProgress } from "../src/dev/progress.js";
-import { projectRoot } from "../src/dev/project-root.js";
+import { projectRoot } from "../src/runtime/project-root.js";
 import { median, range, type Report, runBench } from "./report.js";
 
 /** This avoids the ports of `hypercore dev` (0), of the tests (5) and of idle-sidecar (12). */

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { startLocalCluster } from "../src/dev/local-cluster.js";
 import { createProgress } from "../src/dev/progress.js";
-import { projectRoot } from "../src/dev/project-root.js";
+import { projectRoot } from "../src/runtime/project-root.js";
 import { quiet } from "../test/harness/cluster.js";
 import { median, type Report, runBench } from "./report.js";
 

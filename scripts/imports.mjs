@@ -53,7 +53,7 @@ const imports = new Map(
     .filter((file) => /\.(tsx?|js)$/.test(file) && !file.endsWith(".d.ts"))
     .map((file) => [file, importsOf(file)]),
 );
-const problems = [...layerProblems(), ...circles()];
+const problems = [...layerProblems(), ...installerProblems(), ...circles()];
 for (const problem of problems) console.error(problem);
 process.exitCode = problems.length === 0 ? 0 : 1;
 
@@ -75,6 +75,17 @@ function layerProblems() {
     const above = targets.filter((target) => layerOf(target) < layerOf(file));
     return above.map((target) => `${file} imports ${target}, which is in a layer above it`);
   });
+}
+
+/** The installer runs against production clusters, so it must not depend on the code of the local test cluster. */
+function installerProblems() {
+  return [...imports]
+    .filter(([file]) => /^cli\/(views\/)?install\//.test(file))
+    .flatMap(([file, targets]) =>
+      targets
+        .filter((target) => target.startsWith("dev/"))
+        .map((target) => `${file} imports ${target}, but the installer must not import dev/`),
+    );
 }
 
 /** A depth-first search finds a circle when it meets a file that is already on its path. */

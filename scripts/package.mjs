@@ -31,7 +31,7 @@ const HOME = `/usr/lib/${NAME}`;
 const output = join(root, "packages");
 
 /** The module exists only after the build. */
-const nodeJsModule = () => import(join(root, "dist/dev/binaries/node-js.js"));
+const nodeJsModule = () => import(join(root, "dist/cli/install/node-js.js"));
 
 async function run(...command) {
   const { code, output: text } = await capture(command);

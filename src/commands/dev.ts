@@ -33,7 +33,7 @@ import {
 } from "../dev/local-cluster.js";
 import { type Addressing, defaultAddressing } from "../dev/ports.js";
 import { createProgress, inBackground, type Progress } from "../dev/progress.js";
-import { projectRoot } from "../dev/project-root.js";
+import { projectRoot } from "../runtime/project-root.js";
 import { requestStart, serveStartRequests } from "../dev/start-node.js";
 import { checkJobNode, runSidecarJob, writeJobEnvironment } from "../dev/agents/job-node.js";
 import { EXAMPLE_DATABASE, MARKET_NODES, MARKET_NOTICE, marketEnvironment } from "../dev/agents/market.js";

@@ -8,9 +8,9 @@
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
+import { isVersionAtLeast } from "../beacon/text/version.js";
 import { childController } from "../runtime/child-signal.js";
 import { type Binary, findBinary } from "./binaries/binaries.js";
-import { isVersionAtLeast } from "./binaries/program.js";
 import { areSharedCgroupsInUse } from "./agents/nomad-leftovers.js";
 import { DevError } from "./dev-error.js";
 import type { ClusterSecurity } from "./agents/security.js";

@@ -2,7 +2,7 @@
 import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { eventually } from "../harness/cluster.js";
 import { registerWeb } from "../harness/haproxy.js";
 import { missing, testUnless, toolPath } from "../harness/needs.js";

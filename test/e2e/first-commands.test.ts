@@ -3,7 +3,7 @@ import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { withProgramName } from "../../src/cli/command/program-name.js";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { finished, plainEnvironment, runCli } from "../harness/built-cli.js";
 import { tempDir } from "../harness/temp-dir.js";
 

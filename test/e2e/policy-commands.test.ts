@@ -6,7 +6,7 @@ import { spawn } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pino } from "pino";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { formatHostPort } from "../../src/api/guard/bind-address.js";
 import { GrpcApi } from "../../src/api/server/grpc-server.js";
 import { workloadApi } from "../../src/features/pinned-workloads/api/calls.js";

@@ -1,7 +1,7 @@
 /** Runs `policy check` as a process on valid and invalid WebAssembly policies. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { runCli } from "../harness/built-cli.js";
 import { LOOP_FOREVER, type ModuleParts, wasmModule } from "../harness/wasm-bytes.js";
 import { tempDir } from "../harness/temp-dir.js";

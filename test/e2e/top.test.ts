@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 

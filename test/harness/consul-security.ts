@@ -6,8 +6,9 @@
 import { randomUUID } from "node:crypto";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { isVersionAtLeast } from "../../src/beacon/text/version.js";
 import type { ClusterSecurity, ConsulServer, NodeSecurity } from "../../src/dev/agents/security.js";
-import { execute, isVersionAtLeast, type Program } from "../../src/dev/binaries/program.js";
+import { execute, type Program } from "../../src/dev/binaries/program.js";
 import type { LocalCluster, LocalClusterOptions } from "../../src/dev/local-cluster.js";
 import { fetchOverTls, type HttpsAccess } from "./https-access.js";
 

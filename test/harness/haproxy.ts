@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import type { ConsulAgent } from "../../src/dev/agents/consul-agent.js";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { eventually, testRunFolder } from "./cluster.js";
 import { toolPath } from "./needs.js";
 

@@ -1,7 +1,7 @@
 /** Runs Debian's Prometheus with the shipped alerts in a network namespace, and reads the shipped dashboard. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { pathOfTool } from "./needs.js";
 import type { Namespace } from "./netns.js";

@@ -16,7 +16,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { npmEnvironment } from "./built-cli.js";
 import { TEST_CACHE } from "./needs.js";
 

@@ -14,7 +14,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { TEST_CACHE } from "./needs.js";
 import { packagesFor } from "./release-packages.js";

@@ -1,7 +1,7 @@
 /** Reads the providers' tariffs from the manual, so that tests use the lines that users copy. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { parsePrice } from "../../src/sidecar/measure/price.js";
 import { parseTariff } from "../../src/sidecar/measure/tariff.js";
 

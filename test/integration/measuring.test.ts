@@ -11,7 +11,7 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { ibrl } from "../../src/proto/messages.js";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { eventually, runsSecured } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
 import { type Namespace, whyNoNamespaces } from "../harness/netns.js";

@@ -13,7 +13,7 @@ import { defaultAddressing, type NodeEndpoints, type PortSet, reservePorts } fro
 import { waitFor } from "../../src/dev/agents/readiness.js";
 import { RunFolder } from "../../src/dev/run-folder.js";
 import { withoutClusterVariables } from "../../src/dev/local-cluster.js";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { connectNomad } from "../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
 import { toNodeMeta } from "../../src/sidecar/publish/node-metadata.js";

@@ -1,7 +1,7 @@
 /** Tests --nomad-policies and `policy render` on real agents. test/long/ranks.test.ts has the outages and takeovers. */
 import { join } from "node:path";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { rankBlocks } from "../../src/features/steering/ranks/blocks.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";

@@ -7,7 +7,7 @@ import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type LocalCluster, type LocalNode, startLocalCluster } from "../../src/dev/local-cluster.js";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { eventually, quiet, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";

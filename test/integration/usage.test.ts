@@ -11,7 +11,7 @@ import { promisify } from "node:util";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import type { UsageDocument } from "../../src/cli/views/work/usage.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { readIdentity } from "../../src/sidecar/disk/identity.js";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { plainEnvironment, runCli } from "../harness/built-cli.js";

@@ -18,7 +18,7 @@ import { verifyRecord, verifyStatement, STATE } from "../../src/beacon/records/e
 import { PROOF } from "../../src/beacon/proofs/proof-record.js";
 import { type ProofFile, serializeProofFile } from "../../src/beacon/proofs/proof-file.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { decisionKey, verifyDecision } from "../../src/policy/decision/decision-document.js";
 import { cluster as wire } from "../../src/proto/messages.js";
 import { callSidecar } from "../../src/api/client/client.js";

@@ -11,7 +11,7 @@ import { ManagedService } from "../../src/dev/agents/managed-service.js";
 import { SidecarProcess } from "../../src/dev/agents/sidecar-process.js";
 import { killNode } from "../../src/dev/faults/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { leaderLockKey, parseLeaderLock } from "../../src/features/placement/leader/leader-lock.js";
 import { forgetWrittenPolicies } from "../../src/features/steering/ranks/policies/written-policies.js";
 import { deleteSkippedNodes, storeSkippedNodes } from "../../src/features/watchdog/skipped-nodes.js";

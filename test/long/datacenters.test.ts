@@ -5,7 +5,7 @@
 import { randomUUID } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { eventually, policyOf, testRunFolder } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";

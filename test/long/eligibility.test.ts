@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { disturbNode } from "../../src/dev/faults/disturb-node.js";
 import { type LocalCluster, type LocalNode, withoutClusterVariables } from "../../src/dev/local-cluster.js";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import type { Ledger } from "../../src/features/steering/ledger.js";
 import { runCli } from "../harness/built-cli.js";
 import {

@@ -6,7 +6,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { LocalClusterOptions } from "../../src/dev/local-cluster.js";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import type { NomadStatus } from "../../src/features/steering/nomad-status-fields.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, policyOf } from "../harness/cluster.js";

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { writeNomadCommand } from "../../src/dev/agents/nomad-command.js";
 import type { SidecarProcess } from "../../src/dev/agents/sidecar-process.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import { projectRoot } from "../../src/dev/project-root.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
 import { rankBlocks } from "../../src/features/steering/ranks/blocks.js";
 import { rankKey } from "../../src/features/steering/ranks/rank.js";
 import { plainEnvironment, runCli } from "../harness/built-cli.js";

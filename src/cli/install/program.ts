@@ -2,9 +2,9 @@
 import { createHash } from "node:crypto";
 import { promisify } from "node:util";
 import { gunzip, gzip } from "node:zlib";
-import { nodeJsFor } from "../../dev/binaries/node-js.js";
-import { packProgram } from "../../dev/binaries/program-archive.js";
-import { projectRoot } from "../../dev/project-root.js";
+import { nodeJsFor } from "./node-js.js";
+import { packProgram } from "../../runtime/program-archive.js";
+import { projectRoot } from "../../runtime/project-root.js";
 import { errorMessage } from "../../runtime/error-message.js";
 import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";

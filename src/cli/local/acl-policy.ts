@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { NAME_RULE } from "../../beacon/records/record.js";
-import { projectRoot } from "../../dev/project-root.js";
+import { projectRoot } from "../../runtime/project-root.js";
 
 /** Each role's policy is the concatenation of these templates in nomad/acl/. */
 const TEMPLATES = {

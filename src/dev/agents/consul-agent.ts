@@ -1,6 +1,7 @@
 /** Runs a real Consul agent with production timings. It avoids `-dev` mode, whose gossip is much faster. */
 import { join } from "node:path";
-import { isVersionAtLeast, type Program } from "../binaries/program.js";
+import { isVersionAtLeast } from "../../beacon/text/version.js";
+import type { Program } from "../binaries/program.js";
 import type { NodeSecurity } from "./security.js";
 import { type AgentSpec, ManagedService } from "./managed-service.js";
 import type { NodePorts } from "../ports.js";

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { execute } from "../binaries/program.js";
 import { DevError } from "../dev-error.js";
 import type { NodeEndpoints } from "../ports.js";
-import { projectRoot } from "../project-root.js";
+import { projectRoot } from "../../runtime/project-root.js";
 import { execChroot, nodeJsLibraries } from "./exec-chroot.js";
 import { packTarball, serveTarball } from "./job-tarball.js";
 import { shellQuote, UNSET_NOMAD_ACCESS } from "./nomad-command.js";

@@ -6,7 +6,7 @@ import type { AddressInfo } from "node:net";
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
 import { createServer } from "../../agents/node-http.js";
-import { packProgram } from "../binaries/program-archive.js";
+import { packProgram } from "../../runtime/program-archive.js";
 
 const NAME = "hypercore-ibrl-local";
 

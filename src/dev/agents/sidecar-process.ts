@@ -1,7 +1,7 @@
 /** Runs `hypercore sidecar` as a child process, from bin/run.js as a user would. */
 import { join } from "node:path";
 import { ManagedService, type NodeSpec } from "./managed-service.js";
-import { projectRoot } from "../project-root.js";
+import { projectRoot } from "../../runtime/project-root.js";
 
 export interface SidecarSpec extends NodeSpec {
   ports: { sidecarGrpc: number; sidecarHttp: number; sidecarProbe: number };

@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { DevError } from "../dev-error.js";
 import type { Progress } from "../progress.js";
-import { projectRoot } from "../project-root.js";
+import { projectRoot } from "../../runtime/project-root.js";
 import { findInCache } from "./cache.js";
 import { fromConda, isCondaPlatform } from "./conda.js";
 import { fromGo } from "./go-build.js";

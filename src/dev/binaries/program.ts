@@ -66,13 +66,6 @@ export async function usableProgram({ name, progress }: BinaryRequest, path: str
   return null;
 }
 
-/** Compares a version such as "1.16.3" or "1.11.1+ent" with a minimum such as "1.14" or "1.11.1". */
-export function isVersionAtLeast(version: string, minimum: string): boolean {
-  const numbers = version.split(".").map((part) => Number.parseInt(part, 10));
-  const differences = minimum.split(".").map((part, index) => (numbers[index] ?? 0) - Number(part));
-  return (differences.find((difference) => difference !== 0) ?? 0) >= 0;
-}
-
 export function findOnPath(program: string, env: NodeJS.ProcessEnv): string | null {
   for (const folder of (env["PATH"] ?? "").split(delimiter)) {
     if (folder && isExecutable(join(folder, program))) return resolve(folder, program);

@@ -12,7 +12,7 @@ import { promisify } from "node:util";
 import { gunzipSync } from "node:zlib";
 import { ManagedProcess } from "../../../src/dev/agents/managed-process.js";
 import type { LocalCluster, LocalNode } from "../../../src/dev/local-cluster.js";
-import { projectRoot } from "../../../src/dev/project-root.js";
+import { projectRoot } from "../../../src/runtime/project-root.js";
 import type { RunFolder } from "../../../src/dev/run-folder.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../../harness/cluster.js";
 

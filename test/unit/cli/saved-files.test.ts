@@ -20,7 +20,7 @@ import PolicyCheck from "../../../src/commands/policy/check.js";
 import PolicyReplay from "../../../src/commands/policy/replay.js";
 import ProofVerify from "../../../src/commands/proof/verify.js";
 import TrustRecompute from "../../../src/commands/trust/recompute.js";
-import { projectRoot } from "../../../src/dev/project-root.js";
+import { projectRoot } from "../../../src/runtime/project-root.js";
 import { verifyAndSummarizeDecision, signDecision } from "../../../src/policy/decision/decision-document.js";
 import { readPolicy } from "../../../src/policy/file/policy-file.js";
 import { readJsonFile } from "../../../src/agents/read-file.js";

@@ -4,7 +4,7 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { projectRoot } from "../../../src/dev/project-root.js";
+import { projectRoot } from "../../../src/runtime/project-root.js";
 
 interface FlagEntry {
   name: string;

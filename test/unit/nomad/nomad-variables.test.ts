@@ -1,7 +1,7 @@
 /** Checks that each variable file in nomad/ lists every variable of its job, with the default value. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { projectRoot } from "../../../src/dev/project-root.js";
+import { projectRoot } from "../../../src/runtime/project-root.js";
 
 const read = (file: string): string => readFileSync(join(projectRoot(), "nomad", file), "utf8");
 /** Maps each matched variable name to its value as written in the file. */

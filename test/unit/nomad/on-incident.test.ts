@@ -1,6 +1,6 @@
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
-import { projectRoot } from "../../../src/dev/project-root.js";
+import { projectRoot } from "../../../src/runtime/project-root.js";
 import { missing, testUnless } from "../../harness/needs.js";
 import { tempDir } from "../../harness/temp-dir.js";
 

@@ -1,7 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { projectRoot } from "../../../src/dev/project-root.js";
+import { projectRoot } from "../../../src/runtime/project-root.js";
 import { tempDir } from "../../harness/temp-dir.js";
 
 /** Runs the check on a source tree that has these files, and returns its exit code and its complaints. */

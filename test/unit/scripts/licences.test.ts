@@ -1,7 +1,7 @@
 /** Tests the check that the packages built in testbed/ have open-source licences. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { projectRoot } from "../../../src/dev/project-root.js";
+import { projectRoot } from "../../../src/runtime/project-root.js";
 import { tempDir } from "../../harness/temp-dir.js";
 
 const { licenceProblem } = (await import(join(projectRoot(), "scripts/licences.mjs"))) as {

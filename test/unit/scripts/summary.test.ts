@@ -1,6 +1,6 @@
 /** Tests the last lines of `npm test`, from which CI and people learn what did not run. */
 import { join } from "node:path";
-import { projectRoot } from "../../../src/dev/project-root.js";
+import { projectRoot } from "../../../src/runtime/project-root.js";
 
 const { Summary } = await import(join(projectRoot(), "scripts/jest/summary.mjs"));
 const name = join(projectRoot(), "test/a.test.ts");

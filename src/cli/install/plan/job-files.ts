@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { JobFile } from "../../../agents/nomad/admin/jobs.js";
-import { projectRoot } from "../../../dev/project-root.js";
+import { projectRoot } from "../../../runtime/project-root.js";
 import type { TokenRole } from "../names.js";
 import type { Tarball } from "../record.js";
 import type { Plan } from "./plan.js";

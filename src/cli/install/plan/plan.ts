@@ -1,12 +1,13 @@
 /** Works out what an install consists of, from the cluster and the operator's choices. It makes no call. */
-import { isVersionAtLeast } from "../../../dev/binaries/program.js";
+import { nomadHas } from "../../../agents/nomad/admin/versions.js";
+import { isVersionAtLeast } from "../../../beacon/text/version.js";
 import { isPattern } from "../../../features/steering/ranks/policies/ranked-names.js";
 import { STATE_VOLUME, type TokenRole } from "../names.js";
 import type { Choices } from "../record.js";
 import type { Survey } from "../survey.js";
 import type { Configuration } from "./choices.js";
 import { selectClients } from "./clients.js";
-import { canRestoreWithAcls, rightsOf, type VolumeTask } from "./rights.js";
+import { rightsOf, type VolumeTask } from "./rights.js";
 import { itemsOf, listenersOf, parseSettings, secretPath, type Settings, splitSettings } from "./settings.js";
 import type { Takeover } from "./takeover.js";
 
@@ -79,7 +80,8 @@ export function planInstall({ survey, installId, takeover, choices, files, consu
     /** A pattern can match no policy, and then there are no ranks to wait for. */
     expectsRanks: hasPlacement && parsed.placement.rankedPolicies.some((entry) => !isPattern(entry)),
     newClientsJoin: choices.downloads.length > 0 && (volumeTask === "creates" || !usesDynamicState(survey, choices)),
-    rebootsNeedInstall: survey.nomadHasAcls && usesDynamicVolumes(survey, choices) && !canRestoreWithAcls(nomadVersion),
+    rebootsNeedInstall:
+      survey.nomadHasAcls && usesDynamicVolumes(survey, choices) && !nomadHas("evaluateJobPermission", nomadVersion),
   };
 }
 
@@ -99,14 +101,13 @@ function usesDynamicVolumes(survey: Survey, choices: Choices): boolean {
 
 function volumeTaskOf(survey: Survey, choices: Choices, nomadVersion: string): VolumeTask {
   if (!usesDynamicVolumes(survey, choices)) return "none";
-  // Before 2.0.1, the right to create volumes can give root on every client, and 2.0.1 has a problem of its own.
-  const mayCreate = !survey.nomadHasAcls || choices.mayCreateVolumes || isVersionAtLeast(nomadVersion, "2.0.2");
+  const mayCreate =
+    !survey.nomadHasAcls || choices.mayCreateVolumes || nomadHas("unattendedVolumeCreation", nomadVersion);
   if (mayCreate && choices.downloads.length > 0) return "creates";
-  return !survey.nomadHasAcls || canRestoreWithAcls(nomadVersion) ? "restores" : "none";
+  return !survey.nomadHasAcls || nomadHas("evaluateJobPermission", nomadVersion) ? "restores" : "none";
 }
 
-/** Without ACLs, Nomad 1.6 plans no job through a task's socket. */
 function controllerAddress({ nomadHasAcls }: Survey, nomadVersion: string): Settings {
-  if (nomadHasAcls || isVersionAtLeast(nomadVersion, "1.7")) return {};
+  if (nomadHasAcls || nomadHas("plansThroughTaskSocket", nomadVersion)) return {};
   return { NOMAD_ADDR: "http://${attr.nomad.advertise.address}" };
 }

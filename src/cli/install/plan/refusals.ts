@@ -1,7 +1,7 @@
 /** Finds the reasons for which `hypercore install` changes nothing. Each is a sentence or two, with the cure. */
+import { hasAllPoolsBug, NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { listText } from "../../../beacon/text/figure-text.js";
 import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
-import { isVersionAtLeast } from "../../../dev/binaries/program.js";
 import { parseLeaderLock } from "../../../features/placement/leader/leader-lock.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { isPattern, matchesPattern } from "../../../features/steering/ranks/policies/ranked-names.js";
@@ -24,10 +24,10 @@ export function refusalsOf(plan: Plan, request: InstallRequest): string[] {
 }
 
 function* clusterRefusals({ survey, choices, nomadVersion }: Plan): Generator<string> {
-  if (!isVersionAtLeast(nomadVersion, "1.6"))
-    yield `The install needs Nomad 1.6, and this cluster has ${nomadVersion}.`;
+  if (!nomadHas("nodePools", nomadVersion))
+    yield `The install needs Nomad ${NOMAD_SINCE.nodePools}, and this cluster has ${nomadVersion}.`;
   const versions = [...survey.serverVersions, ...survey.clients.map(({ version }) => version)];
-  if (choices.pool === "all" && versions.some((version) => /^2\.0\.1(\D|$)/.test(version)))
+  if (choices.pool === "all" && versions.some(hasAllPoolsBug))
     yield "On Nomad 2.0.1, a job in all node pools blocks the updates of every job. Upgrade Nomad, or add --node-pool.";
   for (const namespace of [survey.namespace, ...choices.followNamespaces])
     if (!survey.namespaces.includes(namespace)) yield `Nomad has no namespace ${namespace}.`;

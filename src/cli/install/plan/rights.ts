@@ -1,6 +1,6 @@
 /** Lists the ACL policies of an install. SECURITY.md says what each right allows. */
 import type { NomadAclPolicy } from "../../../agents/nomad/admin/access.js";
-import { isVersionAtLeast } from "../../../dev/binaries/program.js";
+import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { aclPolicy } from "../../local/acl-policy.js";
 import { aclName, CONTROLLER_JOB, SIDECAR_JOB, type TokenRole } from "../names.js";
 
@@ -47,8 +47,7 @@ function* nomadPolicies(input: RightsInput): Generator<Rights["nomad"][number]> 
   yield {
     name: aclName(installId, "sidecar"),
     rules: rules({ node: input.writesMetadata ? "write" : "read", agent: "read" }, { "*": READ_JOBS }),
-    // An older Nomad does not accept a workload identity for /v1/agent/self.
-    ...(isVersionAtLeast(nomadVersion, "1.11.1")
+    ...(nomadHas("agentReadByIdentity", nomadVersion)
       ? { workload: { namespace, jobId: SIDECAR_JOB } }
       : { role: "sidecar" }),
   };
@@ -66,7 +65,7 @@ function* nomadPolicies(input: RightsInput): Generator<Rights["nomad"][number]> 
     const capabilities = [
       "read-job",
       "host-volume-read",
-      ...(canRestoreWithAcls(nomadVersion) ? ["evaluate-job"] : []),
+      ...(nomadHas("evaluateJobPermission", nomadVersion) ? ["evaluate-job"] : []),
       ...(volumeTask === "creates" ? ["host-volume-create"] : []),
     ];
     yield {
@@ -75,11 +74,6 @@ function* nomadPolicies(input: RightsInput): Generator<Rights["nomad"][number]> 
       workload: { namespace, jobId: CONTROLLER_JOB, group: "volumes" },
     };
   }
-}
-
-/** An older Nomad lets a task evaluate a job only if it may also submit jobs. */
-export function canRestoreWithAcls(nomadVersion: string): boolean {
-  return isVersionAtLeast(nomadVersion, "1.11.3");
 }
 
 function rules(policies: Readonly<Record<string, string>>, namespaces: Readonly<Record<string, readonly string[]>>) {

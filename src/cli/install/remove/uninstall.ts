@@ -1,7 +1,7 @@
 /** Plans and carries out `hypercore uninstall`. The record is changed last, so a second run finishes an interrupted one. */
+import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import type { NomadVolumes } from "../../../agents/nomad/volumes.js";
 import { FEDERATION_NODES_PREFIX, KV_ROOT, SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
-import { isVersionAtLeast } from "../../../dev/binaries/program.js";
 import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
 import { deleteSkippedNodes } from "../../../features/watchdog/skipped-nodes.js";
 import { systemClock } from "../../../runtime/clock.js";
@@ -66,7 +66,7 @@ export async function removeInstall(connections: Connections, removal: Removal, 
 
   onStep(`Deleting the tokens, policies, variables and ${purges ? "volumes" : "uploaded programs"}`);
   await revokeAccess(connections, record.id);
-  if (survey.serverVersions.every((version) => isVersionAtLeast(version, "1.10")))
+  if (survey.serverVersions.every((version) => nomadHas("dynamicHostVolumes", version)))
     leftovers.push(...(await removeVolumes(nomad.volumes, purges)));
   if (purges) {
     onStep("Deleting IBRL's data in Consul");

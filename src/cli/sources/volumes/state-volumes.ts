@@ -1,8 +1,8 @@
 /** Creates and deletes the dynamic host volumes in which the sidecars of a Nomad job store their keys. */
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { NomadError } from "../../../agents/nomad/api.js";
 import type { NomadVolumes, VolumeClient } from "../../../agents/nomad/volumes.js";
-import { isVersionAtLeast } from "../../../dev/binaries/program.js";
 import type { Clock } from "../../../runtime/clock.js";
 
 export const JOB_ID = "hypercore-ibrl";
@@ -103,7 +103,7 @@ async function recordOutcome(changes: VolumeChanges, client: string, change: Pro
 }
 
 function hasDynamicVolumes({ version }: VolumeClient): boolean {
-  return isVersionAtLeast(version, "1.10");
+  return nomadHas("dynamicHostVolumes", version);
 }
 
 function canRunJob(client: VolumeClient, { datacenters, pool }: VolumeRequest): boolean {

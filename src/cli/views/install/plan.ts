@@ -1,6 +1,6 @@
 /** Words the plan of `hypercore install`. It shows no file's content and no token. */
+import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { listText } from "../../../beacon/text/figure-text.js";
-import { isVersionAtLeast } from "../../../dev/binaries/program.js";
 import { CONTROLLER_JOB, SIDECAR_JOB, type TokenRole } from "../../install/names.js";
 import type { Plan } from "../../install/plan/plan.js";
 import { itemsOf, nameOf, secretPath } from "../../install/plan/settings.js";
@@ -133,7 +133,7 @@ function rightLines({ survey, choices, parsed, controllers, volumeTask, unserved
 function tokenRisks({ survey, tasks, controllers, volumeTask, nomadVersion }: Plan) {
   const { consulHasAcls, nomadHasAcls, namespace } = survey;
   const hasSecrets = consulHasAcls || tasks.sidecar.files.size > 0;
-  const rights = isVersionAtLeast(nomadVersion, "1.9.6")
+  const rights = nomadHas("privateWorkloadIdentities", nomadVersion)
     ? "submit-job or alloc-exec"
     : "read-job, which each sidecar has,";
   return [
@@ -145,7 +145,7 @@ function tokenRisks({ survey, tasks, controllers, volumeTask, nomadVersion }: Pl
     !nomadHasAcls && hasSecrets && "Nomad has no ACLs, so anyone who reaches its API can read the tokens and files.",
     nomadHasAcls &&
       volumeTask === "creates" &&
-      !isVersionAtLeast(nomadVersion, "2.0.1") &&
+      !nomadHas("safeVolumeCreation", nomadVersion) &&
       "Before Nomad 2.0.1, the right to create volumes can give root on every client (CVE-2026-7474).",
   ];
 }
@@ -155,7 +155,7 @@ function otherRisks({ survey, choices, parsed, nomadVersion, controllers }: Plan
     choices.state === "sticky" &&
       "No client has a volume for its key. A drain can lose the key, and `nomad alloc fs` can read it. " +
         "For production, first give each client the host volume hypercore-ibrl-state.",
-    !isVersionAtLeast(nomadVersion, "1.11") &&
+    !nomadHas("systemDeployments", nomadVersion) &&
       survey.sidecarJob !== undefined &&
       "Before Nomad 1.11, a bad update reaches every client.",
     parsed.beaconEvents && "Events multiply Consul's gossip, and no uninstall can remove them.",

@@ -5,7 +5,7 @@
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { cluster, google } from "../../../../src/proto/messages.js";
 import { ANCESTOR_TABLE, ancestorDecode } from "../../../harness/ancestor-decoder.js";
 

@@ -8,7 +8,7 @@ import * as grpc from "@grpc/grpc-js";
 import { loadSync } from "@grpc/proto-loader";
 import { service as healthService } from "grpc-health-check";
 import descriptor, { type IFileDescriptorProto } from "protobufjs/ext/descriptor.js";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { ApiError } from "../../../../src/api/messages/api-error.js";
 import { callSidecar, listNodes } from "../../../../src/api/client/client.js";

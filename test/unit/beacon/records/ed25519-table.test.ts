@@ -5,7 +5,7 @@ import { createHash, createPublicKey, verify } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { hashes, Point, verify as nobleVerify } from "@noble/ed25519";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { BEACON, verifyRecord } from "../../../../src/beacon/records/envelope.js";
 import {
   verifySignature,

@@ -1,7 +1,7 @@
 /** Pins the encoding of every type of signed payload, with all optional fields and with none. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { MONTHLY_TOTAL } from "../../../../src/beacon/proofs/monthly-total.js";
 import { PROOF, PROOF_AGGREGATE } from "../../../../src/beacon/proofs/proof-record.js";
 import { USAGE } from "../../../../src/beacon/proofs/usage-record.js";

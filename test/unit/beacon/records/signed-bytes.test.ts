@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { getPublicKeyAsync, signAsync, verifyAsync } from "@noble/ed25519";
 import { BEACON, signRecord, verifyStatement } from "../../../../src/beacon/records/envelope.js";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { ibrl } from "../../../../src/proto/messages.js";
 import { missing, testUnless } from "../../../harness/needs.js";
 import { beacon, identity } from "../../../harness/records.js";

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type CommandFlags, API_ADVICE, CONSUL_ADVICE, describeFailure } from "../../../../src/cli/command/failure.js";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 
 const { commands } = JSON.parse(readFileSync(join(projectRoot(), "oclif.manifest.json"), "utf8")) as {
   commands: Record<string, { flags: CommandFlags["flags"] }>;

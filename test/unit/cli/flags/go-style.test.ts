@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { BaseCommand } from "../../../../src/cli/command/base-command.js";
 import { suggestCommands } from "../../../../src/cli/command/not-found.js";
 import { type FlagShape, normalizeArgv } from "../../../../src/cli/flags/go-style.js";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 
 const { commands } = JSON.parse(readFileSync(join(projectRoot(), "oclif.manifest.json"), "utf8")) as {
   commands: Record<string, { flags: Record<string, FlagShape>; args: object }>;

@@ -10,7 +10,7 @@ import { zipSync } from "fflate";
 import { type Binary, findBinary, pinnedVersion } from "../../../../src/dev/binaries/binaries.js";
 import { cacheDirectory } from "../../../../src/dev/binaries/cache.js";
 import { RELEASES, type Releases } from "../../../../src/dev/binaries/release.js";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import type { Progress } from "../../../../src/dev/progress.js";
 import { tempDir } from "../../../harness/temp-dir.js";
 

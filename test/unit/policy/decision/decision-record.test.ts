@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { verifyStatement, signRecord } from "../../../../src/beacon/records/envelope.js";
 import { TRUST_STATES } from "../../../../src/beacon/trust/trust-state.js";
 import { type Candidate, CANDIDATE_LINK_STATES } from "../../../../src/policy/evaluate/candidate.js";

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { bareCandidate, candidate, decideOver, policyFile } from "../../../harness/candidates.js";
 import { JsonEvaluator } from "../../../../src/policy/evaluate/json-evaluator.js";
 

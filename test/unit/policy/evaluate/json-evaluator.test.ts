@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import type { Candidate, CandidateLink } from "../../../../src/policy/evaluate/candidate.js";
 import { decide, type Decision, type Policies } from "../../../../src/policy/decide.js";
 import { DECISION } from "../../../../src/policy/decision/decision-codec.js";

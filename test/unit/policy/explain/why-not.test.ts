@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { WasmEvaluator } from "../../../../src/policy/wasm/wasm-evaluator.js";
 import { whyNot } from "../../../../src/policy/explain/why-not.js";
 import { whyNotDocument, whyNotText } from "../../../../src/cli/views/work/ranking.js";

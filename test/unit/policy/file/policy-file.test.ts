@@ -5,7 +5,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import fc from "fast-check";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { readPolicy } from "../../../../src/policy/file/policy-file.js";
 import { openPolicy } from "../../../../src/policy/open-policy.js";
 import { policySchema } from "../../../../src/policy/file/policy-schema.js";

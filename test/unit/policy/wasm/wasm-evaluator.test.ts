@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { TRUST_STATES } from "../../../../src/beacon/trust/trust-state.js";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import type { Decision } from "../../../../src/policy/decide.js";
 import { DECISION } from "../../../../src/policy/decision/decision-codec.js";
 import { verifyDecision, signDecision } from "../../../../src/policy/decision/decision-document.js";

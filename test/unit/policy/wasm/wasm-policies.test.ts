@@ -3,7 +3,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { decodeVerdicts, encodeBatch, type WasmCandidate } from "../../../../src/policy/wasm/wasm-abi.js";
 import { WasmHost } from "../../../../src/policy/wasm/wasm-host.js";
 import { missing, testUnless } from "../../../harness/needs.js";

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
-import { projectRoot } from "../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../src/runtime/project-root.js";
 import type { Member, NodeCoordinate } from "../../../../src/agents/consul/api.js";
 import {
   isInitialCoordinate,

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import type { Examination } from "../../../../../src/cli/doctor/examine.js";
 import { doctorDocument, doctorText } from "../../../../../src/cli/views/doctor/output.js";
-import { projectRoot } from "../../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../../src/runtime/project-root.js";
 import { type SimulatedMember, simulateDoctor } from "../../../../harness/simulated-doctor.js";
 
 const PIPE = { columns: Infinity, color: false };

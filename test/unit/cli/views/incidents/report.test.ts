@@ -9,7 +9,7 @@ import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { reportDocument } from "../../../../../src/cli/views/incidents/report-document.js";
 import { asStored } from "../../../features/incidents/some-faults.js";
 import { linkedView, linkReportAbout } from "../../../../harness/links.js";
-import { projectRoot } from "../../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../../src/runtime/project-root.js";
 import { NOW_MS } from "../../../../harness/records.js";
 import { type PlacedFault, silencedCluster } from "../../../../harness/silenced-cluster.js";
 

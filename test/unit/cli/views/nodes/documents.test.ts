@@ -4,7 +4,7 @@ import { Ajv2020 } from "ajv/dist/2020.js";
 import { TRUST_STATES } from "../../../../../src/beacon/trust/trust-state.js";
 import { metricsDocument, listDocument } from "../../../../../src/cli/views/nodes/documents.js";
 import { safeJson } from "../../../../../src/cli/terminal/printable.js";
-import { projectRoot } from "../../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../../src/runtime/project-root.js";
 import { withNetworkValues } from "../../../../../src/beacon/quality/peer-measurements.js";
 import { linkReportAbout, linkedView } from "../../../../harness/links.js";
 import { bareView, fullView, type OptionalBeaconField, unobserved } from "../../../../harness/node-views.js";

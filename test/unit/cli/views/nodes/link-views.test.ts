@@ -18,7 +18,7 @@ import { linksDocument } from "../../../../../src/cli/views/nodes/link-document.
 import { LINK_COLUMNS, linkTable, sortLinksWorstFirst } from "../../../../../src/cli/views/nodes/link-list.js";
 import { linkMatrix } from "../../../../../src/cli/views/nodes/link-matrix.js";
 import { safeJson } from "../../../../../src/cli/terminal/printable.js";
-import { projectRoot } from "../../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../../src/runtime/project-root.js";
 import {
   bothEnds,
   coordinateAt,

@@ -16,7 +16,7 @@ import {
   diagnoseUnansweredRun,
   type SidecarReport,
 } from "../../../../../src/cli/views/probe/probe-problem.js";
-import { projectRoot } from "../../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../../src/runtime/project-root.js";
 import { sidecarCannotProbeText } from "../../../../../src/cli/earlier-releases.js";
 
 const target: ProbedTarget = {

@@ -5,7 +5,7 @@ import { jest } from "@jest/globals";
 import { Config } from "@oclif/core";
 import { hashChainBreaks, readStatementsFromFile } from "../../../../../src/cli/local/usage-statements.js";
 import ClusterUsage from "../../../../../src/commands/cluster/usage.js";
-import { projectRoot } from "../../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../../src/runtime/project-root.js";
 import { femtoUsdText, usageDocument } from "../../../../../src/cli/views/work/usage.js";
 import { usageCsv } from "../../../../../src/cli/views/work/usage-csv.js";
 import { usageTable } from "../../../../../src/cli/views/work/usage-table.js";

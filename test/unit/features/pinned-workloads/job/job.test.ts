@@ -5,7 +5,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { decodeState, encodeState } from "../../../../../src/beacon/records/codecs/state-codec.js";
-import { projectRoot } from "../../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../../src/runtime/project-root.js";
 import {
   type JobMeta,
   encodeJobMeta,

@@ -15,7 +15,7 @@ import {
   wasLastClusterPolicy,
 } from "../../../../../src/features/placement/earlier-releases.js";
 import { SettingsError } from "../../../../../src/runtime/settings/settings.js";
-import { projectRoot } from "../../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../../src/runtime/project-root.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";
 import { identity, NOW_MS, state, verifiedState } from "../../../../harness/records.js";
 import { tempDir } from "../../../../harness/temp-dir.js";

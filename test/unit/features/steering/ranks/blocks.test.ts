@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { projectRoot } from "../../../../../src/dev/project-root.js";
+import { projectRoot } from "../../../../../src/runtime/project-root.js";
 import { followComment, rankBlocks } from "../../../../../src/features/steering/ranks/blocks.js";
 
 const unindented = (text: string) => text.replace(/^ +/gm, "");

@@ -1,8 +1,8 @@
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { packProgram } from "../../../../src/dev/binaries/program-archive.js";
-import { tempDir } from "../../../harness/temp-dir.js";
+import { packProgram } from "../../../src/runtime/program-archive.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
 const FILES = [
   "package.json",

@@ -1,11 +1,12 @@
 /** Provides the Node.js for Linux that the tarballs and the Debian packages contain. */
+import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { DevError } from "../dev-error.js";
-import { execute } from "./program.js";
+import { promisify } from "node:util";
+import { CommandError } from "../command/command-error.js";
 
 export type NodeArchitecture = keyof typeof NODE_JS.integrity;
 
@@ -18,6 +19,7 @@ export const NODE_JS = {
   },
 };
 const MAX_PROGRAM_BYTES = 256 * 1024 * 1024;
+const execute = promisify(execFile);
 
 /** Downloads the pinned npm package, which has package/bin/node, into the directory. Returns the path of its archive. */
 export async function downloadNodeJs(architecture: NodeArchitecture, directory: string): Promise<string> {
@@ -32,7 +34,7 @@ export async function downloadNodeJs(architecture: NodeArchitecture, directory: 
 
 /**
  * Returns the program `node`: that of this unpacked tarball, of a tarball that `npm run package` has made, or from the
- * npm registry. Without the registry, the running one can do. Rejects with DevError.
+ * npm registry. Without the registry, the running one can do. Rejects with CommandError.
  */
 export async function nodeJsFor(architecture: NodeArchitecture, project: string, note: (text: string) => void) {
   const isSameMachine = process.platform === "linux" && process.arch === architecture;
@@ -52,7 +54,7 @@ export async function nodeJsFor(architecture: NodeArchitecture, project: string,
       ([name, value]) => name.startsWith("node_shared") && String(value) === "true",
     );
     if (!isSameMachine || !isSelfContained)
-      throw new DevError(
+      throw new CommandError(
         "binary-missing",
         `${problem}: ${(error as Error).message.trim()}\nRun the command of an unpacked tarball, or use --url.`,
       );
