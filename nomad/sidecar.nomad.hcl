@@ -1,3 +1,5 @@
+# This file is kept for installs of earlier releases. `hypercore install` uses jobs/sidecar.nomad.hcl instead.
+#
 # Runs the sidecar on every host, as a Nomad system job:
 #
 #   nomad job run -var-file=sidecar.vars.hcl sidecar.nomad.hcl
