@@ -37,7 +37,7 @@ variable "volume_flags" {
 }
 
 locals {
-  is_uploaded = values(var.tarballs)[0].url == ""
+  is_uploaded = length(compact([for tarball in var.tarballs : tarball.url if tarball.url != null])) == 0
   variable    = "nomad/jobs/hypercore-ibrl-controller/controller"
   controller = {
     name     = "controller", count = var.controllers, memory = 384, args = ["controller"],

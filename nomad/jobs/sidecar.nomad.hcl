@@ -52,7 +52,7 @@ variable "stagger" {
 }
 
 locals {
-  is_uploaded = values(var.tarballs)[0].url == ""
+  is_uploaded = length(compact([for tarball in var.tarballs : tarball.url if tarball.url != null])) == 0
   state_dir   = var.state == "sticky" ? "/alloc/data/ibrl" : "/var/lib/hypercore-ibrl"
   volumes     = merge(var.state == "sticky" ? {} : { state = local.state_dir }, local.is_uploaded ? { program = "/program" } : {})
   variable    = "nomad/jobs/hypercore-ibrl/sidecar"

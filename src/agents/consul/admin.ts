@@ -9,6 +9,13 @@ import { MAX_LIST_RESPONSE_BYTES, Transport } from "./transport.js";
 
 export type ConsulAdmin = ReturnType<typeof connectConsulAdmin>;
 
+export interface ConsulAgentConfig {
+  httpPort: number | undefined;
+  httpsPort: number | undefined;
+  wantsClientCertificate: boolean;
+  usesConnectCa: boolean;
+}
+
 /** Throws SettingsError if a certificate file cannot be used. Every call rejects only with ConsulError. */
 export function connectConsulAdmin(settings: ConsulSettings) {
   const transport = new Transport(settings, { retriesRateLimit: true });
@@ -92,7 +99,7 @@ const agentConfig = json.mapped(
       isConfiguredClient: isSet("AutoConfig.Enabled"),
     }),
   ),
-  (config) => ({
+  (config): ConsulAgentConfig => ({
     httpPort: config.httpPort,
     httpsPort: config.httpsPort,
     wantsClientCertificate: config.verifiesHttps || config.verifiedHttps || config.verifiedAll,

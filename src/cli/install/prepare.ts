@@ -30,8 +30,7 @@ export async function prepareInstall(connections: Connections, request: InstallR
     survey,
     takeover,
     installId: record?.id ?? randomBytes(4).toString("hex"),
-    consulCa:
-      (await readConsulCa(connections, survey.consulAgent.usesConnectCa)) || (storedFiles.get("consul_ca") ?? ""),
+    consulCa: (await readConsulCa(connections, survey.consulAgent.usesConnectCa)) ?? storedFiles.get("consul_ca"),
   };
   const planWithKey = () => planInstall(withOperatorKey(input));
   const plan = needsOperatorKey && hasKeyFile ? planWithKey() : planInstall(input);
@@ -60,6 +59,7 @@ async function readConsulCa({ consulAdmin, consulTls: { caFile, caPath } }: Conn
     ...paths.filter((path) => existsSync(path) && statSync(path).isFile()).map((path) => readFileSync(path, "utf8")),
     ...(usesConnectCa ? await consulAdmin.connectRoots() : []),
   ];
-  const certificates = texts.join("\n").match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
+  const certificates = texts.join("\n").match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g);
+  if (certificates === null) return undefined;
   return [...new Set(certificates)].map((certificate) => `${certificate}\n`).join("");
 }

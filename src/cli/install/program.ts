@@ -8,9 +8,15 @@ import { projectRoot } from "../../runtime/project-root.js";
 import { errorMessage } from "../../runtime/error-message.js";
 import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
-import type { Tarball } from "./record.js";
+import type { Download } from "./record.js";
 
-export interface Upload extends Tarball {
+/** The program for one CPU architecture. */
+export type Tarball = Upload | Download;
+
+export interface Upload {
+  architecture: string;
+  /** The checksum of the uncompressed archive. */
+  sha256: string;
   /** The archive is compressed only if a client lacks it. */
   compressed(): Promise<{ bytes: Buffer; sha256: string }>;
 }
@@ -32,19 +38,18 @@ export async function packUpload(architecture: string, note: (text: string) => v
   let compressed: ReturnType<Upload["compressed"]> | undefined;
   return {
     architecture,
-    url: "",
     sha256: sha256Of(archive),
     compressed: () => (compressed ??= compress()),
   };
 }
 
 /** Pairs the values of --url and --sha256. Without checksums, it downloads the tarballs to compute them. */
-export async function resolveDownloads(urls: readonly string[], checksums: readonly string[]): Promise<Tarball[]> {
+export async function resolveDownloads(urls: readonly string[], checksums: readonly string[]): Promise<Download[]> {
   if (checksums.length > 0 && checksums.length !== urls.length)
     throw new UsageError("Give one --sha256 for each --url, in the same order.");
   if (checksums.some((checksum) => !/^[\da-f]{64}$/i.test(checksum)))
     throw new UsageError("--sha256 must be 64 hex digits, as in the file SHA256SUMS.");
-  const tarballs: Tarball[] = [];
+  const tarballs: Download[] = [];
   for (const [index, url] of urls.entries()) {
     if (!/^([a-z\d]+::)?[a-z\d]+:\/\/\S+$/i.test(url))
       throw new UsageError("--url must be a URL, such as https://HOST/FILE.");

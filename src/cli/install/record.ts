@@ -7,12 +7,11 @@ import { CommandError } from "../command/command-error.js";
 /** The path is outside nomad/jobs/, so no task can read it. */
 export const RECORD_VARIABLE = "hypercore-ibrl/install";
 
-export type Tarball = RecordOf<typeof tarballFields>;
-const tarballFields = {
+export type Download = RecordOf<typeof downloadFields>;
+const downloadFields = {
   /** This is Nomad's name of the CPU architecture. */
   architecture: json.text,
-  /** The URL is empty if the program is uploaded. The checksum is then that of the uncompressed archive. */
-  url: json.string,
+  url: json.text,
   sha256: json.text,
 };
 
@@ -31,7 +30,7 @@ const choiceFields = {
   stagger: json.text,
   state: stringEnum(["volume", "sticky"]),
   /** The list is empty if the program is uploaded. */
-  downloads: json.array(json.object(tarballFields)),
+  downloads: json.array(json.object(downloadFields)),
   /** The operator has allowed a task to create volumes, whatever Nomad's version. */
   mayCreateVolumes: json.boolean,
 };

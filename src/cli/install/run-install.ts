@@ -16,8 +16,7 @@ import type { InstallRequest } from "./plan/choices.js";
 import { jobFilesOf } from "./plan/job-files.js";
 import type { Plan } from "./plan/plan.js";
 import { prepareInstall } from "./prepare.js";
-import { packUpload, resolveDownloads, type Upload } from "./program.js";
-import type { Tarball } from "./record.js";
+import { packUpload, resolveDownloads, type Tarball, type Upload } from "./program.js";
 import { manualLeftovers } from "./remove/leftovers.js";
 
 interface InstallFlags {

@@ -1,8 +1,10 @@
 /** Reads what `hypercore install` and `uninstall` must know about a cluster. It changes nothing. */
+import type { ConsulAgentConfig } from "../../agents/consul/admin.js";
+import type { CatalogNode } from "../../agents/consul/api.js";
 import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
-import type { ClientDetails } from "../../agents/nomad/admin/clients.js";
+import type { ClientDetails, PortUse } from "../../agents/nomad/admin/clients.js";
 import type { NomadAdmin } from "../../agents/nomad/admin/connect.js";
-import type { SubmittedJob } from "../../agents/nomad/admin/jobs.js";
+import type { SubmittedJob, TaskAllocation } from "../../agents/nomad/admin/jobs.js";
 import { decodeJobMeta, JOB_PREFIX } from "../../agents/nomad/job-meta.js";
 import { CHECK_ID } from "../../beacon/records/consul-documents.js";
 import { leaderLockKey } from "../../features/placement/leader/leader-lock.js";
@@ -12,15 +14,42 @@ import { CommandError } from "../command/command-error.js";
 import { readCluster } from "../sources/consul-reader.js";
 import type { Connections } from "./connections.js";
 import { CONTROLLER_JOB, INSTALL_ID_META, MANUAL_VARIABLES, SECRETS_VARIABLES, SIDECAR_JOB } from "./names.js";
-import { readRecord } from "./record.js";
+import { type InstallRecord, readRecord } from "./record.js";
 
 const MAX_CONCURRENT_READS = 8;
 const LIVENESS_CHECKS = new Set(["serfHealth", CHECK_ID]);
 
-export type Survey = Awaited<ReturnType<typeof surveyCluster>>;
+export interface Survey extends Pick<
+  Connections,
+  "namespace" | "datacenter" | "consulVersion" | "consulHasAcls" | "nomadHasAcls"
+> {
+  consulAgent: ConsulAgentConfig;
+  consulNodes: readonly CatalogNode[];
+  serverVersions: readonly string[];
+  namespaces: readonly string[];
+  record: InstallRecord | undefined;
+  clients: readonly ClientDetails[];
+  portUses: readonly PortUse[];
+  /** The allocations of the sidecar job, even if an operator submitted that job by hand. */
+  allocations: readonly TaskAllocation[];
+  sidecarJob: SubmittedJob | undefined;
+  controllerJob: SubmittedJob | undefined;
+  ownsSidecarJob: boolean;
+  ownsControllerJob: boolean;
+  /** The items of the jobs' Nomad variables, by path. */
+  variables: ReadonlyMap<string, ReadonlyMap<string, string>>;
+  /** The value of the placement leader's lock, if the lock is held. */
+  leaderLock: Uint8Array | undefined;
+  spawnedWorkloads: readonly string[];
+  /** The namespaces with jobs that ask to be moved. */
+  movingNamespaces: readonly string[];
+  /** The Consul nodes whose sidecar runs outside the job. */
+  otherSidecars: readonly string[];
+  otherPlacers: readonly string[];
+}
 
 /** Rejects with CommandError if IBRL is installed elsewhere in the region, and with the errors of both clients. */
-export async function surveyCluster(connections: Connections) {
+export async function surveyCluster(connections: Connections): Promise<Survey> {
   const { consul, consulAdmin, nomad, namespace, datacenter, consulVersion, consulHasAcls, nomadHasAcls } = connections;
   const elsewhere = (await nomad.jobsInAnyNamespace(SIDECAR_JOB)).find(
     (job) => job.jobId === SIDECAR_JOB && job.namespace !== namespace,
@@ -60,17 +89,14 @@ export async function surveyCluster(connections: Connections) {
     record,
     clients,
     portUses: await nomad.portUses(),
-    /** These are the allocations of the sidecar's job, whoever submitted it. */
     allocations,
     sidecarJob,
     controllerJob,
     ownsSidecarJob: isOwn(sidecarJob),
     ownsControllerJob: isOwn(controllerJob),
     variables: await readVariables(nomad),
-    /** This is the value of the placement leader's lock, if somebody holds it. */
     leaderLock: lock.value?.session === undefined ? undefined : lock.value.value,
     spawnedWorkloads: await readSpawnedWorkloads(nomad),
-    /** These namespaces have jobs that ask to be moved. */
     movingNamespaces: [...new Set(movingJobs.flat().map((job) => job.namespace))].sort(),
     ...(await readOtherSidecars(connections, jobNodes)),
   };

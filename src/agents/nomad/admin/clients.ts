@@ -5,7 +5,31 @@ import { jobRead, nodePath, type SendNomadCall } from "../call.js";
 import { decodeNode, stringMap } from "../decode.js";
 import { listedClientFields } from "../eligibility.js";
 
-export type ClientDetails = ReturnType<typeof decodeClient>;
+export interface ClientDetails {
+  id: string;
+  name: string;
+  isReady: boolean;
+  isEligible: boolean;
+  datacenter: string;
+  pool: string;
+  zone: string | undefined;
+  meta: ReadonlyMap<string, string>;
+  version: string;
+  architecture: string;
+  consulNode: string | undefined;
+  consulDatacenter: string | undefined;
+  hasExecDriver: boolean;
+  hasVolumePlugin: boolean;
+  /** The kind of each host volume, by the volume's name. */
+  volumes: ReadonlyMap<string, "static" | "dynamic">;
+  reservedPorts: readonly { first: number; last: number }[];
+}
+
+export interface PortUse {
+  clientId: string;
+  jobId: string;
+  ports: readonly number[];
+}
 
 export function clientCalls(send: SendNomadCall) {
   return {
@@ -29,18 +53,23 @@ const portRanges = json.mapped(json.stringOrEmpty, (list) =>
   })),
 );
 
+/** Only a dynamic host volume has an ID. */
+const volumeKind = json.property(
+  "ID",
+  json.field((id): "static" | "dynamic" => (id ? "dynamic" : "static")),
+);
+
 const client = json.object({
   ...listedClientFields,
   name: json.at("Name", json.text),
   attributes: json.at("Attributes", stringMap),
   meta: json.at("Meta", stringMap),
   hasExecDriver: json.at("Drivers.exec.Healthy", json.equals(true)),
-  /** The map has the ID of each dynamic host volume by its name, and an empty ID for a static one. */
-  volumes: json.at("HostVolumes", json.mapOf(json.property("ID", json.stringOrEmpty))),
+  volumes: json.at("HostVolumes", json.mapOf(volumeKind)),
   reservedPorts: json.at("ReservedResources.Networks.ReservedHostPorts", portRanges),
 });
 
-function decodeClient(value: unknown, index?: string) {
+function decodeClient(value: unknown, index?: string): ClientDetails {
   const { attributes, ...details } = client.read(value);
   return {
     ...details,

@@ -58,8 +58,8 @@ export class Supply {
     const pending = plan.clients.capable.filter(({ id, isReady }) => isReady && !this.hasVolumes(id));
     const lacking = new Set<string>();
     for (const name of names) {
-      // A static volume has no ID. A client reports a deleted dynamic one for some seconds, so Nomad's list decides.
-      const dynamic = pending.filter(({ volumes }) => volumes.get(name) !== "");
+      // A client reports a deleted dynamic volume for some seconds, so Nomad's list decides.
+      const dynamic = pending.filter(({ volumes }) => volumes.get(name) !== "static");
       const states = new Map(
         (dynamic.length === 0 ? [] : await nomad.volumes.named(name)).map((one) => [one.clientId, one.state]),
       );

@@ -1,7 +1,7 @@
 /** Applies the flags of `hypercore install` to the choices of the earlier run, or to the defaults of a new install. */
 import { UsageError } from "../../command/failure.js";
 import { STATE_VOLUME } from "../names.js";
-import type { Choices, Tarball } from "../record.js";
+import type { Choices, Download } from "../record.js";
 import type { Survey } from "../survey.js";
 import { changeSettings, type Files, portChange, type Settings, withHealthPort } from "./settings.js";
 
@@ -16,7 +16,7 @@ export interface InstallRequest {
   pool?: string | undefined;
   /** Each entry is a client's name, or the beginning of its ID. */
   exclude?: readonly string[] | undefined;
-  downloads?: readonly Tarball[] | undefined;
+  downloads?: readonly Download[] | undefined;
   mayCreateVolumes?: boolean | undefined;
 }
 
@@ -92,6 +92,9 @@ function clientIds(wanted: string, { clients }: Survey): string[] {
 function clientsWithOwnSidecar({ clients, otherSidecars, allocations }: Survey): string[] {
   return clients
     .filter(({ isReady, consulNode = "" }) => isReady && otherSidecars.includes(consulNode))
-    .filter(({ id, volumes }) => !volumes.get(STATE_VOLUME) && !allocations.some(({ clientId }) => clientId === id))
+    .filter(
+      ({ id, volumes }) =>
+        volumes.get(STATE_VOLUME) !== "dynamic" && !allocations.some(({ clientId }) => clientId === id),
+    )
     .map(({ id }) => id);
 }

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { JobFile } from "../../../agents/nomad/admin/jobs.js";
 import { projectRoot } from "../../../runtime/project-root.js";
 import type { TokenRole } from "../names.js";
-import type { Tarball } from "../record.js";
+import type { Tarball } from "../program.js";
 import type { Plan } from "./plan.js";
 
 /**
@@ -33,7 +33,9 @@ export function jobFilesOf(plan: Plan, tarballs: readonly Tarball[], versions: S
           excluded,
           priority,
         },
-        tarballs: Object.fromEntries(tarballs.map(({ architecture, ...tarball }) => [architecture, tarball])),
+        tarballs: Object.fromEntries(
+          tarballs.map((one) => [one.architecture, { url: "url" in one ? one.url : null, sha256: one.sha256 }]),
+        ),
         settings,
         secrets: [...tokenItems, ...files.keys()],
         ...variables,

@@ -6,23 +6,60 @@ import { STATE_VOLUME, type TokenRole } from "../names.js";
 import type { Choices } from "../record.js";
 import type { Survey } from "../survey.js";
 import type { Configuration } from "./choices.js";
-import { selectClients } from "./clients.js";
-import { rightsOf, type VolumeTask } from "./rights.js";
-import { itemsOf, listenersOf, parseSettings, secretPath, type Settings, splitSettings } from "./settings.js";
+import { type ClientSelection, selectClients } from "./clients.js";
+import { type Rights, rightsOf, type VolumeTask } from "./rights.js";
+import {
+  type Files,
+  itemsOf,
+  type Listeners,
+  listenersOf,
+  type ParsedSettings,
+  parseSettings,
+  secretPath,
+  type Settings,
+  splitSettings,
+} from "./settings.js";
 import type { Takeover } from "./takeover.js";
 
-export type Plan = ReturnType<typeof planInstall>;
+export interface Plan {
+  survey: Survey;
+  installId: string;
+  takeover: Takeover | undefined;
+  choices: Choices;
+  parsed: ParsedSettings;
+  clients: ClientSelection;
+  /** The oldest version among the servers and the clients that can run the job. */
+  nomadVersion: string;
+  rights: Rights;
+  listeners: Listeners;
+  tasks: Readonly<Record<TokenRole, TaskPlan>>;
+  controllers: number;
+  volumeTask: VolumeTask;
+  /** Jobs in these namespaces ask to be moved, but the controllers lack the permission. */
+  unservedNamespaces: readonly string[];
+  expectsRanks: boolean;
+  /** A new client gets its sidecar without another run of the command. */
+  newClientsJoin: boolean;
+  /** A client that Nomad has marked as down needs another run when it returns. */
+  rebootsNeedInstall: boolean;
+}
+
+export interface TaskPlan {
+  settings: Settings;
+  files: Files;
+  tokenItems: readonly string[];
+}
 
 export interface PlanInput extends Configuration {
   survey: Survey;
   installId: string;
   takeover: Takeover | undefined;
   /** The clients' Consul agents have certificates from these CAs, unless a setting names others. */
-  consulCa: string;
+  consulCa: string | undefined;
 }
 
 /** Throws SettingsError or BindError if a sidecar would refuse the settings. */
-export function planInstall({ survey, installId, takeover, choices, files, consulCa }: PlanInput) {
+export function planInstall({ survey, installId, takeover, choices, files, consulCa }: PlanInput): Plan {
   const parsed = parseSettings(choices.settings, files);
   const clients = selectClients(survey, choices);
   const versions = [...survey.serverVersions, ...clients.capable.map(({ version }) => version)];
@@ -38,9 +75,9 @@ export function planInstall({ survey, installId, takeover, choices, files, consu
     writesMetadata: parsed.nomadMetadata,
     volumeTask,
   });
-  const needsCa = choices.settings["CONSUL_HTTP_ADDR"]?.startsWith("https:") === true && consulCa !== "";
+  const needsCa = choices.settings["CONSUL_HTTP_ADDR"]?.startsWith("https:") === true && consulCa !== undefined;
   const isCaGiven = "CONSUL_CACERT" in choices.settings;
-  const allFiles = isCaGiven ? files : new Map([...files, ["consul_ca", consulCa]]);
+  const allFiles = isCaGiven || !needsCa ? files : new Map([...files, ["consul_ca", consulCa]]);
   const split = splitSettings({
     ...(needsCa && { CONSUL_CACERT: secretPath("consul_ca") }),
     ...(survey.consulHasAcls && { CONSUL_HTTP_TOKEN_FILE: secretPath("consul_token") }),
@@ -61,7 +98,6 @@ export function planInstall({ survey, installId, takeover, choices, files, consu
     choices,
     parsed,
     clients,
-    /** This is the oldest version among the servers, and the clients that can run the job. */
     nomadVersion,
     rights,
     listeners: listenersOf(choices.settings, parsed),
@@ -72,7 +108,6 @@ export function planInstall({ survey, installId, takeover, choices, files, consu
     /** Two controllers cannot share a client. */
     controllers: hasPlacement ? Math.min(2, clients.wanted.length) : 0,
     volumeTask,
-    /** The controllers may not move the jobs in these namespaces that ask for it. */
     unservedNamespaces:
       hasPlacement && survey.nomadHasAcls
         ? survey.movingNamespaces.filter((name) => name !== survey.namespace && !followNamespaces.includes(name))
@@ -91,7 +126,7 @@ const numbersOf = (version: string) => /^[\d.]*\d/.exec(version)?.[0] ?? "0";
 function usesDynamicState({ clients }: Survey, { state }: Choices): boolean {
   return (
     state === "volume" &&
-    clients.some(({ hasVolumePlugin, volumes }) => hasVolumePlugin && volumes.get(STATE_VOLUME) !== "")
+    clients.some(({ hasVolumePlugin, volumes }) => hasVolumePlugin && volumes.get(STATE_VOLUME) !== "static")
   );
 }
 

@@ -199,8 +199,17 @@ export function portChange(settings: Settings, listener: "grpc" | "http" | "prob
   return [variable, address.replace(/:\d+$/, `:${port}`)];
 }
 
-/** Returns the ports that the job must reserve, and where Nomad checks the sidecar's health. */
-export function listenersOf(settings: Settings, { grpcBind, httpBind, healthBind, probeBind }: ParsedSettings) {
+export interface Listeners {
+  /** The ports that the job reserves, by name. */
+  ports: Readonly<Record<string, number>>;
+  /** The address and the port's name for Nomad's health check. */
+  check: { address: string; port: string };
+}
+
+export function listenersOf(
+  settings: Settings,
+  { grpcBind, httpBind, healthBind, probeBind }: ParsedSettings,
+): Listeners {
   const ports: Record<string, number> = {
     grpc: grpcBind.port,
     http: httpBind.port,

@@ -55,7 +55,7 @@ export function readTakeover(
   ];
   if (survey.consulHasAcls && !hasSharedToken && sidecar?.env.get("CONSUL_HTTP_TOKEN_FILE"))
     obstacles.push({ text: "Each node has its own Consul token, and this install would give all nodes the same one." });
-  const hasDynamicState = survey.clients.some((client) => client.volumes.get(STATE_VOLUME));
+  const hasDynamicState = survey.clients.some((client) => client.volumes.get(STATE_VOLUME) === "dynamic");
   const createsVolumes = volumes !== undefined && !volumes.args.includes("--restore-only");
   return {
     choices: {

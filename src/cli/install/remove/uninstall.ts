@@ -13,16 +13,25 @@ import { revokeAccess } from "../apply/access.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, PROGRAM_VOLUME, SIDECAR_JOB, STATE_VOLUME } from "../names.js";
 import { spawnedWorkloadRefusal } from "../plan/refusals.js";
-import { RECORD_VARIABLE, writeRecord } from "../record.js";
-import { surveyCluster } from "../survey.js";
+import { type InstallRecord, RECORD_VARIABLE, writeRecord } from "../record.js";
+import { type Survey, surveyCluster } from "../survey.js";
 import { endPlacement, type Leftover } from "./end-placement.js";
 import { manualLeftovers } from "./leftovers.js";
 import { purgeJob } from "./purge-job.js";
 
-export type Removal = NonNullable<Awaited<ReturnType<typeof planRemoval>>>;
+export interface Removal {
+  survey: Survey;
+  record: InstallRecord;
+  purges: boolean;
+  /** The operator has replaced the sidecar job with the job file of an earlier release. */
+  isReplaced: boolean;
+  endsRanks: boolean;
+  /** The users' jobs that name a rank. */
+  steeredJobs: readonly { namespace: string; jobId: string }[];
+}
 
 /** Returns undefined if nothing is installed. Rejects with CommandError, which lists every reason against it. */
-export async function planRemoval(connections: Connections, purges: boolean) {
+export async function planRemoval(connections: Connections, purges: boolean): Promise<Removal | undefined> {
   const { nomad } = connections;
   const survey = await surveyCluster(connections);
   const { record, otherSidecars, otherPlacers } = survey;

@@ -30,17 +30,21 @@ async function leadAndDie(model: EligibilityModel, mode: "on" | "dry-run" = "on"
 const phases = async (model: EligibilityModel) => (await model.ledger()).notes.map(({ phase }) => phase);
 
 describe("endPlacement", () => {
-  test.each<[string, (model: EligibilityModel) => void, number[]]>([
-    ["has done nothing", () => {}, [12, 13]],
-    ["has drained one of them", (model) => model.drain(7), [7, 12, 13]],
-    ["is draining one of them", (model) => (model.client(7).isDraining = true), [7, 12, 13]],
-    [
-      "has made one of them eligible and ineligible again",
-      (model) => [true, false].forEach((isEligible) => model.setEligible(model.client(7), isEligible)),
-      [7, 12, 13],
-    ],
-    ["has purged one of them", (model) => model.failures.set("read client-3", "not-found"), [3, 12, 13]],
-  ])("makes the leader's clients eligible, and no others, if the operator %s", async (_, operate, left) => {
+  test.each<{ title: string; operate: (model: EligibilityModel) => void; left: number[] }>([
+    { title: "has done nothing", operate: () => {}, left: [12, 13] },
+    { title: "has drained one of them", operate: (model) => model.drain(7), left: [7, 12, 13] },
+    { title: "is draining one of them", operate: (model) => (model.client(7).isDraining = true), left: [7, 12, 13] },
+    {
+      title: "has made one of them eligible and ineligible again",
+      operate: (model) => [true, false].forEach((isEligible) => model.setEligible(model.client(7), isEligible)),
+      left: [7, 12, 13],
+    },
+    {
+      title: "has purged one of them",
+      operate: (model) => model.failures.set("read client-3", "not-found"),
+      left: [3, 12, 13],
+    },
+  ])("makes the leader's clients eligible, and no others, if the operator $title", async ({ operate, left }) => {
     const model = cluster();
     await leadAndDie(model);
     expect(model.ineligible).toEqual([3, 7, 12, 13]);

@@ -12,7 +12,7 @@ import { planText } from "../../../../src/cli/views/install/plan.js";
 import { tempDir } from "../../../harness/temp-dir.js";
 
 const DOWNLOAD = { architecture: "amd64", url: "https://files.example.com/ibrl.tar.gz", sha256: "a".repeat(64) };
-const STATIC_VOLUME = new Map([["hypercore-ibrl-state", ""]]);
+const STATIC_VOLUME = new Map([["hypercore-ibrl-state", "static" as const]]);
 
 function client(name: string, more: Partial<ClientDetails> = {}): ClientDetails {
   return {
@@ -95,17 +95,22 @@ function planned(facts: Partial<Survey> = {}, { set = {}, ...flags }: Flags = {}
 
 describe("planInstall: rights", () => {
   test.each([
-    ["1.10.5", false, "none"],
-    ["1.11.3", false, "restores"],
-    ["2.0.1", false, "restores"],
-    ["1.11.3", true, "creates"],
-    ["2.0.2+ent", false, "creates"],
-  ])("on Nomad %s with ACLs and a URL, --create-volumes=%s gives a task that %s", (version, mayCreateVolumes, task) => {
-    const plan = planned(onNomad(version), { downloads: [DOWNLOAD], mayCreateVolumes });
-    expect([plan.volumeTask, plan.newClientsJoin]).toEqual([task, task === "creates"]);
-    expect(plan.nomadRules.includes("host-volume-create")).toBe(task === "creates");
-    expect(plan.nomadRules).not.toMatch(/alloc-exec|host-volume-(delete|write)/);
-  });
+    { version: "1.10.5", mayCreateVolumes: false, task: "none" },
+    { version: "1.11.3", mayCreateVolumes: false, task: "restores" },
+    { version: "2.0.1", mayCreateVolumes: false, task: "restores" },
+    { version: "1.11.3", mayCreateVolumes: true, task: "creates" },
+    { version: "2.0.2+ent", mayCreateVolumes: false, task: "creates" },
+  ])(
+    "on Nomad $version with ACLs and a URL, --create-volumes=$mayCreateVolumes gives a task that $task",
+    ({ version, mayCreateVolumes, task }) => {
+      const plan = planned(onNomad(version), { downloads: [DOWNLOAD], mayCreateVolumes });
+      expect(plan).toMatchObject({ volumeTask: task, newClientsJoin: task === "creates" });
+      expect(plan.nomadRules).toEqual(
+        (task === "creates" ? expect : expect.not).stringContaining("host-volume-create"),
+      );
+      expect(plan.nomadRules).not.toMatch(/alloc-exec|host-volume-(delete|write)/);
+    },
+  );
 
   test("one old client keeps the right to create volumes away, and gives the sidecars a token", () => {
     const clients = [client("a", { version: "2.0.5" }), client("b", { version: "1.11.0" })];
@@ -167,12 +172,17 @@ describe("planInstall: clients", () => {
     expect(without.text).toContain("A drain can lose the key");
   });
 
-  test.each<[string, Partial<Survey>, Flags, string]>([
-    ["a reserved port", onNomad("1.11.3", { reservedPorts: [{ first: 8_800, last: 8_900 }] }), {}, "--probe-port"],
-    ["all pools on Nomad 2.0.1", onNomad("2.0.1"), {}, "--node-pool"],
-    ["a pool without clients", {}, { pool: "edge" }, "a is in the node pool default"],
-    ["automatic volumes without a URL", {}, { mayCreateVolumes: true }, "needs --url"],
-  ])("refuses %s", (_, facts, flags, text) => {
+  test.each<{ title: string; facts: Partial<Survey>; flags: Flags; text: string }>([
+    {
+      title: "a reserved port",
+      facts: onNomad("1.11.3", { reservedPorts: [{ first: 8_800, last: 8_900 }] }),
+      flags: {},
+      text: "--probe-port",
+    },
+    { title: "all pools on Nomad 2.0.1", facts: onNomad("2.0.1"), flags: {}, text: "--node-pool" },
+    { title: "a pool without clients", facts: {}, flags: { pool: "edge" }, text: "a is in the node pool default" },
+    { title: "automatic volumes without a URL", facts: {}, flags: { mayCreateVolumes: true }, text: "needs --url" },
+  ])("refuses $title", ({ facts, flags, text }) => {
     expect(planned(facts, flags).refusals).toContain(text);
   });
 });
@@ -220,29 +230,26 @@ describe("planInstall: settings", () => {
   });
 
   test.each([
-    ["beacon-prize", "1", "Did you mean beacon-price?"],
-    ["beacon-price", "cheap", "--beacon-price"],
-    ["beacon-price-to", "moon=1", "DESTINATION=PRICE"],
-    ["nomad-policies", "policies/near.json", "is not a policy name"],
-    ["traffic-meter", "on", "--traffic-meter"],
-    ["http-bind-addr", "0.0.0.0:8001", "no TLS"],
-    ["http-bind-addr", "127.0.0.1:8000", "number of its own"],
-    ["consul-token", "secret", "every reader of the job"],
-    ["HTTPS_PROXY", "http://me:secret@proxy:3128", "every reader of the job"],
-    ["job-templates", "/etc/templates", "on each host"],
-    ["consul-client-cert", "/nowhere.pem", "/nowhere.pem"],
-  ])("refuses %s=%s", (name, value, text) => {
+    { name: "beacon-prize", value: "1", text: "Did you mean beacon-price?" },
+    { name: "beacon-price", value: "cheap", text: "--beacon-price" },
+    { name: "beacon-price-to", value: "moon=1", text: "DESTINATION=PRICE" },
+    { name: "nomad-policies", value: "policies/near.json", text: "is not a policy name" },
+    { name: "traffic-meter", value: "on", text: "--traffic-meter" },
+    { name: "http-bind-addr", value: "0.0.0.0:8001", text: "no TLS" },
+    { name: "http-bind-addr", value: "127.0.0.1:8000", text: "number of its own" },
+    { name: "consul-token", value: "secret", text: "every reader of the job" },
+    { name: "HTTPS_PROXY", value: "http://me:secret@proxy:3128", text: "every reader of the job" },
+    { name: "job-templates", value: "/etc/templates", text: "on each host" },
+    { name: "consul-client-cert", value: "/nowhere.pem", text: "/nowhere.pem" },
+  ])("refuses $name=$value", ({ name, value, text }) => {
     expect(() => planned({}, { set: { [name]: value } })).toThrow(text);
   });
 
   test("the plan suggests datacenters as zones only if zones have prices and no client has one", () => {
     const set = { "beacon-price-to": "other-zone=0.01" };
-    const suggests = (...args: Parameters<typeof planned>) => planned(...args).text.includes("--zone-from-datacenter");
-    expect([suggests({}, { set }), suggests(), suggests(onNomad("1.11.3", { zone: "z" }), { set })]).toEqual([
-      true,
-      false,
-      false,
-    ]);
+    expect(planned({}, { set }).text).toContain("--zone-from-datacenter");
+    expect(planned().text).not.toContain("--zone-from-datacenter");
+    expect(planned(onNomad("1.11.3", { zone: "z" }), { set }).text).not.toContain("--zone-from-datacenter");
   });
 });
 
@@ -253,14 +260,14 @@ describe("refusalsOf: other placers", () => {
   });
 
   test.each([
-    ["cost-optimized,*", ["cost-optimized"], true],
-    ["cost-optimized,*", [], true],
-    ["cost-optimized,*", ["cost-optimized", "near-pg", "*"], false],
-    ["low-latency,*", ["cost-optimized", "near-pg", "*"], true],
-    ["near-*,low-latency", ["low-latency", "near-pg", "near-*"], false],
-    ["near-*", ["low-latency", "near-*"], true],
-  ])("--nomad-policies %s beside a lock with %j: refused is %s", (ours, theirs, isRefused) => {
-    expect(planned(beside(...theirs), { set: { "nomad-policies": ours } }).refusals.includes("db-1")).toBe(isRefused);
+    { ours: "cost-optimized,*", theirs: ["cost-optimized"], isRefused: true },
+    { ours: "cost-optimized,*", theirs: [], isRefused: true },
+    { ours: "cost-optimized,*", theirs: ["cost-optimized", "near-pg", "*"], isRefused: false },
+    { ours: "low-latency,*", theirs: ["cost-optimized", "near-pg", "*"], isRefused: true },
+    { ours: "near-*,low-latency", theirs: ["low-latency", "near-pg", "near-*"], isRefused: false },
+    { ours: "near-*", theirs: ["low-latency", "near-*"], isRefused: true },
+  ])("--nomad-policies $ours beside a lock with $theirs: refused is $isRefused", ({ ours, theirs, isRefused }) => {
+    expect(planned(beside(...theirs), { set: { "nomad-policies": ours } }).refusals).toMatch(isRefused ? /db-1/ : /^$/);
   });
 });
 
@@ -320,19 +327,23 @@ describe("readTakeover", () => {
     expect([plan.controllers, planned(oldJob()).controllers]).toEqual([2, 0]);
   });
 
-  test.each<[string, Parameters<typeof oldJob>[0], string]>([
-    ["a token for each node", { items: ["consul_ca"] }, "its own Consul token"],
-    ["a CA on each host", { items: ["consul_token"] }, "--set consul-ca-file=FILE"],
-    ["a placer's file", { placer: { ...PLACER, IBRL_CLUSTER_POLICY: "/etc/policy.json" } }, "/etc/policy.json"],
-    [
-      "a placer's own price",
-      { placer: { ...PLACER, IBRL_BEACON_PRICE: "1" } },
-      "Only its placers have IBRL_BEACON_PRICE",
-    ],
-    ["the installed package", { task: { artifacts: [] } }, "installed on the hosts"],
-    ["another user", { task: { user: "ibrl" } }, "the user ibrl"],
-    ["a settings file", { task: { args: ["--config", "x.json"] } }, "a settings file"],
-  ])("refuses %s", (_, job, text) => {
+  test.each<{ title: string; job: Parameters<typeof oldJob>[0]; text: string }>([
+    { title: "a token for each node", job: { items: ["consul_ca"] }, text: "its own Consul token" },
+    { title: "a CA on each host", job: { items: ["consul_token"] }, text: "--set consul-ca-file=FILE" },
+    {
+      title: "a placer's file",
+      job: { placer: { ...PLACER, IBRL_CLUSTER_POLICY: "/etc/policy.json" } },
+      text: "/etc/policy.json",
+    },
+    {
+      title: "a placer's own price",
+      job: { placer: { ...PLACER, IBRL_BEACON_PRICE: "1" } },
+      text: "Only its placers have IBRL_BEACON_PRICE",
+    },
+    { title: "the installed package", job: { task: { artifacts: [] } }, text: "installed on the hosts" },
+    { title: "another user", job: { task: { user: "ibrl" } }, text: "the user ibrl" },
+    { title: "a settings file", job: { task: { args: ["--config", "x.json"] } }, text: "a settings file" },
+  ])("refuses $title", ({ job, text }) => {
     expect(planned(oldJob(job), { downloads: [] }).refusals).toContain(text);
   });
 

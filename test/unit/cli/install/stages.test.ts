@@ -7,22 +7,32 @@ const RESTARTING = withEvents(["Terminated", "Exit Code: 1"], ["Restarting", "Ta
 
 describe("taskProblem", () => {
   test.each([
-    [
-      "the driver's refusal",
-      withEvents(["Driver Failure", "no net_admin"], ["Not Restarting", "unrecoverable"]),
-      "",
-      "Driver Failure: no net_admin",
-    ],
-    ["a lack of memory", withEvents(["Terminated", "OOM Killed"], ["Restarting", ""]), "", "Terminated: OOM Killed"],
-    ["a missing program", RESTARTING, "/local/hypercore: 8: gzip: not found\n", "/local/hypercore: 8: gzip: not found"],
-    [
-      "the last warning of a log that begins within a line",
-      RESTARTING,
-      'denied"}\n{"level":"warn","msg":"no Consul","err":{"message":"refused"}}\n{"level":"info","msg":"retrying"}\n',
-      "no Consul: refused",
-    ],
-    ["nothing, if only routine events are known", RESTARTING, "", undefined],
-  ])("names %s", (_, allocation, log, problem) => {
+    {
+      title: "the driver's refusal",
+      allocation: withEvents(["Driver Failure", "no net_admin"], ["Not Restarting", "unrecoverable"]),
+      log: "",
+      problem: "Driver Failure: no net_admin",
+    },
+    {
+      title: "a lack of memory",
+      allocation: withEvents(["Terminated", "OOM Killed"], ["Restarting", ""]),
+      log: "",
+      problem: "Terminated: OOM Killed",
+    },
+    {
+      title: "a missing program",
+      allocation: RESTARTING,
+      log: "/local/hypercore: 8: gzip: not found\n",
+      problem: "/local/hypercore: 8: gzip: not found",
+    },
+    {
+      title: "the last warning of a log that begins within a line",
+      allocation: RESTARTING,
+      log: 'denied"}\n{"level":"warn","msg":"no Consul","err":{"message":"refused"}}\n{"level":"info","msg":"retrying"}\n',
+      problem: "no Consul: refused",
+    },
+    { title: "nothing, if only routine events are known", allocation: RESTARTING, log: "", problem: undefined },
+  ])("names $title", ({ allocation, log, problem }) => {
     expect(taskProblem(allocation, log)).toBe(problem);
   });
 });
@@ -38,12 +48,37 @@ describe("needsEvaluation", () => {
   const healthy = clientWith({ isWanted: true }, true);
 
   test.each([
-    ["goes on with an update whose sidecars are healthy", [healthy, waiting], true, true],
-    ["does not spread an update whose sidecar is not healthy", [starting, waiting], true, false],
-    ["does not spread an update whose sidecar has failed", [failed, waiting], true, false],
-    ["replaces a failed sidecar if there is no update to spread", [failed, healthy], false, true],
-    ["leaves Nomad alone if every client has a sidecar", [starting, healthy], false, false],
-  ])("%s", (_, clients, isUpdating, isNeeded) => {
+    {
+      title: "goes on with an update whose sidecars are healthy",
+      clients: [healthy, waiting],
+      isUpdating: true,
+      isNeeded: true,
+    },
+    {
+      title: "does not spread an update whose sidecar is not healthy",
+      clients: [starting, waiting],
+      isUpdating: true,
+      isNeeded: false,
+    },
+    {
+      title: "does not spread an update whose sidecar has failed",
+      clients: [failed, waiting],
+      isUpdating: true,
+      isNeeded: false,
+    },
+    {
+      title: "replaces a failed sidecar if there is no update to spread",
+      clients: [failed, healthy],
+      isUpdating: false,
+      isNeeded: true,
+    },
+    {
+      title: "leaves Nomad alone if every client has a sidecar",
+      clients: [starting, healthy],
+      isUpdating: false,
+      isNeeded: false,
+    },
+  ])("$title", ({ clients, isUpdating, isNeeded }) => {
     expect(needsEvaluation(clients, isUpdating)).toBe(isNeeded);
   });
 });
