@@ -1,4 +1,4 @@
-# This policy is for people who use hypercore policy put and remove, hypercore trust allow, pin and unpin, or hypercore silence add and remove. They also need the reader's policy, consul-reader.hcl.tpl.
+# This policy is for people who use hypercore policy put and remove, hypercore trust allow, pin and unpin, hypercore silence add and remove, or hypercore cluster pause and resume. They also need the reader's policy, consul-reader.hcl.tpl.
 
 # Store and remove policies, which decide where jobs run.
 key_prefix "ibrl/v1/policies/" { policy = "write" }
@@ -14,6 +14,9 @@ key_prefix "ibrl/v1/pins/{{datacenter}}/" { policy = "write" }
 
 # Add and remove silences. A person who only does that needs only this rule. Never give it to a sidecar.
 key_prefix "ibrl/v1/silences/{{datacenter}}/" { policy = "write" }
+
+# Pause and resume the moves of allocations.
+key "ibrl/v1/pause/{{datacenter}}" { policy = "write" }
 
 # Delete expired traffic reports with hypercore cluster prune --usage.
 key_prefix "ibrl/v1/usage/{{datacenter}}/" { policy = "write" }

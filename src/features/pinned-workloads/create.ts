@@ -44,7 +44,7 @@ export function createPinnedWorkloads(core: Core, shared: Placement): PinnedWork
   const { agents, self, watch, view, tls } = core;
   const { clock, logger, random } = core.runtime;
   const { consul, consulHealth, leftOut } = agents;
-  const { settings, clusterPolicy, nodes, decisions, stored, wasm, permissions, lock } = shared;
+  const { settings, clusterPolicy, nodes, decisions, stored, wasm, permissions, lock, pause } = shared;
   const metrics = createWorkloadMetrics(core.runtime.metrics.registry);
 
   const reservations = new ReservationStore({
@@ -106,6 +106,7 @@ export function createPinnedWorkloads(core: Core, shared: Placement): PinnedWork
     nomad,
     consul,
     lock,
+    pause,
     placement,
     stopClaims,
     selection,
@@ -128,6 +129,7 @@ export function createPinnedWorkloads(core: Core, shared: Placement): PinnedWork
     metrics,
     logger,
   });
+  lock.addReport(() => ({ down: down.report?.oldest, stuck: leader.stuckCounts }));
   // These loops act only while the sidecar holds the leader lock.
   const loops: Loops = {
     placement: (signal) => leader.run(signal),

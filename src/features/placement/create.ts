@@ -9,9 +9,12 @@ import type { PlacementConfig } from "./config.js";
 import { LeaderLock } from "./leader/leader-lock.js";
 import { NOMAD_TEST_INTERVAL_MS, NomadAccess } from "./leader/nomad-access.js";
 import { OwnPermissions } from "./leader/own-permissions.js";
+import { PauseReader } from "./leader/pause.js";
 import { isPlacer, PLACER_CAPABILITY } from "./leader/placers.js";
 import { probeWrites } from "./leader/write-probe.js";
 import type { PolicyService } from "./api/policy-calls.js";
+
+const PAUSE_READ_INTERVAL_MS = 2_000;
 
 /** Steering lies above this layer, but reports through the leader's lock and the gRPC service Policies. */
 export interface SteeringReports extends Pick<PolicyService, "rankedJob" | "removePolicy"> {
@@ -54,9 +57,18 @@ export function createPlacement(core: Core, config: PlacementConfig, steering: S
   });
   // The test has its own loop, so that a hanging Nomad does not delay the renewal of the lock.
   const testNomad = (signal: AbortSignal) => lock.isHeld && nomadAccess.testAsLeader(signal);
+  const pause = new PauseReader({ consul, self, clock });
+  const allocationId = process.env["NOMAD_ALLOC_ID"];
+  lock.addReport(() => ({ host: host(), allocationId, pausedUntilMs: pause.untilMs }));
+  const confirmPause = async (signal: AbortSignal): Promise<void> => {
+    if (!lock.isHeld) return;
+    await pause.refresh(signal);
+    await lock.publish(signal);
+  };
   const loops: Loops = {
     "placer permissions": (signal) => permissions.run(signal),
     "nomad access": every(clock, NOMAD_TEST_INTERVAL_MS, testNomad, consulHealth.health("consul leader problem")),
+    pause: every(clock, PAUSE_READ_INTERVAL_MS, confirmPause, consulHealth.health("consul pause")),
     "write probe": isController ? probeWrites({ consul, consulHealth, self, clock }) : undefined,
   };
   const feature: Feature = {
@@ -71,5 +83,5 @@ export function createPlacement(core: Core, config: PlacementConfig, steering: S
     readsWholeCluster: settings.placer,
     close: async () => clusterPolicy?.evaluator.close?.(),
   };
-  return { feature, settings, clusterPolicy, nodes, decisions, stored, wasm, permissions, lock };
+  return { feature, settings, clusterPolicy, nodes, decisions, stored, wasm, permissions, lock, pause };
 }

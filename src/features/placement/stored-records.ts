@@ -2,6 +2,7 @@
  * Reads decisions, policies and traffic reports from Consul KV as bytes, which the caller must verify. The sidecar uses
  * it to serve them, and the command line uses it with --consul.
  */
+import { undefinedOnError } from "../../agents/agent-error.js";
 import {
   DECISIONS_PREFIX,
   POLICY_NAMES_PREFIX,
@@ -14,6 +15,7 @@ import { MAX_STORED_POLICY_BYTES, policyBytesKey, policyNameKey } from "../../po
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
 import { listKeys, listSubPrefixes, readKeys, rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
 import { isLedgerKey, LEDGERS_PREFIX } from "./leader/ledger-key.js";
+import { PAUSES_PREFIX } from "./leader/pause.js";
 import { isLeaderLockKey } from "./leader/leader-lock.js";
 import { Semaphore } from "../../runtime/limits/semaphore.js";
 
@@ -35,8 +37,8 @@ export interface StoredRecords {
   /** Returns the matching traffic reports, each named by its KV key. */
   usage(query: UsageQuery, options?: ReadOptions): Promise<StoredDocument[]>;
   /**
-   * Returns the unsigned KV document that records which Nomad clients --nomad-eligibility has made ineligible, and the
-   * leader lock while it is held. The list is empty if there is neither.
+   * Returns the unsigned KV document that records which Nomad clients --nomad-eligibility has made ineligible, the
+   * leader lock while it is held, and the pause. Each of them can be missing.
    */
   eligibility(options?: ReadOptions): Promise<StoredDocument[]>;
 }
@@ -97,7 +99,11 @@ export function storedRecordsInConsul(consul: Pick<ConsulApi, "kvGet" | "kvList"
       };
       return lists.read(id, readNode, signal);
     },
-    eligibility: (options) => list(LEDGERS_PREFIX, options, "", (key) => isLedgerKey(key) || isLeaderLockKey(key)),
+    eligibility: async (options) => [
+      ...(await list(LEDGERS_PREFIX, options, "", (key) => isLedgerKey(key) || isLeaderLockKey(key))),
+      // A token with narrower rules than a reader's can lack the pause.
+      ...((await undefinedOnError("permission", list(PAUSES_PREFIX, options))) ?? []),
+    ],
     policies: (options) => listByName(POLICY_NAMES_PREFIX, options),
   };
 }

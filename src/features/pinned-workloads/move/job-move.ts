@@ -20,8 +20,9 @@ import { lastTaskExit } from "../workload-status.js";
 import type { ClientDisconnects } from "./client-disconnects.js";
 import { type JobChecks, type JobToMove, type PlacedJob, toPlacedJob } from "./job-check.js";
 import type { LeaderLock } from "../../placement/leader/leader-lock.js";
+import type { PauseReader } from "../../placement/leader/pause.js";
 import { type DueMove, type FailedSearch, type MovePlan, type NoMove, planMove, whyNoMove } from "./move-plan.js";
-import { needsNewStopTimeout } from "./move-rules.js";
+import { isPolicyMove, needsNewStopTimeout } from "./move-rules.js";
 import type { MoveOutcomes } from "./placement-outcomes.js";
 import type { PolicyWatch } from "./policy-watch.js";
 import { isBetterForTraffic } from "./rebalance-targets.js";
@@ -33,7 +34,7 @@ interface CheckedJob extends JobToMove {
   newest: JobAllocation | undefined;
 }
 
-/** `overtaken` means that another leader has the lock, or that the job was changed. The next check sees the result. */
+/** `overtaken` means that another leader has the lock, the job was changed, or a pause has begun. */
 type MoveOutcome =
   | { state: "moved" }
   | { state: "overtaken" }
@@ -50,6 +51,7 @@ export interface JobMovesDeps {
   disconnects: Pick<ClientDisconnects, "claimStopTimeoutMs">;
   policies: Pick<PolicyWatch, "resultsFor">;
   lock: Pick<LeaderLock, "stillHeld">;
+  pause: Pick<PauseReader, "allowsMoves">;
   outcomes: Pick<MoveOutcomes, "recordMove">;
   clock: Pick<Clock, "nowMs">;
   metrics: Pick<WorkloadMetrics, "workloadMoved">;
@@ -117,7 +119,7 @@ export class JobMoves {
     deadline: Deadline,
     signal: AbortSignal,
   ): Promise<MoveOutcome> {
-    const { placement, policies, lock, clock } = this.deps;
+    const { placement, policies, lock, pause, clock } = this.deps;
     const plan = planMove(due, policies.resultsFor(job.meta.policy));
     const rejected: PassedOverNode[] = [];
     try {
@@ -130,6 +132,7 @@ export class JobMoves {
         const document = buildMovedJob(job.registered.document, meta, nomadNodeId, due.atOnce, stop?.clause);
         if ((await placement.plan(request, choice, document, deadline)) === undefined) continue;
         if (!(await lock.stillHeld(signal))) return { state: "overtaken" };
+        if (isPolicyMove(due) && !(await pause.allowsMoves(signal))) return { state: "overtaken" };
         const index = await placement.register(choice, document, job.registered.job.modifyIndex, deadline);
         if (index === undefined) return { state: "overtaken" };
         this.#recordMove(job.id, due, plan, meta);

@@ -300,3 +300,8 @@ function moveCause({
     return violatesPolicy ? "policy" : rebalanceCooldownMs === undefined ? undefined : "rebalance";
   return consul === "left" ? "node-left" : "node-failed";
 }
+
+/** Returns true if the workload still runs and moves only because of a policy. Such a move can wait, or be paused. */
+export function isPolicyMove({ cause }: { cause: MoveCause }): boolean {
+  return cause === "policy" || cause === "rebalance";
+}

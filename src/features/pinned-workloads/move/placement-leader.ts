@@ -34,7 +34,9 @@ import { ClientDisconnects } from "./client-disconnects.js";
 import { JobChecks, type JobToMove, type PlacedJob } from "./job-check.js";
 import { JobMoves } from "./job-move.js";
 import type { LeaderLock } from "../../placement/leader/leader-lock.js";
-import { isMoveInProgress, mayStillRun, needsNewStopTimeout } from "./move-rules.js";
+import type { StuckCounts } from "../../placement/leader/leader-report.js";
+import type { PauseReader } from "../../placement/leader/pause.js";
+import { isMoveInProgress, isPolicyMove, mayStillRun, needsNewStopTimeout } from "./move-rules.js";
 import { JobOverview } from "./job-overview.js";
 import { MoveOutcomes, type PlacementOutcomes } from "./placement-outcomes.js";
 import { type Deadline, withDeadline } from "../deadline.js";
@@ -86,6 +88,7 @@ export interface PlacementLeaderDeps {
   nomad: NomadJobs;
   consul: Pick<ConsulApi, "nodes" | "failedNodes">;
   lock: Pick<LeaderLock, "hold" | "stillHeld" | "publishBlockedMoves" | "release" | "lacksNomad">;
+  pause: Pick<PauseReader, "isPaused" | "allowsMoves">;
   placement: JobPlacement;
   stopClaims: Pick<StopClaims, "claim">;
   selection: Pick<NodeSelection, "nomadClientIds">;
@@ -115,6 +118,7 @@ export class PlacementLeader {
   /** A check last found every workload running at this time, on the monotonic clock. */
   #allRanAtMs = -Infinity;
   #lastSeenJobs: readonly PlacedJob[] = [];
+  #stuckCounts: StuckCounts | undefined;
 
   readonly #outcomes: MoveOutcomes;
   readonly #overview: JobOverview;
@@ -161,6 +165,11 @@ export class PlacementLeader {
   /** Returns the jobs of the leader's last successful read. They outlast an outage of Nomad. */
   get lastSeenJobs(): readonly PlacedJob[] {
     return this.#lastSeenJobs;
+  }
+
+  /** Returns undefined unless this process leads and has checked the workloads. */
+  get stuckCounts(): StuckCounts | undefined {
+    return this.#stuckCounts;
   }
 
   /** Runs until the signal aborts, and then releases the leader lock. Never rejects. */
@@ -215,7 +224,7 @@ export class PlacementLeader {
   }
 
   async #checkAllWorkloads(leader: LeaderState, deadline: Deadline, signal: AbortSignal): Promise<void> {
-    const { clock, lock, metrics } = this.deps;
+    const { clock, lock, pause, metrics } = this.deps;
     const nowMs = clock.nowMs();
     const { ids, placed } = await this.#overview.read(signal);
     this.#lastSeenJobs = placed;
@@ -246,18 +255,21 @@ export class PlacementLeader {
       this.#moveStates.get(id)?.phase === "moving" || isMoveInProgress({ placed: meta.placed, allocations, nowMs });
     const underWay = placed.filter(isMoving).length;
     // Running workloads move after those that are down, one at a time, and only after a fresh check of the policies.
-    const running = leader.hasNewPolicyCheck
-      ? ready.filter((job) => isPolicyMove(job) && underWay < this.#maxParallelMoves(job)).slice(0, 1)
-      : [];
+    const running =
+      leader.hasNewPolicyCheck && !pause.isPaused
+        ? ready.filter((job) => isPolicyMove(job.moveDecision) && underWay < this.#maxParallelMoves(job)).slice(0, 1)
+        : [];
     leader.hasNewPolicyCheck = false;
-    for (const job of [...ready.filter((one) => !isPolicyMove(one)), ...running]) this.#startMove(job, signal);
+    for (const job of [...ready.filter((one) => !isPolicyMove(one.moveDecision)), ...running])
+      this.#startMove(job, signal);
 
     const noNode = [...this.#moveStates].flatMap(([id, { search }]) =>
       search?.mustMove ? [[id, search.reason] as const] : [],
     );
     const mayBeRunning = leaving.filter(({ moveDecision }) => mayStillRun(moveDecision));
     const stuck = leaving.filter(({ moveDecision }) => moveDecision.state === "stuck");
-    metrics.setStuck({ "moved-too-often": stuck.length, "may-live": mayBeRunning.length, "no-node": noNode.length });
+    this.#stuckCounts = { "moved-too-often": stuck.length, "may-live": mayBeRunning.length, "no-node": noNode.length };
+    metrics.setStuck(this.#stuckCounts);
     this.#logBlockedMoves(stuck, mayBeRunning);
     await lock.publishBlockedMoves(
       new Map([
@@ -375,7 +387,9 @@ export class PlacementLeader {
       part.forget();
     this.#retainSearches(new Set());
     if (!this.deps.lock.lacksNomad) this.#lastSeenJobs = [];
-    this.deps.metrics.setStuck(undefined);
+    // On a follower, the gauge belongs to the watchdog.
+    if (this.#stuckCounts !== undefined) this.deps.metrics.setStuck(undefined);
+    this.#stuckCounts = undefined;
   }
 
   #withTimeout<T>(signal: AbortSignal, act: (deadline: Deadline) => Promise<T>): Promise<T> {
@@ -384,11 +398,6 @@ export class PlacementLeader {
       isPastDeadline ? new Error(`not done within ${OPERATION_TIMEOUT_MS / 1_000} s`, { cause: error }) : error,
     );
   }
-}
-
-/** Returns true if the workload still runs and moves only because of a policy, so it can wait for other moves. */
-function isPolicyMove({ moveDecision: { cause } }: JobToMove): boolean {
-  return cause === "policy" || cause === "rebalance";
 }
 
 function mayBeDown({ id, count, allocations: [newest] }: PlacedJob, leaving: readonly JobToMove[]): boolean {

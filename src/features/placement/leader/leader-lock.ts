@@ -11,6 +11,8 @@ import { CONTROLLER_NODE, placementPrefix } from "../../../beacon/records/consul
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import { stringEnum } from "../../../beacon/records/fields.js";
+import { Semaphore } from "../../../runtime/limits/semaphore.js";
+import type { LeaderReport } from "./leader-report.js";
 import type { NomadAccess } from "./nomad-access.js";
 
 /** Consul allows no shorter session TTL. */
@@ -43,6 +45,17 @@ export function parseLeaderLock(value: Uint8Array): { node: string; mode?: "on" 
   return json.parse(value, lockHolder);
 }
 
+/** Returns the lock's value, or undefined while the lock is free. Rejects with ConsulError. */
+export async function readHeldLock(
+  consul: Pick<ConsulConnection, "kvGet">,
+  datacenter: string,
+  options?: { signal: AbortSignal },
+): Promise<Uint8Array | undefined> {
+  // The read is not stale, because no session expires while Consul has no leader.
+  const { value: entry } = await consul.kvGet(leaderLockKey(datacenter), options);
+  return entry?.session === undefined ? undefined : entry.value;
+}
+
 /**
  * Reads from the leader lock why workloads cannot move, by job ID. The map is empty if there is no leader, or if this
  * sidecar may not read the lock.
@@ -67,7 +80,7 @@ type LockState =
   /** Another sidecar or a controller held the lock at this KV index. */
   | { role: "follower"; index: string; isController: boolean }
   /** It holds the lock, and has last written `value` to the lock's key. */
-  | { role: "leader"; value: string };
+  | { role: "leader"; value: string; withoutNode?: ReadonlyMap<string, string> };
 
 export interface LeaderLockDeps {
   consul: Pick<ConsulConnection, "kvGet" | "createSession" | "renewSession" | "destroySession" | "acquireLock">;
@@ -88,6 +101,9 @@ export class LeaderLock {
   #session: { id: string; renewedAtMs: number } | undefined;
   /** Concurrent callers share the renewal that is in flight. */
   #pendingRenewal: Promise<void> | undefined;
+  readonly #reports: (() => LeaderReport)[] = [];
+  /** Two loops publish, and an older value must not overwrite a newer one. */
+  readonly #publishing = new Semaphore(1);
 
   constructor(private readonly deps: LeaderLockDeps) {}
 
@@ -146,26 +162,34 @@ export class LeaderLock {
     if (this.#session === undefined || clock.monoMs() - this.#session.renewedAtMs > RENEW_INTERVAL_MS)
       await this.stillHeld(signal);
     if (this.#state.role !== "leader" && this.#session !== undefined) {
-      const value = this.#lockValue(nodeRef.node, new Map());
+      const value = this.#lockValue(nodeRef.node);
       if (await consul.acquireLock(key, this.#session.id, value, { signal })) this.#state = { role: "leader", value };
     }
     return this.#state.role === "leader";
   }
 
-  /**
-   * Publishes in the lock's value why workloads cannot move, by job ID, so that every sidecar can report it. It writes
-   * only if the value has changed. Rejects with ConsulError.
-   */
-  async publishBlockedMoves(withoutNode: ReadonlyMap<string, string>, signal: AbortSignal): Promise<void> {
-    const nodeRef = this.deps.self.nodeRef;
-    const state = this.#state;
-    if (state.role !== "leader" || this.#session === undefined || nodeRef === undefined) return;
-    const value = this.#lockValue(nodeRef.node, withoutNode);
-    if (
-      value !== state.value &&
-      (await this.deps.consul.acquireLock(leaderLockKey(nodeRef.datacenter), this.#session.id, value, { signal }))
-    )
-      state.value = value;
+  /** Adds the fields that `report` returns to the lock's value from now on. */
+  addReport(report: () => LeaderReport): void {
+    this.#reports.push(report);
+  }
+
+  /** Publishes why workloads cannot move, by job ID, so that every sidecar can report it. Rejects with ConsulError. */
+  publishBlockedMoves(withoutNode: ReadonlyMap<string, string>, signal: AbortSignal): Promise<void> {
+    if (this.#state.role === "leader") this.#state.withoutNode = withoutNode;
+    return this.publish(signal);
+  }
+
+  /** Writes the lock's value if this process leads and the value has changed. Rejects with ConsulError. */
+  publish(signal: AbortSignal): Promise<void> {
+    const { consul, self } = this.deps;
+    return this.#publishing.run(async () => {
+      const state = this.#state;
+      if (state.role !== "leader" || this.#session === undefined || self.nodeRef === undefined) return;
+      const value = this.#lockValue(self.nodeRef.node, state.withoutNode);
+      if (value === state.value) return;
+      const key = leaderLockKey(self.nodeRef.datacenter);
+      if (await consul.acquireLock(key, this.#session.id, value, { signal })) state.value = value;
+    });
   }
 
   /** Renews the session and asks Consul whether it still holds the lock. Rejects with ConsulError. */
@@ -187,9 +211,10 @@ export class LeaderLock {
     if (session !== undefined) await this.deps.consul.destroySession(session.id, { signal });
   }
 
-  #lockValue(node: string, withoutNode: ReadonlyMap<string, string>): string {
+  #lockValue(node: string, withoutNode: ReadonlyMap<string, string> = new Map()): string {
     return JSON.stringify({
       node,
+      ...Object.fromEntries(this.#reports.flatMap((report) => Object.entries(report()))),
       eligibility: this.deps.eligibility,
       ranks: this.deps.ranks?.(),
       withoutNode: [...withoutNode]

@@ -66,7 +66,7 @@ describe("aclPolicy", () => {
   });
 
   /** Matches the prefixes that an operator may write. */
-  const OPERATOR_PREFIXES = /^ibrl\/v1\/(?:(?:trust|pins|silences|usage)\/dc7|policies)\/$/;
+  const OPERATOR_PREFIXES = /^ibrl\/v1\/(?:(?:trust|pins|silences|usage)\/dc7\/|policies\/|pause\/dc7)$/;
   /** Matches what a placer may write: its own node's keys and the shared lock, incidents, decisions and policies. */
   const PLACER_PREFIXES = /\/node-1\b|^ibrl\/v1\/(?:(?:placement|incidents)\/dc7|decisions|policies)\/$/;
 

@@ -291,6 +291,7 @@ function startLeader(more: DeepPartial<PlacementLeaderDeps> = {}): void {
       release: async () => {},
       publishBlockedMoves: async (all: ReadonlyMap<string, string>) => void (blockedMoves = all),
     } as unknown as LeaderLock,
+    pause: { isPaused: false, allowsMoves: async () => true },
     health: new HealthLog({ dependency: "placement", logger, clock }),
     metrics: allMetrics({ defaults: false }),
     outcomes: { recordRun: () => {} },
@@ -465,6 +466,32 @@ describe("PlacementLeader", () => {
       everyMs: 10,
     });
     expect(Object.fromEntries(limits)).toEqual({ "ibrl-failed": "rank", "ibrl-running": "hard" });
+  });
+
+  test.each([
+    { when: "is known", isPaused: true },
+    { when: "has only just begun", isPaused: false },
+  ])("fails a workload over, but moves none for its policy, during a pause that $when", async ({ isPaused }) => {
+    nomad.add("ibrl-running", "running");
+    const violations = {
+      violationOf: (node: string) =>
+        node === "node-1" ? { broken: ["max_latency_ms"], brokenForMs: 61_000 } : undefined,
+      isStableTarget: () => true,
+    };
+    const policies = {
+      check: () => clock.sleep(1_000),
+      resultsFor: () => ({ violations, targets: { targetFor: () => undefined } }),
+      forget: () => {},
+    } as unknown as PolicyWatch;
+    const pause = { isPaused, allowsMoves: async () => false };
+    nomad.add("ibrl-failed", "failed");
+    startLeader({ policies, pause });
+    await eventually(() => expect(at("ibrl-failed")).toBe("node-2"), { everyMs: 10 });
+    if (!isPaused) await eventually(() => expect(limits.get("ibrl-running")).toBe("hard"), { everyMs: 10 });
+    await clock.sleep(20_000);
+    expect(at("ibrl-running")).toBe("node-1");
+    Object.assign(pause, { isPaused: false, allowsMoves: async () => true });
+    await eventually(() => expect(at("ibrl-running")).toBe("node-2"), { everyMs: 10 });
   });
 
   test("moves nothing after it has lost the leader lock", async () => {

@@ -1,0 +1,37 @@
+/**
+ * Declares what the leader says about itself in the value of its lock. A controller signs no record and Prometheus does
+ * not scrape it, so commands and the watchdog read this report. A leader of release 0.8 writes none of these fields.
+ */
+import * as json from "../../../beacon/json/json-fields.js";
+import { MAX_DOWN_WORKLOADS } from "../../../beacon/records/codecs/state-codec.js";
+
+/**
+ * Counts the workloads that should move but cannot, by state. In `may-live`, the old allocation might still be running.
+ * That state and `moved-too-often` need an operator.
+ */
+export type StuckCounts = Readonly<Record<"moved-too-often" | "may-live" | "no-node", number>>;
+
+export interface LeaderReport {
+  /** The leader runs on this Consul node. */
+  host?: string | undefined;
+  /** The field is present if the leader is a Nomad task. */
+  allocationId?: string | undefined;
+  /** The leader obeys the pause that ends at this Unix time. */
+  pausedUntilMs?: number | undefined;
+  down?: readonly { id: string; name: string; reason: string; sinceMs: number }[] | undefined;
+  stuck?: StuckCounts | undefined;
+}
+
+const downWorkload = json.object({ id: json.string, name: json.string, reason: json.string, sinceMs: json.time });
+const leaderReport = json.object({
+  host: json.textOrAbsent,
+  allocationId: json.textOrAbsent,
+  pausedUntilMs: json.lenient(json.time),
+  down: json.lenient(json.array(downWorkload, MAX_DOWN_WORKLOADS)),
+  stuck: json.lenient(json.object({ "moved-too-often": json.count, "may-live": json.count, "no-node": json.count })),
+});
+
+/** The lock is not signed, and can hold anything. An invalid field is left out. */
+export function parseLeaderReport(lockValue: Uint8Array | undefined): LeaderReport {
+  return json.parse(lockValue, leaderReport) ?? {};
+}
