@@ -2,25 +2,36 @@
  * Runs placement leaders with --nomad-eligibility in virtual time, against a model of Nomad's clients and allocations.
  * test/integration/nomad-secured.test.ts checks that the real Nomad behaves like this model.
  */
-import { ConsulError } from "../../src/agents/consul/api.js";
+import { ConsulError, type NodeCheck } from "../../src/agents/consul/api.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
-import {
-  eligibilityCalls,
-  type GroupAllocation,
-  type NomadClient,
-  type NomadEligibility,
-} from "../../src/agents/nomad/eligibility.js";
+import { eligibilityCalls, type NomadClient, type NomadEligibility } from "../../src/agents/nomad/eligibility.js";
 import {
   EligibilityKeeper,
   type EligibilityKeeperDeps,
 } from "../../src/features/steering/eligibility/eligibility-keeper.js";
 import { RankFollower } from "../../src/features/steering/follow/rank-follower.js";
+import { HealthReader } from "../../src/features/steering/health/health-reader.js";
 import { type Rank, type RankScope, WITHIN_EACH_POOL } from "../../src/features/steering/ranks/rank.js";
 import type { TargetState } from "../../src/features/steering/ranks/target-moves.js";
 import type { NodeCondition } from "../../src/features/steering/eligibility/node-conditions.js";
 import { readLedger } from "../../src/features/steering/ledger.js";
 import { KvStore } from "./kv-store.js";
 import { VirtualTime } from "./virtual-time.js";
+
+export interface ModelAllocation {
+  id: string;
+  name: string;
+  clientId: string;
+  group: string;
+  jobVersion: number;
+  isLive: boolean;
+  /** Nomad has judged the allocation as healthy. Otherwise it has not judged it yet. */
+  isHealthy: boolean;
+  /** These fields replace the allocation's own, in the format of Nomad's JSON API. */
+  fields?: object;
+  /** The map has each check's status in Consul's terms. By default, there is one passing check named "http". */
+  checks?: Record<string, NodeCheck["status"]>;
+}
 
 interface ModelJob {
   hasMeta: boolean;
@@ -36,7 +47,7 @@ interface ModelJob {
   group?: object;
   /** These fields are added to the job, or replace its own. */
   fields?: object;
-  allocations: GroupAllocation[];
+  allocations: ModelAllocation[];
 }
 
 /** Models a cluster in which node `n` is the Consul node `node-n` with the Nomad client `client-n`. */
@@ -52,6 +63,9 @@ export class EligibilityModel {
   /** The target of the policy "near" is undefined while it is missing. */
   target: TargetState | undefined = { id: "first", isFollowedQuickly: false };
   areWritesBehind = false;
+  mayReadServices = true;
+  /** The Consul agents of these nodes have died. */
+  readonly deadAgents = new Set<string>();
   /** Each plan for a move to a better rank adds the clients that it asked about. */
   readonly plannedOn: (readonly string[])[] = [];
   /** The model logs each call that changed something in Nomad here. */
@@ -148,6 +162,7 @@ export class EligibilityModel {
         kvPut: (key, value, options) => consul(() => this.kv.kvPut(key, value, options)),
       },
       nomad: this.nomad(),
+      health: this.health(),
       clock: this.time,
       logger: { info: log, warn: log },
       onRound: (error) => void (error !== undefined && this.errors.push(error)),
@@ -169,6 +184,7 @@ export class EligibilityModel {
     const logger = { warn: (_: unknown, message?: string) => void this.log.push(String(message)) };
     const follower = new RankFollower({
       nomad: this.nomad(),
+      health: this.health(),
       ranks,
       scopeOf: () => ({ ...WITHIN_EACH_POOL, ...this.scope }),
       targetOf: () => this.target,
@@ -178,6 +194,43 @@ export class EligibilityModel {
       logger,
     });
     this.startLeader(mode, { follower });
+  }
+
+  health(): HealthReader {
+    const nodeChecks = async (node: string): Promise<NodeCheck[]> => [
+      { id: "serfHealth", name: "Serf", serviceId: "", status: this.deadAgents.has(node) ? "critical" : "passing" },
+      ...this.#allocations()
+        .filter(({ clientId }) => this.mayReadServices && this.clients.get(clientId)?.consulNode === node)
+        .flatMap((allocation) =>
+          checksOf(allocation).map(([name, status]) => {
+            const serviceId = `_nomad-task-${allocation.id}-group-web`;
+            return { id: `_nomad-check-${name}`, name, serviceId, status };
+          }),
+        ),
+    ];
+    return new HealthReader({ consul: { nodeChecks }, nomad: this.nomad(), clock: this.time });
+  }
+
+  #allocations(): ModelAllocation[] {
+    return [...this.jobs.values()].flatMap(({ allocations }) => allocations.filter(({ isLive }) => isLive));
+  }
+
+  #documentOf(allocation: ModelAllocation, index: number): object {
+    const running = { State: "running", Restarts: 0, StartedAt: "2026-01-01T00:00:00Z" };
+    return {
+      ID: allocation.id,
+      Name: allocation.name,
+      NodeID: allocation.clientId,
+      NodeName: allocation.clientId.replace("client", "nomad"),
+      TaskGroup: allocation.group,
+      JobVersion: allocation.jobVersion,
+      CreateIndex: index,
+      DesiredStatus: allocation.isLive ? "run" : "stop",
+      ClientStatus: allocation.isLive ? "running" : "complete",
+      DeploymentStatus: allocation.isHealthy ? { Healthy: true } : null,
+      TaskStates: { main: running },
+      ...allocation.fields,
+    };
   }
 
   nomad(): NomadEligibility {
@@ -230,9 +283,20 @@ export class EligibilityModel {
           TaskGroups,
           ...fields,
         };
-        return eligibilityCalls(async (_, decode) => decode(document)).job(name);
+        return responding(document).job(name);
       },
-      allocations: ({ jobId }) => read(`read ${jobId}`, () => jobOf(jobId).allocations.map((one) => ({ ...one }))),
+      allocations: async (name) => {
+        const { allocations } = await read(`read ${name.jobId}`, () => jobOf(name.jobId));
+        return responding(allocations.map((one, index) => this.#documentOf(one, index))).allocations(name);
+      },
+      allocationChecks: async (namespace, id) => {
+        const allocation = await read(`checks ${id}`, () => this.#allocations().find((one) => one.id === id));
+        const results = checksOf(allocation as ModelAllocation).map(([Check, status]) => [
+          Check,
+          { Check, Status: status === "passing" ? "success" : "failure", Mode: "healthiness" },
+        ]);
+        return responding(Object.fromEntries(results)).allocationChecks(namespace, id);
+      },
       planExtraCopy: ({ jobId }) => read(`plan ${jobId}`, () => (jobOf(jobId).hasRoom ? [] : ["memory exhausted"])),
       planCopies: ({ jobId }, { count, clientIds = [...this.clients.keys()] }) =>
         read(`plan ${jobId}`, () => {
@@ -258,6 +322,15 @@ export class EligibilityModel {
   }
 }
 
-function allocationOn(id: string, host: number): GroupAllocation {
+/** Lets a document pass through the real decoders. */
+function responding(document: unknown): NomadEligibility {
+  return eligibilityCalls(async (_, decode) => decode(document));
+}
+
+function checksOf({ checks = { http: "passing" } }: ModelAllocation) {
+  return Object.entries(checks);
+}
+
+function allocationOn(id: string, host: number): ModelAllocation {
   return { id, name: id, clientId: `client-${host}`, group: "web", jobVersion: 0, isLive: true, isHealthy: true };
 }

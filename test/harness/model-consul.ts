@@ -192,6 +192,7 @@ export class ModelConsul {
         );
       },
       nodeEntry: () => Promise.reject(new Error("only a sidecar in a Nomad job asks this")),
+      nodeChecks: async () => [],
       failedNodes: async () => {
         sent(0);
         return read([], this.#index);

@@ -347,7 +347,7 @@ test(
     expect(await calls.movableJobs()).toEqual([name]);
     const { id, clientId } = await waitFor(
       "a healthy allocation",
-      async () => (await calls.allocations(name)).find(({ isHealthy }) => isHealthy),
+      async () => (await calls.allocations(name)).find(({ isLive, wasHealthy }) => isLive && wasHealthy),
       { timeoutMs: WAIT_TIMEOUT_MS },
     );
     const job = await calls.job(name);
@@ -363,7 +363,7 @@ test(
     expect(await calls.planExtraCopy(job, "web")).toHaveLength(1);
     await expect(placer.stopAllocation("default", id)).rejects.toMatchObject({ code: "permission" });
     await calls.stopAllocation("default", id);
-    expect(await calls.allocations(name)).toMatchObject([{ id, isLive: false, isHealthy: false }]);
+    expect(await calls.allocations(name)).toMatchObject([{ id, isLive: false }]);
     await nomad(management, "job", "stop", "-purge", "-detach", "mover");
     await calls.setEligible(clientId, true);
     const { changes, lastDrain } = await calls.client(clientId);

@@ -91,7 +91,9 @@ async function ineligible(): Promise<string[]> {
 
 /** Returns the sorted names of the nodes on which the job has a healthy allocation. */
 async function nodesOf(job: string): Promise<string[]> {
-  const healthy = (await calls.allocations(inDefaultNamespace(job))).filter(({ isHealthy }) => isHealthy);
+  const healthy = (await calls.allocations(inDefaultNamespace(job))).filter(
+    ({ isLive, wasHealthy }) => isLive && wasHealthy,
+  );
   const nodes = (await nomadNodes()).filter(({ ID }) => healthy.some(({ clientId }) => clientId === ID));
   return nodes.map(({ Name }) => Name).sort();
 }

@@ -128,6 +128,14 @@ export interface ServiceRegistration {
 
 export type CheckStatus = "passing" | "warning" | "critical" | "maintenance";
 
+export interface NodeCheck {
+  id: string;
+  name: string;
+  /** The ID is empty for a check of the node itself. */
+  serviceId: string;
+  status: CheckStatus;
+}
+
 export interface ServiceInstance {
   node: string;
   nodeId: string;
@@ -231,6 +239,8 @@ export interface ConsulApi {
   nodeEntry(node: string, options?: ReadOptions): Promise<(CatalogNode & { modifyIndex: number }) | null>;
   /** Returns the names of the nodes whose serfHealth check is critical. */
   failedNodes(options?: BlockingOptions): Promise<ReadResult<string[]>>;
+  /** Returns the checks of a node and of its services. Consul silently omits those that the token may not read. */
+  nodeChecks(node: string, options?: ReadOptions): Promise<readonly NodeCheck[]>;
   /** Returns null if the node has no network coordinate yet, as in its first seconds. */
   coordinate(node: string, options?: ReadOptions): Promise<NodeCoordinate | null>;
 

@@ -17,7 +17,10 @@ import type {
 import { type CallSpec, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
 import type { Field } from "../../beacon/records/fields.js";
 
-type CatalogCalls = Pick<ConsulApi, "serviceInstances" | "nodes" | "nodeEntry" | "failedNodes" | "coordinate">;
+type CatalogCalls = Pick<
+  ConsulApi,
+  "serviceInstances" | "nodes" | "nodeEntry" | "failedNodes" | "nodeChecks" | "coordinate"
+>;
 
 export function catalogCalls(transport: Transport): CatalogCalls & ConsulWan {
   const requests = transport.requestBuilder;
@@ -71,6 +74,15 @@ export function catalogCalls(transport: Transport): CatalogCalls & ConsulWan {
         options,
         filterExpression({ CheckID: "serfHealth" }),
       ),
+    nodeChecks: (node, options) =>
+      transport.call(options, {
+        operation: "health.node",
+        needs: `node:read on "${node}"`,
+        request: { method: "GET", path: "/health/node/{node}", params: { node } },
+        maxBytes: MAX_LIST_RESPONSE_BYTES,
+        // A malformed check is not skipped, because its service could look healthy without it.
+        decode: (response) => json.arrayOrEmpty(nodeCheck).read(response.json()),
+      }),
     coordinate: (node, options) =>
       transport.call(options, {
         operation: "coordinate.node",
@@ -146,6 +158,13 @@ const check = json.mapped(
     return { id, status: isMaintenance ? "maintenance" : status };
   },
 );
+
+const nodeCheck = json.object({
+  id: json.at("CheckID", json.text),
+  name: json.at("Name", json.stringOrEmpty),
+  serviceId: json.at("ServiceID", json.stringOrEmpty),
+  status: json.at("Status", checkStatus),
+});
 
 const zone = json.lenient(json.text);
 

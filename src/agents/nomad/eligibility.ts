@@ -16,6 +16,7 @@ import {
 } from "./call.js";
 import { decodePlan, stringMap, taskGroups } from "./decode.js";
 import { writableMountsOf } from "./driver-mounts.js";
+import { allocationHealthFields, decodeCheckResults, decodeHealthRules } from "./health.js";
 import { decodeClientProperties, decodePlacementRules, isDistinctProperty } from "./placement-rules.js";
 import { planSender } from "./plan.js";
 import { flag, type RecordOf } from "../../beacon/records/fields.js";
@@ -88,6 +89,13 @@ export function eligibilityCalls(send: SendNomadCall) {
       send(
         jobRead("job allocations", `${jobPath(jobId)}/allocations`, { namespace }),
         (value) => json.anyArray.read(value).map(decodeGroupAllocation),
+        options,
+      ),
+    /** Returns the results of the checks of services with `provider = "nomad"`. */
+    allocationChecks: (namespace: string, id: string, options?: NomadCallOptions) =>
+      send(
+        jobRead("allocation checks", `/v1/client/allocation/${encodeURIComponent(id)}/checks`, { namespace }),
+        decodeCheckResults,
         options,
       ),
     /**
@@ -258,6 +266,7 @@ function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
   return {
     count,
     minHealthy,
+    health: decodeHealthRules(group),
     ...decodePlacementRules(group, job),
     writableMounts: configs.flatMap(writableMountsOf),
     mayLeaveData: (leaveData.read(group) ?? leaveData.read(job)) === "true",
@@ -271,22 +280,21 @@ const groupAllocation = json.object({
   /** A replacement has the same name, such as `api.web[2]`. */
   name: json.at("Name", json.text),
   clientId: json.at("NodeID", json.text),
+  clientName: json.at("NodeName", json.stringOrEmpty),
+  createIndex: json.at("CreateIndex", json.withDefault(json.count, 0)),
   group: json.at("TaskGroup", json.text),
   jobVersion: json.at("JobVersion", json.count),
   status: json.at("ClientStatus", json.text),
   shouldRun: json.at("DesiredStatus", json.equals("run")),
   shouldMigrate: json.at("DesiredTransition.Migrate", flag),
-  hasPassedChecks: json.at("DeploymentStatus.Healthy", flag),
+  ...allocationHealthFields,
 });
 
 function decodeGroupAllocation(entry: unknown) {
-  const { status, shouldRun, shouldMigrate, hasPassedChecks, ...allocation } = groupAllocation.read(entry);
-  const isWanted = shouldRun && !shouldMigrate;
+  const { shouldRun, shouldMigrate, ...allocation } = groupAllocation.read(entry);
   return {
     /** This is true if the allocation is running or pending, and is not marked to stop or migrate. */
-    isLive: isWanted && (status === "running" || status === "pending"),
-    /** This is true if the allocation runs, and has passed the health checks of its `update` or `migrate` block. */
-    isHealthy: isWanted && status === "running" && hasPassedChecks,
+    isLive: shouldRun && !shouldMigrate && ["running", "pending"].includes(allocation.status),
     ...allocation,
   };
 }

@@ -4,6 +4,7 @@ import type { Core, Feature } from "../../feature.js";
 import type { Loops } from "../../runtime/loops.js";
 import { EligibilityKeeper } from "./eligibility/eligibility-keeper.js";
 import { RankFollower } from "./follow/rank-follower.js";
+import { HealthReader } from "./health/health-reader.js";
 import { classifyNodes } from "./eligibility/node-conditions.js";
 import { ClientMetadata } from "./ranks/client-metadata.js";
 import { NamedPolicies } from "./ranks/policies/named-policies.js";
@@ -54,8 +55,10 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
     metrics: createSteeringMetrics(runtime.metrics.registry),
     logger,
   });
+  const health = new HealthReader({ consul, nomad: nomad.eligibility, clock });
   const follower = new RankFollower({
     nomad: nomad.eligibility,
+    health,
     ranks: () => ranks.current(),
     scopeOf: (policy) => ranks.scopeOf(policy),
     targetOf: (policy) => ranks.targetOf(policy),
@@ -69,6 +72,7 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
     follower: settings.rankedPolicies.length > 0 ? follower : undefined,
     consul,
     nomad: nomad.eligibility,
+    health,
     clock,
     logger,
     onRound: consulHealth.health("nomad eligibility").onResult,

@@ -2,6 +2,7 @@
 import { eligibilityCalls, type NomadEligibility } from "../../../src/agents/nomad/eligibility.js";
 import { EligibilityKeeper } from "../../../src/features/steering/eligibility/eligibility-keeper.js";
 import { RankFollower } from "../../../src/features/steering/follow/rank-follower.js";
+import { HealthReader } from "../../../src/features/steering/health/health-reader.js";
 import { rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
 import type { RunningCluster } from "./running-cluster.js";
 import type { Job, Scheduler } from "./scheduler.js";
@@ -38,11 +39,14 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
   const errors: unknown[] = [];
   const nomad = nomadOf(running, scheduler, stops, behaviour);
   const logger = { info: () => {}, warn: () => {} };
+  // The jobs declare no checks.
+  const health = new HealthReader({ nomad, consul: { nodeChecks: async () => [] }, clock });
   const stopping = new AbortController();
   const ended = new EligibilityKeeper({
     mode: "off",
     follower: new RankFollower({
       nomad,
+      health,
       ranks: () => keeper.current(),
       scopeOf: (policy) => keeper.scopeOf(policy),
       targetOf: (policy) => keeper.targetOf(policy),
@@ -53,6 +57,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
     }),
     consul: running.kv,
     nomad,
+    health,
     clock,
     logger,
     onRound: (error) => void (error !== undefined && errors.push(error)),
@@ -88,9 +93,10 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
         NodeID: hosts[node]?.name,
         TaskGroup: "web",
         JobVersion: 0,
+        CreateIndex: generation,
         DesiredStatus: generation < former.length ? "stop" : "run",
         ClientStatus: generation < former.length ? "complete" : "running",
-        DeploymentStatus: { Healthy: time.monoMs() >= (former[generation - 1]?.healthyAtMs ?? 0) },
+        DeploymentStatus: { Healthy: time.monoMs() >= (former[generation - 1]?.healthyAtMs ?? 0) || null },
       }));
     });
   const documentOf = ({ id, count, datacenter }: Job) => ({

@@ -15,6 +15,8 @@ import type { NomadClient, NomadEligibility } from "../../../agents/nomad/eligib
 import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
 import { AllocationMoves, type MoveStep } from "../moves/allocation-moves.js";
+import type { HealthReader } from "../health/health-reader.js";
+import { MAX_READING_AGE_MS } from "../moves/stop-guard.js";
 import { clientsToRead, decideEligibility, type EligibilityMode } from "./eligibility-rules.js";
 import type { RankFollower } from "../follow/rank-follower.js";
 import { type NodeCondition, NO_CONDITIONS, addObservation } from "./node-conditions.js";
@@ -33,6 +35,7 @@ export interface EligibilityKeeperDeps {
   mode: Exclude<EligibilityMode, "stopping">;
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
   nomad: NomadEligibility;
+  health: HealthReader;
   clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
   logger: Pick<Logger, "info" | "warn">;
   /** The keeper calls this after each round, with the error if the round failed and otherwise with undefined. */
@@ -88,7 +91,7 @@ export class EligibilityKeeper {
 
   constructor(private readonly deps: EligibilityKeeperDeps) {
     const onStay = (fields: object) => this.#warnOnce(fields, "an allocation stays on a bad host");
-    this.#moves = new AllocationMoves({ nomad: deps.nomad, clock: deps.clock, onStay });
+    this.#moves = new AllocationMoves({ ...deps, onStay });
   }
 
   /** Runs until the signal aborts, and then makes the nodes eligible again. Never rejects. */
@@ -198,13 +201,14 @@ export class EligibilityKeeper {
 
   /** Moves allocations, one step in each round. Returns true if `stored` is out of date. */
   async #reconcileAllocations(mode: EligibilityMode, stored: StoredLedger, signal: AbortSignal): Promise<boolean> {
-    const { move, actions = [], shouldStop, ...rest } = await this.#nextAllocationMoveStep(mode, stored.ledger, signal);
+    const { move, actions = [], stop, ...rest } = await this.#nextAllocationMoveStep(mode, stored.ledger, signal);
     const ledger = appendToHistory({ ...stored.ledger, ...rest, move }, actions);
     if (encodeLedger(ledger) === encodeLedger(stored.ledger)) return false;
     if (!(await this.#writeLedger(mode, stored, ledger, actions, signal))) return true;
     // Each step of a move toward a better rank brings the next job's turn closer.
     if (stored.ledger.move?.rankReason !== undefined) this.#nextRoundDelayMs = CONFIRM_DELAY_MS;
-    if (move === undefined || !shouldStop) return true;
+    if (move === undefined || stop === undefined) return true;
+    if (this.deps.clock.monoMs() - stop.readAtMs > MAX_READING_AGE_MS) return true;
     await this.deps.nomad.stopAllocation(move.namespace, move.allocationId, { signal }).catch((error: unknown) => {
       this.#moves.postpone(move, 5 * CALL_LOST_AFTER_MS);
       this.deps.follower?.postpone(move, 5 * CALL_LOST_AFTER_MS, error);

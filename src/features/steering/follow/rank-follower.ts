@@ -6,12 +6,14 @@ import type { Logger } from "pino";
 import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import { errorMessage } from "../../../runtime/error-message.js";
 import type { MoveStep } from "../moves/allocation-moves.js";
-import { reasonToStay } from "../moves/allocation-rules.js";
+import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
+import { StopGuard } from "../moves/stop-guard.js";
+import type { HealthReader } from "../health/health-reader.js";
 import { JOB_RECHECK_INTERVAL_MS, jobKey, JobTurns } from "../moves/job-turns.js";
 import type { AllocationMove, FollowAttempt, Ledger } from "../ledger.js";
 import type { RankedClient, RankScope } from "../ranks/rank.js";
 import { type FollowedJob, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
-import { ClientProperties } from "./client-properties.js";
+import { ClientCache } from "../client-cache.js";
 import {
   betterClients,
   countReachable,
@@ -38,6 +40,7 @@ import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
 export interface RankFollowerDeps extends WaitsDeps {
   nomad: Pick<NomadEligibility, "followingJobs" | "job" | "allocations" | "client" | "planCopies">;
+  health: HealthReader;
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
   ranks: () => readonly RankedClient[] | undefined;
   scopeOf: (policy: string) => RankScope;
@@ -71,7 +74,7 @@ export class RankFollower {
   readonly #turns: JobTurns;
   readonly #waits: Waits;
   readonly #room: Room;
-  readonly #properties: ClientProperties;
+  readonly #clients: ClientCache;
   readonly #jobClients = new JobClients();
   #listed: { jobs: readonly JobName[]; atMonoMs: number } | undefined;
 
@@ -79,7 +82,7 @@ export class RankFollower {
     this.#turns = new JobTurns({ clock: deps.clock, onRefusal: (name, error) => this.#noteFailure(name, error) });
     this.#waits = new Waits(deps);
     this.#room = new Room(deps);
-    this.#properties = new ClientProperties(deps);
+    this.#clients = new ClientCache(deps);
   }
 
   /** Pauses all waits until the next search, because the time in which the ranks were not observed must not count. */
@@ -111,13 +114,13 @@ export class RankFollower {
     const keys = new Set(jobs.map(jobKey));
     const attempts = (stored?.attempts ?? []).filter((attempt) => keys.has(jobKey(attempt)));
     const search: Search = { clients, avoided, replacing, attempts, signal };
-    const move = await this.#turns.find(jobs, (name) => this.#nextMoveInJob(name, search), {
+    const step = await this.#turns.find(jobs, (name) => this.#nextMoveInJob(name, search), {
       hasTurn: (name) => hasTurn(name, replacing, this.deps.clock.nowMs()),
       goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
     });
     const stays = this.#waits.stays();
     const following = { attempts: search.attempts.slice(-MAX_ATTEMPTS), stays: stays.slice(0, MAX_STAYS) };
-    if (move !== undefined) return { move, following, shouldStop: true };
+    if (step !== undefined) return { ...step, following };
     return stored === undefined && stays.length === 0 ? {} : { following };
   }
 
@@ -128,7 +131,7 @@ export class RankFollower {
     return this.#listed.jobs;
   }
 
-  async #nextMoveInJob(name: JobName, search: Search): Promise<AllocationMove | undefined> {
+  async #nextMoveInJob(name: JobName, search: Search): Promise<MoveStep | undefined> {
     const check = await this.#readJob(name, search);
     const usable = search.clients.filter(({ id }) => !search.avoided.has(id));
     const betterThan = (copy: RankedCopy) => betterClients(copy, check.job, usable, this.deps.scopeOf(copy.policy));
@@ -138,10 +141,14 @@ export class RankFollower {
       const isLive = check.live.some(({ id }) => id === copy.allocation.id);
       return isLive && mayHaveBetterClient(copy, rankNow, check.job, usable, this.deps.scopeOf(copy.policy));
     };
+    const guard = new StopGuard(this.deps, check.job);
     for (const wait of this.#waits.update(name, worse, isUndecided)) {
       const targets = await this.#targetsNow(wait, betterThan(wait.copy), check, search);
       wait.reason = typeof targets === "string" ? targets : "It is being moved.";
-      if (typeof targets !== "string") return this.#beginMove(wait.copy, targets, check, search);
+      if (typeof targets === "string") continue;
+      const verdict = await guard.judge(proposedStop(wait.copy, search.avoided), search.signal);
+      if (verdict.isSafe) return { move: this.#beginMove(wait.copy, targets, check, search), stop: verdict };
+      wait.reason = verdict.reason;
     }
     return undefined;
   }
@@ -186,10 +193,8 @@ export class RankFollower {
   ): string | undefined {
     const { delays, targetOf, areWritesBehind, clock } = this.deps;
     const { copy } = wait;
-    // Ranks gather copies on few nodes. Two of three on one node could never leave it if they did not count each other.
-    const otherAvoided = new Set([...avoided].filter((id) => id !== copy.client.id));
     return (
-      reasonToStay(copy.allocation, live, job, otherAvoided, minHealthyOthers(copy.group)) ??
+      reasonToStay(proposedStop(copy, avoided), job, live) ??
       reasonNotToRepeat(copy, attempts, usualWaitMs(copy, delays), nowMs) ??
       reasonToWait(wait, waitMs(copy, targetOf(copy.policy), delays), clock.monoMs(), nowMs) ??
       reasonToAwaitRanks(copy, areWritesBehind()) ??
@@ -220,7 +225,8 @@ export class RankFollower {
   ): Promise<string[] | string> {
     const targets = targetsOf(copy, better, copies);
     if (typeof targets === "string" || ownRulesOf(copy.group).length === 0) return targets;
-    const propertyOf = await this.#properties.read([...targets, ...live.map(({ clientId }) => clientId)], signal);
+    const clientOf = await this.#clients.read([...targets, ...live.map(({ clientId }) => clientId)], signal);
+    const propertyOf = (id: string, attribute: string) => clientOf(id)?.properties.get(attribute);
     const rules = targets.map(createRuleCheck(copy, { live, propertyOf }));
     const allowed = targets.filter((_, i) => rules[i] === undefined);
     return allowed.length > 0 ? allowed : `A move would go against the job's ${[...new Set(rules)].join(" or ")}.`;
@@ -254,4 +260,10 @@ export class RankFollower {
       );
     for (const one of waiting) one.reason = reason;
   }
+}
+
+function proposedStop({ allocation, group, isOnFaultyNode }: RankedCopy, avoided: ReadonlySet<string>): ProposedStop {
+  // Ranks gather allocations on few nodes. Two of three on one node could never leave it if they did not count each other.
+  const otherAvoided = new Set([...avoided].filter((id) => id !== allocation.clientId));
+  return { allocation, isOnFaultyNode, avoided: otherAvoided, minHealthyOthers: minHealthyOthers(group) };
 }

@@ -6,7 +6,16 @@ import { undefinedOnError } from "../../../agents/agent-error.js";
 import { isRefusal } from "../../../agents/nomad/api.js";
 import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { isOverdue, type MovePhase, moveProgress, reasonToStay } from "./allocation-rules.js";
+import {
+  isOverdue,
+  type MovePhase,
+  MIN_OTHER_HEALTHY_COPIES,
+  moveProgress,
+  reasonToStay,
+  replacementsOf,
+} from "./allocation-rules.js";
+import type { HealthReader } from "../health/health-reader.js";
+import { StopGuard } from "./stop-guard.js";
 import { jobKey, JobTurns, retainJobs } from "./job-turns.js";
 import type { LedgerAction, AllocationMove, Following, LedgerEntry } from "../ledger.js";
 
@@ -18,11 +27,12 @@ export interface MoveStep {
   replacing?: readonly AllocationMove[] | undefined;
   following?: Following;
   /** If this is set, the caller stops the allocation of `move` after it has recorded the move in KV. */
-  shouldStop?: true;
+  stop?: { readAtMs: number };
 }
 
 export interface AllocationMovesDeps {
   nomad: NomadEligibility;
+  health: HealthReader;
   clock: Pick<Clock, "nowMs" | "monoMs">;
   /** This callback gets the log fields for each allocation or job that cannot be moved. */
   onStay: (fields: { node?: string; job: string; allocation?: string; reason: string }) => void;
@@ -70,12 +80,17 @@ export class AllocationMoves {
 
   /** Rejects only until the move's deadline, so that an unreadable job holds up the others no longer than an unhealthy one. */
   async #readPhase(move: AllocationMove, signal: AbortSignal): Promise<MovePhase> {
-    const { nomad, clock } = this.deps;
+    const { nomad, health, clock } = this.deps;
     try {
       const job = await undefinedOnError("not-found", nomad.job(move, { signal }));
       if (job === undefined || job.isStopped) return "over";
       const all = await nomad.allocations(move, { signal });
-      return moveProgress(move, all, job.groups.get(move.group)?.count ?? 0, clock.nowMs());
+      const problemOf = await health.read(
+        job,
+        replacementsOf(move, all).filter(({ isLive }) => isLive),
+        signal,
+      );
+      return moveProgress(move, all, job.groups.get(move.group)?.count ?? 0, problemOf, clock.nowMs());
     } catch (error) {
       if (!isOverdue(move, clock.nowMs())) throw error;
       return move.isSingle === true && !isRefusal(error) ? "replacing" : "over";
@@ -122,16 +137,30 @@ export class AllocationMoves {
       const note = notes.find(({ clientId }) => clientId === allocation.clientId);
       if (note === undefined) continue;
       const job = await nomad.job(name, { signal });
-      const reason =
-        reasonToStay(allocation, all, job, new Set([...avoided, note.clientId])) ??
-        noCapacityReason(await nomad.planExtraCopy(job, group, { signal }));
-      if (reason !== undefined) {
+      const stop = {
+        allocation,
+        isOnFaultyNode: true,
+        avoided: new Set([...avoided, note.clientId]),
+        minHealthyOthers: MIN_OTHER_HEALTHY_COPIES,
+      };
+      const obstacle =
+        reasonToStay(
+          stop,
+          job,
+          all.filter(({ isLive }) => isLive),
+        ) ?? noCapacityReason(await nomad.planExtraCopy(job, group, { signal }));
+      const verdict =
+        obstacle === undefined
+          ? await new StopGuard(this.deps, job).judge(stop, signal)
+          : { isSafe: false as const, reason: obstacle };
+      if (!verdict.isSafe) {
+        const { reason } = verdict;
         onStay({ node: note.node, job: name.jobId, allocation: id, reason });
         stays.push({ node: note.node, reason: `${allocationText({ ...name, group, allocationId: id })} ${reason}` });
         continue;
       }
       const move = { node: note.node, ...name, group, allocationId: id, atMs: clock.nowMs(), isStopped: false };
-      if (!note.isDryRun) return { move, shouldStop: true } satisfies MoveStep;
+      if (!note.isDryRun) return { move, stop: verdict } satisfies MoveStep;
       this.#reportedInDryRun.add(id);
       return { actions: [toMovedLedgerAction(move, true)] } satisfies MoveStep;
     }

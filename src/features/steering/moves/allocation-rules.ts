@@ -1,5 +1,6 @@
 /** Decides whether an allocation can leave its node, and when its move is over. It does no I/O. */
 import type { GroupAllocation, MovableGroup, MovableJob } from "../../../agents/nomad/eligibility.js";
+import { type HealthProblem, isFailing, isUnknown, type ProblemOf } from "../health/health.js";
 import { CALL_LOST_AFTER_MS, type AllocationMove } from "../ledger.js";
 
 export const MIN_OTHER_HEALTHY_COPIES = 2;
@@ -9,30 +10,63 @@ export const MIN_OTHER_HEALTHY_COPIES = 2;
  */
 const MOVE_DEADLINE_MS = 600_000;
 
+export interface ProposedStop {
+  allocation: GroupAllocation;
+  isOnFaultyNode: boolean;
+  /** The group's other allocations on these clients do not count as healthy. */
+  avoided: ReadonlySet<string>;
+  minHealthyOthers: number;
+}
+
 /**
- * Returns why the allocation must stay, or undefined if it can move. The caller checks for free capacity. `all` has the
- * allocations of its job. Allocations on the `avoided` clients do not count as healthy.
+ * Returns why the allocation must stay, or undefined if it can move. The caller checks for free capacity. `live` has the
+ * live allocations of its job. Without `problemOf`, the function applies only the rules that need no reading of health.
  */
 export function reasonToStay(
-  allocation: GroupAllocation,
-  all: readonly GroupAllocation[],
+  stop: ProposedStop,
   job: MovableJob,
-  avoided: ReadonlySet<string>,
-  minHealthyOthers = MIN_OTHER_HEALTHY_COPIES,
+  live: readonly GroupAllocation[],
+  problemOf: ProblemOf = () => undefined,
 ): string | undefined {
-  const wanted = job.groups.get(allocation.group);
-  if (wanted === undefined) return "Its group is not in the job's current version.";
-  const tie = tieToNode(wanted);
+  const { allocation, avoided, minHealthyOthers } = stop;
+  const group = job.groups.get(allocation.group);
+  if (group === undefined) return "Its group is not in the job's current version.";
+  const tie = tieToNode(group);
   if (tie !== undefined) return tie;
   // The replacement would run the current version, and only a running allocation shows that this version works.
   if (allocation.jobVersion !== job.version) return "It does not run the job's current version.";
-  const others = all.filter(({ id, group, isLive }) => id !== allocation.id && group === allocation.group && isLive);
+  const members = live.filter((one) => one.group === allocation.group);
+  const others = members.filter(({ id }) => id !== allocation.id);
+  if (members.length !== group.count || others.length === members.length)
+    return "Its group is being deployed, or lacks an allocation.";
   const counted = others.filter(({ clientId }) => !avoided.has(clientId));
-  if (counted.filter(({ isHealthy }) => isHealthy).length < minHealthyOthers) return tooFewText(minHealthyOthers);
-  // Without other copies, only its own health shows that its deployment has ended.
-  if (minHealthyOthers === 0 && !allocation.isHealthy) return "It is being deployed, or is not healthy.";
-  const isSettled = others.length + 1 === wanted.count && counted.every(({ isHealthy }) => isHealthy);
-  return isSettled ? undefined : "Its group is being deployed, or another copy is not healthy.";
+  if (counted.length < minHealthyOthers) return tooFewText(minHealthyOthers);
+  // In a group of one, only the allocation's own health shows that its replacement can be judged.
+  for (const one of others.length === 0 ? members : counted) {
+    const problem = problemOf(one);
+    if (problem !== undefined && !sharesFault(one, stop, problemOf)) return unhealthyText(one, problem);
+  }
+  return undefined;
+}
+
+/**
+ * Returns true if both allocations fail on the same faulty node. They would otherwise wait for each other, although
+ * stopping one costs no instance that serves.
+ */
+function sharesFault(other: GroupAllocation, { allocation, isOnFaultyNode }: ProposedStop, problemOf: ProblemOf) {
+  const fails = (one: GroupAllocation) => {
+    const problem = problemOf(one);
+    return problem !== undefined && isFailing(problem);
+  };
+  return isOnFaultyNode && other.clientId === allocation.clientId && fails(allocation) && fails(other);
+}
+
+function unhealthyText({ id, clientName }: GroupAllocation, problem: HealthProblem): string {
+  const name = `Allocation ${id.slice(0, 8)} on ${clientName}`;
+  if (problem.code === "unreadable") return `${name} cannot be read: ${problem.error}`;
+  return isUnknown(problem)
+    ? `${name} lacks a check. With Consul's ACLs, a placer needs the policy \`services\`.`
+    : `${name} is not healthy.`;
 }
 
 function tooFewText(needed: number): string {
@@ -66,6 +100,7 @@ export function moveProgress(
   move: AllocationMove,
   all: readonly GroupAllocation[],
   count: number,
+  problemOf: ProblemOf,
   nowMs: number,
 ): MovePhase {
   const moved = all.find(({ id }) => id === move.allocationId);
@@ -75,10 +110,24 @@ export function moveProgress(
   }
   const live = all.filter(({ group, isLive }) => group === move.group && isLive);
   const isPlaced = live.length >= count;
-  if (isPlaced && live.every(({ isHealthy }) => isHealthy)) return "over";
+  if (isPlaced && replacementsOf(move, all).every((one) => !one.isLive || problemOf(one) === undefined)) return "over";
   // A single copy that stays down holds back the other single copies for as long as it does.
   if (isOverdue(move, nowMs)) return move.isSingle === true ? "replacing" : "over";
   return isPlaced ? "replacing" : "placing";
+}
+
+/** Returns the allocations that have taken a stopped one's place, including those that have ended. */
+export function replacementsOf(
+  { allocationId, group }: Pick<AllocationMove, "allocationId" | "group">,
+  all: readonly GroupAllocation[],
+): GroupAllocation[] {
+  const stopped = all.find(({ id }) => id === allocationId);
+  // Once Nomad has collected the stopped allocation, any live one can be its replacement.
+  if (stopped === undefined) return all.filter((one) => one.group === group && one.isLive);
+  return all.filter(
+    ({ name, createIndex, jobVersion }) =>
+      name === stopped.name && createIndex > stopped.createIndex && jobVersion >= stopped.jobVersion,
+  );
 }
 
 export function isOverdue(move: AllocationMove, nowMs: number): boolean {

@@ -14,6 +14,8 @@ const rankStatus = json.object({
   pendingClients: json.lenient(json.number),
   /** The policy has selectors, and this says whether a client matches them. Release 0.7 does not report it. */
   hasMatch: json.lenient(json.boolean),
+  /** These clients have rank 5, because that job's allocations fail to start there. Release 0.8 does not report them. */
+  failingClients: json.lenient(json.array(json.object({ id: json.text, jobId: json.text }))),
   /** The leader cannot keep the ranks up to date, for this reason. */
   problem: json.lenient(json.string),
   /** Each sentence names something that makes the ranks less useful. */

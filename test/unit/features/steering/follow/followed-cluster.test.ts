@@ -141,9 +141,9 @@ describe("RankFollower with small groups", () => {
   });
 
   test.each([
-    [[3], /^It is being deployed, or is not healthy/],
-    [[1, 3], /no healthy copy on another node/],
-    [[1, 1, 3], /fewer than two healthy copies/],
+    [[3], /api-0 on nomad-3 is not healthy/],
+    [[1, 3], /api-0 on nomad-1 is not healthy/],
+    [[1, 1, 3], /api-0 on nomad-1 is not healthy/],
   ])("stops no copy on %j while the first is unhealthy, even with a key of 0", async (on, reason) => {
     const { model, add, reasons } = cluster([1, 1, 3]);
     add("api", on, minHealthy("0")).allocations[0]!.isHealthy = false;

@@ -24,7 +24,7 @@ const affinity = (Operand: string, RTarget: string, Weight: number) => ({
   Affinities: [...Affinities, { LTarget: ZONE, Operand, RTarget, Weight }],
 });
 const CROSSING = { Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" } };
-const MOUNT = { Tasks: [{ Config: { volumes: ["/srv/queue:/data"] } }] };
+const MOUNT = { Tasks: [{ Name: "main", Config: { volumes: ["/srv/queue:/data"] } }] };
 
 /** Starts a leader in a cluster with these ranks, and a following job with a copy on each node of `on`. */
 function following(ranks: Rank[], on: number[], group: object = {}) {
