@@ -122,7 +122,7 @@ async function hasFinishedFollowing(zoned: ZonedLab, zone: Zone): Promise<boolea
 /** Returns the leader's entries for the copies on which it has given up. */
 async function finalStays(zoned: ZonedLab) {
   const stays = (await zoned.ledger()).following?.stays ?? [];
-  return stays.filter(({ reason }) => /gained nothing|has room/.test(reason));
+  return stays.filter(({ code }) => code === "too-many-misses" || code === "no-room-on-better-nodes");
 }
 
 /** Each copy gets the same number of requests, as behind a round-robin balancer. */

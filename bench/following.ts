@@ -10,9 +10,9 @@ const SCENARIOS: readonly [name: string, differences: Partial<Failovers>][] = [
   ["1 job", { jobs: 1 }],
   ["10 jobs", {}],
   ["30 jobs", { jobs: 30 }],
-  ["1 job of two copies", { jobs: 1, count: 2 }],
-  ["1 single copy", { jobs: 1, count: 1 }],
-  ["10 single copies", { count: 1 }],
+  ["1 job of two allocations", { jobs: 1, count: 2 }],
+  ["1 single allocation", { jobs: 1, count: 1 }],
+  ["10 single allocations", { count: 1 }],
   ["back after 45 s", { staysMinutes: [0.75, 30] }],
   ["back after 3 minutes", { staysMinutes: [3, 30] }],
   ["6 failovers, 10 minutes apart", { staysMinutes: [10, 10, 10, 10, 10, 45] }],
@@ -48,13 +48,13 @@ await runBench({ seeds: 10, "large-seeds": 3, seed: FIRST_UNSEEN_SEED }, async (
     title: "Following a database",
     method:
       `Simulated, from seed ${flags.seed}. Unless a row says otherwise: 12 nodes in three zones, ten jobs of three ` +
-      "copies, and one failover. A replacement is healthy after 15 s. The values are means over the seeds.",
+      "allocations, and one failover. A replacement is healthy after 15 s. The values are means over the seeds.",
     columns: [
       { key: "what", heading: "what" },
       { key: "minutes", heading: "minutes until the last move has ended", digits: 1 },
       { key: "worstMinutes", heading: "at worst", digits: 1 },
       { key: "minutesAway", heading: "minutes in another zone", digits: 1 },
-      { key: "leftPercent", heading: "copies left behind, %", digits: 0 },
+      { key: "leftPercent", heading: "allocations left behind, %", digits: 0 },
       { key: "stops", heading: "stops", digits: 0 },
       { key: "futilePercent", heading: "gained nothing, %", digits: 0 },
     ],

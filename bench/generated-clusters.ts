@@ -38,7 +38,7 @@ function deploymentRows(outcomes: readonly Outcome[]) {
       return row(`Gain, %: ${name}`, some, gainPercent(costs), `≥ ${minPercent}`);
     }),
     row("Clusters worse than with Nomad alone", gainful, gainful.filter((one) => one.isWorseThanAlone).length, "0"),
-    row("Copies on a lossy node, against Nomad alone", lossy, onLossy("ranked") / onLossy("alone"), "≤ 0.33"),
+    row("Allocations on a lossy node, against Nomad alone", lossy, onLossy("ranked") / onLossy("alone"), "≤ 0.33"),
     row("Clusters whose lossy node had rank 1", lossy, lossy.filter((one) => one.wasLossyNodeBest).length, "0"),
     row("Groups of near-db in a single zone, %", zoned, inOneZone("ranked")),
     row("The same with Nomad alone, %", zoned, inOneZone("alone")),
@@ -61,7 +61,7 @@ await runBench({ clusters: 600, scenarios: 100, seed: FIRST_UNSEEN_SEED }, async
   const futileShare = sum(failovers.map(({ futileStops }) => futileStops)) / sum(failovers.map(({ stops }) => stops));
   return {
     title: "Placement on generated clusters",
-    method: `Simulated, from seed ${flags.seed}. A gain of 0 is Nomad alone, and 100 puts each copy on the best node with room.`,
+    method: `Simulated, from seed ${flags.seed}. A gain of 0 is Nomad alone, and 100 puts each allocation on the best node with room.`,
     columns: [
       { key: "what", heading: "what" },
       { key: "clusters", heading: "clusters" },
@@ -83,7 +83,7 @@ await runBench({ clusters: 600, scenarios: 100, seed: FIRST_UNSEEN_SEED }, async
         equal.filter((one) => one.hasLostBestRank).length,
         "0",
       ),
-      row("Equal sites: copies moved off such nodes", equal, sum(equal.map(({ stops }) => stops)), "0"),
+      row("Equal sites: allocations moved off such nodes", equal, sum(equal.map(({ stops }) => stops)), "0"),
       row("Failover: gain of following, %", failovers, gainPercent(failovers)),
       row("Failover: moves that gained nothing, %", failovers, 100 * futileShare),
     ],

@@ -32,7 +32,7 @@ await runBench({ clusters: 150, seed: FIRST_UNSEEN_SEED }, async (flags, signal)
   }
   return {
     title: "Jobs that may use only some nodes, and new clients",
-    method: `Simulated, from seed ${flags.seed}. A gain of 0 is Nomad alone, and 100 puts each copy on the best allowed node with room.`,
+    method: `Simulated, from seed ${flags.seed}. A gain of 0 is Nomad alone, and 100 puts each allocation on the best allowed node with room.`,
     columns: [
       { key: "what", heading: "what" },
       { key: "clusters", heading: "clusters" },

@@ -2,19 +2,18 @@
  * Runs placement leaders with --nomad-eligibility in virtual time, against a model of Nomad's clients and allocations.
  * test/integration/nomad-secured.test.ts checks that the real Nomad behaves like this model.
  */
+import { Registry } from "prom-client";
 import { ConsulError, type NodeCheck } from "../../src/agents/consul/api.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
 import { eligibilityCalls, type NomadClient, type NomadEligibility } from "../../src/agents/nomad/eligibility.js";
-import {
-  EligibilityKeeper,
-  type EligibilityKeeperDeps,
-} from "../../src/features/steering/eligibility/eligibility-keeper.js";
+import { RoundLoop, type RoundLoopDeps } from "../../src/features/steering/round-loop.js";
 import { RankFollower } from "../../src/features/steering/follow/rank-follower.js";
 import { HealthReader } from "../../src/features/steering/health/health-reader.js";
 import { type Rank, type RankScope, WITHIN_EACH_POOL } from "../../src/features/steering/ranks/rank.js";
 import type { TargetState } from "../../src/features/steering/ranks/target-moves.js";
 import type { NodeCondition } from "../../src/features/steering/eligibility/node-conditions.js";
 import { readLedger } from "../../src/features/steering/ledger.js";
+import { createSteeringMetrics } from "../../src/features/steering/metrics.js";
 import { KvStore } from "./kv-store.js";
 import { VirtualTime } from "./virtual-time.js";
 
@@ -78,6 +77,8 @@ export class EligibilityModel {
   /** These hooks run before and after each change in Nomad. If a hook throws, the call fails with that error. */
   beforeCall: () => void = () => {};
   afterCall: () => void = () => {};
+  readonly registry = new Registry();
+  readonly #metrics = createSteeringMetrics(this.registry);
   #leader: object | undefined;
   #index = 1;
 
@@ -110,6 +111,11 @@ export class EligibilityModel {
 
   async ledger() {
     return (await readLedger(this.kv, "dc1")).ledger;
+  }
+
+  /** Returns the distinct codes of the reasons why allocations have not followed their ranks. */
+  async stayCodes(): Promise<(string | undefined)[]> {
+    return [...new Set((await this.ledger()).following?.stays.map(({ code }) => code))];
   }
 
   async actions(): Promise<string[]> {
@@ -146,16 +152,14 @@ export class EligibilityModel {
   }
 
   /** Makes a new sidecar the leader. Returns a function that shuts it down gracefully. */
-  startLeader(
-    mode: EligibilityKeeperDeps["mode"] = "on",
-    more: Partial<EligibilityKeeperDeps> = {},
-  ): () => Promise<void> {
+  startLeader(mode: RoundLoopDeps["mode"] = "on", more: Partial<RoundLoopDeps> = {}): () => Promise<void> {
     const self = (this.#leader = {});
     const consul = <T>(call: () => Promise<T>) =>
       this.answers.consul ? call() : Promise.reject(new ConsulError("no-leader", "kv", "No cluster leader"));
     const log = (fields: unknown, message?: string) => void this.log.push(`${message} ${JSON.stringify(fields)}`);
     const stopping = new AbortController();
-    const ended = new EligibilityKeeper({
+    const ended = new RoundLoop({
+      metrics: this.#metrics,
       mode,
       consul: {
         kvGet: (key) => consul(() => this.kv.kvGet(key)),
@@ -175,7 +179,7 @@ export class EligibilityModel {
   }
 
   /** Works like startLeader(), for a leader that also has --nomad-policies. */
-  startFollowingLeader(mode: EligibilityKeeperDeps["mode"] = "off", followAfterMs = 300_000): void {
+  startFollowingLeader(mode: RoundLoopDeps["mode"] = "off", followAfterMs = 300_000): void {
     const ranks = () =>
       this.ranks?.map((rank, i) => {
         const { id, consulNode: node, pool, datacenter, isEligible } = this.client(i + 1);
@@ -297,8 +301,9 @@ export class EligibilityModel {
         ]);
         return responding(Object.fromEntries(results)).allocationChecks(namespace, id);
       },
-      planExtraCopy: ({ jobId }) => read(`plan ${jobId}`, () => (jobOf(jobId).hasRoom ? [] : ["memory exhausted"])),
-      planCopies: ({ jobId }, { count, clientIds = [...this.clients.keys()] }) =>
+      planExtraAllocation: ({ jobId }) =>
+        read(`plan ${jobId}`, () => (jobOf(jobId).hasRoom ? [] : ["memory exhausted"])),
+      planAllocations: ({ jobId }, { count, clientIds = [...this.clients.keys()] }) =>
         read(`plan ${jobId}`, () => {
           this.plannedOn.push(clientIds);
           const { hasRoom, fitsOn = () => hasRoom } = jobOf(jobId);

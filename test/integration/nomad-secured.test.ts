@@ -351,7 +351,7 @@ test(
       { timeoutMs: WAIT_TIMEOUT_MS },
     );
     const job = await calls.job(name);
-    expect([job.groups.get("web")?.count, await calls.planExtraCopy(job, "web")]).toEqual([1, []]);
+    expect([job.groups.get("web")?.count, await calls.planExtraAllocation(job, "web")]).toEqual([1, []]);
 
     const before = await calls.client(clientId);
     await expect(placer.setEligible(clientId, false)).rejects.toMatchObject({ fields: { permission: "node:write" } });
@@ -360,7 +360,7 @@ test(
     expect(await calls.clients()).toEqual([
       { id: clientId, isReady: true, isEligible: false, pool: "default", datacenter: "dc1" },
     ]);
-    expect(await calls.planExtraCopy(job, "web")).toHaveLength(1);
+    expect(await calls.planExtraAllocation(job, "web")).toHaveLength(1);
     await expect(placer.stopAllocation("default", id)).rejects.toMatchObject({ code: "permission" });
     await calls.stopAllocation("default", id);
     expect(await calls.allocations(name)).toMatchObject([{ id, isLive: false }]);

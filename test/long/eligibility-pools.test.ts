@@ -183,7 +183,7 @@ describe("--nomad-eligibility on, with node pools and volumes", () => {
       ["disk", /ephemeral disk is sticky/],
     ] as const) {
       await within(1, async () => expect(logLines(reason)).not.toEqual([]));
-      expect(await calls.planExtraCopy(await calls.job(inDefaultNamespace(name)), "web")).toEqual([]);
+      expect(await calls.planExtraAllocation(await calls.job(inDefaultNamespace(name)), "web")).toEqual([]);
       expect(await nodesOf(name)).toEqual(["node-1", "node-2", "node-3"]);
     }
   });

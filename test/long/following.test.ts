@@ -69,7 +69,7 @@ describe("following jobs", () => {
 
   step("are explained", async () => {
     expect(await explain("local")).toMatch(
-      /0 of 3 copies.*ibrl_cross_datacenters.*price \$0\.11\d+\/GB instead of \$0\.08/s,
+      /0 of 3 allocations.*ibrl_cross_datacenters.*price \$0\.11\d+\/GB instead of \$0\.08/s,
     );
     expect(await explain("bound")).toMatch(/ruled out by the job's datacenters.*--among node.datacenter=a/s);
     expect(await explain("spread")).toContain("own spread on ${node.datacenter} competes");

@@ -122,7 +122,7 @@ describe("cluster explain", () => {
     await cure("render", text);
     expect(await hostsOf("render")).toEqual(["host-3", "host-4"]);
     expect(await explain("render")).toMatch(
-      /^Job render, group main: 2 of 2 copies on the best nodes(?!.*policy put)/s,
+      /^Job render, group main: 2 of 2 allocations on the best nodes(?!.*policy put)/s,
     );
   });
 
@@ -132,7 +132,7 @@ describe("cluster explain", () => {
     await cure("gateway", text);
     await eventually(async () => expect((await hostsOf("gateway")).join(" ")).toMatch(/^(host-[12] ?){3}$/), PATIENTLY);
     expect(await explain("gateway")).toMatch(
-      /^Job gateway, group main: 3 of 3 copies on the best nodes(?!.*policy put)/s,
+      /^Job gateway, group main: 3 of 3 allocations on the best nodes(?!.*policy put)/s,
     );
   });
 
@@ -143,7 +143,7 @@ describe("cluster explain", () => {
       expect(live.filter(({ DeploymentStatus }) => DeploymentStatus?.Healthy)).toHaveLength(4);
     }, PATIENTLY);
     const text = await explain("shop");
-    expect(text).toMatch(/3 of 3 copies.*waits for promotion.*cannot judge .*kernel.version.*\w{8} \(canary\)/s);
+    expect(text).toMatch(/3 of 3 allocations.*waits for promotion.*cannot judge .*kernel.version.*\w{8} \(canary\)/s);
     await lab.shell(`${/`(nomad job promote .*)`/.exec(text)?.[1]}`);
     await hostsOf("shop");
     const { groups } = JSON.parse(await explain("shop --json")) as JobExplanation;
@@ -209,6 +209,6 @@ describe("a job with Consul Connect", () => {
       PATIENTLY,
     );
     expect(JSON.stringify((await lab.jobs.ledger()).actions)).toContain("job checkout,");
-    expect(await explain("checkout")).toContain("3 of 3 copies on the best nodes");
+    expect(await explain("checkout")).toContain("3 of 3 allocations on the best nodes");
   });
 });

@@ -140,9 +140,9 @@ describe("jobs with the blocks of near-db", () => {
 
   step("are explained by any sidecar, and without one", async () => {
     const text = await explain("distinct");
-    expect(text).toContain("2 of 3 copies on the best nodes by policy near-db");
+    expect(text).toContain("2 of 3 allocations on the best nodes by policy near-db");
     expect(text).toMatch(/host-[34] is worse than host-1.*\(rank 1\): latency to .* ms instead of/);
-    expect(await explain("single")).toContain("A single copy is down during a move");
+    expect(await explain("single")).toContain("A single allocation is down during a move");
     expect(await explain("plain")).toContain("ibrl_follow_ranks");
     expect(await explain("periodic")).toContain("This job launches others");
     expect((await reader().run("cluster", "explain", "db")).stderr).toContain("lacks the blocks");
@@ -167,7 +167,7 @@ describe("jobs with the blocks of near-db", () => {
     await expectNearDatabase();
   });
 
-  step("leave a drained node, and a single copy takes the other near one", async () => {
+  step("leave a drained node, and a single allocation takes the other near one", async () => {
     await zoned.nomad(["node", "drain", "-self", "-enable", "-yes", "-detach"], reader());
     await eventually(async () => expect(Object.values(await healthyNodes()).flat()).not.toContain("host-2"), PATIENTLY);
     expect(await healthyNodes()).toMatchObject({ single: ["host-1"], template: ["host-1"], port: ["host-1"] });

@@ -85,7 +85,7 @@ async function storePolicy(): Promise<void> {
   expect(await leader.run("policy", "put", file)).toMatchObject({ code: 0 });
 }
 
-/** A `shutdown_delay` would only lengthen the outage of a single copy. */
+/** A `shutdown_delay` would only lengthen the outage of a single allocation. */
 async function runJob(job: Job): Promise<void> {
   const count = COUNTS[job];
   const { stdout: blocks } = await zoned.leader.run("policy", "render", POLICY, `--count=${count}`);

@@ -29,7 +29,7 @@ export const FOLLOW_META_KEY = "ibrl_follow_ranks";
 export const CROSS_DATACENTERS_META_KEY = "ibrl_cross_datacenters";
 /** With this key, a job or a group follows the ranks although data stays behind on the old node. */
 export const LEAVE_DATA_META_KEY = "ibrl_leave_data";
-/** With this key, a group says how many of its copies must stay healthy while it follows the ranks. */
+/** With this key, a group says how many of its allocations must stay healthy while it follows the ranks. */
 export const MIN_HEALTHY_META_KEY = "ibrl_min_healthy";
 
 export type NomadEligibility = ReturnType<typeof eligibilityCalls>;
@@ -46,7 +46,7 @@ export interface JobName {
 
 type PlannedJob = Pick<MovableJob, "namespace" | "jobId" | "document">;
 
-export interface ExtraCopies {
+export interface ExtraAllocations {
   group: string;
   count: number;
   /** Without the list, any client will do. */
@@ -102,7 +102,7 @@ export function eligibilityCalls(send: SendNomadCall) {
      * Plans the job with one more allocation of the group, as a dry run. Returns the reasons why that allocation would
      * not fit.
      */
-    planExtraCopy: (job: PlannedJob, group: string, options?: NomadCallOptions): Promise<string[]> => {
+    planExtraAllocation: (job: PlannedJob, group: string, options?: NomadCallOptions): Promise<string[]> => {
       // A scaling policy's maximum would make Nomad refuse the higher count.
       const TaskGroups = taskGroups
         .read(job.document)
@@ -110,11 +110,11 @@ export function eligibilityCalls(send: SendNomadCall) {
       return planWith(job, TaskGroups, options);
     },
     /**
-     * Works like planExtraCopy(), but for several allocations, each on another of the given clients. A plan does not say
+     * Works like planExtraAllocation(), but for several allocations, each on another of the given clients. A plan does not say
      * where it would place an allocation, so this one has an extra group that is constrained to those clients. The
      * caller must check `distinct_property`, for which the plan would count the wrong allocations.
      */
-    planCopies: (job: PlannedJob, { group, count, clientIds }: ExtraCopies, options?: NomadCallOptions) => {
+    planAllocations: (job: PlannedJob, { group, count, clientIds }: ExtraAllocations, options?: NomadCallOptions) => {
       const groups = taskGroups.read(job.document);
       const original = groups.find(({ Name }) => Name === group) ?? {};
       const keptOf = (level: json.JsonObject) => constraints.read(level).filter((one) => !isDistinctProperty(one));

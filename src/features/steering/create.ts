@@ -2,7 +2,7 @@
 import { healthForWorkOf, outageHidesNodeStates } from "../../beacon/diagnosis/verdict.js";
 import type { Core, Feature } from "../../feature.js";
 import type { Loops } from "../../runtime/loops.js";
-import { EligibilityKeeper } from "./eligibility/eligibility-keeper.js";
+import { RoundLoop } from "./round-loop.js";
 import { RankFollower } from "./follow/rank-follower.js";
 import { HealthReader } from "./health/health-reader.js";
 import { classifyNodes } from "./eligibility/node-conditions.js";
@@ -35,6 +35,7 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
   }
   const leads = () => (isLeading() ? self.nodeRef?.datacenter : undefined);
   const stillLeads = (signal: AbortSignal) => lock.stillHeld(signal);
+  const metrics = createSteeringMetrics(runtime.metrics.registry);
   const ranks = new RankKeeper({
     names: settings.rankedPolicies,
     policies: new NamedPolicies({ stored: storedRecordsInConsul(consul), wasm }),
@@ -52,7 +53,7 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
     stillLeads,
     onRound: consulHealth.health("nomad ranks").onResult,
     clock,
-    metrics: createSteeringMetrics(runtime.metrics.registry),
+    metrics,
     logger,
   });
   const health = new HealthReader({ consul, nomad: nomad.eligibility, clock });
@@ -67,7 +68,8 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
     clock,
     logger,
   });
-  const eligibility = new EligibilityKeeper({
+  const rounds = new RoundLoop({
+    metrics,
     mode: settings.eligibility,
     follower: settings.rankedPolicies.length > 0 ? follower : undefined,
     consul,
@@ -85,7 +87,7 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
       return classifyNodes(views, healthForWorkOf({ nodes: views, silent: view.outages(), nowMs, links }));
     },
   });
-  const loops: Loops = { eligibility: (signal) => eligibility.run(signal), ranks: (signal) => ranks.run(signal) };
+  const loops: Loops = { eligibility: (signal) => rounds.run(signal), ranks: (signal) => ranks.run(signal) };
   const jobReads = new SharedReadQueue<RankedJob | undefined>();
   return {
     loops: settings.placer ? loops : {},

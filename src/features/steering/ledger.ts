@@ -51,7 +51,7 @@ const moveFields = {
   isSingle: optional(flag),
 };
 
-/** Describes a copy's last move toward a better rank, until that has shown a lasting gain. */
+/** Describes an allocation's last move toward a better rank, until that has shown a lasting gain. */
 export type FollowAttempt = RecordOf<typeof attemptFields>;
 const attemptFields = {
   namespace: text,
@@ -71,7 +71,7 @@ const attemptFields = {
       target: text,
       /** This is the ID that the policy's service had (ranks/target-moves.ts). A leader of release 0.7 drops it. */
       serviceId: optional(text),
-      /** Before the move, this many copies of the group had `rank` or a worse one. */
+      /** Before the move, this many allocations of the group had `rank` or a worse one. */
       worseCopies: count,
       /** `moves` counts since the last gain that lasted, and `misses` since the last gain. */
       moves: count,
@@ -84,8 +84,8 @@ const attemptFields = {
 export type Following = RecordOf<typeof followingFields>;
 const followingFields = {
   attempts: arrayOrEmpty(object(attemptFields)),
-  /** Each entry tells `cluster explain` why an allocation has not moved to a better node. */
-  stays: arrayOrEmpty(object({ allocationId: text, reason: string })),
+  /** Each entry tells `cluster explain` why an allocation has not moved to a better node. Release 0.8 stores no code. */
+  stays: arrayOrEmpty(object({ allocationId: text, code: optional(text), reason: string })),
 };
 
 /** An action is one entry in the history of eligibility changes and moves, which is kept for the operator. */

@@ -1,6 +1,6 @@
 /** Runs the real mover beside a cluster's keeper, against the model of Nomad's scheduler. */
 import { eligibilityCalls, type NomadEligibility } from "../../../src/agents/nomad/eligibility.js";
-import { EligibilityKeeper } from "../../../src/features/steering/eligibility/eligibility-keeper.js";
+import { RoundLoop } from "../../../src/features/steering/round-loop.js";
 import { RankFollower } from "../../../src/features/steering/follow/rank-follower.js";
 import { HealthReader } from "../../../src/features/steering/health/health-reader.js";
 import { rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
@@ -42,7 +42,8 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
   // The jobs declare no checks.
   const health = new HealthReader({ nomad, consul: { nodeChecks: async () => [] }, clock });
   const stopping = new AbortController();
-  const ended = new EligibilityKeeper({
+  const ended = new RoundLoop({
+    metrics: { setStays: () => {} },
     mode: "off",
     follower: new RankFollower({
       nomad,
@@ -120,7 +121,7 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
     followingJobs: async () => [...jobs.keys()].map((jobId) => ({ namespace: "default", jobId })),
     job: (name) => responding(documentOf(jobs.get(name.jobId) as Job)).job(name),
     allocations: (name) => responding(allocationsOf(jobs.get(name.jobId) as Job)).allocations(name),
-    planCopies: async ({ jobId }, { count, clientIds }) => {
+    planAllocations: async ({ jobId }, { count, clientIds }) => {
       scheduler.clients = running.clients();
       const withRoom = scheduler
         .feasible(jobs.get(jobId) as Job)

@@ -1,6 +1,6 @@
 /** Formats what `cluster explain` says about a job that has the blocks of `policy render`. */
 import type {
-  CopyExplanation,
+  AllocationExplanation,
   GroupExplanation,
   JobExplanation,
 } from "../../../features/steering/explain/job-explanation.js";
@@ -9,9 +9,10 @@ import { printable } from "../../terminal/printable.js";
 import { rankText } from "./rank-text.js";
 
 const shortId = (id: string) => id.slice(0, 8);
-const nodeOf = ({ node, clientName, clientId }: CopyExplanation) => node ?? clientName ?? `client ${shortId(clientId)}`;
+const nodeOf = ({ node, clientName, clientId }: AllocationExplanation) =>
+  node ?? clientName ?? `client ${shortId(clientId)}`;
 
-const COLUMNS: Columns<CopyExplanation> = {
+const COLUMNS: Columns<AllocationExplanation> = {
   allocation: {
     isLeftAligned: true,
     cell: ({ allocationId, isCanary }) => shortId(allocationId) + (isCanary ? " (canary)" : ""),
@@ -40,14 +41,16 @@ function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, optio
   if (policy === null) return [[`${title}: it names no policy.`]];
   const notes = [group.reasonNotSteered ?? [], group.deploymentWait ?? [], group.notes].flat();
   if (group.copies.length === 0)
-    return [[`${title}: it names the policy ${policy}, and no copy runs.`, ...notes], group.cure];
-  const copies = group.copies.toSorted((a, b) => (a.rank ?? 0) - (b.rank ?? 0) || nodeOf(a).localeCompare(nodeOf(b)));
+    return [[`${title}: it names the policy ${policy}, and no allocation runs.`, ...notes], group.cure];
+  const allocations = group.copies.toSorted(
+    (a, b) => (a.rank ?? 0) - (b.rank ?? 0) || nodeOf(a).localeCompare(nodeOf(b)),
+  );
   return [
     [`${title}: ${summaryText(group)}.`, ...notes, followingText(group)],
-    layOutTable(COLUMNS, copies, options).lines,
+    layOutTable(COLUMNS, allocations, options).lines,
     [
-      ...new Set(copies.flatMap(comparisonLines)),
-      ...copies.flatMap(({ allocationId, reasonToStay }) =>
+      ...new Set(allocations.flatMap(comparisonLines)),
+      ...allocations.flatMap(({ allocationId, reasonToStay }) =>
         reasonToStay === null || !group.follows ? [] : `${shortId(allocationId)}: ${reasonToStay}`,
       ),
     ],
@@ -55,8 +58,8 @@ function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, optio
   ];
 }
 
-/** A canary is no copy yet. `best` is undefined if the group's nodes cannot be compared. */
-export function countCopies({ copies }: GroupExplanation): { best: number | undefined; total: number } {
+/** A canary is no allocation yet. `best` is undefined if the group's nodes cannot be compared. */
+export function countAllocations({ copies }: GroupExplanation): { best: number | undefined; total: number } {
   const counted = copies.filter(({ isCanary }) => !isCanary);
   const isKnown = counted.every(({ isOnBestNode }) => isOnBestNode !== null);
   return {
@@ -66,33 +69,34 @@ export function countCopies({ copies }: GroupExplanation): { best: number | unde
 }
 
 function summaryText(group: GroupExplanation): string {
-  const { best, total } = countCopies(group);
-  const copies = `${total} ${total === 1 ? "copy" : "copies"}`;
+  const { best, total } = countAllocations(group);
+  const allocations = `${total} ${total === 1 ? "allocation" : "allocations"}`;
   const policy = `policy ${group.policy}${group.areRanksCurrent ? "" : ", whose ranks are frozen"}`;
-  if (best === undefined) return `${copies}, with the ${policy}`;
+  if (best === undefined) return `${allocations}, with the ${policy}`;
   return group.reasonNotSteered === null
-    ? `${best} of ${copies} on the best nodes by ${policy}`
-    : `not steered by ${policy}, with ${best} of ${copies} on the best nodes that it may use`;
+    ? `${best} of ${allocations} on the best nodes by ${policy}`
+    : `not steered by ${policy}, with ${best} of ${allocations} on the best nodes that it may use`;
 }
 
 function followingText({ reasonNotToFollow, areRanksCurrent, reasonNotSteered, deploymentWait }: GroupExplanation) {
-  if (reasonNotToFollow !== null) return `Running copies are not moved. ${reasonNotToFollow}`;
-  if (deploymentWait !== null) return "Running copies follow the ranks after the deployment.";
+  if (reasonNotToFollow !== null) return `Running allocations are not moved. ${reasonNotToFollow}`;
+  if (deploymentWait !== null) return "Running allocations follow the ranks after the deployment.";
   if (reasonNotSteered !== null) return "The job asks to follow the ranks, but those do not fit it.";
   return areRanksCurrent
-    ? "Running copies follow the ranks."
+    ? "Running allocations follow the ranks."
     : "The job asks to follow the ranks, but those are frozen.";
 }
 
 /** Nodes that are better for the same reasons share a line. */
-function comparisonLines(copy: CopyExplanation): string[] {
-  if (copy.fault !== null && copy.betterNodes.length === 0) return [`${nodeOf(copy)} has a fault: ${copy.fault}`];
+function comparisonLines(allocation: AllocationExplanation): string[] {
+  if (allocation.fault !== null && allocation.betterNodes.length === 0)
+    return [`${nodeOf(allocation)} has a fault: ${allocation.fault}`];
   const nodesByReason = new Map<string, string[]>();
-  for (const { node, rank, why } of copy.betterNodes) {
+  for (const { node, rank, why } of allocation.betterNodes) {
     const reason = `(rank ${rank})${why.length === 0 ? "" : `: ${why.join("; ")}`}`;
     nodesByReason.set(reason, [...(nodesByReason.get(reason) ?? []), node]);
   }
   return [...nodesByReason].map(
-    ([reason, nodes]) => `${nodeOf(copy)} is worse than ${nodes.sort().join(", ")} ${reason}`,
+    ([reason, nodes]) => `${nodeOf(allocation)} is worse than ${nodes.sort().join(", ")} ${reason}`,
   );
 }

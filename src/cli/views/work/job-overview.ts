@@ -2,7 +2,7 @@
 import { groupByKey } from "../../../beacon/group-by.js";
 import type { GroupExplanation, JobExplanation } from "../../../features/steering/explain/job-explanation.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
-import { countCopies, paragraphsText } from "./job-explanation.js";
+import { countAllocations, paragraphsText } from "./job-explanation.js";
 
 interface Row {
   job: JobExplanation;
@@ -14,7 +14,7 @@ const COLUMNS: Columns<Row> = {
   namespace: { isLeftAligned: true, shrinkOrder: 3, cell: ({ job }) => job.namespace },
   group: { isLeftAligned: true, shrinkOrder: 2, cell: ({ group }) => group.group },
   policy: { isLeftAligned: true, shrinkOrder: 4, cell: ({ group }) => group.policy ?? undefined },
-  copies: { heading: "ON BEST NODES", isLeftAligned: true, cell: copiesText },
+  copies: { heading: "ON BEST NODES", isLeftAligned: true, cell: countText },
 };
 
 const NO_JOBS =
@@ -25,22 +25,22 @@ export function jobOverviewText(jobs: readonly JobExplanation[], options: TableO
   if (rows.length === 0) return NO_JOBS;
   const hidden = rows.every(({ job }) => job.namespace === "default") ? ["namespace"] : [];
   const reasons = rows.flatMap((row) => reasonsOf(row.group).map((reason) => ({ reason, label: labelOf(row) })));
-  const isCurable = rows.some(({ group }) => group.cure.length > 0);
+  const isFixable = rows.some(({ group }) => group.cure.length > 0);
   return paragraphsText([
     layOutTable(COLUMNS, rows, options, hidden).lines,
     [...groupByKey(reasons, ({ reason }) => reason)].map(
       ([reason, same]) => `${same.map(({ label }) => label).join(", ")}: ${reason}`,
     ),
-    isCurable
-      ? ["If the ranks do not fit a job, `hypercore cluster explain JOB` prints the commands that cure it."]
+    isFixable
+      ? ["If the ranks do not fit a job, `hypercore cluster explain JOB` prints the commands that fix it."]
       : [],
   ]);
 }
 
-function copiesText({ job, group }: Row): string {
+function countText({ job, group }: Row): string {
   if (job.launchesJobs) return "launches jobs";
-  const { best, total } = countCopies(group);
-  return total === 0 ? "no copy runs" : `${best ?? "?"} of ${total}`;
+  const { best, total } = countAllocations(group);
+  return total === 0 ? "no allocation runs" : `${best ?? "?"} of ${total}`;
 }
 
 function labelOf({ job, group }: Row): string {
@@ -55,7 +55,7 @@ function reasonsOf(group: GroupExplanation): string[] {
   if (group.deploymentWait !== null) return [group.deploymentWait];
   const others = group.copies.filter(({ isOnBestNode }) => !isOnBestNode);
   if (others.length === 0) return [];
-  if (group.reasonNotToFollow !== null) return [`Running copies are not moved. ${group.reasonNotToFollow}`];
+  if (group.reasonNotToFollow !== null) return [`Running allocations are not moved. ${group.reasonNotToFollow}`];
   const given = new Set(others.flatMap(({ reasonToStay }) => reasonToStay ?? []));
   if (given.size > 0) return [...given];
   return group.notes.length > 0 ? group.notes : ["The placement leader has found no better node so far."];

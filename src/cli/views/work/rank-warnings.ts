@@ -23,6 +23,7 @@ export function unsharedRuleWarnings(policy: Policy | undefined): string[] {
     antiAffinity && "Ranks ignore rules.anti_affinity. Use Nomad's distinct_hosts or distinct_property.",
     spread && "Ranks ignore rules.spread. Use Nomad's spread block.",
     limits.freeBandwidthKbit !== undefined && "Ranks apply rules.min_bandwidth_mbit, but reserve no bandwidth.",
-    rebalance && 'Ranks ignore rebalance. To move running copies, put ibrl_follow_ranks = "true" in the job\'s meta.',
+    rebalance &&
+      'Ranks ignore rebalance. To move running allocations, put ibrl_follow_ranks = "true" in the job\'s meta.',
   ].filter((warning) => typeof warning === "string");
 }

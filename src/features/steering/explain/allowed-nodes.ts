@@ -63,7 +63,7 @@ export function findMismatch(allowed: readonly ClientRank[], ranking: GroupRanki
   );
   const limits = limitsOf(ranking).filter(({ allows }) => !compared.every(allows));
   const ofLimits = limits.flatMap(({ selector }) => selector ?? []);
-  // A copy of a policy keeps the old selectors unless it gets a new one.
+  // An allocation of a policy keeps the old selectors unless it gets a new one.
   const selectors = pool === ALL_POOLS || ofLimits.length === 0 ? [`node.pool=${pool}`, ...ofLimits] : ofLimits;
   if (!isAcrossPools && new Set(allowed.map((client) => client.pool)).size > 1)
     return { reason: "The job may use all node pools, but the ranks compare nodes only within each pool.", selectors };
@@ -83,7 +83,7 @@ export function findMismatch(allowed: readonly ClientRank[], ranking: GroupRanki
   };
 }
 
-/** If a sidecar of release 0.7 has read the job, only its copies show the pool. */
+/** If a sidecar of release 0.7 has read the job, only its allocations show the pool. */
 function poolOf({ job, group, clients }: GroupRanking): string {
   return job.pool ?? clients.find(({ id }) => id === group.copies[0]?.clientId)?.pool ?? "default";
 }

@@ -25,7 +25,7 @@ export function rankNotes(allowed: readonly ClientRank[], ranking: GroupRanking)
     !isByDatacenter && better.some(({ own, other }) => own.rank !== RANK.poor && own.datacenter !== other.datacenter);
   if (isBetterElsewhere && !job.crossesDatacenters && group.reasonNotToFollow === undefined)
     notes.push(
-      `Healthy copies leave for a better datacenter only with ${CROSS_DATACENTERS_META_KEY} = "true" in the job's meta.`,
+      `Healthy allocations leave for a better datacenter only with ${CROSS_DATACENTERS_META_KEY} = "true" in the job's meta.`,
     );
   return notes;
 }
@@ -36,7 +36,7 @@ export function unjudgedNotes({ requirements }: RankedGroup): string[] {
     .map(({ name }) => `This command cannot judge the job's ${name}, which might rule out some nodes.`);
 }
 
-/** Returns what the group's deployment waits for, or undefined if it has no canaries. No copy moves until then. */
+/** Returns what the group's deployment waits for, or undefined if it has no canaries. No allocation moves until then. */
 export function deploymentWait(job: RankedJob, { canaries, copies, ownRules }: RankedGroup): string | undefined {
   if (canaries === undefined) return undefined;
   if (copies.filter(({ id }) => canaries.ids.includes(id)).length < canaries.wanted) {

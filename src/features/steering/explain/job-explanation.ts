@@ -1,4 +1,4 @@
-/** Says for each copy of a user's job which nodes are better, why they are, and why the copy is not there. It is pure. */
+/** Says for each allocation of a user's job which nodes are better, why they are, and why the allocation is not there. It is pure. */
 import { groupBy } from "../../../beacon/group-by.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { Decision } from "../../../policy/decide.js";
@@ -10,7 +10,7 @@ import { rankByBands } from "../ranks/bands.js";
 import { isClearlyWorse, RANK, type Rank } from "../ranks/rank.js";
 import { isRankedByDatacenter, type Standings, standingsOf } from "../ranks/standings.js";
 import { allowedClients, alternativesTo, findMismatch, type GroupRanking } from "./allowed-nodes.js";
-import { type CureContext, cureLines } from "./cure.js";
+import { type FixContext, fixLines } from "./fix.js";
 import { deploymentWait, rankNotes, unjudgedNotes } from "./group-notes.js";
 import type { ClientRank, RankedJob } from "./ranked-job.js";
 
@@ -33,14 +33,14 @@ export interface GroupExplanation {
   reasonNotSteered: string | null;
   /** These lines say how to end that. Each command is indented by two spaces. */
   cure: string[];
-  /** This says what a deployment with canaries waits for. No copy of the group moves until then. */
+  /** This says what a deployment with canaries waits for. No allocation of the group moves until then. */
   deploymentWait: string | null;
   /** These lines say what else works against the ranks. */
   notes: string[];
-  copies: CopyExplanation[];
+  copies: AllocationExplanation[];
 }
 
-export interface CopyExplanation {
+export interface AllocationExplanation {
   allocationId: string;
   clientId: string;
   /** The name is null if no trusted sidecar runs beside the client. */
@@ -53,12 +53,12 @@ export interface CopyExplanation {
   isCanary: boolean;
   /** Only the nodes that the group may use count. It is null if neither ranks nor scores compare them. */
   isOnBestNode: boolean | null;
-  /** `why` has the values in which the copy's node is worse now. */
+  /** `why` has the values in which the allocation's node is worse now. */
   betterNodes: { node: string; rank: Rank; why: string[] }[];
   reasonToStay: string | null;
 }
 
-export interface ExplanationInputs extends CureContext {
+export interface ExplanationInputs extends FixContext {
   nodes: readonly NodeView[];
   /** The map is keyed by policy, and lacks those that could not be applied. */
   decisions: ReadonlyMap<string, Decision>;
@@ -71,7 +71,7 @@ export interface ExplanationInputs extends CureContext {
   currentPolicies: readonly string[];
 }
 
-/** Holds what the copies of one group are compared with. */
+/** Holds what the allocations of one group are compared with. */
 interface Comparison {
   ranking: GroupRanking;
   allowed: readonly ClientRank[];
@@ -110,18 +110,18 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
   const ownRanks = mismatch && decision && rankAmong(allowed, ranking, standingsOf(decision, inputs.warned), names);
   const comparison = { ranking, allowed, names, decision, ownRanks, isMismatched: mismatch !== undefined };
   // A single node leaves nothing to choose.
-  const curable = allowed.length > 1 ? mismatch : undefined;
+  const fixable = allowed.length > 1 ? mismatch : undefined;
   return {
     group: group.name,
     policy: policy || null,
     follows: group.reasonNotToFollow === undefined,
     reasonNotToFollow: group.reasonNotToFollow ?? null,
     areRanksCurrent: inputs.currentPolicies.includes(policy),
-    reasonNotSteered: curable?.reason ?? null,
-    cure: curable === undefined ? [] : cureLines(curable, ranking, inputs),
+    reasonNotSteered: fixable?.reason ?? null,
+    cure: fixable === undefined ? [] : fixLines(fixable, ranking, inputs),
     deploymentWait: deploymentWait(job, group) ?? null,
-    notes: [...(curable === undefined ? rankNotes(allowed, ranking) : []), ...unjudgedNotes(group)],
-    copies: group.copies.map(({ id, clientId }) => explainCopy(id, clientId, comparison, inputs)),
+    notes: [...(fixable === undefined ? rankNotes(allowed, ranking) : []), ...unjudgedNotes(group)],
+    copies: group.copies.map(({ id, clientId }) => explainAllocation(id, clientId, comparison, inputs)),
   };
 }
 
@@ -144,12 +144,12 @@ function rankAmong(
   return new Map(scopes.flatMap((scope) => [...rankByBands(scope, tolerancePpm)]));
 }
 
-function explainCopy(
+function explainAllocation(
   allocationId: string,
   clientId: string,
   comparison: Comparison,
   { warned, stays }: ExplanationInputs,
-): CopyExplanation {
+): AllocationExplanation {
   const { ranking, names, decision, ownRanks, isMismatched } = comparison;
   const own = ranking.clients.find(({ id }) => id === clientId);
   const node = names.get(clientId) ?? null;
@@ -189,7 +189,7 @@ function reasonToStay(own: ClientRank, leadersReason: string | undefined, compar
   const { ranking, allowed, isMismatched } = comparison;
   if (ranking.group.canaries !== undefined) return undefined;
   if (own.rank === RANK.noData) return isMismatched ? undefined : "Nothing is moved off a node without data.";
-  // The leader learns of constraints only from its plan, so it also waits for nodes that the copy can never reach.
+  // The leader learns of constraints only from its plan, so it also waits for nodes that the allocation can never reach.
   const worstTarget = isMismatched && own.rank < RANK.poor ? RANK.runnerUp : RANK.rest;
   const hasTarget = allowed.some(({ rank }) => rank <= worstTarget && isClearlyWorse(own.rank, rank));
   return hasTarget ? leadersReason : undefined;

@@ -24,6 +24,7 @@ import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { parseObject } from "../../../beacon/json/read-json.js";
 import { RANK, type Rank, rankKey } from "../ranks/rank.js";
 import { policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
+import { stayText } from "../moves/stay-text.js";
 import { ownRulesOf } from "../follow/own-rules.js";
 
 /** No policy can have this name. That matters because a sidecar of release 0.5 responds with its policies. */
@@ -50,7 +51,7 @@ export type RankedGroup = RecordOf<typeof groupFields>;
 const groupFields = {
   name: text,
   policies: array(text),
-  /** The field is absent if the group's running copies follow the ranks. */
+  /** The field is absent if the group's running allocations follow the ranks. */
   reasonNotToFollow: optional(string),
   ownRules: arrayOrEmpty(text),
   requirements: arrayOrEmpty(object(requirementFields)),
@@ -98,10 +99,14 @@ export class RankedJobReader {
     const groups = [];
     for (const [groupName, group] of job.groups) {
       const policies = policiesOf(group);
+      const obstacle = reasonNotToFollow(job, group);
       groups.push({
         name: groupName,
         policies,
-        ...omitUndefined({ reasonNotToFollow: reasonNotToFollow(job, group), canaries: canaries.get(groupName) }),
+        ...omitUndefined({
+          reasonNotToFollow: obstacle && stayText(obstacle, Date.now()),
+          canaries: canaries.get(groupName),
+        }),
         ownRules: ownRulesOf(group),
         requirements: policies.length === 0 ? [] : await this.#judge(requirements.get(groupName) ?? []),
         copies: live.filter((one) => one.group === groupName).map(({ id, clientId }) => ({ id, clientId })),

@@ -1,34 +1,34 @@
 /**
- * Limits how often copies are stopped without a lasting gain. A move is a miss if Nomad puts the replacement on a node
+ * Limits how often allocations are stopped without a lasting gain. A move is a miss if Nomad puts the replacement on a node
  * that is no better, which can be chance. A gain does not last if the job spoils its new node's rank. It does no I/O.
  */
 import type { GroupAllocation, MovableJob } from "../../../agents/nomad/eligibility.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
-import { formatTimeSpan } from "../../../beacon/text/time-text.js";
 import type { FollowAttempt } from "../ledger.js";
+import type { StayReason } from "../moves/stay-reason.js";
 import { RANK, type RankedClient } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
-import { isSingle, policiesOf, type RankedCopy } from "./follow-rules.js";
+import { isSingle, policiesOf, type RankedAllocation } from "./follow-rules.js";
 
 export interface FollowedJob {
   job: MovableJob;
   live: readonly GroupAllocation[];
-  copies: readonly RankedCopy[];
+  allRanked: readonly RankedAllocation[];
   clients: readonly RankedClient[];
   /** Returns undefined while the policy or its target cannot be read. */
   targetOf: (policy: string) => TargetState | undefined;
   nowMs: number;
 }
 
-/** These limits apply to the misses of a group, and to the moves of each copy. */
+/** These limits apply to the misses of a group, and to the moves of each allocation. */
 const MAX_TRIES = 3;
 const MAX_TRIES_ON_FAULTY_NODE = 5;
 /** By this time after a move, the ranks show the effect of the job's own traffic. */
 const LASTING_AFTER_MS = 1_800_000;
 
-/** Records a move, which counts as a miss until its gain shows. `last` is the previous attempt of the same copy. */
+/** Records a move, which counts as a miss until its gain shows. `last` is the previous attempt of the same allocation. */
 export function newAttempt(
-  { allocation, group, policy, rank }: RankedCopy,
+  { allocation, group, policy, rank }: RankedAllocation,
   target: string,
   followed: FollowedJob,
   last: FollowAttempt | undefined,
@@ -65,7 +65,7 @@ export function reviewAttempt(attempt: FollowAttempt, followed: FollowedJob): Fo
   if (hasServiceMoved(streak, followed.targetOf(policy))) return undefined;
   if (streak.misses === 0 && attempt.jobVersion !== job.version) return undefined;
   if (live.filter((one) => one.group === attempt.group).length < group.count) return attempt;
-  // The whole group is counted, because a deployment can exchange the nodes of its copies.
+  // The whole group is counted, because a deployment can exchange the nodes of its allocations.
   const hasGained = countNoBetterThan(attempt.rank, attempt.group, followed) < streak.worseCopies;
   const hasShifted = isTargetLost(
     attempt,
@@ -78,8 +78,10 @@ export function reviewAttempt(attempt: FollowAttempt, followed: FollowedJob): Fo
   return hasGained || hasShifted ? { ...attempt, streak: { ...streak, misses: 0 } } : attempt;
 }
 
-function countNoBetterThan(rank: number, group: string, { live, copies }: FollowedJob): number {
-  const better = copies.filter((copy) => copy.allocation.group === group && copy.rank < Math.min(rank, RANK.noData));
+function countNoBetterThan(rank: number, group: string, { live, allRanked }: FollowedJob): number {
+  const better = allRanked.filter(
+    (ranked) => ranked.allocation.group === group && ranked.rank < Math.min(rank, RANK.noData),
+  );
   return live.filter((one) => one.group === group).length - better.length;
 }
 
@@ -88,7 +90,7 @@ function hasServiceMoved({ serviceId }: { serviceId?: string }, now: TargetState
   return now !== undefined && now.id !== serviceId;
 }
 
-/** Returns true if the client for which the copy was stopped is gone, or is no longer better. */
+/** Returns true if the client for which the allocation was stopped is gone, or is no longer better. */
 function isTargetLost({ rank }: FollowAttempt, target: RankedClient | undefined, policy: string): boolean {
   if (target?.isSchedulable !== true) return true;
   const now = target.ranks.get(policy) ?? RANK.noData;
@@ -96,30 +98,26 @@ function isTargetLost({ rank }: FollowAttempt, target: RankedClient | undefined,
 }
 
 /**
- * Returns a reason if the job's attempts hold the copy back. What made Nomad pass over the better nodes can apply to the
- * whole group, so each miss doubles `waitMs` for all its copies.
+ * Returns a reason if the job's attempts hold the allocation back. What made Nomad pass over the better nodes can apply to the
+ * whole group, so each miss doubles `waitMs` for all its allocations.
  */
 export function reasonNotToRepeat(
-  copy: RankedCopy,
+  ranked: RankedAllocation,
   attempts: readonly FollowAttempt[],
   waitMs: number,
   nowMs: number,
-): string | undefined {
-  const { allocation, isOnFaultyNode } = copy;
+): StayReason | undefined {
+  const { allocation, isOnFaultyNode } = ranked;
   const limit = isOnFaultyNode ? MAX_TRIES_ON_FAULTY_NODE : MAX_TRIES;
   const missed = attempts
     .filter(({ group, rank }) => group === allocation.group && (!isOnFaultyNode || rank >= RANK.poor))
     .flatMap(({ streak }) => (streak?.misses ? streak : []));
   const misses = missed.reduce((sum, streak) => sum + streak.misses, 0);
-  if (misses > 0 && isSingle(copy))
-    return "Its last move gained nothing, so it stays until the ranks or the job's placement rules change.";
-  if (misses >= limit)
-    return `${misses} moves gained nothing, so the group stays until the ranks or the job's placement rules change.`;
+  if (misses >= (isSingle(ranked) ? 1 : limit)) return { code: "too-many-misses", moves: misses };
   const moves = attempts.find(({ allocationName }) => allocationName === allocation.name)?.streak?.moves ?? 0;
-  if (moves >= limit)
-    return `It moved ${moves} times without a lasting gain, so it stays. Its own traffic might spoil the ranks.`;
+  if (moves >= limit) return { code: "no-lasting-gain", moves };
   const backoffMs = waitMs * 2 ** misses;
   return missed.some(({ atMs }) => Math.abs(nowMs - atMs) < backoffMs)
-    ? `The group's last move gained nothing. The next one follows ${formatTimeSpan(backoffMs)} after it.`
+    ? { code: "retry-backoff", backoffMs }
     : undefined;
 }

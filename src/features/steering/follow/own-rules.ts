@@ -1,10 +1,10 @@
 /**
  * Says whether a job's own `distinct_property`, `spread` or `affinity` is against a move. A plan cannot show that,
- * because it counts none of the running copies and ignores scores. It does no I/O.
+ * because it counts none of the running allocations and ignores scores. It does no I/O.
  */
 import type { GroupAllocation, MovableGroup } from "../../../agents/nomad/eligibility.js";
 import { policyOfAttribute } from "../ranks/rank.js";
-import type { RankedCopy } from "./follow-rules.js";
+import type { RankedAllocation } from "./follow-rules.js";
 
 export interface JobLayout {
   /** The list has the live allocations of all groups. */
@@ -30,14 +30,14 @@ export function ownRulesOf({ distinctProperties, spreads, affinities }: MovableG
 }
 
 /**
- * Returns a function that names a block which is against the copy's move to a client. Only a constraint keeps a copy on
+ * Returns a function that names a block which is against the allocation's move to a client. Only a constraint keeps an allocation on
  * a faulty node.
  */
 export function createRuleCheck(
-  { allocation, group, isOnFaultyNode }: RankedCopy,
+  { allocation, group, isOnFaultyNode }: RankedAllocation,
   { live, propertyOf }: JobLayout,
 ): (target: string) => string | undefined {
-  /** Returns a function that counts the other copies with a client's value. Nomad avoids a client without one. */
+  /** Returns a function that counts the other allocations with a client's value. Nomad avoids a client without one. */
   const counter = (attribute: string, countsAllGroups = false) => {
     const counts = new Map<string | undefined, number>([[undefined, Infinity]]);
     const countAt = (id: string) => counts.get(propertyOf(id, attribute)) ?? 0;

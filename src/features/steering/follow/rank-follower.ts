@@ -1,11 +1,13 @@
 /**
  * Finds the next allocation to move to a node with a better rank, among the jobs that ask for it. It only reads from
- * Nomad. eligibility-keeper.ts records the move in the ledger and stops the allocation, and Nomad places the new one.
+ * Nomad. moves/mover.ts records the move in the ledger and stops the allocation, and Nomad places the new one.
  */
+import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "pino";
 import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
-import { errorMessage } from "../../../runtime/error-message.js";
-import type { MoveStep } from "../moves/allocation-moves.js";
+import type { MoveStep } from "../moves/move-step.js";
+import type { StayReason, Verdict } from "../moves/stay-reason.js";
+import { stayText } from "../moves/stay-text.js";
 import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
 import { StopGuard } from "../moves/stop-guard.js";
 import type { HealthReader } from "../health/health-reader.js";
@@ -17,11 +19,11 @@ import { ClientCache } from "../client-cache.js";
 import {
   betterClients,
   countReachable,
-  followingCopies,
+  followingAllocations,
   isSingle,
   mayHaveBetterClient,
   minHealthyOthers,
-  type RankedCopy,
+  type RankedAllocation,
   targetsOf,
 } from "./follow-rules.js";
 import { JobClients } from "./job-clients.js";
@@ -39,7 +41,7 @@ import {
 import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
 export interface RankFollowerDeps extends WaitsDeps {
-  nomad: Pick<NomadEligibility, "followingJobs" | "job" | "allocations" | "client" | "planCopies">;
+  nomad: Pick<NomadEligibility, "followingJobs" | "job" | "allocations" | "client" | "planAllocations">;
   health: HealthReader;
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
   ranks: () => readonly RankedClient[] | undefined;
@@ -62,8 +64,9 @@ interface Search {
 /** Holds what one check has read about a job. */
 interface JobCheck extends FollowedJob {
   attempts: readonly FollowAttempt[];
-  /** Copies of one group with the same targets share the reason why there is too little room. */
-  plans: Map<string, string | undefined>;
+  guard: StopGuard;
+  /** Allocations of one group with the same targets share the reason why there is too little room. */
+  plans: Map<string, StayReason | undefined>;
 }
 
 /** These limits keep the ledger far below the size limit of a KV value. */
@@ -79,7 +82,10 @@ export class RankFollower {
   #listed: { jobs: readonly JobName[]; atMonoMs: number } | undefined;
 
   constructor(private readonly deps: RankFollowerDeps) {
-    this.#turns = new JobTurns({ clock: deps.clock, onRefusal: (name, error) => this.#noteFailure(name, error) });
+    this.#turns = new JobTurns({
+      clock: deps.clock,
+      onRefusal: (name, { message }) => this.#noteFailure(name, { code: "call-failed", error: message }),
+    });
     this.#waits = new Waits(deps);
     this.#room = new Room(deps);
     this.#clients = new ClientCache(deps);
@@ -91,9 +97,14 @@ export class RankFollower {
   }
 
   /** Skips the job for `forMs`, because one of its allocations could not be stopped. */
-  postpone(name: JobName, forMs: number, error: unknown): void {
+  postpone(name: JobName, forMs: number, reason: StayReason): void {
     this.#turns.postpone(name, forMs);
-    this.#noteFailure(name, error);
+    this.#noteFailure(name, reason);
+  }
+
+  /** Returns why each allocation that has a better node has not moved. */
+  stays(): { allocationId: string; reason: StayReason }[] {
+    return this.#waits.stays();
   }
 
   /** Picks the next allocation to move. The `avoided` clients are bad or unresponsive. Rejects with NomadError. */
@@ -118,8 +129,11 @@ export class RankFollower {
       hasTurn: (name) => hasTurn(name, replacing, this.deps.clock.nowMs()),
       goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
     });
-    const stays = this.#waits.stays();
-    const following = { attempts: search.attempts.slice(-MAX_ATTEMPTS), stays: stays.slice(0, MAX_STAYS) };
+    const nowMs = this.deps.clock.nowMs();
+    const stays = this.stays()
+      .slice(0, MAX_STAYS)
+      .map(({ allocationId, reason }) => ({ allocationId, code: reason.code, reason: stayText(reason, nowMs) }));
+    const following = { attempts: search.attempts.slice(-MAX_ATTEMPTS), stays };
     if (step !== undefined) return { ...step, following };
     return stored === undefined && stays.length === 0 ? {} : { following };
   }
@@ -134,21 +148,19 @@ export class RankFollower {
   async #nextMoveInJob(name: JobName, search: Search): Promise<MoveStep | undefined> {
     const check = await this.#readJob(name, search);
     const usable = search.clients.filter(({ id }) => !search.avoided.has(id));
-    const betterThan = (copy: RankedCopy) => betterClients(copy, check.job, usable, this.deps.scopeOf(copy.policy));
-    const worse = check.copies.filter((copy) => betterThan(copy).length > 0);
-    const isUndecided = (copy: RankedCopy) => {
-      const rankNow = search.clients.find(({ id }) => id === copy.client.id)?.ranks.get(copy.policy);
-      const isLive = check.live.some(({ id }) => id === copy.allocation.id);
-      return isLive && mayHaveBetterClient(copy, rankNow, check.job, usable, this.deps.scopeOf(copy.policy));
-    };
-    const guard = new StopGuard(this.deps, check.job);
-    for (const wait of this.#waits.update(name, worse, isUndecided)) {
-      const targets = await this.#targetsNow(wait, betterThan(wait.copy), check, search);
-      wait.reason = typeof targets === "string" ? targets : "It is being moved.";
-      if (typeof targets === "string") continue;
-      const verdict = await guard.judge(proposedStop(wait.copy, search.avoided), search.signal);
-      if (verdict.isSafe) return { move: this.#beginMove(wait.copy, targets, check, search), stop: verdict };
-      wait.reason = verdict.reason;
+    const betterThan = (ranked: RankedAllocation) =>
+      betterClients(ranked, check.job, usable, this.deps.scopeOf(ranked.policy));
+    const worse = check.allRanked.filter((ranked) => betterThan(ranked).length > 0);
+    const undecided = this.#waits.of(name).filter(({ ranked }) => {
+      const rankNow = search.clients.find(({ id }) => id === ranked.client.id)?.ranks.get(ranked.policy);
+      const isLive = check.live.some(({ id }) => id === ranked.allocation.id);
+      return isLive && mayHaveBetterClient(ranked, rankNow, check.job, usable, this.deps.scopeOf(ranked.policy));
+    });
+    for (const wait of this.#waits.update(name, worse, undecided)) {
+      const verdict = await this.#judge(wait, betterThan(wait.ranked), check, search);
+      wait.reason = verdict.stay ?? { code: "moving" };
+      if (verdict.stay === undefined)
+        return { move: this.#beginMove(wait.ranked, verdict.targets, check, search), stop: verdict };
     }
     return undefined;
   }
@@ -163,79 +175,92 @@ export class RankFollower {
       name,
       live.map(({ clientId }) => clientId),
     );
-    const copies = followingCopies(job, live, clients, avoided);
-    const followed = { job, live, copies, clients, targetOf, nowMs: clock.nowMs() };
+    const allRanked = followingAllocations(job, live, clients, avoided);
+    const followed = { job, live, allRanked, clients, targetOf, nowMs: clock.nowMs() };
     const isOwn = (attempt: FollowAttempt) => jobKey(attempt) === jobKey(name);
     search.attempts = search.attempts.flatMap((one) => (isOwn(one) ? (reviewAttempt(one, followed) ?? []) : one));
-    return { ...followed, attempts: search.attempts.filter(isOwn), plans: new Map() };
+    return {
+      ...followed,
+      attempts: search.attempts.filter(isOwn),
+      plans: new Map(),
+      guard: new StopGuard(this.deps, job),
+    };
   }
 
-  /** Returns the IDs of the clients for which the copy is stopped now, or why it stays. */
-  async #targetsNow(
+  /** Returns the IDs of the clients for which the allocation is stopped now, or why it stays. */
+  async #judge(
     wait: Wait,
     better: readonly RankedClient[],
     check: JobCheck,
     search: Search,
-  ): Promise<string[] | string> {
-    const targets = await this.#allowedTargets(wait.copy, better, check, search.signal);
-    if (typeof targets === "string") return targets;
-    return (
-      this.#reasonNotNow(wait, check, search) ??
-      (await this.#reasonForNoRoom(wait.copy, targets, check, search)) ??
-      targets
-    );
+  ): Promise<Verdict<{ targets: string[]; readAtMs: number }>> {
+    const allowed = await this.#allowedTargets(wait.ranked, better, check, search.signal);
+    if (allowed.stay !== undefined) return allowed;
+    const { targets } = allowed;
+    const stay =
+      this.#reasonNotNow(wait, check, search) ?? (await this.#reasonForNoRoom(wait.ranked, targets, check, search));
+    if (stay !== undefined) return { stay };
+    const safe = await check.guard.judge(proposedStop(wait.ranked, search.avoided), search.signal);
+    return safe.stay === undefined ? { targets, ...safe } : safe;
   }
 
   #reasonNotNow(
     wait: Wait,
     { job, live, attempts, nowMs }: JobCheck,
     { avoided, replacing }: Search,
-  ): string | undefined {
+  ): StayReason | undefined {
     const { delays, targetOf, areWritesBehind, clock } = this.deps;
-    const { copy } = wait;
+    const { ranked } = wait;
     return (
-      reasonToStay(proposedStop(copy, avoided), job, live) ??
-      reasonNotToRepeat(copy, attempts, usualWaitMs(copy, delays), nowMs) ??
-      reasonToWait(wait, waitMs(copy, targetOf(copy.policy), delays), clock.monoMs(), nowMs) ??
-      reasonToAwaitRanks(copy, areWritesBehind()) ??
-      reasonToAwaitSingle(copy, replacing)
+      reasonToStay(proposedStop(ranked, avoided), job, live) ??
+      reasonNotToRepeat(ranked, attempts, usualWaitMs(ranked, delays), nowMs) ??
+      reasonToWait(wait, waitMs(ranked, targetOf(ranked.policy), delays), clock.monoMs()) ??
+      reasonToAwaitRanks(ranked, areWritesBehind()) ??
+      reasonToAwaitSingle(ranked, replacing)
     );
   }
 
   async #reasonForNoRoom(
-    copy: RankedCopy,
+    ranked: RankedAllocation,
     targets: readonly string[],
     { job, plans }: JobCheck,
     { clients, signal }: Search,
-  ): Promise<string | undefined> {
-    const key = JSON.stringify([copy.allocation.group, targets]);
+  ): Promise<StayReason | undefined> {
+    const key = JSON.stringify([ranked.allocation.group, targets]);
     if (!plans.has(key)) {
-      const reachable = countReachable(copy, job, clients, this.deps.scopeOf(copy.policy));
-      plans.set(key, await this.#room.reasonToStay({ job, copy, targets, reachable }, signal));
+      const reachable = countReachable(ranked, job, clients, this.deps.scopeOf(ranked.policy));
+      plans.set(key, await this.#room.reasonToStay({ job, ranked, targets, reachable }, signal));
     }
     return plans.get(key);
   }
 
   /** Works like targetsOf(), and also applies the job's own blocks. */
   async #allowedTargets(
-    copy: RankedCopy,
+    ranked: RankedAllocation,
     better: readonly RankedClient[],
-    { live, copies }: JobCheck,
+    { live, allRanked }: JobCheck,
     signal: AbortSignal,
-  ): Promise<string[] | string> {
-    const targets = targetsOf(copy, better, copies);
-    if (typeof targets === "string" || ownRulesOf(copy.group).length === 0) return targets;
+  ): Promise<Verdict<{ targets: string[] }>> {
+    const preferred = targetsOf(ranked, better, allRanked);
+    if (preferred.stay !== undefined || ownRulesOf(ranked.group).length === 0) return preferred;
+    const { targets } = preferred;
     const clientOf = await this.#clients.read([...targets, ...live.map(({ clientId }) => clientId)], signal);
     const propertyOf = (id: string, attribute: string) => clientOf(id)?.properties.get(attribute);
-    const rules = targets.map(createRuleCheck(copy, { live, propertyOf }));
+    const rules = targets.map(createRuleCheck(ranked, { live, propertyOf }));
     const allowed = targets.filter((_, i) => rules[i] === undefined);
-    return allowed.length > 0 ? allowed : `A move would go against the job's ${[...new Set(rules)].join(" or ")}.`;
+    if (allowed.length > 0) return { targets: allowed };
+    return { stay: { code: "own-rules", rules: [...new Set(rules)].filter((rule) => rule !== undefined) } };
   }
 
-  #beginMove(copy: RankedCopy, [target = ""]: readonly string[], check: JobCheck, search: Search): AllocationMove {
-    const { allocation, client, policy, rank } = copy;
+  #beginMove(
+    ranked: RankedAllocation,
+    [target = ""]: readonly string[],
+    check: JobCheck,
+    search: Search,
+  ): AllocationMove {
+    const { allocation, client, policy, rank } = ranked;
     const last = check.attempts.find(({ allocationName }) => allocationName === allocation.name);
-    search.attempts = [...search.attempts.filter((one) => one !== last), newAttempt(copy, target, check, last)];
+    search.attempts = [...search.attempts.filter((one) => one !== last), newAttempt(ranked, target, check, last)];
     return {
       node: client.node ?? client.id,
       namespace: check.job.namespace,
@@ -245,24 +270,23 @@ export class RankFollower {
       atMs: this.deps.clock.nowMs(),
       isStopped: false,
       rankReason: `Its node had rank ${rank} by policy ${policy}.`,
-      ...(isSingle(copy) && { isSingle: true }),
+      ...(isSingle(ranked) && { isSingle: true }),
     };
   }
 
-  /** Gives the error as the reason for the job's waiting allocations, and logs it if it is new. */
-  #noteFailure(name: JobName, error: unknown): void {
-    const reason = `The leader cannot move it: ${errorMessage(error)}`;
+  /** Gives the reason to the job's waiting allocations, and logs it if it is new. */
+  #noteFailure(name: JobName, reason: StayReason): void {
     const waiting = this.#waits.of(name);
-    if (waiting.length > 0 && waiting.every((one) => one.reason !== reason))
-      this.deps.logger.warn(
-        { namespace: name.namespace, job: name.jobId, err: error },
-        "a job cannot follow its ranks",
-      );
+    if (waiting.length > 0 && waiting.every((one) => !isDeepStrictEqual(one.reason, reason)))
+      this.deps.logger.warn({ namespace: name.namespace, job: name.jobId, reason }, "a job cannot follow its ranks");
     for (const one of waiting) one.reason = reason;
   }
 }
 
-function proposedStop({ allocation, group, isOnFaultyNode }: RankedCopy, avoided: ReadonlySet<string>): ProposedStop {
+function proposedStop(
+  { allocation, group, isOnFaultyNode }: RankedAllocation,
+  avoided: ReadonlySet<string>,
+): ProposedStop {
   // Ranks gather allocations on few nodes. Two of three on one node could never leave it if they did not count each other.
   const otherAvoided = new Set([...avoided].filter((id) => id !== allocation.clientId));
   return { allocation, isOnFaultyNode, avoided: otherAvoided, minHealthyOthers: minHealthyOthers(group) };

@@ -1,11 +1,17 @@
-/** Measures for how long each copy has had a better node. Only time with known ranks counts. It does no I/O. */
+/**
+ * Measures for how long each allocation has had a better node. Only time with known ranks counts. It does no I/O.
+ *
+ *   ranks-unknown ◀──▶ counting ◀──▶ ranks-changing
+ *
+ * A wait begins as `counting`. It ends when settled ranks show no better node, or after a long pause.
+ */
 import type { JobName } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { Following } from "../ledger.js";
 import { jobKey, retainJobs } from "../moves/job-turns.js";
+import type { StayReason } from "../moves/stay-reason.js";
 import { RANK } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
-import type { RankedCopy } from "./follow-rules.js";
+import type { RankedAllocation } from "./follow-rules.js";
 
 export interface WaitsDeps {
   /** Returns undefined while the policy or its target cannot be read. */
@@ -13,23 +19,26 @@ export interface WaitsDeps {
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }
 
+type WaitState =
+  /** The allocation has a better node. */
+  | { name: "counting" }
+  /** The leader cannot read the ranks, the policy or its target. Any round can resume the wait. */
+  | { name: "ranks-unknown"; pausedAtMonoMs: number }
+  /** Changing ranks will decide whether a better node remains. Only a check of the job can resume the wait. */
+  | { name: "ranks-changing"; pausedAtMonoMs: number };
+
 export interface Wait {
-  readonly copy: RankedCopy;
+  readonly ranked: RankedAllocation;
   readonly targetId: string | undefined;
+  state: WaitState;
   /** Each pause shifts this beginning. */
   sinceMonoMs: number;
   /** This is the same moment in Unix time, and is only shown. */
   sinceMs: number;
-  pausedAtMonoMs: number | undefined;
-  /** Ranks that are changing decide whether the copy still has a better node. */
-  isUndecided: boolean;
-  /** This sentence says why the copy has not moved. */
-  reason: string;
+  /** The allocation stayed for this reason at its last check. */
+  reason: StayReason;
 }
 
-const FIRST_REASON = "It waits for its turn, because one allocation of a job moves at a time.";
-const PAUSED_REASON = "Its wait is paused, because the leader cannot read the policy or find its service.";
-const UNDECIDED_REASON = "Its wait is paused while the ranks change.";
 /** After a longer pause, the time before it says nothing about the present ranks. */
 const MAX_PAUSE_MS = 900_000;
 
@@ -42,8 +51,11 @@ export class Waits {
     return this.#byJob.get(jobKey(name)) ?? [];
   }
 
-  stays(): Following["stays"] {
-    return this.#all().map((wait) => ({ allocationId: wait.copy.allocation.id, reason: shownReason(wait) }));
+  stays(): { allocationId: string; reason: StayReason }[] {
+    return this.#all().map(({ ranked, state, reason }) => ({
+      allocationId: ranked.allocation.id,
+      reason: state.name === "counting" ? reason : { code: state.name },
+    }));
   }
 
   /** Forgets all other jobs. */
@@ -52,73 +64,70 @@ export class Waits {
   }
 
   pauseAll(): void {
-    for (const wait of this.#all()) this.#pause(wait);
+    for (const wait of this.#all()) if (wait.state.name === "counting") this.#enter(wait, "ranks-unknown");
   }
 
-  /** Resumes the waits whose ranks are known, and pauses the others. A poor rank is known without the target. */
+  /** Resumes the waits whose ranks are known, and pauses the others. */
   resumeKnown(): void {
     for (const [key, waits] of this.#byJob)
       this.#byJob.set(
         key,
         waits.filter((wait) => this.#pausedMs(wait) <= MAX_PAUSE_MS),
       );
-    for (const wait of this.#all()) {
-      if (wait.isUndecided || (this.#isUnknown(wait) && wait.copy.rank !== RANK.poor)) this.#pause(wait);
-      else this.#resume(wait);
-    }
+    for (const wait of this.#all()) if (wait.state.name !== "ranks-changing") this.#resumeIfKnown(wait);
   }
 
   /**
-   * Returns a wait for each of the job's `worse` copies. It begins again if the target has moved. The job's other waits
-   * end, unless their ranks are unknown or `isUndecided`.
+   * Returns a wait for each of the job's `worse` allocations. A wait begins again if the target has moved. The job's other
+   * waits end, unless their target is unknown or they are among the `undecided`.
    */
-  update(name: JobName, worse: readonly RankedCopy[], isUndecided: (copy: RankedCopy) => boolean): Wait[] {
-    const { targetOf, clock } = this.deps;
-    const before = new Map(this.of(name).map((wait) => [wait.copy.allocation.id, wait]));
-    const waits = worse.map((copy): Wait => {
-      const last = before.get(copy.allocation.id);
-      before.delete(copy.allocation.id);
-      const targetId = targetOf(copy.policy)?.id ?? last?.targetId;
-      if (last?.isUndecided === true) this.#resume(last);
-      if (last !== undefined && (last.targetId === targetId || copy.isOnFaultyNode)) return { ...last, copy, targetId };
-      const beginning = { sinceMonoMs: clock.monoMs(), sinceMs: clock.nowMs(), pausedAtMonoMs: undefined };
-      return { copy, targetId, reason: FIRST_REASON, isUndecided: false, ...beginning };
-    });
-    for (const wait of before.values()) {
-      wait.isUndecided = !this.#isUnknown(wait) && isUndecided(wait.copy);
-      if (wait.isUndecided) this.#pause(wait);
+  update(name: JobName, worse: readonly RankedAllocation[], undecided: readonly Wait[]): Wait[] {
+    const before = new Map(this.of(name).map((wait) => [wait.ranked.allocation.id, wait]));
+    const waits = worse.map((ranked) => this.#continueOrBegin(ranked, before.get(ranked.allocation.id)));
+    for (const { allocation } of worse) before.delete(allocation.id);
+    const kept = [...before.values()].filter((wait) => this.#isTargetUnknown(wait) || undecided.includes(wait));
+    for (const wait of kept) {
+      if (this.#isTargetUnknown(wait)) this.#resumeIfKnown(wait);
+      else this.#enter(wait, "ranks-changing");
     }
-    const kept = [...before.values()].filter((wait) => wait.isUndecided || this.#isUnknown(wait));
     this.#byJob.set(jobKey(name), [...waits, ...kept]);
     return waits;
   }
 
-  #pause(wait: Wait): void {
-    wait.pausedAtMonoMs ??= this.deps.clock.monoMs();
+  #continueOrBegin(ranked: RankedAllocation, last: Wait | undefined): Wait {
+    const { targetOf, clock } = this.deps;
+    const targetId = targetOf(ranked.policy)?.id ?? last?.targetId;
+    if (last?.state.name === "ranks-changing") this.#enter(last, "counting");
+    if (last !== undefined && (last.targetId === targetId || ranked.isOnFaultyNode))
+      return { ...last, ranked, targetId };
+    const beginning = { sinceMonoMs: clock.monoMs(), sinceMs: clock.nowMs() };
+    return { ranked, targetId, state: { name: "counting" }, reason: { code: "queued" }, ...beginning };
   }
 
-  #resume(wait: Wait): void {
+  /** A poor rank is known without the target. */
+  #resumeIfKnown(wait: Wait): void {
+    const isKnown = !this.#isTargetUnknown(wait) || wait.ranked.rank === RANK.poor;
+    this.#enter(wait, isKnown ? "counting" : "ranks-unknown");
+  }
+
+  #enter(wait: Wait, name: WaitState["name"]): void {
     const pausedMs = this.#pausedMs(wait);
-    wait.sinceMonoMs += pausedMs;
-    wait.sinceMs += Math.round(pausedMs);
-    wait.pausedAtMonoMs = undefined;
-    wait.isUndecided = false;
+    if (name === "counting") {
+      wait.sinceMonoMs += pausedMs;
+      wait.sinceMs += Math.round(pausedMs);
+      wait.state = { name };
+    } else wait.state = { name, pausedAtMonoMs: this.deps.clock.monoMs() - pausedMs };
   }
 
-  #pausedMs({ pausedAtMonoMs }: Wait): number {
-    return pausedAtMonoMs === undefined ? 0 : this.deps.clock.monoMs() - pausedAtMonoMs;
+  #pausedMs({ state }: Wait): number {
+    return state.name === "counting" ? 0 : this.deps.clock.monoMs() - state.pausedAtMonoMs;
   }
 
   #all(): Wait[] {
     return [...this.#byJob.values()].flat();
   }
 
-  #isUnknown({ copy }: Wait): boolean {
-    return this.deps.targetOf(copy.policy) === undefined;
+  #isTargetUnknown({ ranked }: Wait): boolean {
+    return this.deps.targetOf(ranked.policy) === undefined;
   }
-}
-
-function shownReason({ isUndecided, pausedAtMonoMs, reason }: Wait): string {
-  if (isUndecided) return UNDECIDED_REASON;
-  return pausedAtMonoMs === undefined ? reason : PAUSED_REASON;
 }

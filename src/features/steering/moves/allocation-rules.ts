@@ -1,9 +1,10 @@
 /** Decides whether an allocation can leave its node, and when its move is over. It does no I/O. */
 import type { GroupAllocation, MovableGroup, MovableJob } from "../../../agents/nomad/eligibility.js";
-import { type HealthProblem, isFailing, isUnknown, type ProblemOf } from "../health/health.js";
+import { isFailing, isUnknown, type ProblemOf } from "../health/health.js";
 import { CALL_LOST_AFTER_MS, type AllocationMove } from "../ledger.js";
+import type { GroupObstacle, StayReason } from "./stay-reason.js";
 
-export const MIN_OTHER_HEALTHY_COPIES = 2;
+export const DEFAULT_MIN_HEALTHY = 2;
 /**
  * If a moved allocation's replacement is still unhealthy after this time, other task groups may move again. The value
  * is Nomad's default `progress_deadline`.
@@ -27,24 +28,29 @@ export function reasonToStay(
   job: MovableJob,
   live: readonly GroupAllocation[],
   problemOf: ProblemOf = () => undefined,
-): string | undefined {
+): StayReason | undefined {
   const { allocation, avoided, minHealthyOthers } = stop;
   const group = job.groups.get(allocation.group);
-  if (group === undefined) return "Its group is not in the job's current version.";
+  if (group === undefined) return { code: "group-removed" };
   const tie = tieToNode(group);
   if (tie !== undefined) return tie;
   // The replacement would run the current version, and only a running allocation shows that this version works.
-  if (allocation.jobVersion !== job.version) return "It does not run the job's current version.";
+  if (allocation.jobVersion !== job.version) return { code: "old-version" };
   const members = live.filter((one) => one.group === allocation.group);
   const others = members.filter(({ id }) => id !== allocation.id);
-  if (members.length !== group.count || others.length === members.length)
-    return "Its group is being deployed, or lacks an allocation.";
+  if (members.length !== group.count || others.length === members.length) return { code: "group-incomplete" };
   const counted = others.filter(({ clientId }) => !avoided.has(clientId));
-  if (counted.length < minHealthyOthers) return tooFewText(minHealthyOthers);
+  if (counted.length < minHealthyOthers) return { code: "too-few-healthy", needed: minHealthyOthers };
   // In a group of one, only the allocation's own health shows that its replacement can be judged.
   for (const one of others.length === 0 ? members : counted) {
     const problem = problemOf(one);
-    if (problem !== undefined && !sharesFault(one, stop, problemOf)) return unhealthyText(one, problem);
+    if (problem === undefined || sharesFault(one, stop, problemOf)) continue;
+    return {
+      code: isUnknown(problem) ? "health-unknown" : "unhealthy",
+      allocationId: one.id,
+      node: one.clientName,
+      problem,
+    };
   }
   return undefined;
 }
@@ -61,32 +67,19 @@ function sharesFault(other: GroupAllocation, { allocation, isOnFaultyNode }: Pro
   return isOnFaultyNode && other.clientId === allocation.clientId && fails(allocation) && fails(other);
 }
 
-function unhealthyText({ id, clientName }: GroupAllocation, problem: HealthProblem): string {
-  const name = `Allocation ${id.slice(0, 8)} on ${clientName}`;
-  if (problem.code === "unreadable") return `${name} cannot be read: ${problem.error}`;
-  return isUnknown(problem)
-    ? `${name} lacks a check. With Consul's ACLs, a placer needs the policy \`services\`.`
-    : `${name} is not healthy.`;
-}
-
-function tooFewText(needed: number): string {
-  if (needed === 1) return "Its group has no healthy copy on another node.";
-  return `Its group has fewer than ${needed === 2 ? "two" : needed} healthy copies on other nodes.`;
-}
-
 /**
  * Returns what a replacement would need from the old node. A job plan cannot show this, because it places one more
- * copy, which has a new index and no predecessor. See the volume checkers in Nomad's scheduler/feasible/feasible.go.
+ * allocation, which has a new index and no predecessor. See the volume checkers in Nomad's scheduler/feasible/feasible.go.
  */
-export function tieToNode({ volumes, hasStickyDisk }: MovableGroup): string | undefined {
+export function tieToNode({ volumes, hasStickyDisk }: MovableGroup): GroupObstacle | undefined {
   for (const { name, isSticky, isPerAllocation, isCsi, isMultiNode } of volumes) {
-    if (isSticky) return `Its volume "${name}" is sticky.`;
-    if (isPerAllocation) return `Its volume "${name}" is per allocation.`;
+    if (isSticky) return { code: "sticky-volume", volume: name };
+    if (isPerAllocation) return { code: "per-allocation-volume", volume: name };
     // A plan accepts a writer's claim that the same job holds, although the attachment on another node then fails.
-    if (isCsi && !isMultiNode) return `Its volume "${name}" allows only one node or writer.`;
+    if (isCsi && !isMultiNode) return { code: "single-node-volume", volume: name };
   }
   // The replacement would lose the data, or wait until it is copied over the bad network.
-  return hasStickyDisk ? "Its ephemeral disk is sticky or migrates." : undefined;
+  return hasStickyDisk ? { code: "sticky-disk" } : undefined;
 }
 
 /**
@@ -111,7 +104,7 @@ export function moveProgress(
   const live = all.filter(({ group, isLive }) => group === move.group && isLive);
   const isPlaced = live.length >= count;
   if (isPlaced && replacementsOf(move, all).every((one) => !one.isLive || problemOf(one) === undefined)) return "over";
-  // A single copy that stays down holds back the other single copies for as long as it does.
+  // A single allocation that stays down holds back the other single allocations for as long as it does.
   if (isOverdue(move, nowMs)) return move.isSingle === true ? "replacing" : "over";
   return isPlaced ? "replacing" : "placing";
 }

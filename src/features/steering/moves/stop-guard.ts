@@ -4,6 +4,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import type { ProblemOf } from "../health/health.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { type ProposedStop, reasonToStay } from "./allocation-rules.js";
+import type { Verdict } from "./stay-reason.js";
 
 export interface StopGuardDeps {
   nomad: Pick<NomadEligibility, "allocations">;
@@ -11,17 +12,11 @@ export interface StopGuardDeps {
   clock: Pick<Clock, "monoMs">;
 }
 
-/** A stop is safe by a reading that began at the monotonic time `readAtMs`. */
-export type StopVerdict = { isSafe: true; readAtMs: number } | { isSafe: false; reason: string };
-
 interface GroupReading {
   live: readonly GroupAllocation[];
   problemOf: ProblemOf;
   readAtMs: number;
 }
-
-/** A slow write or a paused process can come between the reading and the stop. The stop is skipped after this time. */
-export const MAX_READING_AGE_MS = 5_000;
 
 /** A guard reads each group once, so use it for only one check of its job. */
 export class StopGuard {
@@ -32,13 +27,13 @@ export class StopGuard {
     private readonly job: MovableJob,
   ) {}
 
-  /** Rejects with NomadError. */
-  async judge(stop: ProposedStop, signal: AbortSignal): Promise<StopVerdict> {
+  /** If the stop is safe, returns the monotonic time at which the reading began. Rejects with NomadError. */
+  async judge(stop: ProposedStop, signal: AbortSignal): Promise<Verdict<{ readAtMs: number }>> {
     const { group } = stop.allocation;
     const reading = this.#byGroup.get(group) ?? (await this.#read(group, signal));
     this.#byGroup.set(group, reading);
-    const reason = reasonToStay(stop, this.job, reading.live, reading.problemOf);
-    return reason === undefined ? { isSafe: true, readAtMs: reading.readAtMs } : { isSafe: false, reason };
+    const stay = reasonToStay(stop, this.job, reading.live, reading.problemOf);
+    return stay === undefined ? { readAtMs: reading.readAtMs } : { stay };
   }
 
   /** The allocations are listed again, because the plans since the last list can take seconds. */

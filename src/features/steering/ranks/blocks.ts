@@ -7,15 +7,15 @@ import { RANK, rankAttribute } from "./rank.js";
 
 /**
  * Returns the penalties for a rank above 1, above 2 and above 3. Nomad divides them by their sum, so each step weakens
- * the others. A single copy needs a large first step to find a lone best node. Several copies need the whole
- * penalty by rank 3, because Nomad also penalizes a second copy on a good node.
+ * the others. A single allocation needs a large first step to find a lone best node. Several allocations need the whole
+ * penalty by rank 3, because Nomad also penalizes a second allocation on a good node.
  */
 function penaltiesFor(count: number | undefined): number[] {
   if (count === undefined) return [60, 40];
   return count === 1 ? [65, 15, 20] : [40, 60];
 }
 
-/** Returns the affinities in the form of Nomad's JSON API. Without `count`, they suit any number of copies. */
+/** Returns the affinities in the form of Nomad's JSON API. Without `count`, they suit any number of allocations. */
 export function rankAffinities(policy: string, count?: number) {
   return penaltiesFor(count).map((penalty, step) => ({
     LTarget: rankAttribute(policy),
@@ -45,7 +45,7 @@ export function followComment(count: number | undefined): string {
   const lineFor = (healthy: number) => `meta { ${MIN_HEALTHY_META_KEY} = "${healthy}" }`;
   const fits = (size: number) => (count ?? size) === size;
   return [
-    `To let running copies follow the ranks, add meta { ${FOLLOW_META_KEY} = "true" } to the job.`,
+    `To let running allocations follow the ranks, add meta { ${FOLLOW_META_KEY} = "true" } to the job.`,
     ...(fits(2) ? [`A group of two also needs its own ${lineFor(1)}.`] : []),
     ...(fits(1) ? [`A group of one also needs its own ${lineFor(0)}, and is down during each move.`] : []),
   ]
@@ -54,13 +54,13 @@ export function followComment(count: number | undefined): string {
 }
 
 /**
- * Returns a comment with the constraint that keeps a copy in a second zone. It cannot be a default, because it also
+ * Returns a comment with the constraint that keeps an allocation in a second zone. It cannot be a default, because it also
  * limits scaling, and Nomad places nothing on a client without the attribute.
  */
 export function zoneLimitComment(count = 3): string {
   const limit = { LTarget: "${node.datacenter}", Operand: "distinct_property", RTarget: String(count - 1) };
   return [
-    `All copies can gather in one zone. To allow at most ${count - 1} of ${count} there, add this to the group.`,
+    `All allocations can gather in one zone. To allow at most ${count - 1} of ${count} there, add this to the group.`,
     "Canaries count too, so leave room for them.",
     "If your zones are not Nomad datacenters, name their attribute, such as ${meta.zone}.",
     hclBlock("constraint", limit),

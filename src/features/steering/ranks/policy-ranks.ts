@@ -59,7 +59,7 @@ export class PolicyRanks {
     const rank = client.ranks.get(this.policy);
     if (this.#isTargetMissing && rank !== RANK.best && rank !== RANK.poor) return undefined;
     if (this.held.confirms(client)) return rank;
-    // Two zones that are about equally far take turns at rank 3. That must not restart the wait of a copy in them.
+    // Two zones that are about equally far take turns at rank 3. That must not restart the wait of an allocation in them.
     return this.held.confirmsLowRank(client) ? RANK.next : undefined;
   }
 

@@ -7,7 +7,7 @@
 /** A lower rank is better. Each has one digit, so that it does not matter whether Nomad compares numbers or text. */
 export const RANK = {
   best: 1,
-  /** The band is nearer to the best score than to the worst, or the best band is too small for a job's copies. */
+  /** The band is nearer to the best score than to the worst, or the best band is too small for a job's allocations. */
   runnerUp: 2,
   /** This is the best of the remaining bands. */
   next: 3,

@@ -11,7 +11,7 @@ interface Clients {
 export interface Selection {
   /**
    * A client that does not match has no node here and takes no work, so it gets rank 5 and counts in no band. Without
-   * a key it would look like the best, rank 4 would attract moves, and rank 9 would evict copies.
+   * a key it would look like the best, rank 4 would attract moves, and rank 9 would evict allocations.
    */
   clients: readonly RankedClient[];
   /** The clients with these IDs do not match. */

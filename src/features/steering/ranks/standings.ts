@@ -54,7 +54,7 @@ export function sitesOf({ nodes, clients = [], nowMs }: SitesInput, cache?: Clus
 
 /**
  * Decides as a spawn does, with three differences. A node counts like the others of its site, even if it runs the
- * target. No job's copies count. Nodes with a fault stay among the candidates. Rejects with WasmPolicyError.
+ * target. No job's allocations count. Nodes with a fault stay among the candidates. Rejects with WasmPolicyError.
  */
 export function decideForRanks(
   input: Pick<DecideInput, "nodes" | "policies" | "services" | "nowMs" | "among"> & { sites?: Sites },

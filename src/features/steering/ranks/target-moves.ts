@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { selectedInstances, type ServiceNodes } from "../../../policy/evaluate/target-ends.js";
 
-/** A target that moves more often is followed with the long waits, because each quick return costs two stops a copy. */
+/** A target that moves more often is followed with the long waits, because each quick return costs two stops an allocation. */
 const QUICK_MOVES = { limit: 2, withinMs: 1_800_000 };
 /** This outlasts the writing of 1,000 clients' ranks. */
 const QUICK_FOR_MS = 600_000;

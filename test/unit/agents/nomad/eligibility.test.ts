@@ -69,15 +69,18 @@ describe("eligibilityCalls", () => {
     [{ count: 1, clientIds: ["n1", "n2"] }, [onClients]],
     [{ count: 2, clientIds: ["n1", "n2"] }, [onClients, apart]],
     [{ count: 101 }, [apart]],
-  ])("planCopies adds a group for %j, with the user's constraints except distinct_property", async (copies, added) => {
-    const own = { LTarget: "${node.class}", Operand: "=", RTarget: "web" };
-    const perZone = { LTarget: "${meta.zone}", Operand: "distinct_property", RTarget: "2" };
-    const front = { Name: "front", Count: 3, Scaling: { Min: 3 }, Constraints: [own, perZone] };
-    const { nomad, sent } = respondingWith({});
-    await nomad.planCopies({ ...JOB, document: { TaskGroups: [front] } }, { group: "front", ...copies });
-    const extra = { Count: copies.count, Scaling: null, Constraints: [...added, own] };
-    expect(sent).toMatchObject([{ body: { Job: { TaskGroups: [front, extra] } } }]);
-  });
+  ])(
+    "planAllocations adds a group for %j, with the user's constraints except distinct_property",
+    async (copies, added) => {
+      const own = { LTarget: "${node.class}", Operand: "=", RTarget: "web" };
+      const perZone = { LTarget: "${meta.zone}", Operand: "distinct_property", RTarget: "2" };
+      const front = { Name: "front", Count: 3, Scaling: { Min: 3 }, Constraints: [own, perZone] };
+      const { nomad, sent } = respondingWith({});
+      await nomad.planAllocations({ ...JOB, document: { TaskGroups: [front] } }, { group: "front", ...copies });
+      const extra = { Count: copies.count, Scaling: null, Constraints: [...added, own] };
+      expect(sent).toMatchObject([{ body: { Job: { TaskGroups: [front, extra] } } }]);
+    },
+  );
 
   test("movableJobs lists only service jobs that run and have opted in", async () => {
     const job = { Namespace: "team", ID: "web", Type: "service", Meta: { ibrl_leave_bad_hosts: "true" } };
@@ -111,12 +114,12 @@ describe("eligibilityCalls", () => {
     [{}, []],
     [{ FailedTGAllocs: { front: { DimensionExhausted: { memory: 1 } } } }, ["memory exhausted"]],
     [{ Annotations: { PreemptedAllocs: [{}] } }, ["it would preempt other allocations"]],
-  ])("planExtraCopy raises only one group's count, and turns the plan %j into %j", async (plan, obstacles) => {
+  ])("planExtraAllocation raises only one group's count, and turns the plan %j into %j", async (plan, obstacles) => {
     const back = { Name: "back", Count: 1 };
     const TaskGroups = [{ Name: "front", Count: 2, Scaling: { Max: 2 } }, back];
     const job = await respondingWith({ Namespace: "team", ID: "web", Version: 0, TaskGroups }).nomad.job(JOB);
     const { nomad, sent } = respondingWith(plan);
-    expect(await nomad.planExtraCopy(job, "front")).toEqual(obstacles);
+    expect(await nomad.planExtraAllocation(job, "front")).toEqual(obstacles);
     expect(sent).toMatchObject([
       {
         path: "/v1/job/web/plan",

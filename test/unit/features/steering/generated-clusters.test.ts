@@ -19,16 +19,19 @@ async function playSeeds<T>(count: number, play: (seed: number) => Promise<T>): 
 }
 
 describe("placement on generated clusters", () => {
-  test.each<[string, Partial<Traits>]>([
-    ["zones as datacenters", { hasDatacenters: true }],
-    [
-      "near zones and a database that has moved",
-      { policy: "near-db", isFar: false, tariff: "none", hasDatabaseMoved: true },
-    ],
-    ["the manual's prices at 80 % load", { policy: "cost-optimized", tariff: "provider by zone", loadRatio: 0.8 }],
+  test.each<{ title: string; traits: Partial<Traits> }>([
+    { title: "zones as datacenters", traits: { hasDatacenters: true } },
+    {
+      title: "near zones and a database that has moved",
+      traits: { policy: "near-db", isFar: false, tariff: "none", hasDatabaseMoved: true },
+    },
+    {
+      title: "the manual's prices at 80 % load",
+      traits: { policy: "cost-optimized", tariff: "provider by zone", loadRatio: 0.8 },
+    },
   ])(
-    "gets most of the possible gain with %s",
-    async (_, traits) => {
+    "gets most of the possible gain with $title",
+    async ({ traits }) => {
       const outcomes = await playSeeds(18, (seed) => playDeployments(generateCluster(seed, { ...ZONED, ...traits })));
       const costs = outcomes.map(({ alone, ranked, best }) => ({
         alone: alone.cost,
@@ -78,10 +81,11 @@ describe("placement on generated clusters", () => {
     { jobs: 30, count: 3, staysMinutes: [8], withinMinutes: 7 },
     { jobs: 2, count: 2, staysMinutes: [8, 8, 8, 8, 9], withinMinutes: 8 },
   ])(
-    "lets $jobs jobs of $count copies follow the last of the failovers $staysMinutes within $withinMinutes virtual minutes",
+    "lets $jobs jobs of $count allocations follow the last of the failovers $staysMinutes within $withinMinutes virtual minutes",
     async ({ withinMinutes, ...scenario }) => {
       const { minutes, leftShare } = await playFailovers(1, { nodes: 12, ...scenario });
-      expect([minutes <= withinMinutes, leftShare]).toEqual([true, 0]);
+      expect(minutes).toBeLessThanOrEqual(withinMinutes);
+      expect(leftShare).toBe(0);
     },
     TIMEOUT_MS,
   );

@@ -46,11 +46,11 @@ async function explained(
 }
 
 describe("jobExplanationText", () => {
-  test("shows each copy's rank, the better nodes of its pool, and why it stays", async () => {
+  test("shows each allocation's rank, the better nodes of its pool, and why it stays", async () => {
     expect((await explained([1, 4, 5])).split("\n")).toEqual([
-      "Job api, group web: 1 of 3 copies on the best nodes by policy near.",
+      "Job api, group web: 1 of 3 allocations on the best nodes by policy near.",
       "All 2 good nodes that the job may use tie, so the ranks do not choose between them.",
-      "Running copies follow the ranks.",
+      "Running allocations follow the ranks.",
       "",
       "ALLOCATION  NODE     RANK",
       "api-0       node-1   1 (best)",
@@ -68,20 +68,20 @@ describe("jobExplanationText", () => {
 
   test("names the fault of a node that still has the best rank", async () => {
     const text = await explained([1, 2, 4], {}, true, { ranks: [1, 1, 1, 1, 5] });
-    expect(text).toMatch(/2 of 3 copies on the best.*node-4 has a fault: it loses packets/s);
+    expect(text).toMatch(/2 of 3 allocations on the best.*node-4 has a fault: it loses packets/s);
   });
 
   test.each([
-    [40_000, "latency 40 ms instead of 10 ms"],
-    [10_000, "only by earlier values"],
-    [1_000, "only by earlier values"],
-  ])("explains a worse rank at a current latency of %i us: %s", async (latencyUs, reason) => {
+    { latencyUs: 40_000, reason: "latency 40 ms instead of 10 ms" },
+    { latencyUs: 10_000, reason: "only by earlier values" },
+    { latencyUs: 1_000, reason: "only by earlier values" },
+  ])("explains a worse rank at a current latency of $latencyUs us: $reason", async ({ latencyUs, reason }) => {
     const spawn = evaluator({ scoring: { latency_weight: 1 } });
     const decisions = new Map([["near", await decideOver([candidate(1, { latencyUs }), candidate(2)], { spawn })]]);
     expect(await explained([1, 2, 2], {}, true, { ranks, decisions })).toContain(`than node-2 (rank 1): ${reason}`);
   });
 
-  test("does not say that copies follow frozen ranks", async () => {
+  test("does not say that allocations follow frozen ranks", async () => {
     expect(await explained([1, 1, 2], {}, true, { currentPolicies: [] })).toContain("but those are frozen");
   });
 
@@ -108,14 +108,39 @@ describe("jobExplanationText", () => {
     expect(await explained([1, 1, 1], {}, true, { ranks, decisions })).not.toMatch(/worse than|ibrl[_:]/);
   });
 
-  test.each<[string, number[], object, boolean]>([
-    ['A move would leave only one healthy copy. To accept that, add meta { ibrl_min_healthy = "1" }', [1, 4], {}, true],
-    ['A single copy is down during a move. To accept that, add meta { ibrl_min_healthy = "0" }', [4], {}, true],
-    ["Its count of 2 must exceed its ibrl_min_healthy of 2", [1, 4], { Meta: { ibrl_min_healthy: "2" } }, true],
-    ["Its ibrl_min_healthy must be a whole number", [1, 4], { Meta: { ibrl_min_healthy: "one" } }, true],
-    ['The data of its host volume "data" would stay behind', [1, 2, 4], { Volumes: { data: { Type: "host" } } }, true],
-    ['The job lacks the line meta { ibrl_follow_ranks = "true" }', [1, 2, 4], {}, false],
-  ])("says of a group that does not follow: %s", async (reason, on, group, followsRanks) => {
-    expect(await explained(on, group, followsRanks)).toContain(`Running copies are not moved. ${reason}`);
+  test.each<{ reason: string; on: number[]; group: object; followsRanks: boolean }>([
+    {
+      reason: 'A move would leave only one healthy allocation. To accept that, add ibrl_min_healthy = "1"',
+      on: [1, 4],
+      group: {},
+      followsRanks: true,
+    },
+    {
+      reason: 'A single allocation is down during a move. To accept that, add ibrl_min_healthy = "0"',
+      on: [4],
+      group: {},
+      followsRanks: true,
+    },
+    {
+      reason: "The group's count of 2 must exceed its ibrl_min_healthy of 2",
+      on: [1, 4],
+      group: { Meta: { ibrl_min_healthy: "2" } },
+      followsRanks: true,
+    },
+    {
+      reason: "The group's ibrl_min_healthy must be a whole number",
+      on: [1, 4],
+      group: { Meta: { ibrl_min_healthy: "one" } },
+      followsRanks: true,
+    },
+    {
+      reason: 'The data of the host volume "data" would stay behind',
+      on: [1, 2, 4],
+      group: { Volumes: { data: { Type: "host" } } },
+      followsRanks: true,
+    },
+    { reason: `The job's meta lacks ibrl_follow_ranks = "true"`, on: [1, 2, 4], group: {}, followsRanks: false },
+  ])("says of a group that does not follow: $reason", async ({ reason, on, group, followsRanks }) => {
+    expect(await explained(on, group, followsRanks)).toContain(`Running allocations are not moved. ${reason}`);
   });
 });

@@ -35,7 +35,8 @@ describe("EligibilityKeeper: timing", () => {
     model.set(3, "bad");
     model.startLeader();
     await model.pass(119);
-    expect([model.ineligible, model.kv.writes]).toEqual([[], []]);
+    expect(model.ineligible).toEqual([]);
+    expect(model.kv.writes).toEqual([]);
     await model.pass(3);
     expect(model.ineligible).toEqual([3]);
     model.set(3, "good");
@@ -43,10 +44,8 @@ describe("EligibilityKeeper: timing", () => {
     expect(model.ineligible).toEqual([3]);
     await model.pass(10);
     expect(model.calls).toEqual(["client-3 ineligible", "client-3 eligible"]);
-    expect([await model.actions(), (await model.ledger()).notes]).toEqual([
-      ["node-3 ineligible", "node-3 eligible"],
-      [],
-    ]);
+    expect(await model.actions()).toEqual(["node-3 ineligible", "node-3 eligible"]);
+    expect((await model.ledger()).notes).toEqual([]);
     expect(model.log).toEqual([
       'made a bad host ineligible in Nomad {"node":"node-3","reason":"node-3 loses packets."}',
       'made a host eligible in Nomad again {"node":"node-3","reason":"It has been good for five minutes."}',
@@ -77,13 +76,13 @@ describe("EligibilityKeeper: timing", () => {
   });
 
   test.each([
-    [90, "unresponsive", 10, 130],
-    [25, "unresponsive", 20, 200],
-    [70, "unresponsive", 120, 240],
-    [90, "unclear", 30, 150],
+    { badS: 90, other: "unresponsive", otherS: 10, atS: 130 },
+    { badS: 25, other: "unresponsive", otherS: 20, atS: 200 },
+    { badS: 70, other: "unresponsive", otherS: 120, atS: 240 },
+    { badS: 90, other: "unclear", otherS: 30, atS: 150 },
   ] as const)(
-    "adds up the bad time of a node that is bad for %i s and %s for %i s",
-    async (badS, other, otherS, atS) => {
+    "adds up the bad time of a node that is bad for $badS s and $other for $otherS s",
+    async ({ badS, other, otherS, atS }) => {
       const model = new EligibilityModel(8);
       let firstCallAtMs: number | undefined;
       model.afterCall = () => (firstCallAtMs ??= model.time.nowMs());
@@ -116,7 +115,8 @@ describe("EligibilityKeeper: timing", () => {
   test("writes nothing more while a fault lasts", async () => {
     const model = await withIneligibleNode();
     await model.pass(3_600);
-    expect([model.kv.writes.length, model.calls.length]).toEqual([2, 1]);
+    expect(model.kv.writes.length).toEqual(2);
+    expect(model.calls.length).toEqual(1);
   });
 });
 
@@ -126,11 +126,11 @@ describe("EligibilityKeeper: limit on ineligible nodes", () => {
   });
 
   test.each([
-    [2, 0],
-    [3, 1],
-    [19, 1],
-    [35, 3],
-  ])("with %i bad nodes, makes %i ineligible", async (size, limit) => {
+    { size: 2, limit: 0 },
+    { size: 3, limit: 1 },
+    { size: 19, limit: 1 },
+    { size: 35, limit: 3 },
+  ])("with $size bad nodes, makes $limit ineligible", async ({ size, limit }) => {
     const model = new EligibilityModel(size);
     for (let n = 1; n <= size; n++) model.set(n, "bad");
     model.startLeader();
@@ -190,16 +190,17 @@ describe("EligibilityKeeper: a bad node needs the place of another", () => {
     expect(model.ineligible).toEqual([1, 2, 3]);
     for (const n of [8, 9]) model.set(n, "bad");
     await model.pass(600);
-    expect([model.ineligible, model.calls.length]).toEqual([[3, 8, 9], 7]);
+    expect(model.ineligible).toEqual([3, 8, 9]);
+    expect(model.calls.length).toEqual(7);
   });
 
-  test.each<[string, (model: EligibilityModel) => unknown]>([
-    [
-      "the held node's fault is marked as known",
-      (m) => m.hosts.set("node-3", { condition: "unclear", isUnjudged: true }),
-    ],
-    ["the bad node is the last of its pool", (m) => (m.client(5).pool = "gpu")],
-  ])("releases nothing if %s", async (_, arrange) => {
+  test.each<{ title: string; arrange: (model: EligibilityModel) => unknown }>([
+    {
+      title: "the held node's fault is marked as known",
+      arrange: (m) => m.hosts.set("node-3", { condition: "unclear", isUnjudged: true }),
+    },
+    { title: "the bad node is the last of its pool", arrange: (m) => (m.client(5).pool = "gpu") },
+  ])("releases nothing if $title", async ({ arrange }) => {
     const model = await withIneligibleNode(8);
     model.set(3, "unclear");
     model.set(5, "bad");
@@ -238,11 +239,11 @@ describe.each([{ pool: "gpu" }, { datacenter: "edge" }])("EligibilityKeeper: the
     expect(model.log).toContainEqual(expect.stringMatching(/stays eligible.*node-2.*No other node of .*(gpu|edge)/));
   });
 
-  test.each<[string, (model: EligibilityModel) => unknown]>([
-    ["dies", (m) => (m.client(3).isReady = false)],
-    ["is drained", (m) => m.drain(3)],
-    ["is purged", (m) => m.clients.delete("client-3")],
-  ])("is released if the last eligible one %s", async (_, lose) => {
+  test.each<{ title: string; lose: (model: EligibilityModel) => unknown }>([
+    { title: "dies", lose: (m) => (m.client(3).isReady = false) },
+    { title: "is drained", lose: (m) => m.drain(3) },
+    { title: "is purged", lose: (m) => m.clients.delete("client-3") },
+  ])("is released if the last eligible one $title", async ({ lose }) => {
     const model = clusterWith([1, 2, 3], [1, 2, 9]);
     const held = () => model.ineligible.filter((n) => n !== 3);
     await model.pass(130);
@@ -251,7 +252,8 @@ describe.each([{ pool: "gpu" }, { datacenter: "edge" }])("EligibilityKeeper: the
     await model.pass(20);
     const callCount = model.calls.length;
     await model.pass(600);
-    expect([held(), model.calls.length]).toEqual([[1, 9], callCount]);
+    expect(held()).toEqual([1, 9]);
+    expect(model.calls.length).toEqual(callCount);
   });
 
   test("becomes ineligible once another node joins it", async () => {
@@ -306,7 +308,8 @@ describe("EligibilityKeeper: calls that Nomad refuses", () => {
     const model = await withTwoBadNodes();
     model.failures.set(call, "server");
     await model.stop();
-    expect([model.ineligible, model.log.at(-1)]).toEqual([[3], expect.stringContaining("may stay ineligible")]);
+    expect(model.ineligible).toEqual([3]);
+    expect(model.log.at(-1)).toEqual(expect.stringContaining("may stay ineligible"));
     model.failures.clear();
     model.startLeader("off");
     await model.pass(10);
@@ -314,11 +317,11 @@ describe("EligibilityKeeper: calls that Nomad refuses", () => {
   });
 
   test.each([
-    ["read JOB", "permission"],
-    ["plan JOB", "rejected"],
-    ["plan JOB", "timeout"],
-    ["stop JOB-2", "permission"],
-  ] as const)("moves the last job if '%s' fails with %s for eight others", async (request, code) => {
+    { request: "read JOB", code: "permission" },
+    { request: "plan JOB", code: "rejected" },
+    { request: "plan JOB", code: "timeout" },
+    { request: "stop JOB-2", code: "permission" },
+  ] as const)("moves the last job if '$request' fails with $code for eight others", async ({ request, code }) => {
     const model = await withIneligibleNode(4, (m) => {
       for (const id of "abcdefghz") m.addJob(id, [1, 2, 3]);
       for (const id of "abcdefgh") m.failures.set(request.replace("JOB", id), code);
@@ -339,32 +342,37 @@ describe("EligibilityKeeper: calls that Nomad refuses", () => {
 
 describe("EligibilityKeeper: matching nodes to Nomad clients", () => {
   test.each([
-    ["stops publishing", (model: EligibilityModel) => model.set(3, "unresponsive")],
-    ["leaves the cluster", (model: EligibilityModel) => model.hosts.delete("node-3")],
-  ])("makes a node eligible 30 s after its sidecar %s", async (_, end) => {
+    { title: "stops publishing", end: (model: EligibilityModel) => model.set(3, "unresponsive") },
+    { title: "leaves the cluster", end: (model: EligibilityModel) => model.hosts.delete("node-3") },
+  ])("makes a node eligible 30 s after its sidecar $title", async ({ end }) => {
     const model = await withIneligibleNode();
     end(model);
     await model.pass(25);
     expect(model.ineligible).toEqual([3]);
     await model.pass(15);
-    expect([model.ineligible, (await model.ledger()).notes]).toEqual([[], []]);
+    expect(model.ineligible).toEqual([]);
+    expect((await model.ledger()).notes).toEqual([]);
   });
 
   test.each([
-    ["signs another node's client", (model: EligibilityModel) => model.set(3, "bad", "client-1")],
-    ["signs a client that does not exist", (model: EligibilityModel) => model.set(3, "bad", "../jobs")],
-    [
-      "signs the client of a same-named node in another datacenter",
-      (m: EligibilityModel) => (m.client(3).consulDatacenter = "dc2"),
-    ],
-    ["has a client that is down", (model: EligibilityModel) => (model.client(3).isReady = false)],
-  ])("ignores a bad node that %s, and does not count it toward the limit", async (_, arrange) => {
+    { title: "signs another node's client", arrange: (model: EligibilityModel) => model.set(3, "bad", "client-1") },
+    {
+      title: "signs a client that does not exist",
+      arrange: (model: EligibilityModel) => model.set(3, "bad", "../jobs"),
+    },
+    {
+      title: "signs the client of a same-named node in another datacenter",
+      arrange: (m: EligibilityModel) => (m.client(3).consulDatacenter = "dc2"),
+    },
+    { title: "has a client that is down", arrange: (model: EligibilityModel) => (model.client(3).isReady = false) },
+  ])("ignores a bad node that $title, and does not count it toward the limit", async ({ arrange }) => {
     const model = new EligibilityModel(5);
     model.set(3, "bad");
     arrange(model);
     model.startLeader();
     await model.pass(300);
-    expect([model.calls, model.log]).toEqual([[], [expect.stringContaining("a bad host stays eligible")]]);
+    expect(model.calls).toEqual([]);
+    expect(model.log).toEqual([expect.stringContaining("a bad host stays eligible")]);
     model.set(2, "bad");
     await model.pass(130);
     expect(model.ineligible).toEqual([2]);
@@ -381,24 +389,26 @@ describe("EligibilityKeeper: matching nodes to Nomad clients", () => {
     const model = await withIneligibleNode();
     model.clients.delete("client-3");
     await model.pass(10);
-    expect([(await model.ledger()).notes, model.errors]).toEqual([[], []]);
+    expect((await model.ledger()).notes).toEqual([]);
+    expect(model.errors).toEqual([]);
   });
 });
 
 describe("EligibilityKeeper: changes by an operator", () => {
   test.each([
-    ["drains the node", (model: EligibilityModel) => model.drain(3)],
-    [
-      "makes it eligible and ineligible between two rounds",
-      (model: EligibilityModel) => [true, false].forEach((value) => model.setEligible(model.client(3), value)),
-    ],
-  ])("undoes nothing after an operator %s", async (_, act) => {
+    { title: "drains the node", act: (model: EligibilityModel) => model.drain(3) },
+    {
+      title: "makes it eligible and ineligible between two rounds",
+      act: (model: EligibilityModel) => [true, false].forEach((value) => model.setEligible(model.client(3), value)),
+    },
+  ])("undoes nothing after an operator $title", async ({ act }) => {
     const model = await withIneligibleNode();
     act(model);
     model.set(3, "good");
     await model.pass(900);
     await model.stop();
-    expect([model.ineligible, (await model.ledger()).notes]).toEqual([[3], []]);
+    expect(model.ineligible).toEqual([3]);
+    expect((await model.ledger()).notes).toEqual([]);
     expect(await model.actions()).toEqual(["node-3 ineligible", "node-3 left-to-operator"]);
   });
 
@@ -424,7 +434,8 @@ describe("EligibilityKeeper: changes by an operator", () => {
     const model = await withIneligibleNode(4, (m) => m.setEligible(m.client(3), false));
     model.setEligible(model.client(3), true);
     await model.pass(600);
-    expect([model.calls, await model.actions()]).toEqual([[], ["node-3 left-to-operator"]]);
+    expect(model.calls).toEqual([]);
+    expect(await model.actions()).toEqual(["node-3 left-to-operator"]);
   });
 });
 
@@ -462,7 +473,8 @@ describe("EligibilityKeeper: leader changes and outages", () => {
       await model.pass(600);
       model.startLeader();
       await model.pass(130);
-      expect([model.calls, await model.actions()]).toEqual([["client-3 ineligible"], ["node-3 ineligible"]]);
+      expect(model.calls).toEqual(["client-3 ineligible"]);
+      expect(await model.actions()).toEqual(["node-3 ineligible"]);
       model.set(3, "good");
       await model.pass(310);
       expect(model.ineligible).toEqual([]);
@@ -478,7 +490,8 @@ describe("EligibilityKeeper: leader changes and outages", () => {
       await model.pass(600);
       model.startLeader();
       await model.pass(10);
-      expect([model.ineligible, await model.actions()]).toEqual([[], ["node-3 ineligible", "node-3 eligible"]]);
+      expect(model.ineligible).toEqual([]);
+      expect(await model.actions()).toEqual(["node-3 ineligible", "node-3 eligible"]);
     },
   );
 
@@ -492,7 +505,8 @@ describe("EligibilityKeeper: leader changes and outages", () => {
     model.set(3, "good");
     model.startLeader();
     await model.pass(900);
-    expect([model.ineligible, model.calls]).toEqual([[3], []]);
+    expect(model.ineligible).toEqual([3]);
+    expect(model.calls).toEqual([]);
   });
 
   test("does nothing if it has lost the leader lock without noticing", async () => {
@@ -500,7 +514,8 @@ describe("EligibilityKeeper: leader changes and outages", () => {
     model.set(3, "bad");
     model.startLeader("on", { stillLeads: async () => false });
     await model.pass(600);
-    expect([model.calls, model.kv.writes]).toEqual([[], []]);
+    expect(model.calls).toEqual([]);
+    expect(model.kv.writes).toEqual([]);
   });
 
   test("does not call Nomad if the ledger's check-and-set fails", async () => {
@@ -551,7 +566,8 @@ describe("EligibilityKeeper: leader changes and outages", () => {
       model.set(3, "bad");
       model.startLeader();
       await model.pass(200);
-      expect([model.calls, model.kv.writes.length]).toEqual([[], 1]);
+      expect(model.calls).toEqual([]);
+      expect(model.kv.writes.length).toEqual(1);
       expect(String(model.errors[0])).toMatch("ibrl/v1/placement/dc1/eligibility is not valid");
     },
   );
@@ -578,13 +594,15 @@ describe("EligibilityKeeper: modes", () => {
     await model.pass(1);
     model.answers.consul = false;
     await model.pass(600);
-    expect([model.errors, model.kv.writes]).toEqual([[], []]);
+    expect(model.errors).toEqual([]);
+    expect(model.kv.writes).toEqual([]);
   });
 
   test("makes the node eligible at shutdown, and the next leader makes it ineligible without waiting two minutes", async () => {
     const model = await withIneligibleNode();
     await model.stop();
-    expect([model.ineligible, (await model.ledger()).notes]).toEqual([[], []]);
+    expect(model.ineligible).toEqual([]);
+    expect((await model.ledger()).notes).toEqual([]);
     model.startLeader();
     await model.pass(2);
     expect(model.ineligible).toEqual([3]);
@@ -606,7 +624,8 @@ describe("EligibilityKeeper: modes", () => {
     model.set(3, "good");
     await model.pass(310);
     expect(await model.actions()).toEqual(["dry node-3 ineligible", "dry node-3 moved", "dry node-3 eligible"]);
-    expect([model.calls, model.log.map((line) => line.slice(0, 14))]).toEqual([[], Array(3).fill("dry run: would")]);
+    expect(model.calls).toEqual([]);
+    expect(model.log.map((line) => line.slice(0, 14))).toEqual(Array(3).fill("dry run: would"));
   });
 
   test("makes the node ineligible when the mode changes from dry-run to on", async () => {
@@ -620,7 +639,7 @@ describe("EligibilityKeeper: modes", () => {
   });
 });
 
-describe("EligibilityKeeper: moving allocations", () => {
+describe("Evacuator", () => {
   const stops = (model: EligibilityModel) => model.calls.filter((call) => call.startsWith("stop"));
   const becomeHealthy = (model: EligibilityModel) => {
     for (const { allocations } of model.jobs.values()) for (const one of allocations) one.isHealthy = one.isLive;
@@ -647,18 +666,21 @@ describe("EligibilityKeeper: moving allocations", () => {
     expect(stops(model)).toEqual(["stop a-2", "stop b-2"]);
   });
 
-  test.each<[string, (model: EligibilityModel) => unknown]>([
-    ["has no meta", (m) => m.addJob("a", [1, 2, 3], { hasMeta: false })],
-    ["has only one allocation elsewhere", (m) => m.addJob("a", [1, 3, 3])],
-    ["finds no free capacity", (m) => m.addJob("a", [1, 2, 3], { hasRoom: false })],
-    ["lacks an allocation", (m) => m.addJob("a", [1, 2, 3], { count: 4 })],
-    ["has a canary", (m) => m.addJob("a", [1, 2, 3, 4], { count: 3 })],
-    [
-      "has an unhealthy allocation",
-      (m) => Object.assign(m.addJob("a", [1, 2, 3]).allocations[0] ?? {}, { isHealthy: false }),
-    ],
-    ["has an allocation on an unresponsive node", (m) => [m.addJob("a", [1, 2, 3]), m.set(2, "unresponsive")]],
-  ])("moves nothing if the job %s", async (_, prepare) => {
+  test.each<{ title: string; prepare: (model: EligibilityModel) => unknown }>([
+    { title: "has no meta", prepare: (m) => m.addJob("a", [1, 2, 3], { hasMeta: false }) },
+    { title: "has only one allocation elsewhere", prepare: (m) => m.addJob("a", [1, 3, 3]) },
+    { title: "finds no free capacity", prepare: (m) => m.addJob("a", [1, 2, 3], { hasRoom: false }) },
+    { title: "lacks an allocation", prepare: (m) => m.addJob("a", [1, 2, 3], { count: 4 }) },
+    { title: "has a canary", prepare: (m) => m.addJob("a", [1, 2, 3, 4], { count: 3 }) },
+    {
+      title: "has an unhealthy allocation",
+      prepare: (m) => Object.assign(m.addJob("a", [1, 2, 3]).allocations[0] ?? {}, { isHealthy: false }),
+    },
+    {
+      title: "has an allocation on an unresponsive node",
+      prepare: (m) => [m.addJob("a", [1, 2, 3]), m.set(2, "unresponsive")],
+    },
+  ])("moves nothing if the job $title", async ({ prepare }) => {
     const model = await withIneligibleNode(5, prepare);
     await model.pass(600);
     expect(stops(model)).toEqual([]);
@@ -668,21 +690,31 @@ describe("EligibilityKeeper: moving allocations", () => {
   const csi = (AccessMode: string) => withVolume({ Type: "csi", AccessMode });
 
   test.each([
-    [withVolume({ Type: "host", Sticky: true, AccessMode: "single-node-single-writer" }), "is sticky"],
-    [withVolume({ Type: "host", PerAlloc: true }), "is per allocation"],
-    [withVolume({ Type: "csi", PerAlloc: true, AccessMode: "multi-node-multi-writer" }), "is per allocation"],
-    [csi("single-node-writer"), "only one node or writer"],
-    [csi("single-node-reader-only"), "only one node or writer"],
-    [csi("multi-node-single-writer"), "only one node or writer"],
-    [{ group: { EphemeralDisk: { Sticky: true } } }, "ephemeral disk"],
-    [{ group: { EphemeralDisk: { Migrate: true } } }, "ephemeral disk"],
-    [{ version: 1 }, "does not run the job's current version"],
-    [{ group: { Name: "renamed" } }, "not in the job's current version"],
-  ])("leaves a job with %j in place although one more copy fits, and moves the next job", async (options, reason) => {
-    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3], options), m.addJob("b", [1, 2, 3])]);
-    expect(stops(model)).toEqual(["stop b-2"]);
-    expect(model.log.filter((line) => line.includes("stays on a bad host"))).toEqual([expect.stringContaining(reason)]);
-  });
+    {
+      options: withVolume({ Type: "host", Sticky: true, AccessMode: "single-node-single-writer" }),
+      code: "sticky-volume",
+    },
+    { options: withVolume({ Type: "host", PerAlloc: true }), code: "per-allocation-volume" },
+    {
+      options: withVolume({ Type: "csi", PerAlloc: true, AccessMode: "multi-node-multi-writer" }),
+      code: "per-allocation-volume",
+    },
+    { options: csi("single-node-writer"), code: "single-node-volume" },
+    { options: csi("single-node-reader-only"), code: "single-node-volume" },
+    { options: csi("multi-node-single-writer"), code: "single-node-volume" },
+    { options: { group: { EphemeralDisk: { Sticky: true } } }, code: "sticky-disk" },
+    { options: { group: { EphemeralDisk: { Migrate: true } } }, code: "sticky-disk" },
+    { options: { version: 1 }, code: "old-version" },
+    { options: { group: { Name: "renamed" } }, code: "group-removed" },
+  ])(
+    "leaves a job with $options in place although one more allocation fits, and moves the next job",
+    async ({ options, code }) => {
+      const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3], options), m.addJob("b", [1, 2, 3])]);
+      expect(stops(model)).toEqual(["stop b-2"]);
+      expect(model.log.filter((line) => line.includes("stays on a bad host"))).toHaveLength(1);
+      expect(await model.registry.metrics()).toContain(`allocations_staying{reason="${code}"} 1`);
+    },
+  );
 
   test.each([
     withVolume({ Type: "host", Sticky: false, PerAlloc: false, AccessMode: "single-node-single-writer" }),
@@ -720,7 +752,8 @@ describe("EligibilityKeeper: moving allocations", () => {
       await model.pass(10);
       model.startLeader();
       await model.pass(100);
-      expect([stops(model), await model.actions()]).toEqual([["stop a-2"], ["node-3 ineligible", "node-3 moved"]]);
+      expect(stops(model)).toEqual(["stop a-2"]);
+      expect(await model.actions()).toEqual(["node-3 ineligible", "node-3 moved"]);
     },
   );
 });
@@ -745,13 +778,13 @@ describe("classifyNodes", () => {
     expect(conditions()).toEqual(["good", "good", "bad", "good"]);
   });
 
-  test.each<[string, Partial<NodeView>, string]>([
-    ["is down", { alive: false, fault: { what: "node-down" } }, "unresponsive"],
-    ["has no running sidecar", { fault: { what: "sidecar-down" } }, "unresponsive"],
-    ["has an expired record", { trust: "expired" }, "unresponsive"],
-    ["is in maintenance", { fault: { what: "unhealthy", isMaintenance: true } }, "unclear"],
-    ["has a known fault", { knownUntilMs: Number.MAX_SAFE_INTEGER }, "unclear"],
-  ])("classifies a lossy node that %s as neither bad nor good", (_, change, expected) => {
+  test.each<{ title: string; change: Partial<NodeView>; expected: string }>([
+    { title: "is down", change: { alive: false, fault: { what: "node-down" } }, expected: "unresponsive" },
+    { title: "has no running sidecar", change: { fault: { what: "sidecar-down" } }, expected: "unresponsive" },
+    { title: "has an expired record", change: { trust: "expired" }, expected: "unresponsive" },
+    { title: "is in maintenance", change: { fault: { what: "unhealthy", isMaintenance: true } }, expected: "unclear" },
+    { title: "has a known fault", change: { knownUntilMs: Number.MAX_SAFE_INTEGER }, expected: "unclear" },
+  ])("classifies a lossy node that $title as neither bad nor good", ({ change, expected }) => {
     expect(conditions(change)?.[2]).toBe(expected);
   });
 

@@ -12,7 +12,7 @@ import { rankAffinities, rankConstraint } from "../../../../../src/features/stee
 import { candidate, decideOver, evaluator } from "../../../../harness/candidates.js";
 
 interface Setting extends Partial<ExplanationInputs> {
-  /** The copies run on these nodes. */
+  /** The allocations run on these nodes. */
   on: number[];
   ranks?: number[];
   job?: object;
@@ -53,7 +53,7 @@ function scriptedNomad({ on, ranks = [1, 1, 3, 3, 4, 1], job, group, failing = {
     if (path === "/v1/nodes") return decode(listClients(query?.["filter"] ?? ""));
     if (path.endsWith("/deployment")) return decode(deployment ?? null);
     if (path.endsWith("/allocations"))
-      return decode(on.map((n, i) => ({ ID: `copy-${i}`, Name: `api.web[${i}]`, NodeID: `client-${n}`, ...running })));
+      return decode(on.map((n, i) => ({ ID: `alloc-${i}`, Name: `api.web[${i}]`, NodeID: `client-${n}`, ...running })));
     return decode({ ID: "api", Namespace: "default", Type: "service", Version: 0, Meta, TaskGroups, ...job });
   };
   return {
@@ -72,7 +72,7 @@ async function explanationOf(setting: Setting, name = { namespace: "default", jo
     ),
     decisions: new Map([["fast", await decideOver(candidates, { spawn })]]),
     warned: new Map(),
-    stays: [{ allocationId: "copy-0", reason: "It can move after 12:05 UTC." }],
+    stays: [{ allocationId: "alloc-0", reason: "It can move after 12:05 UTC." }],
     currentPolicies: ["fast"],
     incomparable: [],
     rankedNames: ["fast", "*"],
@@ -84,16 +84,16 @@ async function explanationOf(setting: Setting, name = { namespace: "default", jo
 const explained = async (setting: Setting) => jobExplanationText(await explanationOf(setting), PLAIN);
 
 describe("explainJob, if the ranks do not fit the group", () => {
-  test("compares only the allowed nodes, names the constraint, and prints the cure", async () => {
+  test("compares only the allowed nodes, names the constraint, and prints the fix", async () => {
     expect((await explained({ on: [5, 5, 3], ...ON_WORKERS })).split("\n")).toEqual([
-      "Job api, group web: not steered by policy fast, with 1 of 3 copies on the best nodes that it may use.",
+      "Job api, group web: not steered by policy fast, with 1 of 3 allocations on the best nodes that it may use.",
       "The best nodes, such as node-1, are ruled out by the job's constraint ${node.class} = worker.",
       "The job asks to follow the ranks, but those do not fit it.",
       "",
       "ALLOCATION  NODE    RANK",
-      "copy-2      node-3  3 (next best)",
-      "copy-0      node-5  4 (worse)",
-      "copy-1      node-5  4 (worse)",
+      "alloc-2     node-3  3 (next best)",
+      "alloc-0     node-5  4 (worse)",
+      "alloc-1     node-5  4 (worse)",
       "",
       "node-5 is worse than node-3, node-4 (rank 3): latency 90 ms instead of 60 ms",
       "",
@@ -107,33 +107,45 @@ describe("explainJob, if the ranks do not fit the group", () => {
   test("compares across pools for a job in all pools, although each pool has a rank 1", async () => {
     const text = await explained({ on: [6, 6, 1], job: { NodePool: "all" } });
     expect(text).toMatch(
-      /1 of 3 copies.*only within each pool.*node-6 is worse than node-1, node-2 \(rank 1\): latency/s,
+      /1 of 3 allocations.*only within each pool.*node-6 is worse than node-1, node-2 \(rank 1\): latency/s,
     );
     expect(text).toContain("put fast-pool-all --like fast --among node.pool=all\n");
   });
 
-  test("counts no copies as best if it cannot compare the pools", async () => {
+  test("counts no allocations as best if it cannot compare the pools", async () => {
     const text = await explained({ on: [6, 6, 1], job: { NodePool: "all" }, incomparable: ["fast"] });
-    expect(text).toMatch(/^Job api, group web: 3 copies, with the policy fast\..*node.pool=all/s);
+    expect(text).toMatch(/^Job api, group web: 3 allocations, with the policy fast\..*node.pool=all/s);
   });
 
-  test.each<[string, Omit<Setting, "on">]>([
-    ["'node.datacenter=north,west'", { job: { Datacenters: ["*th", "west"] } }],
-    ["'meta.tier!=cold'", { job: where("${meta.tier}", "!=", "cold"), failing: { cold: [1, 2] } }],
-    ["'node.class=a,b'", { group: where("${node.class}", "set_contains_any", "b, a"), failing: { NodeClass: [1, 2] } }],
-    ["attr.driver.podman=1", { group: { Tasks: [{ Driver: "podman" }] }, failing: { podman: [1, 2] } }],
-    ["node.pool=all --among node.class=worker", { ...ON_WORKERS, job: { NodePool: "all" } }],
-    ["node.pool=default", { ranks: [3, 3, 4, 4, 4, 1], tags: ["ibrl:among:node.pool=all"] }],
-    ["node.class=worker", { ...ON_WORKERS, ranks: [1, 1, 5, 5, 5, 5], tags: ["ibrl:among:node.class=archive"] }],
-  ])("advises --among %s", async (selectors, setting) => {
+  test.each<{ selectors: string; setting: Omit<Setting, "on"> }>([
+    { selectors: "'node.datacenter=north,west'", setting: { job: { Datacenters: ["*th", "west"] } } },
+    {
+      selectors: "'meta.tier!=cold'",
+      setting: { job: where("${meta.tier}", "!=", "cold"), failing: { cold: [1, 2] } },
+    },
+    {
+      selectors: "'node.class=a,b'",
+      setting: { group: where("${node.class}", "set_contains_any", "b, a"), failing: { NodeClass: [1, 2] } },
+    },
+    {
+      selectors: "attr.driver.podman=1",
+      setting: { group: { Tasks: [{ Driver: "podman" }] }, failing: { podman: [1, 2] } },
+    },
+    { selectors: "node.pool=all --among node.class=worker", setting: { ...ON_WORKERS, job: { NodePool: "all" } } },
+    { selectors: "node.pool=default", setting: { ranks: [3, 3, 4, 4, 4, 1], tags: ["ibrl:among:node.pool=all"] } },
+    {
+      selectors: "node.class=worker",
+      setting: { ...ON_WORKERS, ranks: [1, 1, 5, 5, 5, 5], tags: ["ibrl:among:node.class=archive"] },
+    },
+  ])("advises --among $selectors", async ({ selectors, setting }) => {
     expect(await explained({ on: [5], ...setting })).toContain(` --like fast --among ${selectors}\n`);
   });
 
-  test.each<[string, object]>([
-    ["constraint ${meta.tier} regexp ^hot", where("${meta.tier}", "regexp", "^hot")],
-    ["constraint ${meta.tier} = hot,warm", where("${meta.tier}", "=", "hot,warm")],
-    ['volume "hot"', { Volumes: { data: { Type: "host", Source: "hot" } } }],
-  ])("names the %s, for which it has no selector", async (name, group) => {
+  test.each<{ name: string; group: object }>([
+    { name: "constraint ${meta.tier} regexp ^hot", group: where("${meta.tier}", "regexp", "^hot") },
+    { name: "constraint ${meta.tier} = hot,warm", group: where("${meta.tier}", "=", "hot,warm") },
+    { name: 'volume "hot"', group: { Volumes: { data: { Type: "host", Source: "hot" } } } },
+  ])("names the $name, for which it has no selector", async ({ name, group }) => {
     const text = await explained({ on: [5], group, failing: { hot: [1, 2] } });
     expect(text).toContain(`ruled out by the job's ${name}.`);
     expect(text).toMatch(/^(?!.*policy put).*a common class or meta value/s);
@@ -150,7 +162,7 @@ describe("explainJob, if the ranks do not fit the group", () => {
 
   test("prints no cure for a group that only one node can take", async () => {
     const text = await explained({ on: [5], ...ON_WORKERS, failing: { worker: [1, 2, 3, 4] } });
-    expect(text).toMatch(/1 of 1 copy on the best.*Only node-5 can take this group/s);
+    expect(text).toMatch(/1 of 1 allocation on the best.*Only node-5 can take this group/s);
     expect(text).not.toMatch(/worse than|policy put|can move after/);
   });
 });
@@ -158,7 +170,7 @@ describe("explainJob, if the ranks do not fit the group", () => {
 describe("explainJob, if the ranks fit the group", () => {
   test("names only allowed nodes as better, and gives the leader's reason", async () => {
     const text = await explained({ on: [5], ...ON_WORKERS, failing: { worker: [1, 3, 4] } });
-    expect(text).toMatch(/\n\nnode-5 is worse than node-2 \(rank 1\).*\ncopy-0: It can move after 12:05 UTC.$/);
+    expect(text).toMatch(/\n\nnode-5 is worse than node-2 \(rank 1\).*\nalloc-0: It can move after 12:05 UTC.$/);
   });
 
   test("compares across pools by ranks that do", async () => {
@@ -175,13 +187,13 @@ describe("explainJob, if the ranks fit the group", () => {
     expect(await explained({ on: [1], currentPolicies: [] })).toMatch(/^.*by policy fast, whose ranks are frozen/);
   });
 
-  test.each<[string, object]>([
-    ["constraint ${attr.cpu.numcores} >= 8", where("${attr.cpu.numcores}", ">=", "8")],
-    ["constraint ${meta.a} = ${meta.b}", where("${meta.a}", "=", "${meta.b}")],
-    ["constraint ${meta.a} regexp (?!refused)", where("${meta.a}", "regexp", "(?!refused)")],
-    ['volume "ebs"', { Volumes: { data: { Type: "csi", Source: "ebs" } } }],
-    ['device "nvidia/gpu"', { Tasks: [{ Resources: { Devices: [{ Name: "nvidia/gpu" }] } }] }],
-  ])("says that it cannot judge the %s", async (name, group) => {
+  test.each<{ name: string; group: object }>([
+    { name: "constraint ${attr.cpu.numcores} >= 8", group: where("${attr.cpu.numcores}", ">=", "8") },
+    { name: "constraint ${meta.a} = ${meta.b}", group: where("${meta.a}", "=", "${meta.b}") },
+    { name: "constraint ${meta.a} regexp (?!refused)", group: where("${meta.a}", "regexp", "(?!refused)") },
+    { name: 'volume "ebs"', group: { Volumes: { data: { Type: "csi", Source: "ebs" } } } },
+    { name: 'device "nvidia/gpu"', group: { Tasks: [{ Resources: { Devices: [{ Name: "nvidia/gpu" }] } }] } },
+  ])("says that it cannot judge the $name", async ({ name, group }) => {
     expect(await explained({ on: [1], group, failing: { refused: "refused" } })).toContain(
       `cannot judge the job's ${name},`,
     );
@@ -196,12 +208,12 @@ describe("explainJob, if the ranks fit the group", () => {
 describe("explainJob, during a deployment", () => {
   const deployment = (web: object, Status = "running") => ({
     Status,
-    TaskGroups: { web: { DesiredCanaries: 1, PlacedCanaries: ["copy-3"], ...web } },
+    TaskGroups: { web: { DesiredCanaries: 1, PlacedCanaries: ["alloc-3"], ...web } },
   });
 
   test("marks the canary, does not count it, and names the promotion in place of the leader's reason", async () => {
     const text = await explained({ on: [5, 1, 2, 1], deployment: deployment({}) });
-    expect(text).toMatch(/2 of 3 copies.*waits for promotion: `nomad job promote api`.*copy-3 \(canary\)/s);
+    expect(text).toMatch(/2 of 3 allocations.*waits for promotion: `nomad job promote api`.*alloc-3 \(canary\)/s);
     expect(text).not.toContain("can move after");
   });
 
@@ -226,7 +238,7 @@ describe("RankedJobReader", () => {
 });
 
 describe("jobOverviewText", () => {
-  test("counts each group's copies on the best nodes, and gives each reason once", async () => {
+  test("counts each group's allocations on the best nodes, and gives each reason once", async () => {
     const named = (jobId: string, setting: Setting) => explanationOf(setting, { namespace: "default", jobId });
     const jobs = await Promise.all([
       named("api", { on: [5, 1, 2] }),
@@ -244,10 +256,10 @@ describe("jobOverviewText", () => {
       "encode  web    fast    0 of 3",
       "",
       "api: It can move after 12:05 UTC.",
-      'blog, docs: Running copies are not moved. The job lacks the line meta { ibrl_follow_ranks = "true" }.',
+      `blog, docs: Running allocations are not moved. The job's meta lacks ibrl_follow_ranks = "true".`,
       "encode: The best nodes, such as node-1, are ruled out by the job's constraint ${node.class} = worker.",
       "",
-      "If the ranks do not fit a job, `hypercore cluster explain JOB` prints the commands that cure it.",
+      "If the ranks do not fit a job, `hypercore cluster explain JOB` prints the commands that fix it.",
     ]);
   });
 

@@ -22,12 +22,12 @@ function cluster(ranks: Rank[]) {
       for (const { allocations } of model.jobs.values()) for (const one of allocations) one.isHealthy = one.isLive;
     }
   };
-  const reasons = async () => (await model.ledger()).following?.stays.map(({ reason }) => reason).join("\n") ?? "";
-  return { model, add, pass, reasons };
+
+  return { model, add, pass };
 }
 
 describe("RankFollower with several jobs", () => {
-  test("lets five jobs recover side by side, each with one copy, also under a new leader", async () => {
+  test("lets five jobs recover side by side, each with one allocation, also under a new leader", async () => {
     const { model, add, pass } = cluster([1, 1, 3]);
     for (const name of "abcdefg") add(name, [3, 3, 3]);
     await model.pass(400);
@@ -35,10 +35,11 @@ describe("RankFollower with several jobs", () => {
     await model.pass(400);
     expect(model.calls).toEqual(["stop a-0", "stop b-0", "stop c-0", "stop d-0", "stop e-0"]);
     await pass(10);
-    expect([model.calls.length, (await model.ledger()).replacing]).toEqual([21, undefined]);
+    expect(model.calls.length).toEqual(21);
+    expect((await model.ledger()).replacing).toEqual(undefined);
   });
 
-  test("stops the next copy only when the previous replacement is placed", async () => {
+  test("stops the next allocation only when the previous replacement is placed", async () => {
     const { model, add } = cluster([1, 1, 3]);
     const [first] = [add("a", [3, 3, 3]), add("b", [3, 3, 3])];
     await model.pass(295);
@@ -51,7 +52,7 @@ describe("RankFollower with several jobs", () => {
     expect(model.calls).toEqual(["stop a-0", "stop b-0"]);
   });
 
-  test("gives the next turn to a copy on a faulty node, and then to the jobs that have not had one", async () => {
+  test("gives the next turn to an allocation on a faulty node, and then to the jobs that have not had one", async () => {
     const { model, add, pass } = cluster([1, 1, 3, 1]);
     const large = Array.from({ length: 12 }, (_, i) => add(`large${i}`, Array<number>(9).fill(3)));
     add("small", [1, 2, 4]);
@@ -65,7 +66,7 @@ describe("RankFollower with several jobs", () => {
 });
 
 describe("RankFollower after a failover", () => {
-  test("waits one minute with two copies or more, and five with a single one", async () => {
+  test("waits one minute with two allocations or more, and five with a single one", async () => {
     const { model, add, pass } = cluster([1, 1, 3]);
     model.target = FAILED_OVER;
     add("three", [1, 1, 3]);
@@ -79,7 +80,7 @@ describe("RankFollower after a failover", () => {
     expect(model.calls).toContain("stop one-0");
   });
 
-  test("begins a copy's wait again, so that a database that returns at once moves nothing", async () => {
+  test("begins an allocation's wait again, so that a database that returns at once moves nothing", async () => {
     const { model, add } = cluster([1, 3, 3]);
     add("api", [3, 3, 3]);
     await model.pass(200);
@@ -90,13 +91,14 @@ describe("RankFollower after a failover", () => {
     expect(model.calls).toEqual(["stop api-0"]);
   });
 
-  test("stops only copies on faulty nodes while changed ranks are not written", async () => {
-    const { model, add, pass, reasons } = cluster([1, 1, 3, 6]);
+  test("stops only allocations on faulty nodes while changed ranks are not written", async () => {
+    const { model, add, pass } = cluster([1, 1, 3, 6]);
     model.areWritesBehind = true;
     model.set(4, "bad");
     add("api", [1, 3, 4]);
     await pass(8);
-    expect([model.calls, await reasons()]).toEqual([["stop api-2"], expect.stringContaining("all changed ranks")]);
+    expect(model.calls).toEqual(["stop api-2"]);
+    expect(await model.stayCodes()).toEqual(["ranks-not-written"]);
     model.areWritesBehind = false;
     await pass(1);
     expect(model.calls).toHaveLength(2);
@@ -117,20 +119,63 @@ describe("RankFollower after a failover", () => {
 });
 
 describe("RankFollower with small groups", () => {
-  test.each<[string, Rank[], number[], object, number, RegExp]>([
-    ["a group of two with the key", [1, 1, 3], [3, 3], minHealthy("1"), 2, /^$/],
-    ["a single copy with the key", [1, 1, 3], [3], minHealthy("0"), 1, /^$/],
-    ["a single copy beside a lone best node", [1, 2, 2], [3], minHealthy("0"), 1, /^$/],
-    ["a single copy beside two best nodes", [1, 1, 2], [3], minHealthy("0"), 0, /not worth the outage/],
-    ["a single copy without the key", [1, 1, 3], [3], {}, 0, /^$/],
-    ["a group that has shrunk to its key", [1, 1, 3], [3], minHealthy("1"), 0, /^$/],
-    ["a group of three that must keep three", [1, 1, 3], [3, 3, 3], minHealthy("3"), 0, /^$/],
-    ["a group with an invalid key", [1, 1, 3], [3, 3, 3], minHealthy("-1"), 0, /^$/],
-  ])("moves the right copies of %s", async (_, ranks, on, group, stops, reason) => {
-    const { model, add, pass, reasons } = cluster(ranks);
+  test.each<{ title: string; ranks: Rank[]; on: number[]; group: object; stops: number; codes: string[] }>([
+    { title: "a group of two with the key", ranks: [1, 1, 3], on: [3, 3], group: minHealthy("1"), stops: 2, codes: [] },
+    {
+      title: "a single allocation with the key",
+      ranks: [1, 1, 3],
+      on: [3],
+      group: minHealthy("0"),
+      stops: 1,
+      codes: [],
+    },
+    {
+      title: "a single allocation beside a lone best node",
+      ranks: [1, 2, 2],
+      on: [3],
+      group: minHealthy("0"),
+      stops: 1,
+      codes: [],
+    },
+    {
+      title: "a single allocation beside two best nodes",
+      ranks: [1, 1, 2],
+      on: [3],
+      group: minHealthy("0"),
+      stops: 0,
+      codes: ["small-gain"],
+    },
+    { title: "a single allocation without the key", ranks: [1, 1, 3], on: [3], group: {}, stops: 0, codes: [] },
+    {
+      title: "a group that has shrunk to its key",
+      ranks: [1, 1, 3],
+      on: [3],
+      group: minHealthy("1"),
+      stops: 0,
+      codes: [],
+    },
+    {
+      title: "a group of three that must keep three",
+      ranks: [1, 1, 3],
+      on: [3, 3, 3],
+      group: minHealthy("3"),
+      stops: 0,
+      codes: [],
+    },
+    {
+      title: "a group with an invalid key",
+      ranks: [1, 1, 3],
+      on: [3, 3, 3],
+      group: minHealthy("-1"),
+      stops: 0,
+      codes: [],
+    },
+  ])("moves the right allocations of $title", async ({ ranks, on, group, stops, codes }) => {
+    const { model, add, pass } = cluster(ranks);
     add("api", on, group);
     await pass(9);
-    expect([model.calls.length, await reasons()]).toEqual([stops, expect.stringMatching(reason)]);
+    expect(model.calls.length).toEqual(stops);
+    expect(await model.stayCodes()).toEqual(codes);
   });
 
   test("ignores the key in the job's meta", async () => {
@@ -140,78 +185,78 @@ describe("RankFollower with small groups", () => {
     expect(model.calls).toEqual([]);
   });
 
-  test.each([
-    [[3], /api-0 on nomad-3 is not healthy/],
-    [[1, 3], /api-0 on nomad-1 is not healthy/],
-    [[1, 1, 3], /api-0 on nomad-1 is not healthy/],
-  ])("stops no copy on %j while the first is unhealthy, even with a key of 0", async (on, reason) => {
-    const { model, add, reasons } = cluster([1, 1, 3]);
-    add("api", on, minHealthy("0")).allocations[0]!.isHealthy = false;
-    await model.pass(400);
-    expect([model.calls, await reasons()]).toEqual([[], expect.stringMatching(reason)]);
-  });
+  test.each([{ on: [3] }, { on: [1, 3] }, { on: [1, 1, 3] }])(
+    "stops no allocation on $on while the first is unhealthy, even with a key of 0",
+    async ({ on }) => {
+      const { model, add } = cluster([1, 1, 3]);
+      add("api", on, minHealthy("0")).allocations[0]!.isHealthy = false;
+      await model.pass(400);
+      expect(model.calls).toEqual([]);
+      expect(await model.stayCodes()).toEqual(["unhealthy"]);
+    },
+  );
 
-  test.each<[string, (job: ReturnType<EligibilityModel["addJob"]>) => void]>([
-    ["is healthy", (job) => (job.allocations.at(-1)!.isHealthy = true)],
-    ["is stopped", (job) => (job.fields = { Stop: true })],
-  ])("moves no second single copy until the first %s, but other groups", async (_, end) => {
-    const { model, add, reasons } = cluster([1, 1, 3]);
+  test.each<{ title: string; end: (job: ReturnType<EligibilityModel["addJob"]>) => void }>([
+    { title: "is healthy", end: (job) => (job.allocations.at(-1)!.isHealthy = true) },
+    { title: "is stopped", end: (job) => (job.fields = { Stop: true }) },
+  ])("moves no second single allocation until the first $title, but other groups", async ({ end }) => {
+    const { model, add } = cluster([1, 1, 3]);
     const [first] = ["a", "b"].map((name) => add(name, [3], minHealthy("0")));
     add("c", [1, 1, 3]);
     await model.pass(1_500);
-    expect([model.calls, await reasons()]).toEqual([
-      ["stop a-0", "stop c-2"],
-      expect.stringContaining("until job a is"),
-    ]);
+    expect(model.calls).toEqual(["stop a-0", "stop c-2"]);
+    expect(await model.stayCodes()).toEqual(["other-replacement"]);
     end(first!);
     await model.pass(40);
     expect(model.calls).toContain("stop b-0");
   });
 
-  test("gives a single copy one try", async () => {
-    const { model, add, pass, reasons } = cluster([1, 1, 3]);
+  test("gives a single allocation one try", async () => {
+    const { model, add, pass } = cluster([1, 1, 3]);
     add("api", [3], minHealthy("0")).replacesOn = 3;
     await pass(45);
-    expect([model.calls.length, await reasons()]).toEqual([1, expect.stringContaining("last move gained nothing")]);
+    expect(model.calls.length).toEqual(1);
+    expect(await model.stayCodes()).toEqual(["too-many-misses"]);
   });
 });
 
 describe("RankFollower on 300 nodes", () => {
   test.each([
-    [3, 200, 0],
-    [4, 200, 1],
-    [1, 90, 1],
-  ])("with room on %i best nodes and %i others, stops %i copies", async (best, others, stops) => {
-    const { model, add, pass, reasons } = cluster(Array.from({ length: 300 }, (_, i) => (i < 100 ? 1 : 3)));
+    { best: 3, others: 200, stops: 0 },
+    { best: 4, others: 200, stops: 1 },
+    { best: 1, others: 90, stops: 1 },
+  ])("with room on $best best nodes and $others others, stops $stops allocations", async ({ best, others, stops }) => {
+    const { model, add, pass } = cluster(Array.from({ length: 300 }, (_, i) => (i < 100 ? 1 : 3)));
     add("api", [1, 1, 300]).fitsOn = (id) => Number(id.slice(7)) <= best || Number(id.slice(7)) > 300 - others;
     await pass(7);
-    const reason = stops === 0 ? /^Fewer than 4 better nodes have room/ : /^$/;
-    expect([model.calls.length, await reasons()]).toEqual([stops, expect.stringMatching(reason)]);
+    const codes = stops === 0 ? ["too-few-better-nodes"] : [];
+    expect(model.calls.length).toEqual(stops);
+    expect(await model.stayCodes()).toEqual(codes);
     expect(model.plannedOn.filter(({ length }) => length === 300).length).toBeLessThanOrEqual(1);
   });
 });
 
 describe("RankFollower on 500 nodes, with the model of Nomad's scheduler", () => {
   test.each([
-    [1, 0],
-    [12, 20],
-    [167, 30],
+    { roomy: 1, minGains: 0 },
+    { roomy: 12, minGains: 20 },
+    { roomy: 167, minGains: 30 },
   ])(
-    "with room on %i of 167 best nodes, moves at least %i of 30 copies, with few misses",
-    async (roomy, minGains) => {
+    "with room on $roomy of 167 best nodes, moves at least $minGains of 30 allocations, with few misses",
+    async ({ roomy, minGains }) => {
       const ranks = Array.from({ length: 500 }, (_, i): Rank => (i < 167 ? 1 : 3));
       const { model, add, pass } = cluster(ranks);
       model.target = FAILED_OVER;
       const clients = ranks.map((rank) => ({ datacenter: "dc1", isDown: false, rank }));
       const scheduler = new Scheduler({ algorithm: "binpack", countsZeroAffinity: true }, clients, seededRandom(roomy));
-      const copy: Job = { id: "copy", count: 1, size: NODE_CAPACITY / 10, isRanked: true, datacenter: "*" };
+      const allocation: Job = { id: "allocation", count: 1, size: NODE_CAPACITY / 10, isRanked: true, datacenter: "*" };
       for (let node = roomy; node < 167; node++)
-        scheduler.assign({ ...copy, id: `${node}`, size: NODE_CAPACITY }, 0, node);
+        scheduler.assign({ ...allocation, id: `${node}`, size: NODE_CAPACITY }, 0, node);
       const fitsOn = (id: string) => scheduler.usedOn(Number(id.slice(7)) - 1) < NODE_CAPACITY;
       const jobs = "abcdefghij".split("").map((name) => Object.assign(add(name, [498, 499, 500]), { fitsOn }));
       let gains = 0;
       model.beforeCall = () => {
-        const replacement = { ...copy, id: `replacement-${model.calls.length}` };
+        const replacement = { ...allocation, id: `replacement-${model.calls.length}` };
         scheduler.deploy(replacement);
         const node = scheduler.copiesOf(replacement)[0]!;
         gains += Number(ranks[node] === 1);

@@ -1,4 +1,4 @@
-/** Tests in virtual time, with the real keeper and mover, what a node's reboot does to the wait of a single copy. */
+/** Tests in virtual time, with the real keeper and mover, what a node's reboot does to the wait of a single allocation. */
 import { generateCluster } from "../../../../harness/generated-clusters/generate.js";
 import { startMover } from "../../../../harness/generated-clusters/mover.js";
 import { RunningCluster } from "../../../../harness/generated-clusters/running-cluster.js";
@@ -17,8 +17,8 @@ interface Reboot {
 }
 
 /**
- * The nodes take turns in the zones. The copy is on node 0, and the database fails over from there to node 1. The reboot
- * begins four minutes later. Returns the minutes from the failover to the copy's move.
+ * The nodes take turns in the zones. The allocation is on node 0, and the database fails over from there to node 1. The reboot
+ * begins four minutes later. Returns the minutes from the failover to the allocation's move.
  */
 async function minutesToFollow({ size, zoneCount, node, downSeconds }: Reboot): Promise<number> {
   const cluster = { ...generateCluster(1, { ...TRAITS, size, zoneCount }), jobs: [JOB] };
@@ -41,15 +41,35 @@ async function minutesToFollow({ size, zoneCount, node, downSeconds }: Reboot): 
 }
 
 describe("Waits while a node reboots", () => {
-  // If only one node is best, the copy's node gets rank 2 instead of 3, and then 3 again.
-  test.each<[title: string, reboot: Reboot, min: number, max: number]>([
-    ["an unrelated node costs no time", { size: 4, zoneCount: 2, node: 2, downSeconds: 100 }, 5, 6],
-    ["the database's node pauses the wait", { size: 4, zoneCount: 2, node: 1, downSeconds: 100 }, 6.5, 8],
-    ["one of two best nodes pauses the wait", { size: 4, zoneCount: 2, node: 3, downSeconds: 30 }, 5.5, 6.5],
-    ["one that outlasts the hold-down does so too", { size: 6, zoneCount: 3, node: 4, downSeconds: 100 }, 6.5, 8],
+  // If only one node is best, the allocation's node gets rank 2 instead of 3, and then 3 again.
+  test.each<{ title: string; reboot: Reboot; min: number; max: number }>([
+    {
+      title: "an unrelated node costs no time",
+      reboot: { size: 4, zoneCount: 2, node: 2, downSeconds: 100 },
+      min: 5,
+      max: 6,
+    },
+    {
+      title: "the database's node pauses the wait",
+      reboot: { size: 4, zoneCount: 2, node: 1, downSeconds: 100 },
+      min: 6.5,
+      max: 8,
+    },
+    {
+      title: "one of two best nodes pauses the wait",
+      reboot: { size: 4, zoneCount: 2, node: 3, downSeconds: 30 },
+      min: 5.5,
+      max: 6.5,
+    },
+    {
+      title: "one that outlasts the hold-down does so too",
+      reboot: { size: 6, zoneCount: 3, node: 4, downSeconds: 100 },
+      min: 6.5,
+      max: 8,
+    },
   ])(
-    "%s",
-    async (_, reboot, min, max) => {
+    "$title",
+    async ({ reboot, min, max }) => {
       const minutes = await minutesToFollow(reboot);
       expect(minutes).toBeGreaterThan(min);
       expect(minutes).toBeLessThan(max);

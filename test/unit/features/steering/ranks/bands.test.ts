@@ -14,24 +14,48 @@ function ranksOf(nodes: readonly (number | Partial<Contender>)[]): number[] {
 }
 
 describe("rankByBands", () => {
-  test.each<[string, (number | Partial<Contender>)[], number[]]>([
-    ["ties the nodes of a zone", [100, 95, 50, 45, 20], [1, 1, 3, 3, 4]],
-    ["gives a lone best node a runner-up", [100, 80, 60, 40, 20], [1, 2, 3, 4, 4]],
-    ["gives rank 2 to each band nearer to the best than to the worst", [100, 100, 85, 70, 45, 0], [1, 1, 2, 2, 3, 4]],
-    ["keeps rank 2 a little beyond half of the way", [100, 100, { scorePpm: 45, rank: 2 }, 0], [1, 1, 2, 3]],
-    ["takes rank 1 from nodes that are overtaken", [{ rank: 3 }, { rank: 3 }, { scorePpm: 85, rank: 1 }], [1, 1, 3]],
-    ["forms a band anew if it becomes the best", [{ rank: 3 }, { rank: 3 }, { scorePpm: 85, rank: 3 }], [1, 1, 3]],
-    ["ties far nodes despite more noise", [1_000, 1_000, 300, 270, 250], [1, 1, 3, 3, 4]],
-    ["does not chain small differences", [100, 93, 86, 79], [1, 1, 3, 3]],
-    ["keeps a node in its band within the hysteresis", [100, { scorePpm: 85, rank: 1 }, 84], [1, 1, 3]],
-    ["has a best node beside a drained one", [{ isSchedulable: false }, 60, 20], [1, 1, 2]],
-    [
-      "ignores the scores of other states",
-      [1, { state: "noData" }, { state: "poor" }, { state: "refused" }],
-      [1, 5, 6, 9],
-    ],
-    ["orders poor nodes if none is good", [{ state: "poor" }, { state: "poor", scorePpm: 1 }], [1, 2]],
-  ])("%s", (_, nodes, expected) => {
+  test.each<{ title: string; nodes: (number | Partial<Contender>)[]; expected: number[] }>([
+    { title: "ties the nodes of a zone", nodes: [100, 95, 50, 45, 20], expected: [1, 1, 3, 3, 4] },
+    { title: "gives a lone best node a runner-up", nodes: [100, 80, 60, 40, 20], expected: [1, 2, 3, 4, 4] },
+    {
+      title: "gives rank 2 to each band nearer to the best than to the worst",
+      nodes: [100, 100, 85, 70, 45, 0],
+      expected: [1, 1, 2, 2, 3, 4],
+    },
+    {
+      title: "keeps rank 2 a little beyond half of the way",
+      nodes: [100, 100, { scorePpm: 45, rank: 2 }, 0],
+      expected: [1, 1, 2, 3],
+    },
+    {
+      title: "takes rank 1 from nodes that are overtaken",
+      nodes: [{ rank: 3 }, { rank: 3 }, { scorePpm: 85, rank: 1 }],
+      expected: [1, 1, 3],
+    },
+    {
+      title: "forms a band anew if it becomes the best",
+      nodes: [{ rank: 3 }, { rank: 3 }, { scorePpm: 85, rank: 3 }],
+      expected: [1, 1, 3],
+    },
+    { title: "ties far nodes despite more noise", nodes: [1_000, 1_000, 300, 270, 250], expected: [1, 1, 3, 3, 4] },
+    { title: "does not chain small differences", nodes: [100, 93, 86, 79], expected: [1, 1, 3, 3] },
+    {
+      title: "keeps a node in its band within the hysteresis",
+      nodes: [100, { scorePpm: 85, rank: 1 }, 84],
+      expected: [1, 1, 3],
+    },
+    { title: "has a best node beside a drained one", nodes: [{ isSchedulable: false }, 60, 20], expected: [1, 1, 2] },
+    {
+      title: "ignores the scores of other states",
+      nodes: [1, { state: "noData" }, { state: "poor" }, { state: "refused" }],
+      expected: [1, 5, 6, 9],
+    },
+    {
+      title: "orders poor nodes if none is good",
+      nodes: [{ state: "poor" }, { state: "poor", scorePpm: 1 }],
+      expected: [1, 2],
+    },
+  ])("$title", ({ nodes, expected }) => {
     expect(ranksOf(nodes)).toEqual(expected);
   });
 

@@ -14,11 +14,11 @@ describe("rankBlocks", () => {
 
 describe("followComment", () => {
   test.each([
-    [undefined, ["1", "0"]],
-    [1, ["0"]],
-    [2, ["1"]],
-    [3, []],
-  ])("names for a count of %s the minimums %j", (count, minimums) => {
+    { count: undefined, minimums: ["1", "0"] },
+    { count: 1, minimums: ["0"] },
+    { count: 2, minimums: ["1"] },
+    { count: 3, minimums: [] },
+  ])("names for a count of $count the minimums $minimums", ({ count, minimums }) => {
     const named = [...followComment(count).matchAll(/^# .*ibrl_min_healthy = "(\d)"/gm)];
     expect(named.map(([, value]) => value)).toEqual(minimums);
   });

@@ -30,10 +30,12 @@ describe("PolicyRanks", () => {
     expect(await settled()).toBe("113333");
     expect(status()).toMatchObject({ pendingClients: 0, warnings: [] });
     cluster.change(0, { tags: ["replica"] });
-    expect([await settled(), cluster.writes]).toEqual(["113333", 6]);
+    expect(await settled()).toEqual("113333");
+    expect(cluster.writes).toEqual(6);
     expect(status()?.problem).toContain('no healthy instance has the tag "primary". Its tags: replica.');
     cluster.change(4, { tags: ["primary"] });
-    expect([await settled(), status()?.problem]).toEqual(["333311", undefined]);
+    expect(await settled()).toEqual("333311");
+    expect(status()?.problem).toEqual(undefined);
   });
 
   test("skips the hold-down for two failovers, also after a failed round, but not for the third", async () => {
@@ -48,7 +50,8 @@ describe("PolicyRanks", () => {
       await cluster.time.pass(20_000);
       soon.push(cluster.ranks(NAME).indexOf("11"));
     }
-    expect([soon, await settled()]).toEqual([[2, 4, 4], "113333"]);
+    expect(soon).toEqual([2, 4, 4]);
+    expect(await settled()).toEqual("113333");
   });
 
   test("keeps a node worse for moves while it wavers between ranks 3 and 4, but not if it may be the best", async () => {
@@ -72,19 +75,23 @@ describe("PolicyRanks", () => {
   });
 
   test.each([
-    [{ nodeZone: "b" }, "331133", /^$/],
-    [{ nodeZone: "b", meta: { zone: "a" } }, "113333", /^$/],
-    [{ nodeZone: "z" }, "555555", /no sidecar runs on its nodes or in its zone \(z\)/],
-    [{}, "555555", /Set "zone" in the meta/],
-    [{ nodeZone: "b", checks: [{ id: "_node_maintenance", status: "maintenance" as const }] }, "555555", /no healthy/],
-  ])("ranks by the zone of an external instance with %j", async (instance, ranks, problem) => {
+    { instance: { nodeZone: "b" }, ranks: "331133", problem: /^$/ },
+    { instance: { nodeZone: "b", meta: { zone: "a" } }, ranks: "113333", problem: /^$/ },
+    { instance: { nodeZone: "z" }, ranks: "555555", problem: /no sidecar runs on its nodes or in its zone \(z\)/ },
+    { instance: {}, ranks: "555555", problem: /Set "zone" in the meta/ },
+    {
+      instance: { nodeZone: "b", checks: [{ id: "_node_maintenance", status: "maintenance" as const }] },
+      ranks: "555555",
+      problem: /no healthy/,
+    },
+  ])("ranks by the zone of an external instance with $instance", async ({ instance, ranks, problem }) => {
     const { cluster, settled, status } = await rankedNear({ service: "postgres", tag: "rds" });
     cluster.external = [{ node: "managed", tags: ["rds"], ...instance }];
     expect(await settled()).toBe(ranks);
     expect(status()?.problem ?? "").toMatch(problem);
   });
 
-  test("without the ACL rule, ranks only new clients, faults and recoveries, and moves no healthy copy", async () => {
+  test("without the ACL rule, ranks only new clients, faults and recoveries, and moves no healthy allocation", async () => {
     const { cluster, keeper, settled, status } = await rankedNear(PRIMARY, { consulDatacenter: "dc2" });
     expect(await settled()).toBe("11333-");
     cluster.catalogError = new ConsulError("permission", "health.service", "the ACL token lacks service:read");

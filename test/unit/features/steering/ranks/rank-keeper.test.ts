@@ -16,29 +16,39 @@ async function ranked(hosts: readonly HostSpec[], ...policies: string[]) {
 }
 
 describe("RankKeeper", () => {
-  test.each<[string, HostSpec[], string]>([
-    [
-      "refuses a node that breaks a rule, but not one without data",
-      [CHEAP, { usdPerGb: 2 }, { lacksSidecar: true }],
-      "195",
-    ],
-    [
-      "ranks each pool by itself, across its datacenters",
-      [CHEAP, DEAR, { pool: "gpu", ...DEAR }, { datacenter: "b", ...DEAR }],
-      "1212",
-    ],
-    ["leaves the clients of another Consul datacenter alone", [CHEAP, DEAR, { consulDatacenter: "dc2" }], "12-"],
-    ["gives a client no rank of a node that does not name it", [CHEAP, DEAR, { claims: "node-1" }], "125"],
-    ["does not prefer a node because it has a price", [DEAR, {}, {}], "111"],
-  ])("%s", async (_, hosts, expected) => {
+  test.each<{ title: string; hosts: HostSpec[]; expected: string }>([
+    {
+      title: "refuses a node that breaks a rule, but not one without data",
+      hosts: [CHEAP, { usdPerGb: 2 }, { lacksSidecar: true }],
+      expected: "195",
+    },
+    {
+      title: "ranks each pool by itself, across its datacenters",
+      hosts: [CHEAP, DEAR, { pool: "gpu", ...DEAR }, { datacenter: "b", ...DEAR }],
+      expected: "1212",
+    },
+    {
+      title: "leaves the clients of another Consul datacenter alone",
+      hosts: [CHEAP, DEAR, { consulDatacenter: "dc2" }],
+      expected: "12-",
+    },
+    {
+      title: "gives a client no rank of a node that does not name it",
+      hosts: [CHEAP, DEAR, { claims: "node-1" }],
+      expected: "125",
+    },
+    { title: "does not prefer a node because it has a price", hosts: [DEAR, {}, {}], expected: "111" },
+  ])("$title", async ({ hosts, expected }) => {
     expect((await ranked(hosts, COST)).cluster.ranks(COST)).toBe(expected);
   });
 
   test("writes a faulty node's rank before those that wait for the rate limit", async () => {
     const { cluster, keeper, time } = await ranked([...Array<HostSpec>(119).fill(CHEAP), { isLossy: true }], COST);
-    expect([cluster.ranks(COST), keeper.areWritesBehind()]).toEqual([expect.stringMatching(/^1+-+9$/), true]);
+    expect(cluster.ranks(COST)).toEqual(expect.stringMatching(/^1+-+9$/));
+    expect(keeper.areWritesBehind()).toEqual(true);
     await time.pass(60_000);
-    expect([cluster.ranks(COST), keeper.areWritesBehind()]).toEqual([expect.stringMatching(/^1+9$/), false]);
+    expect(cluster.ranks(COST)).toEqual(expect.stringMatching(/^1+9$/));
+    expect(keeper.areWritesBehind()).toEqual(false);
   });
 
   test("follows a database to another zone without prices, and reports when Consul does not know it", async () => {
@@ -57,12 +67,12 @@ describe("RankKeeper", () => {
     expect(keeper.status()[0]?.problem).toContain('"db", but Consul knows no healthy');
   });
 
-  test.each<[string, HostSpec[]]>([
-    ["Each Consul datacenter has its own best nodes", [CHEAP, DEAR, { consulDatacenter: "dc2" }]],
-    ["All healthy nodes tie. Their price is about the same", [DEAR, DEAR, { lacksSidecar: true }]],
-    ["All healthy nodes tie. None has a price", [{}, {}]],
-    ["No node has a good rank", [{ usdPerGb: 2 }, { lacksSidecar: true }]],
-  ])("warns: %s", async (warning, hosts) => {
+  test.each<{ warning: string; hosts: HostSpec[] }>([
+    { warning: "Each Consul datacenter has its own best nodes", hosts: [CHEAP, DEAR, { consulDatacenter: "dc2" }] },
+    { warning: "All healthy nodes tie. Their price is about the same", hosts: [DEAR, DEAR, { lacksSidecar: true }] },
+    { warning: "All healthy nodes tie. None has a price", hosts: [{}, {}] },
+    { warning: "No node has a good rank", hosts: [{ usdPerGb: 2 }, { lacksSidecar: true }] },
+  ])("warns: $warning", async ({ warning, hosts }) => {
     expect((await ranked(hosts, COST)).keeper.status()[0]?.warnings).toEqual([expect.stringContaining(warning)]);
   });
 
@@ -83,7 +93,8 @@ describe("RankKeeper", () => {
     cluster.change(2, { lacksSidecar: false });
     cluster.lead(COST);
     await time.pass(SETTLE_MS);
-    expect([cluster.ranks(COST), cluster.writes]).toEqual(["113", 3]);
+    expect(cluster.ranks(COST)).toEqual("113");
+    expect(cluster.writes).toEqual(3);
   });
 
   test("does not let a new best node share its rank with the one that it displaces", async () => {
@@ -129,7 +140,8 @@ describe("RankKeeper", () => {
     expect(keeper.status()[0]?.problem).toBe("needs node:write");
     cluster.change(1, { writeError: undefined });
     await time.pass(30_000);
-    expect([cluster.ranks(COST), keeper.status()[0]?.problem]).toEqual(["19", undefined]);
+    expect(cluster.ranks(COST)).toEqual("19");
+    expect(keeper.status()[0]?.problem).toEqual(undefined);
   });
 
   test("ranks by a policy once it is stored and after it is replaced, without holding up the others", async () => {
@@ -149,7 +161,8 @@ describe("RankKeeper", () => {
     const { cluster, time } = await ranked([CHEAP, DEAR], COST, "low-latency");
     cluster.lead(COST);
     await time.pass(30_000);
-    expect([cluster.ranks(COST), cluster.ranks("low-latency")]).toEqual(["12", "--"]);
+    expect(cluster.ranks(COST)).toEqual("12");
+    expect(cluster.ranks("low-latency")).toEqual("--");
     cluster.change(1, { isDown: true });
     cluster.lead();
     await time.pass(SETTLE_MS);
@@ -158,7 +171,9 @@ describe("RankKeeper", () => {
     await time.pass(SETTLE_MS);
     const { listings } = cluster;
     await time.pass(SETTLE_MS);
-    expect([cluster.ranks(COST), cluster.kv.entries.size, cluster.listings]).toEqual(["--", 0, listings]);
+    expect(cluster.ranks(COST)).toEqual("--");
+    expect(cluster.kv.entries.size).toEqual(0);
+    expect(cluster.listings).toEqual(listings);
   });
 
   test.each([25, 30])(

@@ -28,14 +28,14 @@ describe("ranksInMeta", () => {
 
 describe("isClearlyWorse", () => {
   test.each([
-    ["next", "best", true],
-    ["refused", "next", true],
-    ["poor", "rest", true],
-    ["best", "best", false],
-    ["noData", "best", false],
-    ["refused", "noData", false],
-    ["refused", "poor", false],
-  ] as const)("%s against %s is %s", (rank, other, expected) => {
+    { rank: "next", other: "best", expected: true },
+    { rank: "refused", other: "next", expected: true },
+    { rank: "poor", other: "rest", expected: true },
+    { rank: "best", other: "best", expected: false },
+    { rank: "noData", other: "best", expected: false },
+    { rank: "refused", other: "noData", expected: false },
+    { rank: "refused", other: "poor", expected: false },
+  ] as const)("$rank against $other is $expected", ({ rank, other, expected }) => {
     expect(isClearlyWorse(RANK[rank], RANK[other])).toBe(expected);
   });
 });

@@ -47,9 +47,11 @@ describe("a policy with selectors", () => {
 
   test("compares across pools only if one names the pool", async () => {
     const apart = await rankAmong(pools);
-    expect([apart.ranks, apart.status?.warnings]).toEqual(["1111", [expect.stringContaining("within each node pool")]]);
+    expect(apart.ranks).toEqual("1111");
+    expect(apart.status?.warnings).toEqual([expect.stringContaining("within each node pool")]);
     const across = await rankAmong(pools, "node.pool=all");
-    expect([across.ranks, across.status?.warnings]).toEqual(["1133", []]);
+    expect(across.ranks).toEqual("1133");
+    expect(across.status?.warnings).toEqual([]);
     expect([apart, across].map(({ keeper }) => keeper.scopeOf("cheap").isAcrossPools)).toEqual([false, true]);
   });
 });

@@ -16,21 +16,22 @@ describe("findSites", () => {
 
   test("puts a node without a zone into that of its nearest peer", () => {
     const sites = sitesOf("a1 b1 x1 x2", (a, b) => (["a1x1", "b1x2"].includes(a + b) ? 0.2 : 1));
-    expect([sites.of("x1")?.zone, sites.of("x2")?.zone]).toEqual(["a", "b"]);
+    expect(sites.of("x1")?.zone).toEqual("a");
+    expect(sites.of("x2")?.zone).toEqual("b");
   });
 
   test.each([
-    [1.5, 200],
-    [25, 25_000],
-  ])("gives a single link of %d ms the value %i µs", (ms, expectedUs) => {
+    { ms: 1.5, expectedUs: 200 },
+    { ms: 25, expectedUs: 25_000 },
+  ])("gives a single link of $ms ms the value $expectedUs µs", ({ ms, expectedUs }) => {
     const sites = sitesOf("a1 a2 a3 a4", (a, b) => (a + b === "a1a2" ? ms : 0.2));
     expect(sites.betweenUs("a2", "a1")).toBe(expectedUs);
   });
 
   test.each([
-    ["a1 a9 b1", ["a1", "a9"]],
-    ["a1 a2 a9 b1", ["a1", "a2"]],
-  ])("lets the largest sites of %s stand for their zone if a9 is 4 ms away", (names, expected) => {
+    { names: "a1 a9 b1", expected: ["a1", "a9"] },
+    { names: "a1 a2 a9 b1", expected: ["a1", "a2"] },
+  ])("lets the largest sites of $names stand for their zone if a9 is 4 ms away", ({ names, expected }) => {
     const sites = sitesOf(names, (a, b) => (a + b === "a1a2" ? 0.2 : 4));
     expect(sites.largestIn("a")).toEqual(expected);
   });
@@ -53,14 +54,16 @@ describe("findSites", () => {
 
   test.each(["a1 a2 a9", "a1 a2 a3 a4 a9"])("does not let the slow node of %s raise the others' latency", (names) => {
     const sites = sitesOf(names, (_, b) => (b === "a9" ? 300 : 0.2));
-    expect([sites.medianUs("a1"), sites.medianUs("a9")]).toEqual([200, 300_000]);
+    expect(sites.medianUs("a1")).toEqual(200);
+    expect(sites.medianUs("a9")).toEqual(300_000);
   });
 
   test.each([
-    ["a1 a2 a3 b1 b2", 200],
-    ["a1 a2 a3 a4 b1 b2", 20_000],
-  ])("gives the smaller site of %s a latency of %i µs", (names, expectedUs) => {
+    { names: "a1 a2 a3 b1 b2", expectedUs: 200 },
+    { names: "a1 a2 a3 a4 b1 b2", expectedUs: 20_000 },
+  ])("gives the smaller site of $names a latency of $expectedUs µs", ({ names, expectedUs }) => {
     const sites = sitesOf(names, apart(20));
-    expect([sites.medianUs("a1"), sites.medianUs("b1")]).toEqual([200, expectedUs]);
+    expect(sites.medianUs("a1")).toEqual(200);
+    expect(sites.medianUs("b1")).toEqual(expectedUs);
   });
 });

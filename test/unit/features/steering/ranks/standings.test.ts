@@ -49,10 +49,10 @@ describe("standingsOf", () => {
   });
 
   test.each([
-    ["cost-optimized", "11333333"],
-    ["low-latency", "11111111"],
-    ["balanced", "55111111"],
-  ])("by %s, ranks two cheap nodes without a reputation %s", async (policy, expected) => {
+    { policy: "cost-optimized", expected: "11333333" },
+    { policy: "low-latency", expected: "11111111" },
+    { policy: "balanced", expected: "55111111" },
+  ])("by $policy, ranks two cheap nodes without a reputation $expected", async ({ policy, expected }) => {
     const hosts = Array.from({ length: 8 }, (_, i) => ({ usdPerGb: i < 2 ? 0.02 : 0.08, isNew: i < 2 }));
     const cluster = oldCluster(hosts);
     cluster.lead(policy);
@@ -67,7 +67,8 @@ describe("standingsOf", () => {
     await cluster.store("ruled", { scoring, rules: { min_reputation_score: 0.5 } });
     cluster.lead("light", "ruled");
     await cluster.time.pass(20_000);
-    expect([cluster.ranks("light"), cluster.ranks("ruled")]).toEqual(["11111", "51111"]);
+    expect(cluster.ranks("light")).toEqual("11111");
+    expect(cluster.ranks("ruled")).toEqual("51111");
   });
 
   test.each([1, 2, 3])("ranks a cluster of %i without prices or reputations", async (length) => {

@@ -5,11 +5,11 @@ const on = (nodes: string) => new Map([["db", nodes.split(" ").map((node) => ({ 
 
 describe("TargetMoves", () => {
   test.each([
-    [["a", "a", "b"], [2]],
-    [["a", "a b", "b"], [2]],
-    [["a b", "b", "a"], [2]],
-    [["a b", "b", "b c"], []],
-  ])("finds that a service on %j moves at the observations %j", (history, expected) => {
+    { history: ["a", "a", "b"], expected: [2] },
+    { history: ["a", "a b", "b"], expected: [2] },
+    { history: ["a b", "b", "a"], expected: [2] },
+    { history: ["a b", "b", "b c"], expected: [] },
+  ])("finds that a service on $history moves at the observations $expected", ({ history, expected }) => {
     const moves = new TargetMoves();
     expect(history.flatMap((nodes, i) => (moves.observe(on(nodes), i) ? i : []))).toEqual(expected);
   });
@@ -33,7 +33,9 @@ describe("TargetMoves", () => {
       for (const nodes of history) moves.observe(nodes ? on(nodes) : new Map(), 0);
       return moves.state(0).id;
     };
-    expect([idAfter("a", "b"), idAfter("b", "b c"), idAfter("")]).toEqual([idAfter("b"), idAfter("b"), undefined]);
+    expect(idAfter("a", "b")).toEqual(idAfter("b"));
+    expect(idAfter("b", "b c")).toEqual(idAfter("b"));
+    expect(idAfter("")).toEqual(undefined);
     expect(idAfter("a")).not.toBe(idAfter("b"));
   });
 });

@@ -25,7 +25,8 @@ describe("UpdateGuard", () => {
     const { keeper, ranksAfter } = await changedDuring();
     expect(await ranksAfter(3_600_000)).toBe("11335");
     expect(keeper.status()[0]?.warnings).toEqual([expect.stringContaining("system job logs (namespace ops)")]);
-    expect([await ranksAfter(), keeper.status()[0]?.warnings]).toEqual(["11135", []]);
+    expect(await ranksAfter()).toEqual("11135");
+    expect(keeper.status()[0]?.warnings).toEqual([]);
   });
 
   test("writes first ranks, faults and recoveries meanwhile, and the rest once the job is corrected", async () => {
@@ -40,10 +41,10 @@ describe("UpdateGuard", () => {
   });
 
   test.each([
-    [{ pool: "gpu" }, "11135"],
-    [{ datacenters: ["eu-*"] }, "11135"],
-    [{ pool: "all", datacenters: ["eu", "dc*"] }, "11335"],
-  ])("holds a change only if the job reaches the client: %j", async (update, expected) => {
+    { update: { pool: "gpu" }, expected: "11135" },
+    { update: { datacenters: ["eu-*"] }, expected: "11135" },
+    { update: { pool: "all", datacenters: ["eu", "dc*"] }, expected: "11335" },
+  ])("holds a change only if the job reaches the client: $update", async ({ update, expected }) => {
     expect(await (await changedDuring(update)).ranksAfter()).toBe(expected);
   });
 });

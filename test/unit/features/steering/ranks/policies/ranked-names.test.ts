@@ -25,11 +25,13 @@ describe("a pattern in --nomad-policies", () => {
     await cluster.store("team-a", CHEAP_ONLY);
     await cluster.time.pass(60_000);
     expect(names.map((name) => cluster.ranks(name))).toEqual(names.map(() => "19"));
-    expect([cluster.ranks("team-a"), cluster.ranks("other")]).toEqual(["--", "--"]);
+    expect(cluster.ranks("team-a")).toEqual("--");
+    expect(cluster.ranks("other")).toEqual("--");
     expect(keeper.status().at(-1)).toMatchObject({ policy: "team-*", problem: expect.stringMatching(/16.*team-a/) });
     await remove(cluster, "team-z3");
     await cluster.time.pass(60_000);
-    expect([cluster.ranks("team-a"), cluster.ranks("team-z3")]).toEqual(["19", "--"]);
+    expect(cluster.ranks("team-a")).toEqual("19");
+    expect(cluster.ranks("team-z3")).toEqual("--");
   });
 
   test("takes a name that was literal out of the list that release 0.6 reads", async () => {
@@ -41,7 +43,8 @@ describe("a pattern in --nomad-policies", () => {
     }
     const { value } = await cluster.kv.kvGet("ibrl/v1/placement/dc1/ranks");
     expect(Buffer.from(value?.value ?? []).toString()).toBe('{"policies":["low-latency"]}');
-    expect([cluster.ranks("team-a"), cluster.writes]).toEqual(["19", 2]);
+    expect(cluster.ranks("team-a")).toEqual("19");
+    expect(cluster.writes).toEqual(2);
   });
 
   test("removes no key while the stored policies cannot be listed", async () => {
@@ -70,17 +73,20 @@ describe("removePolicy", () => {
   });
 
   test.each([
-    ["cheap", ["cheap"], [], "--nomad-policies names cheap"],
-    ["cheap", ["cheap", "*"], [], "--nomad-policies names cheap"],
-    ["cheap", ["cost-optimized", "*"], [], "removed"],
-    ["cost-optimized", ["cost-optimized", "*"], ["api"], "removed"],
-    ["low-latency", ["cost-optimized", "*"], ["api"], "used by api"],
-  ])("of %s, with a leader that has %j and the jobs %j: %s", async (name, entries, jobs, expected) => {
-    const cluster = twoNodes();
-    await cluster.store(name, CHEAP_ONLY);
-    const keeper = cluster.lead(...entries);
-    await cluster.time.pass(30_000);
-    const removal = remove(cluster, name, { jobs, ranks: keeper.status() });
-    expect(await removal.then(() => "removed", String)).toContain(expected);
-  });
+    { name: "cheap", entries: ["cheap"], jobs: [], expected: "--nomad-policies names cheap" },
+    { name: "cheap", entries: ["cheap", "*"], jobs: [], expected: "--nomad-policies names cheap" },
+    { name: "cheap", entries: ["cost-optimized", "*"], jobs: [], expected: "removed" },
+    { name: "cost-optimized", entries: ["cost-optimized", "*"], jobs: ["api"], expected: "removed" },
+    { name: "low-latency", entries: ["cost-optimized", "*"], jobs: ["api"], expected: "used by api" },
+  ])(
+    "of $name, with a leader that has $entries and the jobs $jobs: $expected",
+    async ({ name, entries, jobs, expected }) => {
+      const cluster = twoNodes();
+      await cluster.store(name, CHEAP_ONLY);
+      const keeper = cluster.lead(...entries);
+      await cluster.time.pass(30_000);
+      const removal = remove(cluster, name, { jobs, ranks: keeper.status() });
+      expect(await removal.then(() => "removed", String)).toContain(expected);
+    },
+  );
 });

@@ -5,7 +5,7 @@ import { policyOfAttribute } from "../ranks/rank.js";
 import type { GroupRanking, Mismatch } from "./allowed-nodes.js";
 import { jobArguments } from "./group-notes.js";
 
-export interface CureContext {
+export interface FixContext {
   /** These are the policies and patterns of the leader's --nomad-policies. */
   rankedNames: readonly string[];
   /** With these arguments, another command reaches the cluster in the same way as this one. */
@@ -15,7 +15,7 @@ export interface CureContext {
 const MAX_NAME_LENGTH = 64;
 
 /** Returns sentences, and commands that are indented by two spaces. */
-export function cureLines({ selectors }: Mismatch, ranking: GroupRanking, context: CureContext): string[] {
+export function fixLines({ selectors }: Mismatch, ranking: GroupRanking, context: FixContext): string[] {
   const { job, group, policy } = ranking;
   if (!ranking.isCopyable)
     return ["To rank only the job's nodes, `hypercore policy put --among` needs a policy file of version 2."];
@@ -37,7 +37,7 @@ export function cureLines({ selectors }: Mismatch, ranking: GroupRanking, contex
     hypercore("policy", "put", name, "--like", policy, ...selectors.flatMap((selector) => ["--among", selector])),
     hypercore("policy", "render", name, ...(isHard ? ["--hard"] : [])),
     `Replace the blocks of ${policy} in the job with that output, and run the job.`,
-    ...(group.reasonNotToFollow === undefined ? [] : ["To move the copies that run already:", `  ${restart}`]),
+    ...(group.reasonNotToFollow === undefined ? [] : ["To move the allocations that run already:", `  ${restart}`]),
   ];
 }
 

@@ -1,0 +1,129 @@
+/**
+ * Finds the next allocation to move off an ineligible node, among the jobs with ibrl_leave_bad_hosts. It only reads.
+ * mover.ts records the move in the ledger and stops the allocation.
+ */
+import type { GroupAllocation, JobName, MovableJob, NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { HealthReader } from "../health/health-reader.js";
+import type { LedgerEntry } from "../ledger.js";
+import { DEFAULT_MIN_HEALTHY, type ProposedStop, reasonToStay } from "./allocation-rules.js";
+import { jobKey, JobTurns, retainJobs } from "./job-turns.js";
+import { actionOf, type MoveStep } from "./move-step.js";
+import type { StayReason } from "./stay-reason.js";
+import { stayText } from "./stay-text.js";
+import { StopGuard } from "./stop-guard.js";
+
+export interface EvacuatorDeps {
+  nomad: NomadEligibility;
+  health: HealthReader;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+  /** This callback gets the log fields for each allocation or job that cannot be moved. */
+  onStay: (fields: { node?: string; job: string; allocation?: string; reason: string }) => void;
+}
+
+export interface StayOnBadNode extends JobName {
+  node: string;
+  group: string;
+  allocationId: string;
+  reason: StayReason;
+}
+
+export class Evacuator {
+  readonly #turns: JobTurns;
+  /** A dry run reports each allocation only once, so it keeps their IDs here. */
+  readonly #reportedInDryRun = new Set<string>();
+  /** The map has the allocations that could not move at each job's last check. */
+  readonly #staysByJob = new Map<string, StayOnBadNode[]>();
+
+  constructor(private readonly deps: EvacuatorDeps) {
+    this.#turns = new JobTurns({
+      clock: deps.clock,
+      onRefusal: ({ jobId }, { message }) => deps.onStay({ job: jobId, reason: message }),
+    });
+  }
+
+  /** Returns why allocations stay on the nodes that the last call of findNextMove() was given. */
+  stays(): StayOnBadNode[] {
+    return [...this.#staysByJob.values()].flat();
+  }
+
+  /**
+   * Picks the next allocation to move off the ineligible nodes in `notes`. Allocations on the `avoided` Nomad clients
+   * do not count as healthy. Rejects with NomadError.
+   */
+  async findNextMove(
+    notes: readonly LedgerEntry[],
+    avoided: ReadonlySet<string>,
+    signal: AbortSignal,
+  ): Promise<MoveStep> {
+    if (notes.length === 0) this.#reportedInDryRun.clear();
+    const movable = notes.length === 0 ? [] : await this.deps.nomad.movableJobs({ signal });
+    retainJobs(this.#staysByJob, movable);
+    for (const [key, stays] of this.#staysByJob)
+      this.#staysByJob.set(
+        key,
+        stays.filter((stay) => notes.some(({ node }) => node === stay.node)),
+      );
+    return (await this.#turns.find(movable, (name) => this.#nextMoveInJob(name, notes, avoided, signal))) ?? {};
+  }
+
+  /** Skips the job for `forMs`, so that other jobs go first. */
+  postpone(name: JobName, forMs: number): void {
+    this.#turns.postpone(name, forMs);
+  }
+
+  async #nextMoveInJob(
+    name: JobName,
+    notes: readonly LedgerEntry[],
+    avoided: ReadonlySet<string>,
+    signal: AbortSignal,
+  ) {
+    const { nomad, clock, onStay } = this.deps;
+    const live = (await nomad.allocations(name, { signal })).filter(({ isLive }) => isLive);
+    const stays: StayOnBadNode[] = [];
+    this.#staysByJob.set(jobKey(name), stays);
+    const leaving = live
+      .filter(({ id }) => !this.#reportedInDryRun.has(id))
+      .flatMap((allocation) => {
+        const note = notes.find(({ clientId }) => clientId === allocation.clientId);
+        return note === undefined ? [] : { allocation, note };
+      });
+    if (leaving.length === 0) return undefined;
+    const job = await nomad.job(name, { signal });
+    const guard = new StopGuard(this.deps, job);
+    for (const { allocation, note } of leaving) {
+      const stop = {
+        allocation,
+        isOnFaultyNode: true,
+        avoided: new Set([...avoided, note.clientId]),
+        minHealthyOthers: DEFAULT_MIN_HEALTHY,
+      };
+      const stay = await this.#obstacleTo(stop, job, live, signal);
+      const verdict = stay === undefined ? await guard.judge(stop, signal) : { stay };
+      const subject = { node: note.node, ...name, group: allocation.group, allocationId: allocation.id };
+      if (verdict.stay !== undefined) {
+        const reason = stayText(verdict.stay, clock.nowMs());
+        onStay({ node: note.node, job: name.jobId, allocation: allocation.id, reason });
+        stays.push({ ...subject, reason: verdict.stay });
+        continue;
+      }
+      const move = { ...subject, atMs: clock.nowMs(), isStopped: false };
+      if (!note.isDryRun) return { move, stop: verdict } satisfies MoveStep;
+      this.#reportedInDryRun.add(allocation.id);
+      return { actions: [actionOf(move, true)] } satisfies MoveStep;
+    }
+    return undefined;
+  }
+
+  async #obstacleTo(
+    stop: ProposedStop,
+    job: MovableJob,
+    live: readonly GroupAllocation[],
+    signal: AbortSignal,
+  ): Promise<StayReason | undefined> {
+    const reason = reasonToStay(stop, job, live);
+    if (reason !== undefined) return reason;
+    const obstacles = await this.deps.nomad.planExtraAllocation(job, stop.allocation.group, { signal });
+    return obstacles.length === 0 ? undefined : { code: "no-room", obstacles };
+  }
+}

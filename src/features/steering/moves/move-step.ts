@@ -1,0 +1,27 @@
+/** Declares the result of a search for the next move, or of a check of the move in progress. */
+import type { JobName } from "../../../agents/nomad/eligibility.js";
+import type { AllocationMove, Ledger, LedgerAction } from "../ledger.js";
+
+/** Each part of the ledger that is present replaces the stored one. Without `move`, no move is in progress. */
+export interface MoveStep extends Pick<Ledger, "move" | "replacing" | "following"> {
+  actions?: LedgerAction[];
+  /** The allocation of `move` is to be stopped. That was safe at the monotonic time `readAtMs`. */
+  stop?: { readAtMs: number };
+}
+
+export function actionOf(move: AllocationMove, isDryRun: boolean): LedgerAction {
+  const { atMs, node, rankReason } = move;
+  return rankReason === undefined
+    ? { atMs, node, what: "moved", reason: allocationText(move), isDryRun }
+    : { atMs, node, what: "followed", reason: `${allocationText(move)} ${rankReason}`, isDryRun };
+}
+
+export function allocationText({
+  namespace,
+  jobId,
+  group,
+  allocationId,
+}: JobName & { group: string; allocationId: string }): string {
+  const job = namespace === "default" ? jobId : `${namespace}/${jobId}`;
+  return `Allocation ${allocationId.slice(0, 8)} of job ${job}, group ${group}.`;
+}

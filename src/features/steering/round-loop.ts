@@ -1,0 +1,186 @@
+/**
+ * Runs the rounds in which the placement leader changes clients' eligibility and moves allocations. Each round reads the
+ * ledger and the nodes' conditions. The keeper and then the mover get a turn to write the ledger and call Nomad. If Consul
+ * or Nomad does not respond, the round ends.
+ */
+import type { Logger } from "pino";
+import type { ConsulApi } from "../../agents/consul/api.js";
+import type { Clock } from "../../runtime/clock.js";
+import { every } from "../../runtime/loops.js";
+import { ledgerKey } from "../placement/leader/ledger-key.js";
+import { EligibilityKeeper, type EligibilityOutcome } from "./eligibility/eligibility-keeper.js";
+import type { EligibilityMode } from "./eligibility/eligibility-rules.js";
+import { addObservation, NO_CONDITIONS, type NodeCondition } from "./eligibility/node-conditions.js";
+import { appendToHistory, encodeLedger, type Ledger, readLedger, withRefusals } from "./ledger.js";
+import type { SteeringMetrics } from "./metrics.js";
+import { Mover, type MoverDeps } from "./moves/mover.js";
+import type { Round } from "./round.js";
+
+export interface RoundLoopDeps extends Omit<MoverDeps, "onStay"> {
+  mode: Exclude<EligibilityMode, "stopping">;
+  consul: Pick<ConsulApi, "kvGet" | "kvPut">;
+  metrics: Pick<SteeringMetrics, "setStays">;
+  clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
+  logger: Pick<Logger, "info" | "warn">;
+  /** The loop calls this after each round, with the error if the round failed and otherwise with undefined. */
+  onRound: (error: unknown) => void;
+  /** Returns the datacenter if this sidecar was the placement leader at the last check, otherwise undefined. */
+  leads: () => string | undefined;
+  /** Asks Consul whether this sidecar still holds the leader lock. */
+  stillLeads: (signal: AbortSignal) => Promise<boolean>;
+  /** Resolves with each node's condition by name, or with undefined during a Consul outage. */
+  conditions: () => Promise<ReadonlyMap<string, NodeCondition> | undefined>;
+}
+
+/** This is the ledger as it was read from KV, with the index for a check-and-set. */
+interface StoredLedger {
+  datacenter: string;
+  ledger: Ledger;
+  index: string;
+}
+
+/**
+ * Says whether the ledger in KV has changes to finish or undo. The state is `unknown` until this sidecar
+ * has read the ledger as the leader.
+ */
+type LedgerState = "unknown" | "idle" | "busy";
+
+const ROUND_INTERVAL_MS = 5_000;
+/** After a call to Nomad, the next round follows this soon to record the result. */
+const CONFIRM_DELAY_MS = 1_000;
+const SHUTDOWN_TIMEOUT_MS = 4_000;
+const MAX_REMEMBERED_WARNINGS = 1_000;
+
+const ACTION_LOG_MESSAGES: Readonly<Record<string, readonly [done: string, dryRun?: string]>> = {
+  ineligible: ["made a bad host ineligible in Nomad", "dry run: would make a bad host ineligible in Nomad"],
+  eligible: ["made a host eligible in Nomad again", "dry run: would make a host eligible in Nomad again"],
+  moved: ["moved an allocation off a bad host", "dry run: would move an allocation off a bad host"],
+  followed: ["moved an allocation toward a better rank"],
+  "left-to-operator": ["leaving a host's eligibility to the operator", "dry run: would leave a host to the operator"],
+};
+
+export class RoundLoop {
+  #conditions = NO_CONDITIONS;
+  #ledgerState: LedgerState = "unknown";
+  #nextRoundDelayMs = ROUND_INTERVAL_MS;
+  /** Nomad refused this call about a client in the current round. It is reported when the round ends. */
+  #refusal: Error | undefined;
+  readonly #loggedWarnings = new Set<string>();
+  readonly #keeper: EligibilityKeeper;
+  readonly #mover: Mover;
+
+  constructor(private readonly deps: RoundLoopDeps) {
+    const onStay = (fields: object) => this.#warnOnce(fields, "an allocation stays on a bad host");
+    this.#keeper = new EligibilityKeeper(deps);
+    this.#mover = new Mover({ ...deps, onStay });
+  }
+
+  /** Runs until the signal aborts, and then makes the nodes eligible again. Never rejects. */
+  async run(signal: AbortSignal): Promise<void> {
+    const { clock, mode, onRound } = this.deps;
+    const round = async (until: AbortSignal) => {
+      await this.#runRound(mode, until);
+      if (this.#refusal !== undefined) throw this.#refusal;
+    };
+    await every(clock, () => this.#nextRoundDelayMs, round, { onResult: onRound })(signal);
+    await this.#makeAllNodesEligible();
+  }
+
+  /** Makes all nodes eligible again at shutdown, because no other sidecar with placement may be left to do it. */
+  async #makeAllNodesEligible(): Promise<void> {
+    const signal = AbortSignal.timeout(SHUTDOWN_TIMEOUT_MS);
+    try {
+      // Up to three rounds are needed: one confirms a Nomad call that was in flight, one makes the nodes eligible, and
+      // one records the result in KV.
+      for (let round = 0; round < 3 && this.#ledgerState !== "idle"; round++) await this.#runRound("stopping", signal);
+      if (this.#refusal !== undefined) throw this.#refusal;
+    } catch (error) {
+      this.deps.logger.warn({ err: error }, "hosts may stay ineligible in Nomad until a placing sidecar runs again");
+    }
+  }
+
+  async #runRound(mode: EligibilityMode, signal: AbortSignal): Promise<void> {
+    const { consul, clock, leads, conditions, follower, metrics } = this.deps;
+    const datacenter = leads();
+    this.#nextRoundDelayMs = ROUND_INTERVAL_MS;
+    this.#refusal = undefined;
+    metrics.setStays(datacenter === undefined ? [] : this.#mover.stayReasons());
+    if (datacenter === undefined || this.#conditions.state !== "fresh") follower?.pause();
+    if (datacenter === undefined) {
+      this.#conditions = NO_CONDITIONS;
+      this.#ledgerState = "unknown";
+      return;
+    }
+    if (mode === "off" && follower === undefined && this.#ledgerState === "idle") return;
+    const before = this.#conditions;
+    // The nodes' conditions are marked as stale first, so that they stay so if a read of this round fails.
+    this.#conditions = addObservation(before, undefined, [], clock.monoMs());
+    const stored = { datacenter, ...(await readLedger(consul, datacenter, { signal })) };
+    const { notes, move } = stored.ledger;
+    this.#ledgerState = notes.length === 0 && move === undefined ? "idle" : "busy";
+    if (mode !== "stopping" && (mode !== "off" || follower !== undefined)) {
+      const inLedger = notes.map(({ node }) => node);
+      this.#conditions = addObservation(before, await conditions(), inLedger, clock.monoMs());
+      // With "off", nodes become eligible again whatever the view shows.
+      if (this.#conditions.state !== "fresh" && mode !== "off") return;
+    }
+    await this.#act(this.#beginRound(mode, stored, signal));
+  }
+
+  async #act(round: Round): Promise<void> {
+    const outcome = await this.#keeper.reconcile(round);
+    if (outcome === undefined) this.#loggedWarnings.clear();
+    const { hasLedgerChanged = false, skipped = [] } = outcome ?? {};
+    for (const fields of skipped) this.#warnOnce(fields, "a bad host stays eligible in Nomad");
+    if (hasLedgerChanged || round.mode === "stopping") return;
+    if (!(await this.#mover.step(round))) await this.#recordRefusals(round, skipped);
+  }
+
+  /** Stores what the leader declines to do, so that every node can show it. */
+  async #recordRefusals(round: Round, skipped: EligibilityOutcome["skipped"]): Promise<void> {
+    const atMs = this.deps.clock.nowMs();
+    const present = [
+      ...skipped.map((one) => ({ what: "stays-eligible", ...one })),
+      ...this.#mover.staysOnBadNodes().map((one) => ({ what: "stays", ...one })),
+    ].map(({ node, what, reason }) => ({ atMs, node, what, reason, isDryRun: round.mode === "dry-run" }));
+    await round.write(withRefusals(round.ledger, present, atMs));
+  }
+
+  #beginRound(mode: EligibilityMode, { datacenter, ledger, index }: StoredLedger, signal: AbortSignal): Round {
+    const { consul, logger } = this.deps;
+    // The leader lock is not checked at shutdown, because the sidecar releases it at the same time.
+    const stillLeads = async () => mode === "stopping" || this.deps.stillLeads(signal);
+    const write: Round["write"] = async (changed, actions = []) => {
+      const value = encodeLedger(appendToHistory(changed, actions));
+      if (value === encodeLedger(ledger)) return "unchanged";
+      if (!(await stillLeads())) return "conflict";
+      this.#ledgerState = "busy";
+      if (!(await consul.kvPut(ledgerKey(datacenter), value, { cas: index, signal }))) return "conflict";
+      for (const { what, node, reason, isDryRun } of actions)
+        logger.info({ node, reason }, ACTION_LOG_MESSAGES[what]?.[isDryRun ? 1 : 0] ?? what);
+      return "written";
+    };
+    return {
+      mode,
+      datacenter,
+      ledger,
+      conditions: this.#conditions,
+      signal,
+      write,
+      stillLeads,
+      confirmSoon: () => {
+        // A refused call is repeated in each round, so it keeps the usual interval.
+        if (this.#refusal === undefined) this.#nextRoundDelayMs = CONFIRM_DELAY_MS;
+      },
+      failLater: (error) => void (this.#refusal ??= error),
+    };
+  }
+
+  #warnOnce(fields: object, message: string): void {
+    const key = JSON.stringify(fields);
+    if (this.#loggedWarnings.has(key)) return;
+    if (this.#loggedWarnings.size >= MAX_REMEMBERED_WARNINGS) this.#loggedWarnings.clear();
+    this.#loggedWarnings.add(key);
+    this.deps.logger.warn(fields, message);
+  }
+}
