@@ -44,6 +44,8 @@ const THOROUGH_LARGE_PROBES = 8;
 const MAX_REQUEST_PROBES = 5;
 /** Gossip reports a stopped agent within this time. If a port is refused for longer, a firewall rejects it. */
 const MAX_REFUSED_MS = 60_000;
+/** A dead path or a lossy link also loses a handshake now and then, so `tcpPasses` outlasts this many in a row. */
+const MAX_LOST_HANDSHAKES = 2;
 const HANDSHAKE_BY_RESULT: Readonly<Record<TcpResult, Handshake>> = {
   connected: "connected",
   hung: "connected",
@@ -70,6 +72,7 @@ export class LinkScan {
   #stepsSinceFlow = STEPS_PER_FLOW;
   #isTcpDue = true;
   #isTcpPending = false;
+  #lostHandshakesInRow = 0;
   #refusedSinceMs: number | undefined;
   /** The last handshake began at this time, if it succeeded. */
   #connectedAtMs = 0;
@@ -129,6 +132,7 @@ export class LinkScan {
     const { estimator } = this;
     const random = this.deps.random ?? Math.random;
     if (!this.#hasStarted) this.check(pace === "on-demand");
+    this.tcpPasses &&= estimator.isSilent;
     const isFast = pace === "fast";
     const mayOpen = (this.#stepsSinceFlow += 1) >= STEPS_PER_FLOW || pace === "slow";
     const isTcpWanted = (this.#isTcpDue || estimator.isTcpInDoubt) && !this.#isTcpPending;
@@ -175,7 +179,10 @@ export class LinkScan {
     if (outcome !== "blocked" || this.tcpFailure === "stalled")
       this.tcpFailure = outcome === "rejected" || outcome === "stalled" ? outcome : undefined;
     this.#connectedAtMs = result === "connected" ? atMs : 0;
-    this.tcpPasses = result === "connected" && this.estimator.isSilent;
+    this.#lostHandshakesInRow = outcome === "blocked" ? this.#lostHandshakesInRow + 1 : 0;
+    const mayBeChance =
+      outcome === "blocked" && this.#lostHandshakesInRow <= MAX_LOST_HANDSHAKES && !this.target.isFailed;
+    if (!mayBeChance) this.tcpPasses = result === "connected" && this.estimator.isSilent;
     // One lost handshake proves nothing, so it leaves the coverage as it is.
     if (result !== "blocked" || this.tcp === "unknown" || this.estimator.has("tcp")) this.tcp = result;
     this.estimator.addHandshake(result, atMs);
