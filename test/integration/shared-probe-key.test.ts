@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
-import { listedNode, metric, sidecarOf } from "../harness/observe.js";
+import { listedNode, metric, sidecarOf, stateIn } from "../harness/observe.js";
 import { tempDir } from "../harness/temp-dir.js";
 
 const WITHIN = { timeoutMs: 60_000 };
@@ -50,8 +50,10 @@ test("--probe-key-file: nodes with the same secret measure each other, and probe
         await metric(sidecarOf(node), "hypercore_ibrl_reflector_dropped_total", { reason: "bad-hmac" }),
       ).toBeGreaterThan(0);
     }
-    const alone = (await listedNode(sidecarOf(third), third.name)).beacon;
-    expect(alone).toMatchObject({ packet_loss: 100 });
+    const alone = await listedNode(sidecarOf(third), third.name);
+    // A failure also prints whether the sidecar was stalling.
+    const isTooBusy = stateIn(alone)?.isTooBusy;
+    expect({ lossPercent: alone.beacon?.["packet_loss"], isTooBusy }).toEqual({ lossPercent: 100, isTooBusy });
     expect(
       await metric(sidecarOf(third), "hypercore_ibrl_reflector_dropped_total", { reason: "bad-hmac" }),
     ).toBeGreaterThan(0);

@@ -65,7 +65,7 @@ const FIND_PEERS_MS = 30_000;
 const ACCEPT_KEY_MS = 300_000;
 
 export class SignedLinks {
-  /** Detects long stalls of this process, during which the node publishes no latency, jitter or loss. */
+  /** Detects long stalls of this process, during which the node publishes no latency, jitter or partial loss. */
   readonly stallMonitor = new StallMonitor();
   /** This holds the reputation scores of peers that are probed only in rotation, or whose link is still new. */
   readonly observed: Observations;
@@ -135,7 +135,8 @@ export class SignedLinks {
     const summary = summarizeNode((alive.length > 0 ? alive : links).map(({ measured }) => measured.summary));
     const monoMs = this.deps.clock.monoMs();
     const { peersProbed, peersAnswering } = summary;
-    if (this.stallMonitor.hasLongStall(monoMs)) return { peersProbed, peersAnswering };
+    // A stall delays replies, but does not explain why no peer replies at all. A node that is cut off still signs its loss.
+    if (this.stallMonitor.hasLongStall(monoMs)) return peersAnswering === 0 ? summary : { peersProbed, peersAnswering };
     if (summary.lossRatio !== undefined) this.#lastMeasuredSummary = { summary, monoMs };
     // If most peers stop replying at once, the earlier values apply until Consul can tell whether those peers are dead.
     if (this.#lastMeasuredSummary === undefined || monoMs - this.#lastMeasuredSummary.monoMs > SUMMARY_HOLD_MS)

@@ -1,17 +1,32 @@
+import { type ProbeSample, summarizeProbes } from "../../../../../src/beacon/quality/statistics.js";
+import type { ProbeReport } from "../../../../../src/sidecar/probe/thread/probe-report.js";
 import type { KnownPeers } from "../../../../../src/sidecar/probe/peers/known-peers.js";
 import { ReachHistory } from "../../../../../src/sidecar/probe/links/reach-history.js";
 import { SignedLinks } from "../../../../../src/sidecar/probe/links/signed-links.js";
 import { NOW_MS } from "../../../../harness/records.js";
 import { manualClock } from "../../../../harness/manual-clock.js";
 
-/** Sets up a node without peers whose prober has not reported yet, as after a crash of its worker. */
-function bench() {
+/** Returns a report with one link for each entry, on which all probes or none got a reply. */
+function reportOf(replies: readonly boolean[]): ProbeReport {
+  const outgoing = replies.map((hasReply, peer) => {
+    const samples = Array.from({ length: 30 }, (_, sequence): ProbeSample => {
+      const probe = { sequence, sentAtMs: NOW_MS + sequence * 1_000 };
+      if (!hasReply) return { outcome: "lost", ...probe };
+      return { outcome: "received", rttUs: 300, reflectorSequence: sequence, reordered: false, ...probe };
+    });
+    return { id: `peer-${peer}`, summary: summarizeProbes(samples, { startMs: NOW_MS, endMs: NOW_MS + 30_000 }) };
+  });
+  return { outgoing } as unknown as ProbeReport;
+}
+
+/** By default, the node has no peers and its prober has not reported yet, as after a crash of its worker. */
+function bench(report?: ProbeReport) {
   const clock = manualClock(NOW_MS);
   const world = { writeError: undefined as Error | undefined, evaluations: 0 };
   const diskResults: unknown[] = [];
   const links = new SignedLinks(
     {
-      prober: { report: undefined, reach: new ReachHistory() },
+      prober: { report, reach: new ReachHistory() },
       clock,
       self: { cadence: { publishIntervalMs: 100_000 } },
       peerRecords: { isAlive: () => true },
@@ -28,7 +43,11 @@ function bench() {
       onJudged: () => (world.evaluations += 1),
       diskHealth: { onResult: (error) => diskResults.push(error) },
     },
-    { linked: new Set(), dead: new Set() } as unknown as KnownPeers,
+    {
+      linked: new Set(report?.outgoing.map(({ id }) => id)),
+      dead: new Set(),
+      get: (name: string) => ({ name }),
+    } as unknown as KnownPeers,
   );
   return { links, world, clock, diskResults };
 }
@@ -37,6 +56,20 @@ describe("SignedLinks", () => {
   test("signs no link and no summary while the prober has no report", () => {
     const { links } = bench();
     expect([links.linkReports(), links.summary()]).toEqual([[], undefined]);
+  });
+
+  test.each([
+    { replies: [false, false], signed: { peersProbed: 2, peersAnswering: 0, lossRatio: 1 } },
+    { replies: [true, true, false], signed: { peersProbed: 3, peersAnswering: 2 } },
+    { replies: [false], signed: { peersProbed: 1, peersAnswering: 0 } },
+  ])("signs $signed despite frequent stalls, if its peers' replies are $replies", ({ replies, signed }) => {
+    const { links, clock } = bench(reportOf(replies));
+    for (let wakeUp = 0; wakeUp < 60; wakeUp += 1) {
+      clock.ms += links.stallMonitor.beginSleep(clock.monoMs()) + (wakeUp % 6 === 0 ? 60 : 0);
+      links.stallMonitor.endSleep(clock.monoMs());
+    }
+    expect(links.stallFields().isTooBusy).toBe(true);
+    expect(links.summary()).toEqual(signed);
   });
 
   test("evaluates the links only once for the same probes", () => {
