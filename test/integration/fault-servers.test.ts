@@ -14,6 +14,8 @@ import { listed, metric, sidecarOf } from "../harness/observe.js";
 const FAILED_REQUESTS = 5;
 const TICKS = 5;
 const HEARTBEAT_MS = 10_000;
+/** One write ends an outage. A link that has come back can add one, and so can a young link's first measurement. */
+const MAX_WRITES_AFTER_OUTAGE = 3;
 /** This is longer than the 15 s after which sidecars update whom they probe and reply to. */
 const PROBE_WATCH_S = 20;
 let cluster: LocalCluster;
@@ -263,6 +265,7 @@ test("Consul without quorum: every output reports it, the log has one line per c
   const dueSince = Math.floor((performance.now() - unwrittenMs) / HEARTBEAT_MS);
   expect(reasons).not.toEqual([]);
   expect(reasons.filter((reason) => reason !== "changed").length).toBeLessThanOrEqual(1 + dueSince);
+  expect(reasons.length).toBeLessThanOrEqual(MAX_WRITES_AFTER_OUTAGE + dueSince);
   expect(sidecarOf(survivor).tail(Infinity)).not.toContain("another process uses this node's key");
   // Consul can need a reconnect of its gossip and a reconciliation of its catalog, which run every 30 and 60 s.
   await eventually(
