@@ -1,7 +1,7 @@
 /**
  * Runs a secured cluster for 90 minutes, or for HYPERCORE_TEST_SOAK_MINUTES, in rounds of ten minutes. In each round a
  * fault begins and is repaired, one client replaces another, and the leader of Consul or Nomad crashes. The cluster
- * starts with the job file of the last release, which `hypercore install` takes over before the first fault. During the
+ * starts with an install of the last release, which `hypercore install` updates before the first fault. During the
  * second fault, another install replaces all sidecars. A job that follows a policy must leave each node that loses
  * packets, and end on the cheap nodes.
  *
@@ -14,7 +14,7 @@ import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { instances } from "../harness/observe.js";
-import { builtRelease, RELEASE_0_7, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 import { SoakCluster } from "../harness/soak/cluster.js";
 import { type Fault, faultOfRound } from "../harness/soak/faults.js";
 import { ResourceUsage, valueIn } from "../harness/soak/resource-usage.js";
@@ -32,7 +32,7 @@ if (!(minutes >= 10 && minutes <= MAX_MINUTES))
   throw new Error(`HYPERCORE_TEST_SOAK_MINUTES must be a number from 10 to ${MAX_MINUTES}`);
 const rounds = Math.ceil((minutes * MINUTE_MS) / ROUND_MS);
 const whyNot =
-  whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "nft", "curl") ?? whyNoRelease(RELEASE_0_7);
+  whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "nft", "curl") ?? whyNoRelease(LAST_RELEASE);
 
 const scratch = testRunFolder();
 let lab: SoakCluster;
@@ -79,7 +79,7 @@ async function nodesTagged(tag: string): Promise<string[]> {
   return all.filter(({ Service }) => Service.Tags.includes(tag)).map(({ Node }) => Node.Node);
 }
 
-/** Returns the node of each running copy of the job that follows the policy. */
+/** Returns the node of each running allocation of the job that follows the policy. */
 async function followerNodes(): Promise<string[]> {
   return (await lab.running("api")).map(({ NodeName }) => NodeName);
 }
@@ -117,8 +117,8 @@ async function watch(signal: AbortSignal, onReading: (responses: (string | null)
         if (isLink ? !hasFaultyEnd : !isFaultyNode(node)) recordFailure(`${member.name} reports ${text}`);
     }
     onReading(responses);
-    const copies = await followerNodes().catch(() => null);
-    if (copies !== null && copies.length < 2) recordFailure(`the follower has only ${copies.length} running copies`);
+    const nodes = await followerNodes().catch(() => null);
+    if (nodes !== null && nodes.length < 2) recordFailure(`the follower has only ${nodes.length} running allocations`);
     for (const node of await nodesTagged("network-bad").catch(() => []))
       if (!isFaultyNode(node)) recordFailure(`${node} has the tag network-bad`);
   }
@@ -184,24 +184,28 @@ async function playRound(round: number, fault: Fault, endMs: number): Promise<vo
 
 async function startCluster(): Promise<void> {
   lab = new SoakCluster(await newerNomad(scratch));
-  const released = await builtRelease(scratch, RELEASE_0_7);
+  const released = await builtRelease(scratch, LAST_RELEASE);
   await lab.start();
   note(`Until the end, the logs are in ${lab.cluster.folder}`);
-  await lab.runJobFileOf(released);
+  await lab.installRelease(released);
   await within(3, async () => expect(await nodesTagged("network-good")).toEqual(namesOf(lab.members)));
   await within(5, async () => expect(await lab.ranks(POLICY)).toMatch(/^[2-4]{2}11[2-4]$/));
   await lab.runFollower(POLICY);
   await waitForFollower(() => true);
-
-  const copies = async () => (await lab.running("api")).map(({ ID }) => ID).sort();
-  const before = await copies();
-  await replaceSidecars(() => lab.takeOver());
-  note("The install has taken over the last release");
-  // The takeover refuses spawned workloads, so they start now. The first one's policy enforces a limit on reputation.
+  // The first workload's policy enforces a limit on reputation, which the update must not violate.
   for (let i = 0; i < WORKLOADS; i += 1)
     await within(2, () => lab.spawn(`${i === 0 ? "--policy high-trust" : ""} --allow-overlap --request-id soak-${i}`));
   await within(3, expectHealthy);
-  expect([await copies(), lab.messages()]).toEqual([before, []]);
+}
+
+async function updateFromLastRelease(): Promise<void> {
+  const idsOf = async (group: string) => (await lab.running(group)).map(({ ID }) => ID).sort();
+  const allocations = async () => ({ following: await idsOf("api"), spawned: await idsOf("work") });
+  const before = await allocations();
+  await replaceSidecars(() => lab.update());
+  await recover();
+  await step("the update has moved no allocation", async () => expect(await allocations()).toEqual(before));
+  await step("the update has sent no message", () => expect(lab.messages()).toEqual([]));
 }
 
 /** A restart would hide a leak, so the servers' sidecars must have run since the second round. */
@@ -215,6 +219,7 @@ testUnless(whyNot)(
   `soak: for ${minutes} minutes each fault is told once and resolved, no healthy node is bad, and memory is flat`,
   async () => {
     await startCluster();
+    await updateFromLastRelease();
     const [beganMs, firstIndex] = [performance.now(), await raftIndex(lab.servers)];
     const memory = new ResourceUsage(["heapBytes", "residentBytes"]);
     const handles = new ResourceUsage(["openFiles", "timersAndHandles"]);

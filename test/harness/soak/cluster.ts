@@ -10,9 +10,8 @@ import { killNode } from "../../../src/dev/faults/disturb-node.js";
 import type { LocalNode } from "../../../src/dev/local-cluster.js";
 import { builtProject } from "../built-cli.js";
 import { eventually, SHIPPED_RULES } from "../cluster.js";
-import { InstallLab } from "../install-lab.js";
+import { CERTIFICATE_FLAGS, InstallLab } from "../install-lab.js";
 import { FOLDER_PREFIX } from "../job-lab.js";
-import { fromJobPage } from "../journey.js";
 import { type Received, WEBHOOK } from "../notified-cluster.js";
 import { taskBlock } from "../zoned-lab.js";
 import { leaderOf } from "./servers.js";
@@ -58,15 +57,20 @@ export class SoakCluster extends InstallLab {
     return super.startNomad(index);
   }
 
-  override runJobFileOf(release: string): Promise<void> {
-    const address = `echo http://${this.space(NODES).address}:8080/ > notify-url`;
-    return super.runJobFileOf(release, address, ...fromJobPage("notify_url=@notify-url"));
+  /** Installs a built release with that release's own command. With a URL, a new client gets its sidecar unattended. */
+  async installRelease(release: string): Promise<void> {
+    this.publish(await packTarball(release));
+    const flags = `--url $URL --create-volumes --notify-url-file notify-url ${CERTIFICATE_FLAGS}`;
+    await this.run(
+      `echo http://${this.space(NODES).address}:8080/ > notify-url`,
+      `${process.execPath} ${release}/bin/run.js install --yes ${flags}`,
+    );
   }
 
-  /** Installs this checkout from a URL, so that a new client gets its sidecar unattended. */
-  async takeOver(): Promise<void> {
+  /** Updates the install to this checkout. */
+  async update(): Promise<void> {
     this.publish(await packTarball(builtProject()));
-    await this.install("--url $URL --create-volumes");
+    await this.install("--url $URL");
   }
 
   /** Starts a workload through a controller. */
@@ -76,7 +80,7 @@ export class SoakCluster extends InstallLab {
     await this.run(`nomad alloc exec ${controller} /local/hypercore cluster spawn ${program} ${flags}`);
   }
 
-  /** Runs three copies of the group `api`, which follow the ranks of the policy. */
+  /** Runs three allocations of the group `api`, which follow the ranks of the policy. */
   async runFollower(policy: string): Promise<void> {
     const job = `job "api" {
       meta { ibrl_follow_ranks = "true" }
