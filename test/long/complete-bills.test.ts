@@ -110,6 +110,8 @@ test(
     expect(coverageOf(await usageAsReader())).toEqual({ incomplete: true, lacks: [`${database.name} no-reports`] });
     await database.agent.stop();
     await eventually(async () => expect(coverageOf(await usageAsReader()).incomplete).toBe(false), WAIT);
+    expect((await usageAsReader()).scope.assumedJobless).toEqual([server.name]);
+    expect((await usage()).scope.assumedJobless).toEqual([]);
   },
   TIMEOUT_MS,
 );

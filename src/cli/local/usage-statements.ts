@@ -118,6 +118,7 @@ export async function readStatementsFromFile(
     // A range that ends after the export lacks the time since then.
     readAtMs: Math.max(saved.readAtMs, Math.min(query.toMs, Date.now())),
     nodes: saved.nodes.filter(({ node }) => node === (query.node ?? node)),
+    assumedJobless: (saved.assumedJobless ?? []).filter((node) => node === (query.node ?? node)),
   });
 }
 
@@ -167,7 +168,15 @@ const usageFile = object({
   statements: lenient(array(object({ sealed: string }))),
   rotations: lenient(array(textPair)),
   months: optional(array(object({ sealed: string }))),
-  scope: lenient(object({ fromMs: time, toMs: time, readAtMs: time, nodes: array(billedNode) })),
+  scope: lenient(
+    object({
+      fromMs: time,
+      toMs: time,
+      readAtMs: time,
+      nodes: array(billedNode),
+      assumedJobless: optional(array(string)),
+    }),
+  ),
 });
 
 function parseUsageFile(path: string) {

@@ -35,6 +35,7 @@ export function readStatementsFromCluster(flags: SourceFlags, query: BillQuery):
     const readAtMs = Date.now();
     const verified = new VerifiedUsage();
     const nodes: BilledNode[] = [];
+    const assumedJobless: string[] = [];
     const rotations: Rotation[] = [];
     let views: NodeView[] | undefined;
     const readViews = async () => (views ??= await readNodes(source));
@@ -42,7 +43,11 @@ export function readStatementsFromCluster(flags: SourceFlags, query: BillQuery):
       endpoint.kind === "consul"
         ? readFromConsul(endpoint.consul, flags, query)
         : readFromSidecar(endpoint.options, query, readViews);
-    for await (const { documents, trustedKey, rotations: pinnedRotations, ...node } of stored) {
+    for await (const { documents, trustedKey, rotations: pinnedRotations, isAssumedJobless, ...node } of stored) {
+      if (isAssumedJobless) {
+        assumedJobless.push(node.node);
+        continue;
+      }
       // A token that may not read the pins trusts a running node on first use.
       const needsBeacon = trustedKey === undefined && documents.length > 0;
       const keys = needsBeacon ? keysOfBeacon(node, await readViews()) : { trustedKey, rotations: pinnedRotations };
@@ -51,7 +56,8 @@ export function readStatementsFromCluster(flags: SourceFlags, query: BillQuery):
       rotations.push(...keys.rotations);
     }
     verified.months = verified.months.filter(({ record }) => isWithinQuery(record, query));
-    return toCheckedStatements(verified, rotations, { fromMs: query.fromMs, toMs: query.toMs, readAtMs, nodes });
+    const scope = { fromMs: query.fromMs, toMs: query.toMs, readAtMs, nodes, assumedJobless };
+    return toCheckedStatements(verified, rotations, scope);
   });
 }
 
@@ -75,7 +81,7 @@ async function* readFromSidecar(
   readViews: () => Promise<NodeView[]>,
 ): AsyncGenerator<NodeUsage> {
   const range = { node: query.node ?? "", from_ms: query.fromMs, to_ms: query.toMs };
-  const request = { range, monthly_totals: query.monthlyTotals !== "never" };
+  const request = { range, monthly_totals: query.monthlyTotals !== "never", with_assumed_jobless: true };
   const limits = { maxBytes: MAX_RESPONSE_BYTES, firstMs: FIRST_NODE_TIMEOUT_MS };
   try {
     for await (const message of streamOverGrpc(BillsDefinition.Read, request, sidecar, limits))
@@ -92,6 +98,7 @@ function decodeNodeUsage(message: ibrl.v1.NodeUsage.$Properties): NodeUsage {
     node: message.node ?? "",
     datacenter: message.datacenter ?? "",
     state: NODE_STATES.find((state) => state === message.state) ?? "stopped",
+    isAssumedJobless: message.assumed_jobless === true,
     trustedKey: message.trusted_key || undefined,
     rotations: (message.rotations ?? []).flatMap((sealed) => {
       const opened = verifyRotation({ byOld: sealed.by_old ?? none, byNew: sealed.by_new ?? none });

@@ -1,7 +1,13 @@
 /** Shows this month's dearest jobs as bars. It reads only when its tab is opened, because the read covers every node. */
 import { useEffect, useState } from "preact/hooks";
 import { formatBytes, pluralize } from "../../cli/terminal/format-values.js";
-import { formatAmount, missingEntries, missingText, ROW_LABELS } from "../../cli/views/work/usage-notes.js";
+import {
+  assumedJoblessText,
+  formatAmount,
+  missingEntries,
+  missingText,
+  ROW_LABELS,
+} from "../../cli/views/work/usage-notes.js";
 import type { MonthSummary } from "../../features/traffic/bill/month-summary.js";
 import { fetchJson } from "../state.js";
 
@@ -85,7 +91,7 @@ function Month(summary: MonthSummary) {
   );
 }
 
-function Notes({ jobs, others, total, missing, rejected }: MonthSummary) {
+function Notes({ jobs, others, total, missing, assumedJobless, rejected }: MonthSummary) {
   const entries = missingEntries(missing);
   return (
     <div class="quiet">
@@ -100,6 +106,7 @@ function Notes({ jobs, others, total, missing, rejected }: MonthSummary) {
         <p key={i}>Missing: {missingText(entry, MAX_NODES_IN_LINE)}</p>
       ))}
       {entries.length > MAX_MISSING_LINES && <p>Missing: {entries.length - MAX_MISSING_LINES} more.</p>}
+      {assumedJobless.length > 0 && <p>Left out: {assumedJoblessText(assumedJobless, MAX_NODES_IN_LINE)}</p>}
       {rejected > 0 && <p class="bad">{pluralize(rejected, "report")} failed verification.</p>}
     </div>
   );

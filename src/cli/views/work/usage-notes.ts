@@ -33,13 +33,22 @@ export function missingEntries(missing: readonly Missing[]) {
 }
 
 export function missingText({ nodes, from, until, missingMs, reason }: MissingEntry, maxNodes = Infinity): string {
-  const names =
-    nodes.slice(0, maxNodes).join(", ") + (nodes.length > maxNodes ? ` and ${nodes.length - maxNodes} more` : "");
   const time =
     missingMs < Date.parse(until) - Date.parse(from)
       ? `${formatTimeSpan(missingMs)} between ${shortTime(from)} and ${shortTime(until)}`
       : `${shortTime(from)} to ${shortTime(until)}`;
-  return `${names}: ${time} (${REASONS[reason]})`;
+  return `${nodeList(nodes, maxNodes)}: ${time} (${REASONS[reason]})`;
+}
+
+export function assumedJoblessText(nodes: readonly string[], maxNodes: number): string {
+  return (
+    `${nodeList(nodes.toSorted(), maxNodes)}. A Consul server without a sidecar is assumed to run no jobs. ` +
+    "To be sure, use a Consul token that can read the service nomad-client."
+  );
+}
+
+function nodeList(nodes: readonly string[], maxNodes: number): string {
+  return nodes.slice(0, maxNodes).join(", ") + (nodes.length > maxNodes ? ` and ${nodes.length - maxNodes} more` : "");
 }
 
 export function shortTime(isoTime: string): string {

@@ -4,7 +4,7 @@ import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } fr
 import { formatBytes, formatDuration } from "../../terminal/format-values.js";
 import { printable } from "../../terminal/printable.js";
 import { DIMENSIONS, isSummary, type UsageDocument, type UsageLine } from "./usage.js";
-import { formatAmount, missingText, ROW_LABELS, shortTime } from "./usage-notes.js";
+import { assumedJoblessText, formatAmount, missingText, ROW_LABELS, shortTime } from "./usage-notes.js";
 
 const MAX_MISSING_LINES = 10;
 const MAX_NODES_IN_LINE = 5;
@@ -138,7 +138,7 @@ function hiddenColumns({ rows, total, by }: UsageDocument): string[] {
   return hidden;
 }
 
-function explanations({ rows, total, remainder, missing, rejected, broken }: UsageDocument): string[] {
+function explanations({ rows, total, remainder, missing, rejected, broken, scope }: UsageDocument): string[] {
   const lines: string[] = [];
   if (remainder?.isInTotal === true) {
     const amount = amountText(remainder);
@@ -155,7 +155,7 @@ function explanations({ rows, total, remainder, missing, rejected, broken }: Usa
   }
   if (missing.length > 0 && amountText(total)?.endsWith("+"))
     lines.push("An amount with + can lack traffic from the missing times below.");
-  const hasAllReports = [missing, rejected, broken].every(({ length }) => length === 0);
+  const hasAllReports = [missing, rejected, broken, scope.assumedJobless ?? []].every(({ length }) => length === 0);
   if (rows.length > 0 && hasAllReports && !total.incomplete && total.unsetPriceBytes === 0)
     lines.push("The total is complete.");
   return lines;
@@ -168,6 +168,8 @@ export function missingLines(document: UsageDocument): string[] {
     .map((entry) => printable(`missing: ${missingText(entry, MAX_NODES_IN_LINE)}`));
   if (missing.length > lines.length)
     lines.push(`missing: ${missing.length - lines.length} more. --json lists them all.`);
+  if (scope.assumedJobless?.length)
+    lines.push(printable(`left out: ${assumedJoblessText(scope.assumedJobless, MAX_NODES_IN_LINE)}`));
   const wholeMonths = wholeMonthsFlags(document);
   if (wholeMonths !== undefined)
     lines.push(`A range ends before --until, and a monthly total cannot be divided. Try ${wholeMonths}.`);

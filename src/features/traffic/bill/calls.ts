@@ -33,11 +33,14 @@ export function billCalls(openStore: () => UsageStore | undefined): FeatureCalls
       for (;;) {
         const next = await mutex.run(() => nodes.next());
         if (next.done === true) return;
-        const { trustedKey = "", rotations, documents, ...node } = next.value;
+        const { trustedKey = "", rotations, documents, isAssumedJobless = false, ...node } = next.value;
+        // A command up to release 0.8 would take such a node for one whose reports are missing.
+        if (isAssumedJobless && request.with_assumed_jobless !== true) continue;
         await send({
           trusted_key: trustedKey,
           rotations: rotations.map(({ sealed }) => ({ by_old: sealed.byOld, by_new: sealed.byNew })),
           documents: [...documents],
+          assumed_jobless: isAssumedJobless,
           ...node,
         });
       }

@@ -22,6 +22,8 @@ export interface BillScope {
   /** This is when the records were read from their node. If it is 0, the range ends with each node's last report. */
   readAtMs: number;
   nodes: readonly BilledNode[];
+  /** These nodes are left out although they might run jobs, because Nomad's clients are not known. */
+  assumedJobless?: readonly string[];
 }
 
 /** cli/views/work/usage-notes.ts has the meaning of each reason. */

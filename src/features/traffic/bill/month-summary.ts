@@ -20,7 +20,12 @@ export async function summarizeMonth(store: UsageStore) {
   const missing: Missing[] = [];
   const rejected: VerifiedUsage["rejected"] = [];
   const incompleteJobs = new Set<string>();
+  const assumedJobless: string[] = [];
   for await (const node of readStoredUsage(store, { monthlyTotals: "always", ...range })) {
+    if (node.isAssumedJobless) {
+      assumedJobless.push(node.node);
+      continue;
+    }
     const records = new VerifiedUsage().addNode(node);
     const ownRows = sumByJob(billRows(records, nowMs));
     const ownMissing = findMissing(records, { readAtMs: nowMs, nodes: [node], ...range });
@@ -50,6 +55,7 @@ export async function summarizeMonth(store: UsageStore) {
     })),
     total: costOf(rows, findIncomplete(missing, rejected).total),
     missing,
+    assumedJobless,
     rejected: rejected.length,
   };
 }

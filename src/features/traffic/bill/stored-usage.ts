@@ -35,7 +35,8 @@ export interface UsageStore {
 
 /**
  * Yields each node that is in the catalog, or that left during or after the range. A node that runs no jobs and never had
- * a sidecar is left out, unless the query names it. Rejects with ConsulError.
+ * a sidecar is left out, unless the query names it. If the node is only assumed to run no jobs, it is yielded with
+ * `isAssumedJobless`. Rejects with ConsulError.
  */
 export async function* readStoredUsage(
   store: UsageStore,
@@ -53,17 +54,22 @@ export async function* readStoredUsage(
   const hasSidecar = new Set([...keysByNode.keys(), ...instances.value.map(({ node }) => node)]);
   const withoutSidecar = query.node === undefined ? [...members].filter((node) => !hasSidecar.has(node)) : [];
   const jobless = await findJoblessNodes(consul, catalog, new Set(withoutSidecar), options);
-  const { keysOf, isPinned } = await readNodeKeys(store, [...keysByNode.keys(), ...jobless], options);
+  const { keysOf, isPinned } = await readNodeKeys(
+    store,
+    [...keysByNode.keys(), ...jobless.known, ...jobless.assumed],
+    options,
+  );
   for (const node of query.node === undefined ? new Set([...keysByNode.keys(), ...members]) : [query.node]) {
     // A pin outlives its sidecar, so it shows that the node once had one.
-    if (jobless.has(node) && !isPinned(node)) continue;
+    if (jobless.known.has(node) && !isPinned(node)) continue;
     const keys = keysByNode.get(node) ?? [];
     const newestMs = Math.max(...periodStarts(keys));
     const isGone = !members.has(node) && Number.isFinite(newestMs);
     if (isGone && newestMs < query.fromMs) continue;
     const isRunning = running.has(node) || (query.toMs > 0 && newestMs >= query.toMs);
     const state: NodeUsage["state"] = isRunning ? "running" : isGone ? "left" : "stopped";
-    const usage = { node, datacenter, state, ...keysOf(node) };
+    const isAssumedJobless = jobless.assumed.has(node) && !isPinned(node);
+    const usage = { node, datacenter, state, isAssumedJobless, ...keysOf(node) };
     yield { documents: await readDocuments(consul, usage, keys, query, options), ...usage };
   }
 }

@@ -31,6 +31,8 @@ export interface NodeKeys {
 /** These are the unverified documents that a query needs from one node. */
 export interface NodeUsage extends BilledNode, NodeKeys {
   documents: readonly StoredDocument[];
+  /** The node probably runs no jobs. A bill expects no reports from the node, but names it as left out. */
+  isAssumedJobless?: boolean;
 }
 
 /** This holds the verified records, and the reasons why the others are not used. */

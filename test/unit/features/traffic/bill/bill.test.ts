@@ -172,8 +172,11 @@ async function read(range: Partial<BillQuery> = {}, reader: Partial<UsageStore> 
   const all: NodeUsage[] = [];
   for await (const node of readStoredUsage({ ...store(), ...reader }, query)) all.push(node);
   const { statements, months, rejected } = all.reduce((verified, node) => verified.addNode(node), new VerifiedUsage());
-  const nodes = all.map(({ node, datacenter, state }) => ({ node, datacenter, state }));
-  const scope = { fromMs: query.fromMs, toMs: query.toMs, readAtMs: consul.nowMs, nodes };
+  const assumedJobless = all.filter(({ isAssumedJobless }) => isAssumedJobless).map(({ node }) => node);
+  const nodes = all
+    .filter(({ isAssumedJobless }) => !isAssumedJobless)
+    .map(({ node, datacenter, state }) => ({ node, datacenter, state }));
+  const scope = { fromMs: query.fromMs, toMs: query.toMs, readAtMs: consul.nowMs, nodes, assumedJobless };
   return { statements, months, rejected, scope, rotations: all.flatMap(({ rotations }) => rotations) };
 }
 
@@ -423,6 +426,24 @@ describe("readStoredUsage", () => {
     expect(missing.flatMap(({ nodes }) => nodes)).toEqual(expected);
     for (const { incomplete } of [total, (await summarizeMonth(store())).total])
       expect(incomplete).toBe(expected.length > 0);
+  });
+
+  test.each([
+    { nomadClients: ["a"], leftOut: [], note: "The total is complete." },
+    { nomadClients: [], leftOut: ["server"], note: "left out: server." },
+  ])("says $note if Consul shows the Nomad clients $nomadClients", async ({ nomadClients, leftOut, note }) => {
+    await new Node("a", 1).report(0, 3);
+    consul.catalog.add("server").add("rds");
+    consul.servers.add("server");
+    consul.external.add("rds");
+    for (const node of nomadClients) consul.nomadClients.add(node);
+    const document = await bill(["job"]);
+    const path = join(tempDir("ibrl-bill-"), "export.json");
+    writeFileSync(path, JSON.stringify(document));
+    const exported = await readStatementsFromFile(path, new Set([keyHex(1)]), { fromMs: 0, toMs: 0 });
+    for (const each of [document, usageDocument(exported, ["job"], [])])
+      expect(usageTable(each, PIPE).match(/The total is complete\.|left out: .*?\./g)).toEqual([note]);
+    expect(await summarizeMonth(store())).toMatchObject({ assumedJobless: leftOut, missing: [] });
   });
 
   test("verifies a departed node's earlier key by its rotation, and only by a key that the reader trusts", async () => {
