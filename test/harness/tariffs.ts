@@ -11,11 +11,11 @@ export function tariffFlags(provider: "AWS" | "Google Cloud" | "Hetzner"): strin
   return flags.split(" ");
 }
 
-/** Returns the AWS tariff that also has ranges for load balancers and S3. */
+/** Returns the AWS tariff that also has ranges for load balancers and S3, as flags of the sidecar. */
 export function awsFlagsWithRanges(): string[] {
-  const [, flags] = /```\n([^`]*--beacon-ranges=lb=[^`]*)\n```/.exec(readPage()) ?? [];
+  const [, flags] = /```\n([^`]*--set beacon-ranges=lb=[^`]*)\n```/.exec(readPage()) ?? [];
   if (flags === undefined) throw new Error("the manual has no ranges for AWS");
-  return flags.split(/\s+/);
+  return flags.replaceAll("--set ", "--").split(/\s+/);
 }
 
 function readPage(): string {
