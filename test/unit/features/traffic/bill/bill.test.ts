@@ -4,6 +4,9 @@ import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import fc from "fast-check";
 import type { CatalogNode, Member, ServiceInstance } from "../../../../../src/agents/consul/api.js";
+import { streamOverGrpc } from "../../../../../src/api/client/grpc-call.js";
+import { BillsDefinition } from "../../../../../src/api/messages/service-definition.js";
+import { GrpcApi } from "../../../../../src/api/server/grpc-server.js";
 import { statementName, type UsageRow, type UsageStatement } from "../../../../../src/beacon/proofs/usage-record.js";
 import { pinKey, rotationKey, usagePrefix } from "../../../../../src/beacon/records/consul-documents.js";
 import { rotationDocument } from "../../../../../src/beacon/records/rotation.js";
@@ -11,9 +14,12 @@ import { DAY_MS, HOUR_MS } from "../../../../../src/beacon/text/time-text.js";
 import { ALLOW_LIST, allowListDocument, AllowListStore } from "../../../../../src/beacon/trust/allow-list.js";
 import { formatPin } from "../../../../../src/beacon/trust/pins.js";
 import { readStatementsFromFile } from "../../../../../src/cli/local/usage-statements.js";
+import type { SourceFlags } from "../../../../../src/cli/flags/flags.js";
+import { readStatementsFromCluster } from "../../../../../src/cli/sources/usage-source.js";
 import { type Dimension, usageDocument } from "../../../../../src/cli/views/work/usage.js";
 import { usageCsv } from "../../../../../src/cli/views/work/usage-csv.js";
 import { usageTable } from "../../../../../src/cli/views/work/usage-table.js";
+import { billCalls } from "../../../../../src/features/traffic/bill/calls.js";
 import { summarizeMonth } from "../../../../../src/features/traffic/bill/month-summary.js";
 import { MonthlyTotals } from "../../../../../src/features/traffic/bill/monthly-totals.js";
 import { removeExpiredUsage } from "../../../../../src/features/traffic/bill/prune.js";
@@ -26,6 +32,7 @@ import { type NodeUsage, VerifiedUsage } from "../../../../../src/features/traff
 import { signAndVerify } from "../../../../../src/features/signed-series.js";
 import { TrafficReportPublisher } from "../../../../../src/features/traffic/reports/traffic-report-publisher.js";
 import { removeDeadPins } from "../../../../../src/sidecar/watch/records/dead-records.js";
+import { grpcOptions } from "../../../../harness/api-options.js";
 import { KvStore } from "../../../../harness/kv-store.js";
 import { identity } from "../../../../harness/records.js";
 import { keyHex, rotation } from "../../../../harness/rotations.js";
@@ -398,6 +405,29 @@ describe("usageDocument", () => {
       usageDocument(await readStatementsFromFile(path, new Set([keyHex(seed)]), { fromMs: 0, toMs: 0 }), ["job"], []);
     expect(await saved(1)).toMatchObject({ rows: document.rows, missing: document.missing });
     expect(await saved(2)).toMatchObject({ rows: [], rejected: { length: 3 } });
+  });
+});
+
+describe("billCalls", () => {
+  test("sends a node that is assumed to run no jobs to this command, but not to that of release 0.8", async () => {
+    await new Node("a", 1).report(0, 3);
+    consul.catalog.add("server");
+    consul.servers.add("server");
+    const api = new GrpcApi(grpcOptions({ calls: [billCalls(store)] }));
+    const address = `127.0.0.1:${(await api.start()).port}`;
+    try {
+      const flags = { "grpc-addr": address } as SourceFlags;
+      const { scope } = await readStatementsFromCluster(flags, { fromMs: MARCH, toMs: 0, monthlyTotals: "never" });
+      expect(scope).toMatchObject({ nodes: [{ node: "a" }], assumedJobless: ["server"] });
+
+      const limits = { maxBytes: 1_000_000, firstMs: 30_000 };
+      const sentToEarlierCommand: unknown[] = [];
+      for await (const { node } of streamOverGrpc(BillsDefinition.Read, {}, { address }, limits))
+        sentToEarlierCommand.push(node);
+      expect(sentToEarlierCommand).toEqual(["a"]);
+    } finally {
+      await api.close(0);
+    }
   });
 });
 
