@@ -6,6 +6,7 @@
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { type Agent, request } from "./node-http.js";
 import { AgentError, type AgentErrorCode } from "./agent-error.js";
+import { UNKNOWN_TOKEN_TEXT } from "../beacon/diagnosis/summary/own-failures.js";
 import { excerpt, malformedReason } from "./json.js";
 import { statFingerprint } from "./pem.js";
 import { connectionPool, routeThrough } from "./proxy.js";
@@ -246,7 +247,7 @@ export class AgentHttp {
     const failure = (problem: string) => this.#createError(call, code, problem, { status });
     if (code !== "permission") return failure(`${agent} answered ${status}: ${detail}`);
     if (/ACL (token )?(not found|expired)/.test(text))
-      return failure(`${agent} does not know the ACL token (expired, deleted or mistyped)`);
+      return failure(`${agent} ${UNKNOWN_TOKEN_TEXT} (expired, deleted or mistyped)`);
     const permission = parseMissingPermission(text) ?? (/Permission denied/.test(text) ? call.needs : undefined);
     if (permission === undefined) return failure(`${agent} refused: ${detail}`);
     return this.#createError(call, code, `the ${agent} ACL token lacks ${permission}`, { status, permission });

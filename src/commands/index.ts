@@ -12,12 +12,15 @@ import AclRender from "./acl/render.js";
 import BeaconServe from "./beacon/serve.js";
 import ClusterExplain from "./cluster/explain.js";
 import ClusterFaults from "./cluster/faults.js";
+import ClusterLeader from "./cluster/leader.js";
 import ClusterLinks from "./cluster/links.js";
 import ClusterList from "./cluster/list.js";
 import ClusterLogs from "./cluster/logs.js";
 import ClusterMetrics from "./cluster/metrics.js";
+import ClusterPause from "./cluster/pause.js";
 import ClusterPrune from "./cluster/prune.js";
 import ClusterReport from "./cluster/report.js";
+import ClusterResume from "./cluster/resume.js";
 import ClusterRetire from "./cluster/retire.js";
 import ClusterRoute from "./cluster/route.js";
 import ClusterRun from "./cluster/run.js";
@@ -75,12 +78,15 @@ export const COMMANDS: Record<string, Command.Class> = {
   "beacon:serve": BeaconServe,
   "cluster:explain": ClusterExplain,
   "cluster:faults": ClusterFaults,
+  "cluster:leader": ClusterLeader,
   "cluster:links": ClusterLinks,
   "cluster:list": ClusterList,
   "cluster:logs": ClusterLogs,
   "cluster:metrics": ClusterMetrics,
+  "cluster:pause": ClusterPause,
   "cluster:prune": ClusterPrune,
   "cluster:report": ClusterReport,
+  "cluster:resume": ClusterResume,
   "cluster:retire": ClusterRetire,
   "cluster:route": ClusterRoute,
   "cluster:run": ClusterRun,

@@ -4,6 +4,7 @@
  */
 import type { OnSkipped } from "../json.js";
 import { allocationCalls } from "./calls/allocations.js";
+import { evictionCalls } from "./calls/evictions.js";
 import { jobCalls } from "./calls/jobs.js";
 import { nodeCalls } from "./calls/nodes.js";
 import { createSender, type NomadLimits } from "./calls/sender.js";
@@ -34,6 +35,7 @@ export function connectNomad(
     ...allocationCalls(sender),
     ...tokenCalls(sender.send),
     eligibility: eligibilityCalls(sender.send),
+    evictions: evictionCalls(sender),
     userJobs: userJobCalls(sender.send),
     volumes: volumeCalls(sender.send),
     permissionTests: permissionTests(sender.send),

@@ -173,7 +173,7 @@ function summaryOf(whole: Diagnosis, { ended, outageStartsMs }: History, inputs:
       tested: summarizeLinkTests(unsilencedLinksOf(rest)),
     }),
     ...remarksOf(rest, inputs),
-    ...watchdogReportsOf(nodes),
+    ...watchdogReportsOf(nodes, nowMs),
     measured: judged.length,
     ...countUnmeasuredLinks(whole),
     ended,
@@ -203,7 +203,7 @@ function stateOf(facts: HealthFacts, presentNodes: number, nowMs: number): Clust
 function levelOf(state: ClusterHealth["state"], facts: HealthFacts): ClusterHealth["level"] {
   const isBadState = CLUSTER_STATES.indexOf(state) < CLUSTER_STATES.indexOf("measuring");
   if (isBadState || facts.downWorkloads !== undefined) return "bad";
-  if (facts.findings.length > 0 || facts.noLeader !== undefined) return "degraded";
+  if (facts.findings.length > 0 || facts.noLeader !== undefined || facts.evictions !== undefined) return "degraded";
   return state === "good" || state === "over" ? "good" : "unknown";
 }
 

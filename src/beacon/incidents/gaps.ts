@@ -3,6 +3,7 @@
  * entry has a kind and a scope that release 0.6 reads, and a hint that it skips. Pure.
  */
 import type { Fault } from "../diagnosis/summary/faults.js";
+import { isTokenRevoked } from "../diagnosis/summary/own-failures.js";
 import type { DependencyOutage, NodeView } from "../trust/node-view.js";
 
 /** No sidecar has renewed the writer's lease between these Unix times. */
@@ -27,7 +28,8 @@ export class Gaps {
   /** Takes the present outages. Every sidecar calls it, because any can be the writer when Consul is back. */
   observe(outages: readonly DependencyOutage[], nowMs: number): void {
     const outage = outages.find(({ source }) => source !== "this-host");
-    if (outage === undefined) return;
+    // A revoked token is no outage of Consul.
+    if (outage === undefined || isTokenRevoked(outage)) return;
     const earlier = this.#outage !== undefined && nowMs - this.#outage.untilMs < MIN_GAP_MS ? this.#outage : undefined;
     const servers = [...new Set([...(earlier?.servers ?? []), ...(outage.downServers ?? [])])].sort();
     this.#outage = { sinceMs: earlier?.sinceMs ?? outage.sinceMs, untilMs: nowMs, servers };

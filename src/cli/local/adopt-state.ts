@@ -19,6 +19,7 @@ import { API_TOKEN_FILE } from "../../sidecar/disk/api-token.js";
 import { makeStateDir, readPrivateFile, writeAtomically } from "../../sidecar/disk/atomic-file.js";
 import { BANDWIDTH_FILE } from "../../features/bandwidth/bandwidth-file.js";
 import { DECISION_LIST_FILE } from "../../features/placement/policies/decision-list.js";
+import { NOTICE_FILE } from "../../features/incidents/notify/notice-file.js";
 import { EARLIER_DEFAULTS_FILE } from "../../features/earlier-releases.js";
 import { EPOCH_FILE, readEpoch } from "../../sidecar/disk/epoch.js";
 import { EVIDENCE_FILE } from "../../sidecar/disk/evidence-file.js";
@@ -56,6 +57,7 @@ const STATE_ENTRIES = [
   UPTIME_FILE,
   PORT_SPEEDS_FILE,
   DECISION_LIST_FILE,
+  NOTICE_FILE,
   LAST_POLICY_HASH_FILE,
   RUN_LOGS.directory,
   TRAFFIC_REPORTS.directory,

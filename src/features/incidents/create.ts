@@ -8,9 +8,11 @@ import { testTcpPort } from "../../sidecar/self/tcp-test.js";
 import { incidentCalls } from "./calls.js";
 import { Lease, type Offer } from "./lease.js";
 import { createIncidentMetrics } from "./metrics.js";
+import { FailureNotices } from "./notify/failure-notices.js";
+import { NoticeFile } from "./notify/notice-file.js";
 import { Notifier } from "./notify/notifier.js";
 import { postMessage } from "./notify/post.js";
-import { clusterObserver } from "./observer.js";
+import { clusterObserver, readAllNodes } from "./observer.js";
 import type { Webhook } from "./settings.js";
 import { IncidentStore } from "./store/incident-store.js";
 import { LeavingServers } from "./store/leaving-servers.js";
@@ -90,6 +92,10 @@ export function createIncidents(
     signing,
     sidecars,
     offer,
+    hasFailureToTell: () => {
+      const { evictions, leaderlessSinceMs } = self.records?.state?.record ?? {};
+      return evictions !== undefined || leaderlessSinceMs !== undefined;
+    },
     onResult: logResult("consul incident writer"),
   });
   const gaps = new Gaps();
@@ -124,9 +130,25 @@ export function createIncidents(
       roster: onTick(clock, ROUND_INTERVAL_MS, rosterRound(core, lease), {
         onResult: logResult("consul roster"),
       }),
+      "own failures":
+        notifier &&
+        onTick(clock, intervalMs, failuresRound(core, notifier), { onResult: logResult("consul own failures") }),
       notifications: (signal) => notifier?.run(signal),
     },
   };
+}
+
+function failuresRound(core: Core, notifier: Notifier): () => Promise<void> {
+  const { clock, logger } = core.runtime;
+  const notices = new FailureNotices({
+    notifier,
+    file: new NoticeFile({ stateDir: core.settings.stateDir, logger }),
+    sender: () => core.self.nodeRef,
+    outages: () => core.view.outages(),
+    nodes: () => readAllNodes(core),
+    clock,
+  });
+  return () => notices.round();
 }
 
 function rosterRound({ self, watch, agents: { consul, consulHealth }, runtime: { clock } }: Core, lease: Lease) {

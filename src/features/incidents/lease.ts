@@ -23,6 +23,8 @@ export interface LeaseDeps {
   signing: () => SigningContext | undefined;
   offer: () => Offer;
   sidecars: () => number;
+  /** Returns true if this sidecar has found a failure of IBRL, such as the eviction of all other sidecars. */
+  hasFailureToTell?: () => boolean;
   /** This callback gets the error of each failed request, and undefined for a successful one. */
   onResult: (error: unknown) => void;
 }
@@ -98,7 +100,8 @@ export class Lease {
     const { consul, sidecars, onResult } = this.deps;
     const signing = this.deps.signing();
     // A single node has no links. The writer stays when it is left alone, because it has incidents to end.
-    if (signing === undefined || (sidecars() < 2 && !this.#isWriter)) return this.#untilTickAfter(0);
+    const isNeeded = sidecars() >= 2 || this.#isWriter || this.deps.hasFailureToTell?.() === true;
+    if (signing === undefined || !isNeeded) return this.#untilTickAfter(0);
     const key = leaseKey(signing.datacenter);
     const options = { signal, timeoutMs: RENEW_INTERVAL_MS };
     // A stale value is harmless, because the check-and-set then fails.

@@ -30,9 +30,7 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
   const loss = new SustainedLoss();
   const restarts = new Restarts();
   return async (signal) => {
-    watch.demand.keepAlive();
-    // Until the first read of the catalog has ended, list() has only this node's peers, and peek() has nothing.
-    const nodes = (await view.peek()) ?? (await view.list().then(() => view.peek()));
+    const nodes = await readAllNodes(core);
     const nowMs = clock.nowMs();
     if (nodes === undefined || isViewOutOfDate(nodes, self, nowMs)) return undefined;
     const links = view.cache.links(nodes, nowMs);
@@ -59,6 +57,12 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
       isMember: (node) => nodes.some(({ name, alive }) => name === node && alive !== false),
     };
   };
+}
+
+/** Resolves with undefined until the first read of the catalog has ended. Before that, list() has only the peers. */
+export async function readAllNodes({ view, watch }: Pick<Core, "view" | "watch">): Promise<NodeView[] | undefined> {
+  watch.demand.keepAlive();
+  return (await view.peek()) ?? (await view.list().then(() => view.peek()));
 }
 
 /**

@@ -2,17 +2,12 @@
 import type { Registry } from "prom-client";
 import { metricFactories } from "../../runtime/telemetry/metric-factories.js";
 import type { StayReason } from "./moves/stay-reason.js";
+import { leaderGauges } from "../placement/leader/leader-gauges.js";
 
 export type SteeringMetrics = ReturnType<typeof createSteeringMetrics>;
 
 export function createSteeringMetrics(registry: Registry) {
   const { counter, gaugeBy } = metricFactories(registry);
-  const ranksCurrent = gaugeBy(
-    "hypercore_ibrl_ranks_current",
-    "1 while the ranks of a policy in --nomad-policies are kept up to date, and otherwise 0. Only the placement " +
-      "leader exports this metric.",
-    "policy",
-  );
   const staying = gaugeBy(
     "hypercore_ibrl_allocations_staying",
     "Allocations that should leave a bad or a worse node, by the reason why they stay. Only the placement leader " +
@@ -25,9 +20,6 @@ export function createSteeringMetrics(registry: Registry) {
       for (const { code } of reasons) staying.inc({ reason: code });
     },
     rankWrites: counter("hypercore_ibrl_rank_writes_total", "Changes of a Nomad client's ranks by this sidecar."),
-    setRanksCurrent: (byPolicy: ReadonlyMap<string, boolean>) => {
-      ranksCurrent.reset();
-      for (const [policy, isCurrent] of byPolicy) ranksCurrent.set({ policy }, Number(isCurrent));
-    },
+    setRanksCurrent: leaderGauges(registry).setRanksCurrent,
   };
 }

@@ -1,19 +1,34 @@
-/** Builds the feature with which plain sidecars report that no controller or install looks after the cluster. */
+/** Builds the feature with which plain sidecars report on the controllers, and on missing sidecars. */
 import { undefinedOnError } from "../../agents/agent-error.js";
 import type { Core, Feature } from "../../feature.js";
 import { onTick } from "../../runtime/loops.js";
+import { Evictions } from "./evictions.js";
+import { LeaderWatch } from "./leader-watch.js";
 import { createWatchdogMetrics } from "./metrics.js";
 import { Watchdog } from "./watchdog.js";
 
 export function createWatchdog({ agents, runtime, self, watch }: Core): Feature {
-  const { consul, consulHealth } = agents;
-  const { clock } = runtime;
+  const { consul, nomad, consulHealth } = agents;
+  const { clock, logger } = runtime;
   const metrics = createWatchdogMetrics(runtime.metrics.registry);
-  const watchdog = new Watchdog({ consul, self, peerRecords: watch.peerRecords, clock, metrics });
+  const leader = new LeaderWatch({ consul, clock, metrics });
+  const evictions = new Evictions({ consul, nomad, clock });
+  const watchdog = new Watchdog({ consul, self, peerRecords: watch.peerRecords, leader, evictions });
   // The core reports a token that may not read KV.
   const check = (signal: AbortSignal) => undefinedOnError("permission", watchdog.check(signal));
   return {
-    loops: { watchdog: onTick(clock, () => watchdog.intervalMs, check, consulHealth.health("consul watchdog")) },
+    loops: {
+      watchdog: onTick(clock, () => watchdog.intervalMs, check, consulHealth.health("consul watchdog")),
+      evictions: onTick(
+        clock,
+        () => watchdog.intervalMs,
+        (signal) => watchdog.checkEvictions(signal),
+        {
+          // A cluster need not have Nomad, and the core reports a Nomad client that is down.
+          onResult: (error) => error && logger.debug({ err: error }, "could not check for evicted sidecars"),
+        },
+      ),
+    },
     publishes: { stateFields: () => watchdog.stateFields() },
   };
 }

@@ -1,4 +1,5 @@
 import type { NodeState, ProofReference } from "../../beacon/records/record.js";
+import type { WatchdogState } from "../../beacon/records/codecs/watchdog-codec.js";
 import type { FeatureReader } from "../measure/local-node-reader.js";
 
 /** A feature, or the uptime observer, adds these values to this node's signed records. */
@@ -15,8 +16,7 @@ export interface RecordContribution {
     | "hasOverdueMessage"
     | "downWorkloads"
     | "uptimes"
-    | "leaderlessSinceMs"
-    | "newClients"
+    | keyof WatchdogState
   >;
   /** Returns a reference to the newest signed record of a Nomad allocation's run, or undefined if there is none. */
   proofOf?: (allocationId: string) => ProofReference | undefined;

@@ -131,7 +131,10 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "hasOverdueMessage",
   "downWorkloads",
   "leaderlessSinceMs",
+  "leaderProblem",
   "newClients",
+  "evictions",
+  "pause",
 ];
 
 function anyFieldDiffers<R>(before: R, now: R, fields: readonly (keyof R)[]): boolean {

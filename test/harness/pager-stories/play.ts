@@ -120,8 +120,9 @@ class Stage {
     );
     const { loops } = createIncidents(core, { incidents: true, webhook }, { post, observe });
     const stop = new AbortController();
-    // The stories have no gossip members to keep a roster of.
-    for (const [name, loop] of Object.entries(loops)) if (name !== "roster") void loop?.(stop.signal);
+    // The stories have no gossip members to keep a roster of, and no watchdog.
+    for (const [name, loop] of Object.entries(loops))
+      if (name !== "roster" && name !== "own failures") void loop?.(stop.signal);
     return stop;
   }
 
@@ -150,6 +151,7 @@ class Stage {
     };
     const nowMs = () => time.nowMs() + (isOff() ? this.story.clockOffsetMs : 0);
     return {
+      settings: {},
       runtime: {
         clock: { nowMs, monoMs: () => time.monoMs(), sleep: time.sleep.bind(time) },
         random: seededRandom(this.story.seed + node),

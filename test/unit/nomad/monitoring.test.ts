@@ -7,7 +7,7 @@ import { CLUSTER_STATES } from "../../../src/beacon/diagnosis/verdict.js";
 import { RELEASE_0_2_LINK_FAULTS } from "../../../src/beacon/earlier-releases.js";
 import { TRUST_STATES } from "../../../src/beacon/trust/trust-state.js";
 import { projectRoot } from "../../../src/runtime/project-root.js";
-import { STUCK_STATES } from "../../../src/features/pinned-workloads/metrics.js";
+import { STUCK_STATES } from "../../../src/features/placement/leader/leader-gauges.js";
 import { ALERT_CASES } from "../../harness/alert-cases.js";
 import { allMetrics } from "../../harness/all-metrics.js";
 

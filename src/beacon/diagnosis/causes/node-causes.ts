@@ -44,6 +44,6 @@ export const ALL_OVERDUE_WORDS: CauseWords = {
   past: "No record changed",
   proof: "Consul serves reads, but has no new record of any node.",
   cure:
-    "Run `hypercore cluster top` on a node with a sidecar. Look at the disks of Consul's servers, " +
-    "then at the sidecars' Consul token, and at this host's clock.",
+    "The sidecars' Consul token may have been revoked: `hypercore install` replaces it. " +
+    "If `consul kv put` fails too, look at the disks of Consul's servers. Otherwise check this host's clock.",
 };

@@ -182,7 +182,7 @@ function atSameMoment(hosts: readonly UnresponsiveHost[], time: "silentSinceMs" 
 }
 
 /** The sidecar itself runs as this Nomad job, so the job is not among the work that a fault affects. */
-const SIDECAR_JOB = "hypercore-ibrl";
+export const SIDECAR_JOB = "hypercore-ibrl";
 
 export function hostDetailsOf(view: NodeView | undefined): HostDetails {
   const { zone, workloads = [] } = view?.state?.record ?? {};

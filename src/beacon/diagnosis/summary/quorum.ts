@@ -40,7 +40,7 @@ export function gapWords({ downServers }: GapHint): CauseWords {
   if (downServers === undefined)
     return words(
       "The cluster was not observed",
-      "No sidecar ran or reached Consul, so faults of that time can be missing.",
+      "The sidecars were stopped, lacked a valid token, or did not reach Consul. Faults of that time can be missing.",
     );
   const past =
     downServers.length === 0 ? "Consul was unavailable" : `Consul had no quorum without ${listText(downServers)}`;

@@ -1,27 +1,36 @@
 /** Finds, in the nodes' signed states, what the watchdog has noticed (features/watchdog/). */
-import type { NodeState } from "../../records/record.js";
+import type { Eviction, LeaderProblem, WatchdogState } from "../../records/codecs/watchdog-codec.js";
 import { isCurrent, isTrusted, type NodeView } from "../../trust/node-view.js";
+import type { PauseStatus } from "./pause-status.js";
 
 export interface WatchdogReports {
   /** There are ranks in Nomad, but no placement leader. That makes a good cluster degraded, and is no fault. */
-  noLeader?: { sinceMs: number; reporter: string };
+  noLeader?: { sinceMs: number; reporter: string; problem?: LeaderProblem };
+  /** Nomad has evicted these sidecars. That too makes a good cluster degraded, and is no fault. */
+  evictions?: readonly Eviction[];
   /** These clients wait for another `hypercore install`. They affect no level. */
-  newClients?: NonNullable<NodeState["newClients"]>;
+  newClients?: NonNullable<WatchdogState["newClients"]>;
+  /** A pause affects no level. */
+  pause?: PauseStatus;
 }
 
 /** Several sidecars report the same. The newest report of a live, trusted node counts. */
-export function watchdogReportsOf(nodes: readonly NodeView[]): WatchdogReports {
-  const newest = (field: "leaderlessSinceMs" | "newClients") =>
+export function watchdogReportsOf(nodes: readonly NodeView[], nowMs: number): WatchdogReports {
+  const newest = (field: keyof WatchdogState) =>
     nodes
       .filter((view) => view.state?.record[field] !== undefined && isTrusted(view.trust) && isCurrent(view))
       .flatMap(({ state }) => state?.record ?? [])
       .sort((a, b) => b.issuedAtMs - a.issuedAtMs)[0];
-  const { node: reporter = "", leaderlessSinceMs: sinceMs } = newest("leaderlessSinceMs") ?? {};
+  const { node: reporter = "", leaderlessSinceMs: sinceMs, leaderProblem: problem } = newest("leaderlessSinceMs") ?? {};
   const { newClients } = newest("newClients") ?? {};
+  const { evictions } = newest("evictions") ?? {};
+  const { pause } = newest("pause") ?? {};
   // A client's sidecar can be listed before the next check has found it.
   const isWaiting = ({ name, trust }: NodeView) => trust === "no-sidecar" && newClients?.first.includes(name);
   return {
-    ...(sinceMs !== undefined && { noLeader: { sinceMs, reporter } }),
+    ...(sinceMs !== undefined && { noLeader: { sinceMs, reporter, ...(problem && { problem }) } }),
+    ...(evictions && { evictions }),
     ...(newClients && nodes.some(isWaiting) && { newClients }),
+    ...(pause && pause.untilMs > nowMs && { pause }),
   };
 }

@@ -47,6 +47,7 @@ import {
   workloadField,
   workloadBatchesField,
 } from "./workload-codec.js";
+import { watchdogFields } from "./watchdog-codec.js";
 
 const MAX_POLICY_TAGS = 16;
 const uint32Field = int(MAX_U32);
@@ -217,7 +218,6 @@ const pricesField = converted(
 );
 
 export const MAX_DOWN_WORKLOADS = 10;
-export const MAX_NEW_CLIENTS = 3;
 const downWorkloadFields = {
   id: text,
   name: text,
@@ -335,10 +335,7 @@ const nodeStateFields = {
   downWorkloads: optional(
     message({ count: int(MAX_U32, 1), oldest: list(message(downWorkloadFields), MAX_DOWN_WORKLOADS) }),
   ),
-  /** There are ranks in Nomad, and this node has found no placement leader since this time. */
-  leaderlessSinceMs: optional(time),
-  /** This many clients get no sidecar until `hypercore install` runs again. The list has the first names. */
-  newClients: optional(message({ count: int(MAX_U32, 1), first: list(text, MAX_NEW_CLIENTS) })),
+  ...watchdogFields,
   /** The field is absent if the node has no history of any other. */
   uptimes: optional(uptimesField),
 };

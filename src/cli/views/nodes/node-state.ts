@@ -19,10 +19,17 @@ export interface NodeTableOptions extends TableOptions {
 
 export interface StateText {
   text: string;
-  tone: "good" | "wait" | "degraded" | "bad" | "silenced";
+  tone: "good" | "wait" | "degraded" | "bad" | "silenced" | "neutral";
 }
 
-const COLORS: Record<StateText["tone"], number> = { good: 32, wait: 33, degraded: 33, bad: 31, silenced: GREY };
+const COLORS: Record<StateText["tone"], number> = {
+  good: 32,
+  wait: 33,
+  degraded: 33,
+  bad: 31,
+  silenced: GREY,
+  neutral: GREY,
+};
 
 export const STATE_COLUMN: Column<{ state: StateText | undefined }> = {
   cell: ({ state }) => state?.text,
@@ -55,6 +62,7 @@ export function nodeStates(
       silencedLinks: unexplainedSilencedLinks.filter(isOwn),
     };
     return (
+      noSidecarState(node, verdict, nowMs) ??
       untrustedState(node, nowMs) ??
       maintenanceState(node) ??
       silencedState(node, nowMs) ??
@@ -80,6 +88,17 @@ interface NodeFacts {
 /** The faults must be sorted worst first. */
 function worstByNode(faults: readonly PresentFault[]) {
   return new Map(faults.toReversed().map((fault) => [fault.node, fault]));
+}
+
+/** A dedicated server or an excluded client needs no sidecar. The watchdog names the clients that should have one. */
+function noSidecarState(
+  { view }: NodeFacts,
+  { evictions = [], newClients }: CurrentHealth,
+  nowMs: number,
+): StateText | undefined {
+  if (view.trust !== "no-sidecar" || view.fault !== undefined) return undefined;
+  const needsSidecar = [...evictions, newClients].some((clients) => clients?.first.includes(view.name));
+  return { text: trustText(view, nowMs), tone: needsSidecar ? "wait" : "neutral" };
 }
 
 function untrustedState({ view, finding, silenced }: NodeFacts, nowMs: number): StateText | undefined {

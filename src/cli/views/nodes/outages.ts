@@ -9,6 +9,7 @@ import {
   type DependencyOutage,
 } from "../../../beacon/trust/node-view.js";
 import { isOwnAgentFaulty, ownAgentText } from "../../../beacon/diagnosis/causes/agent-causes.js";
+import { isTokenRevoked, REVOKED_TOKEN_FIX } from "../../../beacon/diagnosis/summary/own-failures.js";
 import { lostQuorumWords } from "../../../beacon/diagnosis/summary/quorum.js";
 import { outageHidesNodeStates } from "../../../beacon/diagnosis/verdict.js";
 import { formatSinceUtc } from "../../../beacon/text/time-text.js";
@@ -48,10 +49,13 @@ export function outageLines(silent: readonly DependencyOutage[], nowMs: number):
 }
 
 /** Returns advice for a Consul outage. It prefers the sidecar's own advice, which names the wrong setting. */
-export function consulAdvice({ source, reason, detail = "", downServers }: DependencyOutage): string {
+export function consulAdvice(outage: DependencyOutage): string {
+  const { source, reason, detail = "", downServers } = outage;
   if (downServers !== undefined) return lostQuorumWords(downServers).cure;
   const { advice } = splitAdvice(detail);
   if (advice !== undefined) return advice;
+  if (isTokenRevoked(outage))
+    return `The sidecar's Consul token was revoked, has expired or is mistyped. ${REVOKED_TOKEN_FIX}`;
   if (reason === "refused") return "Look at the sidecar's Consul token.";
   // A server that cannot write its log gives up the leadership.
   if (reason === "no-leader")

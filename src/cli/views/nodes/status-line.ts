@@ -6,10 +6,12 @@ import { slowPortText } from "../../../beacon/diagnosis/causes/words.js";
 import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { DownWorkloadReport } from "../../../beacon/diagnosis/summary/down-workloads.js";
 import { type EndedFault, isBadFault } from "../../../beacon/diagnosis/summary/faults.js";
+import { firstNamesText, reportedFailures } from "../../../beacon/diagnosis/summary/own-failures.js";
+import { pauseText } from "../../../beacon/diagnosis/summary/pause-status.js";
 import { type LinkTestSummary, NEVER_TESTED } from "../../../beacon/diagnosis/summary/test-coverage.js";
 import type { ClusterHealth } from "../../../beacon/diagnosis/verdict.js";
 import { locationText } from "../../../beacon/diagnosis/wording.js";
-import { bytesText, listText, percentText, timeText } from "../../../beacon/text/figure-text.js";
+import { bytesText, percentText, timeText } from "../../../beacon/text/figure-text.js";
 import { groupBy } from "../../../beacon/group-by.js";
 import { incidentText } from "../../../beacon/incidents/wording.js";
 import { formatSinceUtc, formatUtcTime } from "../../../beacon/text/time-text.js";
@@ -55,7 +57,7 @@ export function statusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine 
   const look = level === "unknown" ? "wait" : level === "good" && state === "over" ? state : level;
   return {
     suspect: printable(text),
-    proof: joinSentences([...proof, ...remarksOf(verdict)]),
+    proof: joinSentences([...proof, ...remarksOf(verdict, nowMs)]),
     advice: joinSentences(advice),
     basis: look === "good" && tested !== undefined ? basisText(tested, verdict) : "",
     look,
@@ -67,13 +69,24 @@ export function displayedStatusLineOf(verdict: ClusterHealth, nowMs: number): St
   const line = statusLineOf(verdict, nowMs);
   if (line.look !== "good" || verdict.tested === undefined) return line;
   const fact = lastFaultText(verdict.ended.find(isBadFault), nowMs) ?? distanceText(verdict.tested);
-  return { ...line, proof: fact === undefined ? line.proof : joinSentences([fact, ...remarksOf(verdict)]), advice: "" };
+  return {
+    ...line,
+    proof: fact === undefined ? line.proof : joinSentences([fact, ...remarksOf(verdict, nowMs)]),
+    advice: "",
+  };
 }
 
-function remarksOf(verdict: ClusterHealth): Sentences {
-  const { stuckSender } = verdict;
+function remarksOf(verdict: ClusterHealth, nowMs: number): Sentences {
+  const { stuckSender, pause } = verdict;
   const unsent = stuckSender && `Messages are not getting out: run \`hypercore notify test\` on ${stuckSender}.`;
-  return [unsent, slowPortsText(verdict), silencedText(verdict), excludedNodesText(verdict), newClientsText(verdict)];
+  return [
+    pause && pauseText(pause, nowMs),
+    unsent,
+    slowPortsText(verdict),
+    silencedText(verdict),
+    excludedNodesText(verdict),
+    newClientsText(verdict),
+  ];
 }
 
 /** Two problems share the headline if they fit on one line of a terminal. */
@@ -81,16 +94,18 @@ const MAX_SHARED_HEADLINE_CHARS = 80;
 const MAX_NAMED_PROBLEMS = 3;
 
 function statementOf(verdict: ClusterHealth, nowMs: number): Statement {
-  const statement = statementOnFaults(verdict, nowMs);
-  if (verdict.noLeader === undefined) return statement ?? statementAtRest(verdict, nowMs);
-  const { sinceMs, reporter } = verdict.noLeader;
-  const text = "Ranks have no placement leader.";
-  const cure = "Check `nomad job status hypercore-ibrl-controller`, or start a sidecar with --enable-placement.";
+  const failures = reportedFailures(verdict, nowMs).map(({ text, proof, fix }) => ({
+    text,
+    proof: [proof],
+    advice: [fix],
+  }));
   // A fault stays the headline, but must not hide that nothing moves away from it.
-  if (statement !== undefined)
-    return { ...statement, proof: [...statement.proof, `Also: ${text}`], advice: [...statement.advice, cure] };
-  const proof = `${reporter} has found none ${formatSinceUtc(sinceMs, nowMs)}, so no rank changes and no work moves.`;
-  return { text, proof: [proof], advice: [cure] };
+  const headline = statementOnFaults(verdict, nowMs) ?? failures.shift() ?? statementAtRest(verdict, nowMs);
+  return {
+    text: headline.text,
+    proof: [...headline.proof, ...failures.flatMap(({ text, proof }) => [`Also: ${text}`, ...proof])],
+    advice: [...new Set([headline, ...failures].flatMap(({ advice }) => advice))],
+  };
 }
 
 /** A bad fault stays the headline, because it is the likely cause. Workloads that are down are named in any case. */
@@ -148,7 +163,9 @@ function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
     return {
       text: "No sidecar is in the cluster.",
       proof: ["Nothing is measured."],
-      advice: ["Start the sidecars. If they run, their logs say why they have not joined Consul."],
+      advice: [
+        "Run `hypercore install` to start the sidecars. If they run, their logs say why they have not joined Consul.",
+      ],
     };
   if (state === "measuring") return statementOnWaitingLinks(verdict);
   if (state === "over" && last !== undefined) return statementOnEndedFault(last, nowMs);
@@ -343,9 +360,7 @@ function excludedNodesText({ aside }: ClusterHealth): string | undefined {
 
 function newClientsText({ newClients }: ClusterHealth): string | undefined {
   if (newClients === undefined) return undefined;
-  const { count, first } = newClients;
-  const names = listText([...first, ...(count > first.length ? [`${count - first.length} more`] : [])]);
-  return `${names} ${count === 1 ? "is new, and needs" : "are new, and need"} a second \`hypercore install\`.`;
+  return `${firstNamesText(newClients)} ${newClients.count === 1 ? "is new, and needs" : "are new, and need"} a second \`hypercore install\`.`;
 }
 
 function joinSentences(parts: Sentences): string {

@@ -19,6 +19,7 @@ import { escapeCharacter, UNSAFE_CHARACTERS } from "../../../runtime/unsafe-text
 import type { MessageStatus } from "../../../beacon/incidents/outbox.js";
 import type { Webhook } from "../settings.js";
 import type { NoticeChange } from "./notice.js";
+import type { OpenNotice } from "./notice-file.js";
 
 export interface DueMessage {
   incident: Incident;
@@ -167,6 +168,18 @@ export function leftOutMessage(
   const finding = { kind: "too-many-faults", scope: "cluster", level: "bad", nodes: [], sinceMs, text };
   const lines = [`${heading(status, from)} ${text}`, ...firstLines(faults.map(presentText))];
   return message({ id: finding.kind, status, finding }, from, lines);
+}
+
+/** Says that a part of IBRL has failed, or that the failure has ended. The first line is the headline. */
+export function failureMessage(
+  status: MessageStatus,
+  { id, kind, nodes, sinceMs }: OpenNotice,
+  from: Sender,
+  [text, ...details]: readonly [string, ...string[]],
+): Message {
+  const finding = { kind, scope: nodes.length === 1 ? "host" : "cluster", level: "bad", nodes, sinceMs, text };
+  const lines = [`${heading(status, from)} ${text}`, ...details.map((line) => line.replaceAll("`", ""))];
+  return message({ id, status, finding }, from, lines);
 }
 
 /** Says that the sender cannot use Consul, and so cannot report faults, or that it can again. */

@@ -7,7 +7,7 @@ export interface NoticeChange {
   detail: string;
 }
 
-/** A notice tells about a trouble of the sender itself. That has no incident, so its state is only in memory. */
+/** A notice tells about a problem of IBRL itself, which has no incident. This class times its two messages. */
 export class Notice {
   /** The trouble was first and last seen at these monotonic times. */
   #trouble: { sinceMs: number; firstSeenMs: number; lastSeenMs: number; detail: string; isTold: boolean } | undefined;
@@ -16,6 +16,13 @@ export class Notice {
     private readonly clock: Clock,
     private readonly waits: { firingMs: number; resolvedMs: number },
   ) {}
+
+  /** Continues a notice whose first message was sent before this process started. */
+  static told(clock: Clock, waits: Notice["waits"], sinceMs: number): Notice {
+    const notice = new Notice(clock, waits);
+    notice.#trouble = { sinceMs, firstSeenMs: -Infinity, lastSeenMs: clock.monoMs(), detail: "", isTold: true };
+    return notice;
+  }
 
   get isOpen(): boolean {
     return this.#trouble !== undefined;

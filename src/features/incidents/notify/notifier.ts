@@ -5,6 +5,7 @@
 import type { Logger } from "pino";
 import type { Incident } from "../../../beacon/incidents/incident.js";
 import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
+import { isTokenRevoked } from "../../../beacon/diagnosis/summary/own-failures.js";
 import { type Outbox, withDueMessage, withSentCount } from "../../../beacon/incidents/outbox.js";
 import {
   GROUP_WAIT_MS,
@@ -71,7 +72,7 @@ export class Notifier {
   /** The last notice about Consul named this outage. */
   #toldOutage: DependencyOutage | undefined;
   readonly #leftOutNotice: Notice;
-  readonly #notices: { message: Message; dueSinceMs: number }[] = [];
+  readonly #notices: { message: Message; dueSinceMs: number; onSent: (() => void) | undefined }[] = [];
   readonly #budget = new TokenBucket(1_000 / STORM_INTERVAL_MS, MESSAGE_BURST);
   /** Every attempt has failed since this monotonic time. A retry takes nothing from the budget. */
   #failure: { sinceMs: number; refusals: number } | undefined;
@@ -81,6 +82,16 @@ export class Notifier {
   constructor(private readonly deps: NotifierDeps) {
     this.#consulNotice = new Notice(deps.clock, CONSUL_NOTICE);
     this.#leftOutNotice = new Notice(deps.clock, LEFT_OUT_NOTICE);
+  }
+
+  /** Returns true if this sidecar was the writer when it last read Consul. */
+  get isSender(): boolean {
+    return this.#stored !== undefined;
+  }
+
+  /** Queues the message of a notice. `onSent` runs once the receiver has accepted it. */
+  queue(message: Message, onSent?: () => void): void {
+    this.#notices.push({ message, dueSinceMs: this.deps.clock.nowMs(), onSent });
   }
 
   /** Returns whether another sidecar should try. A receiver that asks to wait would ask that one too. */
@@ -144,6 +155,7 @@ export class Notifier {
     if (notice !== undefined) {
       await this.#post(notice.message, signal);
       this.#notices.shift();
+      notice.onSent?.();
       return;
     }
     const [first] = due;
@@ -231,19 +243,20 @@ export class Notifier {
 
   #queueNotices(from: Sender): void {
     const nowMs = this.deps.clock.nowMs();
-    const queue = (message: Message) => this.#notices.push({ message, dueSinceMs: nowMs });
     // Only the last sender says that it has lost Consul.
-    const isConcerned = this.#stored !== undefined || this.#consulNotice.isOpen;
-    const outage = isConcerned ? this.deps.outages().find(blocksReading) : undefined;
+    const isConcerned = this.isSender || this.#consulNotice.isOpen;
+    const outages = isConcerned ? this.deps.outages() : [];
+    // A revoked token has its own notice (failure-notices.ts).
+    const outage = outages.some(isTokenRevoked) ? undefined : outages.find(blocksReading);
     const ofConsul = this.#consulNotice.update(outage && (outage.detail ?? ""));
     if (ofConsul?.status === "firing") this.#toldOutage = outage;
-    if (ofConsul !== undefined) queue(consulMessage(ofConsul, from, nowMs, this.#toldOutage));
+    if (ofConsul !== undefined) this.queue(consulMessage(ofConsul, from, nowMs, this.#toldOutage));
     // The next sender does not know this notice, and opens its own if the faults are still too many.
     const hasHandedOver = this.#stored === undefined;
     const ofLimits = hasHandedOver
       ? this.#leftOutNotice.close()
       : this.#leftOutNotice.update(this.#leftOut.length > 0 ? "" : undefined);
-    if (ofLimits !== undefined) queue(leftOutMessage(ofLimits, this.#leftOut, from, hasHandedOver));
+    if (ofLimits !== undefined) this.queue(leftOutMessage(ofLimits, this.#leftOut, from, hasHandedOver));
   }
 }
 
@@ -252,6 +265,6 @@ function responseOf(error: unknown): WebhookError["response"] {
 }
 
 /** A token that may not read the agent's own description can still read the cluster. */
-function blocksReading({ source, reason }: DependencyOutage): boolean {
+export function blocksReading({ source, reason }: DependencyOutage): boolean {
   return source !== "this-host" && (source !== "consul-agent" || reason !== "refused");
 }

@@ -5,18 +5,13 @@
 import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
 import * as json from "../../../beacon/json/json-fields.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
+import type { LeaderProblem } from "../../../beacon/records/codecs/watchdog-codec.js";
+import { sanitizeText } from "../../../beacon/records/fields.js";
 
-export interface LeaderProblem {
-  /** The Consul node on which the controller or the placer runs. */
-  host: string;
-  isController: boolean;
-  /** The flag is true if Nomad refuses the token, and false if Nomad does not answer. */
-  isRefused: boolean;
-  error: string;
-}
-
+/** The watchdog signs the problem into a record, which cannot hold every text. */
+const recordText = json.mapped(json.string, (text) => sanitizeText(text));
 const leaderProblem = json.versioned(
-  json.object({ host: json.string, isController: json.boolean, isRefused: json.boolean, error: json.string }),
+  json.object({ host: recordText, isController: json.boolean, isRefused: json.boolean, error: recordText }),
 );
 
 export function leaderProblemKey(datacenter: string): string {

@@ -68,7 +68,8 @@ export class NomadAccess {
     const cause = this.#failures?.error;
     const isRefused = cause instanceof AgentError && cause.code === "permission";
     if (!this.isLost || self.nodeRef === undefined || isRefused === this.#reported?.isRefused) return;
-    const problem = encodeLeaderProblem({ host: host(), isController, isRefused, error: errorMessage(cause) });
+    const error = errorMessage(cause).replace(/^jobs: /, "");
+    const problem = encodeLeaderProblem({ host: host(), isController, isRefused, error });
     await consul.kvPut(leaderProblemKey(self.nodeRef.datacenter), problem, { signal });
     this.#reported = { isRefused };
     logger.error({ err: cause }, "cannot read Nomad, and leaves the leader lock to another controller or placer");

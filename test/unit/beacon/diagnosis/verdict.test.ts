@@ -500,7 +500,7 @@ describe("clusterHealthOf: a node that has stopped publishing", () => {
       level: "bad",
       suspect: "All records have stopped changing.",
       proof: expect.not.stringContaining("good"),
-      advice: expect.stringMatching(/disks.*token/),
+      advice: expect.stringMatching(/token may have been revoked.*disks/),
     });
   });
 

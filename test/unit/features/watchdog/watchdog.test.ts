@@ -1,5 +1,6 @@
+import { Registry } from "prom-client";
 import { ConsulError, type Member } from "../../../../src/agents/consul/api.js";
-import { pinKey, skippedNodesKey } from "../../../../src/beacon/records/consul-documents.js";
+import { CONTROLLER_NODE, pinKey, skippedNodesKey } from "../../../../src/beacon/records/consul-documents.js";
 import type { RecordDigest } from "../../../../src/beacon/records/record-digest.js";
 import { leaderLockKey } from "../../../../src/features/placement/leader/leader-lock.js";
 import {
@@ -8,6 +9,10 @@ import {
 } from "../../../../src/features/steering/ranks/policies/written-policies.js";
 import { deleteSkippedNodes, storeSkippedNodes } from "../../../../src/features/watchdog/skipped-nodes.js";
 import { Watchdog, type WatchdogDeps } from "../../../../src/features/watchdog/watchdog.js";
+import { encodeLeaderProblem, leaderProblemKey } from "../../../../src/features/placement/leader/leader-problem.js";
+import { storePause } from "../../../../src/features/placement/leader/pause.js";
+import { LeaderWatch, type LeaderWatchDeps } from "../../../../src/features/watchdog/leader-watch.js";
+import { createWatchdogMetrics } from "../../../../src/features/watchdog/metrics.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { manualClock } from "../../../harness/manual-clock.js";
 
@@ -26,30 +31,38 @@ function cluster(sidecars = 3) {
   const nodes = new Map(names.map((name, i) => [name, { keyId: String(i).padStart(16, "0") } as RecordDigest]));
   const world = {
     lock: "free" as "free" | "held" | "unreadable",
+    lockValue: {},
     reads: 0,
     gauge: undefined as unknown,
     dead: new Set<string>(),
   };
   const members = names.map((name) => member(name));
-  const consul: WatchdogDeps["consul"] = {
+  const consul: WatchdogDeps["consul"] & LeaderWatchDeps["consul"] = {
     kvGet: async (key) => {
       world.reads += 1;
       if (world.lock === "unreadable") throw new ConsulError("no-leader", "kv.get", "no leader");
       const read = await kv.kvGet(key);
       if (key !== leaderLockKey("dc2") || world.lock === "free") return read;
-      return { ...read, value: { key, value: new Uint8Array(), modifyIndex: "1", session: "s" } };
+      return {
+        ...read,
+        value: { key, value: Buffer.from(JSON.stringify(world.lockValue)), modifyIndex: "1", session: "s" },
+      };
     },
     kvKeys: (prefix) => ((world.reads += 1), kv.kvKeys(prefix)),
     kvPut: () => Promise.reject(new Error("the watchdog must not write")),
     kvDelete: () => Promise.reject(new Error("the watchdog must not write")),
   };
+  const registry = new Registry();
+  const metrics = createWatchdogMetrics(registry);
+  metrics.placementLockHeld.set = (value) => void (world.gauge = value);
+  const samples = async () => (await registry.metrics()).match(/^hypercore.*/gm) ?? [];
   const watchdogOn = (node: string) =>
     new Watchdog({
       consul,
-      clock,
       self: { nodeRef: { node, datacenter: "dc2" } },
       peerRecords: { nodes, members, isAlive: (name) => !world.dead.has(name) },
-      metrics: { placementLockHeld: { set: (value: unknown) => (world.gauge = value) } as never },
+      leader: new LeaderWatch({ consul, clock, metrics }),
+      evictions: { sidecars: [], update: async () => {} },
     });
   const watchdog = watchdogOn("n0");
   const runFor = async (seconds: number) => {
@@ -59,7 +72,7 @@ function cluster(sidecars = 3) {
   };
   const writeRanks = async (entry = "near-pg") =>
     (await readWrittenPolicies(kv, "dc2", signal)).store(["near-pg"], [entry]);
-  return { kv, clock, world, names, members, watchdogOn, runFor, writeRanks };
+  return { kv, clock, world, names, members, watchdogOn, runFor, writeRanks, samples };
 }
 
 describe("Watchdog", () => {
@@ -96,13 +109,58 @@ describe("Watchdog", () => {
     expect([await runFor(10), world.gauge]).toEqual([{}, undefined]);
   });
 
-  test("causes five reads in a round of 1,000 sidecars, also after the first five have died", async () => {
+  test("reports the stored reason for a free lock, in a form that a record can hold", async () => {
+    const { kv, runFor, writeRanks } = cluster();
+    await writeRanks();
+    const problem = { host: "n1", isController: true, isRefused: false, error: "no\nanswer" };
+    await kv.kvPut(leaderProblemKey("dc2"), encodeLeaderProblem(problem));
+    expect((await runFor(40)).leaderProblem).toEqual({ ...problem, error: "no\ufffdanswer" });
+  });
+
+  test("reports a pause until it ends, and as unconfirmed once a leader of release 0.8 has taken over", async () => {
+    const { kv, world, runFor } = cluster();
+    const untilMs = 100_000;
+    await storePause(kv, "dc2", untilMs);
+    Object.assign(world, { lock: "held", lockValue: { pausedUntilMs: untilMs } });
+    expect(await runFor(10)).toEqual({ pause: { untilMs, isConfirmed: true } });
+    world.lockValue = { node: CONTROLLER_NODE };
+    expect(await runFor(10)).toEqual({ pause: { untilMs, isConfirmed: true } });
+    expect(await runFor(10)).toEqual({ pause: { untilMs, isConfirmed: false } });
+    expect(await runFor(80)).toEqual({});
+  });
+
+  test.each([{ lock: "free" }, { lock: "unreadable" }, { lockValue: { node: "n1", ranks: [{ policy: "near-pg" }] } }])(
+    "exports the gauges of a leading controller, until %j",
+    async (change) => {
+      const { world, runFor, samples } = cluster();
+      world.lock = "held";
+      world.lockValue = {
+        node: CONTROLLER_NODE,
+        ranks: [{ policy: "near-pg", problem: "no instance" }],
+        down: [{ id: "ibrl-1", name: "web", reason: "exit 1", sinceMs: 0 }],
+        stuck: { "moved-too-often": 1, "may-live": 0, "no-node": 0 },
+      };
+      await runFor(80);
+      expect(await samples()).toEqual(
+        expect.arrayContaining([
+          'hypercore_ibrl_ranks_current{policy="near-pg"} 0',
+          'hypercore_ibrl_workload_down_seconds{id="ibrl-1",workload="web",reason="exit 1"} 70',
+          'hypercore_ibrl_workloads_stuck{state="moved-too-often"} 1',
+        ]),
+      );
+      Object.assign(world, change);
+      await runFor(10);
+      expect(await samples()).toEqual([]);
+    },
+  );
+
+  test("lets five of 1,000 sidecars read the lock and the pause, also after the first five have died", async () => {
     const { world, names, watchdogOn } = cluster(1_000);
     world.lock = "held";
     for (const dead of [[], names.slice(0, 5)]) {
       Object.assign(world, { reads: 0, dead: new Set(dead) });
       for (const name of names.slice(dead.length)) await watchdogOn(name).check(signal);
-      expect(world.reads).toBe(5);
+      expect(world.reads).toBe(5 * 2);
     }
   });
 

@@ -128,7 +128,7 @@ describe("nodeStates", () => {
       { text: "sidecar down 1 min", tone: "bad" },
       { text: "unhealthy 1 min", tone: "wait" },
       { text: "maintenance", tone: "wait" },
-      { text: "no-sidecar", tone: "wait" },
+      { text: "no-sidecar", tone: "neutral" },
       { text: "pin-conflict, sidecar down 1 min", tone: "bad" },
     ]);
   });

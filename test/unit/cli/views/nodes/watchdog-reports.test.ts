@@ -1,6 +1,7 @@
 import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeState } from "../../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
+import { nodeStates } from "../../../../../src/cli/views/nodes/node-state.js";
 import { statusLineOf } from "../../../../../src/cli/views/nodes/status-line.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";
 import { NOW_MS, verifiedState } from "../../../../harness/records.js";
@@ -11,7 +12,14 @@ function statusWith(report: Partial<NodeState>, view: Partial<NodeView> = {}, ..
   const state = verifiedState({ node: "web-1", ...report });
   const nodes = [fullView({ name: "web-1", view: { state, ...view } }), ...others];
   const verdict = clusterHealthOf({ nodes, silent: [], nowMs: NOW_MS });
-  return { ...statusLineOf(verdict, NOW_MS), level: verdict.level, faults: verdict.faults };
+  return {
+    ...statusLineOf(verdict, NOW_MS),
+    level: verdict.level,
+    faults: verdict.faults,
+    tones: nodeStates(nodes, NOW_MS, verdict)
+      .slice(1)
+      .map(({ tone }) => tone),
+  };
 }
 
 describe("the status line with a watchdog's report", () => {
@@ -23,6 +31,44 @@ describe("the status line with a watchdog's report", () => {
       level: "degraded",
       faults: [],
     });
+  });
+
+  test.each([
+    {
+      isController: true,
+      isRefused: true,
+      reason: "token of the controller on db-1 was revoked",
+      fix: "hypercore install",
+    },
+    { isController: false, isRefused: true, reason: "token of the placer on db-1 was revoked", fix: "NOMAD_TOKEN" },
+    {
+      isController: true,
+      isRefused: false,
+      reason: "controller on db-1 could not read Nomad",
+      fix: "nomad node status",
+    },
+  ])("says that the $reason", ({ reason, fix, ...problem }) => {
+    const { proof, advice } = statusWith({ leaderProblem: { host: "db-1", error: "no", ...problem }, ...NO_LEADER });
+    expect(proof).toContain(reason);
+    expect(advice).toContain(fix);
+  });
+
+  test("warns of an evicted sidecar, and not of a server that has none", () => {
+    const others = ["db-1", "server"].map((name) => bareView(name, { trust: "no-sidecar" }));
+    expect(statusWith({ evictions: [{ job: "logs", count: 1, first: ["db-1"] }] }, {}, ...others)).toMatchObject({
+      suspect: "Nomad has evicted the sidecar on db-1 for the job logs.",
+      level: "degraded",
+      faults: [],
+      tones: ["wait", "neutral"],
+    });
+  });
+
+  test.each([
+    { isConfirmed: true, words: "Moves are paused until" },
+    { isConfirmed: false, words: "no placement leader has confirmed the pause" },
+  ])("says '$words' until the pause ends", ({ isConfirmed, words }) => {
+    expect(statusWith({ pause: { untilMs: NOW_MS + 60_000, isConfirmed } }).proof).toContain(words);
+    expect(statusWith({ pause: { untilMs: NOW_MS, isConfirmed } })).toEqual(statusWith({}));
   });
 
   test("says so beside a fault too", () => {

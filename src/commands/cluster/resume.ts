@@ -1,0 +1,19 @@
+import { consulFlags, TrustCommand } from "../../cli/command/trust-command.js";
+import { resumeMoves } from "../../cli/sources/ranks/leader.js";
+
+export default class ClusterResume extends TrustCommand {
+  static override summary = "End a pause, so that IBRL moves allocations again.";
+  static override description =
+    "Moves that are due can begin within seconds. If Consul has ACLs, the token needs the policies reader and operator.";
+  static override examples = this.examplesWith("");
+  static override flags = consulFlags;
+
+  async run() {
+    const { flags } = await this.parse(ClusterResume);
+    return this.withConsul(flags.datacenter, async (consul, datacenter) => {
+      const wasPaused = await resumeMoves(consul, datacenter, Date.now());
+      this.log(wasPaused ? "The pause has ended. IBRL moves allocations again." : "Moves were not paused.");
+      return { schemaVersion: 1, datacenter, wasPaused };
+    });
+  }
+}

@@ -1,0 +1,54 @@
+/**
+ * Declares the gauges that only the placement leader can compute. The leader sets them itself. While a controller
+ * leads, the watchdog also sets them on a few sidecars, because Prometheus does not scrape a controller.
+ */
+import type { Gauge, Registry } from "prom-client";
+import { metricFactories } from "../../../runtime/telemetry/metric-factories.js";
+import type { LeaderReport, StuckCounts } from "./leader-report.js";
+
+export const STUCK_STATES: readonly (keyof StuckCounts)[] = ["moved-too-often", "may-live", "no-node"];
+
+const EXPORTERS = "The placement leader exports this metric. While a controller leads, up to five sidecars do too.";
+
+/** All callers with the same registry share the gauges. */
+export function leaderGauges(registry: Registry) {
+  const gaugeBy = (name: string, help: string, ...labels: string[]) =>
+    (registry.getSingleMetric(name) as Gauge | undefined) ??
+    metricFactories(registry).gaugeBy(name, `${help} ${EXPORTERS}`, ...labels);
+  const stuck = gaugeBy(
+    "hypercore_ibrl_workloads_stuck",
+    "Number of workloads that need to move but cannot, by state. With moved-too-often, the workload keeps " +
+      "failing and needs an operator. With may-live, its old allocation may still be running, which also needs " +
+      "an operator. With no-node, no node can run the workload.",
+    "state",
+  );
+  const down = gaugeBy(
+    "hypercore_ibrl_workload_down_seconds",
+    "Time for which a placed workload has not run although it should, for the 10 that have been down longest. " +
+      "Without a leader, every sidecar with --enable-placement reports these workloads.",
+    "id",
+    "workload",
+    "reason",
+  );
+  const ranksCurrent = gaugeBy(
+    "hypercore_ibrl_ranks_current",
+    "1 while the ranks of a policy in --nomad-policies are kept up to date, and otherwise 0.",
+    "policy",
+  );
+  return {
+    /** Passing undefined removes the gauge's values. */
+    setStuck: (counts: StuckCounts | undefined) => {
+      stuck.reset();
+      if (counts !== undefined) for (const state of STUCK_STATES) stuck.set({ state }, counts[state]);
+    },
+    setDown: (workloads: NonNullable<LeaderReport["down"]>, nowMs: number) => {
+      down.reset();
+      for (const { id, name, reason, sinceMs } of workloads)
+        down.set({ id, workload: name, reason }, (nowMs - sinceMs) / 1_000);
+    },
+    setRanksCurrent: (byPolicy: ReadonlyMap<string, boolean>) => {
+      ranksCurrent.reset();
+      for (const [policy, isCurrent] of byPolicy) ranksCurrent.set({ policy }, Number(isCurrent));
+    },
+  };
+}
