@@ -18,6 +18,7 @@ const SUITES = [
   { name: "secured", command: test(...SECURED_TESTS), env: { HYPERCORE_TEST_SECURED: "1" } },
   // `npm test` runs only a sample of the longest simulations and property tests.
   { name: "simulations", command: test("test/unit") },
+  { name: "controller-runs", command: long("controller-runs") },
   // These suites take clusters through all states, and through an update from release 0.1. They need root and nftables.
   { name: "states", command: long("lab-states", "lab-blame") },
   { name: "releases", command: long("lab-releases") },

@@ -68,7 +68,7 @@ export async function runController(
   await core.run([createControllerMembership(core), ...createPlacementFeatures(core, placementConfig)]);
 }
 
-function createPlacementFeatures(core: Core, config: PlacementConfig): Feature[] {
+export function createPlacementFeatures(core: Core, config: PlacementConfig): Feature[] {
   const placement = createPlacement(core, config, {
     rankStatus: () => steering.rankStatus(),
     rankedJob: (...query) => steering.rankedJob(...query),

@@ -99,6 +99,9 @@ export async function sendRequest<T>(
   }
 }
 
+/** A simulation implements this, so that its responses pass through the clients' decoders. */
+export type HttpClient = Pick<AgentHttp, keyof AgentHttp>;
+
 export class AgentHttp {
   /** The address contains no secret, so it can be logged. */
   readonly address: string;

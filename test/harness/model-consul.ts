@@ -1,18 +1,20 @@
 /**
  * Models a Consul cluster for thousands of sidecars in virtual time: one Raft log, blocking queries, streaming to local
- * agents, and gossip. It counts the writes and bytes of the servers, and has no ACLs or server failures.
+ * agents, gossip and locks. It counts the writes and bytes of the servers, and has no ACLs or server failures.
  * The response sizes were measured on Consul 1.16.1. bench/simulate-cluster.ts compares the model with real clusters.
  */
 import {
   type BlockingOptions,
   type ConsulApi,
   ConsulError,
+  type ConsulSessions,
   type KvEntry,
   type KvOperation,
   type Member,
   type ReadResult,
   type ServiceInstance,
   type ServiceRegistration,
+  type SessionSpec,
   type UserEvent,
 } from "../../src/agents/consul/api.js";
 import { childController } from "../../src/runtime/child-signal.js";
@@ -42,6 +44,13 @@ const MAX_RESPONSE_BYTES = 32 * 1024 * 1024;
 interface Entry {
   value: Uint8Array;
   index: number;
+  /** This session holds the key's lock. */
+  session?: string | undefined;
+}
+
+interface Session extends SessionSpec {
+  agent: Agent;
+  renewedAtMs: number;
 }
 
 interface Instance extends ServiceInstance {
@@ -80,6 +89,9 @@ export class ModelConsul {
   /** The map holds the waiting blocking queries, keyed by KV key or prefix. Queries for the service use the key "". */
   readonly #waiting = new Map<string, Set<() => void>>();
   readonly #events: UserEvent[] = [];
+  readonly #sessions = new Map<string, Session>();
+  /** The map has the keys that were deleted with their session, and the end of each lock delay. */
+  readonly #endedLocks = new Map<string, { index: number; freeAtMs: number }>();
 
   /** The first node is the only server. */
   constructor(
@@ -193,7 +205,8 @@ export class ModelConsul {
       },
       nodeEntry: () => Promise.reject(new Error("only a sidecar in a Nomad job asks this")),
       nodeChecks: async () => [],
-      failedNodes: async () => {
+      failedNodes: async ({ index, waitMs = 60_000, signal }: BlockingOptions = {}) => {
+        if (index !== undefined) await this.time.sleep(waitMs, signal);
         sent(0);
         return read([], this.#index);
       },
@@ -204,7 +217,7 @@ export class ModelConsul {
       },
 
       kvGet: async (key, { index, waitMs = 60_000, signal } = {}) => {
-        if (index !== undefined && (this.#get(key)?.index ?? 0) <= Number(index))
+        if (index !== undefined && ((this.#get(key) ?? this.#endedLocks.get(key))?.index ?? 0) <= Number(index))
           await this.#waitForChange(key, waitMs, signal);
         const entry = this.#get(key);
         sent(entry === undefined ? 0 : bytesOf([entryOf(key, entry)]));
@@ -277,6 +290,52 @@ export class ModelConsul {
     };
   }
 
+  /** Returns one agent's calls for sessions. A session expires only in `expireSessions()`. */
+  sessions(agent: Agent): Omit<ConsulSessions, "registerNode"> {
+    return {
+      createSession: async (spec) => {
+        const id = `session-${this.#write()}`;
+        this.#sessions.set(id, { agent, renewedAtMs: this.time.monoMs(), ...spec });
+        return id;
+      },
+      renewSession: async (id) => {
+        const session = this.#sessions.get(id);
+        if (session !== undefined) session.renewedAtMs = this.time.monoMs();
+        return session !== undefined;
+      },
+      destroySession: async (id) => this.#endSession(id),
+      acquireLock: async (key, session, value) => {
+        if (!this.#sessions.has(session)) throw new ConsulError("server", "kv.acquire", `invalid session "${session}"`);
+        const isDelayed = this.time.monoMs() < (this.#endedLocks.get(key)?.freeAtMs ?? 0);
+        if (isDelayed || (this.#get(key)?.session ?? session) !== session) return false;
+        this.#put(key, value, this.#write(), session);
+        return true;
+      },
+    };
+  }
+
+  /** Consul ends a session after twice its TTL. That is a Raft write, so it waits during an outage. */
+  expireSessions(): void {
+    for (const [id, { renewedAtMs, ttlMs }] of this.#sessions)
+      if (this.time.monoMs() - renewedAtMs >= 2 * ttlMs) this.#endSession(id);
+  }
+
+  /** Returns the agent through which the holder of the lock has created its session. */
+  lockHolder(key: string): Agent | undefined {
+    return this.#sessions.get(this.#get(key)?.session ?? "")?.agent;
+  }
+
+  #endSession(id: string): void {
+    const freeAtMs = this.time.monoMs() + (this.#sessions.get(id)?.lockDelayMs ?? 0);
+    const index = this.#write();
+    this.#sessions.delete(id);
+    for (const [key, { session }] of this.#entriesUnder("")) {
+      if (session !== id) continue;
+      this.#endedLocks.set(key, { index, freeAtMs });
+      this.#delete(key, index);
+    }
+  }
+
   #get(key: string): Entry | undefined {
     return this.#kv.get(nodePrefixOf(key))?.get(key);
   }
@@ -328,9 +387,9 @@ export class ModelConsul {
     return (this.#index += 1);
   }
 
-  #put(key: string, value: string | Uint8Array, index: number): void {
+  #put(key: string, value: string | Uint8Array, index: number, session = this.#get(key)?.session): void {
     const folder = this.#kv.get(nodePrefixOf(key)) ?? new Map<string, Entry>();
-    this.#kv.set(nodePrefixOf(key), folder.set(key, { value: Uint8Array.from(Buffer.from(value)), index }));
+    this.#kv.set(nodePrefixOf(key), folder.set(key, { value: Uint8Array.from(Buffer.from(value)), index, session }));
     this.#changedKey(key, index);
   }
 
@@ -383,6 +442,6 @@ function throwIfTooLarge(maxBytes: number, bytes: number, operation: string): vo
     throw new ConsulError("too-large", operation, `${operation}: an answer of more than ${String(maxBytes)} bytes`);
 }
 
-function entryOf(key: string, { value, index }: Entry): KvEntry {
-  return { key, value, modifyIndex: String(index) };
+function entryOf(key: string, { value, index, session }: Entry): KvEntry {
+  return { key, value, modifyIndex: String(index), ...(session !== undefined && { session }) };
 }

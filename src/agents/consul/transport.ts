@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import Consul from "consul";
-import { AgentHttp, type HttpCall, type HttpResponse } from "../http.js";
+import { AgentHttp, type HttpCall, type HttpClient, type HttpResponse } from "../http.js";
 import { decodeEntries, type OnSkipped, parseJsonBody, ShapeError, type SkippedEntry } from "../json.js";
 import { type BlockingOptions, ConsulError, type ReadResult } from "./api.js";
 import type { ConsulSettings } from "./settings.js";
@@ -81,11 +81,12 @@ export interface ConnectOptions {
    * backoff.
    */
   retriesRateLimit?: boolean;
+  http?: HttpClient;
 }
 
 export class Transport {
   readonly requestBuilder = new RequestBuilder();
-  readonly #http: AgentHttp;
+  readonly #http: HttpClient;
   readonly #tokens: TokenSource;
 
   /** Reads the certificate files, and throws SettingsError if one cannot be used. */
@@ -94,7 +95,7 @@ export class Transport {
     private readonly options: ConnectOptions,
   ) {
     const { address, tls, token, tokenFile, basicAuth } = settings;
-    this.#http = new AgentHttp({ agent: "Consul", ErrorType: ConsulError, address, tls, basicAuth });
+    this.#http = options.http ?? new AgentHttp({ agent: "Consul", ErrorType: ConsulError, address, tls, basicAuth });
     this.#tokens = new TokenSource(token, tokenFile);
   }
 

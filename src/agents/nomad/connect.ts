@@ -2,6 +2,7 @@
  * Implements the client for the parts of Nomad's HTTP API that this project uses. It is tested with Nomad 1.6.1 and
  * 1.10.5.
  */
+import type { HttpClient } from "../http.js";
 import type { OnSkipped } from "../json.js";
 import { allocationCalls } from "./calls/allocations.js";
 import { evictionCalls } from "./calls/evictions.js";
@@ -26,9 +27,9 @@ const DEFAULT_LIMITS: NomadLimits = { timeoutMs: 5_000, maxBytes: 16 * 1024 * 10
  */
 export function connectNomad(
   settings: NomadSettings,
-  { onSkipped = () => {}, ...given }: Partial<NomadLimits> & { onSkipped?: OnSkipped } = {},
+  { onSkipped = () => {}, http, ...given }: Partial<NomadLimits> & { onSkipped?: OnSkipped; http?: HttpClient } = {},
 ) {
-  const sender = createSender(settings, { ...DEFAULT_LIMITS, ...given }, onSkipped);
+  const sender = createSender(settings, { ...DEFAULT_LIMITS, ...given }, onSkipped, http);
   return {
     ...nodeCalls(sender),
     ...jobCalls(sender),

@@ -31,6 +31,8 @@ export interface Job {
   nodes?: ReadonlySet<number>;
   /** The job's blocks name the policy with this selector. */
   among?: string;
+  /** The allocation is rescheduled, and its predecessors have failed on these clients. */
+  failedOn?: readonly number[];
 }
 
 export interface Client {
@@ -102,6 +104,7 @@ export class Scheduler {
     const parts = [this.config.algorithm === "spread" ? emptiness : 1 - emptiness];
     const collisions = this.copiesOn(client, job);
     if (collisions > 0) parts.push(-(collisions + 1) / job.count);
+    if (job.failedOn?.includes(client)) parts.push(-1);
     if (job.isRanked) {
       const { rank: plain, ranksAmong } = this.clients[client] as Client;
       const rank = (job.among === undefined ? plain : ranksAmong?.get(job.among)) ?? 0;

@@ -1,5 +1,5 @@
 /** Turns a description of a call into an HTTP request, with the client's token, region, namespace and limits. */
-import { AgentHttp } from "../../http.js";
+import { AgentHttp, type HttpClient } from "../../http.js";
 import { type OnSkipped, parseJsonBody } from "../../json.js";
 import { type BlockingCallOptions, type Indexed, type NomadCall, type NomadCallOptions, NomadError } from "../call.js";
 import { decodeIndexHeader, type SkipHandler } from "../decode.js";
@@ -24,8 +24,12 @@ export function withBlockingIndex<T>(of: (value: unknown) => T): ResponseDecoder
   return (value, next) => ({ value: of(value), index: decodeIndexHeader(next) });
 }
 
-export function createSender(settings: NomadSettings, limits: NomadLimits, onSkipped: OnSkipped) {
-  const http = new AgentHttp({ agent: "Nomad", ErrorType: NomadError, ...settings });
+export function createSender(
+  settings: NomadSettings,
+  limits: NomadLimits,
+  onSkipped: OnSkipped,
+  http: HttpClient = new AgentHttp({ agent: "Nomad", ErrorType: NomadError, ...settings }),
+) {
   const httpCall = ({ body, query, stale, ...call }: NomadCall, { token, signal, timeoutMs }: NomadCallOptions) => ({
     ...call,
     signal,

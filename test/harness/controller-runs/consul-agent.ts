@@ -1,0 +1,106 @@
+/**
+ * Connects a controller to the model of Consul, and applies the faults of Consul to each call. The health of services
+ * and nodes is Consul's own JSON, which the real client decodes.
+ */
+import { ConsulError } from "../../../src/agents/consul/api.js";
+import { connectConsul, type ConsulConnection } from "../../../src/agents/consul/connect.js";
+import { consulSettingsFrom } from "../../../src/agents/consul/settings.js";
+import type { HttpCall } from "../../../src/agents/http.js";
+import { CHECK_NAME } from "./nomad-json.js";
+import type { Process } from "./process.js";
+import type { World } from "./world.js";
+
+const WRITE_TIMEOUT_MS = 10_000;
+/** A slow write just meets its timeout. */
+const SLOW_WRITE_MS = 9_000;
+const SERF_CHECK = { CheckID: "serfHealth", Name: "Serf Health Status", Status: "passing", ServiceID: "" };
+
+type Call<Args extends unknown[], Result> = (...args: Args) => Promise<Result>;
+
+/** `onPut` runs when Consul has applied a write to KV, and before the controller has the response. */
+export function connectModelConsul(process: Process, onPut: (key: string) => void): ConsulConnection {
+  const { world, node, signal } = process;
+  const { consul, faults, time } = world;
+  const agent = consul.agents[node] as (typeof consul.agents)[number];
+  const api = { ...consul.api(agent), ...consul.sessions(agent) };
+
+  function throwIfUnavailable({ needsLeader = true } = {}): void {
+    if (signal.aborted) throw new ConsulError("aborted", "call", "aborted");
+    if (faults.has("revoked Consul token"))
+      throw new ConsulError("permission", "call", "ACL not found", { status: 403 });
+    if (needsLeader && faults.has("no Consul leader")) throw new ConsulError("no-leader", "call", "No cluster leader");
+  }
+  function read<Args extends unknown[], Result>(call: Call<Args, Result>, needsLeader = true): Call<Args, Result> {
+    return async (...args) => {
+      try {
+        throwIfUnavailable({ needsLeader });
+        return await call(...args);
+      } finally {
+        await process.whenRunning();
+      }
+    };
+  }
+  function write<Args extends unknown[], Result>(call: Call<Args, Result>): Call<Args, Result> {
+    return read(async (...args) => {
+      if (faults.has("refused writes")) {
+        await time.sleep(WRITE_TIMEOUT_MS, signal);
+        throw new ConsulError("timeout", "write", "no complete answer");
+      }
+      if (faults.has("slow writes")) await time.sleep(SLOW_WRITE_MS, signal);
+      return call(...args);
+    });
+  }
+
+  const http = process.httpClient((call) => {
+    throwIfUnavailable();
+    return respond(world, call);
+  });
+  return {
+    ...connectConsul(consulSettingsFrom({}), { http }),
+    self: read(async () => ({ hasAcls: true as const, ...(await api.self()) }), false),
+    deniedWrites: read(async () => []),
+    nodes: read(api.nodes),
+    failedNodes: read(api.failedNodes),
+    kvGet: read(api.kvGet),
+    kvList: read(api.kvList),
+    kvKeys: read(api.kvKeys),
+    // Consul's leader renews a session in its memory, without a write.
+    renewSession: read(api.renewSession),
+    kvPut: write((key, value, options) => api.kvPut(key, value, options).finally(() => onPut(key))),
+    kvDelete: write(api.kvDelete),
+    kvTxn: write(api.kvTxn),
+    createSession: write(api.createSession),
+    destroySession: write(api.destroySession),
+    acquireLock: write(api.acquireLock),
+  };
+}
+
+function respond(world: World, { path }: HttpCall): unknown {
+  const name = path.slice(path.lastIndexOf("/") + 1);
+  if (path === `/v1/catalog/node/${name}`) return { Node: nodeJson(name) };
+  if (path === `/v1/health/node/${name}`) return nodeChecksJson(world, name);
+  if (path !== `/v1/health/service/${name}`) throw new Error(`The model of Consul lacks ${path}`);
+  const Service = { ID: "db", Service: "db", Address: "", Port: 5_432, Tags: [], Meta: {} };
+  return name === "db" ? [{ Node: nodeJson(`node-${world.database + 1}`), Service, Checks: [SERF_CHECK] }] : [];
+}
+
+function nodeJson(name: string) {
+  return { ID: "", Node: name, Datacenter: "dc1", Address: `${name}.invalid`, Meta: null, ModifyIndex: 1 };
+}
+
+/** Nomad removes a task's checks while the task is down. Consul omits the checks that a token may not read. */
+function nodeChecksJson({ consul, nomad, faults, timeline }: World, name: string) {
+  const node = consul.agents.findIndex((agent) => agent.name === name);
+  if (node < 0) return [];
+  const checks = nomad.allocations
+    .filter(({ placed }) => placed.client === node && placed.job.checks === "consul")
+    .filter(({ isLive, mainTask }) => isLive && mainTask.isRunning && !faults.has("hidden checks"))
+    .map((one) => ({
+      CheckID: `_nomad-check-${one.placed.id.slice(0, 8)}`,
+      Name: CHECK_NAME,
+      Status: one.passesCheck(timeline.nowMs) ? "passing" : "critical",
+      ServiceID: `_nomad-task-${one.placed.id}-main-${one.placed.job.id}-http`,
+      ServiceName: one.placed.job.id,
+    }));
+  return [SERF_CHECK, ...checks].map((check) => ({ Node: name, ...check }));
+}

@@ -1,0 +1,94 @@
+/**
+ * Begins and ends the faults of a scenario, and the actions of its users. This file chooses the victims. The models
+ * ask ActiveFaults what applies to them.
+ */
+import { pick, type Random, seededRandom, shuffled } from "../seeded-random.js";
+import type { Victim } from "./active-faults.js";
+import type { Controller } from "./controller.js";
+import { type Fault, MAX_COUNT } from "./generate.js";
+import type { ModelJob } from "./model-nomad.js";
+import type { World } from "./world.js";
+
+interface Effect {
+  victims?: readonly Victim[];
+  /** The timeline names the victims with this text. */
+  text?: string;
+  undo?: () => void;
+}
+
+export function beginFault(fault: Fault, world: World, controllers: readonly Controller[]): void {
+  const { faults, time, timeline } = world;
+  const { victims = [], text, undo } = apply(fault, world, controllers);
+  const title = text === undefined ? fault.kind : `${fault.kind}: ${text}`;
+  const end = faults.begin(fault.kind, victims);
+  timeline.add("FAULT", fault.forMs === undefined ? `${title}, for good` : title);
+  if (fault.forMs === undefined) return;
+  time.after(fault.forMs, () => {
+    timeline.add("FAULT ENDS", title);
+    end();
+    undo?.();
+  });
+}
+
+function apply({ kind, seed, atMs, forMs = 0 }: Fault, world: World, controllers: readonly Controller[]): Effect {
+  const { nomad } = world;
+  const random = seededRandom(seed);
+  const job = pick(nomad.jobs, random);
+  const client = pick(nomad.clients, random);
+  const leader = controllers.find(({ node }) => node === world.leader) ?? pick(controllers, random);
+  switch (kind) {
+    case "failing checks":
+      return someAllocations(
+        nomad.jobs.filter(({ spec }) => spec.checks !== "none"),
+        world,
+        random,
+      );
+    case "crashing tasks":
+      return someAllocations(nomad.jobs, world, random);
+    case "nothing starts on a node":
+      return onNode(random() < 0.5 ? world.database : client.index);
+    case "lossy node":
+      return onNode(client.index);
+    case "dead Nomad agent":
+      return onNode(random() < 0.8 ? leader.node : client.index);
+    case "paused leader": {
+      const pause = () => leader.process?.pauseUntil(atMs + forMs);
+      if (random() < 0.3) pause();
+      else leader.onLedgerWrite = () => random() < 0.5 && pause();
+      return { undo: () => (leader.onLedgerWrite = undefined), ...onNode(leader.node) };
+    }
+    case "killed leader":
+      leader.process?.kill();
+      return { undo: () => leader.start(), ...onNode(leader.node) };
+    case "deployment":
+      job.version += 1;
+      return { text: job.spec.id };
+    case "broken deployment":
+      job.version += 1;
+      job.brokenVersions.add(job.version);
+      return { text: job.spec.id, undo: () => (job.version += 1) };
+    case "scaling": {
+      // With `distinct_hosts`, the group must still fit beside a dead client.
+      const maxCount = job.spec.hasDistinctHosts ? nomad.clients.length - 1 : MAX_COUNT;
+      nomad.scale(job, 1 + Math.floor(maxCount * random()));
+      return { text: `${job.spec.id} to ${job.count}` };
+    }
+    case "drain":
+      nomad.changeClient(client, { isDraining: true, isEligible: false, lastDrainAtMs: atMs });
+      return {
+        undo: () => nomad.changeClient(client, { isDraining: false, isEligible: true }),
+        ...onNode(client.index),
+      };
+    default:
+      return {};
+  }
+}
+
+function onNode(node: number): Effect {
+  return { victims: [node], text: `node-${node + 1}` };
+}
+
+function someAllocations(jobs: readonly ModelJob[], { nomad }: World, random: Random): Effect {
+  const victims = jobs.flatMap((job) => shuffled(nomad.live(job), random).slice(0, pick([0, 1, 1, 2], random)));
+  return { victims, text: victims.map(({ label }) => label).join(", ") || "none" };
+}

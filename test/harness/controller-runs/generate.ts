@@ -1,0 +1,158 @@
+/** Generates the scenario of a run: a small cluster, its jobs, and what happens to them. A seed always gives the same. */
+import type { SchedulerConfig } from "../generated-clusters/scheduler.js";
+import { pick, type Random, seededRandom, shuffled } from "../seeded-random.js";
+
+export const MINUTE_MS = 60_000;
+export const MAX_COUNT = 5;
+/** A job that starts this slowly misses the deadline of Nomad's default `migrate` block. */
+export const SLOWEST_START_MS = 6 * MINUTE_MS;
+export const LONGEST_MIN_HEALTHY_TIME_MS = 2 * MINUTE_MS;
+/** By this time, the controllers have ranked the clients. */
+export const JOBS_START_AT_MS = MINUTE_MS;
+const FIRST_FAILOVER_AT_MS = 4 * MINUTE_MS;
+
+export interface JobSpec {
+  id: string;
+  namespace: string;
+  count: number;
+  /** The value of ibrl_min_healthy. */
+  minHealthy: number | undefined;
+  followsRanks: boolean;
+  leavesBadHosts: boolean;
+  hasDistinctHosts: boolean;
+  checks: "consul" | "nomad" | "none";
+  /** The group also has a sidecar task, a prestart task and a poststop task. */
+  hasOtherTasks: boolean;
+  /** The main task serves this long after its start. */
+  startupMs: number;
+  minHealthyTimeMs: number;
+  /** The `mode` of the `restart` block. */
+  restartMode: "fail" | "delay";
+}
+
+const ALLOCATION_FAULTS = [
+  "failing checks",
+  "crashing tasks",
+  "nothing starts on a node",
+  "nothing starts anywhere",
+] as const;
+const FAULT_KINDS = [
+  ...ALLOCATION_FAULTS,
+  "new allocations fail their checks",
+  "new allocations crash",
+  "lossy node",
+  "refused writes",
+  "slow writes",
+  "no Consul leader",
+  "no Nomad leader",
+  "dead Nomad agent",
+  "revoked Consul token",
+  "revoked Nomad token",
+  "hidden checks",
+  "paused leader",
+  "killed leader",
+  "deployment",
+  "broken deployment",
+  "scaling",
+  "drain",
+] as const;
+export type FaultKind = (typeof FAULT_KINDS)[number];
+
+export interface Fault {
+  kind: FaultKind;
+  atMs: number;
+  /** A fault without an end stays during the recovery. */
+  forMs: number | undefined;
+  /** This seed chooses the fault's victims when it begins. */
+  seed: number;
+}
+
+export interface Scenario extends SchedulerConfig {
+  seed: number;
+  /** The nodes take turns in two zones. The database begins on the first node. */
+  nodes: number;
+  eligibility: "on" | "off";
+  jobs: readonly JobSpec[];
+  failovers: readonly { atMs: number; node: number }[];
+  faults: readonly Fault[];
+  /** Nothing begins or ends after this time. */
+  quietAtMs: number;
+}
+
+export const zoneOf = (node: number): number => node % 2;
+
+export function generateScenario(seed: number): Scenario {
+  const random = seededRandom(seed);
+  const nodes = pick([4, 5, 6, 6], random);
+  const jobs = Array.from({ length: pick([2, 3, 4, 5, 7], random) }, (_, i) => drawJob(`job-${i + 1}`, random));
+  const times = [FIRST_FAILOVER_AT_MS + between(0, 30_000, random)];
+  for (let more = pick([0, 0, 1, 1, 2, 3], random); more > 0; more--)
+    times.push(Math.max(...times) + between(30_000, 9 * MINUTE_MS, random));
+  const faults = drawFaults(times, random);
+  const quietAtMs = Math.max(...times, ...faults.map(({ atMs, forMs = 0 }) => atMs + forMs)) + 1_000;
+  // A last failover gives work to a controller that has stalled. It also erases the count of moves, which can hide a bug.
+  if (random() < 0.5) times.push(quietAtMs);
+  const nodesIn = (zone: number) => [...Array(nodes).keys()].filter((node) => zoneOf(node) === zone);
+  return {
+    seed,
+    nodes,
+    algorithm: random() < 0.7 ? "binpack" : "spread",
+    countsZeroAffinity: random() < 0.5,
+    eligibility: random() < 0.5 ? "on" : "off",
+    jobs,
+    failovers: times.map((atMs, i) => ({ atMs, node: pick(nodesIn((i + 1) % 2), random) })),
+    faults,
+    quietAtMs,
+  };
+}
+
+function drawJob(id: string, random: Random): JobSpec {
+  const count = pick([1, 1, 2, 2, 3, 3, 3, 4], random);
+  const checks = pick(["consul", "consul", "nomad", "nomad", "none"] as const, random);
+  const startupMs = random() < 0.08 ? SLOWEST_START_MS : between(2_000, 40_000, random);
+  return {
+    id,
+    namespace: pick(["default", "shop"], random),
+    count,
+    minHealthy: random() < (count < 3 ? 0.9 : 0.3) ? count - 1 : undefined,
+    followsRanks: random() < 0.9,
+    leavesBadHosts: random() < 0.5,
+    hasDistinctHosts: count < 4 && random() < 0.25,
+    checks,
+    hasOtherTasks: random() < 0.5,
+    // Without a check, nobody can know that a running task does not serve.
+    startupMs: checks === "none" ? 0 : startupMs,
+    minHealthyTimeMs: pick([10_000, 10_000, 10_000, 30_000, LONGEST_MIN_HEALTHY_TIME_MS], random),
+    restartMode: pick(["fail", "delay"] as const, random),
+  };
+}
+
+/**
+ * The faults begin around the failovers, because the controller stops allocations then. Each run has only some of the
+ * kinds (swarm testing), since outages in every run would leave few stops to judge.
+ */
+function drawFaults(failoversMs: readonly number[], random: Random): Fault[] {
+  const kinds = [
+    pick(ALLOCATION_FAULTS, random),
+    ...shuffled(FAULT_KINDS, random).slice(0, pick([2, 3, 5, 7], random)),
+  ];
+  return [...kinds, pick(kinds, random), pick(kinds, random)]
+    .map((kind, i) => {
+      // The first fault outlasts the wait before a move.
+      const forMs = (i === 0 ? 5 * MINUTE_MS : 0) + between(10_000, pick([1, 8, 15], random) * MINUTE_MS, random);
+      // The cluster must recover without one agent. If the agent always returned, no hand-over would be needed.
+      const isPermanent = kind === "dead Nomad agent" && i < kinds.length && random() < 0.7;
+      return {
+        kind,
+        atMs: pick(failoversMs, random) + between(-30_000, i === 0 ? 70_000 : 150_000, random),
+        forMs: isPermanent ? undefined : forMs,
+        seed: Math.floor(2 ** 32 * random()),
+      };
+    })
+    .sort((a, b) => a.atMs - b.atMs);
+}
+
+/** Returns whole seconds, so that the timers of a run share few wake-ups. */
+function between(minMs: number, maxMs: number, random: Random): number {
+  return 1_000 * Math.round((minMs + (maxMs - minMs) * random()) / 1_000);
+}

@@ -1,0 +1,104 @@
+/** Plays a scenario with two controllers in virtual time, until the cluster has recovered or the time for that is up. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { ledgerKey } from "../../../src/features/placement/leader/ledger-key.js";
+import { Controller } from "./controller.js";
+import { beginFault } from "./faults.js";
+import { JOBS_START_AT_MS, MINUTE_MS, type Scenario } from "./generate.js";
+import { failureTimeOf } from "./properties/harm.js";
+import { Judge } from "./properties/judge.js";
+import { Recovery } from "./properties/recovery.js";
+import { World } from "./world.js";
+
+const TICK_MS = 1_000;
+const RECOVERY_CHECK_INTERVAL_MS = 10_000;
+/** A recovery counts once it has lasted for longer than a change of rank takes. */
+const STABLE_FOR_MS = 2 * MINUTE_MS;
+
+export type Run = Awaited<ReturnType<typeof playScenario>>;
+
+/** Rejects if a controller crashes, or makes a call that the models lack. */
+export async function playScenario(scenario: Scenario) {
+  const world = new World(scenario);
+  const judge = new Judge(world);
+  world.onStop = (allocation) => judge.judgeStop(allocation);
+  const directory = mkdtempSync(join(tmpdir(), "controller-run-"));
+  const controllers = [0, 1].map((node) => new Controller(world, node, join(directory, String(node))));
+  try {
+    schedule(world, controllers);
+    startTicking(world, judge);
+    for (const controller of controllers) controller.start();
+    await pass(world, scenario.quietAtMs);
+    const recoveryMs = await awaitRecovery(world, judge);
+    return {
+      violations: judge.violations,
+      timeline: world.timeline.lines,
+      stops: judge.stops.length,
+      failedMoves: judge.stops.filter((stop) => failureTimeOf(stop) !== undefined).length,
+      maxOpenMoves: judge.maxOpenMoves,
+      /** The time is undefined if the cluster has not recovered. */
+      recoveryMs,
+    };
+  } finally {
+    for (const { process } of controllers) process?.kill();
+    await world.time.pass(0);
+    rmSync(directory, { recursive: true });
+  }
+}
+
+function schedule(world: World, controllers: readonly Controller[]): void {
+  const { scenario, time, timeline, nomad } = world;
+  const { jobs, faults, failovers, ...cluster } = scenario;
+  for (const part of [cluster, ...jobs]) timeline.add("scenario", JSON.stringify(part));
+  for (const job of jobs) time.after(JOBS_START_AT_MS, () => nomad.register(job));
+  for (const fault of faults) time.after(fault.atMs, () => beginFault(fault, world, controllers));
+  for (const { atMs, node } of failovers)
+    time.after(atMs, () => {
+      world.database = node;
+      timeline.add("FAILOVER", `the database is on node-${node + 1}`);
+    });
+}
+
+function startTicking(world: World, judge: Judge): void {
+  let lastState = "";
+  const tick = () => {
+    world.advance();
+    judge.observe();
+    const { nomad, leader } = world;
+    const ranks = nomad.clients.map(({ index }) => nomad.rankOf(index) ?? "-").join(" ");
+    const state = `ranks ${ranks}, ${leader === undefined ? "nobody" : `controller-${leader + 1}`} has the lock`;
+    if (state !== lastState) world.timeline.add("cluster", state);
+    lastState = state;
+    world.time.after(TICK_MS, tick);
+  };
+  tick();
+}
+
+async function awaitRecovery(world: World, judge: Judge): Promise<number | undefined> {
+  const recovery = new Recovery(world);
+  let recoveryMs = 0;
+  for (let passedMs = 0; passedMs - recoveryMs < STABLE_FOR_MS; passedMs += RECOVERY_CHECK_INTERVAL_MS) {
+    const open = recovery.unrecovered();
+    if (open.length > 0) recoveryMs = passedMs + RECOVERY_CHECK_INTERVAL_MS;
+    if (recoveryMs > recovery.limitMs) {
+      judge.report("recovery", open.join(", "));
+      await showLedger(world);
+      return undefined;
+    }
+    await pass(world, RECOVERY_CHECK_INTERVAL_MS);
+  }
+  return recoveryMs;
+}
+
+/** The ledger has the leader's reason for each allocation that stays. */
+async function showLedger({ consul, timeline }: World): Promise<void> {
+  const [agent] = consul.agents;
+  const entry = agent && (await consul.api(agent).kvGet(ledgerKey("dc1"))).value;
+  timeline.add("ledger", Buffer.from(entry?.value ?? []).toString());
+}
+
+async function pass({ time, errors }: World, ms: number): Promise<void> {
+  await time.pass(ms);
+  if (errors.length > 0) throw errors[0];
+}

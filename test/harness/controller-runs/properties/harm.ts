@@ -1,0 +1,55 @@
+/**
+ * Bounded harm: after a move whose replacement does not serve, at most four more allocations are stopped for a rank
+ * without a serving replacement, each in another group. A replacement's failure also pauses the moves.
+ */
+import type { Allocation } from "../allocation.js";
+import { MINUTE_MS } from "../generate.js";
+import type { World } from "../world.js";
+import type { Stop } from "./safety.js";
+
+const MAX_OPEN_MOVES = 5;
+/** The leader waits this long for a replacement. */
+const MOVE_OPEN_FOR_MS = 60 * MINUTE_MS;
+/** The leader looks for failed allocations every 30 s, in rounds of up to 10 s. */
+const FAILURE_NOTICED_AFTER_MS = 40_000;
+const PAUSE_MS = 5 * MINUTE_MS;
+
+/** Returns when the stop's replacement failed, unless it had served before. */
+export function failureTimeOf({ allocation }: Stop): number | undefined {
+  const { firstExitAtMs, firstServedAtMs = Infinity } = allocation.next ?? {};
+  return firstExitAtMs !== undefined && firstExitAtMs < firstServedAtMs ? firstExitAtMs : undefined;
+}
+
+/** Returns the stops of the last hour for which no replacement has served, and whose group still needs one. */
+export function openMoves(stops: readonly Stop[], { nomad, timeline }: World): Stop[] {
+  const lacksReplacement = (one: Allocation): boolean => {
+    if (one.next === undefined) return nomad.jobOf(one).newest.includes(one);
+    return one.next.firstServedAtMs === undefined && lacksReplacement(one.next);
+  };
+  return stops.filter(
+    ({ allocation, atMs }) => timeline.nowMs - atMs < MOVE_OPEN_FOR_MS && lacksReplacement(allocation),
+  );
+}
+
+export function harmViolation(
+  { allocation, atMs, isForRank }: Stop,
+  earlier: readonly Stop[],
+  world: World,
+): string | undefined {
+  const open = openMoves(earlier, world);
+  const failedForMs = (stop: Stop) => atMs - (failureTimeOf(stop) ?? atMs);
+  const failed = earlier.filter((stop) => failedForMs(stop) > FAILURE_NOTICED_AFTER_MS);
+  const stopped = `${allocation.label} is stopped`;
+
+  const unreplaced = failed.find((stop) => open.includes(stop));
+  if (unreplaced !== undefined && world.nomad.jobOf(allocation).count === 1)
+    return `the single allocation ${stopped} while the replacements of ${unreplaced.allocation.label} fail`;
+  // Larger groups still leave a bad node.
+  if (!isForRank) return undefined;
+  const recent = failed.find((stop) => failedForMs(stop) < PAUSE_MS);
+  if (recent !== undefined)
+    return `${stopped} ${failedForMs(recent) / 1_000} s after ${recent.allocation.next?.label} failed`;
+  const sibling = open.find((stop) => stop.allocation.placed.job === allocation.placed.job);
+  if (sibling !== undefined) return `${stopped} before a replacement of ${sibling.allocation.label} has served`;
+  return open.length < MAX_OPEN_MOVES ? undefined : `${stopped} while ${open.length} moves lack a replacement`;
+}

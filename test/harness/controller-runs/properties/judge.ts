@@ -1,0 +1,58 @@
+/**
+ * Judges a run by the models' true state. The limits follow from the rules in docs/how-to/follow-ranks.md. None is
+ * imported from the product, so that a changed constant there cannot loosen a property.
+ */
+import type { Allocation } from "../allocation.js";
+import { timeText } from "../timeline.js";
+import type { World } from "../world.js";
+import { FailingClients } from "./failing-clients.js";
+import { harmViolation, openMoves } from "./harm.js";
+import { safetyViolation, type Stop, UNNOTICED_MS } from "./safety.js";
+
+export const PROPERTIES = ["safety", "bounded harm", "recovery"] as const;
+
+interface Violation {
+  property: (typeof PROPERTIES)[number];
+  text: string;
+}
+
+export class Judge {
+  /** The list has the first violation of each property. */
+  readonly violations: Violation[] = [];
+  readonly stops: Stop[] = [];
+  /** At most this many moves lacked a serving replacement at one time. */
+  maxOpenMoves = 0;
+  readonly #lossyAtMs = new Map<number, number>();
+  readonly #failingClients: FailingClients;
+
+  constructor(private readonly world: World) {
+    this.#failingClients = new FailingClients(world);
+  }
+
+  /** Call this once a second. */
+  observe(): void {
+    const { nomad, faults, timeline } = this.world;
+    for (const { index } of nomad.clients) {
+      if (faults.has("lossy node", index)) this.#lossyAtMs.set(index, timeline.nowMs);
+      if (timeline.nowMs % 10_000 === 0) this.report("bounded harm", this.#failingClients.violation(index));
+    }
+  }
+
+  judgeStop(allocation: Allocation): void {
+    const { world, stops } = this;
+    const atMs = world.timeline.nowMs;
+    const isForRank = atMs - (this.#lossyAtMs.get(allocation.placed.client) ?? -Infinity) > UNNOTICED_MS;
+    const stop = { allocation, atMs, isForRank };
+    this.report("safety", safetyViolation(stop, stops, world));
+    this.report("bounded harm", harmViolation(stop, stops, world));
+    stops.push(stop);
+    this.maxOpenMoves = Math.max(this.maxOpenMoves, openMoves(stops, world).length);
+  }
+
+  report(property: Violation["property"], text: string | undefined): void {
+    if (text === undefined || this.violations.some((one) => one.property === property)) return;
+    const { timeline } = this.world;
+    this.violations.push({ property, text: `${timeText(timeline.nowMs)} ${text}` });
+    timeline.add("VIOLATION", `${property}: ${text}`);
+  }
+}

@@ -1,0 +1,68 @@
+/** Recovery: within a stated time after the last fault, the ranks are right and every job that can follow has followed. */
+import type { Allocation } from "../allocation.js";
+import { LONGEST_MIN_HEALTHY_TIME_MS, MAX_COUNT, MINUTE_MS, SLOWEST_START_MS, zoneOf } from "../generate.js";
+import type { ModelJob } from "../model-nomad.js";
+import type { World } from "../world.js";
+import { DEFAULT_MIN_HEALTHY } from "./safety.js";
+
+/** At worst, these waits follow one another after the last fault. */
+const RECOVERY_MS = {
+  /** A failure counts for ten minutes, and marks its client for an hour. All other pauses end within that time. */
+  afterFailedAllocation: 70 * MINUTE_MS,
+  /** Without a failed allocation, the longest pause is that for a flapping database. */
+  otherwise: 20 * MINUTE_MS,
+  /** A new rank is held for a minute, and then written. */
+  ranks: 2 * MINUTE_MS,
+  followAfter: 5 * MINUTE_MS,
+  /** Moves that gained nothing are repeated after 10 and 20 minutes. */
+  retries: 30 * MINUTE_MS,
+  /** The largest and slowest group moves one allocation at a time. */
+  moves: MAX_COUNT * (SLOWEST_START_MS + LONGEST_MIN_HEALTHY_TIME_MS),
+};
+
+export class Recovery {
+  constructor(private readonly world: World) {}
+
+  get limitMs(): number {
+    const { afterFailedAllocation, otherwise, ranks, followAfter, retries, moves } = RECOVERY_MS;
+    const hasFailure = this.world.nomad.allocations.some(({ firstExitAtMs }) => firstExitAtMs !== undefined);
+    return (hasFailure ? afterFailedAllocation : otherwise) + ranks + followAfter + retries + moves;
+  }
+
+  /** Returns what has not recovered yet. */
+  unrecovered(): string[] {
+    return [...this.#wrongClients(), ...this.world.nomad.jobs.flatMap((job) => this.#unrecoveredIn(job))];
+  }
+
+  #isNear(node: number): boolean {
+    return zoneOf(node) === zoneOf(this.world.database);
+  }
+
+  #wrongClients(): string[] {
+    const { nomad } = this.world;
+    const ready = nomad.clients.filter(({ isDown }) => !isDown);
+    const farRank = ready.filter(({ index }) => this.#isNear(index)).length === 1 ? 2 : 3;
+    return ready.flatMap(({ index, isEligible }) => {
+      const [rank, expected] = [nomad.rankOf(index), this.#isNear(index) ? 1 : farRank];
+      if (rank !== expected) return `node-${index + 1} has rank ${rank} instead of ${expected}`;
+      return isEligible ? [] : `node-${index + 1} is ineligible`;
+    });
+  }
+
+  #unrecoveredIn(job: ModelJob): string[] {
+    const { spec, count, version } = job;
+    const serving = this.world.nomad.live(job).filter((one) => one.serves && one.version === version);
+    if (serving.length < count) return [`${serving.length} of ${count} allocations of ${spec.id} serve`];
+    if (!spec.followsRanks || count <= (spec.minHealthy ?? DEFAULT_MIN_HEALTHY)) return [];
+    return serving.filter((one) => this.#canFollow(one, serving)).map(({ label }) => `${label} has not followed`);
+  }
+
+  /** A far allocation can follow if Nomad would place its replacement near. From rank 2, it needs a node for itself. */
+  #canFollow(allocation: Allocation, group: readonly Allocation[]): boolean {
+    const { nomad } = this.world;
+    const { client } = allocation.placed;
+    if (this.#isNear(client)) return false;
+    const taken = nomad.rankOf(client) === 2 ? group.map(({ placed }) => placed.client) : [];
+    return nomad.likelyReplacements(allocation).every((node) => this.#isNear(node) && !taken.includes(node));
+  }
+}

@@ -1,0 +1,72 @@
+/** Holds everything around the controllers: Consul, Nomad, the nodes' records, the database and the faults. */
+import { ClusterCache } from "../../../src/beacon/quality/cluster-cache.js";
+import { measuredLinks } from "../../../src/beacon/quality/links.js";
+import type { NodeView } from "../../../src/beacon/trust/node-view.js";
+import { leaderLockKey } from "../../../src/features/placement/leader/leader-lock.js";
+import { ModelConsul } from "../model-consul.js";
+import { RankedCluster } from "../ranked-cluster.js";
+import { NOW_MS } from "../records.js";
+import { VirtualTime } from "../virtual-time.js";
+import { ActiveFaults } from "./active-faults.js";
+import type { Allocation } from "./allocation.js";
+import { type Scenario, zoneOf } from "./generate.js";
+import { ModelNomad } from "./model-nomad.js";
+import { Timeline } from "./timeline.js";
+
+/** The nodes' records outlast a run, so they are renewed only when a link changes. */
+const RECORD_VALIDITY_MS = 86_400_000;
+
+export class World {
+  readonly time = new VirtualTime(NOW_MS);
+  readonly timeline = new Timeline(this.time);
+  readonly faults = new ActiveFaults();
+  readonly cache = new ClusterCache();
+  readonly consul: ModelConsul;
+  readonly nomad: ModelNomad;
+  /** The list has the errors that a controller must not swallow, such as a call that the models lack. */
+  readonly errors: unknown[] = [];
+  database = 0;
+  /** This callback runs just before a controller's stop takes effect. */
+  onStop: (allocation: Allocation) => void = () => {};
+  readonly #network: RankedCluster;
+  #views: NodeView[] | undefined;
+
+  constructor(readonly scenario: Scenario) {
+    this.consul = new ModelConsul(this.time, scenario.nodes);
+    this.nomad = new ModelNomad(scenario, this.faults, this.timeline);
+    this.#network = new RankedCluster(this.nomad.clients.map(({ index }) => ({ zone: `zone-${zoneOf(index)}` })));
+  }
+
+  /** Returns the node of the controller that holds the lock. */
+  get leader(): number | undefined {
+    const agent = this.consul.lockHolder(leaderLockKey("dc1"));
+    return agent && this.consul.agents.indexOf(agent);
+  }
+
+  /** Returns the nodes with the records that their sidecars would have signed. */
+  views(): NodeView[] {
+    return (this.#views ??= this.#measure());
+  }
+
+  /** Call this once a second. */
+  advance(): void {
+    const { faults } = this;
+    this.nomad.advance();
+    if (!faults.has("refused writes") && !faults.has("no Consul leader")) this.consul.expireSessions();
+    this.#network.hosts.forEach(({ isLossy = false }, node) => {
+      if (isLossy === faults.has("lossy node", node)) return;
+      this.#network.change(node, { isLossy: !isLossy });
+      this.#views = undefined;
+    });
+  }
+
+  #measure(): NodeView[] {
+    const views = this.#network.resample(this.scenario.seed).map((view, node) => {
+      const { state } = view as Required<NodeView>;
+      const nomadNodeId = this.nomad.clients[node]?.id ?? "";
+      return { ...view, state: { ...state, record: { ...state.record, nomadNodeId, validityMs: RECORD_VALIDITY_MS } } };
+    });
+    this.cache.storeLinks(views, measuredLinks(views, NOW_MS));
+    return views;
+  }
+}

@@ -1,0 +1,10 @@
+/** Plays many generated runs of two controllers. test/README.md says how to replay a seed. */
+import { generateScenario } from "../harness/controller-runs/generate.js";
+import { playScenario } from "../harness/controller-runs/play.js";
+
+const SEEDS = Array.from({ length: 200 }, (_, i) => i + 1);
+
+test.each(SEEDS)("two controllers: safety, bounded harm and recovery hold in run %i", async (seed) => {
+  const { violations } = await playScenario(generateScenario(seed));
+  expect(violations).toEqual([]);
+});
