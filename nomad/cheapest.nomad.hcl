@@ -7,7 +7,7 @@ job "cheapest" {
     attribute = "${meta.unique.ibrl.rank.cost-optimized}"
     operator  = ">"
     value     = "1"
-    weight    = -60
+    weight    = -61
   }
   affinity {
     attribute = "${meta.unique.ibrl.rank.cost-optimized}"

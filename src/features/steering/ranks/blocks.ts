@@ -9,10 +9,13 @@ import { RANK, rankAttribute } from "./rank.js";
  * Returns the penalties for a rank above 1, above 2 and above 3. Nomad divides them by their sum, so each step weakens
  * the others. A single allocation needs a large first step to find a lone best node. Several allocations need the whole
  * penalty by rank 3, because Nomad also penalizes a second allocation on a good node.
+ *
+ * No rank's total is a multiple of five, so a job's own weights rarely cancel it. Before 1.10.2, Nomad leaves a sum of
+ * zero out of a node's mean score, which lets the worse nodes win.
  */
 function penaltiesFor(count: number | undefined): number[] {
-  if (count === undefined) return [60, 40];
-  return count === 1 ? [65, 15, 20] : [40, 60];
+  if (count === undefined) return [61, 40];
+  return count === 1 ? [66, 15, 20] : [41, 60];
 }
 
 /** Returns the affinities in the form of Nomad's JSON API. Without `count`, they suit any number of allocations. */
@@ -42,12 +45,13 @@ export function rankBlocks(
 
 /** Returns a comment with the keys that let a group of this size follow the ranks. */
 export function followComment(count: number | undefined): string {
-  const lineFor = (healthy: number) => `meta { ${MIN_HEALTHY_META_KEY} = "${healthy}" }`;
+  const lineFor = (healthy: number) => `${MIN_HEALTHY_META_KEY} = "${healthy}" in the group's meta block`;
   const fits = (size: number) => (count ?? size) === size;
   return [
-    `To let running allocations follow the ranks, add meta { ${FOLLOW_META_KEY} = "true" } to the job.`,
-    ...(fits(2) ? [`A group of two also needs its own ${lineFor(1)}.`] : []),
-    ...(fits(1) ? [`A group of one also needs its own ${lineFor(0)}, and is down during each move.`] : []),
+    `To let running allocations follow the ranks, add ${FOLLOW_META_KEY} = "true" to the job's meta block.`,
+    ...(fits(2) ? [`A group of two also needs ${lineFor(1)}.`] : []),
+    ...(fits(1) ? [`A group of one also needs ${lineFor(0)}, and is down during each move.`] : []),
+    "Put each key into the existing meta block if there is one, because Nomad refuses a second block.",
   ]
     .join("\n")
     .replace(/^/gm, "# ");
