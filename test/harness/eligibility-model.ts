@@ -62,6 +62,7 @@ export class EligibilityModel {
   /** The target of the policy "near" is undefined while it is missing. */
   target: TargetState | undefined = { id: "first", isFollowedQuickly: false };
   areWritesBehind = false;
+  readonly pause = { isPaused: false, allowsMoves: async (): Promise<boolean> => !this.pause.isPaused };
   mayReadServices = true;
   /** The Consul agents of these nodes have died. */
   readonly deadAgents = new Set<string>();
@@ -167,6 +168,7 @@ export class EligibilityModel {
       },
       nomad: this.nomad(),
       health: this.health(),
+      pause: this.pause,
       clock: this.time,
       logger: { info: log, warn: log },
       onRound: (error) => void (error !== undefined && this.errors.push(error)),
@@ -179,7 +181,7 @@ export class EligibilityModel {
   }
 
   /** Works like startLeader(), for a leader that also has --nomad-policies. */
-  startFollowingLeader(mode: RoundLoopDeps["mode"] = "off", followAfterMs = 300_000): void {
+  startFollowingLeader(mode: RoundLoopDeps["mode"] = "off", followAfterMs?: number): void {
     const ranks = () =>
       this.ranks?.map((rank, i) => {
         const { id, consulNode: node, pool, datacenter, isEligible } = this.client(i + 1);
@@ -189,11 +191,12 @@ export class EligibilityModel {
     const follower = new RankFollower({
       nomad: this.nomad(),
       health: this.health(),
+      pause: this.pause,
       ranks,
       scopeOf: () => ({ ...WITHIN_EACH_POOL, ...this.scope }),
       targetOf: () => this.target,
       areWritesBehind: () => this.areWritesBehind,
-      delays: { usualMs: followAfterMs, afterFailoverMs: 60_000 },
+      delays: { usualMs: followAfterMs ?? 300_000, afterFailoverMs: 60_000, awaitsRest: followAfterMs === undefined },
       clock: this.time,
       logger,
     });

@@ -1,13 +1,15 @@
 /** Runs a RankKeeper in virtual time, on nodes in zones and a model of Nomad's client metadata. */
 import { Registry } from "prom-client";
 import type { ConsulError, ServiceInstance } from "../../src/agents/consul/api.js";
-import type { FailedUpdate } from "../../src/agents/nomad/user-jobs.js";
+import { eligibilityCalls } from "../../src/agents/nomad/eligibility.js";
+import { type FailedUpdate, userJobCalls } from "../../src/agents/nomad/user-jobs.js";
 import type { NomadError, NomadNode } from "../../src/agents/nomad/api.js";
 import { withNetworkValues } from "../../src/beacon/quality/peer-measurements.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { storedRecordsInConsul } from "../../src/features/placement/stored-records.js";
 import { createSteeringMetrics } from "../../src/features/steering/metrics.js";
 import { ClientMetadata, type ClientMetadataDeps } from "../../src/features/steering/ranks/client-metadata.js";
+import { FailingClients, type FailingClientsDeps } from "../../src/features/steering/ranks/failing-clients.js";
 import { NamedPolicies } from "../../src/features/steering/ranks/policies/named-policies.js";
 import { rankKey } from "../../src/features/steering/ranks/rank.js";
 import { RankKeeper, type RankKeeperDeps } from "../../src/features/steering/ranks/rank-keeper.js";
@@ -61,6 +63,8 @@ export class RankedCluster {
   external: Partial<ServiceInstance>[] = [];
   catalogError: ConsulError | undefined;
   failedUpdates: FailedUpdate[] = [];
+  /** The list has the allocations of users' jobs, in the format of Nomad's JSON API. */
+  allocations: { JobID: string; ClientStatus: string }[] = [];
   isViewStale = false;
   holdsLock = true;
   writes = 0;
@@ -111,6 +115,7 @@ export class RankedCluster {
       names,
       policies: new NamedPolicies({ stored: storedRecordsInConsul(kv), wasm: {} }),
       clusterPolicy: undefined,
+      failingClients: new FailingClients({ nomad: this.#jobs(), clock }),
       metadata: new ClientMetadata({ nomad: this.#nomad(), clock }),
       consul: Object.assign(kv, catalog),
       userJobs: {
@@ -170,6 +175,15 @@ export class RankedCluster {
     });
     this.#views = withNetworkValues(views, NOW_MS);
     return this.#views;
+  }
+
+  #jobs(): FailingClientsDeps["nomad"] {
+    const failed = () => this.allocations.filter(({ ClientStatus }) => ClientStatus === "failed");
+    const ofJob = (path: string) => this.allocations.filter(({ JobID }) => path.includes(`/${JobID}/`));
+    return {
+      ...userJobCalls(async (_, decode) => decode(failed())),
+      ...eligibilityCalls(async ({ path }, decode) => decode(ofJob(path))),
+    };
   }
 
   /** A client's ID is the name of its host. */

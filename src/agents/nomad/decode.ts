@@ -22,7 +22,7 @@ const nanos = json.checked<number>(
   (value) => typeof value === "number" && value >= 0 && value <= MAX_TIME_NS,
 );
 /** JSON.parse rounds Unix nanoseconds, but by less than a microsecond. */
-const nanosAsMs = json.mapped(nanos, (ns) => Math.floor(ns / 1e6));
+export const nanosAsMs = json.mapped(nanos, (ns) => Math.floor(ns / 1e6));
 
 /** An RFC 3339 time. Null and Go's zero time, the year 1, count as absent. */
 const dateAsMs = json.field((value) => {

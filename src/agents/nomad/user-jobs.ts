@@ -3,11 +3,14 @@ import * as json from "../../beacon/json/json-fields.js";
 import { undefinedOnError } from "../agent-error.js";
 import { forEachConcurrently } from "../for-each-concurrently.js";
 import { JOB_LIST, jobPath, jobRead, NODE_LIST, type NomadCallOptions, type SendNomadCall } from "./call.js";
+import { nanosAsMs } from "./decode.js";
 import { type JobName, jobNames } from "./eligibility.js";
+import { allocationHealthFields } from "./health.js";
 
 const MAX_CONCURRENT_READS = 4;
 
 export type NomadUserJobs = ReturnType<typeof userJobCalls>;
+export type FailedAllocation = ReturnType<typeof failedAllocation.read>;
 
 export interface FailedUpdate extends JobName {
   pool: string;
@@ -47,6 +50,19 @@ export function userJobCalls(send: SendNomadCall) {
         if (good.some((one) => one < version)) found.push({ ...name, ...reach });
       });
       return found;
+    },
+    /** Lists the failed allocations of service jobs that Nomad has not collected yet. */
+    failedAllocations: (options: NomadCallOptions) => {
+      const query = {
+        namespace: "*",
+        task_states: "false",
+        filter: 'ClientStatus == "failed" and Job.Type == "service"',
+      };
+      return send(
+        jobRead("failed allocations", "/v1/allocations", query),
+        json.arrayOrEmpty(failedAllocation).read,
+        options,
+      );
     },
     /** Lists the jobs that name a node attribute such as `${meta.zone}` anywhere. It reads every job. */
     jobsNaming: async (attribute: string, options: JobListOptions): Promise<JobName[]> => {
@@ -125,6 +141,18 @@ function decodeGoodVersions(value: unknown): number[] {
   const all = json.array(allocationHealth).read(value);
   return all.filter((one) => one.isWanted && one.isRunning && !one.isUnhealthy).map(({ version }) => version);
 }
+
+const failedAllocation = json.object({
+  namespace: json.at("Namespace", json.text),
+  jobId: json.at("JobID", json.text),
+  jobVersion: json.at("JobVersion", json.count),
+  group: json.at("TaskGroup", json.text),
+  clientId: json.at("NodeID", json.text),
+  clientName: json.at("NodeName", json.stringOrEmpty),
+  createdAtMs: json.at("CreateTime", nanosAsMs),
+  modifiedAtMs: json.at("ModifyTime", nanosAsMs),
+  wasHealthy: allocationHealthFields.wasHealthy,
+});
 
 const registration = json.object({
   clientId: json.at("NodeID", json.text),

@@ -51,7 +51,7 @@ export default class ClusterExplain extends PlainCommand {
       const nodes = await readNodes(source);
       const context = { source, nodes, sourceArguments: sourceArgumentsOf(flags) };
       if (args.decision === undefined) {
-        const overview = await this.#explainJobs(await listRankedJobs(flags.namespace), context);
+        const overview = await this.#explainJobs(await listRankedJobs(source, flags.namespace), context);
         this.log(jobOverviewText(overview.jobs, stdoutTableOptions()));
         return { schemaVersion: 1, ...overview };
       }

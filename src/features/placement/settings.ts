@@ -38,7 +38,7 @@ export const PLACEMENT_SETTINGS = [
     "nomad-follow-after",
     "duration",
     "Time after which an allocation is moved off a node with a clearly worse rank, if its job has ibrl_follow_ranks " +
-      "in its meta. Default after a database's failover: 1m, for groups of two or more.",
+      "in its meta. Default after a database's failover: 1m, for groups of two or more. Default for a flapping database: 20m.",
     { default: "5m", min: 10_000, max: 604_800_000 },
   ),
   placementSetting(
@@ -86,6 +86,7 @@ export function placementSettings(values: SettingValues<(typeof PLACEMENT_SETTIN
     followDelays: {
       usualMs: followAfterMs,
       afterFailoverMs: values.defaults.has("nomad-follow-after") ? FOLLOW_AFTER_FAILOVER_MS : followAfterMs,
+      awaitsRest: values.defaults.has("nomad-follow-after"),
     },
     /** The path is empty if there is no cluster policy. */
     clusterPolicy: values.text("cluster-policy"),

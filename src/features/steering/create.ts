@@ -7,6 +7,7 @@ import { RankFollower } from "./follow/rank-follower.js";
 import { HealthReader } from "./health/health-reader.js";
 import { classifyNodes } from "./eligibility/node-conditions.js";
 import { ClientMetadata } from "./ranks/client-metadata.js";
+import { FailingClients } from "./ranks/failing-clients.js";
 import { NamedPolicies } from "./ranks/policies/named-policies.js";
 import { removePolicy } from "./ranks/policies/remove-policy.js";
 import { RankKeeper } from "./ranks/rank-keeper.js";
@@ -26,7 +27,7 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
   const { agents, self, view, runtime } = core;
   const { clock, logger } = runtime;
   const { consul, nomad, consulHealth } = agents;
-  const { settings, clusterPolicy, nodes, wasm, lock } = placement;
+  const { settings, clusterPolicy, nodes, wasm, lock, pause } = placement;
   if (!settings.placer) {
     if (settings.eligibility !== "off")
       logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it lacks --enable-placement");
@@ -40,6 +41,7 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
     names: settings.rankedPolicies,
     policies: new NamedPolicies({ stored: storedRecordsInConsul(consul), wasm }),
     clusterPolicy,
+    failingClients: new FailingClients({ nomad: { ...nomad.userJobs, ...nomad.eligibility }, clock }),
     metadata: new ClientMetadata({ nomad, clock }),
     consul,
     userJobs: nomad.userJobs,
@@ -60,6 +62,7 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
   const follower = new RankFollower({
     nomad: nomad.eligibility,
     health,
+    pause,
     ranks: () => ranks.current(),
     scopeOf: (policy) => ranks.scopeOf(policy),
     targetOf: (policy) => ranks.targetOf(policy),
@@ -75,6 +78,7 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
     consul,
     nomad: nomad.eligibility,
     health,
+    pause,
     clock,
     logger,
     onRound: consulHealth.health("nomad eligibility").onResult,
@@ -100,7 +104,7 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
         signal,
       ),
     rankedJob: async (name, signal) => {
-      const job = await jobReads.read(jobKey(name), () => new RankedJobReader(nomad).read(name), signal);
+      const job = await jobReads.read(jobKey(name), () => new RankedJobReader({ ...nomad, health }).read(name), signal);
       return job && { name: RANKED_JOB_DOCUMENT, value: Buffer.from(JSON.stringify(job)) };
     },
   };

@@ -49,6 +49,10 @@ const moveFields = {
   rankReason: optional(string),
   /** The allocation is its group's only one, so the group is down until the replacement is healthy. */
   isSingle: optional(flag),
+  /** The node's network was bad. A leader of release 0.8 drops this flag and the next one. */
+  isOffFaultyNode: optional(flag),
+  /** A replacement has failed, and the leader has paused its moves for that. */
+  hasFailed: optional(flag),
 };
 
 /** Describes an allocation's last move toward a better rank, until that has shown a lasting gain. */
@@ -76,6 +80,8 @@ const attemptFields = {
       /** `moves` counts since the last gain that lasted, and `misses` since the last gain. */
       moves: count,
       misses: count,
+      /** A replacement has failed. A leader of release 0.8 drops the flag. */
+      hasFailed: optional(flag),
     }),
   ),
 };
@@ -110,8 +116,10 @@ export interface Ledger {
   notes: readonly LedgerEntry[];
   /** One allocation at a time is stopped and placed anew, so that each plan sees the previous placement. */
   move?: AllocationMove | undefined;
-  /** These moves toward a better rank only wait for a healthy replacement. A leader of release 0.7 drops the list. */
+  /** These moves only wait for a healthy replacement. A leader of release 0.7 drops the list. */
   replacing?: readonly AllocationMove[] | undefined;
+  /** The leader last noticed a failed replacement at this time, in this job. A leader of release 0.8 drops the field. */
+  lastFailure?: { atMs: number; jobId: string } | undefined;
   /** The oldest action comes first. */
   actions: readonly LedgerAction[];
   /** Refusals have their own list, so that many of them cannot push the actions out. */
@@ -131,6 +139,7 @@ const storedLedger = object({
   notes: arrayOrEmpty(object(entryFields)),
   move: optional(object(moveFields)),
   replacing: optional(arrayOrEmpty(object(moveFields))),
+  lastFailure: optional(object({ atMs: count, jobId: text })),
   actions: arrayOrEmpty(object(actionFields)),
   refusals: optional(arrayOrEmpty(object({ ...actionFields, untilMs: optional(count) }))),
   following: optional(object(followingFields)),
@@ -191,6 +200,6 @@ export function parseLedger(key: string, value: Uint8Array): Ledger {
   }
 }
 
-export function encodeLedger({ notes, move, replacing, actions, refusals, following }: Ledger): string {
-  return JSON.stringify({ version: LEDGER_VERSION, notes, move, replacing, actions, refusals, following });
+export function encodeLedger({ notes, move, replacing, lastFailure, actions, refusals, following }: Ledger): string {
+  return JSON.stringify({ version: LEDGER_VERSION, notes, move, replacing, lastFailure, actions, refusals, following });
 }

@@ -105,7 +105,7 @@ export class RoundLoop {
     this.#nextRoundDelayMs = ROUND_INTERVAL_MS;
     this.#refusal = undefined;
     metrics.setStays(datacenter === undefined ? [] : this.#mover.stayReasons());
-    if (datacenter === undefined || this.#conditions.state !== "fresh") follower?.pause();
+    if (datacenter === undefined || this.#conditions.state !== "fresh") follower?.pauseWaits();
     if (datacenter === undefined) {
       this.#conditions = NO_CONDITIONS;
       this.#ledgerState = "unknown";

@@ -8,7 +8,7 @@ import type { RunningCluster } from "./running-cluster.js";
 import type { Job, Scheduler } from "./scheduler.js";
 
 /** These are the waits without --nomad-follow-after. */
-const DELAYS = { usualMs: 300_000, afterFailoverMs: 60_000 };
+const DELAYS = { usualMs: 300_000, afterFailoverMs: 60_000, awaitsRest: true };
 
 export interface Stop {
   job: Job;
@@ -41,6 +41,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
   const logger = { info: () => {}, warn: () => {} };
   // The jobs declare no checks.
   const health = new HealthReader({ nomad, consul: { nodeChecks: async () => [] }, clock });
+  const pause = { isPaused: false, allowsMoves: async () => true };
   const stopping = new AbortController();
   const ended = new RoundLoop({
     metrics: { setStays: () => {} },
@@ -48,6 +49,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
     follower: new RankFollower({
       nomad,
       health,
+      pause,
       ranks: () => keeper.current(),
       scopeOf: (policy) => keeper.scopeOf(policy),
       targetOf: (policy) => keeper.targetOf(policy),
@@ -59,6 +61,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
     consul: running.kv,
     nomad,
     health,
+    pause,
     clock,
     logger,
     onRound: (error) => void (error !== undefined && errors.push(error)),

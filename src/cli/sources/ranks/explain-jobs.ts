@@ -1,14 +1,19 @@
 /** Gathers what `cluster explain` needs besides the jobs: the leader's status, its reasons and the current scores. */
 import { AgentError } from "../../../agents/agent-error.js";
 import { ApiError } from "../../../api/messages/api-error.js";
+import { pauseText } from "../../../beacon/diagnosis/summary/pause-status.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { isLeaderLockKey } from "../../../features/placement/leader/leader-lock.js";
 import { isLedgerKey } from "../../../features/placement/leader/ledger-key.js";
+import { pauseStatusIn } from "../../../features/placement/leader/pause.js";
+import type { StoredDocument } from "../../../features/placement/stored-records.js";
 import { PlacementError } from "../../../features/placement/placement-error.js";
 import { referencedServiceNames } from "../../../features/placement/policies/service-nodes.js";
 import { explainJob, type JobExplanation } from "../../../features/steering/explain/job-explanation.js";
 import type { RankedJob } from "../../../features/steering/explain/ranked-job.js";
-import { parseLedger } from "../../../features/steering/ledger.js";
+import { pauseAfterFailure } from "../../../features/steering/follow/timing-rules.js";
+import { stayText } from "../../../features/steering/moves/stay-text.js";
+import { type Ledger, parseLedger } from "../../../features/steering/ledger.js";
 import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
 import { parseRankStatus, parseRankStatuses } from "../../../features/steering/ranks/rank-status.js";
 import { decideForRanks, sitesOf } from "../../../features/steering/ranks/standings.js";
@@ -34,13 +39,14 @@ export async function explainJobs(
 ): Promise<{ jobs: JobExplanation[]; warnings: string[] }> {
   const documents = await source.stored.eligibility();
   const lock = documents.find(({ name }) => isLeaderLockKey(name));
-  const ledger = documents.find(({ name }) => isLedgerKey(name));
+  const stored = documents.find(({ name }) => isLedgerKey(name));
   const statusOf = (policy: string) => lock && parseRankStatus(lock.value, policy);
   const rankings = new Map(jobs.flatMap((job) => job.rankings.map(({ policy, clients }) => [policy, clients])));
   const policies = [...rankings.keys()];
   // Only a leader that ranks keeps its reasons up to date.
   const isRanked = policies.some((policy) => statusOf(policy) !== undefined);
-  const stays = ledger && isRanked ? (parseLedger(ledger.name, ledger.value).following?.stays ?? []) : [];
+  const ledger = stored && isRanked ? parseLedger(stored.name, stored.value) : undefined;
+  const stays = ledger?.following?.stays ?? [];
   const currentPolicies = policies.filter((policy) => statusOf(policy) && !statusOf(policy)?.problem);
 
   const nowMs = Date.now();
@@ -62,8 +68,30 @@ export async function explainJobs(
     );
   const rankedNames = lock === undefined ? [] : parseRankStatuses(lock.value).map(({ policy }) => policy);
   const warned = nodesWithWarnings(nodes, nowMs);
-  const inputs = { nodes, decisions, incomparable, warned, stays, currentPolicies, rankedNames, sourceArguments };
+  const failingClients = policies.flatMap((policy) => statusOf(policy)?.failingClients ?? []);
+  const failedJobs = new Map(failingClients.map(({ id, jobId }) => [id, jobId]));
+  const pauses = pauseTexts(documents, ledger, nowMs);
+  const inputs = {
+    nodes,
+    decisions,
+    incomparable,
+    warned,
+    stays,
+    pauses,
+    failedJobs,
+    currentPolicies,
+    rankedNames,
+    sourceArguments,
+  };
   return { jobs: jobs.map((job) => explainJob(job, inputs)), warnings: [...new Set(warnings)] };
+}
+
+function pauseTexts(documents: readonly StoredDocument[], ledger: Ledger | undefined, nowMs: number): string[] {
+  const byOperator = pauseStatusIn(documents, nowMs);
+  const afterFailure = ledger && pauseAfterFailure(ledger, nowMs);
+  return [byOperator && pauseText(byOperator, nowMs), afterFailure && stayText(afterFailure, nowMs)].filter(
+    (text) => text !== undefined,
+  );
 }
 
 /** Applies each policy to the nodes as the leader does. `rankings` has the ranked clients by policy. */

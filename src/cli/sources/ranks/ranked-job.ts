@@ -1,7 +1,8 @@
 /** Finds the jobs that have the blocks of `policy render`, through a sidecar or with the user's own NOMAD_* variables. */
+import type { ConsulApi } from "../../../agents/consul/api.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import { NomadError } from "../../../agents/nomad/api.js";
-import { connectNomad } from "../../../agents/nomad/connect.js";
+import { connectNomad, type NomadConnection } from "../../../agents/nomad/connect.js";
 import type { JobName } from "../../../agents/nomad/eligibility.js";
 import { nomadSettingsFrom } from "../../../agents/nomad/settings.js";
 import type { CallOptions } from "../../../api/client/grpc-call.js";
@@ -13,7 +14,9 @@ import {
   type RankedJob,
   RankedJobReader,
 } from "../../../features/steering/explain/ranked-job.js";
+import { HealthReader } from "../../../features/steering/health/health-reader.js";
 import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
+import { systemClock } from "../../../runtime/clock.js";
 import { CommandError } from "../../command/command-error.js";
 import type { PlacementSource } from "../placement-source.js";
 
@@ -32,7 +35,9 @@ export async function findRankedJob(
   const name = { jobId, namespace: given && given !== "*" ? given : "default" };
   let job: RankedJob | undefined;
   try {
-    job = await (endpoint.kind === "consul" ? readFromNomad(name) : readThroughSidecar(name, endpoint.options));
+    job = await (endpoint.kind === "consul"
+      ? readFromNomad(name, endpoint.consul)
+      : readThroughSidecar(name, endpoint.options));
   } catch (error) {
     if (!(error instanceof ApiError || error instanceof NomadError)) throw error;
     return `Cannot ask Nomad for such a job: ${error.message}`;
@@ -41,8 +46,14 @@ export async function findRankedJob(
   return job.rankings.length > 0 ? job : "The Nomad job of this name lacks the blocks of `hypercore policy render`.";
 }
 
-function readFromNomad(name: JobName): Promise<RankedJob | undefined> {
-  return new RankedJobReader(connectNomad(nomadSettingsFrom(process.env))).read(name);
+function readFromNomad(name: JobName, consul?: ConsulApi): Promise<RankedJob | undefined> {
+  return createReader(connectNomad(nomadSettingsFrom(process.env)), consul).read(name);
+}
+
+/** Without a connection to Consul, the checks there count as unread. */
+function createReader(nomad: NomadConnection, consul: Pick<ConsulApi, "nodeChecks"> = { nodeChecks: async () => [] }) {
+  const health = new HealthReader({ consul, nomad: nomad.eligibility, clock: systemClock });
+  return new RankedJobReader({ ...nomad, health });
 }
 
 async function readThroughSidecar(name: JobName, options: CallOptions): Promise<RankedJob | undefined> {
@@ -60,9 +71,9 @@ async function readThroughSidecar(name: JobName, options: CallOptions): Promise<
  * Reads every job of the namespace, or of all, so no sidecar does this for a caller. Rejects with CommandError or
  * SettingsError.
  */
-export async function listRankedJobs(namespace = "*"): Promise<RankedJob[]> {
+export async function listRankedJobs({ endpoint }: PlacementSource, namespace = "*"): Promise<RankedJob[]> {
   const nomad = connectNomad(nomadSettingsFrom(process.env));
-  const reader = new RankedJobReader(nomad);
+  const reader = createReader(nomad, endpoint.kind === "consul" ? endpoint.consul : undefined);
   const jobs: RankedJob[] = [];
   try {
     const names = await nomad.userJobs.jobsNaming(`\${meta.${RANK_KEY_PREFIX}`, { namespace });

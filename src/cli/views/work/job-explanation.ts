@@ -39,32 +39,34 @@ function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, optio
   const { policy } = group;
   const title = `Job ${job}, group ${group.group}`;
   if (policy === null) return [[`${title}: it names no policy.`]];
-  const notes = [group.reasonNotSteered ?? [], group.deploymentWait ?? [], group.notes].flat();
+  const notes = [group.problems, group.reasonNotSteered ?? [], group.deploymentWait ?? [], group.notes].flat();
   if (group.copies.length === 0)
     return [[`${title}: it names the policy ${policy}, and no allocation runs.`, ...notes], group.cure];
   const allocations = group.copies.toSorted(
     (a, b) => (a.rank ?? 0) - (b.rank ?? 0) || nodeOf(a).localeCompare(nodeOf(b)),
   );
   return [
-    [`${title}: ${summaryText(group)}.`, ...notes, followingText(group)],
+    [`${title}: ${summaryText(group)}.`, ...notes, followingText(group), ...group.pauses],
     layOutTable(COLUMNS, allocations, options).lines,
     [
       ...new Set(allocations.flatMap(comparisonLines)),
       ...allocations.flatMap(({ allocationId, reasonToStay }) =>
-        reasonToStay === null || !group.follows ? [] : `${shortId(allocationId)}: ${reasonToStay}`,
+        reasonToStay === null || !group.follows || group.pauses.includes(reasonToStay)
+          ? []
+          : `${shortId(allocationId)}: ${reasonToStay}`,
       ),
     ],
     group.cure,
   ];
 }
 
-/** A canary is no allocation yet. `best` is undefined if the group's nodes cannot be compared. */
-export function countAllocations({ copies }: GroupExplanation): { best: number | undefined; total: number } {
+/** Counts missing allocations too, but no canaries. `best` is undefined if the group's nodes cannot be compared. */
+export function countAllocations({ copies, count }: GroupExplanation): { best: number | undefined; total: number } {
   const counted = copies.filter(({ isCanary }) => !isCanary);
   const isKnown = counted.every(({ isOnBestNode }) => isOnBestNode !== null);
   return {
     best: isKnown ? counted.filter(({ isOnBestNode }) => isOnBestNode).length : undefined,
-    total: counted.length,
+    total: Math.max(counted.length, count ?? 0),
   };
 }
 

@@ -24,7 +24,12 @@ export function jobOverviewText(jobs: readonly JobExplanation[], options: TableO
   const rows = jobs.flatMap((job) => job.groups.flatMap((group) => (group.policy === null ? [] : { job, group })));
   if (rows.length === 0) return NO_JOBS;
   const hidden = rows.every(({ job }) => job.namespace === "default") ? ["namespace"] : [];
-  const reasons = rows.flatMap((row) => reasonsOf(row.group).map((reason) => ({ reason, label: labelOf(row) })));
+  const reasons = rows.flatMap((row) =>
+    [...new Set([...row.group.problems, ...row.group.pauses, ...reasonsOf(row.group)])].map((reason) => ({
+      reason,
+      label: labelOf(row),
+    })),
+  );
   const isFixable = rows.some(({ group }) => group.cure.length > 0);
   return paragraphsText([
     layOutTable(COLUMNS, rows, options, hidden).lines,

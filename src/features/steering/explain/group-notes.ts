@@ -30,10 +30,21 @@ export function rankNotes(allowed: readonly ClientRank[], ranking: GroupRanking)
   return notes;
 }
 
-export function unjudgedNotes({ requirements }: RankedGroup): string[] {
-  return requirements
+/** Returns the notes that hold whatever the ranks are. */
+export function jobFileNotes({ requirements, hasUnreadChecks, canCancelRanks }: RankedGroup): string[] {
+  const notes = requirements
     .filter(({ excludedIds }) => excludedIds === undefined)
     .map(({ name }) => `This command cannot judge the job's ${name}, which might rule out some nodes.`);
+  if (hasUnreadChecks)
+    notes.push(
+      "This command cannot see all of the group's checks. Use --consul, with tokens that may read the job and its services.",
+    );
+  if (canCancelRanks)
+    notes.push(
+      "Warning: the job's own affinities can cancel the weights of the ranks exactly. Nomad before 1.10.2 then prefers the " +
+        "worse nodes. Paste the output of `hypercore policy render` again, or change one weight by 1.",
+    );
+  return notes;
 }
 
 /** Returns what the group's deployment waits for, or undefined if it has no canaries. No allocation moves until then. */

@@ -11,7 +11,7 @@ import { isClearlyWorse, RANK, type Rank } from "../ranks/rank.js";
 import { isRankedByDatacenter, type Standings, standingsOf } from "../ranks/standings.js";
 import { allowedClients, alternativesTo, findMismatch, type GroupRanking } from "./allowed-nodes.js";
 import { type FixContext, fixLines } from "./fix.js";
-import { deploymentWait, rankNotes, unjudgedNotes } from "./group-notes.js";
+import { deploymentWait, rankNotes, jobFileNotes } from "./group-notes.js";
 import type { ClientRank, RankedJob } from "./ranked-job.js";
 
 /** This is the JSON of `cluster explain` for a job. A group has one entry for each policy that it names. */
@@ -37,6 +37,12 @@ export interface GroupExplanation {
   deploymentWait: string | null;
   /** These lines say what else works against the ranks. */
   notes: string[];
+  /** This is the group's `count`. It is null unless the job is a running service, or if a sidecar of 0.8 read the job. */
+  count: number | null;
+  /** Each line names a missing or an unhealthy allocation. */
+  problems: readonly string[];
+  /** Each line says why and until when the group's moves are paused. */
+  pauses: readonly string[];
   copies: AllocationExplanation[];
 }
 
@@ -67,6 +73,10 @@ export interface ExplanationInputs extends FixContext {
   /** The map has the network fault of each node that has one. */
   warned: ReadonlyMap<string, string>;
   stays: Following["stays"];
+  /** These sentences describe the pauses that apply to all jobs. */
+  pauses: readonly string[];
+  /** For each client that has rank 5 because of failed starts, the map has the job that failed there. */
+  failedJobs: ReadonlyMap<string, string>;
   /** The leader keeps the ranks of these policies up to date. */
   currentPolicies: readonly string[];
 }
@@ -120,7 +130,10 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
     reasonNotSteered: fixable?.reason ?? null,
     cure: fixable === undefined ? [] : fixLines(fixable, ranking, inputs),
     deploymentWait: deploymentWait(job, group) ?? null,
-    notes: [...(fixable === undefined ? rankNotes(allowed, ranking) : []), ...unjudgedNotes(group)],
+    notes: [...(fixable === undefined ? rankNotes(allowed, ranking) : []), ...jobFileNotes(group)],
+    count: group.count ?? null,
+    problems: group.problems,
+    pauses: group.reasonNotToFollow === undefined ? inputs.pauses : [],
     copies: group.copies.map(({ id, clientId }) => explainAllocation(id, clientId, comparison, inputs)),
   };
 }
@@ -148,7 +161,7 @@ function explainAllocation(
   allocationId: string,
   clientId: string,
   comparison: Comparison,
-  { warned, stays }: ExplanationInputs,
+  { warned, stays, failedJobs }: ExplanationInputs,
 ): AllocationExplanation {
   const { ranking, names, decision, ownRanks, isMismatched } = comparison;
   const own = ranking.clients.find(({ id }) => id === clientId);
@@ -158,6 +171,11 @@ function explainAllocation(
   const isBest = (ownRanks?.get(clientId) ?? own?.rank) === RANK.best && fault === null;
   const isLeftOut = ownRanks === undefined && node !== null && own?.rank === RANK.noData && ranking.among.length > 0;
   const leftOutText = `it lacks data, or does not match ${formatAmong(ranking.among)}`;
+  const failedJob = own?.rank === RANK.noData ? failedJobs.get(clientId) : undefined;
+  const whyWorseThan = (other: string) => {
+    if (failedJob !== undefined) return [`allocations of job ${failedJob} failed to start there`];
+    return isLeftOut ? [leftOutText] : whyWorse(node, other, decision, warned);
+  };
   const leadersReason = stays.find((stay) => stay.allocationId === allocationId)?.reason;
   return {
     allocationId,
@@ -170,7 +188,7 @@ function explainAllocation(
     isOnBestNode: isMismatched && ownRanks === undefined ? null : isBest,
     betterNodes: better.map(({ id, name, rank }) => {
       const other = names.get(id) ?? name ?? id;
-      return { node: other, rank, why: isLeftOut ? [leftOutText] : whyWorse(node, other, decision, warned) };
+      return { node: other, rank, why: whyWorseThan(other) };
     }),
     reasonToStay: (own && reasonToStay(own, leadersReason, comparison)) ?? null,
   };
@@ -188,7 +206,7 @@ function betterClients(own: ClientRank, { allowed, ranking, ownRanks }: Comparis
 function reasonToStay(own: ClientRank, leadersReason: string | undefined, comparison: Comparison): string | undefined {
   const { ranking, allowed, isMismatched } = comparison;
   if (ranking.group.canaries !== undefined) return undefined;
-  if (own.rank === RANK.noData) return isMismatched ? undefined : "Nothing is moved off a node without data.";
+  if (own.rank === RANK.noData) return isMismatched ? undefined : "Nothing is moved off a node with rank 5.";
   // The leader learns of constraints only from its plan, so it also waits for nodes that the allocation can never reach.
   const worstTarget = isMismatched && own.rank < RANK.poor ? RANK.runnerUp : RANK.rest;
   const hasTarget = allowed.some(({ rank }) => rank <= worstTarget && isClearlyWorse(own.rank, rank));

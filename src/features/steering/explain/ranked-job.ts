@@ -25,7 +25,9 @@ import { parseObject } from "../../../beacon/json/read-json.js";
 import { RANK, type Rank, rankKey } from "../ranks/rank.js";
 import { policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
 import { stayText } from "../moves/stay-text.js";
-import { ownRulesOf } from "../follow/own-rules.js";
+import { canCancelRanks, ownRulesOf } from "../follow/own-rules.js";
+import type { HealthReader } from "../health/health-reader.js";
+import { groupHealth } from "./group-health.js";
 
 /** No policy can have this name. That matters because a sidecar of release 0.5 responds with its policies. */
 export const RANKED_JOB_DOCUMENT = "nomad/job";
@@ -58,6 +60,11 @@ const groupFields = {
   /** The field is present while a deployment of the group is not promoted. */
   canaries: optional(object({ ids: array(text), wanted: count, isAutoPromoted: flag })),
   copies: array(object({ id: text, clientId: text })),
+  /** A sidecar of release 0.8 omits this field and the following ones. Only a running service has a count. */
+  count: optional(count),
+  problems: arrayOrEmpty(text),
+  hasUnreadChecks: flag,
+  canCancelRanks: flag,
 };
 
 export type RankedJob = RecordOf<typeof jobFields>;
@@ -77,6 +84,7 @@ const jobFields = {
 export interface RankedJobReaderDeps {
   eligibility: Pick<NomadEligibility, "job" | "allocations" | "clientsWithMeta">;
   userJobs: Pick<NomadUserJobs, "clientsOutside" | "unpromotedCanaries">;
+  health: HealthReader;
 }
 
 const jobPool = property("NodePool", textOrAbsent);
@@ -90,16 +98,21 @@ export class RankedJobReader {
 
   /** Returns undefined if Nomad has no such job. Rejects with NomadError. */
   async read(name: JobName): Promise<RankedJob | undefined> {
-    const { eligibility, userJobs } = this.deps;
+    const { eligibility, userJobs, health } = this.deps;
     const job = await undefinedOnError("not-found", eligibility.job(name));
     if (job === undefined) return undefined;
-    const live = (await eligibility.allocations(name)).filter(({ isLive }) => isLive);
+    const all = await eligibility.allocations(name);
+    const live = all.filter(({ isLive }) => isLive);
+    // Only a service keeps `count` allocations running, and has Nomad judge their health.
+    const isJudged = job.isService && !job.isStopped;
+    const problemOf = await health.read(job, isJudged ? live : []);
     const canaries = await userJobs.unpromotedCanaries(name);
     const requirements = requirementsByGroup(job.document);
     const groups = [];
     for (const [groupName, group] of job.groups) {
       const policies = policiesOf(group);
       const obstacle = reasonNotToFollow(job, group);
+      const judged = isJudged ? all.filter((one) => one.group === groupName) : [];
       groups.push({
         name: groupName,
         policies,
@@ -107,7 +120,10 @@ export class RankedJobReader {
           reasonNotToFollow: obstacle && stayText(obstacle, Date.now()),
           canaries: canaries.get(groupName),
         }),
+        ...(isJudged && { count: group.count }),
+        ...groupHealth(isJudged ? group.count : 0, judged, problemOf),
         ownRules: ownRulesOf(group),
+        canCancelRanks: canCancelRanks(group),
         requirements: policies.length === 0 ? [] : await this.#judge(requirements.get(groupName) ?? []),
         copies: live.filter((one) => one.group === groupName).map(({ id, clientId }) => ({ id, clientId })),
       });

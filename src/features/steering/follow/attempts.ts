@@ -6,12 +6,16 @@ import type { GroupAllocation, MovableJob } from "../../../agents/nomad/eligibil
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { FollowAttempt } from "../ledger.js";
 import type { StayReason } from "../moves/stay-reason.js";
+import { replacementsOf } from "../moves/move-progress.js";
+import { MARK_TTL_MS } from "../ranks/failing-clients.js";
 import { RANK, type RankedClient } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import { isSingle, policiesOf, type RankedAllocation } from "./follow-rules.js";
 
 export interface FollowedJob {
   job: MovableJob;
+  /** The list includes the allocations that have ended. */
+  all: readonly GroupAllocation[];
   live: readonly GroupAllocation[];
   allRanked: readonly RankedAllocation[];
   clients: readonly RankedClient[];
@@ -56,6 +60,21 @@ export function newAttempt(
 
 /** Updates an attempt, and returns undefined if it says nothing about further moves. */
 export function reviewAttempt(attempt: FollowAttempt, followed: FollowedJob): FollowAttempt | undefined {
+  const reviewed = reviewGain(attempt, followed);
+  return reviewed && reviewFailure(reviewed, followed);
+}
+
+/** A miss after a failed replacement says nothing about the job's rules. It ends when the client can have its rank back. */
+function reviewFailure(attempt: FollowAttempt, { job, all, nowMs }: FollowedJob): FollowAttempt | undefined {
+  const { streak } = attempt;
+  const hasFailed = streak?.hasFailed ?? replacementsOf(attempt, all).some(({ status }) => status === "failed");
+  if (streak === undefined || !hasFailed) return attempt;
+  if (Math.abs(nowMs - streak.atMs) < MARK_TTL_MS) return { ...attempt, streak: { ...streak, hasFailed } };
+  // Each move of a group of one is an outage, so its moves still count toward their limit.
+  return job.groups.get(attempt.group)?.count === 1 ? { ...attempt, streak: { ...streak, misses: 0 } } : undefined;
+}
+
+function reviewGain(attempt: FollowAttempt, followed: FollowedJob): FollowAttempt | undefined {
   const { job, live, nowMs } = followed;
   const { streak } = attempt;
   const group = job.groups.get(attempt.group);

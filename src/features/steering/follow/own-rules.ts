@@ -29,6 +29,17 @@ export function ownRulesOf({ distinctProperties, spreads, affinities }: MovableG
   return [...new Set(names)];
 }
 
+/** Returns true if some of the job's own affinities can add up to exactly the penalty of a rank. */
+export function canCancelRanks({ affinities }: MovableGroup): boolean {
+  const pasted = affinities.filter(({ attribute }) => policyOfAttribute(attribute) !== undefined);
+  let ownSums = new Set([0]);
+  for (const { weight } of affinities.filter((one) => !pasted.includes(one)))
+    ownSums = new Set([...ownSums].flatMap((sum) => [sum, sum + weight]));
+  const penaltyAbove = (rank: string) =>
+    pasted.filter(({ value }) => value <= rank).reduce((sum, { weight }) => sum - weight, 0);
+  return pasted.map(({ value }) => penaltyAbove(value)).some((penalty) => penalty > 0 && ownSums.has(penalty));
+}
+
 /**
  * Returns a function that names a block which is against the allocation's move to a client. Only a constraint keeps an allocation on
  * a faulty node.

@@ -32,8 +32,10 @@ import { Room } from "./room.js";
 import {
   type FollowDelays,
   hasTurn,
+  type PastMoves,
   reasonToAwaitRanks,
-  reasonToAwaitSingle,
+  reasonToAwaitReplacements,
+  reasonToAwaitRest,
   reasonToWait,
   usualWaitMs,
   waitMs,
@@ -43,6 +45,7 @@ import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 export interface RankFollowerDeps extends WaitsDeps {
   nomad: Pick<NomadEligibility, "followingJobs" | "job" | "allocations" | "client" | "planAllocations">;
   health: HealthReader;
+  pause: { readonly isPaused: boolean };
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
   ranks: () => readonly RankedClient[] | undefined;
   scopeOf: (policy: string) => RankScope;
@@ -56,7 +59,7 @@ export interface RankFollowerDeps extends WaitsDeps {
 interface Search {
   clients: readonly RankedClient[];
   avoided: ReadonlySet<string>;
-  replacing: readonly AllocationMove[];
+  moves: PastMoves;
   attempts: readonly FollowAttempt[];
   signal: AbortSignal;
 }
@@ -92,7 +95,7 @@ export class RankFollower {
   }
 
   /** Pauses all waits until the next search, because the time in which the ranks were not observed must not count. */
-  pause(): void {
+  pauseWaits(): void {
     this.#waits.pauseAll();
   }
 
@@ -109,13 +112,13 @@ export class RankFollower {
 
   /** Picks the next allocation to move. The `avoided` clients are bad or unresponsive. Rejects with NomadError. */
   async findNextMove(
-    { following: stored, replacing = [] }: Pick<Ledger, "following" | "replacing">,
+    { following: stored, ...moves }: Pick<Ledger, "following"> & PastMoves,
     avoided: ReadonlySet<string>,
     signal: AbortSignal,
   ): Promise<MoveStep> {
     const clients = this.deps.ranks();
     if (clients === undefined) {
-      this.pause();
+      this.pauseWaits();
       return {};
     }
     this.#waits.resumeKnown();
@@ -124,9 +127,9 @@ export class RankFollower {
     for (const name of this.#jobClients.withNewRanks(jobs, clients)) this.#turns.makeDue(name);
     const keys = new Set(jobs.map(jobKey));
     const attempts = (stored?.attempts ?? []).filter((attempt) => keys.has(jobKey(attempt)));
-    const search: Search = { clients, avoided, replacing, attempts, signal };
+    const search: Search = { clients, avoided, moves, attempts, signal };
     const step = await this.#turns.find(jobs, (name) => this.#nextMoveInJob(name, search), {
-      hasTurn: (name) => hasTurn(name, replacing, this.deps.clock.nowMs()),
+      hasTurn: (name) => hasTurn(name, moves, this.deps.clock.nowMs()),
       goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
     });
     const nowMs = this.deps.clock.nowMs();
@@ -169,14 +172,15 @@ export class RankFollower {
   async #readJob(name: JobName, search: Search): Promise<JobCheck> {
     const { nomad, targetOf, clock } = this.deps;
     const { clients, avoided, signal } = search;
-    const live = (await nomad.allocations(name, { signal })).filter(({ isLive }) => isLive);
+    const all = await nomad.allocations(name, { signal });
+    const live = all.filter(({ isLive }) => isLive);
     const job = await nomad.job(name, { signal });
     this.#jobClients.record(
       name,
       live.map(({ clientId }) => clientId),
     );
     const allRanked = followingAllocations(job, live, clients, avoided);
-    const followed = { job, live, allRanked, clients, targetOf, nowMs: clock.nowMs() };
+    const followed = { job, all, live, allRanked, clients, targetOf, nowMs: clock.nowMs() };
     const isOwn = (attempt: FollowAttempt) => jobKey(attempt) === jobKey(name);
     search.attempts = search.attempts.flatMap((one) => (isOwn(one) ? (reviewAttempt(one, followed) ?? []) : one));
     return {
@@ -207,16 +211,18 @@ export class RankFollower {
   #reasonNotNow(
     wait: Wait,
     { job, live, attempts, nowMs }: JobCheck,
-    { avoided, replacing }: Search,
+    { avoided, moves }: Search,
   ): StayReason | undefined {
-    const { delays, targetOf, areWritesBehind, clock } = this.deps;
+    const { delays, targetOf, areWritesBehind, pause, clock } = this.deps;
+    if (pause.isPaused) return { code: "paused" };
     const { ranked } = wait;
     return (
       reasonToStay(proposedStop(ranked, avoided), job, live) ??
       reasonNotToRepeat(ranked, attempts, usualWaitMs(ranked, delays), nowMs) ??
+      reasonToAwaitRest(ranked, targetOf(ranked.policy), delays) ??
       reasonToWait(wait, waitMs(ranked, targetOf(ranked.policy), delays), clock.monoMs()) ??
       reasonToAwaitRanks(ranked, areWritesBehind()) ??
-      reasonToAwaitSingle(ranked, replacing)
+      reasonToAwaitReplacements(ranked, moves, nowMs)
     );
   }
 
@@ -271,6 +277,7 @@ export class RankFollower {
       isStopped: false,
       rankReason: `Its node had rank ${rank} by policy ${policy}.`,
       ...(isSingle(ranked) && { isSingle: true }),
+      ...(ranked.isOnFaultyNode && { isOffFaultyNode: true }),
     };
   }
 

@@ -1,7 +1,7 @@
 /** Says when it is an allocation's turn to move. It does no I/O. */
 import type { JobName } from "../../../agents/nomad/eligibility.js";
-import type { AllocationMove } from "../ledger.js";
-import { isOverdue } from "../moves/allocation-rules.js";
+import type { AllocationMove, Ledger } from "../ledger.js";
+import { isOverdue } from "../moves/move-progress.js";
 import { jobKey } from "../moves/job-turns.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import type { TargetState } from "../ranks/target-moves.js";
@@ -12,12 +12,17 @@ import type { Wait } from "./waits.js";
 export interface FollowDelays {
   usualMs: number;
   afterFailoverMs: number;
+  /** Nothing follows a flapping target until that has rested. An explicit --nomad-follow-after turns this off. */
+  awaitsRest: boolean;
 }
+
+export type PastMoves = Pick<Ledger, "replacing" | "lastFailure">;
 
 /** With the minute for which a changed rank is held, a bad node is left about as soon as by --nomad-eligibility. */
 const MAX_WAIT_ON_FAULTY_NODE_MS = 60_000;
-/** If no replacement gets healthy, this many more groups lose an allocation in each ten minutes. */
+/** If no replacement gets healthy, this many groups lose an allocation for a better rank in each hour. */
 const MAX_REPLACING = 5;
+const PAUSE_AFTER_FAILURE_MS = 300_000;
 
 export function usualWaitMs({ isOnFaultyNode }: RankedAllocation, { usualMs }: FollowDelays): number {
   return isOnFaultyNode ? Math.min(usualMs, MAX_WAIT_ON_FAULTY_NODE_MS) : usualMs;
@@ -42,17 +47,45 @@ export function reasonToAwaitRanks(
   return areWritesBehind && !isOnFaultyNode ? { code: "ranks-not-written" } : undefined;
 }
 
-/** What keeps one service down could keep down the next one too. */
-export function reasonToAwaitSingle(
-  ranked: RankedAllocation,
-  replacing: readonly AllocationMove[],
+/** Allocations that chase a flapping database arrive just before it leaves again. */
+export function reasonToAwaitRest(
+  { isOnFaultyNode }: RankedAllocation,
+  target: TargetState | undefined,
+  { awaitsRest }: FollowDelays,
 ): StayReason | undefined {
-  const previous = isSingle(ranked) ? replacing.find((move) => move.isSingle === true) : undefined;
-  return previous && { code: "other-replacement", jobId: previous.jobId };
+  const untilMs = awaitsRest && !isOnFaultyNode ? target?.flapsUntilMs : undefined;
+  return untilMs === undefined ? undefined : { code: "target-flapping", untilMs };
 }
 
-/** A job must wait for its own replacement, and for a place among the groups that recover side by side. */
-export function hasTurn(name: JobName, replacing: readonly AllocationMove[], nowMs: number): boolean {
-  const awaited = replacing.filter((move) => !isOverdue(move, nowMs));
+/** The cause of a failed replacement, such as an unreachable registry, can make the next replacement fail too. */
+export function reasonToAwaitReplacements(
+  ranked: RankedAllocation,
+  moves: PastMoves,
+  nowMs: number,
+): StayReason | undefined {
+  const { replacing = [] } = moves;
+  const { isOnFaultyNode } = ranked;
+  // A group of one has no other allocation to fall back on. Only a faulty node lets it overtake the larger groups.
+  const awaited = replacing.find((move) => !isOnFaultyNode || move.isSingle === true || move.hasFailed === true);
+  if (isSingle(ranked) && awaited !== undefined) return { code: "other-replacement", jobId: awaited.jobId };
+  if (isOnFaultyNode) return undefined;
+  if (replacing.length >= MAX_REPLACING) return { code: "too-many-replacements", count: replacing.length };
+  return pauseAfterFailure(moves, nowMs);
+}
+
+/** Nomad chooses each replacement's node, so avoiding only the node of the failure would not be enough. */
+export function pauseAfterFailure({ lastFailure }: PastMoves, nowMs: number): StayReason | undefined {
+  if (lastFailure === undefined || Math.abs(nowMs - lastFailure.atMs) >= PAUSE_AFTER_FAILURE_MS) return undefined;
+  return { code: "replacement-failed", jobId: lastFailure.jobId, untilMs: lastFailure.atMs + PAUSE_AFTER_FAILURE_MS };
+}
+
+/**
+ * A job must wait for its own replacement, and for a place among the groups that recover side by side. A failed move for
+ * a better rank takes no place, so that it keeps no job on a faulty node.
+ */
+export function hasTurn(name: JobName, { replacing = [] }: PastMoves, nowMs: number): boolean {
+  const takesPlace = (move: AllocationMove) =>
+    !isOverdue(move, nowMs) && (move.hasFailed !== true || move.isOffFaultyNode === true);
+  const awaited = replacing.filter(takesPlace);
   return awaited.length < MAX_REPLACING && !awaited.some((move) => jobKey(move) === jobKey(name));
 }

@@ -1,15 +1,9 @@
-/** Decides whether an allocation can leave its node, and when its move is over. It does no I/O. */
+/** Decides whether an allocation can leave its node. It does no I/O. */
 import type { GroupAllocation, MovableGroup, MovableJob } from "../../../agents/nomad/eligibility.js";
 import { isFailing, isUnknown, type ProblemOf } from "../health/health.js";
-import { CALL_LOST_AFTER_MS, type AllocationMove } from "../ledger.js";
 import type { GroupObstacle, StayReason } from "./stay-reason.js";
 
 export const DEFAULT_MIN_HEALTHY = 2;
-/**
- * If a moved allocation's replacement is still unhealthy after this time, other task groups may move again. The value
- * is Nomad's default `progress_deadline`.
- */
-const MOVE_DEADLINE_MS = 600_000;
 
 export interface ProposedStop {
   allocation: GroupAllocation;
@@ -80,49 +74,4 @@ export function tieToNode({ volumes, hasStickyDisk }: MovableGroup): GroupObstac
   }
   // The replacement would lose the data, or wait until it is copied over the bad network.
   return hasStickyDisk ? { code: "sticky-disk" } : undefined;
-}
-
-/**
- * An allocation's move goes through these phases. `requested`: Nomad does not show the allocation as stopped yet.
- * `stopped`: Nomad shows that for the first time. `placing`: the task group is not complete yet. `replacing`: it is
- * complete, but not healthy yet. `over`: it is healthy, or the leader waits no longer.
- */
-export type MovePhase = "requested" | "stopped" | "placing" | "replacing" | "over";
-
-export function moveProgress(
-  move: AllocationMove,
-  all: readonly GroupAllocation[],
-  count: number,
-  problemOf: ProblemOf,
-  nowMs: number,
-): MovePhase {
-  const moved = all.find(({ id }) => id === move.allocationId);
-  if (!move.isStopped) {
-    if (moved?.isLive === false) return "stopped";
-    return moved === undefined || Math.abs(nowMs - move.atMs) > CALL_LOST_AFTER_MS ? "over" : "requested";
-  }
-  const live = all.filter(({ group, isLive }) => group === move.group && isLive);
-  const isPlaced = live.length >= count;
-  if (isPlaced && replacementsOf(move, all).every((one) => !one.isLive || problemOf(one) === undefined)) return "over";
-  // A single allocation that stays down holds back the other single allocations for as long as it does.
-  if (isOverdue(move, nowMs)) return move.isSingle === true ? "replacing" : "over";
-  return isPlaced ? "replacing" : "placing";
-}
-
-/** Returns the allocations that have taken a stopped one's place, including those that have ended. */
-export function replacementsOf(
-  { allocationId, group }: Pick<AllocationMove, "allocationId" | "group">,
-  all: readonly GroupAllocation[],
-): GroupAllocation[] {
-  const stopped = all.find(({ id }) => id === allocationId);
-  // Once Nomad has collected the stopped allocation, any live one can be its replacement.
-  if (stopped === undefined) return all.filter((one) => one.group === group && one.isLive);
-  return all.filter(
-    ({ name, createIndex, jobVersion }) =>
-      name === stopped.name && createIndex > stopped.createIndex && jobVersion >= stopped.jobVersion,
-  );
-}
-
-export function isOverdue(move: AllocationMove, nowMs: number): boolean {
-  return Math.abs(nowMs - move.atMs) > MOVE_DEADLINE_MS;
 }

@@ -16,6 +16,7 @@ import { StopGuard } from "./stop-guard.js";
 export interface EvacuatorDeps {
   nomad: NomadEligibility;
   health: HealthReader;
+  pause: { readonly isPaused: boolean };
   clock: Pick<Clock, "nowMs" | "monoMs">;
   /** This callback gets the log fields for each allocation or job that cannot be moved. */
   onStay: (fields: { node?: string; job: string; allocation?: string; reason: string }) => void;
@@ -123,6 +124,7 @@ export class Evacuator {
   ): Promise<StayReason | undefined> {
     const reason = reasonToStay(stop, job, live);
     if (reason !== undefined) return reason;
+    if (this.deps.pause.isPaused) return { code: "paused" };
     const obstacles = await this.deps.nomad.planExtraAllocation(job, stop.allocation.group, { signal });
     return obstacles.length === 0 ? undefined : { code: "no-room", obstacles };
   }

@@ -3,7 +3,7 @@ import type { JobName } from "../../../agents/nomad/eligibility.js";
 import type { AllocationMove, Ledger, LedgerAction } from "../ledger.js";
 
 /** Each part of the ledger that is present replaces the stored one. Without `move`, no move is in progress. */
-export interface MoveStep extends Pick<Ledger, "move" | "replacing" | "following"> {
+export interface MoveStep extends Pick<Ledger, "move" | "replacing" | "lastFailure" | "following"> {
   actions?: LedgerAction[];
   /** The allocation of `move` is to be stopped. That was safe at the monotonic time `readAtMs`. */
   stop?: { readAtMs: number };

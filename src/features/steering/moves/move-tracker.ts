@@ -1,11 +1,11 @@
-/** Reads how the moves in the ledger progress. */
+/** Reads how the moves in the ledger progress, and records the first failure of each. */
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import { isRefusal } from "../../../agents/nomad/api.js";
 import type { NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthReader } from "../health/health-reader.js";
-import type { AllocationMove } from "../ledger.js";
-import { isOverdue, type MovePhase, moveProgress, replacementsOf } from "./allocation-rules.js";
+import type { AllocationMove, Ledger } from "../ledger.js";
+import { isAbandoned, isOverdue, type MovePhase, moveProgress, replacementsOf } from "./move-progress.js";
 import { actionOf, type MoveStep } from "./move-step.js";
 
 export interface MoveTrackerDeps {
@@ -18,24 +18,31 @@ export class MoveTracker {
   constructor(private readonly deps: MoveTrackerDeps) {}
 
   /**
-   * Checks the progress of an allocation's move, and returns what to record in KV. A move toward a better rank joins
-   * those that are `replacing` once Nomad has placed the replacement. Rejects with NomadError.
+   * Checks the move in progress, which holds up all others until it joins those that are `replacing`. A move for a rank
+   * does so once Nomad has placed a replacement. Rejects with NomadError.
    */
-  async checkProgress(
-    move: AllocationMove,
-    replacing: readonly AllocationMove[],
-    signal: AbortSignal,
-  ): Promise<MoveStep> {
-    const phase = await this.#readPhase(move, signal);
+  async checkProgress(before: AllocationMove, { replacing = [] }: Ledger, signal: AbortSignal): Promise<MoveStep> {
+    const { phase, move, failure } = await this.#check(before, signal);
+    if (phase === "over") return {};
     if (phase === "stopped") return { move: { ...move, isStopped: true }, actions: [actionOf(move, false)] };
-    if (phase === "replacing" && move.rankReason !== undefined) return { replacing: [...replacing, move] };
-    return phase === "over" ? {} : { move };
+    const makesWay = move.rankReason !== undefined && (phase === "starting" || phase === "failed");
+    return makesWay || isOverdue(move, this.deps.clock.nowMs())
+      ? { replacing: [...replacing, move], ...failure }
+      : { move, ...failure };
   }
 
-  /** Returns the moves whose replacements are not healthy yet. Rejects with NomadError. */
-  async stillReplacing(moves: readonly AllocationMove[], signal: AbortSignal): Promise<AllocationMove[]> {
-    const phases = await Promise.all(moves.map((move) => this.#readPhase(move, signal)));
-    return moves.filter((_, i) => phases[i] !== "over");
+  /** Keeps the moves whose replacements do not serve yet. Rejects with NomadError. */
+  async checkReplacing({ replacing = [] }: Ledger, signal: AbortSignal): Promise<MoveStep> {
+    const checked = await Promise.all(replacing.map((move) => this.#check(move, signal)));
+    const left = checked.filter(({ phase }) => phase !== "over").map(({ move }) => move);
+    return { replacing: left.length === 0 ? undefined : left, ...checked.find(({ failure }) => failure)?.failure };
+  }
+
+  async #check(move: AllocationMove, signal: AbortSignal) {
+    const phase = await this.#readPhase(move, signal);
+    if (phase !== "failed" || move.hasFailed === true) return { phase, move };
+    const lastFailure = { atMs: this.deps.clock.nowMs(), jobId: move.jobId };
+    return { phase, move: { ...move, hasFailed: true }, failure: { lastFailure } };
   }
 
   /** Rejects only until the move's deadline, so that an unreadable job holds up the others no longer than an unhealthy one. */
@@ -43,17 +50,18 @@ export class MoveTracker {
     const { nomad, health, clock } = this.deps;
     try {
       const job = await undefinedOnError("not-found", nomad.job(move, { signal }));
-      if (job === undefined || job.isStopped) return "over";
+      const group = job?.groups.get(move.group);
+      if (job === undefined || job.isStopped || group === undefined) return "over";
       const all = await nomad.allocations(move, { signal });
       const problemOf = await health.read(
         job,
         replacementsOf(move, all).filter(({ isLive }) => isLive),
         signal,
       );
-      return moveProgress(move, all, job.groups.get(move.group)?.count ?? 0, problemOf, clock.nowMs());
+      return moveProgress(move, group, all, problemOf, clock.nowMs());
     } catch (error) {
       if (!isOverdue(move, clock.nowMs())) throw error;
-      return move.isSingle === true && !isRefusal(error) ? "replacing" : "over";
+      return isRefusal(error) || isAbandoned(move, clock.nowMs()) ? "over" : "starting";
     }
   }
 }

@@ -4,6 +4,7 @@
  */
 import type { Logger } from "pino";
 import { errorMessage } from "../../../runtime/error-message.js";
+import type { PauseReader } from "../../placement/leader/pause.js";
 import type { RankFollower } from "../follow/rank-follower.js";
 import { type AllocationMove, CALL_LOST_AFTER_MS } from "../ledger.js";
 import type { Round } from "../round.js";
@@ -16,6 +17,7 @@ import { stayText } from "./stay-text.js";
 export interface MoverDeps extends EvacuatorDeps {
   /** The follower is absent without --nomad-policies. */
   follower?: RankFollower | undefined;
+  pause: Pick<PauseReader, "isPaused" | "allowsMoves">;
   logger: Pick<Logger, "warn">;
 }
 
@@ -37,6 +39,11 @@ export class Mover {
     const { move, actions, stop, ...parts } = await this.#nextStep(round);
     const result = await round.write({ ...round.ledger, ...parts, move }, actions);
     if (result !== "written") return result === "conflict";
+    if (parts.lastFailure !== undefined)
+      this.deps.logger.warn(
+        { job: parts.lastFailure.jobId },
+        "a replacement has failed: pausing moves for a better rank",
+      );
     // Each step of a move toward a better rank brings the next job's turn closer.
     if (round.ledger.move?.rankReason !== undefined) round.confirmSoon();
     if (move !== undefined && stop !== undefined) await this.#stop(move, stop.readAtMs, round);
@@ -58,10 +65,10 @@ export class Mover {
   }
 
   async #nextStep({ mode, ledger, conditions, signal }: Round): Promise<MoveStep> {
-    const { notes, move, replacing: before = [] } = ledger;
+    const { notes, move } = ledger;
     const { follower } = this.deps;
     const isOff = mode === "off" && follower === undefined;
-    if (move !== undefined) return isOff && move.isStopped ? {} : this.#tracker.checkProgress(move, before, signal);
+    if (move !== undefined) return isOff && move.isStopped ? {} : this.#tracker.checkProgress(move, ledger, signal);
     const { state, nodes } = conditions;
     if (state !== "fresh") return {};
     // Allocations are not moved off a node whose network has recovered.
@@ -74,15 +81,15 @@ export class Mover {
       ),
     );
     const step = await this.#evacuator.findNextMove(leaving, avoided, signal);
-    if (follower === undefined || step.move !== undefined || step.actions !== undefined) return step;
-    const replacing = await this.#tracker.stillReplacing(before, signal);
-    const next = await follower.findNextMove({ ...ledger, replacing }, avoided, signal);
-    return { ...next, replacing: replacing.length === 0 ? undefined : replacing };
+    if (step.move !== undefined || step.actions !== undefined) return step;
+    const progress = await this.#tracker.checkReplacing(ledger, signal);
+    return { ...progress, ...(await follower?.findNextMove({ ...ledger, ...progress }, avoided, signal)) };
   }
 
   /** If the stop does not happen, the recorded move ends like one whose call was lost. */
   async #stop(move: AllocationMove, readAtMs: number, round: Round): Promise<void> {
-    const { nomad, follower, clock, logger } = this.deps;
+    const { nomad, follower, pause, clock, logger } = this.deps;
+    if (!(await pause.allowsMoves(round.signal))) return;
     const ageMs = clock.monoMs() - readAtMs;
     if (ageMs > MAX_READING_AGE_MS) {
       logger.warn({ job: move.jobId, ageMs }, "skipped a stop, because the reading of the group's health is too old");

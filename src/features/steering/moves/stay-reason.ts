@@ -26,9 +26,11 @@ type NoGain =
 
 /** The reason ends by itself. */
 type NotYet =
-  | { code: "queued" | "moving" | "ranks-unknown" | "ranks-changing" | "ranks-not-written" }
-  | { code: "waiting"; untilMs: number }
+  | { code: "paused" | "queued" | "moving" | "ranks-unknown" | "ranks-changing" | "ranks-not-written" }
+  | { code: "waiting" | "target-flapping"; untilMs: number }
   | { code: "retry-backoff"; backoffMs: number }
+  | { code: "replacement-failed"; jobId: string; untilMs: number }
+  | { code: "too-many-replacements"; count: number }
   | { code: "other-replacement"; jobId: string };
 
 type LeaderFailure = { code: "call-failed"; error: string } | { code: "reading-too-old" };

@@ -45,6 +45,7 @@ const TEXTS: Texts = {
   "no-lasting-gain": ({ moves }) =>
     `The allocation moved ${moves} times without a lasting gain, so it stays. Its own traffic might spoil the ranks.`,
 
+  paused: () => "An operator has paused all moves.",
   queued: () => "The allocation waits for its turn, because a job moves one allocation at a time.",
   moving: () => "The allocation is being moved.",
   "ranks-unknown": () => "The wait is paused, because the leader cannot read the policy or find its service.",
@@ -54,8 +55,14 @@ const TEXTS: Texts = {
     `The allocation can move after ${formatUtcTime(untilMs, nowMs)} UTC, if its node stays worse.`,
   "retry-backoff": ({ backoffMs }) =>
     `The group's last move gained nothing. The leader tries again ${formatTimeSpan(backoffMs)} after that move.`,
+  "target-flapping": ({ untilMs }, nowMs) =>
+    `The policy's service keeps failing over. Moves for a better rank are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
+  "replacement-failed": ({ jobId, untilMs }, nowMs) =>
+    `A replacement in job ${jobId} has failed. Moves for a better rank are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
+  "too-many-replacements": ({ count }) =>
+    `The replacements of ${count} earlier moves are not healthy yet. The leader waits up to an hour for each.`,
   "other-replacement": ({ jobId }) =>
-    `A group of one is down during its move, so it waits until the replacement in job ${jobId} is healthy.`,
+    `A group of one is down during its move, so it waits up to an hour until the replacement in job ${jobId} is healthy.`,
 
   "call-failed": ({ error }) => `The leader cannot move the allocation: ${error}`,
   "reading-too-old": () =>
@@ -75,7 +82,15 @@ function tooSmallText(count: number, minHealthy: number | undefined): string {
   return `The group's count of ${count} must exceed its ${MIN_HEALTHY_META_KEY} of ${minHealthy}.`;
 }
 
-function healthText({ allocationId, node, problem }: { allocationId: string; node: string; problem: HealthProblem }) {
+export function healthText({
+  allocationId,
+  node,
+  problem,
+}: {
+  allocationId: string;
+  node: string;
+  problem: HealthProblem;
+}) {
   const subject = `Allocation ${allocationId.slice(0, 8)} on ${node}`;
   switch (problem.code) {
     case "starting":

@@ -26,7 +26,7 @@ export interface ClientMetadataDeps {
 export interface MetadataChange {
   client: RankedClient;
   meta: NodeMeta;
-  /** The node has a network fault, so its ranks are written before all others. */
+  /** The node has a network fault or fails to start work, so its ranks are written before all others. */
   isUrgent?: boolean;
 }
 

@@ -16,6 +16,13 @@ interface HeldRank {
   next?: Rank;
 }
 
+/** These events are no noise, so the ranks that they change are not held. */
+interface RankEvents {
+  isFailover?: boolean;
+  /** Allocations fail to start on the clients with these IDs. */
+  failing?: ReadonlySet<string>;
+}
+
 export class HeldRanks {
   #byClient = new Map<string, HeldRank>();
   #standings: Standings | undefined;
@@ -48,11 +55,9 @@ export class HeldRanks {
     return [ranks.get(this.policy), computed].every((rank) => rank === RANK.next || rank === RANK.rest);
   }
 
-  /**
-   * The first update starts from the ranks that Nomad shows, so that a new leader changes nothing. A failover is no
-   * noise, so with `isFailover` a healthy client's rank is not held.
-   */
-  update(clients: readonly RankedClient[], standings: Standings, monoMs: number, isFailover = false): void {
+  /** The first update starts from the ranks that Nomad shows, so that a new leader changes nothing. */
+  update(clients: readonly RankedClient[], standings: Standings, monoMs: number, events: RankEvents = {}): void {
+    const { isFailover = false, failing = new Set() } = events;
     const { byNode, tolerancePpm } = standings;
     this.#standings = standings;
     const updated = new Map<string, HeldRank>();
@@ -61,16 +66,17 @@ export class HeldRanks {
         id,
         isSchedulable,
         rank: this.rankOf(id) ?? ranks.get(this.policy),
-        ...(byNode.get(node ?? "") ?? NO_DATA),
+        ...standingOf(byNode.get(node ?? ""), failing.has(id)),
       }));
       const computed = rankByBands(contenders, tolerancePpm);
       // A client's first rank is not held. If it is the best one, the clients that it displaces must not share it.
       const hasNewBest = contenders.some(({ id, rank }) => !isRanked(rank) && computed.get(id) === RANK.best);
+      const hasNewFailing = contenders.some(({ id, rank }) => failing.has(id) && isGood(rank));
       for (const { id, rank } of contenders) {
         const next = computed.get(id) as Rank;
         const wrongSinceMs = this.#byClient.get(id)?.wrongSinceMs ?? monoMs;
-        const skipsHoldDown = hasNewBest || (isFailover && rank !== undefined && rank <= RANK.rest);
-        const isDue = monoMs - wrongSinceMs >= HOLD_DOWN_MS || (skipsHoldDown && next <= RANK.rest);
+        const skipsHoldDown = hasNewBest || ((isFailover || hasNewFailing) && isGood(rank));
+        const isDue = monoMs - wrongSinceMs >= HOLD_DOWN_MS || (skipsHoldDown && (isGood(next) || failing.has(id)));
         updated.set(id, isRanked(rank) && rank !== next && !isDue ? { rank, wrongSinceMs, next } : { rank: next });
       }
     }
@@ -78,9 +84,15 @@ export class HeldRanks {
   }
 
   /** Takes the place of an update if there are no scores. Only new clients, faults and recoveries change a rank. */
-  keep(clients: readonly RankedClient[], warned: ReadonlyMap<string, string>, monoMs: number): void {
+  keep(
+    clients: readonly RankedClient[],
+    warned: ReadonlyMap<string, string>,
+    failing: ReadonlySet<string>,
+    monoMs: number,
+  ): void {
     const kept = clients.map(({ id, node = "", ranks }): [string, HeldRank] => {
-      const rank = this.rankOf(id) ?? ranks.get(this.policy) ?? RANK.noData;
+      const last = this.rankOf(id) ?? ranks.get(this.policy) ?? RANK.noData;
+      const rank = failing.has(id) && isGood(last) ? RANK.noData : last;
       const ifHealthy = rank === RANK.poor ? RANK.noData : rank;
       const next = warned.has(node) && rank !== RANK.refused ? RANK.poor : ifHealthy;
       const wrongSinceMs = this.#byClient.get(id)?.wrongSinceMs ?? monoMs;
@@ -128,6 +140,15 @@ export class HeldRanks {
       JSON.stringify([this.isAcrossPools || pool, this.isByDatacenter && datacenter]),
     );
   }
+}
+
+/** A fault or a broken rule takes precedence over failed starts. */
+function standingOf(standing: Standing | undefined, isFailing: boolean): Standing {
+  return standing === undefined || (isFailing && standing.state === "good") ? NO_DATA : standing;
+}
+
+function isGood(rank: Rank | undefined): boolean {
+  return rank !== undefined && rank <= RANK.rest;
 }
 
 function isRanked(rank: Rank | undefined): rank is Rank {

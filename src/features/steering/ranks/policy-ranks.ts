@@ -25,6 +25,8 @@ export interface RoundView {
   nodes: readonly NodeView[];
   warned: ReadonlyMap<string, string>;
   clients: readonly RankedClient[];
+  /** Allocations fail to start on the clients with these IDs. */
+  failing: ReadonlySet<string>;
   sites: Sites;
   valuesOf: (clientId: string) => ClientValues;
 }
@@ -66,7 +68,7 @@ export class PolicyRanks {
   /** Rejects with WasmPolicyError. */
   async update(policies: Policies & { spawn: Evaluator }, view: RoundView, signal: AbortSignal): Promise<RankStatus> {
     const { policy, held } = this;
-    const { atMs, nowMs, nodes, warned, sites } = view;
+    const { atMs, nowMs, nodes, warned, failing, sites } = view;
     const { clients, outsiders, among, noMatch } = selectClients(amongOf(policies.spawn.policy), view);
     this.#outsiders = outsiders;
     const { hash } = policies.spawn.identity;
@@ -74,11 +76,12 @@ export class PolicyRanks {
     this.#isTargetMissing = missing.length > 0;
     if (this.#isTargetMissing) {
       // The other terms alone would rank the nodes, and jobs would follow them away from the target.
-      held.keep(clients, warned, atMs);
+      held.keep(clients, warned, failing, atMs);
       return { policy, hash, problem: `${missing.join(" ")} Healthy nodes keep their ranks.`, warnings: [] };
     }
     const decision = await decideForRanks({ nodes, policies, services, sites, nowMs, ...(among && { among }) });
-    held.update(clients, standingsOf(decision, warned), atMs, this.moves.observe(services, atMs));
+    const isFailover = this.moves.observe(services, atMs, nowMs);
+    held.update(clients, standingsOf(decision, warned), atMs, { failing, isFailover });
     const warnings = noMatch ? [noMatch] : [...zoneHints({ nodes, services, sites }), ...held.warnings(clients)];
     const pendingClients = this.#countPending(hash, view.clients);
     return { policy, hash, pendingClients, warnings, ...(among && { hasMatch: noMatch === undefined }) };

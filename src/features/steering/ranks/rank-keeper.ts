@@ -16,6 +16,7 @@ import type { ClusterPolicy } from "../../placement/policies/cluster-policy.js";
 import type { SteeringMetrics } from "../metrics.js";
 import { PlacementError } from "../../placement/placement-error.js";
 import { type ClientMetadata, type MetadataChange, WRITE_VISIBLE_AFTER_MS } from "./client-metadata.js";
+import type { FailingClients } from "./failing-clients.js";
 import type { NamedPolicies } from "./policies/named-policies.js";
 import { PolicyRanks, type RoundView } from "./policy-ranks.js";
 import { type RankedClient, rankKey, type RankScope, WITHIN_EACH_POOL } from "./rank.js";
@@ -37,6 +38,7 @@ export interface RankKeeperDeps {
   policies: Pick<NamedPolicies, "open" | "close" | "storedNames">;
   clusterPolicy: ClusterPolicy | undefined;
   metadata: ClientMetadata;
+  failingClients: FailingClients;
   consul: Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete" | "serviceInstances" | "nodes">;
   userJobs: Pick<NomadUserJobs, "serviceInstances" | "failedUpdates">;
   /** Resolves with the nodes of this cluster, or with undefined during a Consul outage. */
@@ -163,18 +165,30 @@ export class RankKeeper {
     await written.store([...names, ...retired], entries);
 
     const { warnings, ...failure } = await this.#apply(term, view, retired, signal);
-    const ranked = status.map((one) => ({ ...one, warnings: [...one.warnings, ...warnings] }));
+    const failingClients = this.deps.failingClients.marked();
+    const ranked = status.map((one) => ({
+      ...one,
+      ...(failingClients.length > 0 && { failingClients }),
+      warnings: [...one.warnings, ...warnings],
+    }));
     return [...ranked, ...patterns].map((one) => ({ ...one, ...failure }));
   }
 
   /** Writes the ranks that differ, and returns the part of the status that all policies share. */
-  async #apply({ guard }: Term, { clients, warned }: RoundView, retired: readonly string[], signal: AbortSignal) {
-    const { names, metadata } = this.deps;
+  async #apply(
+    { guard }: Term,
+    { clients, warned, failing }: RoundView,
+    retired: readonly string[],
+    signal: AbortSignal,
+  ) {
+    const { names, metadata, failingClients } = this.deps;
+    const isUrgent = ({ id, node = "" }: RankedClient) => warned.has(node) || failing.has(id);
     const changes = clients
       .filter(({ id }) => metadata.isReady(id))
-      .flatMap((client) => this.#changeFor(client, retired, warned.has(client.node ?? "")) ?? []);
+      .flatMap((client) => this.#changeFor(client, retired, isUrgent(client)) ?? []);
     const { admitted, warnings } = await guard.admit(changes, signal);
     await this.#write(admitted, signal);
+    warnings.push(...failingClients.warnings());
     if (metadata.isPoolShared(clients)) warnings.push(SHARED_POOL_WARNING);
     const error = admitted.map(({ client }) => metadata.writeErrorOf(client.id)).find(Boolean);
     if (error === undefined) return { warnings };
@@ -186,9 +200,10 @@ export class RankKeeper {
   }
 
   async #readView(datacenter: string, signal: AbortSignal): Promise<RoundView> {
-    const { metadata, clock, cache } = this.deps;
+    const { metadata, failingClients, clock, cache } = this.deps;
     const clients = await metadata.read(datacenter, signal);
     const atMs = clock.monoMs();
+    await failingClients.update(clients, signal);
     const nodes = await this.deps.nodes();
     if (nodes === undefined) throw new PlacementError("unavailable", "the view of the nodes is stale");
     const warned = nodesWithWarnings(nodes, clock.nowMs(), cache);
@@ -204,6 +219,7 @@ export class RankKeeper {
       nodes,
       warned,
       clients: checked,
+      failing: new Set(failingClients.marked().map(({ id }) => id)),
       sites,
       valuesOf: (id) => metadata.valuesOf(id),
     };

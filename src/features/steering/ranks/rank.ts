@@ -12,7 +12,7 @@ export const RANK = {
   /** This is the best of the remaining bands. */
   next: 3,
   rest: 4,
-  /** The node has no running sidecar, lacks a value that the policy needs, or does not match its selectors. */
+  /** The node has no running sidecar, lacks a value, does not match the policy's selectors, or fails to start work. */
   noData: 5,
   /** The node has a network fault, or breaks a rule of a permissive policy. */
   poor: 6,

@@ -79,7 +79,8 @@ describe("placement on generated clusters", () => {
   test.each([
     { jobs: 1, count: 3, staysMinutes: [4], withinMinutes: 2.5 },
     { jobs: 30, count: 3, staysMinutes: [8], withinMinutes: 7 },
-    { jobs: 2, count: 2, staysMinutes: [8, 8, 8, 8, 9], withinMinutes: 8 },
+    { jobs: 2, count: 2, staysMinutes: [8, 9], withinMinutes: 3 },
+    { jobs: 2, count: 2, staysMinutes: [8, 8, 8, 8, 24], withinMinutes: 22 },
   ])(
     "lets $jobs jobs of $count allocations follow the last of the failovers $staysMinutes within $withinMinutes virtual minutes",
     async ({ withinMinutes, ...scenario }) => {

@@ -5,11 +5,12 @@ import { rankAffinities } from "../../../../../src/features/steering/ranks/block
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import type { Rank } from "../../../../../src/features/steering/ranks/rank.js";
 import { candidate, decideOver, evaluator } from "../../../../harness/candidates.js";
-import { EligibilityModel } from "../../../../harness/eligibility-model.js";
+import { EligibilityModel, type ModelAllocation } from "../../../../harness/eligibility-model.js";
 
 interface Setting extends Partial<ExplanationInputs> {
   ranks?: Rank[];
   fields?: object;
+  last?: Partial<ModelAllocation>;
 }
 
 /** Node 2 is in the datacenter "edge", node 3 in another pool, node 4 loses packets, and node 5 has no sidecar. */
@@ -17,15 +18,20 @@ async function explained(
   on: number[],
   group: object = {},
   followsRanks = true,
-  { ranks = [1, 1, 1, 6, 5], fields = {}, ...inputs }: Setting = {},
+  { ranks = [1, 1, 1, 6, 5], fields = {}, last, ...inputs }: Setting = {},
 ): Promise<string> {
   const model = new EligibilityModel(5);
   model.ranks = ranks;
   model.client(2).datacenter = "edge";
   model.client(3).pool = "gpu";
-  model.addJob("api", on, { followsRanks, fields, group: { Affinities: rankAffinities("near"), ...group } });
+  const job = model.addJob("api", on, {
+    followsRanks,
+    fields,
+    group: { Affinities: rankAffinities("near"), ...group },
+  });
+  Object.assign(job.allocations.at(-1)!, last);
   const userJobs = { clientsOutside: async () => [], unpromotedCanaries: async () => new Map() };
-  const read = await new RankedJobReader({ eligibility: model.nomad(), userJobs }).read({
+  const read = await new RankedJobReader({ eligibility: model.nomad(), userJobs, health: model.health() }).read({
     namespace: "default",
     jobId: "api",
   });
@@ -36,6 +42,8 @@ async function explained(
     decisions: new Map(),
     warned: new Map([["node-4", "it loses packets"]]),
     stays: [{ allocationId: "api-1", reason: "No better node has room for it." }],
+    pauses: [],
+    failedJobs: new Map(),
     currentPolicies: ["near"],
     incomparable: [],
     rankedNames: ["*"],
@@ -59,9 +67,46 @@ describe("jobExplanationText", () => {
       "",
       "nomad-5 is worse than node-1, node-2 (rank 1): it has no sidecar",
       "node-4 is worse than node-1, node-2 (rank 1): it loses packets",
-      "api-2: Nothing is moved off a node without data.",
+      "api-2: Nothing is moved off a node with rank 5.",
       "api-1: No better node has room for it.",
     ]);
+  });
+
+  test.each<{ last: Partial<ModelAllocation>; best: number; line: string }>([
+    {
+      last: { isLive: false, fields: { ClientStatus: "failed" } },
+      best: 1,
+      line: "1 allocation is missing. Allocation api-1 failed on nomad-2.",
+    },
+    { last: { isLive: false }, best: 1, line: "1 allocation is missing.\n" },
+    { last: { checks: { http: "critical" } }, best: 2, line: "Allocation api-1 on nomad-2 fails a check (http)." },
+    { last: { checks: {} }, best: 2, line: "This command cannot see all of the group's checks." },
+  ])("counts against the group's count, and says: $line", async ({ last, best, line }) => {
+    const text = await explained([1, 2], { Services: [{ Checks: [{ Name: "http" }] }] }, true, { last });
+    expect(text).toContain(`${best} of 2 allocations on the best nodes`);
+    expect(text).toContain(line);
+  });
+
+  test("names a pause, and the job whose failed starts gave a node rank 5", async () => {
+    const failedJobs = new Map([["client-1", "shop"]]);
+    const text = await explained([1, 2, 2], {}, true, { ranks: [5, 1, 1, 6, 5], failedJobs, pauses: ["Paused."] });
+    expect(text).toContain("follow the ranks.\nPaused.\n");
+    expect(text).toContain("node-1 is worse than node-2 (rank 1): allocations of job shop failed to start there");
+  });
+
+  test.each([
+    { pasted: [-60, -40], own: [100], warnings: 1 },
+    { pasted: [-60, -40], own: [25, 75, 30], warnings: 1 },
+    { pasted: [-40, -60], own: [40], warnings: 1 },
+    { pasted: [-60, -40], own: [50], warnings: 0 },
+    { pasted: [-60, -40], own: [], warnings: 0 },
+    { pasted: rankAffinities("near").map(({ Weight }) => Weight), own: [100, 50, 50, 60], warnings: 0 },
+  ])("gives $warnings warnings for the pasted weights $pasted beside $own", async ({ pasted, own, warnings }) => {
+    const Affinities = [
+      ...rankAffinities("near").map((block, i) => ({ ...block, Weight: pasted[i] })),
+      ...own.map((Weight) => ({ LTarget: "${node.class}", Operand: "=", RTarget: "big", Weight })),
+    ];
+    expect((await explained([1, 2, 2], { Affinities })).match(/can cancel the weights/g) ?? []).toHaveLength(warnings);
   });
 
   const ranks: Rank[] = [3, 1, 1, 6, 5];

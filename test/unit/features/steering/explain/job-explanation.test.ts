@@ -10,6 +10,7 @@ import { explainJob, type ExplanationInputs } from "../../../../../src/features/
 import { parseRankedJob, RankedJobReader } from "../../../../../src/features/steering/explain/ranked-job.js";
 import { rankAffinities, rankConstraint } from "../../../../../src/features/steering/ranks/blocks.js";
 import { candidate, decideOver, evaluator } from "../../../../harness/candidates.js";
+import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 
 interface Setting extends Partial<ExplanationInputs> {
   /** The allocations run on these nodes. */
@@ -41,7 +42,13 @@ function scriptedNomad({ on, ranks = [1, 1, 3, 3, 4, 1], job, group, failing = {
   const filters: string[] = [];
   const TaskGroups = [{ Name: "web", Count: 3, Affinities: rankAffinities("fast"), ...group }];
   const Meta = { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" };
-  const running = { TaskGroup: "web", JobVersion: 0, ClientStatus: "running", DesiredStatus: "run" };
+  const running = {
+    TaskGroup: "web",
+    JobVersion: 0,
+    ClientStatus: "running",
+    DesiredStatus: "run",
+    DeploymentStatus: { Healthy: true },
+  };
   const listClients = (filter: string) => {
     filters.push(filter);
     if (!filter.startsWith("not (")) return CLIENTS.filter((_, i) => filter.endsWith(`"${ranks[i]}"`));
@@ -57,7 +64,11 @@ function scriptedNomad({ on, ranks = [1, 1, 3, 3, 4, 1], job, group, failing = {
     return decode({ ID: "api", Namespace: "default", Type: "service", Version: 0, Meta, TaskGroups, ...job });
   };
   return {
-    reader: new RankedJobReader({ eligibility: eligibilityCalls(send), userJobs: userJobCalls(send) }),
+    reader: new RankedJobReader({
+      eligibility: eligibilityCalls(send),
+      userJobs: userJobCalls(send),
+      health: new EligibilityModel(0).health(),
+    }),
     filters,
   };
 }
@@ -73,6 +84,8 @@ async function explanationOf(setting: Setting, name = { namespace: "default", jo
     decisions: new Map([["fast", await decideOver(candidates, { spawn })]]),
     warned: new Map(),
     stays: [{ allocationId: "alloc-0", reason: "It can move after 12:05 UTC." }],
+    pauses: [],
+    failedJobs: new Map(),
     currentPolicies: ["fast"],
     incomparable: [],
     rankedNames: ["fast", "*"],
@@ -160,9 +173,9 @@ describe("explainJob, if the ranks do not fit the group", () => {
     );
   });
 
-  test("prints no cure for a group that only one node can take", async () => {
+  test("prints no fix for a group that only one node can take", async () => {
     const text = await explained({ on: [5], ...ON_WORKERS, failing: { worker: [1, 2, 3, 4] } });
-    expect(text).toMatch(/1 of 1 allocation on the best.*Only node-5 can take this group/s);
+    expect(text).toMatch(/1 of 3 allocations on the best.*Only node-5 can take this group/s);
     expect(text).not.toMatch(/worse than|policy put|can move after/);
   });
 });

@@ -34,7 +34,8 @@ describe("RankFollower with several jobs", () => {
     model.startFollowingLeader();
     await model.pass(400);
     expect(model.calls).toEqual(["stop a-0", "stop b-0", "stop c-0", "stop d-0", "stop e-0"]);
-    await pass(10);
+    // The replacements have missed their deadline, which pauses the moves.
+    await pass(12);
     expect(model.calls.length).toEqual(21);
     expect((await model.ledger()).replacing).toEqual(undefined);
   });
@@ -115,6 +116,102 @@ describe("RankFollower after a failover", () => {
       await pass(9);
     }
     expect(model.calls).toHaveLength(21);
+  });
+});
+
+describe("RankFollower after a failed replacement", () => {
+  const FAILED = { isLive: false, fields: { DesiredStatus: "run", ClientStatus: "failed" } };
+  const CRASHING = { fields: { TaskStates: { main: { State: "pending", Restarts: 1 } } } };
+
+  /** The first job's replacement breaks at 300 s. All other replacements are healthy at once. */
+  function withFailure(failure: object = FAILED) {
+    const { model, add } = cluster([1, 1, 3, 1]);
+    const first = add("first", [1, 2, 3], { Tasks: [{ Name: "main" }] });
+    model.afterCall = () => {
+      if (model.calls.length === 1) Object.assign(first.allocations.at(-1)!, failure);
+      for (const job of model.jobs.values()) if (job !== first) job.allocations.at(-1)!.isHealthy = true;
+    };
+    return { model, add, first };
+  }
+
+  test.each([
+    { title: "has failed", failure: FAILED },
+    { title: "keeps restarting", failure: CRASHING },
+  ])("pauses once for five minutes if the replacement $title", async ({ failure }) => {
+    const { model, add } = withFailure(failure);
+    add("second", [3, 3, 3]);
+    await model.pass(595);
+    expect(model.calls).toEqual(["stop first-2"]);
+    expect(await model.stayCodes()).toEqual(["replacement-failed"]);
+    await model.pass(90);
+    expect(model.calls).toHaveLength(4);
+  });
+
+  test("keeps the pause under a new leader", async () => {
+    const { model, add } = withFailure();
+    add("second", [3, 3, 3]);
+    await model.pass(320);
+    model.startFollowingLeader("off", 10_000);
+    await model.pass(200);
+    expect(await model.stayCodes()).toEqual(["replacement-failed"]);
+  });
+
+  test("lets a larger group leave a faulty node, and a group of one only after an hour", async () => {
+    const { model, add } = withFailure();
+    add("single", [4], minHealthy("0"));
+    add("larger", [1, 2, 4]);
+    await model.pass(320);
+    model.ranks = [1, 1, 3, 6];
+    model.set(4, "bad");
+    await model.pass(100);
+    expect(model.calls).toEqual(["stop first-2", "stop larger-2"]);
+    await model.pass(3_450);
+    expect(await model.stayCodes()).toEqual(["other-replacement"]);
+    await model.pass(100);
+    expect(model.calls).toContain("stop single-0");
+  });
+
+  test("moves a group of one once a later replacement serves", async () => {
+    const { model, add, first } = withFailure();
+    add("single", [3], minHealthy("0"));
+    await model.pass(900);
+    expect(model.calls).toEqual(["stop first-2"]);
+    first.allocations.push({ ...first.allocations[0]!, id: "rescheduled", name: "first-2" });
+    await model.pass(40);
+    expect(model.calls).toContain("stop single-0");
+  });
+
+  test("stops five allocations in an hour if no replacement passes its checks, and no group of one", async () => {
+    const { model, add } = cluster([1, 1, 3]);
+    model.target = FAILED_OVER;
+    add("single", [3], minHealthy("0"));
+    for (const name of "abcdefgh") add(name, [3, 3], minHealthy("1"));
+    await model.pass(3_600);
+    expect(model.calls).toEqual(["stop a-0", "stop b-0", "stop c-0", "stop d-0", "stop e-0"]);
+  }, 60_000);
+
+  test("does not take a slow start within the group's healthy_deadline for a failure", async () => {
+    const { model, add, pass } = cluster([1, 1, 3]);
+    add("slow", [1, 3, 3], { Update: { HealthyDeadline: 900e9 } });
+    await model.pass(300 + 420);
+    await pass(1);
+    expect(model.calls).toEqual(["stop slow-1", "stop slow-2"]);
+  });
+});
+
+describe("RankFollower while the database flaps", () => {
+  test.each([
+    { title: "only leaves a faulty node", followAfterMs: undefined, stops: ["stop api-2"], codes: ["target-flapping"] },
+    { title: "obeys an explicit wait", followAfterMs: 120_000, stops: ["stop api-2", "stop api-1"], codes: [] },
+  ])("$title", async ({ followAfterMs, stops, codes }) => {
+    const { model, add, pass } = cluster([1, 1, 3, 6]);
+    model.startFollowingLeader("off", followAfterMs);
+    model.target = { id: "third", isFollowedQuickly: false, flapsUntilMs: model.time.nowMs() + 1_200_000 };
+    model.set(4, "bad");
+    add("api", [1, 3, 4]);
+    await pass(8);
+    expect(model.calls).toEqual(stops);
+    expect(await model.stayCodes()).toEqual(codes);
   });
 });
 
@@ -202,7 +299,8 @@ describe("RankFollower with small groups", () => {
   ])("moves no second single allocation until the first $title, but other groups", async ({ end }) => {
     const { model, add } = cluster([1, 1, 3]);
     const [first] = ["a", "b"].map((name) => add(name, [3], minHealthy("0")));
-    add("c", [1, 1, 3]);
+    const larger = add("c", [1, 1, 3]);
+    model.afterCall = () => void (larger.allocations.at(-1)!.isHealthy = true);
     await model.pass(1_500);
     expect(model.calls).toEqual(["stop a-0", "stop c-2"]);
     expect(await model.stayCodes()).toEqual(["other-replacement"]);

@@ -96,6 +96,20 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
     expect(await play(one)).toEqual(["stop api-2"]);
   });
 
+  test.each([
+    { title: "during a pause", pause: { isPaused: true } },
+    { title: "if only the last read finds a pause", pause: { allowsMoves: async () => false } },
+  ])("stops nothing $title", async ({ pause }) => {
+    const { model, stops } = cluster({ motive });
+    const resumed = { ...model.pause };
+    Object.assign(model.pause, pause);
+    await model.pass(300);
+    expect(stops()).toEqual([]);
+    Object.assign(model.pause, resumed);
+    await model.pass(100);
+    expect(stops()).toEqual(["stop api-2"]);
+  });
+
   test("skips the stop while a slow write outdates the reading", async () => {
     const { model, stops } = cluster({ motive });
     const put = model.kv.kvPut.bind(model.kv);

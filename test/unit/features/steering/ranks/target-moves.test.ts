@@ -11,26 +11,40 @@ describe("TargetMoves", () => {
     { history: ["a b", "b", "b c"], expected: [] },
   ])("finds that a service on $history moves at the observations $expected", ({ history, expected }) => {
     const moves = new TargetMoves();
-    expect(history.flatMap((nodes, i) => (moves.observe(on(nodes), i) ? i : []))).toEqual(expected);
+    expect(history.flatMap((nodes, i) => (moves.observe(on(nodes), i, i) ? i : []))).toEqual(expected);
   });
 
   test("counts another zone of an external instance as a move", () => {
     const moves = new TargetMoves();
-    const observe = (zone: string) => moves.observe(new Map([["db", [{ node: "managed", zone }]]]), 0);
+    const observe = (zone: string) => moves.observe(new Map([["db", [{ node: "managed", zone }]]]), 0, 0);
     expect(["x", "x", "y"].map(observe)).toEqual([false, false, true]);
   });
 
   test("follows quickly at most twice in half an hour, and for ten minutes", () => {
     const moves = new TargetMoves();
-    const quick = [0, 1, 5, 9, 33, 62].map((minute, i) => moves.observe(on(`node-${i}`), minute * MINUTE_MS));
+    const quick = [0, 1, 5, 9, 33, 62].map((minute, i) => moves.observe(on(`node-${i}`), minute * MINUTE_MS, 0));
     expect(quick).toEqual([false, true, true, false, false, true]);
     expect([71, 73].map((minute) => moves.state(minute * MINUTE_MS).isFollowedQuickly)).toEqual([true, false]);
+  });
+
+  test.each([
+    { failovers: [1, 8], restedAt: undefined },
+    { failovers: [1, 17, 33, 49], restedAt: undefined },
+    { failovers: [1, 8, 15], restedAt: 35 },
+    { failovers: [1, 15, 29, 48], restedAt: 68 },
+    { failovers: [1, 2, 3, 40], restedAt: undefined },
+  ])("after failovers in the minutes $failovers, flaps until minute $restedAt", ({ failovers, restedAt }) => {
+    const moves = new TargetMoves();
+    for (const minute of [0, ...failovers]) moves.observe(on(`node-${minute}`), minute * MINUTE_MS, minute * MINUTE_MS);
+    const stateAfter = (minutes: number) => moves.state((failovers.at(-1)! + minutes) * MINUTE_MS);
+    expect(stateAfter(19).flapsUntilMs).toBe(restedAt && restedAt * MINUTE_MS);
+    expect(stateAfter(20).flapsUntilMs).toBeUndefined();
   });
 
   test("gives each leader the same ID for the same place, and none without a service", () => {
     const idAfter = (...history: string[]) => {
       const moves = new TargetMoves();
-      for (const nodes of history) moves.observe(nodes ? on(nodes) : new Map(), 0);
+      for (const nodes of history) moves.observe(nodes ? on(nodes) : new Map(), 0, 0);
       return moves.state(0).id;
     };
     expect(idAfter("a", "b")).toEqual(idAfter("b"));
