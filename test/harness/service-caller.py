@@ -1,9 +1,13 @@
-"""Calls each Consul service in its arguments five times a second, without retries, and prints the outcome of each call.
+"""Calls each service in its arguments five times a second, without retries, and prints the outcome of each call.
 
-Like a load balancer, it takes turns among the passing instances, and reads their list once a second.
+Before each call, it reads which instances pass their checks, and takes the next one. A service whose name ends in
+"-nomad" is in Nomad's registry, and any other is in Consul. The usual CONSUL_* and NOMAD_* variables apply.
 """
+import http.client
 import itertools
 import json
+import os
+import ssl
 import sys
 import threading
 import time
@@ -13,21 +17,52 @@ CALLS_PER_S = 5
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-def get(url):
-    with opener.open(url, timeout=5) as response:
-        return response.read()
+class Agent:
+    def __init__(self, name, prefix):
+        address = os.environ.get(f"{prefix}_ADDR", "127.0.0.1:8500").split("://")[-1]
+        self.headers = {f"X-{name}-Token": os.environ.get(f"{prefix}_TOKEN", "")}
+        self.connection = http.client.HTTPConnection(address)
+        if f"{name}_CACERT" in os.environ:
+            context = ssl.create_default_context(cafile=os.environ[f"{name}_CACERT"])
+            context.check_hostname = False
+            context.load_cert_chain(os.environ[f"{name}_CLIENT_CERT"], os.environ[f"{name}_CLIENT_KEY"])
+            self.connection = http.client.HTTPSConnection(address, context=context)
+
+    def get(self, path):
+        self.connection.request("GET", path, headers=self.headers)
+        response = self.connection.getresponse()
+        body = response.read()
+        return json.loads(body) if response.status == 200 else {}
+
+
+def passing_in_consul(consul, service, call):
+    instances = consul.get(f"/v1/health/service/{service}?passing")
+    instance = instances[call % len(instances)]
+    return instance["Node"]["Address"], instance["Service"]["Port"]
+
+
+def passing_in_nomad(nomad, service, call):
+    instances = nomad.get(f"/v1/service/{service}")
+    for offset in range(len(instances)):
+        instance = instances[(call + offset) % len(instances)]
+        checks = nomad.get(f"/v1/client/allocation/{instance['AllocID']}/checks")
+        if {check["Status"] for check in checks.values()} == {"success"}:
+            return instance["Address"], instance["Port"]
+    raise LookupError("no instance passes")
 
 
 def keep_calling(service):
+    in_nomad = service.endswith("-nomad")
+    agent = Agent("NOMAD", "NOMAD") if in_nomad else Agent("CONSUL", "CONSUL_HTTP")
     for call in itertools.count():
         began = time.monotonic()
         try:
-            if call % CALLS_PER_S == 0:
-                instances = json.loads(get(f"http://127.0.0.1:8500/v1/health/service/{service}?passing"))
-            instance = instances[call % len(instances)]
-            get(f"http://{instance['Node']['Address']}:{instance['Service']['Port']}/")
+            host, port = (passing_in_nomad if in_nomad else passing_in_consul)(agent, service, call)
+            with opener.open(f"http://{host}:{port}/", timeout=5) as response:
+                response.read()
             outcome = "ok"
         except Exception as error:
+            agent.connection.close()
             outcome = f"failed {error!r}"
         sys.stdout.write(f"{service} {outcome}\n")
         sys.stdout.flush()

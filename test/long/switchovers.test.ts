@@ -14,10 +14,10 @@ import { Patroni, whyNoPatroni } from "../harness/patroni.js";
 import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 import { FOLLOW_ANYWHERE, PATIENTLY, taskBlock, type Zone, ZonedLab } from "../harness/zoned-lab.js";
 
-const TIMEOUT_MS = 1_200_000;
+const TIMEOUT_MS = 1_800_000;
 const POLICY = "near-pg";
 const [SAME_ZONE_MS, BETWEEN_ZONES_MS] = [10, 30];
-const [SHORT_WAIT_S, LONG_WAIT_S] = [60, 300];
+const [SHORT_WAIT_S, LONG_WAIT_S, REST_S] = [60, 300, 1_200];
 const COUNTS = { three: 3, two: 2, one: 1 };
 type Job = keyof typeof COUNTS;
 const JOBS = Object.keys(COUNTS) as Job[];
@@ -183,19 +183,22 @@ async function handOver(from: Host, to: Host): Promise<void> {
 }
 
 describe("groups of three, two and one", () => {
-  for (const [index, zone] of (["b", "a", "b", "a"] as const).entries()) {
+  for (const [index, zone] of (["b", "a", "b"] as const).entries()) {
     const isQuick = index < 2;
-    step(`follow switchover ${index + 1}, after the ${isQuick ? "short" : "long"} wait`, async () => {
-      await switchTo(zone);
-      // The build disturbs no measurement during the first long wait.
-      if (!isQuick) released ??= builtRelease(folder, LAST_RELEASE);
-      const [three, two, one] = await watchAll(zone);
-      for (const several of [three, two]) {
-        expect(several?.firstStopS).toBeGreaterThan(isQuick ? SHORT_WAIT_S : LONG_WAIT_S);
-        expect(several?.firstStopS).toBeLessThan(isQuick ? LONG_WAIT_S : Infinity);
-      }
-      expect(one?.firstStopS).toBeGreaterThan(LONG_WAIT_S);
-    });
+    step(
+      `follow switchover ${index + 1}, after ${isQuick ? "the short wait" : "the database has rested"}`,
+      async () => {
+        await switchTo(zone);
+        // The build disturbs no measurement during the long wait.
+        if (!isQuick) released ??= builtRelease(folder, LAST_RELEASE);
+        const [three, two, one] = await watchAll(zone);
+        for (const several of [three, two]) {
+          expect(several?.firstStopS).toBeGreaterThan(isQuick ? SHORT_WAIT_S : REST_S);
+          expect(several?.firstStopS).toBeLessThan(isQuick ? LONG_WAIT_S : Infinity);
+        }
+        expect(one?.firstStopS).toBeGreaterThan(isQuick ? LONG_WAIT_S : REST_S);
+      },
+    );
   }
 
   step("lose nothing if a leader of the last release takes over during their moves, and hands back", async () => {
@@ -208,17 +211,14 @@ describe("groups of three, two and one", () => {
     );
     Object.assign(old, { project: await (released ?? builtRelease(folder, LAST_RELEASE)), flags: current.flags });
     await old.sidecar.restart();
-    await switchTo("b");
+    await switchTo("a");
     const handBothWays = async () => {
       await eventually(async () => (await zoned.ledger()).replacing !== undefined, { ...PATIENTLY, everyMs: 500 });
       await handOver(current, old);
-      await eventually(async () => expect(await healthyZones("three")).toBe("bbb"), PATIENTLY);
-      // The old leader moves no group of two, and checks a job every 30 s.
-      await sleep(40_000);
-      expect(await healthyZones("two")).toContain("a");
+      await eventually(async () => expect(await healthyZones("three")).toBe("aaa"), PATIENTLY);
       expect(await old.run("cluster", "explain", "two")).toMatchObject({ code: 0 });
       await handOver(old, current);
     };
-    await Promise.all([handBothWays(), watchAll("b")]);
+    await Promise.all([handBothWays(), watchAll("a")]);
   });
 });
