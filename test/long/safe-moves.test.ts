@@ -175,7 +175,8 @@ step("lowers the rank of a node where nothing starts, and pauses its moves", () 
     await lab.run(`chattr +i ${allocDirOf("node-3")}`);
     try {
       await failOverTo("a");
-      const failure = await eventually(async () => (await ledger()).lastFailure, WAIT);
+      await eventually(async () => expect((await ledger()).lastFailure).toBeDefined(), WAIT);
+      const failure = (await ledger()).lastFailure!;
       const text = await explain(failure.jobId);
       report(text);
       expect(text).toMatch(

@@ -179,7 +179,7 @@ export class ModelNomad {
       failedOn: previous?.failedOn.slice(0, RESCHEDULE.rememberedClients) ?? [],
     };
     this.#scheduler.replace(request, index);
-    const client = this.#scheduler.copiesOf(request)[index];
+    const client = this.#scheduler.nodesOf(request)[index];
     if (client === undefined) return;
     const update = { minHealthyTimeMs: spec.minHealthyTimeMs, healthyDeadlineMs: UPDATE_DEADLINE_MS };
     const allocation = new Allocation({

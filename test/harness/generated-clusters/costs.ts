@@ -17,14 +17,14 @@ export function nodeCosts({ nodes, policy, database, lossy, rttMs }: GeneratedCl
   return low === high ? undefined : values.map((value, i) => (i === lossy ? 1 : (value - low) / (high - low)));
 }
 
-/** Picks the cheapest node with room. It avoids the lossy node, and does not put all copies on one node. */
+/** Picks the cheapest node with room. It avoids the lossy node, and does not put all allocations on one node. */
 export function bestChoice(scheduler: Scheduler, costs: readonly number[], lossy: number | undefined): Choice {
   return (job, feasible) => {
     const criteria = [
       (node: number) => Number(node === lossy),
-      (node: number) => Number(scheduler.copiesOn(node, job) === job.count - 1),
+      (node: number) => Number(scheduler.countOn(node, job) === job.count - 1),
       (node: number) => costs[node] ?? 0,
-      (node: number) => scheduler.copiesOn(node, job),
+      (node: number) => scheduler.countOn(node, job),
       (node: number) => -scheduler.usedOn(node),
     ];
     return criteria.reduce((left, criterion) => {
@@ -34,19 +34,19 @@ export function bestChoice(scheduler: Scheduler, costs: readonly number[], lossy
   };
 }
 
-/** Returns the mean over the jobs' copies, weighted by size. */
-export function meanOverCopies(
+/** Returns the mean over the jobs' allocations, weighted by size. */
+export function meanOverAllocations(
   scheduler: Scheduler,
   jobs: readonly Job[],
   valueOn: (node: number | undefined) => number,
 ): number {
-  const weighted = sum(jobs.map((job) => job.size * sum(scheduler.copiesOf(job).map(valueOn))));
+  const weighted = sum(jobs.map((job) => job.size * sum(scheduler.nodesOf(job).map(valueOn))));
   return weighted / sum(jobs.map(({ count, size }) => count * size));
 }
 
-/** A copy that is not placed costs 1. */
+/** An allocation that is not placed costs 1. */
 export function meanCost(scheduler: Scheduler, jobs: readonly Job[], costs: readonly number[]): number {
-  return meanOverCopies(scheduler, jobs, (node) => (node === undefined ? 1 : (costs[node] ?? 0)));
+  return meanOverAllocations(scheduler, jobs, (node) => (node === undefined ? 1 : (costs[node] ?? 0)));
 }
 
 /** Returns the share of the possible gain: 0 is Nomad alone, and 100 is the best placement. */

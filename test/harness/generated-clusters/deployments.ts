@@ -4,7 +4,7 @@
  */
 import { RANK } from "../../../src/features/steering/ranks/rank.js";
 import { seededRandom, shuffled } from "../seeded-random.js";
-import { bestChoice, type ByWay, meanCost, meanOverCopies, nodeCosts, sum } from "./costs.js";
+import { bestChoice, type ByWay, meanCost, meanOverAllocations, nodeCosts, sum } from "./costs.js";
 import type { GeneratedCluster } from "./generate.js";
 import { RunningCluster } from "./running-cluster.js";
 import { type Client, Scheduler } from "./scheduler.js";
@@ -21,7 +21,7 @@ const WORSE_BY = 0.05;
 interface Placement {
   cost: number;
   lossyShare: number;
-  /** This share of the groups with several copies has all of them in one zone. */
+  /** This share of the groups with several allocations has all of them in one zone. */
   oneZoneShare: number;
 }
 
@@ -92,9 +92,9 @@ function deploy(
     for (const [index, job] of jobs.entries()) {
       const age = epoch - (index % EPOCHS_PER_CYCLE);
       if (age < 0) continue;
-      for (const [copy, node] of scheduler.copiesOf(job).entries())
+      for (const [allocation, node] of scheduler.nodesOf(job).entries())
         if (age % EPOCHS_PER_CYCLE === 0 || node === undefined || clients[node]?.isDown)
-          scheduler.replace(job, copy, job.isRanked ? choice : undefined);
+          scheduler.replace(job, allocation, job.isRanked ? choice : undefined);
     }
     return epoch < EPOCHS_PER_CYCLE - 1 ? [] : placementOf(cluster, scheduler, costs);
   });
@@ -108,10 +108,10 @@ function placementOf(
   const ranked = jobs.filter(({ isRanked }) => isRanked);
   const zoneCounts = ranked
     .filter(({ count }) => count > 1)
-    .map((job) => new Set(scheduler.copiesOf(job).map((node) => nodes[node ?? -1]?.zone)).size);
+    .map((job) => new Set(scheduler.nodesOf(job).map((node) => nodes[node ?? -1]?.zone)).size);
   return {
     cost: meanCost(scheduler, ranked, costs),
-    lossyShare: meanOverCopies(scheduler, ranked, (node) => Number(node !== undefined && node === lossy)),
+    lossyShare: meanOverAllocations(scheduler, ranked, (node) => Number(node !== undefined && node === lossy)),
     oneZoneShare: zoneCounts.filter((count) => count === 1).length / Math.max(1, zoneCounts.length),
   };
 }

@@ -12,13 +12,13 @@ const SAMPLE_INTERVAL_MS = 5_000;
 const HEALTHY_AFTER_MS = 15_000;
 /** The database fails over at any moment between two rounds of the leader, and two checks of a job. */
 const MAX_OFFSET_MS = 30_000;
-/** A run ends early once all copies have followed, but not before a wrong move would have begun. */
+/** A run ends early once all allocations have followed, but not before a wrong move would have begun. */
 const MIN_LAST_STAY_MS = 7 * MINUTE_MS;
 
 export interface Failovers {
   nodes: number;
   jobs: number;
-  /** Each job has this many copies. */
+  /** Each job has this many allocations. */
   count: number;
   /** The database takes turns in two zones. After each failover, it stays for this long. */
   staysMinutes: readonly number[];
@@ -39,13 +39,13 @@ export async function playFailovers(seed: number, scenario: Failovers) {
   const scheduler = new Scheduler(cluster, await running.nextEpoch(), seededRandom(1_000 * seed));
   const full = shuffled(nodesIn(1), random).slice(scenario.nodesWithRoom ?? scenario.nodes);
   const filler = { ...(jobs[0] as Job), id: "filler", count: full.length, size: NODE_CAPACITY };
-  full.forEach((node, copy) => scheduler.assign(filler, copy, node));
+  full.forEach((node, allocation) => scheduler.assign(filler, allocation, node));
   for (const job of jobs) scheduler.deploy(job);
 
   const mover = startMover(running, scheduler, { healthyAfterMs: HEALTHY_AFTER_MS, smallGroupsFollow: true });
   await time.pass(Math.round(MAX_OFFSET_MS * random()));
   const shareOutside = (zone: number) =>
-    jobs.flatMap((job) => scheduler.copiesOf(job)).filter((node) => zoneOf(node) !== zone).length /
+    jobs.flatMap((job) => scheduler.nodesOf(job)).filter((node) => zoneOf(node) !== zone).length /
     (scenario.jobs * scenario.count);
   const failovers: { atMs: number; zone: number }[] = [];
   let awayMs = 0;
@@ -67,16 +67,16 @@ export async function playFailovers(seed: number, scenario: Failovers) {
   return {
     /** The last replacement was healthy this long after the last failover. */
     minutes: (Math.max(last.atMs, ...stops.map(({ healthyAtMs }) => healthyAtMs)) - last.atMs) / MINUTE_MS,
-    /** On average, a copy spent this long outside the database's zone. */
+    /** On average, an allocation spent this long outside the database's zone. */
     minutesAway: awayMs / MINUTE_MS,
-    /** This share of the copies is outside the database's zone at the end. */
+    /** This share of the allocations is outside the database's zone at the end. */
     leftShare: shareOutside(last.zone),
     stops: stops.length,
     futileStops: sum(stops.map(({ to, healthyAtMs }) => Number(zoneOf(to) !== zoneWhenStopped(healthyAtMs)))),
   };
 }
 
-/** In a small cluster, all copies fit into one zone. In a large one, ten copies fill a node. */
+/** In a small cluster, all allocations fit into one zone. In a large one, ten allocations fill a node. */
 function jobsOf({ nodes, jobs, count }: Failovers): Job[] {
   const size = nodes > 100 ? NODE_CAPACITY / 10 : 2;
   return Array.from({ length: jobs }, (_, i) => ({ id: `job-${i}`, count, size, isRanked: true, datacenter: "*" }));

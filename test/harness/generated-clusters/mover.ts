@@ -12,7 +12,7 @@ const DELAYS = { usualMs: 300_000, afterFailoverMs: 60_000, awaitsRest: true };
 
 export interface Stop {
   job: Job;
-  copy: number;
+  allocation: number;
   from: number;
   to: number | undefined;
   /** The replacement is healthy from this monotonic time on. */
@@ -25,7 +25,7 @@ interface Behaviour {
   smallGroupsFollow: boolean;
 }
 
-/** Lets the ranked jobs of three or more copies follow for this long. A replacement is healthy at once. */
+/** Lets the ranked jobs of three or more allocations follow for this long. A replacement is healthy at once. */
 export async function follow(running: RunningCluster, scheduler: Scheduler, forMs: number): Promise<Stop[]> {
   const mover = startMover(running, scheduler, { healthyAfterMs: 0, smallGroupsFollow: false });
   await running.time.pass(forMs);
@@ -89,11 +89,11 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
   const jobs = new Map(generated.jobs.filter(({ isRanked }) => isRanked).map((job) => [job.id, job]));
   const responding = (document: unknown) => eligibilityCalls(async (_, decode) => decode(document));
   const allocationsOf = (job: Job) =>
-    scheduler.copiesOf(job).flatMap((now, copy) => {
-      const former = stops.filter((stop) => stop.job === job && stop.copy === copy);
+    scheduler.nodesOf(job).flatMap((now, allocation) => {
+      const former = stops.filter((stop) => stop.job === job && stop.allocation === allocation);
       return [...former.map(({ from }) => from), ...(now === undefined ? [] : [now])].map((node, generation) => ({
-        ID: `${job.id}/${copy}/${generation}`,
-        Name: `${job.id}.web[${copy}]`,
+        ID: `${job.id}/${allocation}/${generation}`,
+        Name: `${job.id}.web[${allocation}]`,
         NodeID: hosts[node]?.name,
         TaskGroup: "web",
         JobVersion: 0,
@@ -133,10 +133,16 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
     },
     stopAllocation: async (_, id) => {
       const [jobId = "", index] = id.split("/");
-      const [job, copy] = [jobs.get(jobId) as Job, Number(index)];
-      const from = scheduler.copiesOf(job)[copy] as number;
-      scheduler.replace(job, copy);
-      stops.push({ job, copy, from, to: scheduler.copiesOf(job)[copy], healthyAtMs: time.monoMs() + healthyAfterMs });
+      const [job, allocation] = [jobs.get(jobId) as Job, Number(index)];
+      const from = scheduler.nodesOf(job)[allocation] as number;
+      scheduler.replace(job, allocation);
+      stops.push({
+        job,
+        allocation,
+        from,
+        to: scheduler.nodesOf(job)[allocation],
+        healthyAtMs: time.monoMs() + healthyAfterMs,
+      });
     },
   };
 }

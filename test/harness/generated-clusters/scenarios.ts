@@ -55,7 +55,8 @@ export async function playFailover(seed: number) {
   running.moveDatabase(cluster.database);
   await running.nextEpoch();
   const stops = await follow(running, moved, 30 * MINUTE_MS);
-  for (const job of following) for (let copy = 0; copy < job.count; copy++) byHand.assign(job, copy, undefined);
+  for (const job of following)
+    for (let allocation = 0; allocation < job.count; allocation++) byHand.assign(job, allocation, undefined);
   for (const job of following) byHand.deploy(job, bestChoice(byHand, costs, cluster.lossy));
   const gains = (from: number, to = from) =>
     to !== from && (from === cluster.lossy || (costs[to] ?? 0) < (costs[from] ?? 0));

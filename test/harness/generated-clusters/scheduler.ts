@@ -1,5 +1,5 @@
 /**
- * Models where Nomad's service scheduler puts a copy, on equal nodes with one resource (scheduler/rank.go, select.go
+ * Models where Nomad's service scheduler puts an allocation, on equal nodes with one resource (scheduler/rank.go, select.go
  * and stack.go). bench/scheduler-model.ts compares it with a real server.
  */
 import { rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
@@ -21,7 +21,7 @@ export interface SchedulerConfig {
 export interface Job {
   id: string;
   count: number;
-  /** A copy takes this much of NODE_CAPACITY. */
+  /** An allocation takes this much of NODE_CAPACITY. */
   size: number;
   /** The job has the default blocks of `policy render`. */
   isRanked: boolean;
@@ -43,14 +43,14 @@ export interface Client {
   ranksAmong?: ReadonlyMap<string, number | undefined>;
 }
 
-/** Each copy has the index of its client, or undefined if it is not placed. */
-type Copies = readonly (number | undefined)[];
+/** Each allocation has the index of its client, or undefined if it is not placed. */
+type Allocations = readonly (number | undefined)[];
 /** Picks one of the clients that have room. They come in random order. */
 export type Choice = (job: Job, feasible: readonly number[]) => number | undefined;
 
 export class Scheduler {
   readonly #used: number[];
-  readonly #copies = new Map<string, (number | undefined)[]>();
+  readonly #allocations = new Map<string, (number | undefined)[]>();
 
   constructor(
     private readonly config: SchedulerConfig,
@@ -60,34 +60,34 @@ export class Scheduler {
     this.#used = clients.map(() => 0);
   }
 
-  copiesOf({ id, count }: Job): Copies {
-    return this.#copies.get(id) ?? Array.from<undefined>({ length: count });
+  nodesOf({ id, count }: Job): Allocations {
+    return this.#allocations.get(id) ?? Array.from<undefined>({ length: count });
   }
 
-  copiesOn(client: number, job: Job): number {
-    return this.#copies.get(job.id)?.reduce<number>((sum, one) => sum + Number(one === client), 0) ?? 0;
+  countOn(client: number, job: Job): number {
+    return this.#allocations.get(job.id)?.reduce<number>((sum, one) => sum + Number(one === client), 0) ?? 0;
   }
 
   usedOn(client: number): number {
     return this.#used[client] as number;
   }
 
-  assign(job: Job, copy: number, client: number | undefined): void {
-    const copies = this.copiesOf(job);
-    const before = copies[copy];
+  assign(job: Job, allocation: number, client: number | undefined): void {
+    const allocations = this.nodesOf(job);
+    const before = allocations[allocation];
     if (before !== undefined) this.#used[before] = this.usedOn(before) - job.size;
     if (client !== undefined) this.#used[client] = this.usedOn(client) + job.size;
-    this.#copies.set(job.id, copies.with(copy, client));
+    this.#allocations.set(job.id, allocations.with(allocation, client));
   }
 
-  /** Stops the copy if it runs, and places it anew. */
-  replace(job: Job, copy: number, choose: Choice = this.#bestOfSample): void {
-    this.assign(job, copy, undefined);
-    this.assign(job, copy, choose(job, shuffled(this.feasible(job), this.random)));
+  /** Stops the allocation if it runs, and places it anew. */
+  replace(job: Job, allocation: number, choose: Choice = this.#bestOfSample): void {
+    this.assign(job, allocation, undefined);
+    this.assign(job, allocation, choose(job, shuffled(this.feasible(job), this.random)));
   }
 
   deploy(job: Job, choose?: Choice): void {
-    for (let copy = 0; copy < job.count; copy++) this.replace(job, copy, choose);
+    for (let allocation = 0; allocation < job.count; allocation++) this.replace(job, allocation, choose);
   }
 
   feasible(job: Job): number[] {
@@ -98,11 +98,11 @@ export class Scheduler {
     return found;
   }
 
-  /** Returns the mean of the fit, the penalty for the job's other copies, and the affinities. */
+  /** Returns the mean of the fit, the penalty for the job's other allocations, and the affinities. */
   score(job: Job, client: number): number {
     const emptiness = (10 ** (1 - (this.usedOn(client) + job.size) / NODE_CAPACITY) - 1) / 9;
     const parts = [this.config.algorithm === "spread" ? emptiness : 1 - emptiness];
-    const collisions = this.copiesOn(client, job);
+    const collisions = this.countOn(client, job);
     if (collisions > 0) parts.push(-(collisions + 1) / job.count);
     if (job.failedOn?.includes(client)) parts.push(-1);
     if (job.isRanked) {

@@ -356,7 +356,7 @@ describe("RankFollower on 500 nodes, with the model of Nomad's scheduler", () =>
       model.beforeCall = () => {
         const replacement = { ...allocation, id: `replacement-${model.calls.length}` };
         scheduler.deploy(replacement);
-        const node = scheduler.copiesOf(replacement)[0]!;
+        const node = scheduler.nodesOf(replacement)[0]!;
         gains += Number(ranks[node] === 1);
         for (const job of jobs) job.replacesOn = node + 1;
       };
