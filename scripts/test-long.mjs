@@ -70,6 +70,8 @@ const SUITES = [
   { name: "bills", command: long("bills", "cloud-bills", "complete-bills", "dual-stack-bills", "firewalled-bills") },
   // This suite runs controllers beside a placer of release 0.7, on a Consul with ACLs.
   { name: "controller", command: long("controller") },
+  // This suite breaks and pauses IBRL itself, with a webhook and Prometheus. It needs root and micromamba.
+  { name: "own-failures", command: long("own-failures") },
   // This suite follows `hypercore install` and `uninstall`. It needs root, micromamba and Patroni.
   { name: "journey", command: long("journey", "install-elsewhere") },
   { name: "job-file", command: long("job-file", "reboot", "failed-deployment") },

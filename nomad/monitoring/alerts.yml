@@ -169,13 +169,13 @@ groups:
           summary: "No sidecar records incidents or sends messages: check Consul, the tokens and the clocks"
 
       # This alert and the following ones can fire only with placement. Nothing scrapes a controller, so plain sidecars
-      # report whether its lock is held.
+      # export what it publishes in its lock. Up to five of them do, so the queries use max.
       - alert: IbrlNoPlacementLeader
         expr: max(hypercore_ibrl_placement_lock_held or hypercore_ibrl_placement_leader) == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Nothing updates ranks or moves workloads: check the controller job or the placers, and Consul's leader"
+          summary: "Nothing updates ranks or moves workloads: `hypercore cluster leader` says what to do"
 
       - alert: IbrlWorkloadDown
         expr: max by (id, workload, reason) (hypercore_ibrl_workload_down_seconds) > 60

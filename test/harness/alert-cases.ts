@@ -356,7 +356,7 @@ export const ALERT_CASES: AlertCase[] = [
       [
         "IbrlNoPlacementLeader",
         CRITICAL,
-        "Nothing updates ranks or moves workloads: check the controller job or the placers, and Consul's leader",
+        "Nothing updates ranks or moves workloads: `hypercore cluster leader` says what to do",
       ],
       ["IbrlWorkloadStuck", CRITICAL, "3 workloads should move and cannot: the log of the placement leader says why"],
     ],
@@ -368,7 +368,7 @@ export const ALERT_CASES: AlertCase[] = [
       [
         "IbrlNoPlacementLeader",
         CRITICAL,
-        "Nothing updates ranks or moves workloads: check the controller job or the placers, and Consul's leader",
+        "Nothing updates ranks or moves workloads: `hypercore cluster leader` says what to do",
       ],
     ],
   },

@@ -12,7 +12,7 @@ export default class AclRender extends BaseCommand {
     "Use `controller` for `hypercore controller`. " +
     "Use `shared` for one token on all nodes, if the nodes trust each other. " +
     "Use `reader` for commands with --consul. " +
-    "Use `operator` for `policy put`, `policy remove`, `trust allow`, `trust pin`, `trust unpin`, `silence add` and `silence remove`. " +
+    "Use `operator` for `policy put`, `policy remove`, `trust allow`, `trust pin`, `trust unpin`, `silence add`, `silence remove`, `cluster pause` and `cluster resume`. " +
     "Use `network` for `beacon serve`.";
   static override examples = [
     "<%= config.bin %> <%= command.id %> --node node-1 --datacenter dc1 | consul acl policy create -name ibrl-sidecar-node-1 -rules -",

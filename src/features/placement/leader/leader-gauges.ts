@@ -8,7 +8,8 @@ import type { LeaderReport, StuckCounts } from "./leader-report.js";
 
 export const STUCK_STATES: readonly (keyof StuckCounts)[] = ["moved-too-often", "may-live", "no-node"];
 
-const EXPORTERS = "The placement leader exports this metric. While a controller leads, up to five sidecars do too.";
+const EXPORTERS =
+  "The placement leader exports this metric, and up to five sidecars repeat the values of a controller.";
 
 /** All callers with the same registry share the gauges. */
 export function leaderGauges(registry: Registry) {

@@ -1,0 +1,173 @@
+/**
+ * Breaks IBRL itself after `hypercore install`, and checks the status line, the webhook and Prometheus. All waits are the
+ * shipped ones. Each test leaves the cluster healthy, so that any of them can run alone.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { eventually, testRunFolder } from "../harness/cluster.js";
+import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
+import { whyNoLab } from "../harness/lab.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
+
+const TIMEOUT_MS = 1_500_000;
+/** A failure would have sent its message within this time. */
+const QUIET_MS = 180_000;
+const OWN_FAILURE = /placement leader|evicted|revoked/;
+const SLEEPING_TASK = 'task "main" {\ndriver = "exec"\nconfig {\ncommand = "/usr/bin/sleep"\nargs = ["86400"]\n}\n}';
+
+const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "prometheus");
+const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const scratch = testRunFolder();
+let lab: OperatedLab;
+
+beforeAll(async () => {
+  lab = new OperatedLab(await newerNomad(scratch));
+  await lab.start();
+  await lab.putDatabase("orders", "b");
+  await lab.run("hypercore policy put near-orders --near orders");
+}, TIMEOUT_MS);
+beforeEach(() => lab.forgetMessages());
+afterAll(async () => {
+  await lab?.end();
+  await scratch.remove();
+}, TIMEOUT_MS);
+
+const expectRanks = (ranks: RegExp) =>
+  eventually(async () => expect(await lab.ranks("near-orders")).toMatch(ranks), MINUTES);
+const revokeConsulToken = (role: string) =>
+  `consul acl token delete -accessor-id $(consul acl token list -format json | jq -r '.[] | select(.Description | test("^hypercore.*-${role}$")) | .AccessorID')`;
+
+const FAILURES = [
+  {
+    title: "a revoked Consul token of the sidecars",
+    cause: revokeConsulToken("sidecar"),
+    kind: "token-revoked",
+    words: "Consul token .*revoked.*hypercore install",
+  },
+  {
+    title: "a sidecar that a system job evicts",
+    cause: `nomad job run -detach - <<END\njob "proxy" {\ntype = "system"\ndatacenters = ["a"]\ngroup "proxy" {\nnetwork {\nport "http" { static = 8000 }\n}\n${SLEEPING_TASK}\n}\n}\nEND`,
+    repair: "nomad job stop -purge proxy",
+    kind: "sidecar-evicted",
+    words: "evicted the sidecar on node-2 for the job proxy.*hypercore install",
+  },
+  {
+    title: "a revoked Nomad token of the controllers",
+    cause: `nomad acl token delete $(nomad acl token list -json | jq -r '.[] | select(.Name | endswith("-controller")) | .AccessorID')`,
+    kind: "no-placement-leader",
+    words: "no placement leader.*Nomad token of the controller on node-\\d was revoked.*hypercore install",
+  },
+  {
+    title: "a revoked Consul token of the controllers",
+    cause: revokeConsulToken("controller"),
+    kind: "no-placement-leader",
+    words: "no placement leader.*hypercore install.*revoked Consul token",
+  },
+  {
+    title: "a stopped controller job",
+    cause: "nomad job stop -detach hypercore-ibrl-controller",
+    kind: "no-placement-leader",
+    words: "no placement leader.*hypercore install.*stopped controllers",
+  },
+];
+
+for (const { title, cause, repair, kind, words } of FAILURES)
+  step(`${title} is reported, and the named fix resolves it`, async () => {
+    await lab.run(cause);
+    try {
+      await lab.expectStatus(new RegExp(`^(bad|degraded): .*${words}`));
+      await lab.expectMessage(new RegExp(`^firing ${kind}: .*${words}`));
+    } finally {
+      if (repair !== undefined) await lab.run(repair);
+      await lab.install();
+    }
+    await lab.expectMessage(new RegExp(`^resolved ${kind}:`));
+    expect(await lab.statusLine()).not.toMatch(OWN_FAILURE);
+    expect(lab.messages().filter((message) => !message.includes(` ${kind}: `))).toEqual([]);
+    expect(await lab.run("hypercore cluster faults --consul --json")).not.toContain("Consul was unavailable");
+  });
+
+step("a pause holds a job through a failover and a change of leader, while the ranks follow", async () => {
+  await expectRanks(/^.[2-4]11$/);
+  const meta = 'meta {\nibrl_follow_ranks = "true"\nibrl_cross_datacenters = "true"\nibrl_min_healthy = "1"\n}';
+  const blocks = await lab.run("hypercore policy render near-orders");
+  await lab.run(
+    `nomad job run - <<'END'\njob "api" {\n${blocks}${meta}\ngroup "api" {\ncount = 2\n${SLEEPING_TASK}\n}\n}\nEND`,
+  );
+  const allocations = async () => (await lab.running("api")).map(({ ID, NodeName }) => `${NodeName} ${ID}`).sort();
+  const before = await allocations();
+  expect(before.join()).not.toContain("node-2");
+  const asReader = `CONSUL_HTTP_TOKEN=${await lab.consulToken("reader")} hypercore`;
+  const asOperator = `CONSUL_HTTP_TOKEN=${await lab.consulToken("reader", "operator")} hypercore`;
+  expect(await lab.attempt(`${asReader} cluster pause --for 1h`)).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining("operator"),
+  });
+  for (const duration of ["0s", "8d", "soon"])
+    expect(await lab.attempt(`${asOperator} cluster pause --for ${duration}`)).toMatchObject({ code: 2 });
+
+  await lab.putDatabase("orders", "a");
+  expect(await lab.run(`${asOperator} cluster pause --for 1h`)).toContain("Moves are paused until");
+  await lab.expectStatus(/Moves are paused until/);
+  await expectRanks(/^.1[2-4]{2}$/);
+  await sleep(100_000);
+  expect(await allocations()).toEqual(before);
+  expect(await lab.run("hypercore cluster explain api 2>&1")).toContain("Moves are paused until");
+
+  const { leader: first } = await lab.leader();
+  expect(await lab.run(`${asReader} cluster leader`)).toContain(`The controller on ${first?.node} leads.`);
+  await lab.run(`nomad alloc signal -s SIGKILL ${first?.allocationId}`);
+  await eventually(async () => {
+    const { leader, pause } = await lab.leader();
+    expect(leader?.allocationId).not.toBe(first?.allocationId);
+    expect(pause).toMatchObject({ isConfirmed: true });
+  }, MINUTES);
+  // The new leader has not seen the failover, so its moves are due after five minutes.
+  await sleep(360_000);
+  expect(await allocations()).toEqual(before);
+
+  expect(await lab.run(`${asOperator} cluster resume`)).toContain("The pause has ended");
+  await eventually(async () => expect((await allocations()).join()).toContain("node-2"), MINUTES);
+  await eventually(async () => expect(await lab.statusLine()).not.toContain("pause"), MINUTES);
+  expect(lab.messages()).toEqual([]);
+  await lab.run("nomad job stop -purge api");
+});
+
+step("the alerts for workloads and ranks fire once each, although Prometheus scrapes no controller", async () => {
+  const alerts = ["IbrlRanksFrozen", "IbrlWorkloadDown", "IbrlWorkloadStuck"];
+  const firing = async () => (await lab.firingAlerts()).filter((name) => alerts.includes(name));
+  expect(await firing()).toEqual([]);
+  await lab.putDatabase("stock", "b");
+  await lab.run("hypercore policy put near-stock --near stock");
+  await lab.removeDatabase("stock");
+  const program = `exec:///bin/sh?arg=-c&arg=${encodeURIComponent("/usr/bin/sleep 10; exit 1")}`;
+  await lab.run(
+    "nomad alloc exec -group controller -job hypercore-ibrl-controller /local/hypercore " +
+      `cluster spawn --name crashing --cpu 1 --mem 32 --image-ref '${program}'`,
+  );
+  await eventually(async () => expect(await firing()).toEqual(alerts), { ...MINUTES, timeoutMs: 900_000 });
+
+  await lab.putDatabase("stock", "b");
+  await lab.run("nomad job stop -purge $(nomad operator api '/v1/jobs?prefix=ibrl-' < /dev/null | jq -r '.[].ID')");
+  await eventually(async () => expect(await firing()).toEqual([]), MINUTES);
+});
+
+step("an update, a drain, --exclude and the uninstall stay quiet", async () => {
+  const before = await lab.sidecarIds();
+  await lab.install("--set capabilities=updated");
+  expect((await lab.sidecarIds()).filter((id) => before.includes(id))).toEqual([]);
+  const expectQuietWithout = async (node: string) => {
+    for (const endMs = Date.now() + QUIET_MS; Date.now() < endMs; await sleep(15_000))
+      expect(await lab.statusLine()).not.toMatch(OWN_FAILURE);
+    expect((await lab.running()).map(({ NodeName }) => NodeName)).not.toContain(node);
+    expect(lab.messages()).toEqual([]);
+  };
+  await lab.run("nomad node drain -enable -yes $ID4");
+  await expectQuietWithout("node-4");
+  await lab.run("nomad node drain -disable -yes $ID4");
+  await lab.install("--exclude node-3");
+  await expectQuietWithout("node-3");
+  await lab.run("hypercore uninstall --yes");
+  expect(await lab.statusLine()).not.toMatch(OWN_FAILURE);
+  expect(lab.messages()).toEqual([]);
+});
