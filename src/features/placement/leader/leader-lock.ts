@@ -137,7 +137,11 @@ export class LeaderLock {
     }
     if (this.isHeld && nomadAccess.isLost) {
       // The reason comes first, so that the next leader finds and deletes it.
-      await nomadAccess.reportProblem(signal).finally(() => this.release(signal));
+      try {
+        await nomadAccess.reportProblem(signal);
+      } finally {
+        await this.release(signal);
+      }
       return false;
     }
     const key = leaderLockKey(nodeRef.datacenter);
