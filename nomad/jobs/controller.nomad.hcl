@@ -1,8 +1,8 @@
-# Runs the tasks that need more rights than a sidecar has. Nomad moves them if their client goes away.
+# Runs the tasks that need more permissions than a sidecar has. Nomad moves them if their client goes away.
 # `hypercore install` submits this job. sidecar.nomad.hcl describes the variables that both jobs have.
 
 variable "install" {
-  type = object({ id = string, secrets_version = string })
+  type = object({ id = string })
 }
 
 variable "clients" {
@@ -21,9 +21,16 @@ variable "settings" {
   type        = map(string)
 }
 
+variable "items" {
+  description = "The item of each file and token in the Nomad variable nomad/jobs/hypercore-ibrl-controller/controller/main."
+  type        = map(string)
+  default     = {}
+}
+
 variable "secrets" {
-  description = "Items of the Nomad variable nomad/jobs/hypercore-ibrl-controller/controller, which only that group can read."
+  description = "Only for variable files of release 0.8: items of the Nomad variable nomad/jobs/hypercore-ibrl-controller/controller."
   type        = list(string)
+  default     = []
 }
 
 variable "controllers" {
@@ -39,13 +46,31 @@ variable "volume_flags" {
 locals {
   is_uploaded = length(compact([for tarball in var.tarballs : tarball.url if tarball.url != null])) == 0
   variable    = "nomad/jobs/hypercore-ibrl-controller/controller"
+
+  # Each value is a template that reads one item. Nomad itself writes secrets/consul_token and secrets/nomad_token, so
+  # the Consul token's file has another name, and the Nomad token has no file.
+  secrets = merge(
+    { for item in var.secrets : item => "{{ with nomadVar \"${local.variable}\" }}{{ .${item} }}{{ end }}" },
+    { for name, item in var.items : (name == "consul_token" ? "ibrl_consul_token" : name) =>
+    "{{ with nomadVar \"${local.variable}/main\" }}{{ .${item} }}{{ end }}" },
+  )
+
+  # A task inherits the environment of Nomad's agent. An empty value hides each of these variables.
+  inherited = { for name in [
+    "CONSUL_HTTP_ADDR", "CONSUL_HTTP_SSL", "CONSUL_HTTP_SSL_VERIFY", "CONSUL_HTTP_AUTH", "CONSUL_HTTP_TOKEN",
+    "CONSUL_HTTP_TOKEN_FILE", "CONSUL_CACERT", "CONSUL_CAPATH", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY",
+    "CONSUL_TLS_SERVER_NAME", "CONSUL_DATACENTER", "CONSUL_NAMESPACE", "CONSUL_PARTITION",
+    "NOMAD_CACERT", "NOMAD_CAPATH", "NOMAD_CLIENT_CERT", "NOMAD_CLIENT_KEY", "NOMAD_TLS_SERVER_NAME",
+    "NOMAD_SKIP_VERIFY", "NOMAD_HTTP_AUTH",
+  ] : name => "" }
+
   controller = {
     name     = "controller", count = var.controllers, memory = 384, args = ["controller"],
-    settings = var.settings, secrets = var.secrets,
+    settings = var.settings, secrets = local.secrets,
   }
   volumes = {
     name     = "volumes", count = min(1, length(var.volume_flags)), memory = 128, args = concat(["volume", "create"], var.volume_flags),
-    settings = {}, secrets = [],
+    settings = {}, secrets = {},
   }
 }
 
@@ -56,8 +81,7 @@ job "hypercore-ibrl-controller" {
   priority    = var.clients.priority
 
   meta {
-    install_id      = var.install.id
-    secrets_version = var.install.secrets_version
+    install_id = var.install.id
   }
 
   constraint {
@@ -142,11 +166,13 @@ job "hypercore-ibrl-controller" {
           cap_drop = ["all"]
         }
 
-        env = merge({
+        env = merge(local.inherited, {
           NODE_ENV            = "production"
           NODE_OPTIONS        = "--max-semi-space-size=2 --v8-pool-size=1"
           MALLOC_ARENA_MAX    = "1"
           NOMAD_ADDR          = "unix://$${NOMAD_SECRETS_DIR}/api.sock"
+          NOMAD_NAMESPACE     = var.clients.namespace
+          NOMAD_REGION        = "$${node.region}"
           IBRL_STATE_DIR      = "/secrets/state"
           IBRL_GRPC_BIND_ADDR = "127.0.0.1:$${NOMAD_PORT_grpc}"
           IBRL_HTTP_BIND_ADDR = "127.0.0.1:$${NOMAD_PORT_http}"
@@ -162,6 +188,7 @@ job "hypercore-ibrl-controller" {
           content {
             name     = service.value
             provider = "nomad"
+            tags     = ["traefik.enable=false"]
             address  = "127.0.0.1"
             port     = "http"
             check {
@@ -186,8 +213,18 @@ job "hypercore-ibrl-controller" {
           }
         }
 
-        # The script gives up if no upload arrives for a minute. It verifies a private copy, because the client's sidecar
-        # can write to the volume.
+        # This file says "move" if enough clients have the program, and otherwise "wait".
+        dynamic "template" {
+          for_each = local.is_uploaded && length(var.secrets) == 0 ? ["nomad/jobs/hypercore-ibrl-controller"] : []
+          content {
+            destination = "local/without-program"
+            change_mode = "noop"
+            data        = "{{ with nomadVar \"${template.value}\" }}{{ .without_program }}{{ end }}"
+          }
+        }
+
+        # If the task may move, the script gives up after a minute without an upload. The script verifies a private copy of
+        # the program, because the client's sidecar can write to the volume.
         template {
           destination = "local/hypercore"
           perms       = "0755"
@@ -199,11 +236,13 @@ job "hypercore-ibrl-controller" {
               eval "sha256=\$SHA256_$ARCH"
               idle=0
               until [ -e "/program/$sha256" ] || [ $((idle += 1)) -gt 60 ]; do
-                : > looked && sleep 1
-                [ "/program/$sha256.part" -nt looked ] && idle=0
+                : > waiting && sleep 1
+                [ "/program/$sha256.part" -nt waiting ] && idle=0
+                [ "$(cat without-program)" = wait ] && idle=0
               done
               [ -e "/program/$sha256" ] || { echo "The program is not found, because no upload has reached this client" >&2; exit 1; }
-              gzip -dc "/program/$sha256" > program.tar
+              rm -f waiting
+              gzip -dc "/program/$sha256" > program.tar || { gzip -t "/program/$sha256" || rm -f "/program/$sha256"; exit 1; }
               echo "$sha256  program.tar" | sha256sum -c >&2
               mkdir -p unpacked && tar -xf program.tar -C unpacked && rm program.tar && mv unpacked "$ARCH"
             fi
@@ -213,24 +252,24 @@ job "hypercore-ibrl-controller" {
         }
 
         dynamic "template" {
-          for_each = [for item in group.value.secrets : item if item == "nomad_token"]
+          for_each = [for name, data in group.value.secrets : data if name == "nomad_token"]
           content {
             destination = "secrets/env"
             perms       = "0600"
             env         = true
             change_mode = "noop"
-            data        = "{{ with nomadVar \"${local.variable}\" }}NOMAD_TOKEN={{ .nomad_token }}{{ end }}"
+            data        = "NOMAD_TOKEN=${template.value}"
           }
         }
 
         dynamic "template" {
-          for_each = group.value.secrets
+          for_each = { for name, data in group.value.secrets : name => data if name != "nomad_token" }
           content {
-            destination = "secrets/${template.value}"
+            destination = "secrets/${template.key}"
             perms       = "0400"
             uid         = 65534
             change_mode = "noop"
-            data        = "{{ with nomadVar \"${local.variable}\" }}{{ .${template.value} }}{{ end }}"
+            data        = template.value
           }
         }
 

@@ -4,8 +4,8 @@
 # The job must keep one group: a system job with a group that has no node can crash the servers of Nomad 1.11 and later.
 
 variable "install" {
-  description = "ID of the install that owns the job, and the version of its Nomad variable. A new version restarts the sidecars."
-  type        = object({ id = string, secrets_version = string })
+  description = "ID of the install that owns the job."
+  type        = object({ id = string })
 }
 
 variable "clients" {
@@ -26,9 +26,16 @@ variable "settings" {
   type        = map(string)
 }
 
+variable "items" {
+  description = "The item of each file and token in the Nomad variable nomad/jobs/hypercore-ibrl/sidecar/sidecar."
+  type        = map(string)
+  default     = {}
+}
+
 variable "secrets" {
-  description = "Items of the Nomad variable nomad/jobs/hypercore-ibrl/sidecar. Each becomes a file in /secrets."
+  description = "Only for variable files of release 0.8: items of the Nomad variable nomad/jobs/hypercore-ibrl/sidecar."
   type        = list(string)
+  default     = []
 }
 
 variable "state" {
@@ -46,6 +53,12 @@ variable "check" {
   type        = object({ address = string, port = string })
 }
 
+variable "max_parallel" {
+  description = "Number of sidecars that an update replaces at a time."
+  type        = number
+  default     = 1
+}
+
 variable "stagger" {
   description = "Before Nomad 1.11, the time between the updates of two clients."
   type        = string
@@ -56,6 +69,23 @@ locals {
   state_dir   = var.state == "sticky" ? "/alloc/data/ibrl" : "/var/lib/hypercore-ibrl"
   volumes     = merge(var.state == "sticky" ? {} : { state = local.state_dir }, local.is_uploaded ? { program = "/program" } : {})
   variable    = "nomad/jobs/hypercore-ibrl/sidecar"
+
+  # Each value is a template that reads one item. Nomad itself writes secrets/consul_token and secrets/nomad_token, so
+  # the Consul token's file has another name, and the Nomad token has no file.
+  secrets = merge(
+    { for item in var.secrets : item => "{{ with nomadVar \"${local.variable}\" }}{{ .${item} }}{{ end }}" },
+    { for name, item in var.items : (name == "consul_token" ? "ibrl_consul_token" : name) =>
+    "{{ with nomadVar \"${local.variable}/sidecar\" }}{{ .${item} }}{{ end }}" },
+  )
+
+  # A task inherits the environment of Nomad's agent. An empty value hides each of these variables.
+  inherited = { for name in [
+    "CONSUL_HTTP_ADDR", "CONSUL_HTTP_SSL", "CONSUL_HTTP_SSL_VERIFY", "CONSUL_HTTP_AUTH", "CONSUL_HTTP_TOKEN",
+    "CONSUL_HTTP_TOKEN_FILE", "CONSUL_CACERT", "CONSUL_CAPATH", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY",
+    "CONSUL_TLS_SERVER_NAME", "CONSUL_DATACENTER", "CONSUL_NAMESPACE", "CONSUL_PARTITION",
+    "NOMAD_CACERT", "NOMAD_CAPATH", "NOMAD_CLIENT_CERT", "NOMAD_CLIENT_KEY", "NOMAD_TLS_SERVER_NAME",
+    "NOMAD_SKIP_VERIFY", "NOMAD_HTTP_AUTH",
+  ] : name => "" }
 }
 
 job "hypercore-ibrl" {
@@ -66,8 +96,7 @@ job "hypercore-ibrl" {
   priority    = var.clients.priority
 
   meta {
-    install_id      = var.install.id
-    secrets_version = var.install.secrets_version
+    install_id = var.install.id
   }
 
   constraint {
@@ -90,10 +119,10 @@ job "hypercore-ibrl" {
     }
   }
 
-  # A bad update must wait at its first client, and not fail: after a failed deployment, Nomad 1.11.3 updates one more
+  # A bad update must wait at its first clients, and not fail: after a failed deployment, Nomad 1.11.3 updates one more
   # client at each evaluation.
   update {
-    max_parallel      = 1
+    max_parallel      = var.max_parallel
     stagger           = var.stagger
     min_healthy_time  = "10s"
     healthy_deadline  = "8760h"
@@ -146,11 +175,13 @@ job "hypercore-ibrl" {
         cap_add  = lookup(var.settings, "IBRL_TRAFFIC_METER", "") == "nft" ? ["net_admin"] : []
       }
 
-      env = merge({
+      env = merge(local.inherited, {
         NODE_ENV         = "production"
         NODE_OPTIONS     = "--max-semi-space-size=2 --v8-pool-size=1"
         MALLOC_ARENA_MAX = "1"
         NOMAD_ADDR       = "unix://$${NOMAD_SECRETS_DIR}/api.sock"
+        NOMAD_NAMESPACE  = var.clients.namespace
+        NOMAD_REGION     = "$${node.region}"
         IBRL_STATE_DIR   = local.state_dir
         ARCH             = "$${attr.cpu.arch}"
       }, { for arch, tarball in var.tarballs : "SHA256_${arch}" => tarball.sha256 }, var.settings)
@@ -163,6 +194,7 @@ job "hypercore-ibrl" {
       service {
         name     = "hypercore-ibrl"
         provider = "nomad"
+        tags     = ["traefik.enable=false"]
         address  = var.check.address
         port     = var.check.port
         check {
@@ -186,7 +218,7 @@ job "hypercore-ibrl" {
         }
       }
 
-      # This script is also the command for `nomad alloc exec`.
+      # This script is also the command for `nomad alloc exec`. `hypercore install` follows its progress by the files in /local.
       template {
         destination = "local/hypercore"
         perms       = "0755"
@@ -196,9 +228,10 @@ job "hypercore-ibrl" {
           cd /local
           if [ ! -d "$ARCH" ]; then
             eval "sha256=\$SHA256_$ARCH"
-            [ -e "/program/$sha256" ] || echo "This client lacks the program. Run hypercore install again." >&2
-            until [ -e "/program/$sha256" ]; do sleep 1; done
-            gzip -dc "/program/$sha256" > program.tar
+            [ -e "/program/$sha256" ] || echo "Waiting for hypercore install to upload the program." >&2
+            until [ -e "/program/$sha256" ]; do : > waiting; sleep 1; done
+            rm -f waiting
+            gzip -dc "/program/$sha256" > program.tar || { gzip -t "/program/$sha256" || rm -f "/program/$sha256"; exit 1; }
             echo "$sha256  program.tar" | sha256sum -c >&2
             mkdir -p unpacked && tar -xf program.tar -C unpacked && rm program.tar && mv unpacked "$ARCH"
           fi
@@ -216,18 +249,18 @@ job "hypercore-ibrl" {
           {{ with env "meta.ibrl_price" }}IBRL_BEACON_PRICE={{ . | toJSON }}{{ end }}
           {{ with env "meta.ibrl_price_to" }}IBRL_BEACON_PRICE_TO={{ . | toJSON }}{{ end }}
           {{ with env "meta.ibrl_price_from" }}IBRL_BEACON_PRICE_FROM={{ . | toJSON }}{{ end }}
-          ${contains(var.secrets, "nomad_token") ? "{{ with nomadVar \"${local.variable}\" }}NOMAD_TOKEN={{ .nomad_token }}{{ end }}" : ""}
+          ${join("", [for name, data in local.secrets : "NOMAD_TOKEN=${data}" if name == "nomad_token"])}
         EOT
       }
 
       dynamic "template" {
-        for_each = var.secrets
+        for_each = { for name, data in local.secrets : name => data if name != "nomad_token" }
         content {
-          destination = "secrets/${template.value}"
+          destination = "secrets/${template.key}"
           perms       = "0400"
           uid         = 65534
           change_mode = "noop"
-          data        = "{{ with nomadVar \"${local.variable}\" }}{{ .${template.value} }}{{ end }}"
+          data        = template.value
         }
       }
 

@@ -3,7 +3,6 @@ import { UsageError } from "../cli/command/failure.js";
 import { PlainCommand } from "../cli/command/plain-command.js";
 import { repeatable } from "../cli/flags/flags.js";
 import type { InstallRequest } from "../cli/install/plan/choices.js";
-import ClusterMetrics from "./cluster/metrics.js";
 
 /** Each of these flags is short for `--set SETTING=VALUE`. */
 const SETTING_OF_FLAG = {
@@ -32,7 +31,7 @@ export default class Install extends PlainCommand {
     "The command reads the CONSUL_* and NOMAD_* variables, and needs management tokens if there are ACLs. It shows a plan, " +
     "asks once, and waits until each client has a trusted sidecar and a rank.\n\n" +
     "Nomad keeps your choices, so a later run needs only the flags that change something. An empty value restores a default. " +
-    "Run it again after an update of this command, or to serve a new client. See docs/how-to/install-as-nomad-job.md.";
+    "Run the command again to install a new release, or to add a new client. See docs/how-to/install-as-nomad-job.md.";
   static override examples = this.examplesWith(
     "",
     "--beacon-price 0.09 --beacon-price-to same-zone=0,other-zone=0.01 --zone-from-datacenter",
@@ -59,7 +58,7 @@ export default class Install extends PlainCommand {
     "beacon-price-from": text("Settings", "PRICES", "Prices of incoming traffic, such as internet=0."),
     "zone-from-datacenter": Flags.boolean({
       helpGroup: "Settings",
-      summary: "Give a node without a zone its Nomad datacenter as the zone.",
+      summary: "Use the Nomad datacenter as the zone of a node that has none.",
       allowNo: true,
     }),
     "traffic-meter": text("Settings", "nft|off", "Count each job's traffic. Default: off."),
@@ -71,20 +70,20 @@ export default class Install extends PlainCommand {
     set: list(
       "Settings",
       "NAME=VALUE",
-      "Any setting of `hypercore sidecar`. A file is read here, and stored in Nomad.",
+      "Setting of `hypercore sidecar` for all clients. If it names a file, the file is stored in Nomad.",
     ),
 
     placement: Flags.boolean({
       helpGroup: "Placement",
-      summary: "Run the controllers, which rank the clients and need strong rights. Default: yes.",
+      summary: "Run the controllers, which rank the clients and need broad permissions. Default: yes.",
       allowNo: true,
     }),
     "nomad-policies": text("Placement", "NAMES", "Policies to rank by. Default: cost-optimized,*."),
-    "follow-namespace": list("Placement", "NAME", "Further Nomad namespace whose jobs may follow their ranks."),
+    "follow-namespace": list("Placement", "NAME", "Additional Nomad namespace whose jobs may follow their ranks."),
 
     "nomad-datacenter": list("Clients", "NAME", "Nomad datacenter that gets sidecars. Default: all."),
     "node-pool": text("Clients", "NAME", "Node pool that gets sidecars. Default: all."),
-    exclude: list("Clients", "CLIENT", "Name or ID of a client that gets no sidecar."),
+    exclude: list("Clients", "CLIENT", "Name or ID of a client that gets no sidecar. Replaces the stored list."),
     "client-consul-addr": text(
       "Clients",
       "URL",
@@ -101,7 +100,7 @@ export default class Install extends PlainCommand {
     url: list(
       "Program",
       "URL",
-      "Lasting address from which the clients download the tarball, one for each architecture.",
+      "Permanent address from which the clients download the tarball, one for each architecture.",
     ),
     sha256: Flags.string({
       helpGroup: "Program",
@@ -115,9 +114,10 @@ export default class Install extends PlainCommand {
       summary: "Upload the program to each client. This is the default of a new install.",
       exclusive: ["url"],
     }),
+    downgrade: Flags.boolean({ helpGroup: "Program", summary: "Allow this command to replace a newer release." }),
     "create-volumes": Flags.boolean({
       helpGroup: "Program",
-      summary: "With --url, let a task create the volumes of new clients also if that is risky, as before Nomad 2.0.2.",
+      summary: "With --url, create volumes on new clients automatically, even if that is unsafe on your Nomad version.",
       allowNo: true,
     }),
   };
@@ -126,18 +126,13 @@ export default class Install extends PlainCommand {
     const { flags } = await this.parse(Install);
     const { runInstall } = await import("../cli/install/run-install.js");
     const output = { log: (line: string) => this.log(line), note: (line: string) => this.logToStderr(line) };
-    const { document, operatorKeys } = await runInstall(requestOf(flags), flags, output);
+    const document = await runInstall(requestOf(flags, this.config.version), flags, output);
     if (document.problems.length > 0) process.exitCode = 1;
-    else if (!flags["dry-run"] && !this.jsonEnabled())
-      await ClusterMetrics.run(
-        ["--consul", "--format=table", ...operatorKeys.map((key) => `--operator-key=${key}`)],
-        this.config,
-      );
     return document;
   }
 }
 
-function requestOf(flags: Interfaces.InferredFlags<typeof Install.flags>): InstallRequest {
+function requestOf(flags: Interfaces.InferredFlags<typeof Install.flags>, release: string): InstallRequest {
   const settings = new Map<string, string>();
   for (const [flag, name] of Object.entries(SETTING_OF_FLAG)) {
     const value = flags[flag as keyof typeof SETTING_OF_FLAG];
@@ -158,6 +153,8 @@ function requestOf(flags: Interfaces.InferredFlags<typeof Install.flags>): Insta
       .filter(Boolean);
   const datacenters = names(flags["nomad-datacenter"]);
   return {
+    release,
+    mayDowngrade: flags.downgrade,
     settings,
     ports: { grpc: flags["grpc-port"], http: flags["http-port"], probe: flags["probe-port"] },
     hasPlacement: flags.placement,

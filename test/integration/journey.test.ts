@@ -29,7 +29,7 @@ step("install: asks once, uploads the program, and ends with ranks and the listi
   const output = await lab.run(`echo y | ${command} ${CERTIFICATE_FLAGS} 2>&1`);
   expect(output).toMatch(/share one Consul token[^]*Go ahead\?[^]*^node-1 .* pinned [^]*^node-2 .* pinned /m);
   const tokens = await lab.run(
-    "nomad var get -out=json nomad/jobs/hypercore-ibrl-controller/controller | jq -r '.Items | .consul_token, .nomad_token'",
+    "nomad var get -out=json nomad/jobs/hypercore-ibrl-controller/controller/main | jq -r '.Items | .consul_token_1, .nomad_token_1'",
   );
   const shown = output + (await lab.run("nomad job inspect hypercore-ibrl-controller"));
   expect(

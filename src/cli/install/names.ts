@@ -12,8 +12,19 @@ export const INSTALL_ID_META = "install_id";
 export const TOKEN_ROLES = ["sidecar", "controller"] as const;
 export type TokenRole = (typeof TOKEN_ROLES)[number];
 
-/** Nomad lets only the tasks of that job and group read such a variable. */
+export const JOB_OF_ROLE = { sidecar: SIDECAR_JOB, controller: CONTROLLER_JOB } as const;
+
+/** Nomad lets only the task with that job, group and name read such a variable. */
 export const SECRETS_VARIABLES = {
+  sidecar: `nomad/jobs/${SIDECAR_JOB}/sidecar/sidecar`,
+  controller: `nomad/jobs/${CONTROLLER_JOB}/controller/main`,
+} as const;
+
+/** This variable tells the tasks of the controller job whether enough clients have the uploaded program. */
+export const UPLOAD_VARIABLE = `nomad/jobs/${CONTROLLER_JOB}`;
+
+/** The jobs of release 0.8 read these variables, and the command of that release overwrites them. */
+export const VARIABLES_OF_0_8 = {
   sidecar: `nomad/jobs/${SIDECAR_JOB}/sidecar`,
   controller: `nomad/jobs/${CONTROLLER_JOB}/controller`,
 } as const;

@@ -2,13 +2,13 @@
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { CommandError } from "../command/command-error.js";
 import { defaultOperatorFile, readOperatorKey } from "../local/operator-file.js";
 import type { Connections } from "./connections.js";
-import { SECRETS_VARIABLES } from "./names.js";
+import { installedFiles } from "./installed.js";
 import { applyRequest, type Configuration, defaultChoices, type InstallRequest } from "./plan/choices.js";
 import { planInstall, type PlanInput } from "./plan/plan.js";
-import { refusalsOf } from "./plan/refusals.js";
+import { refusalsOf, refuseFor } from "./plan/refusals.js";
+import { certificatesIn } from "./plan/settings.js";
 import { readTakeover } from "./plan/takeover.js";
 import { surveyCluster } from "./survey.js";
 
@@ -17,9 +17,9 @@ const OPERATOR_KEYS = "IBRL_OPERATOR_KEYS";
 /** Rejects with CommandError, which lists every reason against the install, or with the error of a wrong setting. */
 export async function prepareInstall(connections: Connections, request: InstallRequest) {
   const survey = await surveyCluster(connections);
-  const { record, sidecarJob, variables } = survey;
+  const { record, sidecarJob } = survey;
   const takeover = sidecarJob === undefined || survey.ownsSidecarJob ? undefined : readTakeover(sidecarJob, survey);
-  const storedFiles = new Map(Object.values(SECRETS_VARIABLES).flatMap((path) => [...(variables.get(path) ?? [])]));
+  const storedFiles = installedFiles(survey);
   const before: Configuration = takeover ?? { choices: record?.choices ?? defaultChoices(survey), files: storedFiles };
   const configuration = applyRequest(before, request, survey);
   const isNew = takeover === undefined && record?.choices === undefined;
@@ -29,13 +29,13 @@ export async function prepareInstall(connections: Connections, request: InstallR
     ...configuration,
     survey,
     takeover,
+    release: request.release,
     installId: record?.id ?? randomBytes(4).toString("hex"),
     consulCa: (await readConsulCa(connections, survey.consulAgent.usesConnectCa)) ?? storedFiles.get("consul_ca"),
   };
   const planWithKey = () => planInstall(withOperatorKey(input));
   const plan = needsOperatorKey && hasKeyFile ? planWithKey() : planInstall(input);
-  const refusals = refusalsOf(plan, request);
-  if (refusals.length > 0) throw new CommandError("refused", `Nothing was changed.\n${refusals.join("\n")}`);
+  refuseFor(refusalsOf(plan, request));
   return {
     plan,
     /** A new key is created only after the operator has agreed. This function then plans again, with that key. */
@@ -59,7 +59,7 @@ async function readConsulCa({ consulAdmin, consulTls: { caFile, caPath } }: Conn
     ...paths.filter((path) => existsSync(path) && statSync(path).isFile()).map((path) => readFileSync(path, "utf8")),
     ...(usesConnectCa ? await consulAdmin.connectRoots() : []),
   ];
-  const certificates = texts.join("\n").match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g);
-  if (certificates === null) return undefined;
+  const certificates = certificatesIn(texts.join("\n"));
+  if (certificates.length === 0) return undefined;
   return [...new Set(certificates)].map((certificate) => `${certificate}\n`).join("");
 }

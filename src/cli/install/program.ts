@@ -1,8 +1,10 @@
 /** Provides the program for the clients: it packs this copy of it for an upload, or checks a tarball at a URL. */
+import { parseTar } from "nanotar";
 import { createHash } from "node:crypto";
 import { promisify } from "node:util";
 import { gunzip, gzip } from "node:zlib";
-import { nodeJsFor } from "./node-js.js";
+import * as json from "../../beacon/json/json-fields.js";
+import { fetchNodeJs, localNodeJs } from "./node-js.js";
 import { packProgram } from "../../runtime/program-archive.js";
 import { projectRoot } from "../../runtime/project-root.js";
 import { errorMessage } from "../../runtime/error-message.js";
@@ -11,7 +13,7 @@ import { UsageError } from "../command/failure.js";
 import type { Download } from "./record.js";
 
 /** The program for one CPU architecture. */
-export type Tarball = Upload | Download;
+export type Tarball = Omit<Upload, "compressed"> | Download;
 
 export interface Upload {
   architecture: string;
@@ -22,15 +24,33 @@ export interface Upload {
 }
 
 const DOWNLOAD_TIMEOUT_MS = 300_000;
-/** Only a release that has `hypercore controller` has this file. */
-const CONTROLLER_JOB_FILE = "nomad/jobs/controller.nomad.hcl\0";
+/** `npm run package` names a tarball like hypercore-ibrl-0.8.0+1808-linux-x64.tar.gz. */
+const RELEASE_IN_NAME = /\/hypercore-ibrl-(\d+\.\d+\.\d+)(?:\+|%2B|-linux)[^/]*$/i;
 
 const sha256Of = (bytes: Uint8Array) => createHash("sha256").update(bytes).digest("hex");
 
-/** The same program gives the same checksum on every workstation, so a second run restarts nothing. */
-export async function packUpload(architecture: string, note: (text: string) => void): Promise<Upload> {
-  const root = projectRoot();
-  const archive = packProgram(root, await nodeJsFor(architecture === "amd64" ? "x64" : "arm64", root, note));
+const nodeArchitecture = (architecture: string) => (architecture === "amd64" ? "x64" : "arm64");
+
+/** Packs the program for each architecture whose Node.js this machine has, and names the other architectures. */
+export async function packWithoutDownload(architectures: Iterable<string>, note: (text: string) => void) {
+  const packed: Upload[] = [];
+  const missing: string[] = [];
+  for (const architecture of architectures) {
+    const nodeJs = await localNodeJs(nodeArchitecture(architecture), projectRoot());
+    if (nodeJs === undefined) missing.push(architecture);
+    else packed.push(packUpload(architecture, nodeJs, note));
+  }
+  return { packed, missing };
+}
+
+export async function downloadAndPack(architecture: string, note: (text: string) => void): Promise<Upload> {
+  return packUpload(architecture, await fetchNodeJs(nodeArchitecture(architecture), note), note);
+}
+
+/** The same program and Node.js give the same checksum on every workstation, so a second run restarts nothing. */
+function packUpload(architecture: string, nodeJs: Buffer, note: (text: string) => void): Upload {
+  note(`Packing the program for ${architecture}`);
+  const archive = packProgram(projectRoot(), nodeJs);
   const compress = async () => {
     const bytes = await promisify(gzip)(archive, { level: 1 });
     return { bytes, sha256: sha256Of(bytes) };
@@ -43,8 +63,15 @@ export async function packUpload(architecture: string, note: (text: string) => v
   };
 }
 
-/** Pairs the values of --url and --sha256. Without checksums, it downloads the tarballs to compute them. */
-export async function resolveDownloads(urls: readonly string[], checksums: readonly string[]): Promise<Download[]> {
+/**
+ * Pairs the values of --url and --sha256. Without checksums, the function downloads each tarball and reads its release.
+ * With checksums, the release is that of the same tarball in `stored`, or that in the file's name, or else `release`.
+ */
+export async function resolveDownloads(
+  urls: readonly string[],
+  checksums: readonly string[],
+  { release, stored }: { release: string; stored: readonly Download[] },
+): Promise<Download[]> {
   if (checksums.length > 0 && checksums.length !== urls.length)
     throw new UsageError("Give one --sha256 for each --url, in the same order.");
   if (checksums.some((checksum) => !/^[\da-f]{64}$/i.test(checksum)))
@@ -58,12 +85,15 @@ export async function resolveDownloads(urls: readonly string[], checksums: reado
     const architecture = /(arm64|aarch64)[^/]*$/.test(url) ? "arm64" : "amd64";
     if (tarballs.some((other) => other.architecture === architecture))
       throw new UsageError(`Two --url are for ${architecture}. The name of the file for Arm must contain arm64.`);
-    tarballs.push({ architecture, url, sha256: checksums[index]?.toLowerCase() ?? (await checksumAt(url)) });
+    const sha256 = checksums[index]?.toLowerCase();
+    const known = stored.find((one) => one.sha256 === sha256)?.release ?? RELEASE_IN_NAME.exec(url)?.[1];
+    const content = sha256 === undefined ? await inspectTarball(url) : { sha256, release: known ?? release };
+    tarballs.push({ architecture, url, ...content });
   }
   return tarballs;
 }
 
-async function checksumAt(url: string): Promise<string> {
+async function inspectTarball(url: string): Promise<Pick<Download, "sha256" | "release">> {
   let tarball: Uint8Array;
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(DOWNLOAD_TIMEOUT_MS) });
@@ -76,10 +106,17 @@ async function checksumAt(url: string): Promise<string> {
       `Cannot download ${url}: ${reason}.\nIf only the clients reach it, add --sha256.`,
     );
   }
-  const archive = await promisify(gunzip)(tarball).catch(() => undefined);
-  if (archive?.includes(CONTROLLER_JOB_FILE) === true) return sha256Of(tarball);
+  const release = await releaseIn(tarball).catch(() => undefined);
+  if (release !== undefined) return { sha256: sha256Of(tarball), release };
   throw new CommandError(
     "download",
     `${url} is not a tarball of this version. \`npm run package -- --tarball\` makes one in a checkout.`,
   );
+}
+
+async function releaseIn(tarball: Uint8Array): Promise<string | undefined> {
+  // parseTar() reads the whole underlying buffer, which a small Buffer shares with others.
+  const archive = new Uint8Array(await promisify(gunzip)(tarball));
+  const [manifest] = parseTar(archive, { filter: ({ name }) => /^hypercore-ibrl[^/]*\/package\.json$/.test(name) });
+  return json.parse(manifest?.data, json.property("version", json.text));
 }

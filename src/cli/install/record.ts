@@ -1,5 +1,6 @@
 /** Stores an install's ID and the operator's choices in a Nomad variable, so that a later run needs no file or flag. */
 import type { NomadAdmin } from "../../agents/nomad/admin/connect.js";
+import { NomadError } from "../../agents/nomad/call.js";
 import * as json from "../../beacon/json/json-fields.js";
 import { type RecordOf, stringEnum } from "../../beacon/records/fields.js";
 import { CommandError } from "../command/command-error.js";
@@ -7,18 +8,26 @@ import { CommandError } from "../command/command-error.js";
 /** The path is outside nomad/jobs/, so no task can read it. */
 export const RECORD_VARIABLE = "hypercore-ibrl/install";
 
+/** The first release with an install did not record its version. */
+export const FIRST_RELEASE = "0.8.0";
+
+const strings = json.mapped(json.mapOf(json.string), (all): Readonly<Record<string, string>> =>
+  Object.fromEntries(all),
+);
+
 export type Download = RecordOf<typeof downloadFields>;
 const downloadFields = {
   /** This is Nomad's name of the CPU architecture. */
   architecture: json.text,
   url: json.text,
   sha256: json.text,
+  release: json.withDefault(json.text, FIRST_RELEASE),
 };
 
 export type Choices = RecordOf<typeof choiceFields>;
 const choiceFields = {
   /** The keys are environment variables. A setting that names a file has that file's path in the task. */
-  settings: json.mapped(json.mapOf(json.string), (all): Readonly<Record<string, string>> => Object.fromEntries(all)),
+  settings: strings,
   hasPlacement: json.boolean,
   /** Jobs in these namespaces can follow their ranks, besides those in the install's own. */
   followNamespaces: json.array(json.text),
@@ -41,6 +50,10 @@ const storedRecord = json.versioned(
     consulDatacenter: json.text,
     /** The choices are absent after an uninstall that has kept the keys and the data in Consul. */
     choices: json.optional(json.object(choiceFields)),
+    /** The version of the command that wrote the choices. */
+    release: json.optional(json.text),
+    /** The item of each file and token in the role's Nomad variable. */
+    items: json.optional(json.object({ sidecar: strings, controller: strings })),
   }),
 );
 
@@ -61,7 +74,22 @@ export async function readRecord(nomad: Pick<NomadAdmin, "variable">): Promise<I
   );
 }
 
-/** Rejects with NomadError, also if another run has written the record since it was read. */
-export async function writeRecord(nomad: Pick<NomadAdmin, "putVariable">, { index, ...record }: InstallRecord) {
-  await nomad.putVariable(RECORD_VARIABLE, new Map([["record", JSON.stringify({ v: 1, ...record })]]), index);
+/** Returns the new index. Rejects with CommandError if the record has changed since it was read, or with NomadError. */
+export async function writeRecord(
+  nomad: Pick<NomadAdmin, "putVariable">,
+  { index, ...record }: InstallRecord,
+): Promise<number> {
+  try {
+    return (await nomad.putVariable(RECORD_VARIABLE, new Map([["record", JSON.stringify({ v: 1, ...record })]]), index))
+      .index;
+  } catch (error) {
+    throw error instanceof NomadError && error.fields.status === 409 ? stalePlanError() : error;
+  }
+}
+
+export function stalePlanError(): CommandError {
+  return new CommandError(
+    "stale-plan",
+    "The install has changed since this plan was made, so the plan was not applied. Run the command again.",
+  );
 }

@@ -1,23 +1,27 @@
 /** Takes `hypercore install` from its plan, through its question, to its result. */
 import { listText } from "../../beacon/text/figure-text.js";
 import { createOperatorKey, defaultOperatorFile } from "../local/operator-file.js";
+import { readCluster } from "../sources/consul-reader.js";
 import { stdoutTableOptions } from "../terminal/columns.js";
 import { confirm, requireAnswerForJson } from "../terminal/confirm.js";
 import { pluralize } from "../terminal/format-values.js";
+import { listingText } from "../views/install/listing.js";
 import { leftoversText, problemsText, progressText } from "../views/install/outcome.js";
 import { planText } from "../views/install/plan.js";
-import { expectedVersions } from "./apply/access.js";
-import { applyPlan } from "./apply/apply.js";
+import { type ApplyOptions, applyPlan } from "./apply/apply.js";
 import type { Problem } from "./apply/problems.js";
 import type { Stage } from "./apply/stages.js";
 import { type Connections, withConnections } from "./connections.js";
 import { writeFilesForGit } from "./files-for-git.js";
 import type { InstallRequest } from "./plan/choices.js";
 import { jobFilesOf } from "./plan/job-files.js";
-import type { Plan } from "./plan/plan.js";
+import { type Plan, trustOf } from "./plan/plan.js";
+import { refusalsOf, refuseFor } from "./plan/refusals.js";
 import { prepareInstall } from "./prepare.js";
-import { packUpload, resolveDownloads, type Tarball, type Upload } from "./program.js";
+import { downloadAndPack, packWithoutDownload, resolveDownloads, type Upload } from "./program.js";
+import { readRecord } from "./record.js";
 import { manualLeftovers } from "./remove/leftovers.js";
+import { surveyAgain } from "./survey.js";
 
 interface InstallFlags {
   json?: boolean | undefined;
@@ -38,55 +42,79 @@ export interface Output {
 /** Progress that keeps changing gets one line in this time. */
 const PROGRESS_INTERVAL_MS = 5_000;
 
-export async function runInstall(request: InstallRequest, flags: InstallFlags, output: Output) {
+export async function runInstall(given: InstallRequest, flags: InstallFlags, output: Output) {
   requireAnswerForJson(flags);
   return withConnections(async (connections) => {
-    const downloads = flags.url ? await resolveDownloads(flags.url, flags.sha256 ?? []) : request.downloads;
-    const { plan: shown, planWithNewKey } = await prepareInstall(connections, { ...request, downloads });
-    const uploads = await packUploads(shown, output);
-    const tarballs = uploads.length > 0 ? uploads : shown.choices.downloads;
-    const jobs = jobFilesOf(shown, tarballs, await expectedVersions(connections, shown));
-    const differs = {
-      sidecar: await connections.nomad.differs(jobs.sidecar),
-      controller: jobs.controller !== undefined && (await connections.nomad.differs(jobs.controller)),
-    };
+    const request = { ...given, downloads: await downloadsOf(connections, given, flags) };
+    const { plan: shown, planWithNewKey } = await prepareInstall(connections, request);
+    const { packed, missing } = await packWithoutDownload(uploadedArchitectures(shown), output.note);
+    const packAll = async () => [
+      ...packed,
+      ...(await Promise.all(missing.map((one) => downloadAndPack(one, output.note)))),
+    ];
     const newKeyFile = planWithNewKey && defaultOperatorFile();
-    const details = { differs, isNewProgram: isNewProgram(shown, tarballs), newKeyFile };
-    output.log(`${planText(shown, details, stdoutTableOptions().columns)}\n`);
-    if (flags.output !== undefined)
+    const changes = await compareJobs(connections, shown, packed, missing);
+    output.log(
+      `${planText(shown, { ...changes, nodeJsDownloads: missing, newKeyFile }, stdoutTableOptions().columns)}\n`,
+    );
+    if (flags.output !== undefined) {
+      const jobs = jobFilesOf(shown, [...shown.choices.downloads, ...(await packAll())]);
       output.log(`Wrote ${listText(writeFilesForGit(flags.output, jobs, shown.rights))} to ${flags.output}.`);
+    }
     if (flags["dry-run"]) {
       output.log("Nothing was changed.");
       return resultOf(shown, { problems: [], leftOut: [] }, true);
     }
     if (!flags.yes) await confirm("Go ahead?");
+    const uploads = await packAll();
+    refuseFor(refusalsOf({ ...shown, survey: await surveyAgain(connections, shown.survey) }, request));
     if (newKeyFile !== undefined) createOperatorKey(newKeyFile);
-    return carryOut(connections, planWithNewKey?.() ?? shown, { uploads, timeoutMs: flags.timeout * 1_000 }, output);
+    const plan = planWithNewKey?.() ?? shown;
+    const readNodes = () =>
+      readCluster(connections.consul, { datacenter: connections.datacenter, trust: trustOf(plan) });
+    const result = await carryOut(connections, plan, { uploads, readNodes, timeoutMs: flags.timeout * 1_000 }, output);
+    if (result.problems.length === 0 && flags.json !== true)
+      output.log(listingText(await readNodes(), plan.parsed.probePeers, stdoutTableOptions(), Date.now()));
+    return result;
   });
 }
 
-function isNewProgram({ survey }: Plan, tarballs: readonly Tarball[]): boolean {
-  const running = survey.sidecarJob?.groups[0]?.tasks[0]?.env;
-  return (
-    running !== undefined &&
-    tarballs.some(({ architecture, sha256 }) => running.get(`SHA256_${architecture}`) !== sha256)
-  );
+async function downloadsOf(
+  { nomad }: Connections,
+  { release, downloads }: InstallRequest,
+  { url, sha256 = [] }: InstallFlags,
+) {
+  if (url === undefined) return downloads;
+  return resolveDownloads(url, sha256, { release, stored: (await readRecord(nomad))?.choices?.downloads ?? [] });
 }
 
-async function packUploads({ choices, clients }: Plan, { note }: Output): Promise<Upload[]> {
-  if (choices.downloads.length > 0) return [];
-  const uploads: Upload[] = [];
-  for (const architecture of new Set(clients.capable.map((client) => client.architecture).sort())) {
-    note(`Packing the program for ${architecture}`);
-    uploads.push(await packUpload(architecture, note));
-  }
-  return uploads;
+function uploadedArchitectures({ choices, clients }: Plan): Set<string> {
+  return new Set(choices.downloads.length > 0 ? [] : clients.capable.map(({ architecture }) => architecture).sort());
+}
+
+/** The checksum for a `missing` architecture is not known yet, so the comparison assumes the checksum that runs. */
+async function compareJobs({ nomad }: Connections, plan: Plan, packed: readonly Upload[], missing: readonly string[]) {
+  const env = plan.survey.sidecarJob?.groups[0]?.tasks[0]?.env;
+  const running = (architecture: string) => env?.get(`SHA256_${architecture}`);
+  const tarballs = [
+    ...plan.choices.downloads,
+    ...packed,
+    ...missing.map((architecture) => ({ architecture, sha256: running(architecture) ?? "unknown" })),
+  ];
+  const jobs = jobFilesOf(plan, tarballs);
+  return {
+    differs: {
+      sidecar: await nomad.differs(jobs.sidecar),
+      controller: jobs.controller !== undefined && (await nomad.differs(jobs.controller)),
+    },
+    isNewProgram: env !== undefined && tarballs.some(({ architecture, sha256 }) => running(architecture) !== sha256),
+  };
 }
 
 async function carryOut(
   connections: Connections,
   plan: Plan,
-  options: { uploads: Upload[]; timeoutMs: number },
+  options: Omit<ApplyOptions, "onProgress" | "onStep">,
   output: Output,
 ) {
   let last = { text: "", atMs: -Infinity };
@@ -99,24 +127,20 @@ async function carryOut(
   const outcome = await applyPlan(connections, plan, { ...options, onProgress, onStep: output.note });
   const result = resultOf(plan, outcome, false);
   for (const { name, reason } of outcome.leftOut) output.log(`${name} ${reason}, and was left out.`);
-  if (outcome.problems.length > 0) output.note(problemsText(outcome.problems));
+  if (outcome.problems.length > 0) output.note(problemsText(plan, outcome.problems, result.clients));
   else {
     // The old job's tokens are needed to go back to it, so they stay until the operator deletes them.
     const leftovers = [...outcome.leftovers, ...(plan.takeover ? await manualLeftovers(connections, plan.survey) : [])];
-    output.log(`IBRL runs on ${pluralize(result.document.clients.length, "client")}.`);
+    output.log(`IBRL runs on ${pluralize(result.clients.length, "client")}.`);
     if (leftovers.length > 0) output.log(leftoversText(leftovers));
     output.log("");
   }
   return result;
 }
 
-function resultOf(
-  { installId, clients, parsed }: Plan,
-  outcome: Record<"problems" | "leftOut", Problem[]>,
-  dryRun: boolean,
-) {
+function resultOf({ installId, clients }: Plan, outcome: Record<"problems" | "leftOut", Problem[]>, dryRun: boolean) {
   const unserved = new Set([...outcome.problems, ...outcome.leftOut].map(({ name }) => name));
-  const document = {
+  return {
     schemaVersion: 1,
     installId,
     dryRun,
@@ -124,5 +148,4 @@ function resultOf(
     leftOut: [...clients.leftOut.map(({ client, reason }) => ({ name: client.name, reason })), ...outcome.leftOut],
     problems: outcome.problems,
   };
-  return { document, operatorKeys: parsed.operatorKeys };
 }

@@ -1,10 +1,13 @@
 /** Reads what `hypercore install` and `uninstall` must know about a cluster. It changes nothing. */
+import { isDeepStrictEqual } from "node:util";
 import type { ConsulAgentConfig } from "../../agents/consul/admin.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
 import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
-import type { ClientDetails, PortUse } from "../../agents/nomad/admin/clients.js";
+import type { ClientDetails, HostVolume } from "../../agents/nomad/admin/clients.js";
 import type { NomadAdmin } from "../../agents/nomad/admin/connect.js";
 import type { SubmittedJob, TaskAllocation } from "../../agents/nomad/admin/jobs.js";
+import type { PortUse, StaticPorts } from "../../agents/nomad/admin/ports.js";
+import { nomadHas } from "../../agents/nomad/admin/versions.js";
 import { decodeJobMeta, JOB_PREFIX } from "../../agents/nomad/job-meta.js";
 import { CHECK_ID } from "../../beacon/records/consul-documents.js";
 import { leaderLockKey } from "../../features/placement/leader/leader-lock.js";
@@ -13,8 +16,18 @@ import { readInstances } from "../../sidecar/watch/catalog.js";
 import { CommandError } from "../command/command-error.js";
 import { readCluster } from "../sources/consul-reader.js";
 import type { Connections } from "./connections.js";
-import { CONTROLLER_JOB, INSTALL_ID_META, MANUAL_VARIABLES, SECRETS_VARIABLES, SIDECAR_JOB } from "./names.js";
-import { type InstallRecord, readRecord } from "./record.js";
+import {
+  CONTROLLER_JOB,
+  INSTALL_ID_META,
+  MANUAL_VARIABLES,
+  PROGRAM_VOLUME,
+  SECRETS_VARIABLES,
+  SIDECAR_JOB,
+  STATE_VOLUME,
+  VARIABLES_OF_0_8,
+} from "./names.js";
+import { type InstallRecord, readRecord, stalePlanError } from "./record.js";
+import { type ItemsInUse, readItemsInUse, readTokens, type Tokens } from "./stored-secrets.js";
 
 const MAX_CONCURRENT_READS = 8;
 const LIVENESS_CHECKS = new Set(["serfHealth", CHECK_ID]);
@@ -30,6 +43,9 @@ export interface Survey extends Pick<
   record: InstallRecord | undefined;
   clients: readonly ClientDetails[];
   portUses: readonly PortUse[];
+  staticPorts: readonly StaticPorts[];
+  /** IBRL's volumes that belong to another Nomad namespace. */
+  foreignVolumes: readonly HostVolume[];
   /** The allocations of the sidecar job, even if an operator submitted that job by hand. */
   allocations: readonly TaskAllocation[];
   sidecarJob: SubmittedJob | undefined;
@@ -38,6 +54,8 @@ export interface Survey extends Pick<
   ownsControllerJob: boolean;
   /** The items of the jobs' Nomad variables, by path. */
   variables: ReadonlyMap<string, ReadonlyMap<string, string>>;
+  itemsInUse: ItemsInUse;
+  tokens: Tokens;
   /** The value of the placement leader's lock, if the lock is held. */
   leaderLock: Uint8Array | undefined;
   spawnedWorkloads: readonly string[];
@@ -46,6 +64,8 @@ export interface Survey extends Pick<
   /** The Consul nodes whose sidecar runs outside the job. */
   otherSidecars: readonly string[];
   otherPlacers: readonly string[];
+  /** The Consul nodes whose sidecar belongs to the job of another Nomad namespace or region. */
+  otherInstall: readonly { node: string; namespace: string }[];
 }
 
 /** Rejects with CommandError if IBRL is installed elsewhere in the region, and with the errors of both clients. */
@@ -54,12 +74,12 @@ export async function surveyCluster(connections: Connections): Promise<Survey> {
   const elsewhere = (await nomad.jobsInAnyNamespace(SIDECAR_JOB)).find(
     (job) => job.jobId === SIDECAR_JOB && job.namespace !== namespace,
   );
-  if (elsewhere !== undefined)
+  const record = await readRecord(nomad);
+  if (elsewhere !== undefined && record === undefined)
     throw new CommandError(
       "other-namespace",
       `IBRL runs in the Nomad namespace ${elsewhere.namespace}. Set NOMAD_NAMESPACE to it.`,
     );
-  const record = await readRecord(nomad);
   if (record !== undefined && record.consulDatacenter !== datacenter)
     throw new CommandError(
       "other-datacenter",
@@ -75,6 +95,9 @@ export async function surveyCluster(connections: Connections): Promise<Survey> {
   const movingJobs = await Promise.all([nomad.eligibility.followingJobs(), nomad.eligibility.movableJobs()]);
   const served = new Set(allocations.filter(({ hasEnded }) => !hasEnded).map(({ clientId }) => clientId));
   const jobNodes = new Set(clients.filter(({ id }) => served.has(id)).map(({ consulNode }) => consulNode));
+  const serverVersions = await nomad.serverVersions();
+  const hasVolumes = serverVersions.every((version) => nomadHas("dynamicHostVolumes", version));
+  const volumes = hasVolumes ? await nomad.volumesInAnyNamespace() : [];
   const isOwn = (job: SubmittedJob | undefined) => record !== undefined && job?.meta.get(INSTALL_ID_META) === record.id;
   return {
     namespace,
@@ -84,22 +107,42 @@ export async function surveyCluster(connections: Connections): Promise<Survey> {
     nomadHasAcls,
     consulAgent: await consulAdmin.agentConfig(),
     consulNodes: (await consul.nodes()).value,
-    serverVersions: await nomad.serverVersions(),
+    serverVersions,
     namespaces: await nomad.namespaces(),
     record,
     clients,
     portUses: await nomad.portUses(),
+    staticPorts: await nomad.staticPorts(),
+    foreignVolumes: volumes.filter(
+      (one) => one.namespace !== namespace && [STATE_VOLUME, PROGRAM_VOLUME].includes(one.name),
+    ),
     allocations,
     sidecarJob,
     controllerJob,
     ownsSidecarJob: isOwn(sidecarJob),
     ownsControllerJob: isOwn(controllerJob),
     variables: await readVariables(nomad),
+    itemsInUse: await readItemsInUse(nomad),
+    tokens: await readTokens(connections, record?.id),
     leaderLock: lock.value?.session === undefined ? undefined : lock.value.value,
     spawnedWorkloads: await readSpawnedWorkloads(nomad),
     movingNamespaces: [...new Set(movingJobs.flat().map((job) => job.namespace))].sort(),
-    ...(await readOtherSidecars(connections, jobNodes)),
+    ...(await readOtherSidecars(connections, clients, jobNodes)),
   };
+}
+
+/** Reads the cluster again after a question. Rejects with CommandError if the install has changed meanwhile. */
+export async function surveyAgain(connections: Connections, earlier: Survey): Promise<Survey> {
+  const installIn = ({ record, sidecarJob, controllerJob, variables, tokens }: Survey) => [
+    record,
+    sidecarJob?.modifyIndex,
+    controllerJob?.modifyIndex,
+    variables,
+    tokens,
+  ];
+  const survey = await surveyCluster(connections);
+  if (!isDeepStrictEqual(installIn(survey), installIn(earlier))) throw stalePlanError();
+  return survey;
 }
 
 async function readClients(nomad: NomadAdmin): Promise<ClientDetails[]> {
@@ -114,7 +157,7 @@ async function readClients(nomad: NomadAdmin): Promise<ClientDetails[]> {
 /** Returns the items of the jobs' variables that exist, by path. */
 async function readVariables(nomad: NomadAdmin): Promise<ReadonlyMap<string, ReadonlyMap<string, string>>> {
   const variables = new Map<string, ReadonlyMap<string, string>>();
-  for (const path of [...Object.values(SECRETS_VARIABLES), ...MANUAL_VARIABLES]) {
+  for (const path of [...Object.values(SECRETS_VARIABLES), ...Object.values(VARIABLES_OF_0_8), ...MANUAL_VARIABLES]) {
     const variable = await nomad.variable(path);
     if (variable !== undefined) variables.set(path, variable.items);
   }
@@ -133,12 +176,24 @@ async function readSpawnedWorkloads(nomad: NomadAdmin): Promise<string[]> {
 }
 
 /** Names the Consul nodes whose sidecar runs, but not in the job. */
-async function readOtherSidecars({ consul, datacenter }: Connections, jobNodes: ReadonlySet<string | undefined>) {
+async function readOtherSidecars(
+  { consul, datacenter, namespace }: Connections,
+  clients: readonly ClientDetails[],
+  jobNodes: ReadonlySet<string | undefined>,
+) {
   const otherSidecars = (await readInstances(consul)).value
     .filter(({ checks }) => checks.every(({ id, status }) => status !== "critical" || !LIVENESS_CHECKS.has(id)))
     .map(({ node }) => node)
     .filter((node) => !jobNodes.has(node));
   const views = otherSidecars.length === 0 ? [] : await readCluster(consul, { datacenter });
-  const otherPlacers = views.filter((view) => otherSidecars.includes(view.name) && isPlacer(view));
-  return { otherSidecars, otherPlacers: otherPlacers.map(({ name }) => name) };
+  const others = views.filter(({ name }) => otherSidecars.includes(name));
+  // Each sidecar publishes its client's allocations, so this also finds an install in an unrelated Nomad cluster.
+  const otherInstall = others.flatMap(({ name, state }) => {
+    const isInRegion = clients.some(({ id }) => id === state?.record.nomadNodeId);
+    const allocation = state?.record.workloads?.find(
+      (one) => one.job === SIDECAR_JOB && (!isInRegion || one.namespace !== namespace),
+    );
+    return allocation === undefined ? [] : { node: name, namespace: allocation.namespace };
+  });
+  return { otherSidecars, otherPlacers: others.filter(isPlacer).map(({ name }) => name), otherInstall };
 }

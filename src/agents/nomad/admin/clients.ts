@@ -1,7 +1,7 @@
 /** Reads what an install must know about Nomad's clients. */
 import * as json from "../../../beacon/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
-import { jobRead, nodePath, type SendNomadCall } from "../call.js";
+import { nodePath, type SendNomadCall } from "../call.js";
 import { decodeNode, stringMap } from "../decode.js";
 import { listedClientFields } from "../eligibility.js";
 
@@ -25,10 +25,10 @@ export interface ClientDetails {
   reservedPorts: readonly { first: number; last: number }[];
 }
 
-export interface PortUse {
+export interface HostVolume {
+  name: string;
+  namespace: string;
   clientId: string;
-  jobId: string;
-  ports: readonly number[];
 }
 
 export function clientCalls(send: SendNomadCall) {
@@ -36,11 +36,10 @@ export function clientCalls(send: SendNomadCall) {
     /** Returns undefined if Nomad has forgotten the client. */
     clientDetails: (id: string) =>
       undefinedOnError("not-found", send({ operation: "node", needs: "node:read", path: nodePath(id) }, decodeClient)),
-    /** Lists the ports of the region's running and pending allocations. */
-    portUses: () => {
-      const filter = 'DesiredStatus == "run" and (ClientStatus == "pending" or ClientStatus == "running")';
-      const query = { namespace: "*", resources: "true", task_states: "false", filter };
-      return send(jobRead("allocations", "/v1/allocations", query), json.array(portUse).read);
+    /** Lists the dynamic host volumes of all namespaces, because a volume's name is unique on its client. */
+    volumesInAnyNamespace: (): Promise<readonly HostVolume[]> => {
+      const call = { operation: "volumes", needs: "namespace:host-volume-read", path: "/v1/volumes" };
+      return send({ ...call, query: { type: "host", namespace: "*" } }, json.arrayOrEmpty(hostVolume).read);
     },
   };
 }
@@ -82,8 +81,8 @@ function decodeClient(value: unknown, index?: string): ClientDetails {
   };
 }
 
-const portUse = json.object({
+const hostVolume = json.object({
+  name: json.at("Name", json.text),
+  namespace: json.at("Namespace", json.text),
   clientId: json.at("NodeID", json.text),
-  jobId: json.at("JobID", json.text),
-  ports: json.at("AllocatedResources.Shared.Ports", json.arrayOrEmpty(json.property("Value", json.count))),
 });

@@ -9,6 +9,7 @@ import { accessCalls } from "./access.js";
 import { clientCalls } from "./clients.js";
 import { taskExecutor } from "./exec.js";
 import { jobFileCalls } from "./jobs.js";
+import { portCalls } from "./ports.js";
 
 export type NomadAdmin = ReturnType<typeof connectNomadAdmin>;
 
@@ -23,6 +24,7 @@ export function connectNomadAdmin(settings: NomadSettings) {
     ...accessCalls(send),
     ...clientCalls(send),
     ...jobFileCalls(send),
+    ...portCalls(send),
     execInTask: taskExecutor(settings),
   };
 }

@@ -1,5 +1,6 @@
 /** Runs a command in a task, over the WebSocket that `nomad alloc exec` uses. */
 import { once } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { WebSocket } from "ws";
 import * as json from "../../../beacon/json/json-fields.js";
@@ -10,6 +11,8 @@ import { NomadError } from "../call.js";
 import type { NomadSettings } from "../settings.js";
 
 const CHUNK_BYTES = 64 * 1024;
+/** The input shares a connection with the client's heartbeats. This time per chunk limits the input to 6.5 MB/s. */
+const CHUNK_INTERVAL_MS = 10;
 /** The command fails if no chunk could be sent, and no result has come, for this long. */
 const IDLE_TIMEOUT_MS = 60_000;
 
@@ -73,7 +76,8 @@ async function sendInput(socket: WebSocket, input: Buffer, onSent: () => void): 
   );
   await once(socket, "open");
   for (let offset = 0; offset < input.length; offset += CHUNK_BYTES) {
-    await send({ data: input.toString("base64", offset, offset + CHUNK_BYTES) });
+    const data = input.toString("base64", offset, offset + CHUNK_BYTES);
+    await Promise.all([send({ data }), sleep(CHUNK_INTERVAL_MS)]);
     onSent();
   }
   await send({ close: true });

@@ -24,13 +24,29 @@ export function jobFileCalls(send: SendNomadCall) {
       const call = jobWrite("plan", `${jobPath(String(Job["ID"]))}/plan`, { Job, Diff: true });
       return !(await send(call, json.property("Diff.Type", json.equals("None")).read));
     },
-    /** Registers the job. Nomad keeps the file with it, for `nomad job inspect -hcl` and its web UI. */
-    submit: async (file: JobFile): Promise<void> => {
+    /**
+     * Registers the job, and rejects unless its modify index is `expectedIndex`, which is 0 for a new job. Nomad keeps
+     * the file, for `nomad job inspect -hcl` and its web UI.
+     */
+    submit: async (file: JobFile, expectedIndex: number): Promise<void> => {
       const Submission = { Format: "hcl2", Source: file.source, Variables: file.variables };
-      await send(jobWrite("register", "/v1/jobs", { Job: await parse(file), Submission }), () => {});
+      const body = { Job: await parse(file), Submission, EnforceIndex: true, JobModifyIndex: expectedIndex };
+      await send(jobWrite("register", "/v1/jobs", body), () => {});
     },
     submittedJob: (jobId: string) =>
       undefinedOnError("not-found", send(jobRead("job", jobPath(jobId)), submittedJob.read)),
+    /** Returns the job version that the allocation runs, even if that version has left the job's history. */
+    jobOfAllocation: (id: string) =>
+      undefinedOnError(
+        "not-found",
+        send(jobRead("allocation", `/v1/allocation/${id}`), json.property("Job", submittedJob).read),
+      ),
+    /** Lists the names in the task's directory /local. */
+    localFiles: ({ id, task }: TaskAllocation) =>
+      send(
+        jobRead("task files", `/v1/client/fs/ls/${id}`, { path: `${task}/local` }),
+        json.arrayOrEmpty(json.property("Name", json.string)).read,
+      ),
     /** Lists the jobs of all namespaces that are not stopped, and whose ID starts with the prefix. */
     jobsInAnyNamespace: (prefix: string) =>
       send({ ...JOB_LIST, query: { prefix, namespace: "*" } }, (value) =>
@@ -75,11 +91,13 @@ const task = json.object({
   user: json.at("User", json.stringOrEmpty),
   env: json.at("Env", stringMap),
   args: json.at("Config.args", json.arrayOrEmpty(json.string)),
+  templates: json.at("Templates", json.arrayOrEmpty(json.property("EmbeddedTmpl", json.stringOrEmpty))),
   artifacts: json.at("Artifacts", json.arrayOrEmpty(json.anyObject)),
 });
 
 const submittedJob = json.object({
   version: json.at("Version", json.count),
+  modifyIndex: json.at("JobModifyIndex", json.count),
   isStopped: json.at("Stop", json.equals(true)),
   isFinished: json.at("Status", json.equals("dead")),
   meta: json.at("Meta", stringMap),
@@ -111,6 +129,7 @@ const taskEvent = json.object({
 const taskAllocation = json.mapped(
   json.object({
     id: json.at("ID", json.text),
+    name: json.at("Name", json.text),
     clientId: json.at("NodeID", json.text),
     group: json.at("TaskGroup", json.text),
     jobVersion: json.at("JobVersion", json.count),
@@ -119,7 +138,13 @@ const taskAllocation = json.mapped(
     status: json.at("ClientStatus", json.text),
     tasks: json.at(
       "TaskStates",
-      json.mapOf(json.object({ State: json.stringOrEmpty, Events: json.arrayOrEmpty(taskEvent) })),
+      json.mapOf(
+        json.object({
+          State: json.stringOrEmpty,
+          LastRestart: json.stringOrEmpty,
+          Events: json.arrayOrEmpty(taskEvent),
+        }),
+      ),
     ),
   }),
   ({ status, tasks, ...allocation }) => {
@@ -130,6 +155,7 @@ const taskAllocation = json.mapped(
       /** The jobs of an install have one task in each group. */
       task: taskName,
       isTaskRunning: status === "running" && state?.State === "running",
+      restartedAtMs: state?.LastRestart ? Date.parse(state.LastRestart) : undefined,
       events: state?.Events ?? [],
     };
   },

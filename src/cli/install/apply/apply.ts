@@ -2,7 +2,6 @@
  * Carries out the plan of `hypercore install`. Each step compares before it writes, so a second run finishes one that
  * was interrupted anywhere.
  */
-import { isDeepStrictEqual } from "node:util";
 import { deleteSkippedNodes, storeSkippedNodes } from "../../../features/watchdog/skipped-nodes.js";
 import { systemClock } from "../../../runtime/clock.js";
 import type { Connections } from "../connections.js";
@@ -10,42 +9,61 @@ import { CONTROLLER_JOB, TOKEN_ROLES } from "../names.js";
 import { jobFilesOf } from "../plan/job-files.js";
 import type { Plan } from "../plan/plan.js";
 import type { Upload } from "../program.js";
-import { writeRecord } from "../record.js";
-import { endPlacement } from "../remove/end-placement.js";
+import { readRecord, writeRecord } from "../record.js";
+import { endPlacement, type Leftover } from "../remove/end-placement.js";
 import { purgeJob } from "../remove/purge-job.js";
 import { grantAccess, revokeAccess } from "./access.js";
 import { problemsOf } from "./problems.js";
 import { Rollout, type RolloutDeps } from "./rollout.js";
+import { storeSecrets } from "./secrets.js";
 import { Supply } from "./supply.js";
 
-export interface ApplyOptions extends Pick<RolloutDeps, "timeoutMs" | "onProgress"> {
+export interface ApplyOptions extends Pick<RolloutDeps, "timeoutMs" | "readNodes" | "onProgress"> {
   uploads: readonly Upload[];
   onStep: (text: string) => void;
 }
 
-/** Rejects with ConsulError or NomadError. */
+/** Rejects with CommandError, ConsulError or NomadError. */
 export async function applyPlan(connections: Connections, plan: Plan, { uploads, onStep, ...options }: ApplyOptions) {
   const { nomad, datacenter } = connections;
   const { survey, choices, installId } = plan;
   const endsPlacement = survey.record?.choices?.hasPlacement === true && !choices.hasPlacement;
+  const record = {
+    id: installId,
+    consulDatacenter: datacenter,
+    choices,
+    release: plan.release,
+    items: { sidecar: plan.tasks.sidecar.items, controller: plan.tasks.controller.items },
+  };
+  // This write comes first, because it fails if another run has begun. The record keeps placement until that has ended.
+  let index = await writeRecord(nomad, {
+    ...((endsPlacement && survey.record) || record),
+    index: survey.record?.index ?? 0,
+  });
+  const jobIndexes = {
+    sidecar: survey.sidecarJob?.modifyIndex ?? 0,
+    controller: survey.controllerJob?.modifyIndex ?? 0,
+  };
   if (survey.ownsControllerJob && (endsPlacement || (plan.controllers === 0 && plan.volumeTask === "none"))) {
     onStep(`Stopping the job ${CONTROLLER_JOB}`);
     await purgeJob(nomad, CONTROLLER_JOB, systemClock);
+    jobIndexes.controller = 0;
   }
-  // The record says that placement has ended only when it has.
-  const leftovers = endsPlacement
-    ? await endPlacement(connections, { endsRanks: survey.otherPlacers.length === 0 })
-    : [];
-  if (!isDeepStrictEqual(survey.record?.choices, choices))
-    await writeRecord(nomad, {
-      id: installId,
-      consulDatacenter: datacenter,
-      choices,
-      index: survey.record?.index ?? 0,
-    });
+  const leftovers: Leftover[] = [];
+  if (endsPlacement) {
+    leftovers.push(
+      ...(await endPlacement(connections, {
+        endsRanks: survey.otherPlacers.length === 0,
+        sharesConsul: survey.otherInstall.length > 0,
+      })),
+    );
+    index = await writeRecord(nomad, { ...record, index });
+  }
 
   onStep("Checking the tokens and volumes");
-  const jobs = jobFilesOf(plan, uploads.length > 0 ? uploads : choices.downloads, await grantAccess(connections, plan));
+  const tokens = await grantAccess(connections, plan);
+  await storeSecrets(nomad, plan, tokens);
+  const jobs = jobFilesOf(plan, [...choices.downloads, ...uploads]);
   const supply = new Supply(nomad, plan, uploads, (client, sizeBytes) =>
     onStep(`Uploading ${Math.round(sizeBytes / 1e6)} MB to ${client}`),
   );
@@ -56,11 +74,15 @@ export async function applyPlan(connections: Connections, plan: Plan, { uploads,
     const file = jobs[role];
     if (file === undefined || !(await nomad.differs(file))) continue;
     onStep(`Submitting the ${role} job`);
-    await nomad.submit(file);
+    await nomad.submit(file, jobIndexes[role]);
   }
   await tellStatusLine(connections, plan);
   const outcome = await problemsOf({ connections, plan, supply }, await rollout.follow());
-  if (outcome.problems.length === 0) await revokeAccess(connections, installId, plan);
+  // If a later run has begun meanwhile, it may need the items and tokens that this plan does not.
+  if (outcome.problems.length === 0 && (await readRecord(nomad))?.index === index) {
+    await storeSecrets(nomad, plan, tokens);
+    await revokeAccess(connections, installId, plan);
+  }
   return { ...outcome, leftovers };
 }
 

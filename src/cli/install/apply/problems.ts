@@ -1,6 +1,7 @@
 /** Finds out why a rollout did not finish, from the tasks' events and logs. */
 import { AgentError } from "../../../agents/agent-error.js";
 import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
+import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { listText } from "../../../beacon/text/figure-text.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
@@ -28,7 +29,9 @@ export async function problemsOf(context: Context, { clients, missingTasks }: Ro
   const { nomad } = context.connections;
   const problems: Problem[] = [];
   const leftOut: Problem[] = [];
-  const isUpdateHeld = clients.some(({ state }) => state.allocation !== undefined && !state.passesChecks);
+  const isUpdateHeld =
+    nomadHas("systemDeployments", context.plan.nomadVersion) &&
+    clients.some(({ state }) => state.allocation !== undefined && state.phase !== "healthy");
   for (const progress of clients.filter(({ stage }) => stage !== "done")) {
     const { id, name } = progress.client;
     const now = await nomad.clientDetails(id);
@@ -47,12 +50,16 @@ async function clientReason(context: Context, { client, stage, state }: ClientPr
   const { allocation, view } = state;
   if (stage === "volumes")
     return `Its volume is not ready: ${supply.problems.get(client.id) ?? "the client does not report it"}.`;
-  if (stage === "program")
+  if (stage === "program" || (!state.hasProgram && supply.problems.has(client.id) && allocation !== undefined))
     return `It lacks the program: ${supply.problems.get(client.id) ?? "the upload has not begun"}. Without \`nomad alloc exec\`, use --url.`;
-  if (allocation === undefined)
-    return isUpdateHeld && plan.survey.sidecarJob !== undefined
-      ? "Not updated, because an update stops at the first sidecar that fails."
-      : placementReason(context, SIDECAR_JOB);
+  if (allocation === undefined) {
+    if (!state.runsEarlierVersion) return placementReason(context, SIDECAR_JOB);
+    return `It still runs the previous version${isUpdateHeld ? ", because the update stops at an unhealthy sidecar" : ""}.`;
+  }
+  if (state.phase === "verifying" || state.phase === "unpacking")
+    return taskReason(context, allocation, "It has not finished unpacking the program");
+  if (view?.trust === "unlisted")
+    return `Its key is not on your allow-list. To add the key, run \`hypercore trust allow ${view.name}\`.`;
   if (view?.trust === "pin-conflict")
     return (
       `Its name is pinned to another key. If the node was rebuilt, run \`nomad alloc exec ${allocation.id.slice(0, 8)} ` +
@@ -67,13 +74,17 @@ async function clientReason(context: Context, { client, stage, state }: ClientPr
 }
 
 async function taskReason(
-  { connections, plan }: Context,
+  { connections, plan, supply }: Context,
   allocation: TaskAllocation,
-  what = "The task does not become healthy",
+  what = "The task is not healthy",
 ) {
   const problem = taskProblem(allocation, await readLog(connections, allocation));
   const log = `\`nomad alloc logs -stderr ${allocation.id.slice(0, 8)}\``;
-  if (problem === undefined) return `${what}. See ${log}.`;
+  if (problem === undefined) {
+    if (!supply.hasProgram(allocation.clientId) && supply.problems.has(allocation.clientId))
+      return "The task waits for the program.";
+    return `${what}. See ${log}. If the client is only slow, raise --timeout.`;
+  }
   const address = plan.choices.settings["CONSUL_HTTP_ADDR"] ?? "";
   const isAboutConsul = problem.includes("cannot reach Consul") || (address !== "" && problem.includes(address));
   return `${what}: ${problem}. ${isAboutConsul ? "Correct --client-consul-addr or --client-consul-ca." : `See ${log}.`}`;

@@ -1,25 +1,30 @@
 /**
- * Submits the jobs, and follows each client until its sidecar is pinned and ranked. It judges the sidecars and not
+ * Follows each client until its sidecar is trusted and the client has a rank. The rollout judges the sidecars and not
  * Nomad's deployment, which can wait for ever for a client that is gone.
  */
 import { AgentError } from "../../../agents/agent-error.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
+import type { NodeView } from "../../../beacon/trust/node-view.js";
+import { leaderLockKey } from "../../../features/placement/leader/leader-lock.js";
+import { parseRankStatuses } from "../../../features/steering/ranks/rank-status.js";
 import { ranksInMeta } from "../../../features/steering/ranks/rank.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { readCluster } from "../../sources/consul-reader.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
 import type { Plan } from "../plan/plan.js";
-import { type ClientState, isBroken, needsEvaluation, type Stage, stageOf, STAGES } from "./stages.js";
+import { type ClientState, isBroken, needsEvaluation, type Stage, stageOf } from "./stages.js";
 import type { Supply } from "./supply.js";
+import { TaskPhases } from "./task-phases.js";
 
 export interface RolloutDeps {
   connections: Connections;
   plan: Plan;
   supply: Supply;
-  clock: Pick<Clock, "monoMs" | "sleep">;
+  clock: Clock;
+  /** Returns the nodes as the sidecars will judge them. */
+  readNodes: () => Promise<readonly NodeView[]>;
   /** The rollout ends if no client has advanced for this long. */
   timeoutMs: number;
   onProgress: (stages: readonly Stage[]) => void;
@@ -42,18 +47,24 @@ const POLL_INTERVAL_MS = 2_000;
 const POLL_INTERVAL_PER_CLIENT_MS = 20;
 const VOLUMES_TIMEOUT_MS = 60_000;
 const EVALUATION_INTERVAL_MS = 15_000;
-/** If a client is broken, the others get only this long without progress. */
+/** If only broken clients hold up the rollout, they get this long to recover. */
 const TIMEOUT_BESIDE_BROKEN_MS = 45_000;
-/** A controller waits a minute for its upload, so a round of uploads must be shorter. */
-const UPLOADS_PER_POLL = 8;
+/** A controller may wait only a minute for its upload, so a round of uploads must be shorter. */
+const UPLOADS_PER_POLL = 12;
+/** A task that has restarted within this time may crash again. */
+const RECENT_RESTART_MS = 60_000;
 const MAX_CONCURRENT_READS = 8;
 
 export class Rollout {
-  readonly #passing = new Set<string>();
+  readonly #phases: TaskPhases;
+  /** Each step counts once for each client or controller, so a crash loop is no progress. */
+  readonly #stepsSeen = new Set<string>();
   readonly #ranked = new Map<string, ClientState["ranks"]>();
   #evaluatedAtMs = 0;
 
-  constructor(private readonly deps: RolloutDeps) {}
+  constructor(private readonly deps: RolloutDeps) {
+    this.#phases = new TaskPhases(deps.connections.nomad);
+  }
 
   /** Creates the volumes, and uploads to the running sidecars, so that an update does not have to wait for either. */
   async prepareClients(): Promise<void> {
@@ -64,10 +75,27 @@ export class Rollout {
       await clock.sleep(POLL_INTERVAL_MS);
       await supply.createVolumes();
     }
-    if (plan.survey.ownsSidecarJob) await supply.upload(plan.survey.allocations);
+    if (plan.survey.ownsSidecarJob) await this.#uploadToHealthySidecars();
+    await supply.announce();
   }
 
-  /** Call it after the jobs were submitted. A failed call is repeated, unless the timeout has passed. */
+  /** All uploads together can take an hour, so each round looks at its tasks again. */
+  async #uploadToHealthySidecars(): Promise<void> {
+    const { connections, supply, clock } = this.deps;
+    const tried = new Set<string>();
+    for (;;) {
+      const round = (await connections.nomad.taskAllocations(SIDECAR_JOB))
+        .filter(({ clientId, isTaskRunning }) => isTaskRunning && !tried.has(clientId) && !supply.hasProgram(clientId))
+        .slice(0, UPLOADS_PER_POLL);
+      if (round.length === 0) return;
+      for (const { clientId } of round) tried.add(clientId);
+      const steady = round.filter(({ restartedAtMs = -Infinity }) => clock.nowMs() - restartedAtMs > RECENT_RESTART_MS);
+      await this.#phases.read(steady);
+      await supply.upload(steady.filter((allocation) => this.#phases.of(allocation) === "healthy"));
+    }
+  }
+
+  /** Call this method after the jobs were submitted. A failed call is repeated, unless the timeout has passed. */
   async follow(): Promise<RolloutResult> {
     const { plan, clock, timeoutMs, onProgress } = this.deps;
     const versions = await this.#jobVersions();
@@ -82,9 +110,9 @@ export class Rollout {
         const stages = result.clients.map(({ stage }) => stage);
         onProgress(stages);
         if (stages.every((stage) => stage === "done") && result.missingTasks.length === 0) return result;
-        const progress = stages.reduce((sum, stage) => sum + STAGES.indexOf(stage), this.#passing.size);
+        const progress = this.#stepsSeen.size;
         if (progress > best.progress) best = { progress, atMs: clock.monoMs() };
-        else if (stalledMs > patienceMs(result.clients, timeoutMs)) return result;
+        else if (stalledMs > patienceMs(result, timeoutMs)) return result;
       }
       await clock.sleep(Math.max(POLL_INTERVAL_MS, POLL_INTERVAL_PER_CLIENT_MS * plan.clients.wanted.length));
     }
@@ -102,46 +130,66 @@ export class Rollout {
       [SIDECAR_JOB, CONTROLLER_JOB].map((id) => connections.nomad.taskAllocations(id)),
     );
     await supply.createVolumes();
-    await supply.upload([...ofControllers, ...ofSidecars], UPLOADS_PER_POLL);
     const sidecars = currentOf(ofSidecars, versions.sidecar);
     const controllers = currentOf(ofControllers, versions.controller);
-    await this.#readChecks([...sidecars, ...controllers.filter(({ group }) => group === "controller")]);
-    const clients = await this.#readClients(sidecars);
-    const isUpdating = ofSidecars.some(({ jobVersion, hasEnded }) => jobVersion !== versions.sidecar && !hasEnded);
+    await this.#supplyTasks([...controllers, ...sidecars]);
+    const earlier = ofSidecars.filter(({ jobVersion, hasEnded }) => jobVersion !== versions.sidecar && !hasEnded);
+    const clients = await this.#readClients(sidecars, new Set(earlier.map(({ clientId }) => clientId)));
+    this.#noteSteps(clients, [...controllers, ...sidecars]);
     const missingTasks = this.#missingTasks(controllers);
     // Nomad does not replace a task that has failed during a deployment after it was healthy, until the next evaluation.
     const hasFailedTask = missingTasks.some(({ allocation }) => allocation?.hasEnded === true);
     await this.#evaluate([
-      ...(needsEvaluation(clients, isUpdating) ? [SIDECAR_JOB] : []),
+      ...(needsEvaluation(clients, earlier.length > 0) ? [SIDECAR_JOB] : []),
       ...(hasFailedTask ? [CONTROLLER_JOB] : []),
     ]);
     return { clients, missingTasks };
   }
 
-  async #readChecks(allocations: readonly TaskAllocation[]): Promise<void> {
-    const unknown = allocations.filter(({ id, isTaskRunning }) => isTaskRunning && !this.#passing.has(id));
-    await forEachConcurrently(unknown, MAX_CONCURRENT_READS, async ({ id }) => {
-      // Nomad forwards this call to the client, which may have just gone.
-      if (await this.deps.connections.nomad.passesChecks(id).catch(() => false)) this.#passing.add(id);
-    });
+  async #supplyTasks(allocations: readonly TaskAllocation[]): Promise<void> {
+    const { supply } = this.deps;
+    await this.#phases.read(allocations);
+    for (const allocation of allocations) {
+      const phase = this.#phases.of(allocation);
+      if (phase === "unpacking" || phase === "starting" || phase === "healthy") supply.noteProgram(allocation.clientId);
+    }
+    await supply.upload(
+      allocations.filter((allocation) => this.#phases.of(allocation) === "waiting"),
+      UPLOADS_PER_POLL,
+    );
+    await supply.announce();
   }
 
-  async #readClients(sidecars: readonly TaskAllocation[]): Promise<ClientProgress[]> {
+  #noteSteps(clients: readonly ClientProgress[], allocations: readonly TaskAllocation[]): void {
+    for (const { client, stage, state } of clients) {
+      this.#stepsSeen.add(`${client.id} ${stage}`);
+      if (state.hasProgram) this.#stepsSeen.add(`${client.id} uploaded`);
+    }
+    for (const allocation of allocations) {
+      // Nomad moves a failing controller from client to client, which is no progress.
+      const owner = allocation.group === "sidecar" ? allocation.clientId : allocation.name;
+      const steps = [this.#phases.of(allocation), ...allocation.events.map(({ type }) => type)];
+      for (const step of steps) this.#stepsSeen.add(`${owner} ${step}`);
+    }
+  }
+
+  async #readClients(sidecars: readonly TaskAllocation[], outdated: ReadonlySet<string>): Promise<ClientProgress[]> {
     const { connections, plan, supply } = this.deps;
-    const { consul, nomad, datacenter } = connections;
-    const operators = new Set(plan.parsed.operatorKeys.flatMap((keys) => keys.toLowerCase().split(/[, ]+/)));
-    const views = await readCluster(consul, { datacenter, trust: { mode: "first-use", operators } });
+    const { nomad } = connections;
+    const views = await this.deps.readNodes();
+    const failing = await this.#failingClients();
     const viewByNode = new Map(views.map((view) => [view.name, view]));
     const newest = new Map(sidecars.map((allocation) => [allocation.clientId, allocation]));
     const progressOf = (client: ClientDetails): ClientProgress => {
       const allocation = newest.get(client.id);
       const state = {
         allocation,
+        runsEarlierVersion: outdated.has(client.id),
         hasVolumes: supply.hasVolumes(client.id),
         hasProgram: supply.hasProgram(client.id),
-        passesChecks: this.#passing.has(allocation?.id ?? ""),
+        phase: this.#phases.of(allocation),
         view: viewByNode.get(client.consulNode ?? ""),
-        ranks: plan.expectsRanks ? (this.#ranked.get(client.id) ?? []) : undefined,
+        ranks: plan.expectsRanks && !failing.has(client.id) ? (this.#ranked.get(client.id) ?? []) : undefined,
       };
       return { client, state, stage: stageOf(state) };
     };
@@ -152,6 +200,14 @@ export class Rollout {
     return plan.clients.wanted.map(progressOf);
   }
 
+  /** The leader gives rank 5 to a client on which users' allocations fail to start. No install can change that. */
+  async #failingClients(): Promise<Set<string>> {
+    const { consul, datacenter } = this.deps.connections;
+    const { value: lock } = await consul.kvGet(leaderLockKey(datacenter));
+    const statuses = lock?.session === undefined ? [] : parseRankStatuses(lock.value);
+    return new Set(statuses.flatMap(({ failingClients = [] }) => failingClients.map(({ id }) => id)));
+  }
+
   async #evaluate(jobIds: readonly string[]): Promise<void> {
     const { connections, clock } = this.deps;
     if (jobIds.length === 0 || clock.monoMs() - this.#evaluatedAtMs < EVALUATION_INTERVAL_MS) return;
@@ -160,10 +216,13 @@ export class Rollout {
   }
 
   #missingTasks(allocations: readonly TaskAllocation[]): RolloutResult["missingTasks"] {
-    const { plan, supply } = this.deps;
+    const { plan } = this.deps;
     const counts = { controller: plan.controllers, volumes: plan.volumeTask === "none" ? 0 : 1 };
-    const isUp = ({ id, clientId, group, isWanted, isTaskRunning }: TaskAllocation) =>
-      isWanted && isTaskRunning && (group === "controller" ? this.#passing.has(id) : supply.hasProgram(clientId));
+    // The task of the group `volumes` has no health check.
+    const isUp = (one: TaskAllocation) =>
+      one.isWanted &&
+      one.isTaskRunning &&
+      this.#phases.of(one) === (one.group === "controller" ? "healthy" : "starting");
     return Object.entries(counts).flatMap(([group, count]) => {
       const ofGroup = allocations.filter((allocation) => allocation.group === group);
       return ofGroup.filter(isUp).length >= count ? [] : { group, allocation: ofGroup.findLast((one) => !isUp(one)) };
@@ -171,11 +230,11 @@ export class Rollout {
   }
 }
 
-/** A rank can take a minute without any sign of progress, so a client that waits for one gets the whole time. */
-function patienceMs(clients: readonly ClientProgress[], timeoutMs: number): number {
-  const hasBroken = clients.some(({ stage, state }) => stage !== "done" && isBroken(state));
-  const awaitsRank = clients.some(({ stage }) => stage === "rank");
-  return hasBroken && !awaitsRank ? Math.min(timeoutMs, TIMEOUT_BESIDE_BROKEN_MS) : timeoutMs;
+/** A client that is only slow gets the whole timeout, even beside a broken one. */
+function patienceMs({ clients }: RolloutResult, timeoutMs: number): number {
+  const started = clients.filter(({ stage, state }) => stage !== "done" && state.allocation !== undefined);
+  const areAllBroken = started.length > 0 && started.every(({ state }) => isBroken(state));
+  return areAllBroken ? Math.min(timeoutMs, TIMEOUT_BESIDE_BROKEN_MS) : timeoutMs;
 }
 
 /** Returns the allocations of this version of the job, the oldest first. */

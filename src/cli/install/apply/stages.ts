@@ -3,6 +3,7 @@ import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
 import * as json from "../../../beacon/json/json-fields.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { RANK, type Rank } from "../../../features/steering/ranks/rank.js";
+import type { TaskPhase } from "./task-phases.js";
 
 /** A client waits at the first stage that it has not completed. */
 export const STAGES = ["volumes", "allocation", "program", "start", "pin", "nomad", "rank", "done"] as const;
@@ -12,20 +13,21 @@ export interface ClientState {
   hasVolumes: boolean;
   /** This is the client's newest allocation of the job's current version. */
   allocation: TaskAllocation | undefined;
+  runsEarlierVersion: boolean;
   hasProgram: boolean;
-  passesChecks: boolean;
+  phase: TaskPhase | undefined;
   view: NodeView | undefined;
-  /** The field is undefined if the install expects no ranks. */
+  /** The field is undefined if the install does not wait for a rank of this client. */
   ranks: readonly Rank[] | undefined;
 }
 
 const RESTARTS_OF_A_BROKEN_TASK = 3;
 
-export function stageOf({ hasVolumes, allocation, hasProgram, passesChecks, view, ranks }: ClientState): Stage {
+export function stageOf({ hasVolumes, allocation, hasProgram, phase, view, ranks }: ClientState): Stage {
   if (!hasVolumes) return "volumes";
   if (allocation === undefined || allocation.hasEnded || !allocation.isWanted) return "allocation";
-  if (!hasProgram && allocation.isTaskRunning) return "program";
-  if (!passesChecks) return "start";
+  if (!hasProgram && phase === "waiting") return "program";
+  if (phase !== "healthy") return "start";
   if (view === undefined || !isTrusted(view.trust)) return "pin";
   if (view.state?.record.nomadNodeId === undefined) return "nomad";
   return ranks === undefined || ranks.some((rank) => rank !== RANK.noData) ? "done" : "rank";
@@ -36,7 +38,7 @@ export function stageOf({ hasVolumes, allocation, hasProgram, passesChecks, view
  * a failed deployment, each evaluation updates one more client, so during an update all new sidecars must be healthy.
  */
 export function needsEvaluation(clients: readonly { stage: Stage; state: ClientState }[], isUpdating: boolean) {
-  const isHealthy = ({ allocation, passesChecks }: ClientState) => allocation?.isWanted !== true || passesChecks;
+  const isHealthy = ({ allocation, phase }: ClientState) => allocation?.isWanted !== true || phase === "healthy";
   const isSafe = !isUpdating || clients.every(({ state }) => isHealthy(state));
   return isSafe && clients.some(({ stage }) => stage === "allocation");
 }
@@ -44,32 +46,52 @@ export function needsEvaluation(clients: readonly { stage: Stage; state: ClientS
 /** Returns true if waiting will not help. */
 export function isBroken({ allocation, view }: Pick<ClientState, "allocation" | "view">): boolean {
   const restarts = allocation?.events.filter(({ type }) => type === "Restarting").length ?? 0;
-  return restarts >= RESTARTS_OF_A_BROKEN_TASK || allocation?.hasEnded === true || view?.trust === "pin-conflict";
+  return (
+    restarts >= RESTARTS_OF_A_BROKEN_TASK ||
+    allocation?.hasEnded === true ||
+    view?.trust === "pin-conflict" ||
+    view?.trust === "unlisted"
+  );
 }
 
 /** These events only say that a task has ended or waits, and not why. */
 const ROUTINE_EVENTS =
   /^(Received|Task Setup|Started|Restarting|Not Restarting|Terminated|Killing|Killed|Alloc Unhealthy|Downloading Artifacts|Waiting for shutdown delay)$/;
 
-/** Returns why the task does not run properly: an event of Nomad, or else the last complaint in its log. */
+/** A task cannot become healthy without these dependencies. Others, such as a webhook, do not hold it up. */
+const REQUIRED_DEPENDENCIES =
+  /^(consul|consul leader|joining the cluster|publishing (?!event).*|controller's agents|nomad)$/i;
+const SHELL_ERROR = /not found|No such file|No space left|denied|error while loading|FAILED|^gzip:/;
+
+/** Returns why the task does not run properly, from its log or from an event of Nomad. */
 export function taskProblem({ events }: TaskAllocation, log: string): string | undefined {
   const event = events.findLast(({ type, message }) => !ROUTINE_EVENTS.test(type) || message.includes("OOM"));
-  return lastComplaint(log) ?? (event && `${event.type}: ${event.message}`);
+  const hasExited = events.some(({ type, message }) => type === "Terminated" && !message.includes("OOM"));
+  return causeInLog(log, hasExited) ?? (event && `${event.type}: ${event.message}`);
 }
 
-function lastComplaint(log: string): string | undefined {
-  // The first line of a log's tail can be a part of one.
-  const complaints = log.split("\n").flatMap((line) => {
+/** A cause is a required dependency that has not recovered, or the last error of a task that has exited. */
+function causeInLog(log: string, hasExited: boolean): string | undefined {
+  const outages = new Map<string, string>();
+  let lastError: string | undefined;
+  for (const line of log.split("\n")) {
     const entry = json.parse(line, logEntry);
-    if (entry === undefined)
-      return /not found|No such file|denied|error while loading|FAILED/.test(line) && !line.includes('"') ? line : [];
-    const detail = entry.reason ?? entry.error;
-    return entry.level === "warn" || entry.level === "error" ? `${entry.msg}${detail ? `: ${detail}` : ""}` : [];
-  });
-  return complaints.at(-1);
+    if (entry === undefined) {
+      // The first line of a log's tail can be a part of a JSON line.
+      if (SHELL_ERROR.test(line) && !line.includes('"')) lastError = line;
+      continue;
+    }
+    const { level, msg, dependency, reason = entry.error } = entry;
+    if (dependency === undefined) {
+      if (level === "error") lastError = reason === undefined ? msg : `${msg}: ${reason}`;
+    } else if (level === "info") outages.delete(dependency);
+    else if (REQUIRED_DEPENDENCIES.test(dependency)) outages.set(dependency, reason ?? msg);
+  }
+  return (hasExited ? lastError : undefined) ?? [...outages.values()][0];
 }
 
 const logEntry = json.object({
+  dependency: json.lenient(json.string),
   level: json.string,
   msg: json.string,
   reason: json.lenient(json.string),

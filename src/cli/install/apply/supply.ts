@@ -4,9 +4,10 @@ import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import type { NomadAdmin } from "../../../agents/nomad/admin/connect.js";
 import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
 import { NomadError } from "../../../agents/nomad/call.js";
-import { PROGRAM_VOLUME, STATE_VOLUME } from "../names.js";
+import { PROGRAM_VOLUME, STATE_VOLUME, UPLOAD_VARIABLE } from "../names.js";
 import type { Plan } from "../plan/plan.js";
 import type { Upload } from "../program.js";
+import { updateVariable } from "./secrets.js";
 
 /** The tasks run as the user `nobody`. */
 const USER_ID = 65_534;
@@ -30,8 +31,6 @@ export class Supply {
   readonly problems = new Map<string, string>();
   readonly #withVolumes = new Set<string>();
   readonly #withProgram = new Set<string>();
-  /** The allocations of a job that had a URL do not mount the program's volume. */
-  readonly #unusableAllocations = new Set<string>();
 
   constructor(
     private readonly nomad: NomadAdmin,
@@ -46,6 +45,22 @@ export class Supply {
 
   hasProgram(clientId: string): boolean {
     return this.uploads.length === 0 || this.#withProgram.has(clientId);
+  }
+
+  /** Records that a task on this client has found the program. */
+  noteProgram(clientId: string): void {
+    this.#withProgram.add(clientId);
+  }
+
+  /**
+   * Tells the controller job whether a task without the program should fail, so that Nomad tries another client. If too
+   * few clients have the program, failing would be an endless loop, and the task waits instead.
+   */
+  async announce(): Promise<void> {
+    if (this.uploads.length === 0) return;
+    const supplied = this.plan.clients.wanted.filter(({ id }) => this.hasProgram(id)).length;
+    const action = supplied >= Math.max(1, this.plan.controllers) ? "move" : "wait";
+    await updateVariable(this.nomad, UPLOAD_VARIABLE, () => new Map([["without_program", action]]));
   }
 
   /** An ineligible client gets its volumes too, so that its sidecar can start when it takes work again. */
@@ -72,14 +87,17 @@ export class Supply {
     for (const { id } of pending) if (!lacking.has(id)) this.#withVolumes.add(id);
   }
 
-  /** Uploads through the running tasks of clients that lack the program, to at most `limit` clients in the given order. */
+  /**
+   * Uploads to at most `limit` clients that lack the program, in the given order. Pass only tasks that will keep running,
+   * because Nomad's executor can hang if a task exits while a command enters it.
+   */
   async upload(allocations: readonly TaskAllocation[], limit = Infinity): Promise<void> {
     const clients = new Map(this.plan.clients.capable.map((client) => [client.id, client]));
     const targets = new Map<ClientDetails, TaskAllocation>();
     for (const allocation of allocations) {
-      const { id, clientId, isWanted, isTaskRunning } = allocation;
+      const { clientId, isWanted, isTaskRunning } = allocation;
       const client = clients.get(clientId);
-      const isUsable = isWanted && isTaskRunning && !this.#unusableAllocations.has(id);
+      const isUsable = isWanted && isTaskRunning;
       if (client !== undefined && isUsable && !this.hasProgram(clientId) && !targets.has(client))
         targets.set(client, allocation);
     }
@@ -101,7 +119,8 @@ export class Supply {
         input,
       });
     const found = await run(HAS_PROGRAM);
-    if (found.exitCode === NO_VOLUME) return void this.#unusableAllocations.add(id);
+    // The allocations of a job that had a URL do not mount the program's volume.
+    if (found.exitCode === NO_VOLUME) return;
     if (found.exitCode !== 0) {
       const { bytes, sha256 } = await upload.compressed();
       this.onUpload(client.name, bytes.length);

@@ -7,6 +7,9 @@ import { changeSettings, type Files, portChange, type Settings, withHealthPort }
 
 /** A field is undefined if its flag is not given. */
 export interface InstallRequest {
+  /** The version of this command. */
+  release: string;
+  mayDowngrade?: boolean | undefined;
   /** The keys are names of settings. */
   settings: ReadonlyMap<string, string>;
   ports: Readonly<Record<"grpc" | "http" | "probe", number | undefined>>;

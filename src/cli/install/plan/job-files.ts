@@ -7,24 +7,19 @@ import type { TokenRole } from "../names.js";
 import type { Tarball } from "../program.js";
 import type { Plan } from "./plan.js";
 
-/**
- * A job restarts its tasks, one after the other, if the modify index of its Nomad variable changes. The index is
- * undefined if the variable has yet to be written.
- */
-export type SecretsVersions = Readonly<Record<TokenRole, number | undefined>>;
-
 /** There is no controller job if it would have no group. */
 export type JobFiles = { sidecar: JobFile; controller: JobFile | undefined };
 
-export function jobFilesOf(plan: Plan, tarballs: readonly Tarball[], versions: SecretsVersions): JobFiles {
+export function jobFilesOf(plan: Plan, tarballs: readonly Tarball[]): JobFiles {
   const { survey, choices, listeners, controllers, volumeTask } = plan;
   const { pool, datacenters, excluded, priority, state, stagger } = choices;
   const file = (role: TokenRole, variables: object): JobFile => {
-    const { settings, files, tokenItems } = plan.tasks[role];
+    const { settings, items } = plan.tasks[role];
     return {
-      source: readFileSync(join(projectRoot(), "nomad/jobs", `${role}.nomad.hcl`), "utf8"),
+      // A checkout on Windows can have CRLF line endings, which would break the scripts in the job.
+      source: readFileSync(join(projectRoot(), "nomad/jobs", `${role}.nomad.hcl`), "utf8").replaceAll("\r\n", "\n"),
       variables: varFile({
-        install: { id: plan.installId, secrets_version: String(versions[role] ?? "next") },
+        install: { id: plan.installId },
         clients: {
           namespace: survey.namespace,
           node_pool: pool,
@@ -37,7 +32,7 @@ export function jobFilesOf(plan: Plan, tarballs: readonly Tarball[], versions: S
           tarballs.map((one) => [one.architecture, { url: "url" in one ? one.url : null, sha256: one.sha256 }]),
         ),
         settings,
-        secrets: [...tokenItems, ...files.keys()],
+        items,
         ...variables,
       }),
     };
@@ -47,7 +42,7 @@ export function jobFilesOf(plan: Plan, tarballs: readonly Tarball[], versions: S
       ? ["--watch", `--node-pool=${pool}`, ...datacenters.map((name) => `--nomad-datacenter=${name}`)]
       : ["--watch", "--restore-only"];
   return {
-    sidecar: file("sidecar", { state, stagger, ...listeners }),
+    sidecar: file("sidecar", { state, stagger, max_parallel: plan.maxParallel, ...listeners }),
     controller:
       controllers === 0 && volumeTask === "none"
         ? undefined

@@ -2,12 +2,14 @@
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { isVersionAtLeast } from "../../../beacon/text/version.js";
 import { isPattern } from "../../../features/steering/ranks/policies/ranked-names.js";
+import type { ReaderTrust } from "../../sources/consul-reader.js";
 import { STATE_VOLUME, type TokenRole } from "../names.js";
 import type { Choices } from "../record.js";
 import type { Survey } from "../survey.js";
 import type { Configuration } from "./choices.js";
 import { type ClientSelection, selectClients } from "./clients.js";
 import { type Rights, rightsOf, type VolumeTask } from "./rights.js";
+import { planSecrets, type SecretsPlan } from "./secrets.js";
 import {
   type Files,
   itemsOf,
@@ -24,6 +26,8 @@ import type { Takeover } from "./takeover.js";
 export interface Plan {
   survey: Survey;
   installId: string;
+  /** The version of this command. */
+  release: string;
   takeover: Takeover | undefined;
   choices: Choices;
   parsed: ParsedSettings;
@@ -33,6 +37,8 @@ export interface Plan {
   rights: Rights;
   listeners: Listeners;
   tasks: Readonly<Record<TokenRole, TaskPlan>>;
+  /** An update replaces this many sidecars at a time. */
+  maxParallel: number;
   controllers: number;
   volumeTask: VolumeTask;
   /** Jobs in these namespaces ask to be moved, but the controllers lack the permission. */
@@ -44,7 +50,7 @@ export interface Plan {
   rebootsNeedInstall: boolean;
 }
 
-export interface TaskPlan {
+export interface TaskPlan extends SecretsPlan {
   settings: Settings;
   files: Files;
   tokenItems: readonly string[];
@@ -54,12 +60,18 @@ export interface PlanInput extends Configuration {
   survey: Survey;
   installId: string;
   takeover: Takeover | undefined;
+  release: string;
   /** The clients' Consul agents have certificates from these CAs, unless a setting names others. */
   consulCa: string | undefined;
 }
 
+/** Nomad writes its own Consul token to secrets/consul_token, so the jobs give ours another name. */
+const CONSUL_TOKEN_FILE = secretPath("ibrl_consul_token");
+/** An update changes one in this many clients at a time. */
+const CLIENTS_PER_UPDATED_CLIENT = 20;
+
 /** Throws SettingsError or BindError if a sidecar would refuse the settings. */
-export function planInstall({ survey, installId, takeover, choices, files, consulCa }: PlanInput): Plan {
+export function planInstall({ survey, installId, release, takeover, choices, files, consulCa }: PlanInput): Plan {
   const parsed = parseSettings(choices.settings, files);
   const clients = selectClients(survey, choices);
   const versions = [...survey.serverVersions, ...clients.capable.map(({ version }) => version)];
@@ -80,20 +92,22 @@ export function planInstall({ survey, installId, takeover, choices, files, consu
   const allFiles = isCaGiven || !needsCa ? files : new Map([...files, ["consul_ca", consulCa]]);
   const split = splitSettings({
     ...(needsCa && { CONSUL_CACERT: secretPath("consul_ca") }),
-    ...(survey.consulHasAcls && { CONSUL_HTTP_TOKEN_FILE: secretPath("consul_token") }),
+    ...(survey.consulHasAcls && { CONSUL_HTTP_TOKEN_FILE: CONSUL_TOKEN_FILE }),
     ...choices.settings,
   });
-  const task = (role: TokenRole, settings: Settings) => ({
-    settings,
-    files: new Map(itemsOf(settings).map((item) => [item, allFiles.get(item) ?? ""])),
-    tokenItems: [
+  const task = (role: TokenRole, settings: Settings): TaskPlan => {
+    const taskFiles = new Map(itemsOf(settings).map((item) => [item, allFiles.get(item) ?? ""]));
+    const tokenItems = [
       ...(rights.consul.some((policy) => policy.role === role) ? ["consul_token"] : []),
       ...(rights.nomad.some((policy) => policy.role === role) ? ["nomad_token"] : []),
-    ],
-  });
+    ];
+    const tokens = tokenItems.map((name) => [name, survey.tokens[role].get(name)] as const);
+    return { settings, files: taskFiles, tokenItems, ...planSecrets(survey, role, new Map([...tokens, ...taskFiles])) };
+  };
   return {
     survey,
     installId,
+    release,
     takeover,
     choices,
     parsed,
@@ -103,8 +117,14 @@ export function planInstall({ survey, installId, takeover, choices, files, consu
     listeners: listenersOf(choices.settings, parsed),
     tasks: {
       sidecar: task("sidecar", split.sidecar),
-      controller: task("controller", { ...controllerAddress(survey, nomadVersion), ...split.controller }),
+      controller: task(
+        "controller",
+        hasPlacement ? { ...controllerAddress(survey, nomadVersion), ...split.controller } : {},
+      ),
     },
+    maxParallel: nomadHas("systemDeployments", nomadVersion)
+      ? Math.max(1, Math.floor(clients.wanted.length / CLIENTS_PER_UPDATED_CLIENT))
+      : 1,
     /** Two controllers cannot share a client. */
     controllers: hasPlacement ? Math.min(2, clients.wanted.length) : 0,
     volumeTask,
@@ -117,6 +137,16 @@ export function planInstall({ survey, installId, takeover, choices, files, consu
     newClientsJoin: choices.downloads.length > 0 && (volumeTask === "creates" || !usesDynamicState(survey, choices)),
     rebootsNeedInstall:
       survey.nomadHasAcls && usesDynamicVolumes(survey, choices) && !nomadHas("evaluateJobPermission", nomadVersion),
+  };
+}
+
+/** Returns which keys the sidecars will trust. The mode `open` trusts no key, so the install then checks the pins. */
+export function trustOf({ parsed, tasks }: Plan): ReaderTrust {
+  const allowList = tasks.sidecar.files.get("allow_list");
+  return {
+    mode: parsed.trustMode === "allow-list" ? "allow-list" : "first-use",
+    operators: new Set(parsed.operatorKeys.flatMap((keys) => keys.toLowerCase().split(/[, ]+/))),
+    ...(allowList !== undefined && { file: Buffer.from(allowList) }),
   };
 }
 

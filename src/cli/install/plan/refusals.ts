@@ -1,26 +1,90 @@
-/** Finds the reasons for which `hypercore install` changes nothing. Each is a sentence or two, with the cure. */
+/** Finds the reasons for which `hypercore install` changes nothing. Each is a sentence or two, with the fix. */
 import { hasAllPoolsBug, NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { listText } from "../../../beacon/text/figure-text.js";
 import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
+import { isOlderRelease } from "../../../beacon/text/version.js";
 import { parseLeaderLock } from "../../../features/placement/leader/leader-lock.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { isPattern, matchesPattern } from "../../../features/steering/ranks/policies/ranked-names.js";
 import { parseRankStatuses } from "../../../features/steering/ranks/rank-status.js";
+import { CommandError } from "../../command/command-error.js";
 import { someNames } from "../../views/install/names.js";
+import { installedRelease } from "../installed.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
 import type { Survey } from "../survey.js";
 import type { InstallRequest } from "./choices.js";
 import { reasonIncapable } from "./clients.js";
 import type { Plan } from "./plan.js";
-import { variableOf } from "./settings.js";
+import { portConflicts } from "./ports.js";
+import { MAX_VARIABLE_BYTES } from "./secrets.js";
+import { settingOfFile, variableOf } from "./settings.js";
+
+/** Throws CommandError if there is a reason. */
+export function refuseFor(reasons: readonly string[]): void {
+  if (reasons.length > 0) throw new CommandError("refused", `Nothing was changed.\n${reasons.join("\n")}`);
+}
 
 export function refusalsOf(plan: Plan, request: InstallRequest): string[] {
   return [
+    ...secondInstallRefusals(plan),
+    ...releaseRefusals(plan, request),
     ...clusterRefusals(plan),
     ...clientRefusals(plan),
+    ...portConflicts(plan).flatMap(({ text, existsAlready }) => (existsAlready ? [] : text)),
+    ...sizeRefusals(plan),
     ...placementRefusals(plan),
     ...[...takeoverRefusals(plan, request)].map((text) => `Cannot take over the job ${SIDECAR_JOB}. ${text}`),
   ];
+}
+
+function* secondInstallRefusals({ survey, clients, takeover }: Plan): Generator<string> {
+  if (survey.record?.choices !== undefined || takeover !== undefined) return;
+  const [other] = survey.otherInstall;
+  if (other !== undefined) {
+    const nodes = someNames(survey.otherInstall.map(({ node }) => node));
+    yield (
+      `The Consul datacenter ${survey.datacenter} can have only one install, and another install runs on ${nodes}. ` +
+      `To change or remove that install, set NOMAD_NAMESPACE to ${other.namespace}, and NOMAD_ADDR to the region of those clients.`
+    );
+    return;
+  }
+  const names = new Map(clients.capable.map(({ id, name }) => [id, name]));
+  const kept = survey.foreignVolumes.filter(({ clientId }) => names.has(clientId));
+  for (const namespace of new Set(kept.map((volume) => volume.namespace))) {
+    const volumes = kept
+      .filter((volume) => volume.namespace === namespace)
+      .map(({ name, clientId }) => `${name} on ${names.get(clientId)}`);
+    yield (
+      `An earlier install has kept volumes in the namespace ${namespace}: ${someNames(volumes.sort())}. ` +
+      `To continue with the nodes' keys, set NOMAD_NAMESPACE to ${namespace}. ` +
+      "To delete the keys and all of IBRL's data, run `hypercore uninstall --purge` in that namespace."
+    );
+  }
+}
+
+function* releaseRefusals({ survey, release, choices }: Plan, { mayDowngrade }: InstallRequest): Generator<string> {
+  const installed = installedRelease(survey);
+  if (installed !== undefined && isOlderRelease(release, installed) && mayDowngrade !== true)
+    yield `The cluster has release ${installed}, and this command is ${release}. Update the command, or add --downgrade.`;
+  for (const download of choices.downloads)
+    if (download.release !== release)
+      yield (
+        `${download.url} is not a tarball of this version: it has ${download.release}, and this command is ${release}. ` +
+        "Give the matching tarball with --url, or add --upload."
+      );
+}
+
+function* sizeRefusals({ tasks }: Plan): Generator<string> {
+  const task = Object.values(tasks).find(({ sizeBytes }) => sizeBytes > MAX_VARIABLE_BYTES);
+  if (task === undefined) return;
+  const sizes = [...task.files].map(
+    ([file, content]) => `${settingOfFile(file)} has ${Buffer.byteLength(content)} bytes`,
+  );
+  yield (
+    `The old and new files need ${task.sizeBytes} bytes together, but a Nomad variable holds only ${MAX_VARIABLE_BYTES}. ` +
+    `Of the new files, ${listText(sizes)}. Change one file per run, or use smaller files. ` +
+    "For example, give only Consul's own CA with --client-consul-ca."
+  );
 }
 
 function* clusterRefusals({ survey, choices, nomadVersion }: Plan): Generator<string> {
@@ -43,22 +107,10 @@ function* clusterRefusals({ survey, choices, nomadVersion }: Plan): Generator<st
     yield "--create-volumes needs --url, because a new client cannot get an uploaded program by itself.";
 }
 
-function* clientRefusals({ survey, clients: { wanted, leftOut }, listeners }: Plan): Generator<string> {
+function* clientRefusals({ clients: { wanted, leftOut } }: Plan): Generator<string> {
   if (wanted.length === 0) {
     const reasons = leftOut.map(({ client, reason }) => `${client.name} ${reason}`);
     yield `No Nomad client can run the sidecar${reasons.length === 0 ? "" : `: ${someNames(reasons)}`}.`;
-  }
-  const names = new Map(wanted.map(({ id, name }) => [id, name]));
-  for (const [listener, port] of Object.entries(listeners.ports)) {
-    const used = survey.portUses
-      .filter(({ clientId, jobId, ports }) => names.has(clientId) && jobId !== SIDECAR_JOB && ports.includes(port))
-      .map(({ clientId, jobId }) => `${names.get(clientId)} (job ${jobId})`);
-    const reserved = wanted
-      .filter(({ reservedPorts }) => reservedPorts.some(({ first, last }) => first <= port && port <= last))
-      .map(({ name }) => `${name} (reserved)`);
-    const flag = listener === "health" ? "--set health-bind-addr" : `--${listener}-port`;
-    if (used.length + reserved.length > 0)
-      yield `Port ${port} is taken on ${someNames([...used, ...reserved])}. Choose another with ${flag}.`;
   }
 }
 

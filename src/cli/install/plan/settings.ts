@@ -23,7 +23,7 @@ import { parsePriceSchedule } from "../../../sidecar/measure/price-schedule.js";
 import { parseTariff } from "../../../sidecar/measure/tariff.js";
 
 export type Settings = Readonly<Record<string, string>>;
-/** The keys are the names of the files in a task's directory /secrets, and of the items in its Nomad variable. */
+/** The keys are the names of the files in a task's directory /secrets. */
 export type Files = ReadonlyMap<string, string>;
 
 /** The names of the items that the old job file has too are the same as there. */
@@ -59,6 +59,15 @@ export const specOf = (variable: string) => SETTINGS.find(({ env }) => env === v
 export const isPlacementSetting = (variable: string) => PLACEMENT_SETTINGS.some(({ env }) => env === variable);
 /** Returns the name by which the operator changes the setting. */
 export const nameOf = (variable: string): string => specOf(variable)?.name ?? variable;
+
+/** Returns the name of the setting with which the operator gives this file. */
+export function settingOfFile(file: string): string {
+  return nameOf(Object.keys(FILE_ITEMS).find((variable) => FILE_ITEMS[variable] === file) ?? file);
+}
+
+export function certificatesIn(text: string): string[] {
+  return text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
+}
 
 /** Returns the items of the files that the settings name. */
 export function itemsOf(settings: Settings): string[] {
@@ -123,7 +132,10 @@ function plainValue(variable: string, value: string): string {
   const spec = specOf(variable);
   const refuse = (problem: string) => new SettingsError(nameOf(variable), problem);
   if (spec?.name === "notify-url") throw refuse("is a secret. Write it to a file, and use --notify-url-file");
-  if (spec?.secret === true || /\/\/[^/]*@/.test(value))
+  if (variable === "CONSUL_HTTP_ADDR" && /^unix:/i.test(value))
+    throw refuse("cannot be a socket, because the tasks do not see the host's sockets");
+  const hasProxyPassword = /_proxy$/i.test(variable) && value.includes("@");
+  if (spec?.secret === true || hasProxyPassword || /\/\/[^/]*@/.test(value))
     throw refuse("cannot have a token or password, because every reader of the job sees the settings");
   if (spec?.kind === "path") throw refuse("names a file or directory on each host, which the job cannot see");
   if (spec !== undefined && FIXED_SETTINGS.has(spec.name)) throw refuse("is chosen by the install");

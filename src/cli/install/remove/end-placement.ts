@@ -19,28 +19,38 @@ export interface Leftover {
 /** Each write of metadata makes Nomad evaluate the client's system jobs. */
 const MAX_CONCURRENT_WRITES = 2;
 
-/** Call it after the controllers have stopped. If other placers run, the ranks and the ledger must stay theirs. */
+export interface PlacementEnd {
+  /** If other placers run, the ranks and the ledger must stay theirs. */
+  endsRanks: boolean;
+  /** Another install uses the same lock and ledger in Consul, which release 0.8 allowed. */
+  sharesConsul?: boolean;
+}
+
+/** Call this function after the controllers have stopped. */
 export async function endPlacement(
   connections: Connections,
-  { endsRanks }: { endsRanks: boolean },
+  { endsRanks, sharesConsul = false }: PlacementEnd,
 ): Promise<Leftover[]> {
   const { consul, consulAdmin, datacenter } = connections;
-  if ((await consul.nodeEntry(CONTROLLER_NODE)) !== null) await consulAdmin.deregister(CONTROLLER_NODE);
+  if (!sharesConsul) {
+    // Removing the ranks can take minutes. The sidecars report a lost leader as long as the written policies are listed.
+    if (endsRanks) await forgetWrittenPolicies(consul, datacenter);
+    if ((await consul.nodeEntry(CONTROLLER_NODE)) !== null) await consulAdmin.deregister(CONTROLLER_NODE);
+  }
   if (!endsRanks) return [];
-  await restoreEligibility(connections);
+  await restoreEligibility(connections, sharesConsul);
   const commands = await removeRanks(connections);
-  await forgetWrittenPolicies(consul, datacenter);
   return commands.length === 0 ? [] : [{ what: "Ranks on clients that are down. If they return", commands }];
 }
 
-async function restoreEligibility({ consul, nomad, datacenter }: Connections): Promise<void> {
+async function restoreEligibility({ consul, nomad, datacenter }: Connections, sharesConsul: boolean): Promise<void> {
   const { ledger, index } = await readLedger(consul, datacenter);
   if (ledger.notes.length === 0) return;
   for (const entry of ledger.notes) {
     const client = await undefinedOnError("not-found", nomad.eligibility.client(entry.clientId));
     if (client !== undefined && isIneligibleByUs(entry, client)) await nomad.eligibility.setEligible(client.id, true);
   }
-  await consul.kvPut(ledgerKey(datacenter), encodeLedger({ ...ledger, notes: [] }), { cas: index });
+  if (!sharesConsul) await consul.kvPut(ledgerKey(datacenter), encodeLedger({ ...ledger, notes: [] }), { cas: index });
 }
 
 /** Returns the commands for the clients that cannot be reached. */

@@ -10,11 +10,12 @@ import { CommandError } from "../../command/command-error.js";
 import { deleteVolumes } from "../../sources/volumes/state-volumes.js";
 import { someNames } from "../../views/install/names.js";
 import { revokeAccess } from "../apply/access.js";
+import { deleteTaskVariables } from "../apply/secrets.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, PROGRAM_VOLUME, SIDECAR_JOB, STATE_VOLUME } from "../names.js";
-import { spawnedWorkloadRefusal } from "../plan/refusals.js";
+import { refuseFor, spawnedWorkloadRefusal } from "../plan/refusals.js";
 import { type InstallRecord, RECORD_VARIABLE, writeRecord } from "../record.js";
-import { type Survey, surveyCluster } from "../survey.js";
+import { type Survey, surveyAgain, surveyCluster } from "../survey.js";
 import { endPlacement, type Leftover } from "./end-placement.js";
 import { manualLeftovers } from "./leftovers.js";
 import { purgeJob } from "./purge-job.js";
@@ -57,7 +58,7 @@ export async function planRemoval(connections: Connections, purges: boolean): Pr
       ? [`Removing the ranks would spread the failed update of ${someNames(othersFailed)}. Revert that job first.`]
       : []),
   ];
-  if (refusals.length > 0) throw new CommandError("refused", `Nothing was changed.\n${refusals.join("\n")}`);
+  refuseFor(refusals);
   const steeredJobs = endsRanks ? await nomad.userJobs.jobsNaming(`\${meta.${RANK_KEY_PREFIX}`, {}) : [];
   return { survey, record, purges, isReplaced, endsRanks, steeredJobs };
 }
@@ -65,16 +66,18 @@ export async function planRemoval(connections: Connections, purges: boolean): Pr
 /** Rejects with ConsulError, NomadError or CommandError. */
 export async function removeInstall(connections: Connections, removal: Removal, onStep: (text: string) => void) {
   const { consul, nomad, datacenter } = connections;
-  const { survey, record, purges, isReplaced } = removal;
+  const { survey, record, purges, isReplaced, endsRanks } = removal;
+  const sharesConsul = (await surveyAgain(connections, survey)).otherInstall.length > 0;
   onStep("Stopping the controllers, and removing the ranks");
   if (survey.ownsControllerJob) await purgeJob(nomad, CONTROLLER_JOB, systemClock);
-  const leftovers = await endPlacement(connections, removal);
+  const leftovers = await endPlacement(connections, { endsRanks, sharesConsul });
   onStep("Stopping the sidecars");
   if (!isReplaced) await purgeJob(nomad, SIDECAR_JOB, systemClock);
-  await deleteSkippedNodes(consul, datacenter);
+  if (!sharesConsul) await deleteSkippedNodes(consul, datacenter);
 
   onStep(`Deleting the tokens, policies, variables and ${purges ? "volumes" : "uploaded programs"}`);
   await revokeAccess(connections, record.id);
+  await deleteTaskVariables(nomad);
   if (survey.serverVersions.every((version) => nomadHas("dynamicHostVolumes", version)))
     leftovers.push(...(await removeVolumes(nomad.volumes, purges)));
   if (purges) {

@@ -1,9 +1,12 @@
 /** Words the progress and the result of `hypercore install` and `uninstall`. */
+import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { listText } from "../../../beacon/text/figure-text.js";
 import type { Problem } from "../../install/apply/problems.js";
 import { type Stage, STAGES } from "../../install/apply/stages.js";
+import { installedRelease } from "../../install/installed.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../../install/names.js";
-import { RECORD_VARIABLE } from "../../install/record.js";
+import type { Plan } from "../../install/plan/plan.js";
+import { FIRST_RELEASE, RECORD_VARIABLE } from "../../install/record.js";
 import type { Leftover } from "../../install/remove/end-placement.js";
 import type { Removal } from "../../install/remove/uninstall.js";
 import { joinLines } from "../../terminal/printable.js";
@@ -28,12 +31,28 @@ export function progressText(stages: readonly Stage[]): string {
   return `Clients: ${counts.flatMap(([text, count]) => (count === 0 ? [] : `${count} ${text}`)).join(", ")}`;
 }
 
-export function problemsText(problems: readonly Problem[]): string {
+/** `ready` names the clients that run the new job version, and are trusted and ranked. */
+export function problemsText(plan: Plan, problems: readonly Problem[], ready: readonly string[]): string {
+  const isUpdate = plan.survey.sidecarJob !== undefined;
+  const keepsSpreading = isUpdate && !nomadHas("systemDeployments", plan.nomadVersion);
   return joinLines(
     "The install is not complete.",
+    ready.length === 0 ? [] : `${someNames(ready)}: Ready.`,
     byReason(problems).map(([reason, names]) => `${names}: ${reason}`),
-    "When that is mended, run `hypercore install` again.",
+    "",
+    keepsSpreading ? "This version of Nomad does not stop a bad update, so the update will reach every client." : [],
+    "The jobs stay registered and keep trying. Fix the cause, and run `hypercore install` again.",
+    isUpdate ? wayBackText(plan) : [],
+    "To remove the jobs, run `hypercore uninstall`.",
   );
+}
+
+export function wayBackText({ survey, release, takeover }: Plan): string {
+  if (takeover !== undefined) return "To go back, run your old job file again.";
+  const installed = installedRelease(survey) ?? release;
+  if (installed === release) return "To go back, run `hypercore install` with the previous values.";
+  const flag = installed === FIRST_RELEASE ? "" : " --downgrade";
+  return `To go back, run \`hypercore install${flag}\` of release ${installed} with the previous values.`;
 }
 
 export function leftoversText(leftovers: readonly Leftover[]): string {
@@ -46,7 +65,8 @@ export function removalText({ survey, record, purges, endsRanks, steeredJobs }: 
   const jobs = [survey.ownsSidecarJob && SIDECAR_JOB, survey.ownsControllerJob && CONTROLLER_JOB].filter(
     (id) => id !== false,
   );
-  const data = "nodes' keys, and everything below ibrl/v1/ in Consul KV: pins, bills, incidents, silences and policies";
+  const data =
+    "nodes' keys, and everything below ibrl/v1/ in Consul KV: public keys, bills, incidents, silences and policies";
   const isSticky = record.choices?.state === "sticky";
   const steered = steeredJobs.map(({ namespace, jobId }) =>
     namespace === survey.namespace ? jobId : `${namespace}/${jobId}`,

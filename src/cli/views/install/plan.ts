@@ -1,11 +1,17 @@
 /** Words the plan of `hypercore install`. It shows no file's content and no token. */
-import { nomadHas } from "../../../agents/nomad/admin/versions.js";
+import { NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { listText } from "../../../beacon/text/figure-text.js";
+import { installedRelease } from "../../install/installed.js";
 import { CONTROLLER_JOB, SIDECAR_JOB, type TokenRole } from "../../install/names.js";
+import { NODE_JS } from "../../install/node-js.js";
 import type { Plan } from "../../install/plan/plan.js";
-import { itemsOf, nameOf, secretPath } from "../../install/plan/settings.js";
+import { portConflicts } from "../../install/plan/ports.js";
+import { nameOf } from "../../install/plan/settings.js";
 import { pluralize } from "../../terminal/format-values.js";
+import { changeLines, settingText } from "./changes.js";
+import { diskLines, timeLines } from "./costs.js";
 import { byReason } from "./names.js";
+import { wayBackText } from "./outcome.js";
 import { sectionsText } from "./sections.js";
 
 export interface PlanDetails {
@@ -13,6 +19,8 @@ export interface PlanDetails {
   differs: Readonly<Record<TokenRole, boolean>>;
   /** The sidecars that run now have another program. */
   isNewProgram: boolean;
+  /** The command must download Node.js for these architectures. Only then can it compare the programs. */
+  nodeJsDownloads: readonly string[];
   /** The command will create an operator key in this file. */
   newKeyFile: string | undefined;
 }
@@ -25,12 +33,16 @@ function planSections(plan: Plan, details: PlanDetails) {
   const leftOut = plan.clients.leftOut.map(({ client, reason }) => ({ name: client.name, reason }));
   return {
     Cluster: [clusterLine(plan)],
+    Release: [releaseLine(plan)],
     Jobs: jobLines(plan, details),
     "Left out": byReason(leftOut).map(([reason, names]) => `${names}: ${reason}`),
     Program: programLines(plan, details),
+    Disk: diskLines(plan),
+    Time: timeLines(plan, workOf(plan, details)),
     Settings: settingLines(plan, details),
-    Rights: rightLines(plan),
-    Risks: [...tokenRisks(plan), ...otherRisks(plan)],
+    Changes: changeLines(plan),
+    Access: accessLines(plan),
+    Risks: [...tokenRisks(plan), ...portRisks(plan), ...updateRisks(plan), ...otherRisks(plan)],
   };
 }
 
@@ -42,26 +54,50 @@ function clusterLine({ survey, nomadVersion }: Plan): string {
   );
 }
 
-function jobLines({ survey, takeover, clients, listeners, controllers, volumeTask }: Plan, { differs }: PlanDetails) {
-  const change = (exists: boolean, isChanged: boolean) => (exists ? (isChanged ? "updated" : "unchanged") : "new");
-  const distinct = (values: readonly string[]) => listText([...new Set(values)].sort());
+function releaseLine({ survey, release }: Plan): string {
+  const installed = installedRelease(survey) ?? release;
+  return installed === release ? release : `${installed} to ${release}`;
+}
+
+function countWithoutSidecar({ survey, clients }: Plan): number {
   const served = new Set(survey.allocations.filter(({ hasEnded }) => !hasEnded).map(({ clientId }) => clientId));
-  const added = clients.wanted.filter(({ id }) => !served.has(id)).length;
+  return clients.wanted.filter(({ id }) => !served.has(id)).length;
+}
+
+function workOf(plan: Plan, { differs, isNewProgram, nodeJsDownloads }: PlanDetails) {
+  const added = countWithoutSidecar(plan);
+  const running = plan.clients.wanted.length - added;
+  const mayBeNewProgram = isNewProgram || nodeJsDownloads.length > 0;
+  return {
+    uploads: plan.choices.downloads.length > 0 ? 0 : added + (mayBeNewProgram ? running : 0),
+    restarts: differs.sidecar || mayBeNewProgram ? running : 0,
+  };
+}
+
+function jobLines(plan: Plan, details: PlanDetails) {
+  const { survey, takeover, clients, listeners, controllers, volumeTask, maxParallel } = plan;
+  const { differs, nodeJsDownloads } = details;
+  const unchanged = nodeJsDownloads.length === 0 ? "unchanged" : "updated if the program differs";
+  const change = (exists: boolean, isChanged: boolean) => (exists ? (isChanged ? "updated" : unchanged) : "new");
+  const distinct = (values: readonly string[]) => listText([...new Set(values)].sort());
+  const added = countWithoutSidecar(plan);
   const ports = Object.entries(listeners.ports).map(([name, port]) =>
     name === "probe" ? `${port} (probes)` : `${port}`,
   );
   const tasks = [
-    controllers > 0 && `${pluralize(controllers, "controller")} with 384 MB each`,
-    volumeTask !== "none" && `a task with 128 MB for rebooted ${volumeTask === "creates" ? "and new " : ""}clients`,
+    controllers > 0 && `${pluralize(controllers, "controller")} with 384 MB of memory each`,
+    volumeTask !== "none" &&
+      `a helper task with 128 MB that starts the sidecar on rebooted ${volumeTask === "creates" ? "and new " : ""}clients`,
   ].filter((text) => text !== false);
   return [
     `${SIDECAR_JOB} (${takeover ? "taken over with its settings and keys" : change(survey.ownsSidecarJob, differs.sidecar)}): ` +
-      `a sidecar with 192 MB on ${pluralize(clients.wanted.length, "client")}` +
+      `a sidecar with 192 MB of memory on ${pluralize(clients.wanted.length, "client")}` +
       (survey.sidecarJob !== undefined && added > 0 ? ` (${added} without one so far)` : "") +
       ` in ${distinct(clients.wanted.map(({ datacenter }) => datacenter))}, ` +
       `node pool ${distinct(clients.wanted.map(({ pool }) => pool))}. Ports ${listText(ports)}.`,
     tasks.length > 0 &&
       `${CONTROLLER_JOB} (${change(survey.ownsControllerJob, differs.controller)}): ${listText(tasks)}.`,
+    workOf(plan, details).restarts > 0 && `An update restarts ${pluralize(maxParallel, "sidecar")} at a time.`,
     controllers === 0 &&
       survey.record?.choices?.hasPlacement === true &&
       "The controllers stop, and all ranks are removed.",
@@ -70,63 +106,57 @@ function jobLines({ survey, takeover, clients, listeners, controllers, volumeTas
 
 function programLines(
   { choices: { downloads }, newClientsJoin, rebootsNeedInstall }: Plan,
-  { isNewProgram }: PlanDetails,
+  { isNewProgram, nodeJsDownloads }: PlanDetails,
 ) {
   const source =
     downloads.length === 0
       ? "This version is uploaded to each client that lacks it."
-      : `Each new allocation downloads ${listText(downloads.map(({ url }) => url))}, so that address must last.`;
-  const cure = downloads.length === 0 ? "--url" : "--create-volumes";
+      : `Each new allocation downloads ${listText(downloads.map(({ url }) => url))}, so that address must stay available.`;
+  const flag = downloads.length === 0 ? "--url" : "--create-volumes";
   return [
-    isNewProgram && "It differs from the one that runs, so the sidecars restart one after the other.",
-    `${source} ${newClientsJoin ? "New clients join unattended." : `A new client needs another \`hypercore install\`, unless you use ${cure}.`}`,
-    rebootsNeedInstall && "With ACLs and Nomad before 1.11.3, so does a client that Nomad has marked as down.",
+    isNewProgram && "This program differs from the program that runs now.",
+    nodeJsDownloads.length > 0 &&
+      `The command will download Node.js ${NODE_JS.version} for ${listText(nodeJsDownloads)} from the npm registry, and verify its checksum. ` +
+        "If the download fails, the clients get this machine's Node.js, provided that they can run it.",
+    `${source} ${newClientsJoin ? "New clients join unattended." : `A new client needs another \`hypercore install\`, unless you use ${flag}.`}`,
+    rebootsNeedInstall &&
+      `With ACLs and Nomad before ${NOMAD_SINCE.evaluateJobPermission}, a client that returns after being down needs another \`hypercore install\`.`,
   ];
 }
 
-function settingLines({ survey, choices, takeover, tasks, parsed, clients }: Plan, { newKeyFile }: PlanDetails) {
+function settingLines({ survey, choices, tasks, parsed, clients }: Plan, { newKeyFile }: PlanDetails) {
   const { settings, hasPlacement } = choices;
-  const before = (takeover?.choices ?? survey.record?.choices)?.settings ?? settings;
-  const files = new Set([...itemsOf(settings), ...itemsOf(before)].map(secretPath));
-  const shown = (variable: string, value: string) =>
-    files.has(value) ? "(a file)" : variable === "IBRL_OPERATOR_KEYS" ? value.replace(/(\w{8})\w{56}/g, "$1…") : value;
   const used = Object.entries(settings).filter(([variable]) => hasPlacement || variable in tasks.sidecar.settings);
-  const changes = [...new Set([...Object.keys(before), ...Object.keys(settings)])]
-    .filter((variable) => before[variable] !== settings[variable])
-    .map(
-      (variable) =>
-        `${nameOf(variable)} was ${before[variable] === undefined ? "not set" : shown(variable, before[variable])}`,
-    );
   const zones = new Map(survey.consulNodes.map(({ node, nodeMeta }) => [node, nodeMeta?.["zone"]]));
   const hasZones = clients.wanted.some(({ zone, consulNode = "" }) => (zone ?? zones.get(consulNode)) !== undefined);
   const needsZones =
     /(same|other)-zone/.test(parsed.beaconPriceTo + parsed.beaconPriceFrom) && !("IBRL_FALLBACK_ZONE" in settings);
   return [
     used
-      .map(([variable, value]) => `${nameOf(variable)}=${shown(variable, value)}`)
+      .map(([variable, value]) => `${nameOf(variable)}=${settingText(variable, value)}`)
       .sort()
       .join(" "),
-    changes.length > 0 && `Changed: ${changes.join(", ")}.`,
-    newKeyFile !== undefined && `A new operator key, with which you accept a rebuilt node, stays in ${newKeyFile}.`,
+    newKeyFile !== undefined &&
+      `A new operator key is saved in ${newKeyFile}. You need that key to approve a rebuilt client.`,
     needsZones &&
       !hasZones &&
       "Zones have prices, but no client has a zone. If your Nomad datacenters are zones, add --zone-from-datacenter.",
   ];
 }
 
-function rightLines({ survey, choices, parsed, controllers, volumeTask, unservedNamespaces }: Plan) {
-  if (!survey.consulHasAcls && !survey.nomadHasAcls) return ["Without ACLs, every task has all rights."];
+function accessLines({ survey, choices, parsed, controllers, volumeTask, unservedNamespaces }: Plan) {
+  if (!survey.consulHasAcls && !survey.nomadHasAcls) return ["Without ACLs, every task has all permissions."];
   const namespaces = listText([...new Set([survey.namespace, ...choices.followNamespaces])]);
   return [
     "Sidecars: write IBRL's service and records in Consul, and read all nodes and jobs." +
       (parsed.nomadMetadata ? " With nomad-metadata, each can also drain any client." : ""),
     controllers > 0 &&
-      "Controllers: write ranks and IBRL's lock, and read all services. Nomad has no narrower rights, so they can " +
+      "Controllers: elect a leader, rank the clients for Nomad's scheduler, and read all services. Nomad has no narrower permissions, so they can " +
         `also drain any client, and run or stop any job in the namespace ${namespaces}.`,
     unservedNamespaces.length > 0 &&
       `Jobs in ${listText(unservedNamespaces)} ask to be moved, and stay unless you add --follow-namespace.`,
     volumeTask !== "none" &&
-      `The task for rebooted clients: read and evaluate the jobs in the namespace ${survey.namespace}${volumeTask === "creates" ? ", and create volumes" : ""}.`,
+      `The helper task: read and evaluate the jobs in the namespace ${survey.namespace}${volumeTask === "creates" ? ", and create volumes" : ""}.`,
   ];
 }
 
@@ -137,7 +167,8 @@ function tokenRisks({ survey, tasks, controllers, volumeTask, nomadVersion }: Pl
     ? "submit-job or alloc-exec"
     : "read-job, which each sidecar has,";
   return [
-    consulHasAcls && "All nodes share one Consul token, so each can erase or replace the others' records and pins.",
+    consulHasAcls &&
+      "All nodes share one Consul token, so each node can erase or replace the measurements and public keys of the others.",
     nomadHasAcls &&
       controllers > 0 &&
       `Root on a controller's client, which Nomad chooses, and anyone with ${rights} in the namespace ${namespace} can obtain ` +
@@ -146,18 +177,28 @@ function tokenRisks({ survey, tasks, controllers, volumeTask, nomadVersion }: Pl
     nomadHasAcls &&
       volumeTask === "creates" &&
       !nomadHas("safeVolumeCreation", nomadVersion) &&
-      "Before Nomad 2.0.1, the right to create volumes can give root on every client (CVE-2026-7474).",
+      `Before Nomad ${NOMAD_SINCE.safeVolumeCreation}, the permission to create volumes can give root on every client (CVE-2026-7474).`,
   ];
 }
 
-function otherRisks({ survey, choices, parsed, nomadVersion, controllers }: Plan) {
+function portRisks(plan: Plan): string[] {
+  const { grpc, http } = plan.listeners.ports;
+  return [
+    ...portConflicts(plan).map(({ text }) => text),
+    `A later job with the static port ${grpc} or ${http} will conflict with the sidecars. --grpc-port and --http-port move the sidecars' ports.`,
+  ];
+}
+
+function updateRisks(plan: Plan): string[] {
+  if (plan.survey.sidecarJob === undefined || nomadHas("systemDeployments", plan.nomadVersion)) return [];
+  return [`Before Nomad ${NOMAD_SINCE.systemDeployments}, a bad update reaches every client. ${wayBackText(plan)}`];
+}
+
+function otherRisks({ survey, choices, parsed, controllers }: Plan) {
   return [
     choices.state === "sticky" &&
       "No client has a volume for its key. A drain can lose the key, and `nomad alloc fs` can read it. " +
         "For production, first give each client the host volume hypercore-ibrl-state.",
-    !nomadHas("systemDeployments", nomadVersion) &&
-      survey.sidecarJob !== undefined &&
-      "Before Nomad 1.11, a bad update reaches every client.",
     parsed.beaconEvents && "Events multiply Consul's gossip, and no uninstall can remove them.",
     parsed.countTraffic &&
       "The meter needs the capability net_admin, which each client must allow for the driver exec.",

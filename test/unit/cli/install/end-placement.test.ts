@@ -84,6 +84,23 @@ describe("endPlacement", () => {
     expect(model.ineligible).toEqual([7, 12, 13]);
   });
 
+  test("forgets the written policies before the slow removal of the ranks", async () => {
+    const model = cluster();
+    const calls: string[] = [];
+    const consul = Object.assign(model.kv, {
+      nodeEntry: async () => null,
+      kvDelete: async () => void calls.push("forget"),
+    });
+    const clients = async () => {
+      calls.push("remove ranks");
+      return [];
+    };
+    await endPlacement({ consul, nomad: { clients }, datacenter: "dc1" } as unknown as Connections, {
+      endsRanks: true,
+    });
+    expect([...new Set(calls)]).toEqual(["forget", "remove ranks"]);
+  });
+
   test("changes nothing while other placers run", async () => {
     const model = cluster();
     await leadAndDie(model);

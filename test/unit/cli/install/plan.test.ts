@@ -1,97 +1,21 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { ClientDetails } from "../../../../src/agents/nomad/admin/clients.js";
 import type { SubmittedJob } from "../../../../src/agents/nomad/admin/jobs.js";
-import { applyRequest, defaultChoices, type InstallRequest } from "../../../../src/cli/install/plan/choices.js";
-import { jobFilesOf } from "../../../../src/cli/install/plan/job-files.js";
+import { applyRequest, defaultChoices } from "../../../../src/cli/install/plan/choices.js";
 import { planInstall } from "../../../../src/cli/install/plan/plan.js";
 import { refusalsOf } from "../../../../src/cli/install/plan/refusals.js";
 import { readTakeover } from "../../../../src/cli/install/plan/takeover.js";
 import type { Survey } from "../../../../src/cli/install/survey.js";
-import { planText } from "../../../../src/cli/views/install/plan.js";
+import {
+  client,
+  DOWNLOAD,
+  type Flags,
+  onNomad,
+  planned,
+  STATIC_VOLUME,
+  surveyOf,
+} from "../../../harness/install-plans.js";
 import { tempDir } from "../../../harness/temp-dir.js";
-
-const DOWNLOAD = { architecture: "amd64", url: "https://files.example.com/ibrl.tar.gz", sha256: "a".repeat(64) };
-const STATIC_VOLUME = new Map([["hypercore-ibrl-state", "static" as const]]);
-
-function client(name: string, more: Partial<ClientDetails> = {}): ClientDetails {
-  return {
-    id: `id-of-${name}`,
-    name,
-    isReady: true,
-    isEligible: true,
-    datacenter: "lis-a",
-    pool: "default",
-    meta: new Map(),
-    hasExecDriver: true,
-    volumes: new Map(),
-    reservedPorts: [],
-    version: "1.11.3",
-    architecture: "amd64",
-    consulNode: name,
-    consulDatacenter: "lis",
-    hasVolumePlugin: true,
-    zone: undefined,
-    ...more,
-  };
-}
-
-function surveyOf(more: Partial<Survey> = {}): Survey {
-  return {
-    namespace: "default",
-    datacenter: "lis",
-    consulVersion: "1.20.6",
-    consulHasAcls: true,
-    nomadHasAcls: true,
-    consulAgent: { httpPort: 8_500, httpsPort: 8_501, wantsClientCertificate: false, usesConnectCa: false },
-    consulNodes: [],
-    serverVersions: ["1.11.3"],
-    namespaces: ["default", "shop"],
-    record: undefined,
-    clients: [client("a"), client("b"), client("c")],
-    portUses: [],
-    allocations: [],
-    sidecarJob: undefined,
-    controllerJob: undefined,
-    ownsSidecarJob: false,
-    ownsControllerJob: false,
-    variables: new Map(),
-    leaderLock: undefined,
-    spawnedWorkloads: [],
-    movingNamespaces: [],
-    otherSidecars: [],
-    otherPlacers: [],
-    ...more,
-  };
-}
-
-const onNomad = (version: string, more: Partial<ClientDetails> = {}): Partial<Survey> => ({
-  serverVersions: [version],
-  clients: ["a", "b"].map((name) => client(name, { version, ...more })),
-});
-
-type Flags = Partial<Omit<InstallRequest, "settings">> & { set?: Record<string, string> };
-
-function planned(facts: Partial<Survey> = {}, { set = {}, ...flags }: Flags = {}) {
-  const survey = surveyOf(facts);
-  const ports = { grpc: undefined, http: undefined, probe: undefined };
-  const request = { settings: new Map(Object.entries(set)), ports, ...flags };
-  const takeover = survey.sidecarJob && readTakeover(survey.sidecarJob, survey);
-  const configuration = applyRequest(
-    takeover ?? { choices: defaultChoices(survey), files: new Map() },
-    request,
-    survey,
-  );
-  const plan = planInstall({ ...configuration, survey, takeover, installId: "0123abcd", consulCa: "THE CA" });
-  const details = { differs: { sidecar: true, controller: true }, isNewProgram: false, newKeyFile: undefined };
-  return {
-    ...plan,
-    refusals: refusalsOf(plan, request).join("\n"),
-    text: planText(plan, details, 120).replace(/\s+/g, " "),
-    nomadRules: plan.rights.nomad.map(({ rules }) => rules).join(),
-    jobs: jobFilesOf(plan, [DOWNLOAD], { sidecar: 1, controller: 1 }),
-  };
-}
 
 describe("planInstall: rights", () => {
   test.each([
@@ -192,7 +116,7 @@ describe("planInstall: settings", () => {
     const { tasks } = planned({}, { set: { "beacon-price": "0.04", IBRL_LOG_LEVEL: "warn" } });
     const common = {
       CONSUL_HTTP_ADDR: "http://127.0.0.1:8500",
-      CONSUL_HTTP_TOKEN_FILE: "/secrets/consul_token",
+      CONSUL_HTTP_TOKEN_FILE: "/secrets/ibrl_consul_token",
       IBRL_LOG_LEVEL: "warn",
     };
     expect(tasks.sidecar.settings).toEqual({ ...common, IBRL_BEACON_PRICE: "0.04", IBRL_BEACON_EVENTS: "off" });
@@ -211,7 +135,9 @@ describe("planInstall: settings", () => {
     const settings = new Map(Object.keys(chosen).map((name) => [name, ""]));
     const ports = { grpc: undefined, http: undefined, probe: undefined };
     const before = { choices: { ...choices, settings: chosen }, files: new Map() };
-    expect(applyRequest(before, { settings, ports }, survey).choices.settings).toEqual(choices.settings);
+    expect(applyRequest(before, { settings, ports, release: "1.4.0" }, survey).choices.settings).toEqual(
+      choices.settings,
+    );
   });
 
   test("a webhook reaches the sidecars' variable, and neither a job nor the plan", () => {
@@ -239,6 +165,8 @@ describe("planInstall: settings", () => {
     { name: "http-bind-addr", value: "127.0.0.1:8000", text: "number of its own" },
     { name: "consul-token", value: "secret", text: "every reader of the job" },
     { name: "HTTPS_PROXY", value: "http://me:secret@proxy:3128", text: "every reader of the job" },
+    { name: "https_proxy", value: "me:secret@proxy:3128", text: "every reader of the job" },
+    { name: "consul-http-addr", value: "unix:///run/consul.sock", text: "cannot be a socket" },
     { name: "job-templates", value: "/etc/templates", text: "on each host" },
     { name: "consul-client-cert", value: "/nowhere.pem", text: "/nowhere.pem" },
   ])("refuses $name=$value", ({ name, value, text }) => {
@@ -293,6 +221,7 @@ describe("readTakeover", () => {
           user: "nobody",
           args: [],
           artifacts: [{}],
+          templates: [],
           env: new Map(Object.entries({ ...ENV, ...env, ...more })),
           ...task,
         },
@@ -300,6 +229,7 @@ describe("readTakeover", () => {
     });
     const sidecarJob: SubmittedJob = {
       version: 3,
+      modifyIndex: 30,
       isStopped: false,
       isFinished: false,
       meta: new Map(),

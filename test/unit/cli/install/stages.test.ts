@@ -3,6 +3,7 @@ import { type ClientState, needsEvaluation, stageOf, taskProblem } from "../../.
 
 const withEvents = (...events: [type: string, message: string][]) =>
   ({ events: events.map(([type, message]) => ({ type, message })) }) as unknown as TaskAllocation;
+const logOf = (...entries: object[]) => entries.map((entry) => JSON.stringify(entry)).join("\n");
 const RESTARTING = withEvents(["Terminated", "Exit Code: 1"], ["Restarting", "Task restarting in 5s"]);
 
 describe("taskProblem", () => {
@@ -26,10 +27,38 @@ describe("taskProblem", () => {
       problem: "/local/hypercore: 8: gzip: not found",
     },
     {
-      title: "the last warning of a log that begins within a line",
+      title: "an outage of Consul in a log that begins within a line",
       allocation: RESTARTING,
-      log: 'denied"}\n{"level":"warn","msg":"no Consul","err":{"message":"refused"}}\n{"level":"info","msg":"retrying"}\n',
+      log: 'denied"}\n{"level":"warn","msg":"Dependency is down","dependency":"consul","reason":"no Consul: refused"}\n{"level":"info","msg":"retrying"}\n',
       problem: "no Consul: refused",
+    },
+    {
+      title: "no unrelated warning or error",
+      allocation: withEvents(["Started", ""]),
+      log: logOf(
+        { level: "warn", msg: "a network port is slower than it should be" },
+        { level: "error", msg: "Dependency refuses us", dependency: "webhook" },
+        { level: "error", msg: "could not write the epoch to disk" },
+      ),
+      problem: undefined,
+    },
+    {
+      title: "no outage that has ended",
+      allocation: RESTARTING,
+      log: logOf(
+        { level: "warn", msg: "Dependency is down", dependency: "consul" },
+        { level: "info", msg: "Dependency is up", dependency: "consul" },
+      ),
+      problem: undefined,
+    },
+    {
+      title: "the error with which the task has exited",
+      allocation: RESTARTING,
+      log: logOf(
+        { level: "error", msg: "the sidecar does not start", reason: "port in use" },
+        { level: "warn", msg: "an unknown variable has no effect" },
+      ),
+      problem: "the sidecar does not start: port in use",
     },
     { title: "nothing, if only routine events are known", allocation: RESTARTING, log: "", problem: undefined },
   ])("names $title", ({ allocation, log, problem }) => {
@@ -39,7 +68,12 @@ describe("taskProblem", () => {
 
 describe("needsEvaluation", () => {
   const clientWith = (allocation: Partial<TaskAllocation> | undefined, passesChecks = false) => {
-    const state = { hasVolumes: true, hasProgram: true, allocation, passesChecks } as ClientState;
+    const state = {
+      hasVolumes: true,
+      hasProgram: true,
+      allocation,
+      phase: passesChecks ? "healthy" : "starting",
+    } as ClientState;
     return { state, stage: stageOf(state) };
   };
   const waiting = clientWith(undefined);

@@ -1,0 +1,76 @@
+/** Reads which ports the allocations of a Nomad region have, and which ports its jobs ask for. */
+import * as json from "../../../beacon/json/json-fields.js";
+import { undefinedOnError } from "../../agent-error.js";
+import { forEachConcurrently } from "../../for-each-concurrently.js";
+import { JOB_LIST, jobPath, jobRead, type SendNomadCall } from "../call.js";
+import { jobNames } from "../eligibility.js";
+
+export interface PortUse {
+  clientId: string;
+  jobId: string;
+  ports: readonly number[];
+}
+
+export interface StaticPorts {
+  namespace: string;
+  jobId: string;
+  pool: string;
+  datacenters: readonly string[];
+  ports: readonly number[];
+}
+
+const MAX_CONCURRENT_READS = 8;
+
+export function portCalls(send: SendNomadCall) {
+  return {
+    /** Lists the ports of the region's running and pending allocations. */
+    portUses: () => {
+      const filter = 'DesiredStatus == "run" and (ClientStatus == "pending" or ClientStatus == "running")';
+      const query = { namespace: "*", resources: "true", task_states: "false", filter };
+      return send(jobRead("allocations", "/v1/allocations", query), json.array(portUse).read);
+    },
+
+    /** Reads every registered job, including stopped ones. A periodic or parameterized job stands for its children. */
+    staticPorts: async (): Promise<StaticPorts[]> => {
+      const names = await send({ ...JOB_LIST, query: { namespace: "*" } }, (value) =>
+        jobNames(value, (job) => !job["ParentID"]),
+      );
+      const found: StaticPorts[] = [];
+      await forEachConcurrently(names, MAX_CONCURRENT_READS, async ({ namespace, jobId }) => {
+        const job = await undefinedOnError(
+          "not-found",
+          send(jobRead("job", jobPath(jobId), { namespace }), jobPorts.read),
+        );
+        if (job !== undefined) found.push({ namespace, jobId, ...job });
+      });
+      return found;
+    },
+  };
+}
+
+const portUse = json.object({
+  clientId: json.at("NodeID", json.text),
+  jobId: json.at("JobID", json.text),
+  ports: json.at("AllocatedResources.Shared.Ports", json.arrayOrEmpty(json.property("Value", json.count))),
+});
+
+const networks = json.arrayOrEmpty(
+  json.property("ReservedPorts", json.arrayOrEmpty(json.property("Value", json.count))),
+);
+/** Older job files declare the network in a task's resources. */
+const group = json.object({
+  Networks: networks,
+  Tasks: json.arrayOrEmpty(json.object({ networks: json.at("Resources.Networks", networks) })),
+});
+const jobPorts = json.mapped(
+  json.object({
+    NodePool: json.stringOrEmpty,
+    Datacenters: json.arrayOrEmpty(json.string),
+    TaskGroups: json.arrayOrEmpty(group),
+  }),
+  ({ NodePool, Datacenters, TaskGroups }) => ({
+    pool: NodePool || "default",
+    datacenters: Datacenters,
+    ports: TaskGroups.flatMap(({ Networks, Tasks }) => [...Networks, ...Tasks.flatMap((task) => task.networks)]).flat(),
+  }),
+);

@@ -1,0 +1,52 @@
+/** Finds the jobs and clients that need one of the sidecar's ports. */
+import type { StaticPorts } from "../../../agents/nomad/admin/ports.js";
+import { matchesGlob } from "../../sources/volumes/state-volumes.js";
+import { someNames } from "../../views/install/names.js";
+import { SIDECAR_JOB } from "../names.js";
+import type { Plan } from "./plan.js";
+
+export interface PortConflict {
+  text: string;
+  /** The sidecar job has this port already, so an update takes nothing away from another job. */
+  existsAlready: boolean;
+}
+
+export function portConflicts(plan: Plan): PortConflict[] {
+  const { survey, listeners } = plan;
+  const own = survey.staticPorts.find(
+    ({ namespace, jobId }) => namespace === survey.namespace && jobId === SIDECAR_JOB,
+  );
+  return Object.entries(listeners.ports).flatMap(([listener, port]) => {
+    const conflict = conflictOnClients(plan, port) ?? conflictWithJobs(plan, port);
+    if (conflict === undefined) return [];
+    const flag = listener === "health" ? "--set health-bind-addr" : `--${listener}-port`;
+    return { text: `${conflict} Choose another port with ${flag}.`, existsAlready: own?.ports.includes(port) === true };
+  });
+}
+
+function conflictOnClients({ survey, clients: { wanted } }: Plan, port: number): string | undefined {
+  const names = new Map(wanted.map(({ id, name }) => [id, name]));
+  const used = survey.portUses
+    .filter(({ clientId, jobId, ports }) => names.has(clientId) && jobId !== SIDECAR_JOB && ports.includes(port))
+    .map(({ clientId, jobId }) => `${names.get(clientId)} (job ${jobId})`);
+  const reserved = wanted
+    .filter(({ reservedPorts }) => reservedPorts.some(({ first, last }) => first <= port && port <= last))
+    .map(({ name }) => `${name} (reserved)`);
+
+  const taken = [...used, ...reserved];
+  return taken.length === 0 ? undefined : `Port ${port} is taken on ${someNames(taken)}.`;
+}
+
+function conflictWithJobs({ survey, clients: { capable } }: Plan, port: number): string | undefined {
+  const sharesClient = ({ pool, datacenters }: StaticPorts) =>
+    capable.some(
+      (client) =>
+        (pool === "all" || pool === client.pool) &&
+        datacenters.some((pattern) => matchesGlob(client.datacenter, pattern)),
+    );
+  const jobs = survey.staticPorts
+    .filter((job) => job.jobId !== SIDECAR_JOB && job.ports.includes(port) && sharesClient(job))
+    .map(({ namespace, jobId }) => (namespace === survey.namespace ? jobId : `${namespace}/${jobId}`));
+  if (jobs.length === 0) return undefined;
+  return `Port ${port} is a static port of the ${jobs.length === 1 ? "job" : "jobs"} ${someNames(jobs.sort())}.`;
+}

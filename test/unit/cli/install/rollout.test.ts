@@ -1,0 +1,154 @@
+/** Follows rollouts in virtual time, on clients whose tasks take a given time for each step. */
+import type { NomadAdmin } from "../../../../src/agents/nomad/admin/connect.js";
+import type { TaskCommand } from "../../../../src/agents/nomad/admin/exec.js";
+import { NomadError } from "../../../../src/agents/nomad/call.js";
+import { problemsOf } from "../../../../src/cli/install/apply/problems.js";
+import { Rollout } from "../../../../src/cli/install/apply/rollout.js";
+import { Supply } from "../../../../src/cli/install/apply/supply.js";
+import type { Connections } from "../../../../src/cli/install/connections.js";
+import { SIDECAR_JOB, UPLOAD_VARIABLE } from "../../../../src/cli/install/names.js";
+import { allocation, client, installed, planned, variableCalls } from "../../../harness/install-plans.js";
+import { linkedView } from "../../../harness/links.js";
+import { skippingClock } from "../../../harness/manual-clock.js";
+
+const TIMEOUT_MS = 180_000;
+
+interface Host {
+  stepMs?: number;
+  hasProgram?: boolean;
+  crashes?: boolean;
+  refusesExec?: boolean;
+  rank?: number;
+  trust?: "pinned" | "unlisted";
+  /** The leader reports that allocations fail to start on this client. */
+  isMarked?: boolean;
+}
+
+async function rollOut(hosts: Record<string, Host>) {
+  const clock = skippingClock();
+  const names = Object.keys(hosts);
+  const nameIn = (id: string) => id.split("-").at(-1) ?? "";
+  const hostOf = (id: string) => ({ stepMs: 2_000, rank: 1, ...hosts[nameIn(id)] });
+  const suppliedAtMs = new Map(names.filter((name) => hostOf(name).hasProgram).map((name) => [name, 0]));
+  const stepOf = (id: string) =>
+    Math.floor((clock.ms - (suppliedAtMs.get(nameIn(id)) ?? Infinity)) / hostOf(id).stepMs);
+  const restarts = () => Array.from({ length: clock.ms / 5_000 }, () => ({ type: "Restarting", message: "" }));
+  const entered = new Set<string>();
+  const variables = new Map<string, ReadonlyMap<string, string>>();
+  const nomad = {
+    ...variableCalls(variables),
+    volumes: { named: async () => names.map((name) => ({ clientId: `id-of-${name}`, state: "ready" })) },
+    submittedJob: async () => ({ version: 0 }),
+    taskAllocations: async (jobId: string) =>
+      (jobId === SIDECAR_JOB ? names : []).map((name) =>
+        allocation(name, hostOf(name).crashes ? { events: restarts(), restartedAtMs: clock.ms } : {}),
+      ),
+    localFiles: async ({ id }: { id: string }) => [
+      stepOf(id) < 0 ? "waiting" : (["program.tar", "unpacked"][stepOf(id)] ?? "amd64"),
+    ],
+    passesChecks: async (id: string) => stepOf(id) >= 3 && !hostOf(id).crashes,
+    clientDetails: async (id: string) =>
+      client(nameIn(id), { meta: new Map([["unique.ibrl.rank.cost-optimized", String(hostOf(id).rank)]]) }),
+    logs: async () => [],
+    execInTask: async ({ allocationId, input }: TaskCommand) => {
+      const name = nameIn(allocationId);
+      entered.add(name);
+      if (hostOf(name).refusesExec) throw new NomadError("server", "exec", "exec is disabled");
+      if (input !== undefined) suppliedAtMs.set(name, clock.ms);
+      return { exitCode: suppliedAtMs.has(name) ? 0 : 1, stderr: "" };
+    },
+  } as unknown as NomadAdmin;
+  const failingClients = names
+    .filter((name) => hostOf(name).isMarked)
+    .map((name) => ({ id: `id-of-${name}`, jobId: "api" }));
+  const lock = {
+    session: "held",
+    value: Buffer.from(JSON.stringify({ ranks: [{ policy: "cost-optimized", failingClients }] })),
+  };
+  const connections = {
+    nomad,
+    consul: { kvGet: async () => ({ value: lock }) },
+    datacenter: "lis",
+  } as unknown as Connections;
+  const plan = {
+    ...planned(installed({ clients: names.map((name) => client(name)) })),
+    controllers: 0,
+    volumeTask: "none" as const,
+  };
+  const upload = {
+    architecture: "amd64",
+    sha256: "a",
+    compressed: async () => ({ bytes: Buffer.alloc(1), sha256: "b" }),
+  };
+  const supply = new Supply(nomad, plan, [upload], () => {});
+  const views = names.map((node, index) =>
+    linkedView(index + 1, [], { node, nomadNodeId: node }, { trust: hostOf(node).trust ?? "pinned" }),
+  );
+  const rollout = new Rollout({
+    connections,
+    plan,
+    supply,
+    clock,
+    timeoutMs: TIMEOUT_MS,
+    readNodes: async () => views,
+    onProgress: () => {},
+  });
+  await rollout.prepareClients();
+  const { problems } = await problemsOf({ connections, plan, supply }, await rollout.follow());
+  return {
+    problems: problems.map(({ name, reason }) => `${name}: ${reason}`).join("\n"),
+    entered: [...entered],
+    elapsedMs: clock.ms,
+    withoutProgram: variables.get(UPLOAD_VARIABLE)?.get("without_program"),
+  };
+}
+
+describe("Rollout", () => {
+  test.each<{ title: string; hosts: Record<string, Host>; problems: RegExp }>([
+    { title: "waits while each step is within the timeout", hosts: { a: {}, b: { stepMs: 170_000 } }, problems: /^$/ },
+    {
+      title: "waits for a slow client beside a broken one",
+      hosts: { a: { crashes: true }, b: { stepMs: 100_000 } },
+      problems: /^a: .*$/,
+    },
+    {
+      title: "gives up on a step that exceeds the timeout",
+      hosts: { a: { stepMs: 400_000 } },
+      problems: /unpacking.*--timeout/,
+    },
+    { title: "waits for a rank", hosts: { a: { rank: 5 } }, problems: /Its rank is 5/ },
+    { title: "does not wait for a marked client's rank", hosts: { a: { rank: 5, isMarked: true } }, problems: /^$/ },
+    {
+      title: "names a client outside the allow-list",
+      hosts: { a: { rank: 5, trust: "unlisted" } },
+      problems: /trust allow a/,
+    },
+  ])("$title", async ({ hosts, problems }) => {
+    expect((await rollOut(hosts)).problems).toMatch(problems);
+  });
+
+  test("does not count a crash loop as progress", async () => {
+    expect((await rollOut({ a: { crashes: true } })).elapsedMs).toBeLessThan(TIMEOUT_MS);
+  });
+});
+
+describe("Supply", () => {
+  test("does not enter a task that is crashing", async () => {
+    expect((await rollOut({ a: { hasProgram: true, crashes: true }, b: {} })).entered).toEqual(["b"]);
+  });
+
+  test("lets the controllers wait if no upload succeeds", async () => {
+    expect(await rollOut({ a: { refusesExec: true } })).toMatchObject({
+      withoutProgram: "wait",
+      problems: expect.stringMatching(/exec is disabled.*--url/),
+    });
+  });
+
+  test("reaches a client behind many that refuse", async () => {
+    const refusing = Object.fromEntries(Array.from({ length: 30 }, (_, index) => [`c${index}`, { refusesExec: true }]));
+    expect(await rollOut({ ...refusing, last: {} })).toMatchObject({
+      withoutProgram: "move",
+      problems: expect.not.stringContaining("last:"),
+    });
+  });
+});

@@ -1,0 +1,165 @@
+/** Tests the plan of a run on a cluster that has an install or other jobs already. */
+import { X509Certificate } from "node:crypto";
+import { rootCertificates } from "node:tls";
+import type { SubmittedJob } from "../../../../src/agents/nomad/admin/jobs.js";
+import { SIDECAR_JOB, VARIABLES_OF_0_8 } from "../../../../src/cli/install/names.js";
+import { resolveDownloads } from "../../../../src/cli/install/program.js";
+import { SETTINGS } from "../../../../src/settings.js";
+import { client, DOWNLOAD, installed, planned } from "../../../harness/install-plans.js";
+
+const set = { "consul-http-addr": "https://127.0.0.1:8501" };
+const manyClients = (length: number, version = "1.11.3") => ({
+  clients: Array.from({ length }, (_, index) => client(`c${index}`, { version })),
+});
+
+describe("planInstall: files and tokens", () => {
+  const [first = "", second = ""] = rootCertificates;
+  const cluster = installed({}, { set, consulCa: first });
+
+  test("unchanged content gives the same jobs, and no change in the plan", () => {
+    const again = planned(cluster, { consulCa: first });
+    expect(again.jobs).toEqual(planned({}, { set, consulCa: first }).jobs);
+    expect(again.text).not.toContain("Changes");
+  });
+
+  test("the workstation's other CA gets a new item, and the plan names both certificates", () => {
+    const { tasks, text } = planned(cluster, { consulCa: second });
+    expect(tasks.sidecar.items).toEqual({ consul_ca: "consul_ca_2", consul_token: "consul_token_1" });
+    const [removed, added] = [first, second].map((pem) => new X509Certificate(pem).fingerprint256.slice(0, 11));
+    expect(text).toMatch(
+      new RegExp(`consul-ca-file is replaced.*CONSUL_CACERT.*Added: .*${added}.*Removed: .*${removed}`),
+    );
+  });
+
+  test("a revoked token's successor gets a new item", () => {
+    const { tasks, text } = planned({ ...cluster, tokens: { ...cluster.tokens, sidecar: new Map() } });
+    expect(tasks.sidecar.items).toMatchObject({ consul_token: "consul_token_2" });
+    expect(text).toContain("The sidecars get a new Consul token");
+  });
+
+  test("an item that a job names is not used again after the variable was deleted", () => {
+    expect(planned({ ...cluster, variables: new Map() }).tasks.sidecar.items).toMatchObject({
+      consul_ca: "consul_ca_2",
+    });
+  });
+
+  test.each([
+    { oldBytes: 30_000, newBytes: 31_000, refusal: /^$/ },
+    { oldBytes: 45_000, newBytes: 45_000, refusal: /^$/ },
+    { oldBytes: 45_000, newBytes: 21_000, refusal: /consul-ca-file has 21000 bytes/ },
+  ])(
+    "a file of $oldBytes bytes, and then one of $newBytes: the refusal is $refusal",
+    ({ oldBytes, newBytes, refusal }) => {
+      const before = installed({}, { set, consulCa: "x".repeat(oldBytes) });
+      expect(planned(before, { consulCa: "x".repeat(newBytes) }).refusals).toMatch(refusal);
+    },
+  );
+
+  test("after a run of the 0.8 command, its release and its files count", () => {
+    const sidecarJob = { meta: new Map([["secrets_version", "12"]]) } as unknown as SubmittedJob;
+    const variables = new Map([...cluster.variables, [VARIABLES_OF_0_8.sidecar, new Map([["consul_ca", second]])]]);
+    expect(planned({ ...cluster, sidecarJob, variables }, { consulCa: first }).text).toMatch(
+      /0.8.0 to 1.4.0.*consul-ca-file is replaced/,
+    );
+  });
+});
+
+describe("planInstall: releases", () => {
+  test.each([
+    { older: "0.8.0", newer: "0.9.0" },
+    { older: "0.9.3", newer: "0.10.0" },
+    { older: "1.0.0-rc.2", newer: "1.0.0" },
+    { older: "1.0.0-rc.2", newer: "1.0.0-rc.10" },
+  ])("updates $older to $newer, and goes back only with --downgrade", ({ older, newer }) => {
+    const update = planned(installed({}, { release: older }), { release: newer });
+    expect(update).toMatchObject({ refusals: "", text: expect.stringContaining(`${older} to ${newer}`) });
+    const updated = installed({}, { release: newer });
+    expect(planned(updated, { release: older }).refusals).toContain("--downgrade");
+    expect(planned(updated, { release: older, mayDowngrade: true }).refusals).toBe("");
+  });
+
+  test("a stored URL serves only its own release", () => {
+    const cluster = installed({}, { downloads: [DOWNLOAD] });
+    expect(planned(cluster).refusals).toBe("");
+    expect(planned(cluster, { release: "1.5.0" }).refusals).toContain("it has 1.4.0, and this command is 1.5.0");
+    expect(planned(cluster, { release: "1.5.0", downloads: [] }).refusals).toBe("");
+  });
+
+  test.each([
+    { file: "latest.tar.gz", sha256: DOWNLOAD.sha256, release: "1.4.0" },
+    { file: "hypercore-ibrl-1.3.2+2001-linux-x64.tar.gz", sha256: "b".repeat(64), release: "1.3.2" },
+    { file: "latest.tar.gz", sha256: "b".repeat(64), release: "1.5.0" },
+  ])("with --sha256, $file counts as release $release", async ({ file, sha256, release }) => {
+    const known = { release: "1.5.0", stored: [DOWNLOAD] };
+    expect(await resolveDownloads([`https://files.example.com/${file}`], [sha256], known)).toMatchObject([{ release }]);
+  });
+});
+
+describe("refusalsOf: the rest of the cluster", () => {
+  const job = { namespace: "shop", jobId: "nightly", pool: "default", datacenters: ["lis-*"], ports: [8_001] };
+
+  test.each([
+    { facts: { staticPorts: [job] }, refusal: /8001 .* shop\/nightly.*--http-port/ },
+    {
+      facts: {
+        staticPorts: [
+          { ...job, pool: "edge" },
+          { ...job, datacenters: ["opo"] },
+        ],
+      },
+      refusal: /^$/,
+    },
+    { facts: { otherInstall: [{ node: "far-1", namespace: "ops" }] }, refusal: /another install runs on far-1/ },
+    {
+      facts: { foreignVolumes: [{ name: "hypercore-ibrl-state", namespace: "ops", clientId: "id-of-b" }] },
+      refusal: /namespace ops: hypercore-ibrl-state on b/,
+    },
+  ])("a new install gets $refusal, and an update is not refused", ({ facts, refusal }) => {
+    expect(planned(facts).refusals).toMatch(refusal);
+    const cluster = installed(facts);
+    const own = { ...job, namespace: "default", jobId: SIDECAR_JOB };
+    expect(planned({ ...cluster, staticPorts: [...cluster.staticPorts, own] }).refusals).toBe("");
+  });
+});
+
+describe("planText", () => {
+  test.each([
+    { clients: 3, version: "1.11.3", atOnce: 1 },
+    { clients: 39, version: "1.11.3", atOnce: 1 },
+    { clients: 500, version: "1.11.0", atOnce: 25 },
+    { clients: 500, version: "1.10.5", atOnce: 1 },
+  ])("$clients clients on Nomad $version are updated $atOnce at a time", ({ clients, version, atOnce }) => {
+    const { text, jobs } = planned(installed(manyClients(clients, version)));
+    expect(text).toContain(`restarts ${atOnce} sidecar`);
+    expect(jobs.sidecar.variables).toContain(`max_parallel = ${atOnce}\n`);
+  });
+
+  test("estimates only a long run, and says how to go back on an old Nomad", () => {
+    expect(planned(manyClients(50)).text).not.toContain("takes about");
+    expect(planned(manyClients(500)).text).toMatch(/26(.0+)? GB to 500 clients takes about 46 min.*--url/);
+    expect(planned(installed(manyClients(100, "1.10.5"))).text).toMatch(/100 sidecars takes about 50 min.*To go back/);
+  });
+
+  test("names a client that returns, a download of Node.js and the disk", () => {
+    const { text } = planned(installed({}, { exclude: ["a"] }), {
+      exclude: ["b"],
+      details: { nodeJsDownloads: ["arm64"] },
+    });
+    expect(text).toMatch(
+      /download Node.js [\d.]+ for arm64.*Each client needs about.*a will get a sidecar again.*b will no longer/,
+    );
+  });
+});
+
+describe("jobFilesOf", () => {
+  test.each(["sidecar", "controller"] as const)(
+    "the %s job sets every connection variable that the program reads",
+    (role) => {
+      const source = planned().jobs[role]?.source ?? "";
+      const variables = SETTINGS.map(({ env }) => env).filter((name) => /^(CONSUL|NOMAD)_/.test(name));
+      const inherited = variables.filter((name) => !new RegExp(`"${name}"|${name} +=`).test(source));
+      // Nomad sets this one to the task's workload identity.
+      expect(inherited).toEqual(["NOMAD_TOKEN"]);
+    },
+  );
+});
