@@ -73,7 +73,7 @@ const SUITES = [
   // This suite breaks and pauses IBRL itself, with a webhook and Prometheus. It needs root and micromamba.
   { name: "own-failures", command: long("own-failures") },
   // This suite follows `hypercore install` and `uninstall`. It needs root, micromamba and Patroni.
-  { name: "journey", command: long("journey", "install-elsewhere") },
+  { name: "journey", command: long("journey", "install-again", "install-elsewhere") },
   { name: "job-file", command: long("job-file", "reboot", "failed-deployment") },
   // These suites follow the page of the Nomad job, and need root and micromamba. Both write to packages/.
   { name: "job", command: long("nomad-job") },

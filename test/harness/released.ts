@@ -32,6 +32,8 @@ export const RELEASE_0_5 = "d7fda7bb4512df3350b887b5ea6dd55364e85baa";
 export const RELEASE_0_6 = "2faa1a6fe5fa02c04dd43758925ce55983e0c01a";
 /** Release 0.7 is the last release without `hypercore install` and controllers. */
 export const RELEASE_0_7 = "44b8d0160e6fb041c6ad5a99f64da57dd21de562";
+/** Release 0.8 is the only release whose install changes the files of running tasks. */
+export const RELEASE_0_8 = "359b834237b69712f1be078fc85e9d83721850cc";
 /** CI and bench/against-release.ts run beside this release, from which users update. */
 export const LAST_RELEASE = "359b8342";
 const run = promisify(execFile);

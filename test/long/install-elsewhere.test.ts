@@ -86,15 +86,18 @@ describe("on Nomad 1.11.3 without ACLs", () => {
       `nomad job run - <<END\njob "shop" {\ngroup "g" {\nnetwork {\nport "web" { static = 8000 }\n}\n${task}\n}\n}\nEND`,
     );
     expect(await lab.refusal("install")).toMatch(/Port 8000 is taken on node-\d \(job shop\).*--grpc-port/);
+    await lab.run("nomad job stop shop");
+    expect(await lab.refusal("install")).toContain("Port 8000 is a static port of the job shop");
   });
 
-  step("finishes a run whose tasks have given up waiting for the upload", async () => {
+  step("lets no task fail while the upload is missing, and then finishes the run", async () => {
     const flags = "--grpc-port 8100 --probe-port 9862";
     await lab.interruptInstall("Submitting the sidecar", flags);
-    await eventually(async () => {
-      const allocations = await lab.readNomad<Allocation[]>("/v1/allocations");
-      expect(allocations).toContainEqual(expect.objectContaining({ TaskGroup: "volumes", ClientStatus: "failed" }));
-    }, WAIT);
+    await eventually(async () => expect(await lab.running("volumes")).toHaveLength(1), WAIT);
+    // A task that may move gives up after a minute.
+    await lab.run("sleep 80");
+    const allocations = await lab.readNomad<Allocation[]>("/v1/allocations");
+    expect(allocations.filter(({ ClientStatus }) => ClientStatus === "failed")).toEqual([]);
     await lab.install(flags);
     expect(await lab.running("volumes")).toHaveLength(1);
     await lab.expectRanks("cost-optimized", "21");

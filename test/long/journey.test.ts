@@ -97,9 +97,9 @@ step("a run that was killed three times is finished by the next, with one token 
 step("a sidecar cannot read the controllers' tokens, and neither can exec into a task", async () => {
   const [sidecar] = await lab.sidecarIds();
   const identity = await lab.run(`nomad alloc exec ${sidecar} /bin/sh -c 'printf %s $NOMAD_TOKEN'`);
-  const path = "nomad/jobs/hypercore-ibrl-controller/controller";
+  const path = "nomad/jobs/hypercore-ibrl-controller/controller/main";
   expect(await lab.attempt(`NOMAD_TOKEN=${identity} nomad var get ${path}`)).toMatchObject({ code: 1, stdout: "" });
-  const token = await lab.run(`nomad var get -item nomad_token ${path}`);
+  const token = await lab.run(`nomad var get -item nomad_token_1 ${path}`);
   for (const one of [identity, token.trim()])
     expect((await lab.attempt(`NOMAD_TOKEN=${one} nomad alloc exec ${sidecar} /usr/bin/ls`)).code).not.toBe(0);
 });
@@ -192,8 +192,9 @@ step("uninstall keeps keys and policies, so that a new install continues with th
 step("--no-placement takes away the controllers, their tokens and the ranks", async () => {
   await lab.install("--no-placement");
   expect(await nodesOf("controller")).toEqual([]);
-  expect((await lab.inventory()).filter((line) => /-controller(\/controller)?$/.test(line))).toEqual([
+  expect((await lab.inventory()).filter((line) => /-controller(\/controller.*)?$/.test(line))).toEqual([
     "jobs hypercore-ibrl-controller",
+    "vars nomad/jobs/hypercore-ibrl-controller",
   ]);
   await lab.expectRanks("cost-optimized", "---");
 });

@@ -1,0 +1,92 @@
+/** Changes an install of release 0.8 on Nomad 1.11.3 with ACLs and Consul's mTLS. The tests continue from one another. */
+import { join } from "node:path";
+import { SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { CERTIFICATE_FLAGS, fromInstallPage, InstallLab } from "../harness/install-lab.js";
+import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
+import { whyNoLab } from "../harness/lab.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { builtRelease, RELEASE_0_8, whyNoRelease } from "../harness/released.js";
+
+const TIMEOUT_MS = 900_000;
+const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoRelease(RELEASE_0_8) ?? missing("/usr/bin/python3", "jq", "curl");
+const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const scratch = testRunFolder();
+let lab: InstallLab;
+let oldCommand: string;
+let before: string[];
+let keys: string[];
+
+beforeAll(async () => {
+  oldCommand = join(await builtRelease(scratch, RELEASE_0_8), "bin/run.js");
+  lab = new InstallLab(await newerNomad(scratch), true, { nodes: 2, servers: 1, rules: SHIPPED_RULES });
+  await lab.start();
+  before = await lab.inventory();
+  await lab.run(
+    `${oldCommand} install --yes ${CERTIFICATE_FLAGS} --http-port 8021`,
+    "cp ca.pem old-ca.pem; consul tls ca create -domain new; mv new-agent-ca.pem new-ca.pem",
+  );
+  keys = await lab.keysWith("exec", 2);
+}, TIMEOUT_MS);
+afterAll(async () => {
+  await lab?.end();
+  await scratch.remove();
+}, TIMEOUT_MS);
+
+/** Gives the command a wrong CA, expects one sidecar to keep its own, and returns the command's messages. */
+async function failWithWrongCa(command: string): Promise<string> {
+  const running = await lab.sidecarIds();
+  const { code, stdout, stderr } = await lab.attempt(
+    `${command} install --yes --timeout 45 --client-consul-ca new-ca.pem`,
+  );
+  expect({ code, stderr }).toMatchObject({ code: 1 });
+  const untouched = (await lab.sidecarIds()).filter((id) => running.includes(id));
+  expect(untouched).toHaveLength(1);
+  expect(await lab.run(`nomad alloc exec ${untouched[0]} /usr/bin/cat /secrets/consul_ca`)).toContain(
+    await lab.run("cat old-ca.pem"),
+  );
+  return stdout + stderr;
+}
+
+step("a wrong CA during the update from 0.8 reaches one client, and the message names the flag", async () => {
+  expect(await failWithWrongCa("hypercore")).toMatch(
+    /consul-ca-file is replaced[^]*^node-\d.*certificate.*--client-consul-ca/m,
+  );
+});
+
+step("the manual's file with both CAs completes the update, with the same keys, ports and ranks", async () => {
+  await lab.run(...fromInstallPage("both-cas.pem").map((command) => `echo y | ${command}`));
+  expect(await lab.keysWith("exec", 2)).toEqual(keys);
+  await lab.run("curl -fsS http://127.0.0.1:8021/readyz");
+  await lab.expectRanks("cost-optimized", "21");
+});
+
+step("a rotation of Nomad's keyring restarts nothing", async () => {
+  await lab.run("nomad operator root keyring rotate -full -now; sleep 5");
+  expect(await lab.install()).not.toMatch(/Uploading|Submitting/);
+});
+
+step("a plan that another run has overtaken changes nothing", async () => {
+  const { stdout } = await lab.attempt(
+    ": > asking.log",
+    "{ until grep -q 'Go ahead' asking.log; do sleep 1; done; hypercore install --yes >&2; echo y; } |",
+    "hypercore install --beacon-price 0.77 > asking.log 2>&1 || cat asking.log",
+  );
+  expect(stdout).toContain("The install has changed");
+  expect(await lab.run("nomad job inspect hypercore-ibrl; nomad var get hypercore-ibrl/install")).not.toContain(
+    '"0.77"',
+  );
+});
+
+step("a wrong CA from the command of 0.8 reaches one client too, and the old value undoes it", async () => {
+  await failWithWrongCa(oldCommand);
+  expect(await lab.install("--client-consul-ca both-cas.pem")).toContain("IBRL runs on 2 clients");
+});
+
+step("an install in another namespace names the kept volumes, and --purge leaves nothing", async () => {
+  await lab.run("hypercore uninstall --yes", "nomad namespace apply ops");
+  expect(
+    (await lab.attempt(`NOMAD_NAMESPACE=ops hypercore install --yes --json ${CERTIFICATE_FLAGS}`)).stdout,
+  ).toContain("hypercore-ibrl-state on node-1");
+  await lab.run("hypercore uninstall --purge --yes");
+  expect(await lab.inventory()).toEqual(before);
+});
