@@ -215,7 +215,7 @@ job "hypercore-ibrl-controller" {
 
         # This file says "move" if enough clients have the program, and otherwise "wait".
         dynamic "template" {
-          for_each = local.is_uploaded && length(var.secrets) == 0 ? ["nomad/jobs/hypercore-ibrl-controller"] : []
+          for_each = values(var.tarballs)[0].url == null ? ["nomad/jobs/hypercore-ibrl-controller"] : []
           content {
             destination = "local/without-program"
             change_mode = "noop"
