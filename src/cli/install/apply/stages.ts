@@ -59,8 +59,7 @@ const ROUTINE_EVENTS =
   /^(Received|Task Setup|Started|Restarting|Not Restarting|Terminated|Killing|Killed|Alloc Unhealthy|Downloading Artifacts|Waiting for shutdown delay)$/;
 
 /** A task cannot become healthy without these dependencies. Others, such as a webhook, do not hold it up. */
-const REQUIRED_DEPENDENCIES =
-  /^(consul|consul leader|joining the cluster|publishing (?!event).*|controller's agents|nomad)$/i;
+const REQUIRED_DEPENDENCIES = /^(consul|consul leader|joining the cluster|publishing (?!event).*|controller's agents)$/;
 const SHELL_ERROR = /not found|No such file|No space left|denied|error while loading|FAILED|^gzip:/;
 
 /** Returns why the task does not run properly, from its log or from an event of Nomad. */

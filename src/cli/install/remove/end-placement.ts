@@ -3,7 +3,9 @@ import { undefinedOnError } from "../../../agents/agent-error.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import { isRefusal } from "../../../agents/nomad/call.js";
 import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
+import { leaderProblemKey } from "../../../features/placement/leader/leader-problem.js";
 import { ledgerKey } from "../../../features/placement/leader/ledger-key.js";
+import { pauseKey } from "../../../features/placement/leader/pause.js";
 import { isIneligibleByUs } from "../../../features/steering/eligibility/eligibility-rules.js";
 import { encodeLedger, readLedger } from "../../../features/steering/ledger.js";
 import { forgetWrittenPolicies } from "../../../features/steering/ranks/policies/written-policies.js";
@@ -34,7 +36,10 @@ export async function endPlacement(
   const { consul, consulAdmin, datacenter } = connections;
   if (!sharesConsul) {
     // Removing the ranks can take minutes. The sidecars report a lost leader as long as the written policies are listed.
-    if (endsRanks) await forgetWrittenPolicies(consul, datacenter);
+    if (endsRanks) {
+      await forgetWrittenPolicies(consul, datacenter);
+      for (const key of [leaderProblemKey(datacenter), pauseKey(datacenter)]) await consul.kvDelete(key);
+    }
     if ((await consul.nodeEntry(CONTROLLER_NODE)) !== null) await consulAdmin.deregister(CONTROLLER_NODE);
   }
   if (!endsRanks) return [];
