@@ -25,7 +25,7 @@ export function jobOverviewText(jobs: readonly JobExplanation[], options: TableO
   if (rows.length === 0) return NO_JOBS;
   const hidden = rows.every(({ job }) => job.namespace === "default") ? ["namespace"] : [];
   const reasons = rows.flatMap((row) =>
-    [...new Set([...row.group.problems, ...row.group.pauses, ...reasonsOf(row.group)])].map((reason) => ({
+    linesOf(row.group).map((reason) => ({
       reason,
       label: labelOf(row),
     })),
@@ -51,6 +51,13 @@ function countText({ job, group }: Row): string {
 function labelOf({ job, group }: Row): string {
   const namespace = job.namespace === "default" ? "" : `${job.namespace}/`;
   return `${namespace}${job.job}${job.groups.length > 1 ? `.${group.group}` : ""}`;
+}
+
+/** The leader's reason for a stay often names the problem or the pause already. */
+function linesOf(group: GroupExplanation): string[] {
+  const reasons = reasonsOf(group);
+  const isNew = (line: string) => !reasons.some((reason) => reason.includes(line));
+  return [...group.problems.filter(isNew), ...group.pauses.filter(isNew), ...reasons];
 }
 
 /** Returns the first obstacle, because the later ones matter only once it is gone. */
