@@ -3,6 +3,7 @@
 Before each call, it reads which instances pass their checks, and takes the next one. A service whose name ends in
 "-nomad" is in Nomad's registry, and any other is in Consul. The usual CONSUL_* and NOMAD_* variables apply.
 """
+import functools
 import http.client
 import itertools
 import json
@@ -41,13 +42,19 @@ def passing_in_consul(consul, service, call):
     return instance["Node"]["Address"], instance["Service"]["Port"]
 
 
+@functools.cache
+def client_address(nomad, client_id):
+    """The test clusters register their services with a loopback address."""
+    return nomad.get(f"/v1/node/{client_id}")["HTTPAddr"].split(":")[0]
+
+
 def passing_in_nomad(nomad, service, call):
     instances = nomad.get(f"/v1/service/{service}")
     for offset in range(len(instances)):
         instance = instances[(call + offset) % len(instances)]
         checks = nomad.get(f"/v1/client/allocation/{instance['AllocID']}/checks")
         if {check["Status"] for check in checks.values()} == {"success"}:
-            return instance["Address"], instance["Port"]
+            return client_address(nomad, instance["NodeID"]), instance["Port"]
     raise LookupError("no instance passes")
 
 

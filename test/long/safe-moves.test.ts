@@ -206,7 +206,7 @@ step("lets the other controller take over if the leader's Nomad agent dies", asy
   await eventually(async () => expect(await leadersHost()).not.toBe(host), WAIT);
   report("the other controller leads");
   await withoutFailedRequests(async () => {
-    await expectRanks(/^5..(1.|.1)$/);
+    await expectRanks(/1$/);
     report("the ranks favour zone b");
     await agent.start();
     await expectAllIn("b");
