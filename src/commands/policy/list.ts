@@ -5,7 +5,9 @@ import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
+import { readPolicySummaries } from "../../cli/sources/ranks/policy-summaries.js";
 import { readNodes } from "../../cli/sources/source.js";
+import { policySummaryList } from "../../cli/views/policy-summary.js";
 import {
   type ListedPolicy,
   listedPolicyDocument,
@@ -16,7 +18,8 @@ import {
 export default class PolicyList extends PlainCommand {
   static override summary = "List the policies that are stored in the cluster, and the shipped ones.";
   static override description =
-    "The column SIGNED BY shows the node that stored the policy, if that node's key is trusted.";
+    "In a terminal, the list says what each policy does, and whether the policy steers jobs. " +
+    "In a pipe or with --json, the list has each stored policy's SHA-256 and signer.";
   static override examples = this.examplesWith("", "--consul --json");
   static override flags = sourceFlags;
   protected override readonly acceptsLocalAgent = true;
@@ -24,6 +27,13 @@ export default class PolicyList extends PlainCommand {
   async run() {
     const { flags } = await this.parse(PolicyList);
     return withPlacementSource(flags, async (source) => {
+      if (process.stdout.isTTY && !this.jsonEnabled()) {
+        const names = new Set([
+          ...(await source.stored.policies()).map(({ name }) => name),
+          ...shippedPolicies().keys(),
+        ]);
+        return this.log(policySummaryList(await readPolicySummaries([...names], source.stored), stdoutTableOptions()));
+      }
       const [documents, nodes] = await Promise.all([source.stored.policies(), readNodes(source)]);
       const trusted = new Map(
         nodes.flatMap(({ name, trust, beacon }) =>
