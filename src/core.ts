@@ -1,7 +1,7 @@
 /** The core of the sidecar: it measures, signs, publishes, reads its peers, diagnoses faults and serves the results. */
 import { sendGrpcLogTo } from "./api/client/grpc-log.js";
 import { TlsFiles } from "./api/guard/tls-files.js";
-import { createServers } from "./api/server/create.js";
+import { createServers, type ServerFactory } from "./api/server/create.js";
 import type { Core, Feature } from "./feature.js";
 import { runAll, reconcileLoops } from "./runtime/loops.js";
 import type { Runtime } from "./runtime/runtime.js";
@@ -24,7 +24,7 @@ export interface RunnableCore extends Core {
    * Runs the core and the features until the signal aborts, and then leaves the cluster. Rejects with BindError before
    * anything is published. If a loop fails, it leaves the cluster and rejects with LoopError.
    */
-  run(features: readonly Feature[]): Promise<void>;
+  run(features: readonly Feature[], serversOf?: ServerFactory): Promise<void>;
 }
 
 /** Builds the core, and starts nothing. Rejects with SettingsError or StateError. */
@@ -66,9 +66,9 @@ export async function createCore(
     signal,
   });
 
-  async function run(added: readonly Feature[]): Promise<void> {
+  async function run(added: readonly Feature[], serversOf: ServerFactory = createServers): Promise<void> {
     features = added;
-    const servers = createServers(context, {
+    const servers = serversOf(context, {
       tls,
       view,
       live,

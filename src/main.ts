@@ -1,5 +1,6 @@
-/** Starts the sidecar or the controller: it builds the core (core.ts) and the optional features, and runs them together. */
-import type { Logger } from "pino";
+/** Starts the sidecar, the controller or the web UI. Each one runs the core (core.ts) with some optional features. */
+import { type Logger, pino } from "pino";
+import { pageServer } from "./api/server/create.js";
 import { createCore } from "./core.js";
 import type { Core, Feature } from "./feature.js";
 import { createBandwidth } from "./features/bandwidth/create.js";
@@ -9,7 +10,7 @@ import { createIncidents } from "./features/incidents/create.js";
 import { checkTemplateDirectory, createPinnedWorkloads } from "./features/pinned-workloads/create.js";
 import { createPlacement } from "./features/placement/create.js";
 import { loadPlacementConfig, type PlacementConfig } from "./features/placement/config.js";
-import { createControllerMembership } from "./features/placement/leader/controller.js";
+import { createControllerMembership, joinAsViewer } from "./features/placement/leader/controller.js";
 import { createRunRecords } from "./features/run-records/create.js";
 import { createSteering, type Steering } from "./features/steering/create.js";
 import { createTraffic } from "./features/traffic/create.js";
@@ -66,6 +67,27 @@ export async function runController(
   const placementConfig = loadPlacementConfig(settings, runtime);
   const core = await createCore(settings, runtime, signal);
   await core.run([createControllerMembership(core), ...createPlacementFeatures(core, placementConfig)]);
+}
+
+/**
+ * Serves the web UI until the signal aborts. The features contribute only their routes, and run none of their loops, so
+ * nothing is written to Consul or Nomad. Rejects as `runSidecar` does, or with ConsulError.
+ */
+export async function runViewer(
+  settings: SidecarSettings,
+  onOpen: (url: string) => void,
+  signal: AbortSignal,
+): Promise<void> {
+  // The page reports outages itself, and the core's log messages are written for the operator of a sidecar.
+  const runtime = createRuntime(pino({ enabled: false }), async () => (await readInterfaces()).value);
+  const core = await createCore(settings, runtime, signal);
+  const features = [
+    createIncidents(core, settings),
+    ...createPlacementFeatures(core, loadPlacementConfig(settings, runtime)),
+    createTraffic(core, settings),
+  ];
+  const routes: Feature = { loops: {}, calls: features.flatMap(({ calls }) => calls ?? []), readsWholeCluster: true };
+  await core.run([await joinAsViewer(core, signal), routes], pageServer(onOpen));
 }
 
 export function createPlacementFeatures(core: Core, config: PlacementConfig): Feature[] {

@@ -87,6 +87,20 @@ export function resolveControllerSettings({ flags, env, file, ...host }: Setting
   };
 }
 
+/** `hypercore ui` ignores the IBRL_* variables, which could switch on a sidecar's work. Throws SettingsError. */
+export function resolveViewerSettings({ env, ...sources }: SettingSources): SidecarSettings {
+  const agentVariables = Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith("IBRL_")));
+  return {
+    ...resolveSettings({ ...sources, env: agentVariables }),
+    isController: true,
+    isViewer: true,
+    probeBind: null,
+    probeScans: false,
+    incidents: false,
+    countTraffic: false,
+  };
+}
+
 /** Returns the unknown IBRL_* variables that resemble a known one, each with the variable that was probably meant. */
 export function mistypedVariables(env: SettingSources["env"]): { variable: string; meant: string }[] {
   const ours = (names: readonly string[]) =>

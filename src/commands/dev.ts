@@ -9,6 +9,7 @@ import { join, relative } from "node:path";
 import { Args, Flags } from "@oclif/core";
 import { repeatable } from "../cli/flags/flags.js";
 import { withoutSecrets } from "../cli/flags/secrets.js";
+import { DEV_CLUSTER_VARIABLE } from "../runtime/settings/settings.js";
 import { BaseCommand } from "../cli/command/base-command.js";
 import { SHUTDOWN_SIGNALS, runUntilInterrupted } from "../cli/command/daemon.js";
 import { DevError, reasonOf } from "../dev/dev-error.js";
@@ -184,6 +185,7 @@ export default class Dev extends BaseCommand {
         // A reporting period of one minute lets the user see a traffic report soon after the start.
         sidecarEnv: (index) => ({
           IBRL_USAGE_PERIOD: "1m",
+          [DEV_CLUSTER_VARIABLE]: "1",
           ...(canRunWorkloads && { IBRL_NOMAD_POLICIES: "cost-optimized,low-latency,near-db" }),
           ...(flags.market && marketEnvironment(index)),
           ...settings,

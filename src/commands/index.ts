@@ -65,6 +65,7 @@ import TrustPin from "./trust/pin.js";
 import TrustRecompute from "./trust/recompute.js";
 import TrustShow from "./trust/show.js";
 import TrustUnpin from "./trust/unpin.js";
+import Ui from "./ui.js";
 import Uninstall from "./uninstall.js";
 import VolumeCreate from "./volume/create.js";
 import VolumeDelete from "./volume/delete.js";
@@ -131,6 +132,7 @@ export const COMMANDS: Record<string, Command.Class> = {
   "trust:recompute": TrustRecompute,
   "trust:show": TrustShow,
   "trust:unpin": TrustUnpin,
+  ui: Ui,
   uninstall: Uninstall,
   "volume:create": VolumeCreate,
   "volume:delete": VolumeDelete,

@@ -29,6 +29,7 @@ import {
   linkBetween,
   unresponsiveHosts,
   nodeNameByIndex,
+  observerOf,
   silencedIssueBetween,
   shortName,
   issueBetween,
@@ -99,14 +100,18 @@ export function rangeAround({ sinceMs, untilMs }: TimeRange, atMs: number): Time
  * their history.
  */
 function affectedLinks({ scope, nodes, sides }: ListedFault): HostPair[] {
-  const { links = [], nodes: hosts = [], self = "" } = cluster.value ?? {};
+  const { links = [], nodes: hosts = [] } = cluster.value ?? {};
   const [first = "", second = ""] = nodes;
   if (scope === "link") return [{ from: first, to: second }];
   const all = links.map(({ a, b }) => ({ from: nodeNameByIndex(a), to: nodeNameByIndex(b) }));
   if (scope !== "host")
     return all.filter(({ from, to }) => (sides ?? []).every((side) => side.nodes.some((n) => n === from || n === to)));
   const linked = all.flatMap(({ from, to }) => (from === first ? [to] : to === first ? [from] : []));
-  const peers = new Set([self, ...linked, ...(hosts.length > LINKS_PER_NODE + 1 ? [] : hosts.map(({ name }) => name))]);
+  const peers = new Set([
+    observerOf(first),
+    ...linked,
+    ...(hosts.length > LINKS_PER_NODE + 1 ? [] : hosts.map(({ name }) => name)),
+  ]);
   return [...peers].filter((from) => from !== first).map((from) => ({ from, to: first }));
 }
 
@@ -188,7 +193,7 @@ export function recentRangeText(zoom: TimeRange | undefined): string {
 }
 
 export function HistoryCharts() {
-  const { atMs = 0, verdict } = cluster.value ?? {};
+  const { atMs = 0, verdict, viewerSinceMs } = cluster.value ?? {};
   const worst = useWorstLinks();
   const [isSelected, fault] = [selection.value !== undefined, selectedFault.value];
   const period = fault ?? (chartPeriod.value === "fault" ? leadingFault.value : chartPeriod.value);
@@ -237,6 +242,11 @@ export function HistoryCharts() {
               </li>
             ))}
           </ul>
+          {viewerSinceMs !== undefined && viewerSinceMs > atMs - DAY_MS && (
+            <p class="none">
+              The charts of links begin at {timeText(viewerSinceMs)} UTC, when you started <code>hypercore ui</code>.
+            </p>
+          )}
         </>
       )}
       {!hasCharts && fault !== undefined && (

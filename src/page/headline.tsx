@@ -6,7 +6,8 @@ import { useEffect } from "preact/hooks";
 import { formatUtcTime } from "../beacon/text/time-text.js";
 import { formatDuration } from "../cli/terminal/format-values.js";
 import { displayedStatusLineOf, type StatusLine } from "../cli/views/nodes/status-line.js";
-import { stateAgeMs, cluster, isStale, nowMs, shortName } from "./state.js";
+import type { PageState } from "../sidecar/view/live-state.js";
+import { stateAgeMs, cluster, isStale, isViewer, nowMs, shortName } from "./state.js";
 
 type StatusIcon = "good" | "wait" | "over" | "degraded" | "bad" | "lost";
 
@@ -19,23 +20,45 @@ const ICON_PATHS: Readonly<Record<StatusIcon, string>> = {
   lost: "M20 21a8 8 0 1 1 11 7q-3 2-3 5M28 42v1",
 };
 
+/** If a workstation loses its VPN or its token, the cluster is not at fault, and the nodes' states are unknown. */
+function viewerOutageLine({ silent, atMs }: PageState): Pick<StatusLine, "suspect" | "proof" | "advice"> | undefined {
+  const outage = silent.find(
+    ({ source, reason }) => source !== "this-host" && (source === "consul-agent" || reason === "refused"),
+  );
+  if (outage === undefined) return undefined;
+  const proof = `The last values are from ${formatUtcTime(outage.sinceMs, atMs)} UTC.`;
+  return outage.reason === "refused"
+    ? {
+        suspect: "Consul refuses your requests.",
+        proof,
+        advice: "Your token may have expired. Start `hypercore ui` again to see the reason.",
+      }
+    : {
+        suspect: "This computer cannot reach Consul.",
+        proof,
+        advice: "Check your connection, and the agent at CONSUL_HTTP_ADDR.",
+      };
+}
+
 function headerContent(): Omit<StatusLine, "look"> & { mark: StatusIcon; isBand: boolean; title: string } {
   const state = cluster.value;
   const isLost = isStale.value;
   if (state === undefined) {
-    const suspect = isLost ? "This sidecar does not answer." : "Asking the sidecar …";
+    const suspect = isLost ? "The server of this page does not answer." : "Reading the cluster …";
     return { suspect, proof: "", advice: "", basis: "", mark: isLost ? "lost" : "wait", isBand: false, title: suspect };
   }
   if (isLost)
     return {
       suspect: `This page has had no news for ${formatDuration(stateAgeMs.value)}.`,
       proof: `All below is as it was at ${formatUtcTime(state.atMs, state.atMs)} UTC.`,
-      advice: `Is the sidecar on ${state.self} running?`,
+      advice: isViewer.value ? "Is `hypercore ui` still running?" : `Is the sidecar on ${state.self} running?`,
       basis: "",
       mark: "lost",
       isBand: false,
       title: "No news",
     };
+  const outage = isViewer.value ? viewerOutageLine(state) : undefined;
+  if (outage !== undefined) return { ...outage, basis: "", mark: "lost", isBand: false, title: outage.suspect };
   const sentence = displayedStatusLineOf(state.verdict, state.atMs);
   // A single bad link is less serious than a bad host, so the header gets no coloured background.
   const { state: name, findings } = state.verdict;
@@ -103,7 +126,8 @@ export function StatusHeader() {
           <div class="clock">
             <time>{formatUtcTime(nowMs.value, nowMs.value)} UTC</time>
             <span>
-              seen by {shortName(cluster.value.self)}, {formatDuration(stateAgeMs.value)} ago
+              {isViewer.value ? "read from Consul" : `seen by ${shortName(cluster.value.self)}`},{" "}
+              {formatDuration(stateAgeMs.value)} ago
             </span>
           </div>
         )}

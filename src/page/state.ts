@@ -14,6 +14,9 @@ export const stateAgeMs = computed(() => Math.max(0, tickMs.value - stateReceive
 /** The current time follows the sidecar's clock, because the browser's may be wrong. */
 export const nowMs = computed(() => (cluster.value?.atMs ?? tickMs.value) + stateAgeMs.value);
 
+/** `hypercore ui` serves the page from a workstation, which is not a node. */
+export const isViewer = computed(() => cluster.value?.viewerSinceMs !== undefined);
+
 const STALE_AFTER_MS = 10_000;
 const STALE_EXTRA_MS_PER_HOST = 30;
 /** The state is stale if none has arrived for several update intervals. Large clusters are updated less often. */
@@ -63,15 +66,26 @@ export function linkBetween(a: string, b: string): PageLink | undefined {
   return linksByPair.value.get(pairKey(a, b));
 }
 
+/** Returns the node whose link stands for all links to this host. That is the serving node, or else one of its peers. */
+export function observerOf(host: string): string {
+  const { self = "", nodes = [] } = cluster.value ?? {};
+  if (!isViewer.value) return self;
+  const others = nodes.filter(({ name, isCurrent }) => name !== host && isCurrent).map(({ name }) => name);
+  return others.find((name) => linkBetween(name, host) !== undefined) ?? others[0] ?? host;
+}
+
 const NO_REPLY_ISSUE = { kind: "no-answer", level: "bad", what: "no-answer", lossRatio: 1, signers: [] } as const;
 
 /** The map has an issue for each unresponsive host, keyed by name. A host whose Consul agent alone is down has none. */
 export const unresponsiveHosts = computed(() => {
-  const { verdict, self = "" } = cluster.value ?? {};
+  const { verdict } = cluster.value ?? {};
   return new Map(
     verdict?.missed.flatMap(({ node, what, sinceMs, cause }): [string, LinkIssue][] => {
       if (cause?.worst !== undefined) return [[node, cause.worst]];
-      const [from, to] = [self, node].map((name) => ({ name, publicKey: "" })) as [LinkIssue["from"], LinkIssue["to"]];
+      const [from, to] = [observerOf(node), node].map((name) => ({ name, publicKey: "" })) as [
+        LinkIssue["from"],
+        LinkIssue["to"],
+      ];
       const since = sinceMs === undefined ? {} : { sinceMs };
       return what === "agent-down" ? [] : [[node, { ...NO_REPLY_ISSUE, from, to, ...since }]];
     }),

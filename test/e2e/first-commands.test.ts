@@ -20,10 +20,20 @@ const listed = (help: string): string[] =>
 /** Undoes the line wrapping of the output. */
 const oneLine = (text: string): string => text.replace(/\s+›?\s*/g, " ").trim();
 
-test("--help: lists seven main commands, then the topics, and points to `help all`", async () => {
+test("--help: lists the main commands, then the topics, and points to `help all`", async () => {
   const help = await runCli(["--help"]);
   expect(help).toMatchObject({ code: 0, stderr: "" });
-  const first = ["install", "cluster metrics", "sidecar", "cluster links", "cluster top", "doctor", "dev"];
+  const first = [
+    "install",
+    "ui",
+    "cluster metrics",
+    "cluster links",
+    "cluster top",
+    "doctor",
+    "uninstall",
+    "dev",
+    "sidecar",
+  ];
   expect(listed(help.stdout)).toEqual([...first, "cluster", "policy", "trust", "silence", "proof"]);
   expect(oneLine(help.stdout)).toContain("To list all commands, run `hypercore help all`.");
   for (const args of [[], ["help"], ["-h"], ["-help"]]) expect(await runCli(args)).toEqual(help);

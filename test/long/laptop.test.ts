@@ -1,4 +1,6 @@
 /** Runs commands on a host without agents, which has only the address of another host's Consul. */
+import { spawn } from "node:child_process";
+import { finished, plainEnvironment } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { testUnless } from "../harness/needs.js";
@@ -21,14 +23,12 @@ const run = (host: Host, command: string, ...variables: string[]) =>
 const NO_SIDECAR = { code: 1, stderr: expect.stringContaining("no sidecar answers") as string };
 
 test(
-  "reading commands: read Consul, and say so once on stderr",
+  "reading commands: read Consul, and do not mention the missing sidecar",
   async () => {
     for (const command of ["cluster metrics --json", "cluster top", "policy rank cost-optimized --job web"]) {
       const { stdout, stderr } = await run(laptop, command);
       expect(stdout).toContain(node.name);
-      expect(stderr.split("\n").filter((line) => line.includes("Reading from Consul"))).toEqual([
-        `No sidecar runs at 127.0.0.1:8000. Reading from Consul at ${node.address}, as with --consul.`,
-      ]);
+      expect(stderr).not.toContain("127.0.0.1:8000");
     }
   },
   TIMEOUT_MS,
@@ -40,6 +40,61 @@ test(
     for (const flag of ["--grpc-addr=127.0.0.1:8000", "--strict", "--fail-on=bad"])
       expect(await run(laptop, `cluster metrics ${flag}`)).toMatchObject(NO_SIDECAR);
     expect(await run(laptop, "cluster list", "IBRL_GRPC_ADDR=127.0.0.1:8000")).toMatchObject(NO_SIDECAR);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "commands that need a node: name the task to run them in",
+  async () => {
+    for (const command of [
+      "trust attest",
+      "notify test",
+      "identity show --state-dir=/nonexistent",
+      "cluster stop web",
+    ]) {
+      const words = command.split(" ").slice(0, 2).join(" ");
+      expect((await run(laptop, command)).stderr).toContain(`nomad alloc exec ALLOC /local/hypercore ${words}`);
+    }
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "commands beside `hypercore dev`: a read warns, and a change needs a flag",
+  async () => {
+    const put = `policy put ${laptop.project}/nomad/policies/balanced.json`;
+    const [program = "", ...args] = [...lab.space(1).prefix, process.execPath, `${laptop.project}/bin/run.js`];
+    const dev = spawn(program, [...args, "dev", "--nodes=1", "--no-nomad"], { env: plainEnvironment() });
+    const ended = finished(dev);
+    try {
+      await eventually(
+        async () => {
+          const { code, stderr } = await run(laptop, "policy list");
+          expect({ code, warnings: stderr.match(/reading the local cluster/g)?.length }).toEqual({
+            code: 0,
+            warnings: 1,
+          });
+        },
+        { timeoutMs: 120_000 },
+      );
+      for (const command of [put, "policy remove balanced", "policy rank balanced --record", "cluster stop web"]) {
+        const { code, stdout } = await run(laptop, `${command} --json`);
+        expect({ command, code, stdout }).toEqual({
+          command,
+          code: 2,
+          stdout: expect.stringContaining("Nothing was changed") as string,
+        });
+      }
+      for (const command of [`${put} --consul`, "cluster metrics --grpc-addr=127.0.0.1:8000"])
+        expect(await run(laptop, command)).toMatchObject({
+          code: 0,
+          stderr: expect.not.stringContaining("local cluster") as string,
+        });
+    } finally {
+      dev.kill("SIGINT");
+      await ended;
+    }
   },
   TIMEOUT_MS,
 );

@@ -78,6 +78,26 @@ export async function callSidecar<Q, S>(method: MethodDefinition<Q, S>, request:
   }
 }
 
+const asBytes = (bytes: Buffer): Buffer => bytes;
+/** An empty request asks for the health of the whole server. */
+const HEALTH_CHECK: MethodDefinition<Buffer, Buffer> = {
+  path: "/grpc.health.v1.Health/Check",
+  requestStream: false,
+  responseStream: false,
+  requestSerialize: asBytes,
+  requestDeserialize: asBytes,
+  responseSerialize: asBytes,
+  responseDeserialize: asBytes,
+};
+
+/** Asks whether the sidecar belongs to `hypercore dev`. Resolves with false if no sidecar responds. */
+export async function isDevCluster(options: CallOptions): Promise<boolean> {
+  let isDev = false;
+  const onDevCluster = () => void (isDev = true);
+  await callSidecar(HEALTH_CHECK, Buffer.alloc(0), { ...options, onDevCluster }).catch(() => {});
+  return isDev;
+}
+
 const { BeaconAttestation, ClusterEvent } = cluster.services.api;
 const ATTESTATION_TYPE_URL = "type.googleapis.com/cluster.services.api.BeaconAttestation";
 

@@ -2,6 +2,7 @@
 import { Client, Metadata, type MethodDefinition, type ServiceError, status } from "@grpc/grpc-js";
 import { channelOptions, type ClientTls, createChannelCredentials } from "./client-tls.js";
 import { ApiError, type ApiErrorCode, OVER_LIMIT_TRAILER, apiErrorMessage } from "../messages/api-error.js";
+import { DEV_CLUSTER_HEADER } from "../messages/service-definition.js";
 import { silenceGrpcLog } from "./grpc-log.js";
 import { diagnoseWrongPort } from "./wrong-port.js";
 
@@ -15,6 +16,8 @@ export interface CallOptions {
   /** These headers carry the caller's tokens (caller.ts). Without TLS, they must be sent only to a loopback address. */
   headers?: Readonly<Record<string, string>>;
   signal?: AbortSignal;
+  /** This callback runs for each response from a sidecar of `hypercore dev`. */
+  onDevCluster?: (() => void) | undefined;
   /**
    * If this is true, the log of grpc-js is turned off. CLI commands set it because they print every failure themselves.
    */
@@ -74,6 +77,7 @@ export class GrpcConnection {
         { deadline },
         done,
       );
+      pending.once("metadata", this.#onHeaders);
       const removeListener = onAbort(this.options.signal, () => pending.cancel());
     });
   }
@@ -87,6 +91,7 @@ export class GrpcConnection {
   ): AsyncGenerator<S> {
     const [serialize, deserialize] = [requestSerialize, responseDeserialize];
     const stream = this.client.makeServerStreamRequest(path, serialize, deserialize, request, this.#metadata);
+    stream.once("metadata", this.#onHeaders);
     const removeListener = onAbort(signal, () => stream.cancel());
     const timeout = { code: status.DEADLINE_EXCEEDED, details: `no answer in ${Number(firstMs) / 1_000} s` };
     let hasTimedOut = false;
@@ -112,6 +117,10 @@ export class GrpcConnection {
       stream.cancel();
     }
   }
+
+  readonly #onHeaders = (headers: Metadata): void => {
+    if (headers.get(DEV_CLUSTER_HEADER).length > 0) this.options.onDevCluster?.();
+  };
 
   close(): void {
     this.client.close();

@@ -9,7 +9,7 @@ import { hostPortText } from "../../beacon/text/figure-text.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import type { HostPort } from "../../runtime/settings/settings.js";
 
-type ServerKind = "grpc" | "http" | "health";
+type ServerKind = "grpc" | "http" | "health" | "page";
 
 export type BindErrorCode = "not-loopback" | "in-use" | "not-available" | "permission" | "failed";
 
@@ -64,7 +64,7 @@ export async function listen(kind: ServerKind, server: Server, bind: HostPort, l
 /** Converts the error of a failed listen() into a BindError that tells the operator what to do. */
 export function toBindError(server: ServerKind, bind: HostPort, cause: NodeJS.ErrnoException): BindError {
   const address = formatHostPort(bind);
-  const option = `--${server}-bind-addr`;
+  const option = server === "page" ? "--port" : `--${server}-bind-addr`;
   const notAvailable = [
     "not-available",
     `this host does not have the address ${bind.host}: correct ${option}`,

@@ -122,3 +122,6 @@ function defineService<M, const T extends Readonly<Record<string, MethodSignatur
 function wrapAsBuffer(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
+
+/** A sidecar of `hypercore dev` sends this header with every response. */
+export const DEV_CLUSTER_HEADER = "ibrl-dev-cluster";

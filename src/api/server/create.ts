@@ -1,4 +1,4 @@
-/** Creates the sidecar's gRPC and HTTP servers. */
+/** Creates the sidecar's gRPC and HTTP servers, or the single server of `hypercore ui`. */
 import { hostname } from "node:os";
 import { SERVICE_NAME } from "../../beacon/records/consul-documents.js";
 import type { Loops } from "../../runtime/loops.js";
@@ -36,18 +36,28 @@ export interface ServerDeps {
   featureStatus: () => Partial<ReadyStatus>;
 }
 
-export function createServers({ settings, runtime, agents, self }: SidecarContext, deps: ServerDeps) {
+interface Servers {
+  /** Starts to listen. Rejects with BindError. */
+  open(): Promise<void>;
+  /** Makes the gRPC health check report SERVING. */
+  serve(): void;
+  /** Returns the gRPC port if other nodes can reach it at `address` with mTLS, and otherwise 0. */
+  grpcPort: (address: string) => number;
+  close(): Promise<void>;
+  loops: Loops;
+}
+
+export type ServerFactory = (context: SidecarContext, deps: ServerDeps) => Servers;
+
+export function createServers(context: SidecarContext, deps: ServerDeps): Servers {
+  const { settings, runtime, agents, self } = context;
   const { tls, view, live, history, attestor, probes, calls, featureStatus } = deps;
   const { logger, metrics, clock } = runtime;
   const { insecureBind } = settings;
-  const guard = new CallerGuard({
-    apiToken: loadOrCreateApiToken(settings.stateDir),
-    nomadToken: agents.nomad.checkToken,
-    allowed: settings.tlsAllow,
-    logger,
-  });
+  const guard = createGuard(context);
   const grpc = new GrpcApi({
     bind: settings.grpcBind,
+    isDevCluster: settings.isDevCluster,
     insecureBind,
     tls: settings.tls?.grpc === true ? tls : undefined,
     guard,
@@ -74,7 +84,6 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
     onResponse: (route, status) => metrics.apiRequest("http", route, status),
   });
   return {
-    /** Starts the servers and logs that the sidecar is ready. Rejects with BindError. */
     open: async () => {
       const grpcAddress = await grpc.start();
       grpcPort = grpcAddress.port;
@@ -96,9 +105,7 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
         settings.isController ? "controller ready" : "sidecar ready",
       );
     },
-    /** Makes the gRPC health check report SERVING. */
     serve: () => grpc.setServing(true),
-    /** Returns the gRPC port if other nodes can reach it at `address` with mTLS, and otherwise 0. */
     grpcPort: (address: string) => grpc.reachableMtlsPort(address),
     close: async () =>
       void (await Promise.all([
@@ -106,8 +113,45 @@ export function createServers({ settings, runtime, agents, self }: SidecarContex
         http.close(SHUTDOWN_GRACE_MS),
         health?.close(SHUTDOWN_GRACE_MS),
       ])),
-    loops: { "TLS files": (signal) => tls?.run(clock, signal) } satisfies Loops,
+    loops: { "TLS files": (signal) => tls?.run(clock, signal) },
   };
+}
+
+/** Serves only the web UI. `onOpen` gets the URL once the server listens. */
+export function pageServer(onOpen: (url: string) => void): ServerFactory {
+  return (context, { view, live, history, calls }) => {
+    const { settings, runtime, agents, self } = context;
+    const { logger, metrics, clock } = runtime;
+    const http = new HttpApi({
+      kind: "page",
+      bind: settings.httpBind,
+      insecureBind: false,
+      guard: createGuard(context),
+      logger,
+      reader: view,
+      readiness: { status: () => readyStatus(self, agents) },
+      registry: metrics.registry,
+      calls,
+      page: { live, history, nowMs: () => clock.nowMs() },
+    });
+    return {
+      open: async () => onOpen(`http://${formatHostPort(await http.start())}/`),
+      serve: () => {},
+      grpcPort: () => 0,
+      // An open page never ends its stream, so a grace period would only delay Ctrl-C.
+      close: () => http.close(0),
+      loops: {},
+    };
+  };
+}
+
+function createGuard({ settings, runtime, agents }: SidecarContext): CallerGuard {
+  return new CallerGuard({
+    apiToken: loadOrCreateApiToken(settings.stateDir),
+    nomadToken: agents.nomad.checkToken,
+    allowed: settings.tlsAllow,
+    logger: runtime.logger,
+  });
 }
 
 function ownHostNames({ node }: Self, { consulHealth }: Agents): string[] {

@@ -7,7 +7,10 @@ import { createServer as createTcpServer, type Server as TcpServer, type Address
 import { createServer as createTlsServer } from "node:tls";
 import {
   type sendUnaryData,
+  Metadata,
   Server,
+  ServerInterceptingCall,
+  type ServerInterceptor,
   ServerCredentials,
   type ServerDuplexStream,
   type ServerUnaryCall,
@@ -28,7 +31,7 @@ import type { Caller, CallerGuard, Credentials } from "../guard/caller.js";
 import { certificateIdentities } from "../guard/certificate-identity.js";
 import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../runtime/limits/connections.js";
 import type { TlsFiles } from "../guard/tls-files.js";
-import type { AccessLevel } from "../messages/service-definition.js";
+import { type AccessLevel, DEV_CLUSTER_HEADER } from "../messages/service-definition.js";
 import {
   type CallContext,
   type ServiceDefinitionWithAccess,
@@ -45,6 +48,8 @@ export interface GrpcPortOptions {
   program?: string;
   bind: HostPort;
   insecureBind: boolean;
+  /** If this is true, every response says that the server belongs to `hypercore dev`. */
+  isDevCluster?: boolean;
   guard: CallerGuard;
   /** If the field is set, the server requires mTLS. Otherwise it serves plain text. */
   tls?: TlsFiles | undefined;
@@ -100,7 +105,7 @@ export class GrpcPort {
       onResponse,
     });
     this.server = new Server({
-      interceptors: [this.#callGuard.interceptor],
+      interceptors: [...(options.isDevCluster ? [announceDevCluster] : []), this.#callGuard.interceptor],
       "grpc.max_receive_message_length": maxRequestBytes,
       "grpc.max_concurrent_streams": 100,
       // These options detect and close the connections of clients that are gone or idle.
@@ -235,6 +240,15 @@ export class GrpcPort {
     this.#connections.destroyAll();
   }
 }
+
+/** The header is sent before the handler runs, so that a failed call has the header too. */
+const announceDevCluster: ServerInterceptor = (_method, call) =>
+  new ServerInterceptingCall(call, {
+    start: (begin) => {
+      begin();
+      call.sendMetadata(Metadata.fromHttp2Headers({ [DEV_CLUSTER_HEADER]: "1" }));
+    },
+  });
 
 function buildCallContext(call: AnyServerCall, signal: AbortSignal): CallContext {
   const deadlineMs = Number(call.getDeadline());

@@ -55,9 +55,15 @@ const HEALTH_PATHS = new Set(["/healthz", "/readyz"]);
 const PATHS_WITHOUT_HOST_CHECK = new Set([...HEALTH_PATHS, "/metrics"]);
 const TOO_MANY_REQUESTS = errorResponse(429, "too many calls from this client or in total: try again in a second");
 
+/** Each kind of server has only the routes that pass its filter. */
+const ROUTE_FILTERS = {
+  http: () => true,
+  health: (path) => HEALTH_PATHS.has(path),
+  page: (path, route) => "read" in route && (path === "/" || path === "/incidents" || path.startsWith("/page/")),
+} satisfies Record<string, (path: string, route: Route) => boolean>;
+
 export interface HttpApiOptions extends RouteContext {
-  /** A server of the kind `health` has only /healthz and /readyz. */
-  kind?: "http" | "health";
+  kind?: keyof typeof ROUTE_FILTERS;
   bind: HostPort;
   insecureBind: boolean;
   guard: CallerGuard;
@@ -84,7 +90,7 @@ export class HttpApi {
   constructor(private readonly options: HttpApiOptions) {
     const routes = [coreRoutes(options.reader), ...(options.calls ?? []).map((feature) => feature.routes ?? {})];
     const all = routes.flatMap((byPath) => Object.entries(byPath));
-    this.#routes = new Map(options.kind === "health" ? all.filter(([path]) => HEALTH_PATHS.has(path)) : all);
+    this.#routes = new Map(all.filter(([path, route]) => ROUTE_FILTERS[options.kind ?? "http"](path, route)));
     this.#limits = { ...HTTP_LIMITS, ...options.limits };
     const limits = this.#limits;
     this.#connections = new Connections(limits);
@@ -160,9 +166,10 @@ export class HttpApi {
   }
 
   async #route(request: IncomingMessage, path: string, signal: AbortSignal): Promise<HttpResponse> {
-    const { bind, hostNames = () => [] } = this.options;
+    const { kind, bind, hostNames = () => [] } = this.options;
     const { host } = request.headers;
     if (!PATHS_WITHOUT_HOST_CHECK.has(path) && !isOwnHost(host, [bind.host, ...hostNames()])) {
+      if (kind === "page") return errorResponse(403, "open the address that `hypercore ui` has printed");
       const name = parseHostHeader(host);
       return errorResponse(
         403,

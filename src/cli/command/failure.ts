@@ -5,8 +5,10 @@
 import { type Command, Errors } from "@oclif/core";
 import { connectionAdvice } from "../../agents/consul/advice.js";
 import type { ConsulError, ConsulErrorCode } from "../../agents/consul/api.js";
-import type { ApiErrorCode } from "../../api/messages/api-error.js";
+import type { ApiError, ApiErrorCode } from "../../api/messages/api-error.js";
+import { DEFAULT_SIDECAR_ADDRESS, isWorkstation } from "../flags/other-host.js";
 import { printableLines } from "../terminal/printable.js";
+import { taskAdvice } from "../views/task-advice.js";
 
 export interface CommandFailure {
   code: string;
@@ -31,7 +33,7 @@ export class UsageError extends Errors.CLIError {
  * The type gives access to a command's flag definitions, because the advice for an error must name only flags that the
  * command has.
  */
-export type CommandFlags = Pick<typeof Command, "flags" | "baseFlags">;
+export type CommandFlags = Pick<typeof Command, "flags" | "baseFlags"> & Partial<Pick<typeof Command, "id" | "args">>;
 
 /** Advice is a list of sentences, so that a command can leave out each sentence that names a flag which it lacks. */
 const USE_CONSUL_ADVICE = "To read from Consul without a sidecar, add --consul.";
@@ -66,7 +68,7 @@ export function describeFailure(error: unknown, command: CommandFlags): CommandF
   const exitCode = exitCodeOf(error);
   const code = exitCode === EXIT.usage ? "usage" : (codeOf(error) ?? "error");
   const knownFlags = { ...command.baseFlags, ...command.flags };
-  const advice = adviceOf(error).filter((sentence) =>
+  const advice = (workstationAdvice(error, command) ?? adviceOf(error)).filter((sentence) =>
     [...sentence.matchAll(/--([a-z-]+)/g)].every(([, flag = ""]) => flag in knownFlags),
   );
   // oclif begins some lines with a tab.
@@ -96,6 +98,21 @@ function adviceOf(error: Error): readonly string[] {
   if (error.name !== "ConsulError") return [];
   const advice = connectionAdvice(error as ConsulError);
   return advice === undefined ? (CONSUL_ADVICE[code as ConsulErrorCode] ?? []) : [advice.text];
+}
+
+/** A workstation is not meant to have a sidecar, so its user is sent to Consul or to a node. */
+function workstationAdvice(error: Error, { id, args = {}, flags, baseFlags }: CommandFlags): string[] | undefined {
+  const code = codeOf(error);
+  const lacksSidecar =
+    error.name === "ApiError" && code === "unreachable" && (error as ApiError).address === DEFAULT_SIDECAR_ADDRESS;
+  if (id === undefined || !(lacksSidecar || code === "no-identity") || !isWorkstation()) return undefined;
+  if (lacksSidecar && "consul" in { ...baseFlags, ...flags }) return [USE_CONSUL_ADVICE];
+  return [
+    taskAdvice(
+      id.replaceAll(":", " "),
+      Object.values(args).some(({ required }) => required),
+    ),
+  ];
 }
 
 function codeOf(error: Error): string | undefined {

@@ -7,7 +7,17 @@ import { Config } from "@oclif/core/config";
 import { Help, standardizeIDFromArgv } from "@oclif/core/help";
 import { isHelpFlag } from "../flags/go-style.js";
 
-const MAIN_COMMANDS = ["install", "cluster:metrics", "sidecar", "cluster:links", "cluster:top", "doctor", "dev"];
+const MAIN_COMMANDS = [
+  "install",
+  "ui",
+  "cluster:metrics",
+  "cluster:links",
+  "cluster:top",
+  "doctor",
+  "uninstall",
+  "dev",
+  "sidecar",
+];
 const MAIN_TOPICS = ["cluster", "policy", "trust", "silence", "proof"];
 /** Any of these words asks for the full help. The last two are the flags of oclif's `help` command. */
 const FULL_HELP_WORDS = new Set(["all", "--all", "--nested-commands", "-n"]);

@@ -11,7 +11,10 @@ import { safeJson } from "../terminal/printable.js";
 import { BaseCommand, type FlagValues } from "./base-command.js";
 import { describeFailure, UsageError } from "./failure.js";
 import { withProgramName } from "./program-name.js";
+import { devClusterWarning, refuseDevCluster } from "../flags/dev-cluster.js";
+import { isWorkstation } from "../flags/other-host.js";
 import { withoutSecrets } from "../flags/secrets.js";
+import type { SidecarFlags } from "../flags/sidecar-flags.js";
 
 export abstract class PlainCommand extends BaseCommand {
   static override enableJsonFlag = true;
@@ -23,6 +26,9 @@ export abstract class PlainCommand extends BaseCommand {
 
   /** Policies are kept in Consul KV, so their commands set this to read a local agent too if no sidecar runs. */
   protected readonly acceptsLocalAgent: boolean = false;
+
+  /** A command sets this if it can change the cluster through a sidecar. */
+  protected readonly changesCluster: boolean = false;
 
   /** Maps each flag whose value came from the environment to its variable, so that an error can name the variable. */
   readonly #variableByFlag = new Map<string, string>();
@@ -105,8 +111,18 @@ export abstract class PlainCommand extends BaseCommand {
       Object.assign(parsed.flags, { [name]: value ?? other });
     }
     const isSidecarNamed = typed.has("grpc-addr") || this.#variableByFlag.has("--grpc-addr");
-    if ("consul" in { ...baseFlags, ...flags } && !isSidecarNamed) allowConsulFallback(others, this.acceptsLocalAgent);
+    if ("grpc-addr" in others && !isSidecarNamed)
+      await this.#chooseCluster(others, "consul" in { ...baseFlags, ...flags });
     return parsed;
+  }
+
+  /** Completes the flags of a command whose user has named no sidecar. Rejects with UsageError. */
+  async #chooseCluster(flags: Record<string, unknown>, hasConsulFlag: boolean): Promise<void> {
+    if (hasConsulFlag) allowConsulFallback(flags, this.acceptsLocalAgent);
+    if (flags["consul"] || !isWorkstation()) return;
+    if (this.changesCluster || flags["record"])
+      await refuseDevCluster(flags as SidecarFlags, hasConsulFlag && !flags["record"]);
+    else flags["onDevCluster"] = devClusterWarning(hasConsulFlag);
   }
 }
 

@@ -38,9 +38,9 @@ export abstract class WorkloadCommand extends PlainCommand {
     flags: Interfaces.InferredFlags<typeof workloadApiFlags>,
     act: (client: WorkloadClient, timeoutMs: number) => Promise<T>,
   ): Promise<T> {
-    const { address, tls, ...tokens } = sidecarAndTokensFromFlags(flags);
+    const { address, ...options } = sidecarAndTokensFromFlags(flags);
     const { WorkloadClient } = await import("../../features/pinned-workloads/api/workload-client.js");
-    const client = new WorkloadClient(address, { tls, quiet: true, ...tokens });
+    const client = new WorkloadClient(address, { quiet: true, ...options });
     try {
       return await act(client, flags.timeout * 1_000);
     } finally {

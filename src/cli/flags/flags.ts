@@ -26,25 +26,33 @@ const consulFlags = {
     helpValue: "NAME",
     ...consulHelpGroup,
   }),
-  "trust-mode": Flags.option({
-    summary:
-      "Which node keys to trust: first-use (the pinned keys in Consul KV), allow-list, or open (no keys). Default: " +
-      "first-use.",
-    options: TRUST_MODES,
-    ...consulHelpGroup,
-  })(),
-  "operator-key": Flags.string({
-    summary: "Public key of an operator who signs allow-lists: 64 hex digits or a file. Repeatable.",
-    helpValue: "HEX|FILE",
-    ...repeatable,
-    ...consulHelpGroup,
-  }),
-  "allow-list": Flags.file({
-    summary: "File with a signed allow-list. If Consul KV has an older list, that list is ignored.",
-    helpValue: "FILE",
-    ...consulHelpGroup,
-  }),
+  ...trustFlags(consulHelpGroup),
 };
+
+/** These flags choose the keys that a reader of Consul trusts. */
+export function trustFlags(group: { helpGroup: string; dependsOn?: string[] }) {
+  return {
+    "trust-mode": Flags.option({
+      summary:
+        "Which node keys to trust: first-use (the pinned keys in Consul KV), allow-list, or open (no keys). Default: " +
+        "first-use.",
+      options: TRUST_MODES,
+      ...group,
+    })(),
+    "operator-key": Flags.string({
+      summary: "Public key of an operator who signs allow-lists: 64 hex digits or a file. Repeatable.",
+      helpValue: "HEX|FILE",
+      ...repeatable,
+      ...group,
+    }),
+    "allow-list": Flags.file({
+      summary: "File with a signed allow-list. If Consul KV has an older list, that list is ignored.",
+      helpValue: "FILE",
+      ...group,
+    }),
+  };
+}
+export type TrustFlags = Partial<Interfaces.InferredFlags<ReturnType<typeof trustFlags>>>;
 
 /** These flags choose whether a command reads from a sidecar or from Consul. */
 export const sourceFlags = { ...sidecarFlags, ...consulFlags };

@@ -1,11 +1,30 @@
 /** Tells this host from others, and warns of a token that would travel to another host unencrypted. */
 import { hostname, networkInterfaces } from "node:os";
+import { addressFromEnv, type Environment } from "../../agents/settings.js";
 import { isLoopback } from "../../runtime/loopback.js";
+
+export const DEFAULT_SIDECAR_ADDRESS = "127.0.0.1:8000";
 
 /** Returns false for this host's own name and addresses. It resolves no name. `host` must have no brackets. */
 export function isOtherHost(host: string): boolean {
   if (isLoopback(host)) return false;
   return !["0.0.0.0", "::", hostname().toLowerCase(), ...ownAddresses()].includes(host.toLowerCase());
+}
+
+export function consulHostOf(env: Environment): string | undefined {
+  try {
+    const { host, socketPath } = addressFromEnv(env, "CONSUL_HTTP_ADDR", "127.0.0.1:8500", false);
+    return socketPath === null ? host : "localhost";
+  } catch {
+    // An invalid variable must not stop a command that reads from a sidecar.
+    return undefined;
+  }
+}
+
+/** A node talks to its own Consul agent, so a CONSUL_HTTP_ADDR that names another host marks a workstation. */
+export function isWorkstation(env: Environment = process.env): boolean {
+  const host = env["CONSUL_HTTP_ADDR"] ? consulHostOf(env) : undefined;
+  return host !== undefined && isOtherHost(host);
 }
 
 /** Call this for a connection without TLS. `token` names the token, and must not be its value. */

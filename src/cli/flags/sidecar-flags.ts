@@ -7,7 +7,7 @@ import { parseHostAndPort, parseTokenSetting, trimAndUnquote } from "../../agent
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { ClientTls } from "../../api/client/client-tls.js";
 import { UsageError } from "../command/failure.js";
-import { warnIfTokenLeavesHost } from "./other-host.js";
+import { DEFAULT_SIDECAR_ADDRESS, warnIfTokenLeavesHost } from "./other-host.js";
 
 const helpGroup = "SIDECAR";
 
@@ -17,7 +17,7 @@ export const sidecarFlags = {
   "grpc-addr": Flags.string({
     summary: "gRPC address of the sidecar.",
     env: "IBRL_GRPC_ADDR",
-    default: "127.0.0.1:8000",
+    default: DEFAULT_SIDECAR_ADDRESS,
     helpValue: "HOST:PORT",
     helpGroup,
   }),
@@ -35,7 +35,7 @@ export const sidecarFlags = {
     helpGroup,
   }),
 };
-export type SidecarFlags = Interfaces.InferredFlags<typeof sidecarFlags>;
+export type SidecarFlags = Interfaces.InferredFlags<typeof sidecarFlags> & Pick<SidecarAddress, "onDevCluster">;
 
 export const apiTokenFlags = {
   "api-token-file": fileFlag(
@@ -58,6 +58,8 @@ export interface SidecarAddress {
   address: string;
   /** The connection is unencrypted if this is undefined. */
   tls: ClientTls | undefined;
+  /** PlainCommand adds this warning if the user may mean another cluster than the sidecar's. */
+  onDevCluster?: (() => void) | undefined;
 }
 
 /** Returns the sidecar's address and TLS settings. Throws UsageError if the flags are invalid. */
@@ -68,13 +70,13 @@ export function sidecarFromFlags(flags: SidecarFlags): SidecarAddress {
       `--grpc-addr (IBRL_GRPC_ADDR): ${JSON.stringify(address)} is not HOST:PORT, such as 127.0.0.1:8000 or [::1]:8000`,
     );
   }
-  return { address, tls: tlsFromFlags(flags) };
+  return { address, tls: tlsFromFlags(flags), onDevCluster: flags.onDevCluster };
 }
 
 /** Returns the sidecar's address, TLS settings and authentication headers. Throws UsageError or SettingsError. */
 export function callOptionsFromFlags(flags: SidecarFlags & ApiTokenFlags) {
-  const { address, tls, ...tokens } = sidecarAndTokensFromFlags(flags);
-  return { address, tls, headers: headersOf(tokens) };
+  const { address, tls, onDevCluster, ...tokens } = sidecarAndTokensFromFlags(flags);
+  return { address, tls, onDevCluster, headers: headersOf(tokens) };
 }
 
 /** Warns on stderr of each token that would leave this host unencrypted. Throws UsageError or SettingsError. */

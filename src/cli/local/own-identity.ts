@@ -6,11 +6,14 @@ import { IDENTITY_FILE, readIdentity } from "../../sidecar/disk/identity.js";
 import { readPins } from "../../sidecar/disk/pin-file.js";
 import { readNextKey, readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
+import { isWorkstation } from "../flags/other-host.js";
 import { toHex } from "../../beacon/records/fields.js";
 
 export type OwnIdentity = ReturnType<typeof readOwnIdentity>;
 
 export function noIdentityError(stateDir: string): CommandError {
+  if (isWorkstation())
+    return new CommandError("no-identity", `${stateDir} has no ${IDENTITY_FILE}. Only a node has a key.`);
   return new CommandError(
     "no-identity",
     `${stateDir} has no ${IDENTITY_FILE}. The sidecar creates it at its first start. ` +

@@ -6,16 +6,16 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import { parseHostAndPort } from "../../agents/setting-text.js";
-import { addressFromEnv, type Environment } from "../../agents/settings.js";
-import { isOtherHost } from "../flags/other-host.js";
+import type { Environment } from "../../agents/settings.js";
+import { consulHostOf, isOtherHost } from "../flags/other-host.js";
 
 const CONNECT_TIMEOUT_MS = 3_000;
 
 type AgentIdentity = Pick<AgentSelf, "address" | "nodeName">;
 
 /**
- * Resolves with true, and says so on stderr, if the sidecar's port refuses connections and Consul is on another host,
- * also behind a tunnel. With `acceptsLocalAgent`, Consul can be anywhere.
+ * Resolves with true if the sidecar's port refuses connections and Consul is on another host, also behind a tunnel. With
+ * `acceptsLocalAgent`, Consul can be anywhere. If Consul's address is local, a line on stderr reports the fallback.
  */
 export async function fallsBackToConsul(
   sidecarAddress: string,
@@ -24,7 +24,8 @@ export async function fallsBackToConsul(
 ): Promise<boolean> {
   const consulHost = consulHostOf(env);
   if (consulHost === undefined || !(await isRefused(sidecarAddress))) return false;
-  if (!acceptsLocalAgent && !isOtherHost(consulHost) && !isElsewhere(await readAgent(env))) return false;
+  if (isOtherHost(consulHost)) return true;
+  if (!acceptsLocalAgent && !isElsewhere(await readAgent(env))) return false;
   process.stderr.write(
     `No sidecar runs at ${sidecarAddress}. Reading from Consul at ${consulHost}, as with --consul.\n`,
   );
@@ -46,16 +47,6 @@ async function readOwnAgent(env: Environment): Promise<AgentIdentity | undefined
     const consul = connectConsul(consulSettingsFrom(env));
     return await consul.self({ signal: AbortSignal.timeout(CONNECT_TIMEOUT_MS) }).finally(() => consul.close());
   } catch {
-    return undefined;
-  }
-}
-
-function consulHostOf(env: Environment): string | undefined {
-  try {
-    const { host, socketPath } = addressFromEnv(env, "CONSUL_HTTP_ADDR", "127.0.0.1:8500", false);
-    return socketPath === null ? host : "localhost";
-  } catch {
-    // An invalid variable must not stop a command that reads from a sidecar.
     return undefined;
   }
 }

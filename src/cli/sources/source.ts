@@ -11,7 +11,7 @@ import type { DeniedPart, ReaderTrust } from "./consul-reader.js";
 import type { ConsulConnection } from "../../agents/consul/connect.js";
 import { outageLines } from "../views/nodes/outages.js";
 import { UsageError } from "../command/failure.js";
-import type { SourceFlags } from "../flags/flags.js";
+import type { SourceFlags, TrustFlags } from "../flags/flags.js";
 import { warnIfTokenLeavesHost } from "../flags/other-host.js";
 import { type SidecarAddress, sidecarFromFlags } from "../flags/sidecar-flags.js";
 import { MAX_SMALL_FILE_BYTES, readFileUpTo } from "../../agents/read-file.js";
@@ -106,12 +106,12 @@ function namesSeveral(datacenter = ""): boolean {
   return datacenter.toLowerCase() === "all" || datacenter.includes(",");
 }
 
-async function sidecarSource({ address, tls }: SidecarAddress): Promise<ClusterSource> {
+async function sidecarSource(target: SidecarAddress): Promise<ClusterSource> {
   const { listCluster } = await import("../../api/client/client.js");
-  const sidecar = { address, tls, quiet: true };
+  const sidecar = { ...target, quiet: true };
   const cache = new ClusterCache();
   return {
-    name: `the sidecar at ${address}`,
+    name: `the sidecar at ${target.address}`,
     read: (signal) => listCluster({ ...sidecar, signal, cache }),
     cache,
     endpoint: { kind: "sidecar", options: sidecar },
@@ -170,7 +170,7 @@ export async function openConsul(
 }
 
 /** Builds the trust configuration from the flags. Rejects with UsageError or SettingsError. */
-export async function readerTrustFromFlags(flags: SourceFlags): Promise<ReaderTrust> {
+export async function readerTrustFromFlags(flags: TrustFlags): Promise<ReaderTrust> {
   const { readOperatorKeys } = await import("../../runtime/settings/key-files.js");
   const mode = flags["trust-mode"] ?? "first-use";
   const operators = readOperatorKeys(flags["operator-key"] ?? []);

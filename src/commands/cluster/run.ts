@@ -30,6 +30,7 @@ export default class ClusterRun extends WorkloadCommand {
     "--image-ref backup:2 --policy cost-optimized --request-id backup-monday",
   );
   static override flags = workloadFlags;
+  protected override readonly changesCluster = true;
 
   async run() {
     const { flags } = await this.parse(ClusterRun);

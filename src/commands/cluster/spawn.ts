@@ -26,6 +26,7 @@ export default class ClusterSpawn extends WorkloadCommand {
         "The old and the new allocation can then both run for a short time.",
     }),
   };
+  protected override readonly changesCluster = true;
 
   async run() {
     const { flags } = await this.parse(ClusterSpawn);

@@ -6,6 +6,7 @@ export default class ClusterStop extends WorkloadCommand {
   static override examples = this.examplesWith("ibrl-1f2e3d4c5b6a79880011");
   static override args = workloadIdArgument.args;
   static override flags = workloadIdArgument.flags;
+  protected override readonly changesCluster = true;
 
   async run() {
     const { args, flags } = await this.parse(ClusterStop);

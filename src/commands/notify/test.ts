@@ -3,6 +3,8 @@ import { Flags } from "@oclif/core";
 import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
+import { isWorkstation } from "../../cli/flags/other-host.js";
+import { taskAdvice } from "../../cli/views/task-advice.js";
 import { testMessage } from "../../features/incidents/notify/messages.js";
 import { NOTIFY_FORMATS, NOTIFY_SETTINGS, readWebhook } from "../../features/incidents/settings.js";
 import { readSettingValues } from "../../runtime/settings/setting-table.js";
@@ -41,6 +43,10 @@ export default class NotifyTest extends PlainCommand {
       isRoot: false,
     });
     const webhook = readWebhook(values, env);
+    if (webhook === undefined && isWorkstation())
+      throw new UsageError(
+        `Only the sidecars know the cluster's webhook.\n${taskAdvice("notify test")}\nTo test a URL from this computer, add --notify-url-file.`,
+      );
     if (webhook === undefined)
       throw new UsageError("No webhook is set. Set IBRL_NOTIFY_URL, or name a file with the URL in --notify-url-file.");
     if (webhook.proxyProblem !== undefined) throw new UsageError(webhook.proxyProblem);

@@ -14,6 +14,8 @@ import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import { awaitRanks } from "../../cli/sources/ranks/await-ranks.js";
 import { keepExisting, likePolicy, nearPolicy, parseAmong } from "../../cli/sources/ranks/derived-policy.js";
 import { parseNear, rejectPatroniScope } from "../../cli/sources/ranks/near-target.js";
+import { purposeOf, readPolicySummaries } from "../../cli/sources/ranks/policy-summaries.js";
+import { steeringText } from "../../cli/views/policy-summary.js";
 import { formatAmong } from "../../policy/file/among.js";
 import { systemClock } from "../../runtime/clock.js";
 import { storedPolicyDocument, storedPolicyText } from "../../cli/views/work/stored-policies.js";
@@ -79,6 +81,7 @@ export default class PolicyPut extends PlainCommand {
     ...apiTokenFlags,
   };
   protected override readonly acceptsLocalAgent = true;
+  protected override readonly changesCluster = true;
 
   async run() {
     const { args, flags } = await this.parse(PolicyPut);
@@ -92,6 +95,7 @@ export default class PolicyPut extends PlainCommand {
         `${JSON.stringify(name)} is not a valid policy name. Choose one with --name: letters, digits, dots, dashes and underscores.`,
       );
     const signed = await this.#store(name, bytes, flags);
+    if (process.stdout.isTTY) await this.#sayWhetherItSteers(name, flags);
     // A pipe cannot be read twice.
     await this.#warnIfNoNodeMatches(statSync(args.file).isFile() ? args.file : signed.record.hash, flags);
     return { schemaVersion: 1, ...storedPolicyDocument(signed) };
@@ -116,7 +120,7 @@ export default class PolicyPut extends PlainCommand {
       const awaited = { ...signed.record, among: formatAmong(among) };
       const warnings = await awaitRanks({ stored, clock: systemClock, onProgress }, awaited);
       for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
-      this.log(`Nomad shows the ranks. Paste the output of \`hypercore policy render ${name}\` into your job.`);
+      this.log(steeringText({ name, steering: { state: "steers" } }));
       return { schemaVersion: 1, ...storedPolicyDocument(signed), warnings };
     });
   }
@@ -129,8 +133,21 @@ export default class PolicyPut extends PlainCommand {
       const detail = opened.ok ? "another hash" : opened.detail;
       throw singleProblemError(name, `the sidecar's answer fails verification: ${detail}`);
     }
-    this.log(storedPolicyText(opened.signed));
+    this.log(
+      process.stdout.isTTY ? printable(`Stored ${name}: ${purposeOf(name, bytes)}`) : storedPolicyText(opened.signed),
+    );
     return opened.signed;
+  }
+
+  async #sayWhetherItSteers(name: string, flags: SourceFlags): Promise<void> {
+    try {
+      const summaries = await withPlacementSource(flags, ({ stored }) => readPolicySummaries([name], stored));
+      for (const summary of summaries) this.log(steeringText(summary));
+    } catch (error) {
+      this.logToStderr(
+        `warning: could not read whether the policy steers jobs: ${printable((error as Error).message)}`,
+      );
+    }
   }
 
   /** Evaluates the policy on the current nodes. A problem is only a warning, because the policy is already stored. */

@@ -16,6 +16,7 @@ export default class PolicyRemove extends PlainCommand {
   static override args = { name: Args.string({ description: "Name of the stored policy.", required: true }) };
   static override flags = { ...sourceFlags, ...apiTokenFlags };
   protected override readonly acceptsLocalAgent = true;
+  protected override readonly changesCluster = true;
 
   async run() {
     const { args, flags } = await this.parse(PolicyRemove);

@@ -19,6 +19,11 @@ const EXAMPLE_POLICY = JSON.stringify(
   2,
 );
 
+const NOMAD_FAILURE_TEXTS = {
+  permission: "To show the ranks in Nomad too, NOMAD_TOKEN needs the permission node:read.",
+  unavailable: "The ranks in Nomad are not shown, because Nomad could not be read at NOMAD_ADDR.",
+};
+
 export function PolicyDryRun() {
   const [policies, setPolicies] = useState<ListedPolicy[]>();
   // Without Consul there is no list, but a policy from the text field can still be applied.
@@ -30,6 +35,7 @@ function PolicyChoice({ policies }: { policies: readonly ListedPolicy[] }) {
   const [text, setText] = useState(EXAMPLE_POLICY);
   const [asked, setAsked] = useState({ name: policies[0]?.name ?? OWN_POLICY, text });
   const ranking = useRanking(asked);
+  const steers = policies.some(({ name, isRanked }) => name === asked.name && isRanked);
   return (
     <>
       <p class="rank-by">
@@ -63,6 +69,9 @@ function PolicyChoice({ policies }: { policies: readonly ListedPolicy[] }) {
           {problem}
         </p>
       ))}
+      {steers && ranking?.nomadFailure !== undefined && (
+        <p class="quiet">{NOMAD_FAILURE_TEXTS[ranking.nomadFailure]}</p>
+      )}
       {ranking !== undefined && ranking.nodes.length > 0 && <RankingTable nodes={ranking.nodes} />}
     </>
   );

@@ -395,6 +395,9 @@ export const SECRET_VARIABLES: ReadonlySet<string> = new Set(
 type CoreSettingName = (typeof CORE_SETTINGS)[number]["name"];
 export type CoreSettings = ReturnType<typeof coreSettings>;
 
+/** `hypercore dev` sets this variable for its sidecars, so that commands can tell them from a real cluster's. */
+export const DEV_CLUSTER_VARIABLE = "HYPERCORE_DEV_CLUSTER";
+
 export function defaultStateDir(isRoot: boolean): string {
   return isRoot ? "/var/lib/hypercore-ibrl" : join(homedir(), ".local/state/hypercore-ibrl");
 }
@@ -456,6 +459,9 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     nomadEnv: agentEnv("Nomad"),
     /** A controller leads the placement without being a node. It neither measures nor publishes. */
     isController: false,
+    /** `hypercore ui` runs a controller's core on a workstation, but only reads. */
+    isViewer: false,
+    isDevCluster: sources.env[DEV_CLUSTER_VARIABLE] !== undefined,
     isNomadTask: sources.env["NOMAD_ALLOC_ID"] !== undefined,
     nomadMetadata: isOn("nomad-metadata"),
     logLevel: text("log-level") as "debug" | "info" | "warn" | "error",

@@ -57,7 +57,10 @@ export function connectAgents(settings: CoreSettings, runtime: Runtime, connect 
     onError: metrics.consulError,
     unreachedServer: () => serverPorts.consul.unreached,
     failedJoin: () => witness.failedJoin,
-    ownAgent: new OwnAgent({ clock, test: async (endpoint) => (await testTcpPort(endpoint)).result }),
+    // A workstation has no agent of its own to test.
+    ...(!settings.isViewer && {
+      ownAgent: new OwnAgent({ clock, test: async (endpoint) => (await testTcpPort(endpoint)).result }),
+    }),
   });
   const witness = new AgentWitness({
     consul,

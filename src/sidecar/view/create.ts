@@ -116,6 +116,7 @@ export function createView(
       history,
       clock,
       self: () => self.node?.node ?? "",
+      viewerSinceMs: settings.isViewer ? clock.nowMs() : undefined,
       evidence: () => watch.evidence.all(),
       signal,
     }),

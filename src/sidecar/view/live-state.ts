@@ -40,6 +40,8 @@ export interface PageState {
   atMs: number;
   /** This is the name of the node that serves the page. */
   self: string;
+  /** The field is set if `hypercore ui` serves the page. The history of links begins at this Unix time. */
+  viewerSinceMs?: number | undefined;
   verdict: ClusterHealth;
   silent: DependencyOutage[];
   nodes: PageNode[];
@@ -53,6 +55,7 @@ export interface PageStateCacheDeps {
   history: LinkHistory;
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: () => string;
+  viewerSinceMs?: number | undefined;
   evidence: () => readonly Evidence[];
   /**
    * The signal aborts when the sidecar stops. From then on the cached state is served, because Consul's client is
@@ -102,6 +105,7 @@ export class PageStateCache {
     return {
       atMs: nowMs,
       self: self(),
+      viewerSinceMs: this.deps.viewerSinceMs,
       verdict,
       silent,
       nodes: views.map((view) =>

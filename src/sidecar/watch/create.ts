@@ -84,7 +84,7 @@ export function createWatch(
     pins,
     lists,
     () => clock.nowMs(),
-    settings.isNomadTask ? "nomad-task" : "service",
+    settings.isViewer ? "command" : settings.isNomadTask ? "nomad-task" : "service",
   );
   metrics.setTrustMode(trust.mode);
   if (trust.mode === "open") logger.warn({}, 'trust mode is "open": all nodes are shown as unverified');

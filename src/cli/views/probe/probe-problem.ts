@@ -128,7 +128,8 @@ export function clusterNodeRefusalText({
     return `The sidecar at ${at} sends probes for another user now. Try again when that has ended.`;
   if (node === "" || (refusal !== "no-sidecar" && refusal !== "not-trusted")) return undefined;
   if (isDown(consulStatus)) return `${consulStatusText(node, consulStatus)} Check if the node is up.`;
-  if (refusal === "no-sidecar") return `No sidecar runs on ${node}. Start one there with \`hypercore sidecar\`.`;
+  if (refusal === "no-sidecar")
+    return `No sidecar runs on ${node}. Run \`hypercore install\` again, or start one there with \`hypercore sidecar\`.`;
   return `The sidecar at ${at} cannot use the record of ${node}. \`hypercore cluster list --node ${node}\` says why.`;
 }
 

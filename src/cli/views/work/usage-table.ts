@@ -81,7 +81,8 @@ function notesOf(row: UsageLine): Record<string, string> {
       [`${formatBytes(unknown)} unknown`]: "the other end or its zone is unknown, so the base price applies.",
     }),
     ...(unsetPriceBytes > 0 && {
-      "price unset": "set --beacon-price on the node. An amount with * includes traffic at the default price.",
+      "price unset":
+        "give --beacon-price to `hypercore install`, or to the sidecar. An amount with * includes traffic at the default price.",
     }),
     ...(earlierRelease && { "old sidecar": "release 0.5 or earlier counted this, and reports no remainder." }),
   };
@@ -112,7 +113,7 @@ export function usageTable(document: UsageDocument, options: TableOptions): stri
 
 function emptyText(document: UsageDocument): string {
   return wholeMonthsFlags(document) === undefined
-    ? "No traffic was reported in this time. docs/how-to/report-traffic.md explains how to count it."
+    ? "No traffic was reported in this time. To count traffic, give --traffic-meter nft to `hypercore install`, or to each sidecar. docs/how-to/report-traffic.md has the steps."
     : "No stored report fits into this range.";
 }
 

@@ -9,6 +9,8 @@ export interface ListedPolicy {
 
 export interface PageRanking {
   problems: string[];
+  /** The ranks are missing, because Nomad refused the token or could not be read. */
+  nomadFailure?: "permission" | "unavailable";
   /** `rank` is the value in the metadata of the node's Nomad client. */
   nodes: {
     node: string;

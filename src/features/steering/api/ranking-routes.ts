@@ -1,4 +1,5 @@
 /** Serves the routes with which the web UI ranks the nodes by a policy. They store nothing and place nothing. */
+import { ConsulError } from "../../../agents/consul/api.js";
 import { NomadError } from "../../../agents/nomad/api.js";
 import {
   type HttpRequest,
@@ -77,10 +78,13 @@ async function rankByNamedPolicy(deps: RankingRouteDeps, context: PageContext, n
     const spawn = await named.open(name, { signal: context.signal });
     // The policy's own order needs no Nomad.
     const inNomad = await deps.clientRanks(name, context.signal).catch((error: unknown) => {
-      if (error instanceof NomadError) return [];
+      if (error instanceof NomadError) return error;
       throw error;
     });
-    return await rankBy(deps, context, { cluster: deps.clusterEvaluator, spawn }, inNomad);
+    const policies = { cluster: deps.clusterEvaluator, spawn };
+    if (!(inNomad instanceof NomadError)) return await rankBy(deps, context, policies, inNomad);
+    const nomadFailure = inNomad.code === "permission" ? "permission" : "unavailable";
+    return { nomadFailure, ...(await rankBy(deps, context, policies, [])) };
   } catch (error) {
     if (!(error instanceof PlacementError || error instanceof WasmPolicyError)) throw error;
     return { problems: [error.message], nodes: [] };
@@ -105,7 +109,7 @@ async function rankBy(
   const names = referencedServiceNames(policies);
   const [nodes, services] = await Promise.all([
     reader.list({ signal }),
-    names.length === 0 ? new Map<string, never>() : deps.services(names, { signal }),
+    names.length === 0 ? new Map<string, never>() : deps.services(names, { signal }).catch(explainPermission),
   ]);
   const decision = await decide({ nodes, policies, services, nowMs });
   const ranksById = new Map(inNomad.map(({ id, rank }) => [id, rank]));
@@ -114,6 +118,15 @@ async function rankBy(
     problems: [serviceWarnings({ services, nodes }), decision.priceWarning ?? []].flat(),
     nodes: rowsOf(decision).map((row) => ({ rank: ranks.get(row.node) ?? null, ...row })),
   };
+}
+
+/** The role `reader` sees none of the users' services. */
+function explainPermission(error: unknown): never {
+  if (!(error instanceof ConsulError) || error.fields.permission === undefined) throw error;
+  throw new PlacementError(
+    "invalid",
+    `To rank the nodes by this policy, the Consul token needs the permission ${error.fields.permission}.`,
+  );
 }
 
 function rowsOf(decision: Decision) {

@@ -18,7 +18,7 @@ async function clusterWith(ranks: object[] | undefined) {
   const consul = new KvStore();
   const self = { identity: loadOrCreateIdentity(tempDir("ibrl-policy-")) };
   await storePolicy({ consul, self, clock: systemClock, wasm: {} }, { name: "cheap", bytes, putBy: "test" });
-  const lock = { name: "ibrl/v1/placement/dc1/leader", value: Buffer.from(JSON.stringify({ ranks })) };
+  const lock = { name: "ibrl/v1/placement/dc1/mover", value: Buffer.from(JSON.stringify({ ranks })) };
   return { ...storedRecordsInConsul(consul), eligibility: async () => (ranks === undefined ? [] : [lock]) };
 }
 
