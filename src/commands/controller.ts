@@ -6,13 +6,16 @@ import { appliesToController, resolveControllerSettings, type SettingName, SETTI
 const nodeFlags = Object.entries(settingFlags(SETTINGS.filter((spec) => !appliesToController(spec))));
 
 export default class Controller extends BaseCommand {
-  static override summary = "Rank Nomad's clients and move workloads, without being a node's sidecar.";
+  static override summary = "Run a controller, which ranks Nomad's clients and moves allocations.";
   static override description =
-    "A controller does what a sidecar with --enable-placement does as the placement leader, and shares the leader's " +
-    "lock with such sidecars. It neither probes nor publishes, so Nomad can run it on any client. " +
-    "It stops on SIGTERM or Ctrl-C, and hands the lock over.\n\n" +
-    "It takes the settings of `hypercore sidecar`, and ignores those that concern only a node. " +
-    "Unlike a sidecar, it listens on free loopback ports by default, and its default state directory ends in -controller.";
+    "`hypercore install` runs the controllers for you, as a Nomad job. " +
+    "To change a setting there, run `hypercore install --set NAME=VALUE`.\n\n" +
+    "One controller at a time is the placement leader, and the others wait to take over. " +
+    "A controller measures nothing itself, so it can run on any host. " +
+    "On SIGTERM or Ctrl-C, the controller hands over the leadership and stops.\n\n" +
+    "A controller accepts the settings of `hypercore sidecar`, and ignores the settings that concern only a " +
+    "node. " +
+    "By default, a controller listens on free loopback ports, and its state directory ends in -controller.";
   static override examples = ["<%= config.bin %> controller --nomad-policies 'cost-optimized,*'"];
   static mainFlags: readonly SettingName[] = [
     "nomad-policies",

@@ -63,8 +63,10 @@ const FAULT_DESCRIPTIONS: Record<Disturbance, string> = {
 export default class Dev extends BaseCommand {
   static override summary = "Start a local test cluster with Consul, Nomad and sidecars.";
   static override description =
-    "Does not touch a Consul or Nomad that already runs on this machine. Ctrl-C stops the cluster and deletes all its data. " +
-    "To see what happens, disturb a node from another terminal: --kill, --slow, --lossy or --fault.";
+    "The test cluster does not affect a Consul or Nomad that already runs on this machine. " +
+    "Ctrl-C stops the cluster and deletes all its data.\n\n" +
+    "To see how IBRL reports a fault, run the command in a second terminal with --kill, --slow, --lossy or " +
+    "--fault.";
   static override examples = [
     "<%= config.bin %> dev",
     "<%= config.bin %> dev --market",
@@ -90,7 +92,9 @@ export default class Dev extends BaseCommand {
       ...repeatable,
     })(),
     "pass-env": Flags.string({
-      summary: "Variable to pass to the sidecars although it acts outside the local cluster. Repeatable.",
+      summary:
+        "Environment variable to pass to the sidecars that is withheld by default, such as IBRL_NOTIFY_URL. " +
+        "Repeatable.",
       options: OUTWARD_VARIABLES,
       helpValue: "NAME",
       ...repeatable,
@@ -108,12 +112,12 @@ export default class Dev extends BaseCommand {
       helpValue: "NODE",
     }),
     slow: Flags.string({
-      summary: "Slow this node of the running cluster down until Ctrl-C: its probes take 0.1 s longer.",
+      summary: "Delay this node's probes by 0.1 s in the running cluster, until Ctrl-C.",
       helpValue: "NODE",
       exclusive: ["kill"],
     }),
     lossy: Flags.string({
-      summary: "Let this node of the running cluster lose probe packets until Ctrl-C: one in ten in each direction.",
+      summary: "Drop one in ten of this node's probes in each direction in the running cluster, until Ctrl-C.",
       helpValue: "NODE",
       exclusive: ["kill", "slow"],
     }),
@@ -126,7 +130,7 @@ export default class Dev extends BaseCommand {
       exclusive: ["kill", "slow", "lossy"],
     })(),
     start: Flags.string({
-      summary: "Start this killed node of the running cluster again.",
+      summary: "Restart a node that you have killed with --kill.",
       helpValue: "NODE",
       exclusive: ["kill", "slow", "lossy", "fault"],
     }),

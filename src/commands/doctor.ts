@@ -15,11 +15,13 @@ const DURATION_RANGE_MS = { min: 1_000, max: 86_400_000 };
 export default class Doctor extends PlainCommand {
   static override summary = "Test the network to each Consul member, without any sidecar.";
   static override description =
-    "The command asks the local Consul agent for its members, and tests the way from this node to each: loss, round " +
-    "trip, large packets, several paths, TCP, and the servers' RPC ports. It takes about a minute, needs no root, and " +
-    "changes nothing. Ctrl-C prints what is known.\n\n" +
-    "It reads the same CONSUL_* and NOMAD_* variables as the consul and nomad commands. If Consul has ACLs, the token " +
-    "needs agent:read and node:read. If gossip is encrypted, give the key. Without it, the command tests only TCP.";
+    "Run the command on a host that has a Consul agent. " +
+    "The command tests the path from that host to each Consul member. " +
+    "The tests cover loss, round-trip time, large packets, several paths, TCP, and the servers' RPC ports. " +
+    "A run takes about a minute, needs no root, and changes nothing. Ctrl-C prints the results so far.\n\n" +
+    "The command reads the same CONSUL_* and NOMAD_* variables as the consul and nomad commands. " +
+    "If Consul has ACLs, the token needs agent:read and node:read. " +
+    "If gossip is encrypted, give the gossip key. Without the key, the command tests only TCP.";
   static override examples = PlainCommand.examplesWith(
     "",
     "--gossip-key-file /etc/consul.d/consul.hcl",
@@ -35,7 +37,8 @@ export default class Doctor extends PlainCommand {
     }),
     for: Flags.string({
       summary:
-        "How long to test, such as 5m. A longer test sees a smaller loss. Default: about a minute per 60 members.",
+        "How long to test, such as 5m. A longer test can detect a lower loss rate. " +
+        "Default: about a minute per 60 members.",
       helpValue: "TIME",
     }),
     "gossip-key-file": Flags.string({

@@ -34,6 +34,7 @@ import {
   wasAnswered,
 } from "../cli/views/probe/probe-problem.js";
 import { sidecarCannotProbeText } from "../cli/earlier-releases.js";
+import { SIDECAR_TASK_HELP } from "../cli/views/task-advice.js";
 
 const DURATION_LIMITS_MS = { min: 10, max: 60_000 };
 /** Without --count, the command gives up if this many probes get no reply. */
@@ -93,7 +94,8 @@ export default class Probe extends PlainCommand {
     "The reflector's processing time is subtracted from the round-trip time.\n\n" +
     "If no probe gets a reply, the command explains why and exits with code 1.\n\n" +
     "With --scan, the sidecar immediately runs all of its tests on the link to a node, which takes about 30 s. " +
-    "The exit code is 0 if all tests passed, and 1 if a test failed or could not run.";
+    "The exit code is 0 if all tests passed, and 1 if a test failed or could not run." +
+    SIDECAR_TASK_HELP;
   static override examples = this.examplesWith(
     "web-17",
     "web-17 --scan",

@@ -9,11 +9,13 @@ import { RUN_AS_OWNER_ADVICE, StateError } from "../sidecar/disk/atomic-file.js"
 export default class Sidecar extends BaseCommand {
   static override summary = "Run the sidecar next to this node's Consul agent.";
   static override description =
+    "`hypercore install` runs a sidecar on each Nomad client for you. " +
+    "To change a setting there, run `hypercore install --set NAME=VALUE`.\n\n" +
     "The sidecar measures this node's network and publishes the signed measurements through Consul. " +
     "It also verifies the records of the other nodes. " +
     "It serves a gRPC API, an HTTP API, the web UI and Prometheus metrics. It stops on SIGTERM or Ctrl-C.\n\n" +
-    "Each setting can be a flag, an environment variable or a key in the JSON file of --config, in this order of precedence. " +
-    "docs/reference/settings.md lists all settings.";
+    "Each setting can be a flag, an environment variable or a key in the JSON file of --config, in this order " +
+    "of precedence. docs/reference/settings.md lists all settings.";
   static override examples = [
     "<%= config.bin %> sidecar",
     "<%= config.bin %> sidecar --beacon-price 0.02 --capability gpu",

@@ -17,8 +17,8 @@ const consulHelpGroup = { helpGroup: "CONSUL", dependsOn: ["consul"] };
 const consulFlags = {
   consul: Flags.boolean({
     summary:
-      "Read from Consul instead of a sidecar, using CONSUL_HTTP_ADDR and the other CONSUL_* variables. " +
-      "The other flags in this group require this flag.",
+      "Use the Consul agent at CONSUL_HTTP_ADDR instead of a local sidecar. " +
+      "On a workstation, you need --consul only together with --fail-on, --strict or another flag of this group.",
     helpGroup: "CONSUL",
   }),
   datacenter: Flags.string({

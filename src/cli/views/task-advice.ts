@@ -3,6 +3,15 @@
 /** Only a controller starts and stops workloads, and only its token may read their logs. */
 const CONTROLLER_COMMANDS = new Set(["cluster spawn", "cluster run", "cluster stop", "cluster logs"]);
 
+/** The help of such a command ends with one of these paragraphs. */
+export const SIDECAR_TASK_HELP =
+  "\n\nAfter `hypercore install`, run this command in the task of a node's sidecar: " +
+  "`nomad alloc exec ALLOC /local/hypercore ...`. `nomad job allocs -verbose hypercore-ibrl` lists each node's ALLOC.";
+export const CONTROLLER_TASK_HELP =
+  "\n\nAfter `hypercore install`, run this command in a controller's task: " +
+  "`nomad alloc exec ALLOC /local/hypercore ...`. Take ALLOC from the group `controller` in " +
+  "`nomad job allocs hypercore-ibrl-controller`.";
+
 /** `command` has the command's words, as in "identity show". Each command line stands alone, so that it can be copied. */
 export function taskAdvice(command: string, hasArguments = false): string {
   const line = `/local/hypercore ${command}${hasArguments ? " ..." : ""}`;

@@ -5,19 +5,19 @@ import { ACL_ROLES, aclPolicy } from "../../cli/local/acl-policy.js";
 export default class AclRender extends BaseCommand {
   static override summary = "Print a Consul ACL policy.";
   static override description =
-    "Create one ACL policy and one token for each node. A node's token can write only that node's data. " +
-    "SECURITY.md explains what a stolen token can do.\n\n" +
-    "Use the role `sidecar` for each node, or `placer` if the node's sidecar has placement enabled. " +
+    "`hypercore install` creates the tokens of the sidecars and controllers, so you need only tokens for people. " +
+    "The role `reader` can show the cluster and open the web UI. " +
+    "Add the role `operator` to change policies, silences and trusted keys, and to pause moves.\n\n" +
+    "The other roles are for programs that you start yourself. " +
+    "Use `sidecar` for one node, or `placer` if that node's sidecar has --enable-placement. " +
     "Add `services` to a placer's token if a policy names a Consul service. " +
-    "Use `controller` for `hypercore controller`. " +
     "Use `shared` for one token on all nodes, if the nodes trust each other. " +
-    "Use `reader` for commands with --consul. " +
-    "Use `operator` for `policy put`, `policy remove`, `trust allow`, `trust pin`, `trust unpin`, `silence add`, `silence remove`, `cluster pause` and `cluster resume`. " +
-    "Use `network` for `beacon serve`.";
+    "Use `controller` for `hypercore controller`, and `network` for `beacon serve`.\n\n" +
+    "SECURITY.md explains what a stolen token can do.";
   static override examples = [
-    "<%= config.bin %> <%= command.id %> --node node-1 --datacenter dc1 | consul acl policy create -name ibrl-sidecar-node-1 -rules -",
     "<%= config.bin %> <%= command.id %> --role reader | consul acl policy create -name ibrl-reader -rules -",
     "<%= config.bin %> <%= command.id %> --role operator --datacenter dc1 | consul acl policy create -name ibrl-operator -rules -",
+    "<%= config.bin %> <%= command.id %> --node node-1 --datacenter dc1 | consul acl policy create -name ibrl-sidecar-node-1 -rules -",
   ];
   static override flags = {
     role: Flags.option({

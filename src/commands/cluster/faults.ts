@@ -26,10 +26,11 @@ export default class ClusterFaults extends ReadingCommand {
     "Ongoing faults come first, followed by past faults from newest to oldest. " +
     "Each row shows where the fault is, when it began and ended (UTC), and the measurements of its worst link. " +
     "A fault that returns within 30 minutes stays one incident, with one ID.\n\n" +
-    "LEVEL is bad (raises an alert), degraded (worth checking) or info (a single interruption of a few seconds).\n\n" +
-    "With --nomad-eligibility, the list names the placement leader and the nodes that it holds ineligible. " +
-    "A second table has what the leader did in Nomad, and what it declined to do.\n\n" +
-    "Incidents are stored in Consul, so every sidecar gives the same list. " +
+    "LEVEL is bad (raises an alert), degraded (worth checking) or info (a single interruption of a few " +
+    "seconds).\n\n" +
+    "If the setting --nomad-eligibility is on, the list names the nodes that IBRL has made ineligible. " +
+    "A second table shows what IBRL did in Nomad, and what IBRL declined to do.\n\n" +
+    "Consul stores each incident for 30 days. " +
     "A row without an ID comes from the nodes' signed records, which cover 24 hours.";
   static override examples = this.examplesWith("", "node-3", "--since 30d", "--id 3f9a1c07", "--watch", "--json");
   static override args = {

@@ -21,9 +21,9 @@ export default class ClusterLinks extends ReadingCommand {
     "Latency and jitter cover the last 24 s. Loss covers all probes since the loss rate last changed. " +
     "In JSON, these values are in `present`, and the other fields cover the last 5 minutes.\n\n" +
     "STATE is `agreed` if both nodes recorded the same packets. " +
-    "It is `unconfirmed` if only one node has measured the link, or if there is nothing to compare yet. " +
-    "It is `disputed` if one node signed packets that the other did not see. " +
-    "It is `estimated` if the link is not probed, and its latency comes from Consul's network coordinates.\n\n" +
+    "STATE is `unconfirmed` if only one node has measured the link, or if there is nothing to compare yet. " +
+    "STATE is `disputed` if one node signed packets that the other did not see. " +
+    "STATE is `estimated` if the link is not probed, and its latency comes from Consul's network coordinates.\n\n" +
     "In a terminal, the command shows the measured links, worst first. " +
     `In a pipe or with --json, it also shows links that are not probed, if the cluster has at most ${MAX_NODES_FOR_ALL_PAIRS} nodes.\n\n` +
     "If you select nodes with --node or --filter, the command shows the links between these nodes.";

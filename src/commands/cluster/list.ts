@@ -11,9 +11,9 @@ import { EligibilityActions } from "../../cli/views/work/eligibility-actions.js"
 export default class ClusterList extends ReadingCommand {
   static override summary = "List the nodes and their workloads.";
   static override description =
-    "Workloads that have failed, were lost with their node, or are waiting to start are listed last, with the reason. " +
-    "If a node is not trusted or does not run Nomad, its workloads are unknown. " +
-    "With --nomad-eligibility, the list ends with the placement leader and the nodes that it holds ineligible.\n\n" +
+    "Workloads that have failed, were lost with their node, or are waiting to start are listed last, with the " +
+    "reason. If a node is not trusted or does not run Nomad, its workloads are unknown. " +
+    "If the setting --nomad-eligibility is on, the list ends with the nodes that IBRL has made ineligible.\n\n" +
     `${FILTER_HELP} An unknown value matches only the filter FIELD=unknown.`;
   static override examples = this.examplesWith("", "node-1 --json", "--filter 'workloads>=1' --consul");
   static override args = nodesArgument.args;

@@ -3,12 +3,14 @@ import type { LogsRequest } from "../../features/pinned-workloads/api/workload-c
 import { ResumableLogPrinter, LogWriter } from "../../cli/terminal/printable.js";
 import { runUntilInterrupted } from "../../cli/command/daemon.js";
 import { WorkloadCommand, workloadIdArgument } from "../../cli/command/workload-command.js";
+import { CONTROLLER_TASK_HELP } from "../../cli/views/task-advice.js";
 
 export default class ClusterLogs extends WorkloadCommand {
   static override summary = "Print the output of a workload.";
   static override description =
     "The command prints the workload's stdout to stdout and its stderr to stderr, at most the last 256 KiB of each. " +
-    "In a terminal, control characters are shown as escape sequences.";
+    "In a terminal, control characters are shown as escape sequences." +
+    CONTROLLER_TASK_HELP;
   static override examples = this.examplesWith("ibrl-1f2e3d4c5b6a79880011 -f", "3f2a9c11 --stream stderr");
   static override args = workloadIdArgument.args;
   static override flags = {

@@ -19,8 +19,9 @@ export default class ClusterPrune extends TrustCommand {
     "The command deletes a node's data under ibrl/v1/nodes/ in Consul KV if the node is " +
     `not in Consul's catalog and its record expired more than ${DEAD_AFTER_DAYS} days ago. ` +
     `One run deletes the records of at most ${MAX_NODES_PER_CLEANUP} nodes. ` +
-    "With --usage, it deletes such nodes' traffic data from before last month, and old reports that a monthly total contains. " +
-    "Without --pins, pinned keys are kept, so another machine cannot take over a node's name.";
+    "The node's pinned key is kept, so another machine cannot take over the node's name.\n\n" +
+    "With --usage, the command deletes those nodes' traffic data from before last month. " +
+    "That run also deletes old traffic reports that are already part of a monthly total.";
   static override examples = this.examplesWith("--dry-run", "", "--usage", "--pins", "--pins --only-here");
   static override flags = {
     "dry-run": Flags.boolean({ summary: "Show what would be deleted, without deleting it." }),

@@ -11,10 +11,11 @@ import { reportDocument } from "../../cli/views/incidents/report-document.js";
 export default class ClusterReport extends PlainCommand {
   static override summary = "Write a report on an incident or the present faults, for a ticket.";
   static override description =
-    "The report is one page of plain text for a reader who does not know this program, such as a network team or a " +
-    "provider. It has times in UTC, addresses, loss, ports, counters and hops, and says how they were measured. " +
-    "It contains no secret.\n\n" +
-    "Without an ID, --json also has the signed record of each node, which names the node's workloads.";
+    "The report is one page of plain text for a network team or a provider. " +
+    "The report lists times in UTC, addresses, loss, ports, counters and hops, and explains how IBRL measured " +
+    "them. The report contains no secrets.\n\n" +
+    "If you use --json without an ID, the output also has each node's signed record. " +
+    "A signed record names the node's workloads.";
   static override examples = this.examplesWith("> report.txt", "3f9a1c07", "--json");
   static override args = {
     id: Args.string({ description: "ID of an incident, as `hypercore cluster faults` lists it." }),

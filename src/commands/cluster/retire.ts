@@ -13,10 +13,13 @@ const TOKEN_ADVICE =
 export default class ClusterRetire extends TrustCommand {
   static override summary = "Stop reporting a node that is gone for good.";
   static override description =
-    "The command removes a dead node from Consul's members, as `consul force-leave -prune` does, and deletes its last measurements. " +
-    "It keeps the node's pinned key, traffic reports and incidents, so the node can return, and its bills stay. " +
-    "It refuses a node that is alive.\n\n" +
-    TOKEN_ADVICE;
+    "The command removes a dead node from Consul's members, as `consul force-leave -prune` does. " +
+    "The command also deletes the node's last measurements. " +
+    "The node's pinned key, traffic reports and incidents are kept, so the node can return. " +
+    "A node that is alive cannot be retired.\n\n" +
+    "If Consul has ACLs, use a management token. " +
+    'Any other token needs the role `reader`, operator = "write", and write access to ibrl/v1/nodes/ and ' +
+    "ibrl/v1/incidents/.";
   static override examples = this.examplesWith("node-3");
   static override args = { node: Args.string({ description: "Name of the node in Consul.", required: true }) };
 

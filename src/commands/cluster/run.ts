@@ -8,6 +8,7 @@ import { printSpawnWarnings } from "../../cli/views/work/spawn-view.js";
 import { workloadStatusText } from "../../cli/views/work/stored-decision.js";
 import { systemClock } from "../../runtime/clock.js";
 import type { WorkloadStatus } from "../../features/pinned-workloads/workload-status.js";
+import { CONTROLLER_TASK_HELP } from "../../cli/views/task-advice.js";
 
 const STATUS_POLL_INTERVAL_MS = 500;
 /**
@@ -24,7 +25,8 @@ export default class ClusterRun extends WorkloadCommand {
     "The program runs as a Nomad batch job, and is not restarted if it fails. " +
     "If its node fails, the program starts from the beginning on another node. " +
     "Ctrl-C stops this command, but the program keeps running.\n\n" +
-    "To run a service, use `cluster spawn`. docs/how-to/spawn-a-workload.md lists the formats of --image-ref.";
+    "To run a service, use `cluster spawn`. docs/how-to/spawn-a-workload.md lists the formats of --image-ref." +
+    CONTROLLER_TASK_HELP;
   static override examples = this.examplesWith(
     "--image-ref 'exec:///usr/bin/env?arg=date' --mem 64",
     "--image-ref backup:2 --policy cost-optimized --request-id backup-monday",

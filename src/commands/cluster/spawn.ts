@@ -3,14 +3,15 @@ import { WorkloadCommand } from "../../cli/command/workload-command.js";
 import { spawnRequest, workloadFlags } from "../../cli/flags/workload-flags.js";
 import { explainSpawn } from "../../cli/sources/stored-decision.js";
 import { printSpawnWarnings, spawnDocument, spawnLines } from "../../cli/views/work/spawn-view.js";
+import { CONTROLLER_TASK_HELP } from "../../cli/views/task-advice.js";
 
 export default class ClusterSpawn extends WorkloadCommand {
   static override summary = "Run a workload on the best node, as a Nomad job.";
   static override description =
-    "The policy ranks the nodes. " +
-    "If the workload does not start on the best node, the sidecar tries the next one. " +
+    "The policy ranks the nodes. If the workload does not start on the best node, IBRL tries the next node. " +
     "If the workload starts on no node, nothing is left running. To run a program once, use `cluster run`. " +
-    "docs/how-to/spawn-a-workload.md lists the formats of --image-ref.";
+    "docs/how-to/spawn-a-workload.md lists the formats of --image-ref." +
+    CONTROLLER_TASK_HELP;
   static override examples = this.examplesWith(
     "--image-ref nginx:1.27 --ports 8080:80 --policy policy.json",
     "--image-ref 'exec:///usr/bin/python3?arg=-m&arg=http.server&arg=8080' --ports 8080:8080 --dry-run",

@@ -1,8 +1,11 @@
 import { printable } from "../../cli/terminal/printable.js";
 import { WorkloadCommand, workloadIdArgument } from "../../cli/command/workload-command.js";
+import { CONTROLLER_TASK_HELP } from "../../cli/views/task-advice.js";
 
 export default class ClusterStop extends WorkloadCommand {
   static override summary = "Stop a workload.";
+  static override description =
+    "The command stops a workload that `cluster spawn` or `cluster run` has started." + CONTROLLER_TASK_HELP;
   static override examples = this.examplesWith("ibrl-1f2e3d4c5b6a79880011");
   static override args = workloadIdArgument.args;
   static override flags = workloadIdArgument.flags;

@@ -20,13 +20,16 @@ import type { BillQuery } from "../../features/traffic/bill/stored-usage.js";
 export default class ClusterUsage extends PlainCommand {
   static override summary = "Show network traffic and its cost for each workload.";
   static override description =
+    "IBRL counts traffic only if you have installed it with --traffic-meter nft " +
+    "(docs/how-to/report-traffic.md).\n\n" +
     "IN and OUT are the bytes of the IP packets to and from the workload, as counted by its node's kernel. " +
-    "AMOUNT is their cost, at the node's prices for the other end at the time. " +
+    "AMOUNT is the cost of those bytes, at the node's price for their destination at that time. " +
     "A + marks an incomplete amount, and NOTE or a line below the table says why. " +
-    "The remainder is the traffic of the nodes that was counted for no job. " +
+    "The remainder is the traffic that belongs to no job. " +
     "CONFIRMED is the part of the traffic that another node also counted. IBRL does not make any payments.\n\n" +
-    "The cluster stores the traffic reports of the latest periods (24 periods in a small cluster), " +
-    "and each node's totals of this month and the last, which a range from the first of a month uses. " +
+    "The cluster stores the traffic reports of the latest periods (24 periods in a small cluster). " +
+    "The cluster also stores each node's totals for this month and last month. " +
+    "To use those totals, begin the range on the first day of a month. " +
     "The output names the times and nodes that are missing. " +
     "Each node also keeps one month of its own reports, which you can read with --state-dir.\n\n" +
     "With --json, the output contains the signed traffic reports. " +
@@ -69,7 +72,7 @@ export default class ClusterUsage extends PlainCommand {
       ...repeatable,
     }),
     remainder: Flags.boolean({
-      summary: "Include the traffic of no job in the rows and the total. This is the default only for the table.",
+      summary: "Include the traffic that belongs to no job. Default: on for the table, and off for CSV and JSON.",
       allowNo: true,
     }),
     csv: Flags.boolean({ summary: "Print CSV, with traffic in bytes and amounts in US dollars.", exclusive: ["json"] }),

@@ -1,12 +1,14 @@
 import { StateCommand } from "../../cli/command/state-command.js";
 import { readOwnIdentity } from "../../cli/local/own-identity.js";
 import { publicKeyFormats } from "../../cli/views/trust/identity.js";
+import { SIDECAR_TASK_HELP } from "../../cli/views/task-advice.js";
 
 export default class IdentityExport extends StateCommand {
   static override summary = "Print this node's public key (PEM).";
   static override description =
     "Use the public key to build an allow-list or to compare keys. " +
-    "With --json, the command prints the key in all formats. The private key is never printed.";
+    "With --json, the command prints the key in all formats. The private key is never printed." +
+    SIDECAR_TASK_HELP;
   static override examples = [
     "<%= config.bin %> identity export > node-1.pub.pem",
     "<%= config.bin %> identity export --json",

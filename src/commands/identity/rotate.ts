@@ -1,6 +1,7 @@
 import { StateCommand } from "../../cli/command/state-command.js";
 import { publicKeyFormats } from "../../cli/views/trust/identity.js";
 import { prepareNextKey } from "../../sidecar/disk/rotation-files.js";
+import { SIDECAR_TASK_HELP } from "../../cli/views/task-advice.js";
 
 export default class IdentityRotate extends StateCommand {
   static override summary = "Replace this node's key with a new one.";
@@ -9,7 +10,8 @@ export default class IdentityRotate extends StateCommand {
     "The sidecar signs the key change with both keys and publishes it in Consul KV. " +
     "A running sidecar switches within seconds, and a stopped sidecar switches at its next start. " +
     "The other nodes accept the new key automatically, and the node keeps its reputation. " +
-    "If a new key is already prepared, the command keeps that key. See docs/how-to/manage-keys.md for the steps.";
+    "If a new key is already prepared, the command keeps that key. See docs/how-to/manage-keys.md for the steps." +
+    SIDECAR_TASK_HELP;
   static override examples = ["<%= config.bin %> identity rotate", "$ sudo <%= config.bin %> identity rotate"];
 
   async run() {

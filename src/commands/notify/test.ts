@@ -4,7 +4,7 @@ import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { isWorkstation } from "../../cli/flags/other-host.js";
-import { taskAdvice } from "../../cli/views/task-advice.js";
+import { SIDECAR_TASK_HELP, taskAdvice } from "../../cli/views/task-advice.js";
 import { testMessage } from "../../features/incidents/notify/messages.js";
 import { NOTIFY_FORMATS, NOTIFY_SETTINGS, readWebhook } from "../../features/incidents/settings.js";
 import { readSettingValues } from "../../runtime/settings/setting-table.js";
@@ -13,8 +13,10 @@ import { readConfigFile } from "../../runtime/settings/setting-values.js";
 export default class NotifyTest extends PlainCommand {
   static override summary = "Send a test message to the webhook for notifications.";
   static override description =
-    "The command reads the URL as the sidecar does: from a file, from IBRL_NOTIFY_URL, or from the settings file. " +
-    "It sends the message itself, so run it on a node to test that node's firewall too. The URL is never printed.";
+    "A test from a node also checks that node's firewall. " +
+    "To test a URL from this computer, give --notify-url-file. " +
+    "The command also finds the URL in IBRL_NOTIFY_URL or in the settings file, and never prints the URL." +
+    SIDECAR_TASK_HELP;
   static override examples = [
     "<%= config.bin %> notify test",
     "$ sudo <%= config.bin %> notify test --notify-url-file /etc/hypercore-ibrl/notify-url",

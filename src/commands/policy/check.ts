@@ -11,9 +11,10 @@ export default class PolicyCheck extends PlainCommand {
   static override summary = "Check a policy file or WebAssembly module.";
   static override description =
     "The command prints each invalid field and what it expects there. " +
-    "It warns of a scale that is too wide for its weight to count. " +
+    "The command also warns if a score's range is so wide that its weight has almost no effect. " +
     "docs/reference/policy-fields.md lists the fields. " +
-    "A file without `version` is read in Vistara Hypercore's format, in which unknown fields only cause warnings. " +
+    "A file without `version` is read in Vistara Hypercore's format, in which unknown fields only cause " +
+    "warnings. " +
     "The command also runs a WebAssembly module or OPA bundle on sample nodes (docs/reference/wasm-policies.md).";
   static override examples = this.examplesWith("policy.json", "policies/*.json", "low-latency --json");
   static override args = {

@@ -23,22 +23,27 @@ import { storedPolicyDocument, storedPolicyText } from "../../cli/views/work/sto
 export default class PolicyPut extends PlainCommand {
   static override summary = "Store a policy in the cluster.";
   static override description =
-    "With the CONSUL_* variables, the command needs no sidecar. Your Consul token needs the role `operator` " +
-    "(docs/how-to/secure-consul.md). A placer also stores the policy if you have its API token or a Nomad token.\n\n" +
-    "With --near or --like, the command needs no file. It makes the policy, stores it, and waits until " +
-    "Nomad shows its ranks. If that will not happen, it says why and exits with 1, but the policy stays stored.\n\n" +
-    "Use --among for jobs that may use only some nodes, or the node pool `all`. It affects only the ranks in Nomad.\n\n" +
-    "A file replaces the policy that has its name. " +
-    "You can still read the old policy by its SHA-256. A stored module can be at most 512 KiB, and a JSON policy 64 KiB.";
+    "To make a policy without a file, give a new name and --near or --like. " +
+    "The command stores the policy, and waits until Nomad shows the policy's ranks. " +
+    "If the ranks do not appear, the command explains why and exits with code 1. " +
+    "The policy stays stored in that case.\n\n" +
+    "Add --among if your jobs may use only some nodes, or if they use the node pool `all`. " +
+    "--among affects only the ranks in Nomad.\n\n" +
+    "To store a policy that you have written, give its file. " +
+    "The file replaces a stored policy of the same name. You can still read the old policy by its SHA-256. " +
+    "A JSON policy can be at most 64 KiB, and a WebAssembly module at most 512 KiB.\n\n" +
+    "Your Consul token needs the role `operator` (docs/how-to/secure-consul.md). " +
+    "If the local sidecar has --enable-placement, its API token or a Nomad token works too.";
   static override examples = this.examplesWith(
     "near-pg --near primary.postgres",
     "cheap-compute --like cost-optimized --among node.class=compute",
     "nomad/policies/low-latency.json",
-    "module.wasm --name short-queue --api-token-file api.token",
+    "module.wasm --name short-queue",
   );
   static override args = {
-    file: Args.string({
-      description: "Policy file or WebAssembly module. With --near or --like, the name of the policy.",
+    policy: Args.string({
+      description:
+        "Name of the new policy if you use --near or --like. Otherwise, a policy file or WebAssembly module.",
       required: true,
     }),
   };
@@ -53,7 +58,7 @@ export default class PolicyPut extends PlainCommand {
       exclusive: ["name"],
     }),
     provider: Flags.option({
-      summary: "Registry of that service. Default: consul.",
+      summary: "Registry that lists the service of --near. Default: consul.",
       options: ["consul", "nomad"] as const,
       dependsOn: ["near"],
     })(),
@@ -70,7 +75,8 @@ export default class PolicyPut extends PlainCommand {
     among: Flags.string({
       summary:
         "Rank only the clients that match, such as node.class=compute or meta.rack!=r1,r2. " +
-        "With node.pool=all, the ranks compare across pools. If you repeat the flag, a client must match all.",
+        "With node.pool=all, the clients of all pools are ranked together. " +
+        "If you repeat the flag, a client must match all.",
       helpValue: "SELECTOR",
       ...repeatable,
     }),
@@ -85,10 +91,10 @@ export default class PolicyPut extends PlainCommand {
 
   async run() {
     const { args, flags } = await this.parse(PolicyPut);
-    if ((flags.near ?? flags.like) !== undefined) return this.#putDerived(args.file, flags);
+    if ((flags.near ?? flags.like) !== undefined) return this.#putDerived(args.policy, flags);
     if (flags.among !== undefined || flags.force)
       throw new UsageError(`--${flags.force ? "force" : "among"} needs --near or --like.`);
-    const { evaluator, bytes } = await checkPolicy(args.file);
+    const { evaluator, bytes } = await checkPolicy(args.policy);
     const name = flags.name ?? evaluator.identity.name;
     if (!POLICY_NAME_RULE.test(name))
       throw new UsageError(
@@ -97,7 +103,7 @@ export default class PolicyPut extends PlainCommand {
     const signed = await this.#store(name, bytes, flags);
     if (process.stdout.isTTY) await this.#sayWhetherItSteers(name, flags);
     // A pipe cannot be read twice.
-    await this.#warnIfNoNodeMatches(statSync(args.file).isFile() ? args.file : signed.record.hash, flags);
+    await this.#warnIfNoNodeMatches(statSync(args.policy).isFile() ? args.policy : signed.record.hash, flags);
     return { schemaVersion: 1, ...storedPolicyDocument(signed) };
   }
 

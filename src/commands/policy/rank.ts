@@ -17,8 +17,9 @@ import { rankingDocument, rankingTable } from "../../cli/views/work/ranking.js";
 export default class PolicyRank extends PlainCommand {
   static override summary = "Rank the nodes by a policy, without starting a workload.";
   static override description =
-    "The command shows each node's score, and what it lacks beside the best node. In a pipe, it shows all values. " +
-    "Nearly equal scores are tied, and the policy's preferences and free capacity then decide.\n\n" +
+    "The command shows each node's score, and why the node ranks below the best node. " +
+    "In a pipe, the output has all values. Nearly equal scores count as a tie. " +
+    "The policy's preferences and the nodes' free capacity break a tie.\n\n" +
     "With --record, the sidecar makes the decision, signs it and stores it for `cluster explain`. " +
     "For that, you need the sidecar's API token or a Nomad token (docs/reference/api.md).";
   static override examples = this.examplesWith(

@@ -9,9 +9,11 @@ import { shippedPolicies } from "../../features/placement/packaged-files.js";
 export default class PolicyRemove extends PlainCommand {
   static override summary = "Remove a stored policy that no job uses.";
   static override description =
-    "The placement leader then removes the policy's ranks from Nomad. You can still read the policy by its SHA-256, " +
-    "and replay its decisions. The command needs the same permissions as `hypercore policy put`. " +
-    "Without a sidecar, it also needs NOMAD_ADDR and a NOMAD_TOKEN that can read the jobs of all namespaces.";
+    "The placement leader then removes the policy's ranks from Nomad. " +
+    "You can still read the policy by its SHA-256, and replay its decisions.\n\n" +
+    "Your Consul token needs the role `operator`. " +
+    "To check that no job uses the policy, the command needs NOMAD_ADDR and a NOMAD_TOKEN that can read all " +
+    "namespaces.";
   static override examples = this.examplesWith("near-pg");
   static override args = { name: Args.string({ description: "Name of the stored policy.", required: true }) };
   static override flags = { ...sourceFlags, ...apiTokenFlags };

@@ -7,13 +7,15 @@ import { CommandError } from "../../cli/command/command-error.js";
 import { sidecarFlags } from "../../cli/flags/sidecar-flags.js";
 import { UNKNOWN_NAME_HINT, resolveWorkloadName } from "../../cli/sources/workload-id.js";
 import { pluralize } from "../../cli/terminal/format-values.js";
+import { SIDECAR_TASK_HELP } from "../../cli/views/task-advice.js";
 
 export default class ProofExport extends StateCommand {
   static override summary = "Save the run records of a workload that ran on this node.";
   static override description =
     "You can check the file on any machine with `proof verify`. " +
     "The file contains no secrets, because it includes only a hash of the Nomad job. " +
-    "The command contacts the sidecar only to look up the ID for a workload name.";
+    "The command contacts the sidecar only to look up the ID for a workload name." +
+    SIDECAR_TASK_HELP;
   static override examples = this.examplesWith("ibrl-0123456789abcdef0123 -o proof.json");
   static override enableJsonFlag = false; // The output is always JSON.
   static override args = {

@@ -9,11 +9,13 @@ import { addedSilenceText, silenceJson } from "../../cli/views/silences.js";
 import { repeatable } from "../../cli/flags/flags.js";
 
 export default class SilenceAdd extends TrustCommand {
-  static override summary = "Stop the alarms for one kind of fault on a node, link or group.";
+  static override summary = "Stop the alerts for one kind of fault on a node, link or group.";
   static override description =
-    "Name a node, both ends of a link, --meta or --cluster. The fault stays listed, and work still avoids the node. " +
-    "A fault of another kind, or one above --up-to, raises its alarm. " +
-    "A silence for the same place and kind is replaced. The command writes to Consul KV, and needs no sidecar.";
+    "Name one node or both ends of a link, or use --meta or --cluster. " +
+    "A silenced fault is still listed, and jobs still avoid the node. " +
+    "You still get an alert for a fault of another kind, or for a fault that is worse than --up-to. " +
+    "A new silence replaces an existing silence for the same nodes and kind.\n\n" +
+    "Your Consul token needs the role `operator`.";
   static override examples = this.examplesWith(
     'node-3 --kind loss --for 2d --reason "cable ordered"',
     "node-1 node-4 --kind slow --up-to 200ms --for 12h",
@@ -31,18 +33,21 @@ export default class SilenceAdd extends TrustCommand {
     }),
     cluster: Flags.boolean({ summary: "Silence this kind of fault everywhere in the cluster." }),
     kind: Flags.string({
-      summary: "Kind of fault. Default: the kind that the place has now.",
+      summary: "Kind of fault. Default: the kind of the current fault on that node or link.",
       description: `The kinds are ${FINDING_KINDS.join(", ")}. A node that is down has the kind no-answer.`,
       helpValue: "KIND",
     }),
     for: Flags.string({ summary: "How long the silence lasts, such as 90m or 2d.", helpValue: "DURATION" }),
     reason: Flags.string({ summary: "Reason, which is shown beside the fault.", helpValue: "TEXT" }),
     "up-to": Flags.string({
-      summary: "Worst figure to cover, such as 30%, 200ms or 1400 (bytes). Default: three times the present one.",
+      summary: "Worst value to silence, such as 30%, 200ms or 1400 (bytes). Default: three times the current value.",
       helpValue: "FIGURE",
     }),
     accept: Flags.boolean({
-      summary: "Accept the fault as normal: the check, the tags and placement count the node as good. Needs no --for.",
+      summary:
+        "Accept the fault as normal. " +
+        "Consul's check, the service's tags and placement then count the node as good. " +
+        "With this flag, --for is optional.",
     }),
     ...consulFlags,
   };

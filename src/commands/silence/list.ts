@@ -7,7 +7,7 @@ import { readSilences } from "../../sidecar/view/silence-reader.js";
 
 export default class SilenceList extends TrustCommand {
   static override summary = "List the silences that have not ended.";
-  static override description = "The command reads Consul KV, and needs no sidecar.";
+  static override description = "To end a silence early, give its ID to `silence remove`.";
   static override examples = this.examplesWith("", "--json");
   static override flags: typeof consulFlags = {
     datacenter: { ...consulFlags.datacenter, summary: "Datacenter to read. Default: the Consul agent's datacenter." },

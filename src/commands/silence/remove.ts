@@ -7,7 +7,7 @@ import { readSilences } from "../../sidecar/view/silence-reader.js";
 
 export default class SilenceRemove extends TrustCommand {
   static override summary = "End a silence now.";
-  static override description = "If the fault is still there, its alarms return within seconds.";
+  static override description = "If the fault is still there, its alerts return within seconds.";
   static override examples = this.examplesWith("3f2a9c01");
   static override args = { id: Args.string({ required: true, description: "Silence ID, as in `silence list`." }) };
   static override flags = consulFlags;

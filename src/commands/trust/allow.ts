@@ -23,10 +23,12 @@ export default class TrustAllow extends TrustCommand {
   static override summary = "Approve a node's key cluster-wide, for example after a reinstall.";
   static override description =
     "The command signs the allow-list and stores it in Consul KV. " +
-    "Sidecars that were started with --operator-key then require the listed key for that node. " +
+    "Each sidecar that knows your operator key then requires the listed key for that node. " +
+    "`hypercore install` gives that operator key to the sidecars. " +
     "In the default trust mode, nodes that are not on the list are not affected. " +
-    "The first run creates the operator key.\n\n" +
-    "Give each node as NODE=KEY or as NODE. Without KEY, the node is added with its pinned key from Consul KV. " +
+    "If you have no operator key yet, the command creates one.\n\n" +
+    "Give each node as NODE=KEY or as NODE. " +
+    "Without KEY, the node is added with its pinned key from Consul KV. " +
     "Compare the printed key ID with the output of `hypercore identity show` on the node.\n\n" +
     "The signed list is also saved next to the operator key, as FILE.list. " +
     "You can pass this file to new sidecars with --allow-list. See docs/how-to/manage-keys.md for the steps.";

@@ -12,6 +12,7 @@ import { UsageError } from "../../cli/command/failure.js";
 import { sidecarFromFlags, sidecarFlags } from "../../cli/flags/sidecar-flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { attestationDocument, attestationText } from "../../cli/views/trust/attestation.js";
+import { SIDECAR_TASK_HELP } from "../../cli/views/task-advice.js";
 
 /**
  * The attestation is requested again if the node signs a newer state record before the command has read the one that
@@ -27,7 +28,8 @@ export default class TrustAttest extends PlainCommand {
   static override description =
     "The sidecar signs a random number (a nonce), so that an old attestation cannot be replayed. " +
     "The attestation proves that the sidecar currently has the node's key, and which workloads it reports. " +
-    "docs/how-to/verify.md explains how to use it.";
+    "docs/how-to/verify.md explains how to use it." +
+    SIDECAR_TASK_HELP;
   static override examples = this.examplesWith("", "--type STATE_HASH --json", "ibrl-82f3e9c695dc6b8d1b11");
   static override args = {
     workload: Args.string({ description: "Nomad job ID or allocation ID of a workload on the node." }),

@@ -4,6 +4,7 @@ import { StateCommand } from "../../cli/command/state-command.js";
 import { isSameNodeName } from "../../cli/flags/choose-nodes.js";
 import { EVIDENCE_FILE, readEvidence } from "../../sidecar/disk/evidence-file.js";
 import { evidenceListDocument, evidenceText } from "../../cli/views/trust/evidence.js";
+import { SIDECAR_TASK_HELP } from "../../cli/views/task-advice.js";
 
 export default class TrustEvidence extends StateCommand {
   static override summary = "Show conflicting signed records that this node's sidecar has stored.";
@@ -11,7 +12,8 @@ export default class TrustEvidence extends StateCommand {
     "The command reads the state directory of this node's sidecar, which can be running or stopped. " +
     "With --json, the output contains the original records, which anyone can verify. " +
     "docs/explain/trust.md explains the kinds of conflicts.\n\n" +
-    "The exit code is 3 if a stored conflict fails verification.";
+    "The exit code is 3 if a stored conflict fails verification." +
+    SIDECAR_TASK_HELP;
   static override examples = this.examplesWith("", "node-2 --json");
   static override args = { node: Args.string({ description: "Consul node name. Default: all nodes." }) };
 

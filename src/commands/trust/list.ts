@@ -6,8 +6,8 @@ import { trustTable, trustListDocument } from "../../cli/views/trust/trust-list.
 export default class TrustList extends ReadingCommand {
   static override summary = "Show each node's trust state and the reason for it.";
   static override description =
-    "By default, the command shows the trust states that the sidecar has determined. " +
-    "With --consul, the command verifies the nodes itself, and does not know which keys they had earlier. " +
+    "On a workstation, the command checks each node's key against the pinned key in Consul KV. " +
+    "On a node, the command shows the trust states of the local sidecar, which also remembers earlier keys. " +
     "docs/reference/trust-states.md explains the states.\n\n" +
     `${FILTER_HELP}`;
   static override examples = this.examplesWith(

@@ -8,7 +8,8 @@ import { changeLocalPin } from "../../cli/local/local-pins.js";
 export default class TrustPin extends TrustCommand {
   static override summary = "Set a node's pinned key, in Consul KV and on this node.";
   static override description =
-    "Use this command before the node's first start, or after its key was replaced. " +
+    "To accept a rebuilt node after `hypercore install`, use `trust allow` instead, which reaches all sidecars.\n\n" +
+    "Use `trust pin` before the node's first start, or after its key was replaced. " +
     "A sidecar that has already pinned a different key ignores the change in Consul KV. " +
     "Run this command with --only-here on the node of each such sidecar. " +
     "To see a node's key, run `hypercore identity show` on that node.";

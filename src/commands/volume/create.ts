@@ -13,9 +13,11 @@ const WATCH_INTERVAL_MS = 10_000;
 export default class VolumeCreate extends VolumeCommand {
   static override summary = "Create the sidecar's volume on each Nomad client that has none.";
   static override description =
-    "The sidecar's Nomad job needs these dynamic host volumes with state=dynamic. Existing volumes are not changed. " +
-    "The command reads NOMAD_ADDR, NOMAD_TOKEN and NOMAD_NAMESPACE, and needs the permissions of nomad/acl/nomad-volumes.hcl. " +
-    "Restoring sidecars needs those of nomad-restore.hcl.";
+    "`hypercore install` creates its own volumes. " +
+    "You need this command only if you run nomad/sidecar.nomad.hcl yourself, with state=dynamic. " +
+    "Existing volumes are not changed. " +
+    "The command reads NOMAD_ADDR, NOMAD_TOKEN and NOMAD_NAMESPACE, and needs the permissions of " +
+    "nomad/acl/nomad-volumes.hcl. Restoring sidecars needs those of nomad-restore.hcl.";
   static override examples = this.examplesWith("", "--node-pool edge");
   static override flags = {
     "nomad-datacenter": Flags.string({

@@ -7,8 +7,10 @@ import { systemClock } from "../../runtime/clock.js";
 export default class VolumeDelete extends VolumeCommand {
   static override summary = "Delete the sidecars' dynamic host volumes, with the nodes' keys.";
   static override description =
-    "Stop the sidecar's Nomad job first. The command reads NOMAD_ADDR, NOMAD_TOKEN and NOMAD_NAMESPACE, " +
-    "and needs the permissions read-job, host-volume-read and host-volume-delete.";
+    "After `hypercore install`, use `hypercore uninstall --purge` instead. " +
+    "If you run the sidecar's Nomad job yourself, stop the job first. " +
+    "The command reads NOMAD_ADDR, NOMAD_TOKEN and NOMAD_NAMESPACE, and needs the permissions read-job, " +
+    "host-volume-read and host-volume-delete.";
   static override examples = this.examplesWith("", "--force");
   static override flags = {
     force: Flags.boolean({

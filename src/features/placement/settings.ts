@@ -14,25 +14,29 @@ export const PLACEMENT_SETTINGS = [
   placementSetting(
     "enable-placement",
     "boolean",
-    "Let this sidecar start, stop and move workloads through Nomad. The sidecar's Nomad token then needs the " +
-      "permission submit-job, unless each caller sends its own Nomad token.",
+    "Let this sidecar start, stop and move workloads through Nomad, as a controller does. " +
+      "A sidecar ignores --nomad-policies and --nomad-eligibility without this setting. " +
+      "The sidecar's Nomad token then needs the permission submit-job, unless each caller sends its own Nomad " +
+      "token.",
     { default: "false" },
   ),
   placementSetting(
     "nomad-eligibility",
     "choice",
-    "Whether to keep all Nomad jobs off bad nodes. With on, a node becomes ineligible in Nomad after it has " +
-      "been bad for two minutes, and eligible again after it has been good for five minutes. With dry-run, the " +
-      "sidecar only reports what it would do. Both values require --enable-placement, and on also requires the " +
-      "Nomad ACL policy nomad-eligibility.hcl.",
+    "Whether to keep all Nomad jobs off bad nodes. " +
+      "With on, a node becomes ineligible in Nomad after it has been bad for two minutes, and eligible again " +
+      "after it has been good for five minutes. " +
+      "With dry-run, the placement leader only reports what it would do. " +
+      "The value on needs the Nomad ACL policy nomad-eligibility.hcl.",
     { default: "off", choices: ["off", "dry-run", "on"] },
   ),
   placementSetting(
     "nomad-policies",
     "list",
-    "Names of stored or shipped policies by which the placement leader ranks the Nomad clients. It writes the ranks " +
-      "into their metadata, for the affinities of `hypercore policy render`. This requires --enable-placement and the " +
-      "Nomad ACL policy nomad-metadata.hcl. Patterns such as `near-*` match up to 16 stored policies, without a restart.",
+    "Names of stored or shipped policies by which the placement leader ranks the Nomad clients. " +
+      "The leader writes the ranks into the clients' metadata, for the affinities of `hypercore policy render`. " +
+      "The leader needs the Nomad ACL policy nomad-metadata.hcl. " +
+      "Patterns such as `near-*` match up to 16 stored policies, without a restart.",
   ),
   placementSetting(
     "nomad-follow-after",
