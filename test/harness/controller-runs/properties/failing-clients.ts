@@ -39,13 +39,17 @@ export class FailingClients {
     return `node-${client + 1} keeps rank ${nomad.rankOf(client)}, although allocations fail there`;
   }
 
-  #isEvidence(failed: Allocation): boolean {
+  /** A failed start blames its client if the same version works on another client, and fails on no other. */
+  #isEvidence({ placed: { job, client }, version, failedAtMs, firstServedAtMs }: Allocation): boolean {
     const { nomad, timeline } = this.world;
-    const worksElsewhere = nomad
-      .live(nomad.jobOf(failed))
-      .filter(({ version, placed }) => version === failed.version && placed.client !== failed.placed.client)
-      .some(({ serves, isMarkedHealthy, mainTask }) => serves && isMarkedHealthy === true && mainTask.restarts === 0);
-    return worksElsewhere && timeline.nowMs - (failed.failedAtMs ?? 0) < EVIDENCE.withinMs;
+    if (firstServedAtMs !== undefined || timeline.nowMs - (failedAtMs ?? 0) >= EVIDENCE.withinMs) return false;
+    const elsewhere = nomad.allocations.filter(
+      (one) => one.placed.job === job && one.version === version && one.placed.client !== client,
+    );
+    return (
+      elsewhere.some(({ serves, isMarkedHealthy }) => serves && isMarkedHealthy === true) &&
+      elsewhere.every(({ firstExitAtMs }) => firstExitAtMs === undefined)
+    );
   }
 
   /** Only the first mark is required, because the limit on marks can rule out the others. */
