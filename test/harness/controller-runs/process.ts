@@ -8,9 +8,10 @@ import type { World } from "./world.js";
 const HEADERS = { "x-nomad-index": "1", "x-consul-index": "1", "x-consul-knownleader": "true" };
 /**
  * Most of a run is waiting. While nothing happens, timers fire late and together, which saves most of the CPU time.
- * The step is shorter than the life of a session.
+ * During the faults, a step is shorter than the life of a session. Later, it is just short enough for a fresh view.
  */
-const IDLE = { afterMs: 15_000, timerStepMs: 15_000 };
+const IDLE = { afterMs: 15_000, stepMs: 15_000 };
+const IDLE_AFTER_FAULTS = { afterMs: 60_000, stepMs: 45_000 };
 
 export class Process {
   readonly name: string;
@@ -77,6 +78,8 @@ export class Process {
   #withSlack(ms: number): number {
     const { nowMs, lastEventAtMs } = this.world.timeline;
     if (nowMs - lastEventAtMs < IDLE.afterMs) return ms;
-    return Math.ceil((nowMs + ms) / IDLE.timerStepMs) * IDLE.timerStepMs - nowMs;
+    const isLong = this.world.areFaultsOver && nowMs - lastEventAtMs >= IDLE_AFTER_FAULTS.afterMs;
+    const { stepMs } = isLong ? IDLE_AFTER_FAULTS : IDLE;
+    return Math.ceil((nowMs + ms) / stepMs) * stepMs - nowMs;
   }
 }

@@ -9,7 +9,7 @@ import { NOW_MS } from "../records.js";
 import { VirtualTime } from "../virtual-time.js";
 import { ActiveFaults } from "./active-faults.js";
 import type { Allocation } from "./allocation.js";
-import { type Scenario, zoneOf } from "./generate.js";
+import { MINUTE_MS, type Scenario, zoneOf } from "./generate.js";
 import { ModelNomad } from "./model-nomad.js";
 import { Timeline } from "./timeline.js";
 
@@ -43,6 +43,11 @@ export class World {
     return agent && this.consul.agents.indexOf(agent);
   }
 
+  /** Returns true once the session of a killed or paused leader must have ended. No session expires after that. */
+  get areFaultsOver(): boolean {
+    return this.timeline.nowMs > this.scenario.quietAtMs + MINUTE_MS;
+  }
+
   /** Returns the nodes with the records that their sidecars would have signed. */
   views(): NodeView[] {
     return (this.#views ??= this.#measure());
@@ -52,7 +57,8 @@ export class World {
   advance(): void {
     const { faults } = this;
     this.nomad.advance();
-    if (!faults.has("refused writes") && !faults.has("no Consul leader")) this.consul.expireSessions();
+    const canWrite = !faults.has("refused writes") && !faults.has("no Consul leader");
+    if (canWrite && !this.areFaultsOver) this.consul.expireSessions();
     this.#network.hosts.forEach(({ isLossy = false }, node) => {
       if (isLossy === faults.has("lossy node", node)) return;
       this.#network.change(node, { isLossy: !isLossy });
