@@ -64,8 +64,12 @@ export class Controller {
       createControllerMembership(core),
       ...createPlacementFeatures(core, loadPlacementConfig(settings, runtime)),
     ];
+    // ConsulHealth forgets failed writes after a late poll, which would hide an outage that never ends.
+    const mayPollLate = () => !world.faults.has("refused writes") && consulHealth.outages().length === 0;
+    const sleep = (ms: number, signal?: AbortSignal) =>
+      mayPollLate() ? process.clock.sleep(ms, signal) : process.sleepExactly(ms, signal);
     const sources = onTick(
-      runtime.clock,
+      { ...process.clock, sleep },
       () => consulHealth.pollIntervalMs,
       (signal) => consulHealth.poll(signal),
     );

@@ -28,7 +28,7 @@ export class Process {
     this.clock = {
       nowMs: () => time.nowMs(),
       monoMs: () => time.monoMs(),
-      sleep: (ms, signal) => time.sleep(this.#withSlack(ms), signal).then(this.whenRunning),
+      sleep: (ms, signal) => this.sleepExactly(this.#withSlack(ms), signal),
     };
     setMaxListeners(0, this.#exit.signal);
   }
@@ -47,12 +47,14 @@ export class Process {
     this.world.timeline.add(this.name, "is paused");
   }
 
+  sleepExactly(ms: number, signal?: AbortSignal): Promise<void> {
+    return this.world.time.sleep(ms, signal).then(this.whenRunning);
+  }
+
   /** Every timer and every response waits for this. */
   readonly whenRunning = (): Promise<void> | undefined => {
     const leftMs = this.#pausedUntilMs - this.clock.monoMs();
-    return leftMs > 0 && !this.signal.aborted
-      ? this.world.time.sleep(leftMs, this.signal).then(this.whenRunning)
-      : undefined;
+    return leftMs > 0 && !this.signal.aborted ? this.sleepExactly(leftMs, this.signal) : undefined;
   };
 
   /** Returns an HTTP client without a socket. `respond` returns the JSON document, or throws an AgentError. */
