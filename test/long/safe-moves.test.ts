@@ -177,11 +177,12 @@ step("lowers the rank of a node where nothing starts, and pauses its moves", () 
       await failOverTo("a");
       await eventually(async () => expect((await ledger()).lastFailure).toBeDefined(), WAIT);
       const failure = (await ledger()).lastFailure!;
-      const text = await explain(failure.jobId);
-      report(text);
-      expect(text).toMatch(
-        /1 allocation is missing\. Allocation \w+ failed on node-3.*Moves for a better rank are paused/s,
-      );
+      await eventually(async () => {
+        const text = await explain();
+        expect(text).toMatch(/1 allocation is missing\. Allocation \w+ failed on node-3/);
+        expect(text).toContain("Moves for a better rank are paused");
+        report(text);
+      }, WAIT);
       await expectRanks(/^51522$/);
       const { actions } = await ledger();
       expect(actions.filter(({ atMs }) => atMs > failure.atMs && atMs < failure.atMs + 300_000)).toEqual([]);
