@@ -24,7 +24,7 @@ export class MoveTracker {
   async checkProgress(before: AllocationMove, { replacing = [] }: Ledger, signal: AbortSignal): Promise<MoveStep> {
     const { phase, move, failure } = await this.#check(before, signal);
     if (phase === "over") return {};
-    if (phase === "stopped") return { move: { ...move, isStopped: true }, actions: [actionOf(move, false)] };
+    if (phase === "stopped") return { move, actions: [actionOf(move, false)] };
     const makesWay = move.rankReason !== undefined && (phase === "starting" || phase === "failed");
     return makesWay || isOverdue(move, this.deps.clock.nowMs())
       ? { replacing: [...replacing, move], ...failure }
@@ -40,6 +40,7 @@ export class MoveTracker {
 
   async #check(move: AllocationMove, signal: AbortSignal) {
     const phase = await this.#readPhase(move, signal);
+    if (phase === "stopped") return { phase, move: { ...move, isStopped: true } };
     if (phase !== "failed" || move.hasFailed === true) return { phase, move };
     const lastFailure = { atMs: this.deps.clock.nowMs(), jobId: move.jobId };
     return { phase, move: { ...move, hasFailed: true }, failure: { lastFailure } };

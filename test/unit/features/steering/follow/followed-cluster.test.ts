@@ -190,6 +190,17 @@ describe("RankFollower after a failed replacement", () => {
     expect(model.calls).toEqual(["stop a-0", "stop b-0", "stop c-0", "stop d-0", "stop e-0"]);
   }, 60_000);
 
+  test("ends a move whose job could not be read for a long time after the stop", async () => {
+    const { model, add, pass } = cluster([1, 1, 3]);
+    add("api", [1, 2, 3]);
+    model.afterCall = () => void model.failures.set("read api", "timeout");
+    await pass(17);
+    model.failures.clear();
+    await pass(1);
+    expect(model.calls).toEqual(["stop api-2"]);
+    expect((await model.ledger()).replacing).toBeUndefined();
+  });
+
   test("does not take a slow start within the group's healthy_deadline for a failure", async () => {
     const { model, add, pass } = cluster([1, 1, 3]);
     add("slow", [1, 3, 3], { Update: { HealthyDeadline: 900e9 } });
