@@ -6,7 +6,7 @@
 
 variable "image" {
   type    = string
-  default = "hypercore-ibrl:0.8.0"
+  default = "hypercore-ibrl:0.9.0"
 }
 
 variable "datacenters" {
