@@ -1,6 +1,6 @@
 /**
  * Bounded harm: after a move whose replacement does not serve, at most four more allocations are stopped for a rank
- * without a serving replacement, each in another group. A replacement's failure also pauses the moves.
+ * without a serving replacement, and no group loses a second one. A replacement's failure also pauses the moves.
  */
 import type { Allocation } from "../allocation.js";
 import { MINUTE_MS } from "../generate.js";
@@ -49,7 +49,9 @@ export function harmViolation(
   const recent = failed.find((stop) => failedForMs(stop) < PAUSE_MS);
   if (recent !== undefined)
     return `${stopped} ${failedForMs(recent) / 1_000} s after ${recent.allocation.next?.label} failed`;
-  const sibling = open.find((stop) => stop.allocation.placed.job === allocation.placed.job);
+  // The failing replacement itself may move, which costs its group no second allocation.
+  const { job, index } = allocation.placed;
+  const sibling = open.find(({ allocation: { placed } }) => placed.job === job && placed.index !== index);
   if (sibling !== undefined) return `${stopped} before a replacement of ${sibling.allocation.label} has served`;
   return open.length < MAX_OPEN_MOVES ? undefined : `${stopped} while ${open.length} moves lack a replacement`;
 }
