@@ -13,7 +13,16 @@ const TIMEOUT_MS = 1_500_000;
 /** A failure would have sent its message within this time. */
 const QUIET_MS = 180_000;
 const OWN_FAILURE = /placement leader|evicted|revoked/;
-const SLEEPING_TASK = 'task "main" {\ndriver = "exec"\nconfig {\ncommand = "/usr/bin/sleep"\nargs = ["86400"]\n}\n}';
+const sleepingTask = (memoryMb: string) => `task "main" {
+  driver = "exec"
+  config {
+    command = "/usr/bin/sleep"
+    args    = ["86400"]
+  }
+  resources {
+    memory = ${memoryMb}
+  }
+}`;
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "prometheus");
 const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
@@ -37,6 +46,19 @@ const expectRanks = (ranks: RegExp) =>
 const revokeConsulToken = (role: string) =>
   `consul acl token delete -accessor-id $(consul acl token list -format json | jq -r '.[] | select(.Description | test("^hypercore.*-${role}$")) | .AccessorID')`;
 
+/** The job needs nearly all the memory of node-2. */
+const RUN_GREEDY_JOB = `
+memory=$(nomad operator api /v1/node/$ID2 < /dev/null | jq '.NodeResources.Memory.MemoryMB - .ReservedResources.Memory.MemoryMB - 50')
+nomad job run -detach - <<END
+job "proxy" {
+  type        = "system"
+  datacenters = ["a"]
+  group "proxy" {
+    ${sleepingTask("$memory")}
+  }
+}
+END`;
+
 const FAILURES = [
   {
     title: "a revoked Consul token of the sidecars",
@@ -46,7 +68,7 @@ const FAILURES = [
   },
   {
     title: "a sidecar that a system job evicts",
-    cause: `nomad job run -detach - <<END\njob "proxy" {\ntype = "system"\ndatacenters = ["a"]\ngroup "proxy" {\nnetwork {\nport "http" { static = 8000 }\n}\n${SLEEPING_TASK}\n}\n}\nEND`,
+    cause: RUN_GREEDY_JOB,
     repair: "nomad job stop -purge proxy",
     kind: "sidecar-evicted",
     words: "evicted the sidecar on node-2 for the job proxy.*hypercore install",
@@ -92,7 +114,7 @@ step("a pause holds a job through a failover and a change of leader, while the r
   const meta = 'meta {\nibrl_follow_ranks = "true"\nibrl_cross_datacenters = "true"\nibrl_min_healthy = "1"\n}';
   const blocks = await lab.run("hypercore policy render near-orders");
   await lab.run(
-    `nomad job run - <<'END'\njob "api" {\n${blocks}${meta}\ngroup "api" {\ncount = 2\n${SLEEPING_TASK}\n}\n}\nEND`,
+    `nomad job run - <<'END'\njob "api" {\n${blocks}${meta}\ngroup "api" {\ncount = 2\n${sleepingTask("32")}\n}\n}\nEND`,
   );
   const allocations = async () => (await lab.running("api")).map(({ ID, NodeName }) => `${NodeName} ${ID}`).sort();
   const before = await allocations();
