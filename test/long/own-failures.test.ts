@@ -110,7 +110,7 @@ for (const { title, cause, repair, kind, words } of FAILURES)
   });
 
 step("a pause holds a job through a failover and a change of leader, while the ranks follow", async () => {
-  await expectRanks(/^.[2-4]11$/);
+  await expectRanks(/^.[34][12]{2}$/);
   const meta = 'meta {\nibrl_follow_ranks = "true"\nibrl_cross_datacenters = "true"\nibrl_min_healthy = "1"\n}';
   const blocks = await lab.run("hypercore policy render near-orders");
   await lab.run(
@@ -166,6 +166,11 @@ step("the alerts for workloads and ranks fire once each, although Prometheus scr
   await lab.run(
     "nomad alloc exec -group controller -job hypercore-ibrl-controller /local/hypercore " +
       `cluster spawn --name crashing --cpu 1 --mem 32 --image-ref '${program}'`,
+  );
+  await eventually(async () => expect(await firing()).toContain("IbrlWorkloadDown"), MINUTES);
+  // A workload is stuck after five moves, which would need six clients. The test raises the count in the job's meta.
+  await lab.run(
+    "nomad job inspect ibrl- | jq '.Job.Meta.ibrl_placed |= (fromjson | .moves = 5 | tojson)' | nomad job run -detach -json -",
   );
   await eventually(async () => expect(await firing()).toEqual(alerts), { ...MINUTES, timeoutMs: 900_000 });
 

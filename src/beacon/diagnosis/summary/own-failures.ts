@@ -56,7 +56,7 @@ function noLeaderFailure(
     text: "Ranks have no placement leader.",
     proof: problem === undefined ? proof : `${proof} ${leaderProblemText(problem)}`,
     fix: noLeaderFix(problem),
-    resolvedText: "No ranks lack a placement leader any more.",
+    resolvedText: "The placement leader is no longer missing.",
   };
 }
 
