@@ -1,5 +1,4 @@
 /** Plans an install for a cluster that exists only as data. */
-import { join } from "node:path";
 import type { ClientDetails } from "../../src/agents/nomad/admin/clients.js";
 import type { SubmittedJob, TaskAllocation } from "../../src/agents/nomad/admin/jobs.js";
 import { installedFiles } from "../../src/cli/install/installed.js";

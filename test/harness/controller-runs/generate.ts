@@ -8,7 +8,7 @@ export const MAX_COUNT = 5;
 export const SLOWEST_START_MS = 6 * MINUTE_MS;
 export const LONGEST_MIN_HEALTHY_TIME_MS = 2 * MINUTE_MS;
 /** By this time, the controllers have ranked the clients. */
-export const JOBS_START_AT_MS = MINUTE_MS;
+export const JOBS_START_AT_MS = 60_000;
 const FIRST_FAILOVER_AT_MS = 4 * MINUTE_MS;
 
 export interface JobSpec {

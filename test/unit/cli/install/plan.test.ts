@@ -2,9 +2,6 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { SubmittedJob } from "../../../../src/agents/nomad/admin/jobs.js";
 import { applyRequest, defaultChoices } from "../../../../src/cli/install/plan/choices.js";
-import { planInstall } from "../../../../src/cli/install/plan/plan.js";
-import { refusalsOf } from "../../../../src/cli/install/plan/refusals.js";
-import { readTakeover } from "../../../../src/cli/install/plan/takeover.js";
 import type { Survey } from "../../../../src/cli/install/survey.js";
 import {
   client,
