@@ -35,6 +35,8 @@ const SUITES = [
   { name: "failover", command: long("repeated-failover", "nomad-outage") },
   // This suite runs commands on a host without agents. It needs root.
   { name: "laptop", command: long("laptop") },
+  // This suite runs the commands of the how-to pages after `hypercore install`. It needs root and micromamba.
+  { name: "how-to", command: long("how-to") },
   // This suite stores policies and steers jobs with only an operator's tokens. It needs root and micromamba.
   { name: "workstation", command: long("workstation") },
   // This suite tests placement by price beside a placer of release 0.4. It needs root.

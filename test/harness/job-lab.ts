@@ -55,6 +55,11 @@ export function printedCommands(page: string, text: string): string[] {
   const blocks = readFileSync(join(builtProject(), "docs/how-to", page), "utf8").matchAll(/```console\n([^]*?)```/g);
   const [, block] = [...blocks].find(([whole]) => whole.includes(text)) ?? [];
   if (block === undefined) throw new Error(`${page} prints no command with ${text}`);
+  return commandsAfterPrompts(block);
+}
+
+/** Returns the commands of a `console` block, without their output. */
+export function commandsAfterPrompts(block: string): string[] {
   // Output begins after the first line that is not continued by a here-document or by indented lines.
   return [...block.matchAll(/^( *)\$ (.*<<END\n[^]*?\nEND|.*(?:\n\1 +\S.*)*)/gm)].map(([, , command = ""]) => command);
 }
@@ -80,6 +85,8 @@ export class JobLab {
   });
   /** These settings are added to a node's `client` block from the start of its Nomad agent. */
   readonly clients: Record<string, unknown>[] = [{}, {}, {}];
+  /** The shell runs in this namespace. The one after the last node has no agent, like a workstation. */
+  shellIndex = 0;
   #lab: Lab | undefined;
   #cluster: LocalCluster | undefined;
 
@@ -160,7 +167,7 @@ export class JobLab {
   attempt(...commands: string[]): Promise<Finished> {
     // The local cluster serves HTTPS on Consul's usual HTTP port.
     const script = commands.join("\n").replace("127.0.0.1:8501", "127.0.0.1:8500");
-    const [program = "", ...args] = [...this.space(0).prefix, "bash", "-eo", "pipefail", "-c", script];
+    const [program = "", ...args] = [...this.space(this.shellIndex).prefix, "bash", "-eo", "pipefail", "-c", script];
     return finished(spawn(program, args, { cwd: this.folder.path, env: this.env, stdio: ["ignore", "pipe", "pipe"] }));
   }
 

@@ -1,0 +1,149 @@
+/**
+ * Runs the code blocks of the how-to pages on a workstation without agents, against a cluster from `hypercore install`
+ * with ACLs and mTLS. A new page or block runs too, unless a table below excludes it. The tests continue from one another.
+ */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { RunFolder } from "../../src/dev/run-folder.js";
+import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { codeBlocksOf, type ShellBlock, shellBlocks } from "../harness/how-to-pages.js";
+import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
+import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
+import { WAIT } from "../harness/journey.js";
+import { whyNoLab } from "../harness/lab.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { WEBHOOK } from "../harness/notified-cluster.js";
+
+const TIMEOUT_MS = 900_000;
+/** The effect of one block can take some seconds to reach the next one. */
+const RETRY = { timeoutMs: 30_000, everyMs: 5_000 };
+const ZONES = ["us-east-1a", "us-east-1b", "us-east-1b"];
+const WORKSTATION = ZONES.length;
+
+/** These pages are for readers who do not use `hypercore install`. Other suites follow them. */
+const OTHER_PAGES = ["install.md", "run-the-job-file.md", "run-the-doctor.md"];
+
+/** A block is left out if one of its commands matches. */
+const LEFT_OUT = [
+  { command: /\b(sudo|systemctl|nft list|ssh) /, reason: "administers a host" },
+  {
+    command: /hypercore sidecar |IBRL_API_TOKEN_FILE|^CONSUL_HTTP_ADDR=/m,
+    reason: "is for a sidecar that the reader starts",
+  },
+  { command: /beacon serve|beacon-endpoint|dc1\.pem|dc1,dc2/, reason: "needs a second datacenter" },
+  { command: /seq 512/, reason: "takes minutes, and runs only Consul's own command" },
+];
+
+/** The blocks that match use the agents of a node, and not the workstation's variables. */
+const ON_A_NODE = /(http:\/\/|@)127\.0\.0\.1/;
+/** These blocks remove what the others need, so they run last. */
+const REMOVES = /hypercore uninstall|kv delete -recurse/;
+
+/** Each entry replaces an example with what this cluster has, or does what the reader does at the keyboard. */
+const ADAPTATIONS = [
+  { example: /\b(web-17|wifi-1)\b/g, actual: "node-3" },
+  { example: /(?<!\$)\b(ALLOC|KEY|NODE|WORKLOAD|CLIENT_ID)\b(?!=)/g, actual: "$$$1" },
+  { example: /nginx:1\.27/g, actual: "'exec:///usr/bin/sleep?arg=86400'" },
+  { example: /hypercore (un)?install(?!.*--yes)/g, actual: "$& --yes" },
+  { example: /^hypercore ui.*/gm, actual: "{ timeout --preserve-status -s INT 20 $&\n} | grep http://127.0.0.1" },
+  { example: /( logs \S+) -f\b/g, actual: "$1" },
+];
+
+const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "openssl", "dig");
+let scratch: RunFolder;
+let lab: InstallLab;
+
+beforeAll(async () => {
+  scratch = testRunFolder();
+  const layout = { nodes: ZONES.length, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, zones: ZONES } as const;
+  lab = new InstallLab(await newerNomad(scratch), true, layout);
+  lab.clients[2] = { node_class: "compute" };
+  await lab.start();
+  lab.shellIndex = WORKSTATION;
+  const workstation = lab.space(WORKSTATION);
+  await workstation.start("webhook", process.execPath, "-e", WEBHOOK, join(lab.folder.path, "messages"), "", "");
+  await lab.run(`echo http://${workstation.address}:8080/ > notify-url`);
+  await lab.install(`${CERTIFICATE_FLAGS} --beacon-price 0.09 --notify-url-file notify-url`);
+  await createExamples();
+}, TIMEOUT_MS);
+afterAll(async () => {
+  await lab?.end();
+  await scratch?.remove();
+}, TIMEOUT_MS);
+
+/** Creates the services, jobs and files that the pages assume the reader has. */
+async function createExamples(): Promise<void> {
+  const write = (name: string, text = "") => writeFileSync(join(lab.folder.path, name), text);
+  write("example-policy.json", codeBlocksOf("write-a-policy.md").find(({ language }) => language === "json")?.text);
+  write(
+    "cache.nomad.hcl",
+    `job "cache" {
+      task "cache" {
+        driver = "exec"
+        config {
+          command = "/usr/bin/sleep"
+          args    = ["86400"]
+        }
+        service {
+          name     = "cache"
+          provider = "nomad"
+        }
+      }
+    }`,
+  );
+  await lab.run(
+    "consul services register -name postgres -tag primary -port 5432",
+    "consul services register -name web -port 8080",
+    "nomad job run -detach cache.nomad.hcl",
+  );
+  await lab.runSteeredJob("api", "cost-optimized", 1);
+}
+
+/** Sets the pages' placeholders. An earlier block can have replaced allocations or keys. */
+async function setPlaceholders(): Promise<void> {
+  await eventually(async () => {
+    const [sidecars, [controller], [api]] = await Promise.all([
+      lab.running("sidecar"),
+      lab.running("controller"),
+      lab.running("api"),
+    ]);
+    const sidecar = sidecars.find(({ NodeID }) => NodeID === api?.NodeID);
+    const values = {
+      ALLOC: sidecar?.ID,
+      ID: sidecar?.NodeID,
+      CLIENT_ID: sidecar?.NodeID,
+      CONTROLLER: controller?.ID,
+      NODE: sidecars.find((other) => other !== sidecar)?.NodeName,
+      KEY: (await lab.beacons())[2]?.key,
+      ADDRESS: lab.node(1).address,
+      WORKLOAD: api?.JobID,
+    };
+    expect(Object.entries(values).filter(([, value]) => value === undefined)).toEqual([]);
+    Object.assign(lab.env, values);
+  }, WAIT);
+}
+
+async function runBlock({ script }: ShellBlock): Promise<void> {
+  const adapted = ADAPTATIONS.reduce((text, { example, actual }) => text.replace(example, actual), script);
+  lab.shellIndex = ON_A_NODE.test(script) ? 0 : WORKSTATION;
+  await eventually(async () => {
+    if (!REMOVES.test(script)) await setPlaceholders();
+    const output = await lab.run("exec 2>&1", "cp example-policy.json policy.json", adapted);
+    // A page's `|| …` can hide an error from the exit code.
+    expect(output).not.toMatch(/no sidecar (answers|runs at)|Error:/i);
+  }, RETRY);
+}
+
+const blocks = shellBlocks()
+  .filter(({ page }) => !OTHER_PAGES.includes(page))
+  .sort((a, b) => Number(REMOVES.test(a.script)) - Number(REMOVES.test(b.script)));
+
+for (const block of blocks) {
+  const isLeftOut = LEFT_OUT.some(({ command }) => command.test(block.script));
+  if (!isLeftOut)
+    testUnless(whyNot)(
+      `${block.page}: ${block.script.split("\n", 1).join().slice(0, 100)}`,
+      () => runBlock(block),
+      TIMEOUT_MS,
+    );
+}
