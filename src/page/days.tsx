@@ -244,7 +244,7 @@ export function HistoryCharts() {
           </ul>
           {viewerSinceMs !== undefined && viewerSinceMs > atMs - DAY_MS && (
             <p class="none">
-              The charts of links begin at {timeText(viewerSinceMs)} UTC, when you started <code>hypercore ui</code>.
+              The charts of links begin at the start of <code>hypercore ui</code>.
             </p>
           )}
         </>

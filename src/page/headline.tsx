@@ -126,7 +126,7 @@ export function StatusHeader() {
           <div class="clock">
             <time>{formatUtcTime(nowMs.value, nowMs.value)} UTC</time>
             <span>
-              {isViewer.value ? "read from Consul" : `seen by ${shortName(cluster.value.self)}`},{" "}
+              seen by {isViewer.value ? "this computer" : shortName(cluster.value.self)},{" "}
               {formatDuration(stateAgeMs.value)} ago
             </span>
           </div>

@@ -18,12 +18,13 @@ import type { RankedJob } from "../../features/steering/explain/ranked-job.js";
 export default class ClusterExplain extends PlainCommand {
   static override summary = "Explain why a job or a workload runs on its nodes.";
   static override description =
-    "For a Nomad job with the affinities of `policy render`, the output shows each allocation's node and rank, and the better nodes that the job may use. " +
-    "With --consul, the job is read from NOMAD_ADDR.\n\n" +
+    "For a Nomad job with the affinities of `policy render`, the output shows each allocation's node and rank. " +
+    "The output also names the better nodes that the job may use. " +
+    "On a workstation, the command reads the job from NOMAD_ADDR.\n\n" +
     "Without an argument, the command reads all jobs from NOMAD_ADDR, and lists those that have the affinities.\n\n" +
     "For a spawned workload, the output shows why the other nodes were not chosen. " +
-    "The command verifies the decision's signature, and recomputes the decision from the inputs that are stored with it. " +
-    "`policy replay` accepts the output of --json.\n\n" +
+    "The command verifies the decision's signature, and recomputes the decision from the inputs that are " +
+    "stored with it. `policy replay` accepts the output of --json.\n\n" +
     "The exit code is 1 if the decision fails verification, or if the recomputed result is different.";
   static override examples = this.examplesWith(
     "",

@@ -4,11 +4,10 @@ import { readLeaderStatus } from "../../cli/sources/ranks/leader.js";
 import { leaderText } from "../../cli/views/leader.js";
 
 export default class ClusterLeader extends TrustCommand {
-  static override summary = "Show which controller or placer leads.";
+  static override summary = "Show which controller is the placement leader.";
   static override description =
     "The placement leader ranks the clients and moves allocations. The command also shows a pause. " +
-    "If there is no leader, the command prints the known reason, and exits with code 1. " +
-    "The command reads Consul KV, and needs no sidecar.";
+    "If there is no leader, the command prints the known reason, and exits with code 1.";
   static override examples = this.examplesWith("");
   static override flags = {
     datacenter: Flags.string({

@@ -17,8 +17,9 @@ export default class ClusterPause extends TrustCommand {
   static override description =
     "During the pause, IBRL moves no allocation to a better node or off a bad node. " +
     "Ranks, eligibility and the failover of spawned workloads continue. A new pause replaces an earlier one.\n\n" +
-    "The command waits until the placement leader confirms the pause. Without a confirmation, the pause stays stored, " +
-    "and the command warns and exits with code 1. If Consul has ACLs, the token needs the policies reader and operator.";
+    "The command waits until the placement leader confirms the pause. " +
+    "Without a confirmation, the pause stays stored, and the command warns and exits with code 1. " +
+    "If Consul has ACLs, the token needs the roles `reader` and `operator`.";
   static override examples = this.examplesWith("--for 1h");
   static override flags = {
     for: Flags.string({ summary: "How long the pause lasts, from 30s to 7d.", helpValue: "DURATION", required: true }),

@@ -4,7 +4,8 @@ import { resumeMoves } from "../../cli/sources/ranks/leader.js";
 export default class ClusterResume extends TrustCommand {
   static override summary = "End a pause, so that IBRL moves allocations again.";
   static override description =
-    "Moves that are due can begin within seconds. If Consul has ACLs, the token needs the policies reader and operator.";
+    "Moves that are due can begin within seconds. " +
+    "If Consul has ACLs, the token needs the roles `reader` and `operator`.";
   static override examples = this.examplesWith("");
   static override flags = consulFlags;
 

@@ -32,7 +32,7 @@ export default class PolicyPut extends PlainCommand {
     "To store a policy that you have written, give its file. " +
     "The file replaces a stored policy of the same name. You can still read the old policy by its SHA-256. " +
     "A JSON policy can be at most 64 KiB, and a WebAssembly module at most 512 KiB.\n\n" +
-    "Your Consul token needs the role `operator` (docs/how-to/secure-consul.md). " +
+    "Your Consul token needs the roles `reader` and `operator` (docs/how-to/secure-consul.md). " +
     "If the local sidecar has --enable-placement, its API token or a Nomad token works too.";
   static override examples = this.examplesWith(
     "near-pg --near primary.postgres",

@@ -16,8 +16,8 @@ import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 export default class PolicyRender extends PlainCommand {
   static override summary = "Print the affinities that place your Nomad job by a policy.";
   static override description =
-    "Paste them into a job or a group. Nomad then prefers the nodes that the policy ranks best, " +
-    "if the controller or the placers have it in --nomad-policies. Warnings go to standard error.";
+    "Paste the affinities into a job or a group. Nomad then prefers the nodes that the policy ranks best. " +
+    "`hypercore policy list` shows which policies steer jobs. Warnings go to standard error.";
   static override examples = this.examplesWith("cost-optimized", "near-db --count 3", "low-latency --hard");
   static override args = {
     name: Args.string({ description: "Name of a stored or shipped policy, such as cost-optimized.", required: true }),

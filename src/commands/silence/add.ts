@@ -15,7 +15,7 @@ export default class SilenceAdd extends TrustCommand {
     "A silenced fault is still listed, and jobs still avoid the node. " +
     "You still get an alert for a fault of another kind, or for a fault that is worse than --up-to. " +
     "A new silence replaces an existing silence for the same nodes and kind.\n\n" +
-    "Your Consul token needs the role `operator`.";
+    "Your Consul token needs the roles `reader` and `operator`.";
   static override examples = this.examplesWith(
     'node-3 --kind loss --for 2d --reason "cable ordered"',
     "node-1 node-4 --kind slow --up-to 200ms --for 12h",
