@@ -46,6 +46,11 @@ const REMOVES = /hypercore uninstall|kv delete -recurse/;
 const ADAPTATIONS = [
   { example: /\b(web-17|wifi-1|node-3)\b/g, actual: "node-2" },
   { example: /10\.0\.0\.1\b/g, actual: "$$ADDRESS" },
+  { example: /lifecycle=spot/g, actual: "zone=us-east-1b" },
+  // Without a current fault, a silence needs a limit.
+  { example: /--kind loss(?!.*--up-to)/g, actual: "$& --up-to 30%" },
+  // The lab has its own ACL policies of these names.
+  { example: /-name ibrl-/g, actual: "-name example-" },
   { example: /dc1,dc2/g, actual: "dc1" },
   { example: /\b(old|new)-ca\.pem/g, actual: "ca.pem" },
   { example: /\bops(?=(-key)?\.pem)/g, actual: "node-1" },
