@@ -110,15 +110,16 @@ for (const { title, cause, repair, kind, words } of FAILURES)
   });
 
 step("a pause holds a job through a failover and a change of leader, while the ranks follow", async () => {
-  await expectRanks(/^.[34][12]{2}$/);
-  const meta = 'meta {\nibrl_follow_ranks = "true"\nibrl_cross_datacenters = "true"\nibrl_min_healthy = "1"\n}';
+  await lab.putDatabase("orders", "a");
+  await expectRanks(/^.1[2-4]{2}$/);
+  const meta = 'meta {\nibrl_follow_ranks = "true"\nibrl_cross_datacenters = "true"\n}';
   const blocks = await lab.run("hypercore policy render near-orders");
   await lab.run(
-    `nomad job run - <<'END'\njob "api" {\n${blocks}${meta}\ngroup "api" {\ncount = 2\n${sleepingTask("32")}\n}\n}\nEND`,
+    `nomad job run - <<'END'\njob "api" {\n${blocks}${meta}\ngroup "api" {\ncount = 3\n${sleepingTask("32")}\n}\n}\nEND`,
   );
   const allocations = async () => (await lab.running("api")).map(({ ID, NodeName }) => `${NodeName} ${ID}`).sort();
   const before = await allocations();
-  expect(before.join()).not.toContain("node-2");
+  expect(before.join()).toContain("node-2");
   const asReader = `CONSUL_HTTP_TOKEN=${await lab.consulToken("reader")} hypercore`;
   const asOperator = `CONSUL_HTTP_TOKEN=${await lab.consulToken("reader", "operator")} hypercore`;
   expect(await lab.attempt(`${asReader} cluster pause --for 1h`)).toMatchObject({
@@ -128,10 +129,10 @@ step("a pause holds a job through a failover and a change of leader, while the r
   for (const duration of ["0s", "8d", "soon"])
     expect(await lab.attempt(`${asOperator} cluster pause --for ${duration}`)).toMatchObject({ code: 2 });
 
-  await lab.putDatabase("orders", "a");
+  await lab.putDatabase("orders", "b");
   expect(await lab.run(`${asOperator} cluster pause --for 1h`)).toContain("Moves are paused until");
   await lab.expectStatus(/Moves are paused until/);
-  await expectRanks(/^.1[2-4]{2}$/);
+  await expectRanks(/^.[34][12]{2}$/);
   await sleep(100_000);
   expect(await allocations()).toEqual(before);
   expect(await lab.run("hypercore cluster explain api 2>&1")).toContain("Moves are paused until");
@@ -149,7 +150,7 @@ step("a pause holds a job through a failover and a change of leader, while the r
   expect(await allocations()).toEqual(before);
 
   expect(await lab.run(`${asOperator} cluster resume`)).toContain("The pause has ended");
-  await eventually(async () => expect((await allocations()).join()).toContain("node-2"), MINUTES);
+  await eventually(async () => expect((await allocations()).join()).not.toContain("node-2"), MINUTES);
   await eventually(async () => expect(await lab.statusLine()).not.toContain("pause"), MINUTES);
   expect(lab.messages()).toEqual([]);
   await lab.run("nomad job stop -purge api");
