@@ -50,7 +50,7 @@ async function clientReason(context: Context, { client, stage, state }: ClientPr
   const { allocation, view } = state;
   if (stage === "volumes")
     return `Its volume is not ready: ${supply.problems.get(client.id) ?? "the client does not report it"}.`;
-  if (stage === "program" || (!state.hasProgram && supply.problems.has(client.id) && allocation !== undefined))
+  if (stage === "program")
     return `It lacks the program: ${supply.problems.get(client.id) ?? "the upload has not begun"}. Without \`nomad alloc exec\`, use --url.`;
   if (allocation === undefined) {
     if (!state.runsEarlierVersion) return placementReason(context, SIDECAR_JOB);

@@ -64,7 +64,11 @@ const SHELL_ERROR = /not found|No such file|No space left|denied|error while loa
 
 /** Returns why the task does not run properly, from its log or from an event of Nomad. */
 export function taskProblem({ events }: TaskAllocation, log: string): string | undefined {
-  const event = events.findLast(({ type, message }) => !ROUTINE_EVENTS.test(type) || message.includes("OOM"));
+  // An event from before the task's start, such as a wait for a template, has not prevented that start.
+  const sinceStart = events.slice(events.findLastIndex(({ type }) => type === "Started") + 1);
+  const event =
+    events.findLast(({ message }) => message.includes("OOM")) ??
+    sinceStart.findLast(({ type, message }) => !ROUTINE_EVENTS.test(type) || message.startsWith("Template failed"));
   const hasExited = events.some(({ type, message }) => type === "Terminated" && !message.includes("OOM"));
   return causeInLog(log, hasExited) ?? (event && `${event.type}: ${event.message}`);
 }

@@ -60,6 +60,18 @@ describe("taskProblem", () => {
       ),
       problem: "the sidecar does not start: port in use",
     },
+    {
+      title: "no wait that ended with the start",
+      allocation: withEvents(["Template", "Missing: a variable"], ["Started", ""]),
+      log: "",
+      problem: undefined,
+    },
+    {
+      title: "a failed template",
+      allocation: withEvents(["Template", "Missing: a variable"], ["Killing", "Template failed: 500"]),
+      log: "",
+      problem: "Killing: Template failed: 500",
+    },
     { title: "nothing, if only routine events are known", allocation: RESTARTING, log: "", problem: undefined },
   ])("names $title", ({ allocation, log, problem }) => {
     expect(taskProblem(allocation, log)).toBe(problem);
