@@ -63,6 +63,7 @@ export function surveyOf(more: Partial<Survey> = {}): Survey {
     allocations: [],
     sidecarJob: undefined,
     controllerJob: undefined,
+    hasFailedDeployment: false,
     ownsSidecarJob: false,
     ownsControllerJob: false,
     variables: new Map(),

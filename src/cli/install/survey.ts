@@ -50,6 +50,8 @@ export interface Survey extends Pick<
   allocations: readonly TaskAllocation[];
   sidecarJob: SubmittedJob | undefined;
   controllerJob: SubmittedJob | undefined;
+  /** While Nomad keeps a failed deployment of the sidecar job, it starts no new one, and so checks no health. */
+  hasFailedDeployment: boolean;
   ownsSidecarJob: boolean;
   ownsControllerJob: boolean;
   /** The items of the jobs' Nomad variables, by path. */
@@ -119,6 +121,7 @@ export async function surveyCluster(connections: Connections): Promise<Survey> {
     allocations,
     sidecarJob,
     controllerJob,
+    hasFailedDeployment: sidecarJob !== undefined && (await nomad.hasFailedDeployment(SIDECAR_JOB)),
     ownsSidecarJob: isOwn(sidecarJob),
     ownsControllerJob: isOwn(controllerJob),
     variables: await readVariables(nomad),

@@ -35,6 +35,12 @@ export function jobFileCalls(send: SendNomadCall) {
     },
     submittedJob: (jobId: string) =>
       undefinedOnError("not-found", send(jobRead("job", jobPath(jobId)), submittedJob.read)),
+    /** Returns whether the job's latest deployment has failed, whichever version it was for. */
+    hasFailedDeployment: (jobId: string) =>
+      send(
+        jobRead("deployment", `${jobPath(jobId)}/deployment`),
+        (value) => json.anyObject.read(value ?? {})["Status"] === "failed",
+      ),
     /** Returns the job version that the allocation runs, even if that version has left the job's history. */
     jobOfAllocation: (id: string) =>
       undefinedOnError(

@@ -1,7 +1,6 @@
 /** Finds out why a rollout did not finish, from the tasks' events and logs. */
 import { AgentError } from "../../../agents/agent-error.js";
 import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
-import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { listText } from "../../../beacon/text/figure-text.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
@@ -30,7 +29,7 @@ export async function problemsOf(context: Context, { clients, missingTasks }: Ro
   const problems: Problem[] = [];
   const leftOut: Problem[] = [];
   const isUpdateHeld =
-    nomadHas("systemDeployments", context.plan.nomadVersion) &&
+    context.plan.stopsBadUpdates &&
     clients.some(({ state }) => state.allocation !== undefined && state.phase !== "healthy");
   for (const progress of clients.filter(({ stage }) => stage !== "done")) {
     const { id, name } = progress.client;

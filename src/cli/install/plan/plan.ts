@@ -37,6 +37,8 @@ export interface Plan {
   rights: Rights;
   listeners: Listeners;
   tasks: Readonly<Record<TokenRole, TaskPlan>>;
+  /** Nomad stops an update at an unhealthy sidecar. */
+  stopsBadUpdates: boolean;
   /** An update replaces this many sidecars at a time. */
   maxParallel: number;
   controllers: number;
@@ -76,6 +78,7 @@ export function planInstall({ survey, installId, release, takeover, choices, fil
   const clients = selectClients(survey, choices);
   const versions = [...survey.serverVersions, ...clients.capable.map(({ version }) => version)];
   const nomadVersion = versions.reduce((oldest, one) => (isVersionAtLeast(one, numbersOf(oldest)) ? oldest : one));
+  const stopsBadUpdates = nomadHas("systemDeployments", nomadVersion) && !survey.hasFailedDeployment;
   const volumeTask = volumeTaskOf(survey, choices, nomadVersion);
   const { hasPlacement, followNamespaces } = choices;
   const rights = rightsOf({
@@ -122,9 +125,8 @@ export function planInstall({ survey, installId, release, takeover, choices, fil
         hasPlacement ? { ...controllerAddress(survey, nomadVersion), ...split.controller } : {},
       ),
     },
-    maxParallel: nomadHas("systemDeployments", nomadVersion)
-      ? Math.max(1, Math.floor(clients.wanted.length / CLIENTS_PER_UPDATED_CLIENT))
-      : 1,
+    stopsBadUpdates,
+    maxParallel: stopsBadUpdates ? Math.max(1, Math.floor(clients.wanted.length / CLIENTS_PER_UPDATED_CLIENT)) : 1,
     /** Two controllers cannot share a client. */
     controllers: hasPlacement ? Math.min(2, clients.wanted.length) : 0,
     volumeTask,

@@ -1,5 +1,4 @@
 /** Words the progress and the result of `hypercore install` and `uninstall`. */
-import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { listText } from "../../../beacon/text/figure-text.js";
 import type { Problem } from "../../install/apply/problems.js";
 import { type Stage, STAGES } from "../../install/apply/stages.js";
@@ -34,13 +33,13 @@ export function progressText(stages: readonly Stage[]): string {
 /** `ready` names the clients that run the new job version, and are trusted and ranked. */
 export function problemsText(plan: Plan, problems: readonly Problem[], ready: readonly string[]): string {
   const isUpdate = plan.survey.sidecarJob !== undefined;
-  const keepsSpreading = isUpdate && !nomadHas("systemDeployments", plan.nomadVersion);
+  const keepsSpreading = isUpdate && !plan.stopsBadUpdates;
   return joinLines(
     "The install is not complete.",
     ready.length === 0 ? [] : `${someNames(ready)}: Ready.`,
     byReason(problems).map(([reason, names]) => `${names}: ${reason}`),
     "",
-    keepsSpreading ? "This version of Nomad does not stop a bad update, so the update will reach every client." : [],
+    keepsSpreading ? "Nomad does not stop this update, so the update can reach every client." : [],
     "The jobs stay registered and keep trying. Fix the cause, and run `hypercore install` again.",
     isUpdate ? wayBackText(plan) : [],
     "To remove the jobs, run `hypercore uninstall`.",

@@ -190,7 +190,12 @@ function portRisks(plan: Plan): string[] {
 }
 
 function updateRisks(plan: Plan): string[] {
-  if (plan.survey.sidecarJob === undefined || nomadHas("systemDeployments", plan.nomadVersion)) return [];
+  if (plan.survey.sidecarJob === undefined || plan.stopsBadUpdates) return [];
+  if (plan.survey.hasFailedDeployment)
+    return [
+      `An earlier deployment of ${SIDECAR_JOB} has failed, so Nomad will not stop a bad update. ${wayBackText(plan)}`,
+      "To restore that protection, run `nomad system gc` after an update has replaced all sidecars. That command also deletes the finished allocations of your other jobs.",
+    ];
   return [`Before Nomad ${NOMAD_SINCE.systemDeployments}, a bad update reaches every client. ${wayBackText(plan)}`];
 }
 

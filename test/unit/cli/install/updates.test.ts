@@ -134,6 +134,11 @@ describe("planText", () => {
     expect(jobs.sidecar.variables).toContain(`max_parallel = ${atOnce}\n`);
   });
 
+  test("warns after a failed deployment, and then updates one client at a time", () => {
+    const { text } = planned(installed({ ...manyClients(100), hasFailedDeployment: true }));
+    expect(text).toMatch(/restarts 1 sidecar.*will not stop a bad update.*nomad system gc/);
+  });
+
   test("estimates only a long run, and says how to go back on an old Nomad", () => {
     expect(planned(manyClients(50)).text).not.toContain("takes about");
     expect(planned(manyClients(500)).text).toMatch(/26(.0+)? GB to 500 clients takes about 46 min.*--url/);
