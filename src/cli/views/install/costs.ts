@@ -1,4 +1,4 @@
-/** Words how much disk and time an install needs. bench/README.md has the measurements. */
+/** Words how much disk and time an install needs. The times are estimates. */
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { formatTimeSpan } from "../../../beacon/text/time-text.js";
 import type { Plan } from "../../install/plan/plan.js";
