@@ -182,7 +182,7 @@ step("the alerts for workloads and ranks fire once each, although Prometheus scr
 
 step("an update, a drain, --exclude and the uninstall stay quiet", async () => {
   const before = await lab.sidecarIds();
-  await lab.install("--set capabilities=updated");
+  await lab.install("--set capability=updated");
   expect((await lab.sidecarIds()).filter((id) => before.includes(id))).toEqual([]);
   const expectQuietWithout = async (node: string) => {
     for (const endMs = Date.now() + QUIET_MS; Date.now() < endMs; await sleep(15_000))
