@@ -94,7 +94,7 @@ export function healthText({
   const subject = `Allocation ${allocationId.slice(0, 8)} on ${node}`;
   switch (problem.code) {
     case "starting":
-      return `${subject} is still starting.`;
+      return `${subject} has not become healthy yet.`;
     case "other-version":
       return `${subject} runs another version of the job.`;
     case "task-down":
