@@ -19,12 +19,15 @@ describe("resolveSettings", () => {
   });
 
   test.each([
-    [{}, 300_000, 60_000],
-    [{ IBRL_NOMAD_FOLLOW_AFTER: "5m" }, 300_000, 300_000],
-    [{ IBRL_NOMAD_FOLLOW_AFTER: "20s" }, 20_000, 20_000],
-  ])("with %j, lets jobs follow after %i ms, and %i ms after a failover", (env, usualMs, afterFailoverMs) => {
-    expect(resolve({}, env).placement.followDelays).toEqual({ usualMs, afterFailoverMs });
-  });
+    { env: {}, usualMs: 300_000, afterFailoverMs: 60_000, awaitsRest: true },
+    { env: { IBRL_NOMAD_FOLLOW_AFTER: "5m" }, usualMs: 300_000, afterFailoverMs: 300_000, awaitsRest: false },
+    { env: { IBRL_NOMAD_FOLLOW_AFTER: "20s" }, usualMs: 20_000, afterFailoverMs: 20_000, awaitsRest: false },
+  ])(
+    "with $env, lets jobs follow after $usualMs ms, and $afterFailoverMs ms after a failover",
+    ({ env, ...delays }) => {
+      expect(resolve({}, env).placement.followDelays).toEqual(delays);
+    },
+  );
 
   test.each([
     [true, [true, "yes", 1, "ON"]],
