@@ -94,19 +94,43 @@ describe("eligibilityCalls", () => {
   });
 
   test.each([
-    [{}, true, true],
-    [{ DeploymentStatus: null }, true, false],
-    [{ ClientStatus: "pending" }, true, false],
-    [{ ClientStatus: "failed" }, false, false],
-    [{ DesiredStatus: "stop" }, false, false],
-    [{ DesiredTransition: { Migrate: true } }, false, false],
-  ])("allocations reports one with %j as live: %s, healthy: %s", async (change, isLive, isHealthy) => {
+    { change: {}, decoded: {} },
+    { change: { DeploymentStatus: null }, decoded: { wasHealthy: undefined } },
+    { change: { DeploymentStatus: { Healthy: false } }, decoded: { wasHealthy: false } },
+    { change: { ClientStatus: "pending" }, decoded: { status: "pending" } },
+    { change: { ClientStatus: "failed" }, decoded: { status: "failed", isLive: false } },
+    { change: { DesiredStatus: "stop" }, decoded: { isLive: false } },
+    { change: { DesiredTransition: { Migrate: true } }, decoded: { isLive: false } },
+  ])("allocations reports one with $change as $decoded", async ({ change, decoded }) => {
     const healthy = { ClientStatus: "running", DesiredStatus: "run", DeploymentStatus: { Healthy: true } };
     const { nomad } = respondingWith([
-      { ID: "a1", Name: "web.front[0]", NodeID: "n1", TaskGroup: "front", JobVersion: 4, ...healthy, ...change },
+      {
+        ID: "a1",
+        Name: "web.front[0]",
+        NodeID: "n1",
+        TaskGroup: "front",
+        JobVersion: 4,
+        NodeName: "host",
+        CreateIndex: 9,
+        ...healthy,
+        ...change,
+      },
     ]);
     expect(await nomad.allocations(JOB)).toEqual([
-      { id: "a1", name: "web.front[0]", clientId: "n1", group: "front", jobVersion: 4, isLive, isHealthy },
+      {
+        id: "a1",
+        name: "web.front[0]",
+        clientId: "n1",
+        group: "front",
+        jobVersion: 4,
+        clientName: "host",
+        createIndex: 9,
+        tasks: new Map(),
+        status: "running",
+        isLive: true,
+        wasHealthy: true,
+        ...decoded,
+      },
     ]);
   });
 
