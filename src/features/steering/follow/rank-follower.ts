@@ -159,11 +159,14 @@ export class RankFollower {
       const isLive = check.live.some(({ id }) => id === ranked.allocation.id);
       return isLive && mayHaveBetterClient(ranked, rankNow, check.job, usable, this.deps.scopeOf(ranked.policy));
     });
-    for (const wait of this.#waits.update(name, worse, undecided)) {
+    const waits = this.#waits.update(name, worse, undecided);
+    for (const [index, wait] of waits.entries()) {
       const verdict = await this.#judge(wait, betterThan(wait.ranked), check, search);
       wait.reason = verdict.stay ?? { code: "moving" };
-      if (verdict.stay === undefined)
-        return { move: this.#beginMove(wait.ranked, verdict.targets, check, search), stop: verdict };
+      if (verdict.stay !== undefined) continue;
+      // The job has no further check until the replacement is healthy, so earlier reasons would become outdated.
+      for (const later of waits.slice(index + 1)) later.reason = { code: "queued" };
+      return { move: this.#beginMove(wait.ranked, verdict.targets, check, search), stop: verdict };
     }
     return undefined;
   }

@@ -2,7 +2,11 @@
  * Builds the blocks with which a job prefers the nodes of a good rank. bench/rank-hits.ts measures them, and the
  * feature's README says why they have this form.
  */
-import { FOLLOW_META_KEY, MIN_HEALTHY_META_KEY } from "../../../agents/nomad/eligibility.js";
+import {
+  CROSS_DATACENTERS_META_KEY,
+  FOLLOW_META_KEY,
+  MIN_HEALTHY_META_KEY,
+} from "../../../agents/nomad/eligibility.js";
 import { RANK, rankAttribute } from "./rank.js";
 
 /**
@@ -49,6 +53,7 @@ export function followComment(count: number | undefined): string {
   const fits = (size: number) => (count ?? size) === size;
   return [
     `To let running allocations follow the ranks, add ${FOLLOW_META_KEY} = "true" to the job's meta block.`,
+    `If your zones are Nomad datacenters, also add ${CROSS_DATACENTERS_META_KEY} = "true" there.`,
     ...(fits(2) ? [`A group of two also needs ${lineFor(1)}.`] : []),
     ...(fits(1) ? [`A group of one also needs ${lineFor(0)}, and is down during each move.`] : []),
     "Put each key into the existing meta block if there is one, because Nomad refuses a second block.",

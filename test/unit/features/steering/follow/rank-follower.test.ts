@@ -60,7 +60,9 @@ describe("RankFollower", () => {
     await model.pass(290);
     expect(model.calls).toEqual([]);
     expect(await model.stayCodes()).toEqual(["waiting"]);
-    await model.pass(1_200);
+    await model.pass(60);
+    expect(await model.stayCodes()).toEqual(["moving", "queued"]);
+    await model.pass(1_140);
     expect(model.calls).toEqual(["stop api-2"]);
     await pass(3);
     expect(model.calls).toEqual(["stop api-2", "stop api-1"]);
