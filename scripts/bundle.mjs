@@ -21,9 +21,12 @@ const SHARED = {
   "grpc.cjs": ["@grpc/grpc-js"],
   // grpc-js loads this only for its admin services, so no command has to parse it.
   "proto-loader.cjs": [PROTO_LOADER],
+  "consul.cjs": ["consul"],
   "messages.cjs": [MESSAGES],
 };
-const IMPORTS_OF_SHARED = /^@(oclif\/core|grpc\/grpc-js)|\/proto\/messages\.js$/;
+const IMPORTS_OF_SHARED = /^@(oclif\/core|grpc\/grpc-js)|^consul$|\/proto\/messages\.js$/;
+/** A chunk with this share of library code gets short names too, which keeps the package within its size limit. */
+const MIN_LIBRARY_SHARE = 0.75;
 
 const COMMON_OPTIONS = {
   absWorkingDir: root,
@@ -59,8 +62,8 @@ export async function bundle() {
   return { outputs: Object.assign({}, ...results.map(({ metafile }) => metafile.outputs)) };
 }
 
-function bundleTogether(entryPoints) {
-  return build({
+async function bundleTogether(entryPoints) {
+  const result = await build({
     entryPoints,
     outdir: OUTPUT,
     entryNames: "[name]",
@@ -74,6 +77,16 @@ function bundleTogether(entryPoints) {
     },
     plugins: [redirectToShared(IMPORTS_OF_SHARED)],
   });
+  const ofLibraries = Object.entries(result.metafile.outputs).filter(([, output]) => isMostlyLibraries(output));
+  await Promise.all(ofLibraries.map(([file]) => shortenNames(file, "esm")));
+  return result;
+}
+
+function isMostlyLibraries({ inputs, bytes }) {
+  const libraryBytes = Object.entries(inputs)
+    .filter(([path]) => path.includes("node_modules/"))
+    .reduce((sum, [, { bytesInOutput }]) => sum + bytesInOutput, 0);
+  return libraryBytes >= MIN_LIBRARY_SHARE * bytes;
 }
 
 /**
@@ -104,7 +117,7 @@ async function bundleShared([file, modules]) {
     },
     plugins: modules.includes(PROTO_LOADER) ? [] : [redirectToShared(/^@grpc\/proto-loader$/)],
   });
-  await shortenNames(outfile);
+  await shortenNames(outfile, "cjs");
   return result;
 }
 
@@ -113,7 +126,7 @@ async function bundleShared([file, modules]) {
  * esbuild wraps each module in an arrow function if it shortens names while it bundles. V8 scans the functions inside
  * an arrow function again at each start, which makes a short command a tenth slower.
  */
-function shortenNames(file) {
+function shortenNames(file, format) {
   return build({
     ...COMMON_OPTIONS,
     bundle: false,
@@ -121,7 +134,7 @@ function shortenNames(file) {
     entryPoints: [file],
     outfile: file,
     allowOverwrite: true,
-    format: "cjs",
+    format,
     minifyIdentifiers: true,
   });
 }
