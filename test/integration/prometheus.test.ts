@@ -36,7 +36,12 @@ beforeAll(async () => {
   await run(pathOfTool("promtool"), ["check", "rules", join(MONITORING, "alerts.yml")]);
   const { consul, ports } = cluster.nodes[0] as LocalNode;
   // Debian's Prometheus has no Consul discovery, so the targets come from a file, as in docs/how-to/monitor.md.
-  const listed = await consul.getJson<{ Node: string; Address: string }[]>("/v1/catalog/service/ibrl-beacon");
+  // A sidecar can be ready before its service has reached the catalog.
+  const listed = await eventually(async () => {
+    const instances = await consul.getJson<{ Node: string; Address: string }[]>("/v1/catalog/service/ibrl-beacon");
+    expect(instances).toHaveLength(3);
+    return instances;
+  });
   writeFileSync(
     join(folder.path, "ibrl.json"),
     JSON.stringify(
