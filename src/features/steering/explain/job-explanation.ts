@@ -229,5 +229,5 @@ function whyWorse(
   // Nomad's ranks lag behind the values, as in the minute after a failover.
   const isWorseNow =
     decision.ranking.scorePpm(own) < decision.ranking.scorePpm(better) && !reasons[0]?.startsWith(EQUALLY_GOOD_TEXT);
-  return isWorseNow ? reasons : ["only by earlier values, not by the current ones"];
+  return isWorseNow ? reasons : ["its rank has not caught up with the latest measurements"];
 }

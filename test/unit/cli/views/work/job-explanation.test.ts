@@ -118,8 +118,8 @@ describe("jobExplanationText", () => {
 
   test.each([
     { latencyUs: 40_000, reason: "latency 40 ms instead of 10 ms" },
-    { latencyUs: 10_000, reason: "only by earlier values" },
-    { latencyUs: 1_000, reason: "only by earlier values" },
+    { latencyUs: 10_000, reason: "its rank has not caught up" },
+    { latencyUs: 1_000, reason: "its rank has not caught up" },
   ])("explains a worse rank at a current latency of $latencyUs us: $reason", async ({ latencyUs, reason }) => {
     const spawn = evaluator({ scoring: { latency_weight: 1 } });
     const decisions = new Map([["near", await decideOver([candidate(1, { latencyUs }), candidate(2)], { spawn })]]);
