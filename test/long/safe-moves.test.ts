@@ -3,18 +3,16 @@
  * after `hypercore install` on Nomad 1.11.3, with ACLs, mTLS and the shipped waits. node-1 has both servers and takes no
  * work. The tests continue from one another.
  */
-import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { parseLedger } from "../../src/features/steering/ledger.js";
-import { projectRoot } from "../../src/runtime/project-root.js";
 import { eventually, failureDiagnostics, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { FOLLOW_ANYWHERE, taskBlock } from "../harness/zoned-lab.js";
+import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 
 const TIMEOUT_MS = 1_200_000;
 const WAIT = { timeoutMs: 600_000, everyMs: 3_000 };
@@ -30,7 +28,7 @@ const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", 
 const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
 const scratch = testRunFolder();
 let lab: InstallLab;
-let caller: ManagedProcess;
+let caller: Caller;
 let failoverAtMs = 0;
 
 beforeAll(async () => {
@@ -44,51 +42,15 @@ beforeAll(async () => {
   await failOverTo("a");
   await lab.run(`hypercore policy put ${POLICY} --near orders`);
   await expectRanks(/^511[34]{2}$/);
-  for (const job of JOBS) await runJob(job);
+  for (const job of JOBS) await runWebJob(lab, POLICY, job);
   await expectAllIn("a");
-  const script = join(projectRoot(), "test/harness/service-caller.py");
-  const [command = "", ...args] = [...lab.space(0).prefix, "/usr/bin/python3", script, ...JOBS.map(({ name }) => name)];
-  const logFile = join(lab.folder.path, "caller.log");
-  caller = new ManagedProcess({ name: "caller", command, args, env: lab.env, cwd: "/", logFile, run: lab.folder });
-  await caller.start();
+  caller = await startCaller(lab, JOBS);
 }, TIMEOUT_MS);
 afterAll(async () => {
   await caller?.stop();
   await lab?.end();
   await scratch.remove();
 }, TIMEOUT_MS);
-
-/** An allocation passes its check while its task's directory has the file `healthy`. */
-async function runJob({ name, count, provider }: (typeof JOBS)[number]): Promise<void> {
-  const serve = "cd local && touch healthy && exec /usr/bin/python3 -m http.server $NOMAD_PORT_http 2> /dev/null";
-  const job = `job "${name}" {
-    ${await lab.run(`hypercore policy render ${POLICY}`)}
-    ${FOLLOW_ANYWHERE}
-    group "web" {
-      count          = ${count}
-      shutdown_delay = "10s"
-      ${count === 2 ? 'meta { ibrl_min_healthy = "1" }\nconstraint { distinct_hosts = true }' : ""}
-      network {
-        port "http" {}
-      }
-      service {
-        name     = "${name}"
-        provider = "${provider}"
-        port     = "http"
-        check {
-          name     = "ready"
-          type     = "http"
-          path     = "/healthy"
-          interval = "3s"
-          timeout  = "3s"
-        }
-      }
-      ${taskBlock(["/bin/sh", "-c", serve], { cpu: 100, memory: 64 })}
-    }
-  }`;
-  writeFileSync(join(lab.folder.path, "job.nomad.hcl"), job);
-  await lab.run("nomad job run -detach job.nomad.hcl");
-}
 
 async function failOverTo(zone: string): Promise<void> {
   const entry = { Node: "managed", Address: "127.0.0.1", Service: { Service: "orders", Meta: { zone } } };
@@ -134,15 +96,11 @@ async function expectAllIn(zone: string): Promise<void> {
   report(`all allocations are in zone ${zone}`);
 }
 
-function outcomes(): string[] {
-  return readFileSync(caller.logFile, "utf8").trim().split("\n");
-}
-
 /** Runs the body, and expects that every request in that time succeeds. */
 async function withoutFailedRequests(body: () => Promise<void>): Promise<void> {
-  const [before, sinceMs] = [outcomes().length, Date.now()];
+  const [before, sinceMs] = [caller.outcomes().length, Date.now()];
   await body();
-  const calls = outcomes().slice(before);
+  const calls = caller.outcomes().slice(before);
   const failed = calls.filter((line) => !line.endsWith(" ok"));
   report(`${failed.length} of ${calls.length} requests failed, during ${(await stopsSince(sinceMs)).length} stops`);
   expect(calls.length).toBeGreaterThan(100);

@@ -3,7 +3,8 @@
  * fault begins and is repaired, one client replaces another, and the leader of Consul or Nomad crashes. The cluster
  * starts with an install of the last release, which `hypercore install` updates before the first fault. During the
  * second fault, another install replaces all sidecars. A job that follows a policy must leave each node that loses
- * packets, and end on the cheap nodes.
+ * packets, and end on the cheap nodes. A client sends requests to that job and to a second one, and each step reports
+ * the requests that have failed since the step before.
  *
  * A failed step does not end the run, so that a week is not lost to it. Each event is printed when it happens.
  */
@@ -15,6 +16,7 @@ import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { instances } from "../harness/observe.js";
 import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
+import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 import { SoakCluster } from "../harness/soak/cluster.js";
 import { type Fault, faultOfRound } from "../harness/soak/faults.js";
 import { ResourceUsage, valueIn } from "../harness/soak/resource-usage.js";
@@ -25,6 +27,10 @@ const ROUND_MS = 10 * MINUTE_MS;
 const SAMPLE_INTERVAL_MS = 5_000;
 const WORKLOADS = 5;
 const POLICY = "cost-optimized";
+const FOLLOWERS = [
+  { name: "api", count: 3, provider: "consul" },
+  { name: "pair", count: 2, provider: "consul" },
+];
 /** A timer of Node.js, and so a test, lasts at most 24 days. */
 const MAX_MINUTES = 30_000;
 const minutes = Number(process.env["HYPERCORE_TEST_SOAK_MINUTES"] ?? 90);
@@ -36,11 +42,14 @@ const whyNot =
 
 const scratch = testRunFolder();
 let lab: SoakCluster;
+let caller: Caller | undefined;
+const requests = { sent: 0, failed: 0 };
 /** These are the node that is faulty now, or the two ends of the faulty link. */
 let faulty: string[] = [];
 const failures: string[] = [];
 
 afterAll(async () => {
+  await caller?.stop();
   await lab?.end();
   await scratch.remove();
 }, 5 * MINUTE_MS);
@@ -62,6 +71,20 @@ async function step(title: string, body: () => unknown): Promise<void> {
     note(`${title}: ${Math.round((performance.now() - beganMs) / 1_000)} s`);
   } catch (error) {
     recordFailure(`${title}: ${(error as Error).message}`);
+  }
+  countRequests();
+}
+
+/** The faults and crashes make requests fail, but a stop by IBRL must not make an allocation refuse one. */
+function countRequests(): void {
+  const outcomes = caller?.outcomes().slice(requests.sent) ?? [];
+  const failed = outcomes.filter((line) => !line.endsWith(" ok"));
+  requests.sent += outcomes.length;
+  requests.failed += failed.length;
+  for (const line of new Set(failed)) {
+    // Errors of the lookup in Consul are not wrapped in URLError.
+    const report = line.includes("URLError(ConnectionRefusedError") ? recordFailure : note;
+    report(`${failed.filter((one) => one === line).length} of ${outcomes.length} requests: ${line}`);
   }
 }
 
@@ -190,12 +213,13 @@ async function startCluster(): Promise<void> {
   await lab.installRelease(released);
   await within(3, async () => expect(await nodesTagged("network-good")).toEqual(namesOf(lab.members)));
   await within(5, async () => expect(await lab.ranks(POLICY)).toMatch(/^[2-4]{2}11[2-4]$/));
-  await lab.runFollower(POLICY);
+  for (const job of FOLLOWERS) await runWebJob(lab, POLICY, job);
   await waitForFollower(() => true);
   // The first workload's policy enforces a limit on reputation, which the update must not violate.
   for (let i = 0; i < WORKLOADS; i += 1)
     await within(2, () => lab.spawn(`${i === 0 ? "--policy high-trust" : ""} --allow-overlap --request-id soak-${i}`));
   await within(3, expectHealthy);
+  caller = await startCaller(lab, FOLLOWERS);
 }
 
 async function updateFromLastRelease(): Promise<void> {
@@ -206,6 +230,7 @@ async function updateFromLastRelease(): Promise<void> {
   await recover();
   await step("the update has moved no allocation", async () => expect(await allocations()).toEqual(before));
   await step("the update has sent no message", () => expect(lab.messages()).toEqual([]));
+  await step("the update has failed no request", () => expect(requests).toMatchObject({ failed: 0 }));
 }
 
 /** A restart would hide a leak, so the servers' sidecars must have run since the second round. */
@@ -243,10 +268,12 @@ testUnless(whyNot)(
     }
     const writesPerS = (1_000 * ((await raftIndex(lab.servers)) - firstIndex)) / (performance.now() - beganMs);
     note(`${writesPerS.toFixed(2)} Raft writes per second`);
+    note(`${requests.failed} of ${requests.sent} requests failed`);
     // In a short run, the last half includes the warm-up after the restart.
     for (const { text, isFlat } of [memory, handles].flatMap((usage) => usage.growthSinceQuarter(3)))
       (isFlat || rounds < 6 ? note : recordFailure)(text);
     expect(failures).toEqual([]);
+    expect(requests.sent - requests.failed).toBeGreaterThan(minutes * 60);
     expect(await startTimes()).toEqual(updatedAt);
     expect(writesPerS).toBeLessThan(MAX_WRITES_PER_S);
   },

@@ -13,7 +13,6 @@ import { eventually, SHIPPED_RULES } from "../cluster.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "../install-lab.js";
 import { FOLDER_PREFIX } from "../job-lab.js";
 import { type Received, WEBHOOK } from "../notified-cluster.js";
-import { taskBlock } from "../zoned-lab.js";
 import { leaderOf } from "./servers.js";
 
 const NODES = 6;
@@ -78,20 +77,6 @@ export class SoakCluster extends InstallLab {
     const program = "--image-ref 'exec:///usr/bin/sleep?arg=infinity' --cpu 0.05 --mem 64";
     const controller = "-group controller -job hypercore-ibrl-controller";
     await this.run(`nomad alloc exec ${controller} /local/hypercore cluster spawn ${program} ${flags}`);
-  }
-
-  /** Runs three allocations of the group `api`, which follow the ranks of the policy. */
-  async runFollower(policy: string): Promise<void> {
-    const job = `job "api" {
-      meta { ibrl_follow_ranks = "true" }
-      ${await this.run(`hypercore policy render ${policy} --count 3`)}
-      group "api" {
-        count = 3
-        ${taskBlock(["/bin/sleep", "infinity"])}
-      }
-    }`;
-    writeFileSync(join(this.folder.path, "api.nomad.hcl"), job);
-    await this.run("nomad job run -detach api.nomad.hcl");
   }
 
   /** Drains the visitor and shuts it down, and starts the other one. */

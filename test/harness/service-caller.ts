@@ -1,0 +1,69 @@
+/** Provides a web job that follows a policy, and a client that keeps sending requests to such jobs. */
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
+import { projectRoot } from "../../src/runtime/project-root.js";
+import type { JobLab } from "./job-lab.js";
+import { FOLLOW_ANYWHERE, taskBlock } from "./zoned-lab.js";
+
+export interface WebJob {
+  /** This is the name of the job, of its group and of its service. */
+  name: string;
+  count: number;
+  provider: string;
+}
+
+/** An allocation passes its check while its task's directory has the file `healthy`. */
+export async function runWebJob(lab: JobLab, policy: string, { name, count, provider }: WebJob): Promise<void> {
+  const serve = "cd local && touch healthy && exec /usr/bin/python3 -m http.server $NOMAD_PORT_http 2> /dev/null";
+  const job = `job "${name}" {
+    ${await lab.run(`hypercore policy render ${policy}`)}
+    ${FOLLOW_ANYWHERE}
+    group "${name}" {
+      count          = ${count}
+      shutdown_delay = "10s"
+      ${count === 2 ? 'meta { ibrl_min_healthy = "1" }\nconstraint { distinct_hosts = true }' : ""}
+      network {
+        port "http" {}
+      }
+      service {
+        name     = "${name}"
+        provider = "${provider}"
+        port     = "http"
+        check {
+          name     = "ready"
+          type     = "http"
+          path     = "/healthy"
+          interval = "3s"
+          timeout  = "3s"
+        }
+      }
+      ${taskBlock(["/bin/sh", "-c", serve], { cpu: 100, memory: 64 })}
+    }
+  }`;
+  writeFileSync(join(lab.folder.path, "job.nomad.hcl"), job);
+  await lab.run("nomad job run -detach job.nomad.hcl");
+}
+
+/** Runs service-caller.py on the first node. Each outcome is a line that ends in " ok" or names the error. */
+export async function startCaller(lab: JobLab, jobs: readonly WebJob[]) {
+  const script = join(projectRoot(), "test/harness/service-caller.py");
+  const [command = "", ...args] = [...lab.space(0).prefix, "/usr/bin/python3", script, ...jobs.map(({ name }) => name)];
+  const logFile = join(lab.folder.path, "caller.log");
+  const caller = new ManagedProcess({
+    name: "caller",
+    command,
+    args,
+    env: lab.env,
+    cwd: "/",
+    logFile,
+    run: lab.folder,
+  });
+  await caller.start();
+  return {
+    outcomes: () => readFileSync(logFile, "utf8").split("\n").slice(0, -1),
+    stop: () => caller.stop(),
+  };
+}
+
+export type Caller = Awaited<ReturnType<typeof startCaller>>;
