@@ -82,6 +82,18 @@ step("a wrong CA from the command of 0.8 reaches one client too, and the old val
   expect(await lab.install("--client-consul-ca both-cas.pem")).toContain("IBRL runs on 2 clients");
 });
 
+step("after a failed deployment, the command itself stops a bad update", async () => {
+  // The clients do not allow the meter's capability, so Nomad cannot start the task.
+  expect(await lab.attempt("hypercore install --yes --traffic-meter nft")).toMatchObject({ code: 1 });
+  await lab.install("--traffic-meter off");
+  const running = await lab.sidecarIds();
+  const { stdout, stderr } = await lab.attempt("hypercore install --yes --client-consul-addr https://127.0.0.1:8599");
+  expect(stdout + stderr).toMatch(/An earlier deployment[^]*8599[^]*has reverted the job/);
+  expect(await lab.keysWith("exec", 2)).toEqual(keys);
+  expect((await lab.sidecarIds()).filter((id) => running.includes(id))).toHaveLength(1);
+  expect(await lab.install("--client-consul-addr ''")).toContain("IBRL runs on 2 clients");
+});
+
 step("an install in another namespace names the kept volumes, and --purge leaves nothing", async () => {
   await lab.run("hypercore uninstall --yes", "nomad namespace apply ops");
   expect(

@@ -127,7 +127,7 @@ async function carryOut(
   const outcome = await applyPlan(connections, plan, { ...options, onProgress, onStep: output.note });
   const result = resultOf(plan, outcome, false);
   for (const { name, reason } of outcome.leftOut) output.log(`${name} ${reason}, and was left out.`);
-  if (outcome.problems.length > 0) output.note(problemsText(plan, outcome.problems, result.clients));
+  if (outcome.problems.length > 0) output.note(problemsText(plan, outcome, result.clients));
   else {
     // The old job's tokens are needed to go back to it, so they stay until the operator deletes them.
     const leftovers = [...outcome.leftovers, ...(plan.takeover ? await manualLeftovers(connections, plan.survey) : [])];

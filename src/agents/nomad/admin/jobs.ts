@@ -33,6 +33,11 @@ export function jobFileCalls(send: SendNomadCall) {
       const body = { Job: await parse(file), Submission, EnforceIndex: true, JobModifyIndex: expectedIndex };
       await send(jobWrite("register", "/v1/jobs", body), () => {});
     },
+    /** Registers an earlier version again. Rejects unless the job is still at the version `from`. */
+    revert: (jobId: string, { from, to }: Readonly<Record<"from" | "to", number>>): Promise<void> => {
+      const body = { JobID: jobId, JobVersion: to, EnforcePriorVersion: from };
+      return send(jobWrite("revert", `${jobPath(jobId)}/revert`, body), () => {});
+    },
     submittedJob: (jobId: string) =>
       undefinedOnError("not-found", send(jobRead("job", jobPath(jobId)), submittedJob.read)),
     /** Returns whether the job's latest deployment has failed, whichever version it was for. */

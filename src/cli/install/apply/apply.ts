@@ -5,7 +5,7 @@
 import { deleteSkippedNodes, storeSkippedNodes } from "../../../features/watchdog/skipped-nodes.js";
 import { systemClock } from "../../../runtime/clock.js";
 import type { Connections } from "../connections.js";
-import { CONTROLLER_JOB, TOKEN_ROLES } from "../names.js";
+import { CONTROLLER_JOB, SIDECAR_JOB, TOKEN_ROLES } from "../names.js";
 import { jobFilesOf } from "../plan/job-files.js";
 import type { Plan } from "../plan/plan.js";
 import type { Upload } from "../program.js";
@@ -14,7 +14,7 @@ import { endPlacement, type Leftover } from "../remove/end-placement.js";
 import { purgeJob } from "../remove/purge-job.js";
 import { grantAccess, revokeAccess } from "./access.js";
 import { problemsOf } from "./problems.js";
-import { Rollout, type RolloutDeps } from "./rollout.js";
+import { mustRevert, Rollout, type RolloutDeps } from "./rollout.js";
 import { storeSecrets } from "./secrets.js";
 import { Supply } from "./supply.js";
 
@@ -67,7 +67,9 @@ export async function applyPlan(connections: Connections, plan: Plan, { uploads,
   const supply = new Supply(nomad, plan, uploads, (client, sizeBytes) =>
     onStep(`Uploading ${Math.round(sizeBytes / 1e6)} MB to ${client}`),
   );
-  const rollout = new Rollout({ connections, plan, supply, clock: systemClock, ...options });
+  const onProblem = (client: string, problem: string) =>
+    onStep(`The sidecar on ${client} is not healthy yet: ${problem}`);
+  const rollout = new Rollout({ connections, plan, supply, clock: systemClock, onProblem, ...options });
   await rollout.prepareClients();
   // In a takeover, the controllers must be waiting for the lock when the placers stop.
   for (const role of TOKEN_ROLES.toReversed()) {
@@ -77,13 +79,24 @@ export async function applyPlan(connections: Connections, plan: Plan, { uploads,
     await nomad.submit(file, jobIndexes[role]);
   }
   await tellStatusLine(connections, plan);
-  const outcome = await problemsOf({ connections, plan, supply }, await rollout.follow());
+  const result = await rollout.follow();
+  const outcome = await problemsOf({ connections, plan, supply }, result);
+  const isReverted = mustRevert(plan, result) && (await revertSidecars(connections, plan));
   // If a later run has begun meanwhile, it may need the items and tokens that this plan does not.
   if (outcome.problems.length === 0 && (await readRecord(nomad))?.index === index) {
     await storeSecrets(nomad, plan, tokens);
     await revokeAccess(connections, installId, plan);
   }
-  return { ...outcome, leftovers };
+  return { ...outcome, leftovers, isReverted };
+}
+
+/** Takes back the job version of this run. Returns false if this run has submitted none, or if another one has followed. */
+async function revertSidecars({ nomad }: Connections, { survey }: Plan): Promise<boolean> {
+  const before = survey.sidecarJob?.version;
+  const now = (await nomad.submittedJob(SIDECAR_JOB))?.version;
+  if (before === undefined || now !== before + 1) return false;
+  await nomad.revert(SIDECAR_JOB, { from: now, to: before });
+  return true;
 }
 
 /** The status line names a node that appears later without a sidecar, if it needs another run. */

@@ -1,13 +1,12 @@
-/** Finds out why a rollout did not finish, from the tasks' events and logs. */
-import { AgentError } from "../../../agents/agent-error.js";
+/** Says for each client and controller why a rollout did not finish there. */
 import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
 import { listText } from "../../../beacon/text/figure-text.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
 import type { Plan } from "../plan/plan.js";
 import type { ClientProgress, RolloutResult } from "./rollout.js";
-import { taskProblem } from "./stages.js";
 import type { Supply } from "./supply.js";
+import { readTaskProblem } from "./task-problem.js";
 
 export interface Problem {
   /** This is a client's name, or a group of the controller job. */
@@ -20,8 +19,6 @@ interface Context {
   plan: Plan;
   supply: Supply;
 }
-
-const LOG_TAIL_BYTES = 16_384;
 
 /** A client that has been drained or has gone down meanwhile has no problem, and is returned as left out. */
 export async function problemsOf(context: Context, { clients, missingTasks }: RolloutResult) {
@@ -77,7 +74,7 @@ async function taskReason(
   allocation: TaskAllocation,
   what = "The task is not healthy",
 ) {
-  const problem = taskProblem(allocation, await readLog(connections, allocation));
+  const problem = await readTaskProblem(connections.nomad, allocation);
   const log = `\`nomad alloc logs -stderr ${allocation.id.slice(0, 8)}\``;
   if (problem === undefined) {
     if (!supply.hasProgram(allocation.clientId) && supply.problems.has(allocation.clientId))
@@ -93,16 +90,4 @@ async function placementReason({ connections }: Context, jobId: string): Promise
   const exhausted = [...new Set(await connections.nomad.exhaustedResources(jobId))];
   const reason = exhausted.length === 0 ? "" : `, for lack of ${listText(exhausted)}`;
   return `Nomad has not placed the task${reason}. See \`nomad job status ${jobId}\`.`;
-}
-
-/** A task that has never started has no log. */
-async function readLog({ nomad }: Connections, { id, task }: TaskAllocation): Promise<string> {
-  const chunks: Uint8Array[] = [];
-  try {
-    const request = { allocationId: id, task, stream: "stderr", follow: false, lastBytes: LOG_TAIL_BYTES } as const;
-    for await (const chunk of await nomad.logs(request, { signal: AbortSignal.timeout(10_000) })) chunks.push(chunk);
-  } catch (error) {
-    if (!(error instanceof AgentError)) throw error;
-  }
-  return Buffer.concat(chunks).toString();
 }

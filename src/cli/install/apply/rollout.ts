@@ -17,6 +17,7 @@ import type { Plan } from "../plan/plan.js";
 import { type ClientState, isBroken, needsEvaluation, type Stage, stageOf } from "./stages.js";
 import type { Supply } from "./supply.js";
 import { TaskPhases } from "./task-phases.js";
+import { readTaskProblem } from "./task-problem.js";
 
 export interface RolloutDeps {
   connections: Connections;
@@ -28,6 +29,8 @@ export interface RolloutDeps {
   /** The rollout ends if no client has advanced for this long. */
   timeoutMs: number;
   onProgress: (stages: readonly Stage[]) => void;
+  /** The rollout reports a sidecar's problem once, while it still waits for that sidecar. */
+  onProblem: (client: string, problem: string) => void;
 }
 
 export interface ClientProgress {
@@ -54,13 +57,21 @@ const UPLOADS_PER_POLL = 12;
 /** A task that has restarted within this time may crash again. */
 const RECENT_RESTART_MS = 60_000;
 const MAX_CONCURRENT_READS = 8;
+/** This is how often the rollout reads the logs of sidecars that have started and are not healthy. */
+const DIAGNOSIS_INTERVAL_MS = 15_000;
+const MAX_DIAGNOSED_SIDECARS = 3;
+/** A failing task also causes events of new types, which are no progress. */
+const ADVANCING_EVENTS = new Set(["Received", "Task Setup", "Downloading Artifacts", "Started"]);
 
 export class Rollout {
   readonly #phases: TaskPhases;
   /** Each step counts once for each client or controller, so a crash loop is no progress. */
   readonly #stepsSeen = new Set<string>();
   readonly #ranked = new Map<string, ClientState["ranks"]>();
+  /** The map counts the diagnoses that have found a problem on each client. */
+  readonly #problemCounts = new Map<string, number>();
   #evaluatedAtMs = 0;
+  #diagnosedAtMs = 0;
 
   constructor(private readonly deps: RolloutDeps) {
     this.#phases = new TaskPhases(deps.connections.nomad);
@@ -110,12 +121,32 @@ export class Rollout {
         const stages = result.clients.map(({ stage }) => stage);
         onProgress(stages);
         if (stages.every((stage) => stage === "done") && result.missingTasks.length === 0) return result;
+        const hasLastingProblem = await this.#diagnose(result.clients);
+        // A minute after a sidecar has failed, the write of its client's rank would carry the update to the next client.
+        if (hasLastingProblem && mustRevert(plan, result)) return result;
         const progress = this.#stepsSeen.size;
         if (progress > best.progress) best = { progress, atMs: clock.monoMs() };
         else if (stalledMs > patienceMs(result, timeoutMs)) return result;
       }
       await clock.sleep(Math.max(POLL_INTERVAL_MS, POLL_INTERVAL_PER_CLIENT_MS * plan.clients.wanted.length));
     }
+  }
+
+  /** Returns true if a sidecar has had a problem in two diagnoses. */
+  async #diagnose(clients: readonly ClientProgress[]): Promise<boolean> {
+    const { connections, clock, onProblem } = this.deps;
+    if (clock.monoMs() - this.#diagnosedAtMs < DIAGNOSIS_INTERVAL_MS) return false;
+    this.#diagnosedAtMs = clock.monoMs();
+    let isLasting = false;
+    for (const { client, state } of clients.filter(isFailingToStart).slice(0, MAX_DIAGNOSED_SIDECARS)) {
+      const problem = state.allocation && (await readTaskProblem(connections.nomad, state.allocation));
+      if (problem === undefined) continue;
+      const count = (this.#problemCounts.get(client.id) ?? 0) + 1;
+      this.#problemCounts.set(client.id, count);
+      if (count === 2) onProblem(client.name, problem);
+      isLasting ||= count >= 2;
+    }
+    return isLasting;
   }
 
   async #jobVersions() {
@@ -168,8 +199,9 @@ export class Rollout {
     for (const allocation of allocations) {
       // Nomad moves a failing controller from client to client, which is no progress.
       const owner = allocation.group === "sidecar" ? allocation.clientId : allocation.name;
-      const steps = [this.#phases.of(allocation), ...allocation.events.map(({ type }) => type)];
-      for (const step of steps) this.#stepsSeen.add(`${owner} ${step}`);
+      const events = allocation.events.map(({ type }) => type).filter((type) => ADVANCING_EVENTS.has(type));
+      for (const step of [this.#phases.of(allocation) ?? "Received", ...events])
+        this.#stepsSeen.add(`${owner} ${step}`);
     }
   }
 
@@ -228,6 +260,16 @@ export class Rollout {
       return ofGroup.filter(isUp).length >= count ? [] : { group, allocation: ofGroup.findLast((one) => !isUp(one)) };
     });
   }
+}
+
+function isFailingToStart({ state: { phase, allocation } }: ClientProgress): boolean {
+  return phase === "starting" || (allocation?.hasEnded === true && allocation.isWanted);
+}
+
+/** While Nomad keeps a failed deployment, it stops no bad update. The command then has to spare the remaining clients. */
+export function mustRevert({ survey }: Plan, { clients }: RolloutResult): boolean {
+  const canSpread = survey.hasFailedDeployment && clients.some(({ state }) => state.runsEarlierVersion);
+  return canSpread && clients.some(isFailingToStart);
 }
 
 /** A client that is only slow gets the whole timeout, even beside a broken one. */

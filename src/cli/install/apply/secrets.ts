@@ -15,7 +15,11 @@ export async function storeSecrets(nomad: NomadAdmin, { tasks }: Plan, tokens: T
     const contents = new Map([...tasks[role].files, ...tokens[role]]);
     await updateVariable(nomad, path, (stored) => {
       const items = new Map([...stored].filter(([item]) => inUse.get(path)?.has(item)));
-      for (const [name, item] of Object.entries(tasks[role].items)) items.set(item, contents.get(name) ?? "");
+      for (const [name, item] of Object.entries(tasks[role].items)) {
+        const content = contents.get(name);
+        if (content === undefined) throw new Error(`The plan has no content for the ${role}s' ${name}.`);
+        items.set(item, content);
+      }
       return items;
     });
     // The command of 0.8 takes the files from its own variable, so that variable must not keep outdated ones.

@@ -1,6 +1,5 @@
-/** Names the stages through which an install takes each client, and says why a client stays at one. Pure. */
+/** Names the stages through which an install takes each client. Pure. */
 import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
-import * as json from "../../../beacon/json/json-fields.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { RANK, type Rank } from "../../../features/steering/ranks/rank.js";
 import type { TaskPhase } from "./task-phases.js";
@@ -53,50 +52,3 @@ export function isBroken({ allocation, view }: Pick<ClientState, "allocation" | 
     view?.trust === "unlisted"
   );
 }
-
-/** These events only say that a task has ended or waits, and not why. */
-const ROUTINE_EVENTS =
-  /^(Received|Task Setup|Started|Restarting|Not Restarting|Terminated|Killing|Killed|Alloc Unhealthy|Downloading Artifacts|Waiting for shutdown delay)$/;
-
-/** A task cannot become healthy without these dependencies. Others, such as a webhook, do not hold it up. */
-const REQUIRED_DEPENDENCIES = /^(consul|consul leader|joining the cluster|publishing (?!event).*|controller's agents)$/;
-const SHELL_ERROR = /not found|No such file|No space left|denied|error while loading|FAILED|^gzip:/;
-
-/** Returns why the task does not run properly, from its log or from an event of Nomad. */
-export function taskProblem({ events }: TaskAllocation, log: string): string | undefined {
-  // An event from before the task's start, such as a wait for a template, has not prevented that start.
-  const sinceStart = events.slice(events.findLastIndex(({ type }) => type === "Started") + 1);
-  const event =
-    events.findLast(({ message }) => message.includes("OOM")) ??
-    sinceStart.findLast(({ type, message }) => !ROUTINE_EVENTS.test(type) || message.startsWith("Template failed"));
-  const hasExited = events.some(({ type, message }) => type === "Terminated" && !message.includes("OOM"));
-  return causeInLog(log, hasExited) ?? (event && `${event.type}: ${event.message}`);
-}
-
-/** A cause is a required dependency that has not recovered, or the last error of a task that has exited. */
-function causeInLog(log: string, hasExited: boolean): string | undefined {
-  const outages = new Map<string, string>();
-  let lastError: string | undefined;
-  for (const line of log.split("\n")) {
-    const entry = json.parse(line, logEntry);
-    if (entry === undefined) {
-      // The first line of a log's tail can be a part of a JSON line.
-      if (SHELL_ERROR.test(line) && !line.includes('"')) lastError = line;
-      continue;
-    }
-    const { level, msg, dependency, reason = entry.error } = entry;
-    if (dependency === undefined) {
-      if (level === "error") lastError = reason === undefined ? msg : `${msg}: ${reason}`;
-    } else if (level === "info") outages.delete(dependency);
-    else if (REQUIRED_DEPENDENCIES.test(dependency)) outages.set(dependency, reason ?? msg);
-  }
-  return (hasExited ? lastError : undefined) ?? [...outages.values()][0];
-}
-
-const logEntry = json.object({
-  dependency: json.lenient(json.string),
-  level: json.string,
-  msg: json.string,
-  reason: json.lenient(json.string),
-  error: json.at("err", json.lenient(json.property("message", json.string))),
-});

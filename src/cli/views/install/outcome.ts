@@ -9,6 +9,7 @@ import { FIRST_RELEASE, RECORD_VARIABLE } from "../../install/record.js";
 import type { Leftover } from "../../install/remove/end-placement.js";
 import type { Removal } from "../../install/remove/uninstall.js";
 import { joinLines } from "../../terminal/printable.js";
+import { changeLines } from "./changes.js";
 import { byReason, someNames } from "./names.js";
 import { sectionsText } from "./sections.js";
 
@@ -31,17 +32,24 @@ export function progressText(stages: readonly Stage[]): string {
 }
 
 /** `ready` names the clients that run the new job version, and are trusted and ranked. */
-export function problemsText(plan: Plan, problems: readonly Problem[], ready: readonly string[]): string {
+export function problemsText(
+  plan: Plan,
+  { problems, isReverted }: { problems: readonly Problem[]; isReverted: boolean },
+  ready: readonly string[],
+): string {
   const isUpdate = plan.survey.sidecarJob !== undefined;
-  const keepsSpreading = isUpdate && !plan.stopsBadUpdates;
+  const keepsSpreading = isUpdate && !plan.stopsBadUpdates && !isReverted;
   return joinLines(
     "The install is not complete.",
     ready.length === 0 ? [] : `${someNames(ready)}: Ready.`,
     byReason(problems).map(([reason, names]) => `${names}: ${reason}`),
     "",
     keepsSpreading ? "Nomad does not stop this update, so the update can reach every client." : [],
-    "The jobs stay registered and keep trying. Fix the cause, and run `hypercore install` again.",
-    isUpdate ? wayBackText(plan) : [],
+    isReverted
+      ? `The command has reverted the job ${SIDECAR_JOB}, because Nomad would not have stopped this update. The new values stay stored.`
+      : "The jobs stay registered and keep trying.",
+    "Fix the cause, and run `hypercore install` again.",
+    isUpdate ? [wayBackText(plan), ...changeLines(plan).map((line) => `  ${line}`)] : [],
     "To remove the jobs, run `hypercore uninstall`.",
   );
 }

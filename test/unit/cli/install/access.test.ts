@@ -63,7 +63,7 @@ describe("storeSecrets", () => {
       jobOfAllocation: async (id: string) => ({ groups: [{ tasks: [{ templates: [templates[Number(id)]] }] }] }),
     } as unknown as NomadAdmin;
     const plan = planned(
-      { variables, consulHasAcls: false },
+      { variables, consulHasAcls: false, nomadHasAcls: false },
       { set: { "consul-http-addr": "https://127.0.0.1:8501" }, consulCa: "CA 4" },
     );
     await storeSecrets(nomad, plan, plan.survey.tokens);

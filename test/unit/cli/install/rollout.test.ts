@@ -3,7 +3,7 @@ import type { NomadAdmin } from "../../../../src/agents/nomad/admin/connect.js";
 import type { TaskCommand } from "../../../../src/agents/nomad/admin/exec.js";
 import { NomadError } from "../../../../src/agents/nomad/call.js";
 import { problemsOf } from "../../../../src/cli/install/apply/problems.js";
-import { Rollout } from "../../../../src/cli/install/apply/rollout.js";
+import { mustRevert, Rollout } from "../../../../src/cli/install/apply/rollout.js";
 import { Supply } from "../../../../src/cli/install/apply/supply.js";
 import type { Connections } from "../../../../src/cli/install/connections.js";
 import { SIDECAR_JOB, UPLOAD_VARIABLE } from "../../../../src/cli/install/names.js";
@@ -22,9 +22,13 @@ interface Host {
   trust?: "pinned" | "unlisted";
   /** The leader reports that allocations fail to start on this client. */
   isMarked?: boolean;
+  /** The sidecar runs, logs this error of Consul, and never becomes healthy. */
+  consulError?: string;
+  /** The update has not reached this client. */
+  isOutdated?: boolean;
 }
 
-async function rollOut(hosts: Record<string, Host>) {
+async function rollOut(hosts: Record<string, Host>, { hasFailedDeployment = false } = {}) {
   const clock = skippingClock();
   const names = Object.keys(hosts);
   const nameIn = (id: string) => id.split("-").at(-1) ?? "";
@@ -37,19 +41,28 @@ async function rollOut(hosts: Record<string, Host>) {
   const variables = new Map<string, ReadonlyMap<string, string>>();
   const nomad = {
     ...variableCalls(variables),
-    volumes: { named: async () => names.map((name) => ({ clientId: `id-of-${name}`, state: "ready" })) },
-    submittedJob: async () => ({ version: 0 }),
+    volumes: {
+      evaluateJob: async () => {},
+      named: async () => names.map((name) => ({ clientId: `id-of-${name}`, state: "ready" })),
+    },
+    submittedJob: async () => ({ version: 1 }),
     taskAllocations: async (jobId: string) =>
       (jobId === SIDECAR_JOB ? names : []).map((name) =>
-        allocation(name, hostOf(name).crashes ? { events: restarts(), restartedAtMs: clock.ms } : {}),
+        allocation(name, {
+          jobVersion: hostOf(name).isOutdated ? 0 : 1,
+          ...(hostOf(name).crashes && { events: restarts(), restartedAtMs: clock.ms }),
+        }),
       ),
     localFiles: async ({ id }: { id: string }) => [
       stepOf(id) < 0 ? "waiting" : (["program.tar", "unpacked"][stepOf(id)] ?? "amd64"),
     ],
-    passesChecks: async (id: string) => stepOf(id) >= 3 && !hostOf(id).crashes,
+    passesChecks: async (id: string) => stepOf(id) >= 3 && !hostOf(id).crashes && !hostOf(id).consulError,
     clientDetails: async (id: string) =>
       client(nameIn(id), { meta: new Map([["unique.ibrl.rank.cost-optimized", String(hostOf(id).rank)]]) }),
-    logs: async () => [],
+    logs: async ({ allocationId }: { allocationId: string }) => {
+      const msg = hostOf(allocationId).consulError;
+      return msg ? [Buffer.from(JSON.stringify({ level: "warn", dependency: "consul", msg }))] : [];
+    },
     execInTask: async ({ allocationId, input }: TaskCommand) => {
       const name = nameIn(allocationId);
       entered.add(name);
@@ -71,7 +84,7 @@ async function rollOut(hosts: Record<string, Host>) {
     datacenter: "lis",
   } as unknown as Connections;
   const plan = {
-    ...planned(installed({ clients: names.map((name) => client(name)) })),
+    ...planned(installed({ clients: names.map((name) => client(name)), hasFailedDeployment })),
     controllers: 0,
     volumeTask: "none" as const,
   };
@@ -84,6 +97,7 @@ async function rollOut(hosts: Record<string, Host>) {
   const views = names.map((node, index) =>
     linkedView(index + 1, [], { node, nomadNodeId: node }, { trust: hostOf(node).trust ?? "pinned" }),
   );
+  const reported: { text: string; atMs: number }[] = [];
   const rollout = new Rollout({
     connections,
     plan,
@@ -92,10 +106,14 @@ async function rollOut(hosts: Record<string, Host>) {
     timeoutMs: TIMEOUT_MS,
     readNodes: async () => views,
     onProgress: () => {},
+    onProblem: (name, problem) => reported.push({ text: `${name}: ${problem}`, atMs: clock.ms }),
   });
   await rollout.prepareClients();
-  const { problems } = await problemsOf({ connections, plan, supply }, await rollout.follow());
+  const result = await rollout.follow();
+  const { problems } = await problemsOf({ connections, plan, supply }, result);
   return {
+    reported,
+    reverts: mustRevert(plan, result),
     problems: problems.map(({ name, reason }) => `${name}: ${reason}`).join("\n"),
     entered: [...entered],
     elapsedMs: clock.ms,
@@ -125,6 +143,26 @@ describe("Rollout", () => {
     },
   ])("$title", async ({ hosts, problems }) => {
     expect((await rollOut(hosts)).problems).toMatch(problems);
+  });
+
+  const BAD_UPDATE = { a: { consulError: "unknown authority" }, b: { isOutdated: true } };
+
+  test("reports a sidecar's error once, long before the timeout", async () => {
+    const { reported, elapsedMs, reverts } = await rollOut(BAD_UPDATE);
+    expect({ reported, reverts }).toMatchObject({ reported: [{ text: "a: unknown authority" }], reverts: false });
+    expect(reported[0]?.atMs).toBeLessThan(45_000);
+    expect(elapsedMs).toBeGreaterThan(TIMEOUT_MS);
+  });
+
+  test("after a failed deployment, ends a bad update before a new rank can spread it", async () => {
+    const { elapsedMs, reverts } = await rollOut(BAD_UPDATE, { hasFailedDeployment: true });
+    expect({ reverts }).toEqual({ reverts: true });
+    expect(elapsedMs).toBeLessThan(45_000);
+  });
+
+  test("after a failed deployment, still waits for a slow sidecar", async () => {
+    const hosts = { a: { stepMs: 100_000 }, b: { isOutdated: true } };
+    expect(await rollOut(hosts, { hasFailedDeployment: true })).toMatchObject({ reported: [], reverts: false });
   });
 
   test("does not count a crash loop as progress", async () => {

@@ -1,5 +1,6 @@
 import type { TaskAllocation } from "../../../../src/agents/nomad/admin/jobs.js";
-import { type ClientState, needsEvaluation, stageOf, taskProblem } from "../../../../src/cli/install/apply/stages.js";
+import { type ClientState, needsEvaluation, stageOf } from "../../../../src/cli/install/apply/stages.js";
+import { taskProblem } from "../../../../src/cli/install/apply/task-problem.js";
 
 const withEvents = (...events: [type: string, message: string][]) =>
   ({ events: events.map(([type, message]) => ({ type, message })) }) as unknown as TaskAllocation;
