@@ -36,6 +36,7 @@ export function client(name: string, more: Partial<ClientDetails> = {}): ClientD
     consulNode: name,
     consulDatacenter: "lis",
     hasVolumePlugin: true,
+    hasCgroupV1: false,
     zone: undefined,
     ...more,
   };

@@ -1,6 +1,6 @@
 /** Changes an install of release 0.8 on Nomad 1.11.3 with ACLs and Consul's mTLS. The tests continue from one another. */
 import { join } from "node:path";
-import { SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS, fromInstallPage, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
@@ -41,9 +41,9 @@ async function failWithWrongCa(command: string): Promise<string> {
   expect({ code, stderr }).toMatchObject({ code: 1 });
   const untouched = (await lab.sidecarIds()).filter((id) => running.includes(id));
   expect(untouched).toHaveLength(1);
-  expect(await lab.run(`nomad alloc exec ${untouched[0]} /usr/bin/cat /secrets/consul_ca`)).toContain(
-    await lab.run("cat old-ca.pem"),
-  );
+  expect(
+    await lab.run(`cat ${lab.cluster.folder}/*/nomad/data/alloc/${untouched[0]}/sidecar/secrets/consul_ca`),
+  ).toContain(await lab.run("cat old-ca.pem"));
   return stdout + stderr;
 }
 
@@ -63,6 +63,17 @@ step("the manual's file with both CAs completes the update, with the same keys, 
 step("a rotation of Nomad's keyring restarts nothing", async () => {
   await lab.run("nomad operator root keyring rotate -full -now; sleep 5");
   expect(await lab.install()).not.toMatch(/Uploading|Submitting/);
+});
+
+step("a run after a restart of Nomad's agent leaves the sidecars alive", async () => {
+  const agent = lab.node(1).nomad!;
+  // Only the agent ends. Its tasks keep running, as they do under systemd.
+  process.kill(agent.pid!, "SIGKILL");
+  await eventually(() => agent.start());
+  await agent.waitReady();
+  const running = await lab.sidecarIds();
+  await lab.install();
+  for (const id of running) expect(await lab.run(`nomad alloc status ${id}`)).not.toContain("Terminated");
 });
 
 step("a plan that another run has overtaken changes nothing", async () => {

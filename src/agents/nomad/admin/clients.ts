@@ -20,6 +20,7 @@ export interface ClientDetails {
   consulDatacenter: string | undefined;
   hasExecDriver: boolean;
   hasVolumePlugin: boolean;
+  hasCgroupV1: boolean;
   /** The kind of each host volume, by the volume's name. */
   volumes: ReadonlyMap<string, "static" | "dynamic">;
   reservedPorts: readonly { first: number; last: number }[];
@@ -77,6 +78,7 @@ function decodeClient(value: unknown, index?: string): ClientDetails {
     consulNode: attributes.get("unique.consul.name"),
     consulDatacenter: attributes.get("consul.datacenter"),
     hasVolumePlugin: attributes.has("plugins.host_volume.mkdir.version"),
+    hasCgroupV1: attributes.get("os.cgroups.version") === "1",
     zone: decodeNode(value, index).zone,
   };
 }

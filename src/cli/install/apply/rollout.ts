@@ -90,16 +90,19 @@ export class Rollout {
     await supply.announce();
   }
 
-  /** All uploads together can take an hour, so each round looks at its tasks again. */
+  /**
+   * All uploads together can take an hour, so each round looks at its tasks again. With cgroup v1, `alloc exec` kills a
+   * task that has outlived a restart of Nomad's agent. Such a client gets its upload when its new task waits for it.
+   */
   async #uploadToHealthySidecars(): Promise<void> {
-    const { connections, supply, clock } = this.deps;
-    const tried = new Set<string>();
+    const { connections, plan, supply, clock } = this.deps;
+    const pending = new Set(plan.clients.capable.filter(({ hasCgroupV1 }) => !hasCgroupV1).map(({ id }) => id));
     for (;;) {
       const round = (await connections.nomad.taskAllocations(SIDECAR_JOB))
-        .filter(({ clientId, isTaskRunning }) => isTaskRunning && !tried.has(clientId) && !supply.hasProgram(clientId))
+        .filter(({ clientId, isTaskRunning }) => isTaskRunning && pending.has(clientId))
         .slice(0, UPLOADS_PER_POLL);
       if (round.length === 0) return;
-      for (const { clientId } of round) tried.add(clientId);
+      for (const { clientId } of round) pending.delete(clientId);
       const steady = round.filter(({ restartedAtMs = -Infinity }) => clock.nowMs() - restartedAtMs > RECENT_RESTART_MS);
       await this.#phases.read(steady);
       await supply.upload(steady.filter((allocation) => this.#phases.of(allocation) === "healthy"));

@@ -17,11 +17,13 @@ const NO_VOLUME = 3;
 const HAS_PROGRAM = `[ -d /program ] || exit ${NO_VOLUME}; [ -e "/program/$0" ]`;
 /**
  * $0 is the program's checksum, and $1 that of the compressed bytes. The program that the task runs stays until the next
- * upload, so that Nomad can revert an update.
+ * upload, so that Nomad can revert an update. If the task still waits for its program, the newest program stays.
  */
 const STORE_PROGRAM = `set -e
-eval "running=\\$SHA256_$ARCH"
-for file in /program/*; do [ "$file" = "/program/$running" ] || rm -f "$file"; done
+eval "kept=/program/\\$SHA256_$ARCH"
+rm -f /program/*.part
+[ -e "$kept" ] || for file in /program/*; do [ "$kept" -nt "$file" ] || kept=$file; done
+for file in /program/*; do [ "$file" = "$kept" ] || rm -f "$file"; done
 cat > "/program/$0.part"
 [ "$(sha256sum < "/program/$0.part")" = "$1  -" ] || { echo "the upload is damaged" >&2; exit 1; }
 mv "/program/$0.part" "/program/$0"`;

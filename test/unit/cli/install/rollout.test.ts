@@ -18,6 +18,7 @@ interface Host {
   hasProgram?: boolean;
   crashes?: boolean;
   refusesExec?: boolean;
+  hasCgroupV1?: boolean;
   rank?: number;
   trust?: "pinned" | "unlisted";
   /** The leader reports that allocations fail to start on this client. */
@@ -33,7 +34,7 @@ async function rollOut(hosts: Record<string, Host>, { hasFailedDeployment = fals
   const names = Object.keys(hosts);
   const nameIn = (id: string) => id.split("-").at(-1) ?? "";
   const hostOf = (id: string) => ({ stepMs: 2_000, rank: 1, ...hosts[nameIn(id)] });
-  const suppliedAtMs = new Map(names.filter((name) => hostOf(name).hasProgram).map((name) => [name, 0]));
+  const suppliedAtMs = new Map(names.filter((name) => hostOf(name).hasProgram).map((name) => [name, -60_000]));
   const stepOf = (id: string) =>
     Math.floor((clock.ms - (suppliedAtMs.get(nameIn(id)) ?? Infinity)) / hostOf(id).stepMs);
   const restarts = () => Array.from({ length: clock.ms / 5_000 }, () => ({ type: "Restarting", message: "" }));
@@ -84,7 +85,12 @@ async function rollOut(hosts: Record<string, Host>, { hasFailedDeployment = fals
     datacenter: "lis",
   } as unknown as Connections;
   const plan = {
-    ...planned(installed({ clients: names.map((name) => client(name)), hasFailedDeployment })),
+    ...planned(
+      installed({
+        clients: names.map((name) => client(name, { hasCgroupV1: hostOf(name).hasCgroupV1 === true })),
+        hasFailedDeployment,
+      }),
+    ),
     controllers: 0,
     volumeTask: "none" as const,
   };
@@ -173,6 +179,11 @@ describe("Rollout", () => {
 describe("Supply", () => {
   test("does not enter a task that is crashing", async () => {
     expect((await rollOut({ a: { hasProgram: true, crashes: true }, b: {} })).entered).toEqual(["b"]);
+  });
+
+  test("with cgroup v1, enters only a task that waits for the program", async () => {
+    const hosts = { a: { hasProgram: true, hasCgroupV1: true }, b: { hasProgram: true }, c: { hasCgroupV1: true } };
+    expect(await rollOut(hosts)).toMatchObject({ entered: ["b", "c"], problems: "" });
   });
 
   test("lets the controllers wait if no upload succeeds", async () => {
