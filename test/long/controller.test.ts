@@ -30,7 +30,7 @@ import { securedBy } from "../harness/consul-security.js";
 import { testUnless } from "../harness/needs.js";
 import { metric } from "../harness/observe.js";
 import { waitForRanks } from "../harness/ranked-jobs.js";
-import { builtRelease, RELEASE_0_7, whyNoRelease } from "../harness/released.js";
+import { builtRelease, RELEASE_0_7, RELEASE_0_8, whyNoRelease } from "../harness/released.js";
 import { environmentWithRules, refusals } from "../harness/secured.js";
 
 const step = (title: string, run: () => Promise<void>) => testUnless(whyNoRelease(RELEASE_0_7))(title, run, 600_000);
@@ -235,6 +235,23 @@ describe("hypercore controller", () => {
       expect(await statusText()).not.toContain(NO_LEADER);
     },
   );
+
+  step("confirms a pause, of which a leader of release 0.8 knows nothing", async () => {
+    const operator = await environmentWithRules(cluster, "on-call", policyOf("reader") + policyOf("operator"));
+    const warning = /no placement leader has confirmed/;
+    await restartSidecar(1, ["--beacon-price=0.09", ...PLACER_FLAGS], await builtRelease(folder, RELEASE_0_8));
+    await Promise.all(controllers.map((one) => one.stop()));
+    await waitForHolder("node-2");
+    expect(await runCli(["cluster", "pause", "--for=20m"], operator)).toMatchObject({
+      code: 1,
+      stderr: expect.stringMatching(warning),
+    });
+    await eventually(async () => expect(await statusText()).toMatch(warning), PATIENTLY);
+    await Promise.all(controllers.map((one) => one.restart()));
+    await restartSidecar(1, ["--beacon-price=0.09"]);
+    await eventually(async () => expect(await statusText()).toContain("Moves are paused until"), PATIENTLY);
+    expect(await runCli(["cluster", "resume"], operator)).toMatchObject({ code: 0 });
+  });
 
   step("has inherited the old placer's workload, which no hand-over has moved or restarted", async () => {
     const [leader] = await controllersByRole();
