@@ -51,6 +51,8 @@ const ADAPTATIONS = [
   { example: /--kind loss(?!.*--up-to)/g, actual: "$& --up-to 30%" },
   // The lab has its own ACL policies of these names.
   { example: /-name ibrl-/g, actual: "-name example-" },
+  // An earlier page has turned on TLS for the HTTP port.
+  { example: /tls-ports=grpc/g, actual: "tls-ports=both" },
   { example: /dc1,dc2/g, actual: "dc1" },
   { example: /\b(old|new)-ca\.pem/g, actual: "ca.pem" },
   { example: /\bops(?=(-key)?\.pem)/g, actual: "node-1" },
