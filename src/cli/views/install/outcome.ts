@@ -38,6 +38,7 @@ export function problemsText(
   ready: readonly string[],
 ): string {
   const isUpdate = plan.survey.sidecarJob !== undefined;
+  const changes = changeLines(plan).map((line) => `  ${line}`);
   const keepsSpreading = isUpdate && !plan.stopsBadUpdates && !isReverted;
   return joinLines(
     "The install is not complete.",
@@ -49,8 +50,9 @@ export function problemsText(
       ? `The command has reverted the job ${SIDECAR_JOB}, because Nomad would not have stopped this update. The new values stay stored.`
       : "The jobs stay registered and keep trying.",
     "Fix the cause, and run `hypercore install` again.",
-    isUpdate ? [wayBackText(plan), ...changeLines(plan).map((line) => `  ${line}`)] : [],
+    isUpdate ? wayBackText(plan) : [],
     "To remove the jobs, run `hypercore uninstall`.",
+    changes.length === 0 ? [] : ["", "The plan of this run had these changes:", ...changes],
   );
 }
 
