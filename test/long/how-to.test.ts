@@ -59,6 +59,12 @@ const ADAPTATIONS = [
   { example: /(?<!\$)\b(KEY|WORKLOAD)\b(?!=)/g, actual: "$$$1" },
   { example: /nginx:1\.27/g, actual: "'exec:///usr/bin/sleep?arg=86400'" },
   { example: /hypercore (un)?install(?!.*--yes)/g, actual: "$& --yes" },
+  // The uninstall asks the reader to stop the workloads that other pages have spawned.
+  {
+    example: /^hypercore uninstall/gm,
+    actual:
+      "nomad operator api '/v1/jobs?prefix=ibrl-' < /dev/null | jq -r '.[].ID' | xargs -r nomad job stop -yes\n$&",
+  },
   { example: /^hypercore ui.*/gm, actual: "{ timeout --preserve-status -s INT 20 $&\n} | grep http://127.0.0.1" },
   { example: / \|\| mail .*/g, actual: "" },
 ];

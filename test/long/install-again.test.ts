@@ -41,9 +41,9 @@ async function failWithWrongCa(command: string): Promise<string> {
   expect({ code, stderr }).toMatchObject({ code: 1 });
   const untouched = (await lab.sidecarIds()).filter((id) => running.includes(id));
   expect(untouched).toHaveLength(1);
-  expect(
-    await lab.run(`cat ${lab.cluster.folder}/*/nomad/data/alloc/${untouched[0]}/sidecar/secrets/consul_ca`),
-  ).toContain(await lab.run("cat old-ca.pem"));
+  expect(await lab.run(`nomad alloc exec ${untouched[0]} /usr/bin/cat /secrets/consul_ca`)).toContain(
+    await lab.run("cat old-ca.pem"),
+  );
   return stdout + stderr;
 }
 
@@ -63,17 +63,6 @@ step("the manual's file with both CAs completes the update, with the same keys, 
 step("a rotation of Nomad's keyring restarts nothing", async () => {
   await lab.run("nomad operator root keyring rotate -full -now; sleep 5");
   expect(await lab.install()).not.toMatch(/Uploading|Submitting/);
-});
-
-step("a run after a restart of Nomad's agent leaves the sidecars alive", async () => {
-  const agent = lab.node(1).nomad!;
-  // Only the agent ends. Its tasks keep running, as they do under systemd.
-  process.kill(agent.pid!, "SIGKILL");
-  await eventually(() => agent.start());
-  await agent.waitReady();
-  const running = await lab.sidecarIds();
-  await lab.install();
-  for (const id of running) expect(await lab.run(`nomad alloc status ${id}`)).not.toContain("Terminated");
 });
 
 step("a plan that another run has overtaken changes nothing", async () => {
@@ -103,6 +92,17 @@ step("after a failed deployment, the command itself stops a bad update", async (
   expect(await lab.keysWith("exec", 2)).toEqual(keys);
   expect((await lab.sidecarIds()).filter((id) => running.includes(id))).toHaveLength(1);
   expect(await lab.install("--client-consul-addr ''")).toContain("IBRL runs on 2 clients");
+});
+
+step("a run after a restart of Nomad's agent leaves the sidecars alive", async () => {
+  const agent = lab.node(1).nomad!;
+  // Only the agent ends. Its tasks keep running, as they do under systemd.
+  process.kill(agent.pid!, "SIGKILL");
+  await eventually(() => agent.start());
+  await agent.waitReady();
+  const running = await lab.sidecarIds();
+  await lab.install();
+  for (const id of running) expect(await lab.run(`nomad alloc status ${id}`)).not.toContain("Terminated");
 });
 
 step("an install in another namespace names the kept volumes, and --purge leaves nothing", async () => {
