@@ -173,7 +173,7 @@ step("every client is replaced unattended, and the job is beside its database ag
   await eventually(async () => expect(await lab.ranks("near-pg")).toMatch(/^.[234]1$/), WAIT);
   await lab.run("nomad job stop -purge api", "nomad job run -detach api.nomad.hcl");
   await lab.expectRunsOn("api", "node-6");
-  await expectPrints(/1 of 1 cop/, "hypercore cluster explain api");
+  await expectPrints(/1 of 1 allocation/, "hypercore cluster explain api");
 });
 
 step("uninstall keeps keys and policies, so that a new install continues with them", async () => {
