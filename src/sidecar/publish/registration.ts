@@ -94,8 +94,8 @@ export class Registration {
     };
     const show = () => this.consul.updateTtl(NETWORK_CHECK_ID, shown, { signal });
     // The agent delays syncing a new output for minutes if the status is unchanged, but a registration syncs it. So the
-    // output is set first.
-    if (isChanged) await undefinedOnError("not-found", show());
+    // output is set first. An agent with a full disk reports an error for both calls, but still publishes the beacon.
+    if (isChanged) await undefinedOnError("server", undefinedOnError("not-found", show()));
     await this.consul.registerService(service, { signal });
     this.#registeredBeacon = service.meta[SIGNED_BEACON_META_KEY];
     await this.consul.passTtl(CHECK_ID, { signal });

@@ -80,4 +80,20 @@ describe("Registration", () => {
     expect([await register(BAD), calls.splice(0)]).toEqual([true, ["warning", "register", "pass", "warning"]]);
     expect(service?.otherChecks?.[0]?.notes).toContain("a loses packets");
   });
+
+  test("still registers if the agent cannot store a changed Network check, as with a full disk", async () => {
+    const registered: ServiceRegistration[] = [];
+    const consul = {
+      registerService: async (service: ServiceRegistration) => void registered.push(service),
+      passTtl: async () => {},
+      updateTtl: async () => {},
+      deregisterService: async () => {},
+      localService: async () => null,
+    };
+    const registration = new Registration(consul, 5_000, () => 0);
+    await registration.register(verifiedBeacon(), GOOD, "192.0.2.1", signal);
+    consul.updateTtl = () => Promise.reject(new ConsulError("server", "agent.check.update", "no space left on device"));
+    await expect(registration.register(verifiedBeacon(), BAD, "192.0.2.1", signal)).rejects.toThrow("no space");
+    expect(registered).toHaveLength(2);
+  });
 });
