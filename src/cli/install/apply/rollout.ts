@@ -141,7 +141,7 @@ export class Rollout {
     if (clock.monoMs() - this.#diagnosedAtMs < DIAGNOSIS_INTERVAL_MS) return false;
     this.#diagnosedAtMs = clock.monoMs();
     let isLasting = false;
-    for (const { client, state } of clients.filter(isFailingToStart).slice(0, MAX_DIAGNOSED_SIDECARS)) {
+    for (const { client, state } of clients.filter(isStartingOrFailed).slice(0, MAX_DIAGNOSED_SIDECARS)) {
       const problem = state.allocation && (await readTaskProblem(connections.nomad, state.allocation));
       if (problem === undefined) continue;
       const count = (this.#problemCounts.get(client.id) ?? 0) + 1;
@@ -265,14 +265,14 @@ export class Rollout {
   }
 }
 
-function isFailingToStart({ state: { phase, allocation } }: ClientProgress): boolean {
+function isStartingOrFailed({ state: { phase, allocation } }: ClientProgress): boolean {
   return phase === "starting" || (allocation?.hasEnded === true && allocation.isWanted);
 }
 
 /** While Nomad keeps a failed deployment, it stops no bad update. The command then has to spare the remaining clients. */
 export function mustRevert({ survey }: Plan, { clients }: RolloutResult): boolean {
   const canSpread = survey.hasFailedDeployment && clients.some(({ state }) => state.runsEarlierVersion);
-  return canSpread && clients.some(isFailingToStart);
+  return canSpread && clients.some(isStartingOrFailed);
 }
 
 /** A client that is only slow gets the whole timeout, even beside a broken one. */
