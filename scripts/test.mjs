@@ -9,7 +9,7 @@ import { isDeepStrictEqual, parseArgs } from "node:util";
 import { createProgress, inBackground } from "../src/dev/progress.js";
 import { check } from "./check.mjs";
 import { capture, JEST_NODE_FLAGS, passThrough, root } from "./children.mjs";
-import { isMainScenario, isUnit, stagesOnAgents } from "./jest/lanes.mjs";
+import { isMainScenario, isSlow, isUnit, stagesOnAgents } from "./jest/lanes.mjs";
 import { startSampling } from "./jest/sampling.mjs";
 import { findAgents } from "./jest/setup-agents.mjs";
 import { failuresOf, Summary } from "./jest/summary.mjs";
@@ -18,10 +18,12 @@ import { setup } from "./setup.mjs";
 const OPTIONS = {
   // Runs all tests, or those of the given paths, on the pinned Consul and Nomad.
   all: { type: "boolean" },
+  // Adds the slow files that a plain `npm test` leaves out.
+  slow: { type: "boolean" },
   // Retries a failed file on agents once, as a run without paths does. A machine that stalls for a few seconds looks
   // like a fault in the cluster.
   again: { type: "boolean" },
-  // Leaves out the main scenarios if `npm test` runs them on the same binaries.
+  // Leaves out the main scenarios if `npm test -- --slow` runs them on the same binaries.
   "after-npm-test": { type: "boolean" },
   // Fails a test that lacks an agent or a package of `npm run test:setup`.
   "no-skips": { type: "boolean" },
@@ -59,7 +61,12 @@ async function runAll(paths) {
   if (!(await summary.timed("packages and compiling", () => setup({ tests: true })))) throw new Error("set-up");
   const isWholeRun = paths.length === 0;
   const isSample = isWholeRun && !options.all;
-  const files = await listTests(paths);
+  const listed = await listTests(paths);
+  const files = isSample && !options.slow ? listed.filter((file) => !isSlow(file)) : listed;
+  if (files.length < listed.length)
+    summary.notes.push(
+      `${listed.length - files.length} slow test files were left out. \`npm test -- --slow\` adds them.`,
+    );
   const wanted = files.filter((file) => (isSample ? isMainScenario(file) : !isUnit(file)));
   const onAgents = wanted.length === 0 ? [] : await summary.timed("Consul and Nomad", () => provideAgents(wanted));
 

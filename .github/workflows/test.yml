@@ -29,7 +29,7 @@ jobs:
           cache: npm
       - run: npm ci
       - run: npm run test:setup
-      - run: npm test -- --no-skips
+      - run: npm test -- --slow --no-skips
 
   full:
     name: All tests on real agents

@@ -5,6 +5,29 @@ import { root } from "../children.mjs";
 
 /** `npm test` runs only these of the tests on real agents, because all of them together take too long. */
 const MAIN_SCENARIOS = ["integration/listing", "integration/reasons", "e2e/cluster-links", "e2e/page"].map(pathOf);
+/** A plain `npm test` leaves out these files, which would double its time. Most are simulations. CI runs them. */
+const SLOW_TESTS = [
+  "integration/reasons",
+  "unit/beacon/diagnosis/gray-faults",
+  "unit/beacon/diagnosis/stories",
+  "unit/beacon/fuzzing",
+  "unit/beacon/proofs/proof-file",
+  "unit/beacon/quality/reputation-bound",
+  "unit/features/incidents/observer",
+  "unit/features/incidents/stories",
+  "unit/features/steering/controller-runs",
+  "unit/features/steering/eligibility/eligibility-keeper",
+  "unit/features/steering/follow/followed-cluster",
+  "unit/features/steering/follow/rank-follower",
+  "unit/features/steering/generated-clusters",
+  "unit/runtime/settings/setting-values",
+  "unit/sidecar/probe/probing",
+  "unit/sidecar/probe/scan/firewalls",
+  "unit/sidecar/probe/scan/scanner",
+  "unit/sidecar/probe/stamp/reflector-flood",
+  "unit/sidecar/publish/cluster-cost",
+  "unit/sidecar/view/own-diagnosis",
+].map(pathOf);
 /**
  * These test files mostly wait for the intervals of sidecars and agents, and need about half the CPU time per second
  * that the others do. Large clusters alternate with small ones.
@@ -89,6 +112,7 @@ export function kindOf(file) {
 }
 
 export const isMainScenario = (file) => MAIN_SCENARIOS.includes(file);
+export const isSlow = (file) => SLOW_TESTS.includes(file);
 export const isUnit = (file) => file.startsWith(join(root, "test/unit/"));
 const isTiming = (file) => TIMING_TESTS.includes(file);
 const isLone = (file) => LONE_TESTS.includes(file) || file.startsWith(join(root, "test/long/"));
