@@ -5,6 +5,7 @@ import { readCluster } from "../sources/consul-reader.js";
 import { stdoutTableOptions } from "../terminal/columns.js";
 import { confirm, requireAnswerForJson } from "../terminal/confirm.js";
 import { pluralize } from "../terminal/format-values.js";
+import { printable } from "../terminal/printable.js";
 import { listingText } from "../views/install/listing.js";
 import { leftoversText, problemsText, progressText } from "../views/install/outcome.js";
 import { planText } from "../views/install/plan.js";
@@ -124,7 +125,9 @@ async function carryOut(
     last = now;
     output.note(now.text);
   };
-  const outcome = await applyPlan(connections, plan, { ...options, onProgress, onStep: output.note });
+  // A step can quote a task's log.
+  const onStep = (text: string) => output.note(printable(text));
+  const outcome = await applyPlan(connections, plan, { ...options, onProgress, onStep });
   const result = resultOf(plan, outcome, false);
   for (const { name, reason } of outcome.leftOut) output.log(`${name} ${reason}, and was left out.`);
   if (outcome.problems.length > 0) output.note(problemsText(plan, outcome, result.clients));

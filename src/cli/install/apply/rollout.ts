@@ -17,7 +17,7 @@ import type { Plan } from "../plan/plan.js";
 import { type ClientState, isBroken, needsEvaluation, type Stage, stageOf } from "./stages.js";
 import type { Supply } from "./supply.js";
 import { TaskPhases } from "./task-phases.js";
-import { readTaskProblem } from "./task-problem.js";
+import { readTaskProblem, STARTUP_EVENTS } from "./task-problem.js";
 
 export interface RolloutDeps {
   connections: Connections;
@@ -60,8 +60,6 @@ const MAX_CONCURRENT_READS = 8;
 /** This is how often the rollout reads the logs of sidecars that have started and are not healthy. */
 const DIAGNOSIS_INTERVAL_MS = 15_000;
 const MAX_DIAGNOSED_SIDECARS = 3;
-/** A failing task also causes events of new types, which are no progress. */
-const ADVANCING_EVENTS = new Set(["Received", "Task Setup", "Downloading Artifacts", "Started"]);
 
 export class Rollout {
   readonly #phases: TaskPhases;
@@ -202,7 +200,7 @@ export class Rollout {
     for (const allocation of allocations) {
       // Nomad moves a failing controller from client to client, which is no progress.
       const owner = allocation.group === "sidecar" ? allocation.clientId : allocation.name;
-      const events = allocation.events.map(({ type }) => type).filter((type) => ADVANCING_EVENTS.has(type));
+      const events = allocation.events.map(({ type }) => type).filter((type) => STARTUP_EVENTS.has(type));
       for (const step of [this.#phases.of(allocation) ?? "Received", ...events])
         this.#stepsSeen.add(`${owner} ${step}`);
     }

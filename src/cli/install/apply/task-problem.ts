@@ -6,9 +6,24 @@ import * as json from "../../../beacon/json/json-fields.js";
 
 const LOG_TAIL_BYTES = 16_384;
 
-/** These events only say that a task has ended or waits, and not why. */
-const ROUTINE_EVENTS =
-  /^(Received|Task Setup|Started|Restarting|Not Restarting|Terminated|Killing|Killed|Alloc Unhealthy|Downloading Artifacts|Waiting for shutdown delay)$/;
+/** A task that starts normally has only these events. */
+export const STARTUP_EVENTS: ReadonlySet<string> = new Set([
+  "Received",
+  "Task Setup",
+  "Downloading Artifacts",
+  "Started",
+]);
+/** These events only say that a task has started, has ended or waits, and not why. */
+const ROUTINE_EVENTS = new Set([
+  ...STARTUP_EVENTS,
+  "Restarting",
+  "Not Restarting",
+  "Terminated",
+  "Killing",
+  "Killed",
+  "Alloc Unhealthy",
+  "Waiting for shutdown delay",
+]);
 
 /** A task cannot become healthy without these dependencies. Others, such as a webhook, do not hold it up. */
 const REQUIRED_DEPENDENCIES = /^(consul|consul leader|joining the cluster|publishing (?!event).*|controller's agents)$/;
@@ -36,7 +51,7 @@ export function taskProblem({ events }: TaskAllocation, log: string): string | u
   const sinceStart = events.slice(events.findLastIndex(({ type }) => type === "Started") + 1);
   const event =
     events.findLast(({ message }) => message.includes("OOM")) ??
-    sinceStart.findLast(({ type, message }) => !ROUTINE_EVENTS.test(type) || message.startsWith("Template failed"));
+    sinceStart.findLast(({ type, message }) => !ROUTINE_EVENTS.has(type) || message.startsWith("Template failed"));
   const hasExited = events.some(({ type, message }) => type === "Terminated" && !message.includes("OOM"));
   return causeInLog(log, hasExited) ?? (event && `${event.type}: ${event.message}`);
 }

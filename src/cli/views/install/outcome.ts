@@ -47,7 +47,8 @@ export function problemsText(
     "",
     keepsSpreading ? "Nomad does not stop this update, so the update can reach every client." : [],
     isReverted
-      ? `The command has reverted the job ${SIDECAR_JOB}, because Nomad would not have stopped this update. The new values stay stored.`
+      ? `The command has reverted the job ${SIDECAR_JOB}, because Nomad would not have stopped this update. ` +
+          "The next run uses the new values again, unless you change them."
       : "The jobs stay registered and keep trying.",
     "Fix the cause, and run `hypercore install` again.",
     isUpdate ? wayBackText(plan) : [],

@@ -193,8 +193,10 @@ function updateRisks(plan: Plan): string[] {
   if (plan.survey.sidecarJob === undefined || plan.stopsBadUpdates) return [];
   if (plan.survey.hasFailedDeployment)
     return [
-      `An earlier deployment of ${SIDECAR_JOB} has failed, so Nomad will not stop a bad update. Keep this command running: it reverts the job if a new sidecar fails.`,
-      "To restore Nomad's own protection, run `nomad system gc` after an update has replaced all sidecars. That command also deletes the finished allocations of your other jobs.",
+      `An earlier deployment of ${SIDECAR_JOB} has failed, so Nomad will not stop a bad update. ` +
+        "Keep this command running: it reverts the job if a new sidecar fails.",
+      "To restore Nomad's own protection, run `nomad system gc` after an update has replaced all sidecars. " +
+        "That command also deletes the finished allocations of your other jobs.",
     ];
   return [`Before Nomad ${NOMAD_SINCE.systemDeployments}, a bad update reaches every client. ${wayBackText(plan)}`];
 }
