@@ -8,6 +8,7 @@
  */
 import type { Logger } from "pino";
 import type { EarlierLoss } from "../../beacon/diagnosis/detect/loss.js";
+import type { LinkFault } from "../../beacon/records/record.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/telemetry/health-log.js";
@@ -160,7 +161,10 @@ export class Probing {
         key: keys.incoming,
         pacesScans,
       })),
-      scans: scanned.flatMap((peer) => this.scanTargetOf(peer, links.log.earlierLoss(peer.name, clock.nowMs())) ?? []),
+      scans: scanned.flatMap((peer) => {
+        const earlierLoss = links.log.earlierLoss(peer.name, clock.nowMs());
+        return this.scanTargetOf(peer, earlierLoss, links.log.activePathFault(peer.name)) ?? [];
+      }),
       callers: callers.flatMap((peer) => this.scanTargetOf(peer) ?? []),
     });
   }
@@ -171,6 +175,7 @@ export class Probing {
   scanTargetOf(
     { key: id, name, contact, keys, scanMtu, pacesScans }: KeyedPeer,
     earlierLoss?: EarlierLoss,
+    pathFault?: LinkFault,
   ): ScanTarget | undefined {
     const { peerRecords } = this.deps;
     const { scanMtu: ownMtu } = this.port;
@@ -186,6 +191,7 @@ export class Probing {
       isGossiping: (peerRecords.isAlive(name) && this.deps.hasAgent?.()) || undefined,
       pacesScans: pacesScans === true,
       earlierLoss,
+      pathFault,
     });
   }
 }

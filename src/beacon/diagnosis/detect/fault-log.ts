@@ -109,6 +109,12 @@ export class FaultLog {
     return lost < sent * BAD_LINK_LOSS_RATIO ? { sent, lost, sinceMs: atMs } : undefined;
   }
 
+  activePathFault(peer: string): LinkFault | undefined {
+    return this.faultsForLinkReport(peer).find(
+      (fault) => isActive(fault) && FAULT_CLASSIFICATION[fault.what].kind === "some-paths",
+    );
+  }
+
   hasActiveFault(peer: string): boolean {
     return this.faultsForLinkReport(peer).some(isActive);
   }

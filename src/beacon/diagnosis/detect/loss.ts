@@ -119,7 +119,10 @@ export function smallestVisibleLoss(sent: number): number {
  * it. It has ended once it would very likely have failed a test that has passed, unless the scan has a doubt that fits.
  * Once the scan has found the fault itself, the scan also says when it ends.
  */
-export function mayContinue(fault: LinkFault, scan: ScanResult): boolean {
+export function mayContinue(
+  fault: LinkFault,
+  scan: Pick<ScanResult, "passed" | "found" | "counts" | "isInDoubt">,
+): boolean {
   const { what, sinceMs, lossRatio = 1, shareRatio = 1 } = fault;
   if (scan.passed === undefined || sinceMs >= scan.passed.sinceMs || scan.found?.includes(what)) return false;
   const { probes, flows, largeProbes, handshakes } = scan.passed;

@@ -145,7 +145,7 @@ export class SignedLinks {
   }
 
   /** The log also knows what the links showed before a restart. Its peers are identified by name. */
-  get log(): Pick<FaultLog, "isDelayed" | "hasActiveFault" | "earlierLoss"> {
+  get log(): Pick<FaultLog, "isDelayed" | "hasActiveFault" | "earlierLoss" | "activePathFault"> {
     return this.#faults;
   }
 

@@ -30,6 +30,8 @@ interface Pause {
 export class RateLimitGuard {
   /** Until this time, in Unix milliseconds, the peer counts as limiting the rate. */
   limitedUntilMs = 0;
+  /** A flow on a bad path also loses a burst. While the owner expects one, a burst pauses the link without a strike. */
+  expectsBadPath = false;
   #pause: Pause | undefined;
   #losses: { number: number; isFast: boolean }[] = [];
   #probes = 0;
@@ -74,7 +76,7 @@ export class RateLimitGuard {
     this.#pause = undefined;
     this.#losses = [];
     if (pause.score < 0) {
-      if (pause.wasFast) this.strike(atMs);
+      if (pause.wasFast && !this.expectsBadPath) this.strike(atMs);
       return true;
     }
     this.#confirmedUntilMs = atMs + CONFIRMATION_LIFETIME_MS;

@@ -3,6 +3,7 @@
  * test/ with a model. Each operation sends at once, so the caller sets the pace.
  */
 import type { EarlierLoss } from "../../../beacon/diagnosis/detect/loss.js";
+import type { LinkFault } from "../../../beacon/records/record.js";
 import type { TcpResult } from "../../self/tcp-test.js";
 import type { ProbeEndpoint } from "../probe-settings.js";
 
@@ -23,6 +24,8 @@ export interface ScanTarget extends ProbeEndpoint {
   pacesScans: boolean;
   /** A scan that begins with this target continues from here. */
   earlierLoss?: EarlierLoss;
+  /** This node reports these bad paths to the peer. The report can be older than the scan, as after a restart. */
+  pathFault?: LinkFault;
 }
 
 /** A request to scan back counts in rounds of this many probes. One round asks only for a check of the link. */

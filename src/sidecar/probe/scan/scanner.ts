@@ -6,7 +6,7 @@
  * If several links are faulty or in doubt, the cause may be this node. The scanner then sweeps: it examines the other
  * links too, and asks their peers to scan back, two at a time. The diagnosis thus gets both ends' word on each link.
  */
-import { type ScanResult, usualLossOf } from "../../../beacon/diagnosis/detect/loss.js";
+import { mayContinue, type ScanResult, usualLossOf } from "../../../beacon/diagnosis/detect/loss.js";
 import { MIN_INTERRUPTION_PROBES } from "../../../beacon/diagnosis/detect/loss-window.js";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
@@ -92,6 +92,17 @@ const RESERVED_BUDGET_PROBES = 9_000;
 
 function hasFailedCheck({ scan }: ScannedLink): boolean {
   return scan.estimator.has("large-packets", "tcp");
+}
+
+/**
+ * Returns whether the scan has neither confirmed nor ruled out the bad paths that an earlier scan found. Ruling them
+ * out takes up to hundreds of flows, for which the slow pace would need half an hour.
+ */
+function hasUnconfirmedPathFault({ scan: { target, estimator }, addedAtMs }: ScannedLink): boolean {
+  // While all new flows fail, more of them cannot decide anything.
+  if (target.pathFault === undefined || estimator.has("new-flows")) return false;
+  const passed = { sinceMs: addedAtMs, ...estimator.passed };
+  return mayContinue(target.pathFault, { passed, found: [...estimator.found] });
 }
 
 export class Scanner {
@@ -265,6 +276,7 @@ export class Scanner {
     // The other links would show a loss by themselves, but large packets and TCP only at their next check.
     if (!hadFailedCheck && hasFailedCheck(link) && [...this.#links.values()].filter(hasFailedCheck).length === 1)
       this.#sweep();
+    estimator.guard.expectsBadPath = hasUnconfirmedPathFault(link);
     if (estimator.guard.limitedUntilMs > link.limitedUntilMs) {
       link.limitedUntilMs = estimator.guard.limitedUntilMs;
       this.deps.onRateLimit?.(target.id);
@@ -289,7 +301,8 @@ export class Scanner {
 
   #isWanted(link: ScannedLink): boolean {
     const { estimator, target } = link.scan;
-    const isWanted = estimator.doubt !== undefined || this.deps.clock.monoMs() < link.wantedUntilMs;
+    const isWanted =
+      estimator.doubt !== undefined || this.deps.clock.monoMs() < link.wantedUntilMs || hasUnconfirmedPathFault(link);
     const isPossible = !estimator.isSilent && !estimator.guard.isPaused && !this.#isLimited(link);
     return isWanted && isPossible && this.#reservations === 0 && this.#links.get(target.id) === link;
   }

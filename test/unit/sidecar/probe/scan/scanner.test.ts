@@ -1,5 +1,5 @@
 /** Tests one node's scanner against modelled peers in virtual time: its pace, and what it finds as links change. */
-import { type EarlierLoss, mayContinue, type ScanResult } from "../../../../../src/beacon/diagnosis/detect/loss.js";
+import { mayContinue, type ScanResult } from "../../../../../src/beacon/diagnosis/detect/loss.js";
 import type { ScanNetwork, ScanTarget } from "../../../../../src/sidecar/probe/scan/scan-network.js";
 import { Scanner } from "../../../../../src/sidecar/probe/scan/scanner.js";
 import { seededRandom } from "../../../../harness/seeded-random.js";
@@ -30,7 +30,7 @@ class Node {
   openFlows = 0;
   #seconds = 0;
 
-  constructor(peers: number, pacesScans = true, earlierLossOf?: (peer: number) => EarlierLoss) {
+  constructor(peers: number, pacesScans = true, resumedOf?: (peer: number) => Partial<ScanTarget>) {
     const { clock, random } = this;
     const newPort = (): number => 2 + Math.floor(random() * 60_000);
     this.regularPorts = Array.from({ length: peers }, () => 1);
@@ -62,7 +62,7 @@ class Node {
       this.regularPorts.map((_, port): ScanTarget => {
         const at = { address: "192.0.2.9", port };
         const target = { id: String(port), key: new Uint8Array(), mtu: 1_500, gossip: at, isFailed: false, pacesScans };
-        return { ...target, ...at, ...(earlierLossOf && { earlierLoss: earlierLossOf(port) }) };
+        return { ...target, ...at, ...resumedOf?.(port) };
       }),
     );
   }
@@ -314,7 +314,9 @@ describe("Scanner: missing evidence", () => {
     async (what, lossRatio) => {
       const sent = Math.min(8_000, 100 / lossRatio);
       const lossy = { sent, lost: sent * lossRatio, sinceMs: 5, fault: { what, sinceMs: 5, lossRatio } };
-      const node = new Node(3, true, (peer) => (peer === 0 ? lossy : { sent: 8_000, lost: 0, sinceMs: 5 }));
+      const node = new Node(3, true, (peer) => ({
+        earlierLoss: peer === 0 ? lossy : { sent: 8_000, lost: 0, sinceMs: 5 },
+      }));
       expect(node.result().counts).toEqual({ sent, lost: lossy.lost });
       node.impair(() => lossRatio);
       await node.pass(120, () => node.kinds() !== what);
@@ -345,5 +347,45 @@ describe("Scanner: missing evidence", () => {
     node.impair(() => 0);
     await node.reaches("", 300);
     expect(mayContinue(faded, node.result())).toBe(false);
+  });
+});
+
+describe("Scanner: bad paths from before a restart", () => {
+  const lossyPaths = { what: "lossy-paths", sinceMs: 0, lossRatio: 0.2, shareRatio: 0.05 } as const;
+  const deadPaths = { what: "dead-paths", sinceMs: 0, lossRatio: 1, shareRatio: 0.06 } as const;
+
+  async function packetsInOneMinute(node: Node): Promise<number> {
+    const before = node.sent.length;
+    await node.pass(60);
+    return node.sent.length - before;
+  }
+
+  test.each([
+    { pathFault: deadPaths, seconds: 60 },
+    { pathFault: lossyPaths, seconds: 270 },
+  ])("rules out repaired $pathFault.what within $seconds s, and then rests", async ({ pathFault, seconds }) => {
+    const node = new Node(1, true, () => ({ pathFault }));
+    await node.pass(seconds);
+    expect(mayContinue(pathFault, node.result())).toBe(false);
+    expect(await packetsInOneMinute(node)).toBeLessThan(20);
+  });
+
+  test("pauses after each burst of losses, but does not take the bursts for a rate limit", async () => {
+    const node = new Node(1, true, () => ({ pathFault: lossyPaths }));
+    await node.pass(20);
+    for (let burst = 0; burst < 3; burst += 1) {
+      const last = node.sent.length + 5;
+      node.impair(({ port }) => Number(port !== node.regularPorts[0] && node.sent.length <= last));
+      expect(await packetsInOneMinute(node)).toBeLessThan(50);
+      await node.pass(20);
+    }
+    expect(node.rateLimits).toEqual([]);
+  });
+
+  test("rests while a firewall drops all new flows", async () => {
+    const node = new Node(1, true, () => ({ pathFault: deadPaths }));
+    node.impair(({ port }) => Number(port !== node.regularPorts[0]));
+    await node.reaches("new-flows", 300);
+    expect(await packetsInOneMinute(node)).toBeLessThan(20);
   });
 });
