@@ -19,6 +19,12 @@ const NODES = 6;
 /** The two cheap nodes are those that lose packets, each in another round. */
 const PRICES = ["0.09", "0.09", "0.01", "0.01", "0.09", "0.09"];
 
+/** After a SIGTERM, Consul takes the SIGPIPE of a closed connection for a second signal, and exits without leaving. */
+async function leaveConsul({ consul }: LocalNode): Promise<void> {
+  await consul.request("/v1/agent/leave", { method: "PUT", signal: AbortSignal.timeout(30_000) });
+  await consul.stop();
+}
+
 export class SoakCluster extends InstallLab {
   readonly #messageFile = join(this.folder.path, "messages");
   #turns = 0;
@@ -46,7 +52,7 @@ export class SoakCluster extends InstallLab {
 
   override async start(): Promise<void> {
     await super.start();
-    await this.node(NODES - 1).consul.stop();
+    await leaveConsul(this.node(NODES - 1));
     writeFileSync(this.#messageFile, "");
     await this.space(NODES).start("webhook", process.execPath, "-e", WEBHOOK, this.#messageFile, "", "");
   }
@@ -84,7 +90,7 @@ export class SoakCluster extends InstallLab {
     const idOf = ({ name }: LocalNode) => `$(nomad node status -quiet -filter 'Name == "${name}"')`;
     await this.run(`nomad node drain -enable -yes -deadline 1m ${idOf(this.visitor)}`);
     await this.visitor.nomad?.stop();
-    await this.visitor.consul.stop();
+    await leaveConsul(this.visitor);
     this.#turns += 1;
     await this.cluster.startNode(this.visitor);
     if (this.visitor.nomad === null) await this.startNomad(this.visitor.index);
