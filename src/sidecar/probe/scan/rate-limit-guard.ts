@@ -20,6 +20,8 @@ const CONFIRMATION_LIFETIME_MS = 60_000;
 /** The second strike limits the pace. This many fast probes without a burst show that the first one was chance. */
 const FAST_PROBES_TO_CLEAR_STRIKE = 300;
 const SLOW_PACE_MS = 86_400_000;
+/** A flow on a bad path also loses a burst. The link can have a rate limit as well, so only this many are excused. */
+const MAX_EXCUSED_BURSTS = 2;
 
 interface Pause {
   countsFromMs: number;
@@ -30,11 +32,12 @@ interface Pause {
 export class RateLimitGuard {
   /** Until this time, in Unix milliseconds, the peer counts as limiting the rate. */
   limitedUntilMs = 0;
-  /** A flow on a bad path also loses a burst. While the owner expects one, a burst pauses the link without a strike. */
+  /** The owner sets this while an earlier scan's bad path may still exist. */
   expectsBadPath = false;
   #pause: Pause | undefined;
   #losses: { number: number; isFast: boolean }[] = [];
   #probes = 0;
+  #excusedBursts = 0;
   #confirmedUntilMs = 0;
   /** This is positive after a first strike. */
   #fastProbesToClearStrike = 0;
@@ -68,6 +71,11 @@ export class RateLimitGuard {
     if (isSecond) this.limitedUntilMs = atMs + SLOW_PACE_MS;
   }
 
+  #strikeUnlessExcused(atMs: number): void {
+    if (this.expectsBadPath && this.#excusedBursts < MAX_EXCUSED_BURSTS) this.#excusedBursts += 1;
+    else this.strike(atMs);
+  }
+
   #test(pause: Pause, isLost: boolean, atMs: number): boolean {
     if (atMs < pause.countsFromMs) return false;
     pause.score += isLost ? SCORE.perLoss : SCORE.perReply;
@@ -76,7 +84,7 @@ export class RateLimitGuard {
     this.#pause = undefined;
     this.#losses = [];
     if (pause.score < 0) {
-      if (pause.wasFast && !this.expectsBadPath) this.strike(atMs);
+      if (pause.wasFast) this.#strikeUnlessExcused(atMs);
       return true;
     }
     this.#confirmedUntilMs = atMs + CONFIRMATION_LIFETIME_MS;

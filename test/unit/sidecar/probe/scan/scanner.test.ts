@@ -370,16 +370,18 @@ describe("Scanner: bad paths from before a restart", () => {
     expect(await packetsInOneMinute(node)).toBeLessThan(20);
   });
 
-  test("pauses after each burst of losses, but does not take the bursts for a rate limit", async () => {
+  test("pauses after each burst of losses, and assumes a rate limit only at the fourth", async () => {
     const node = new Node(1, true, () => ({ pathFault: lossyPaths }));
     await node.pass(20);
-    for (let burst = 0; burst < 3; burst += 1) {
+    for (let burst = 0; burst < 4; burst += 1) {
+      expect(node.rateLimits).toEqual([]);
       const last = node.sent.length + 5;
       node.impair(({ port }) => Number(port !== node.regularPorts[0] && node.sent.length <= last));
       expect(await packetsInOneMinute(node)).toBeLessThan(50);
       await node.pass(20);
     }
-    expect(node.rateLimits).toEqual([]);
+    expect(node.rateLimits).toEqual(["0"]);
+    expect(await packetsInOneMinute(node)).toBeLessThan(20);
   });
 
   test("rests while a firewall drops all new flows", async () => {
