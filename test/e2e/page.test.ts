@@ -13,6 +13,7 @@ const pictures = process.env["HYPERCORE_PICTURES"];
 let cluster: LocalCluster;
 let browser: Browser;
 let page: Page;
+let hasPausedConsul = false;
 const browserErrors: string[] = [];
 const hosts = new Set<string>();
 
@@ -22,7 +23,11 @@ beforeAll(async () => {
   cluster = await startTestCluster({ nomad: true, packetFaults: true });
   browser = await launchBrowser();
   page = await browser.newPage({ viewport: { width: 1_280, height: 800 } });
-  page.on("console", (message) => message.type() === "error" && browserErrors.push(message.text()));
+  page.on("console", (message) => {
+    // The page polls this path, which fails while Consul does not respond.
+    const isExpected = hasPausedConsul && message.location().url.endsWith("/page/nomad");
+    if (message.type() === "error" && !isExpected) browserErrors.push(message.text());
+  });
   page.on("pageerror", (error) => browserErrors.push(String(error)));
   page.on("request", (request) => hosts.add(new URL(request.url()).host));
 }, 180_000);
@@ -115,9 +120,9 @@ test("web UI: names a slow node within a minute, marks its row and column, and s
     // A degraded finding, such as a stall, also begins with the node's name, but only a bad node is marked.
     await eventually(
       async () => {
-        expect(await page.locator("[role=grid] th.suspect").allInnerTexts()).toEqual(["node-3", "node-3"]);
+        const marked = await page.locator("[role=grid] th.suspect").allInnerTexts();
         // A line about one of the node's links can begin with its name too.
-        expect(await suspect()).toMatch(/^node-3 (?![↔→])/);
+        expect([await suspect(), ...marked]).toEqual([expect.stringMatching(/^node-3 (?![↔→])/), "node-3", "node-3"]);
       },
       { timeoutMs: 60_000, everyMs: 500 },
     );
@@ -138,6 +143,7 @@ test("web UI: names a slow node within a minute, marks its row and column, and s
 }, 180_000);
 
 test("web UI: keeps showing the nodes if Consul does not respond, and reports a stopped sidecar", async () => {
+  hasPausedConsul = true;
   node(0).consul.pause();
   try {
     await eventually(async () => expect(await suspect()).toBe("Consul does not answer."), { timeoutMs: 60_000 });

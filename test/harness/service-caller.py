@@ -38,6 +38,8 @@ class Agent:
 
 def passing_in_consul(consul, service, call):
     instances = consul.get(f"/v1/health/service/{service}?passing")
+    if not instances:
+        raise LookupError("no instance passes")
     instance = instances[call % len(instances)]
     return instance["Node"]["Address"], instance["Service"]["Port"]
 
