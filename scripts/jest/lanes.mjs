@@ -5,24 +5,36 @@ import { root } from "../children.mjs";
 
 /** `npm test` runs only these of the tests on real agents, because all of them together take too long. */
 const MAIN_SCENARIOS = ["integration/listing", "integration/reasons", "e2e/cluster-links", "e2e/page"].map(pathOf);
-/** A plain `npm test` leaves out these files, which would double its time. Most are simulations. CI runs them. */
+/** A plain `npm test` leaves out these files, which would more than double its time. Most are simulations. CI runs them. */
 const SLOW_TESTS = [
+  "e2e/page",
   "integration/reasons",
+  "unit/beacon/diagnosis/detect/fault-log",
   "unit/beacon/diagnosis/gray-faults",
   "unit/beacon/diagnosis/stories",
   "unit/beacon/fuzzing",
+  "unit/beacon/json/read-json",
   "unit/beacon/proofs/proof-file",
+  "unit/beacon/proofs/proof-merge",
   "unit/beacon/quality/reputation-bound",
+  "unit/features/bandwidth/bandwidth-tests",
   "unit/features/incidents/observer",
   "unit/features/incidents/stories",
+  "unit/features/incidents/writer",
+  "unit/features/pinned-workloads/move/placement-leader",
+  "unit/features/run-records/odd-allocations",
   "unit/features/steering/controller-runs",
   "unit/features/steering/eligibility/eligibility-keeper",
   "unit/features/steering/follow/followed-cluster",
   "unit/features/steering/follow/rank-follower",
   "unit/features/steering/generated-clusters",
+  "unit/features/steering/ranks/rank-keeper",
   "unit/runtime/settings/setting-values",
+  "unit/sidecar/probe/on-demand-probes",
+  "unit/sidecar/probe/peers/choose-peers",
   "unit/sidecar/probe/probing",
   "unit/sidecar/probe/scan/firewalls",
+  "unit/sidecar/probe/scan/on-demand-scan",
   "unit/sidecar/probe/scan/scanner",
   "unit/sidecar/probe/stamp/reflector-flood",
   "unit/sidecar/publish/cluster-cost",
