@@ -7,7 +7,9 @@ import { capture, NOT_RUN, root, tool } from "./children.mjs";
 const script = (name, ...args) => [process.execPath, join(root, "scripts", name), ...args];
 
 const CHECKS = [
+  { name: "types of tests and benchmarks", command: tool("typescript/bin/tsc", "-p", "tsconfig.test.json") },
   { name: "types of the page", command: tool("typescript/bin/tsc", "-p", "src/page") },
+  { name: "lint", command: tool("oxlint/bin/oxlint", "--type-aware", "--deny-warnings") },
   { name: "format", command: tool("oxfmt/bin/oxfmt", "--check") },
   { name: "import direction and cycles", command: script("imports.mjs") },
   { name: "dead code", command: tool("knip/bin/knip.js", "--no-progress") },
@@ -24,9 +26,6 @@ const CHECKS = [
     name: `licences in testbed/${name}`,
     command: script("licences.mjs", name),
   })),
-  // These come last because they use all cores, which are free once the tests of `npm test` have ended.
-  { name: "types of tests and benchmarks", command: tool("typescript/bin/tsc", "-p", "tsconfig.test.json") },
-  { name: "lint", command: tool("oxlint/bin/oxlint", "--type-aware", "--deny-warnings") },
 ];
 
 /**

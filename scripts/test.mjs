@@ -1,5 +1,5 @@
-// `npm test` installs and builds what is missing, and runs the static checks, the unit tests and the main scenarios on
-// real agents. Clusters that share a CPU disturb each other, so it runs jest in stages (jest/lanes.mjs) and adds up
+// `npm test` installs and builds what is missing, and runs the unit tests and the main scenarios on real agents.
+// Clusters that share a CPU disturb each other, so it runs jest in stages (jest/lanes.mjs) and adds up
 // their results. With arguments, it is plain jest, unless one of them is an option below.
 import "./node-version.mjs";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -18,7 +18,7 @@ import { setup } from "./setup.mjs";
 const OPTIONS = {
   // Runs all tests, or those of the given paths, on the pinned Consul and Nomad.
   all: { type: "boolean" },
-  // Adds the slow files that a plain `npm test` leaves out.
+  // Adds the static checks and the slow files that a plain `npm test` leaves out.
   slow: { type: "boolean" },
   // Retries a failed file on agents once, as a run without paths does. A machine that stalls for a few seconds looks
   // like a fault in the cluster.
@@ -65,13 +65,14 @@ async function runAll(paths) {
   const files = isSample && !options.slow ? listed.filter((file) => !isSlow(file)) : listed;
   if (files.length < listed.length)
     summary.notes.push(
-      `${listed.length - files.length} slow test files were left out. \`npm test -- --slow\` adds them.`,
+      `The static checks and ${listed.length - files.length} slow test files were left out. \`npm test -- --slow\` adds them.`,
     );
   const wanted = files.filter((file) => (isSample ? isMainScenario(file) : !isUnit(file)));
   const onAgents = wanted.length === 0 ? [] : await summary.timed("Consul and Nomad", () => provideAgents(wanted));
 
   const endSampling = isSample ? startSampling() : undefined;
-  const checks = isWholeRun ? check(inBackground(createProgress()), () => interrupted) : undefined;
+  const hasChecks = isWholeRun && (options.slow || options.all);
+  const checks = hasChecks ? check(inBackground(createProgress()), () => interrupted) : undefined;
   const unitTests = summary.timed("unit tests", () => runJest({ files: files.filter(isUnit), parallel: "workers" }));
   // The main scenarios mostly wait, so only they run beside the unit tests. On a single core they would starve.
   if (!isSample || availableParallelism() === 1) await unitTests;
