@@ -13,7 +13,6 @@ const pictures = process.env["HYPERCORE_PICTURES"];
 let cluster: LocalCluster;
 let browser: Browser;
 let page: Page;
-let hasPausedConsul = false;
 const browserErrors: string[] = [];
 const hosts = new Set<string>();
 
@@ -23,11 +22,7 @@ beforeAll(async () => {
   cluster = await startTestCluster({ nomad: true, packetFaults: true });
   browser = await launchBrowser();
   page = await browser.newPage({ viewport: { width: 1_280, height: 800 } });
-  page.on("console", (message) => {
-    // The page polls this path, which fails while Consul does not respond.
-    const isExpected = hasPausedConsul && message.location().url.endsWith("/page/nomad");
-    if (message.type() === "error" && !isExpected) browserErrors.push(message.text());
-  });
+  page.on("console", (message) => message.type() === "error" && browserErrors.push(message.text()));
   page.on("pageerror", (error) => browserErrors.push(String(error)));
   page.on("request", (request) => hosts.add(new URL(request.url()).host));
 }, 180_000);
@@ -143,7 +138,6 @@ test("web UI: names a slow node within a minute, marks its row and column, and s
 }, 180_000);
 
 test("web UI: keeps showing the nodes if Consul does not respond, and reports a stopped sidecar", async () => {
-  hasPausedConsul = true;
   node(0).consul.pause();
   try {
     await eventually(async () => expect(await suspect()).toBe("Consul does not answer."), { timeoutMs: 60_000 });
