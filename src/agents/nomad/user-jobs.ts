@@ -4,7 +4,7 @@ import { undefinedOnError } from "../agent-error.js";
 import { forEachConcurrently } from "../for-each-concurrently.js";
 import { JOB_LIST, jobPath, jobRead, NODE_LIST, type NomadCallOptions, type SendNomadCall } from "./call.js";
 import { nanosAsMs } from "./decode.js";
-import { type JobName, jobNames } from "./eligibility.js";
+import { FOLLOW_META_KEY, type JobName, jobNames } from "./eligibility.js";
 import { allocationHealthFields } from "./health.js";
 
 const MAX_CONCURRENT_READS = 4;
@@ -72,6 +72,11 @@ export function userJobCalls(send: SendNomadCall) {
       });
       return found;
     },
+    /** Lists the jobs that can still run, without those that another job has launched. */
+    revisions: (which: "all" | "following") => {
+      const filter = which === "all" ? 'ParentID == ""' : `"${FOLLOW_META_KEY}" in Meta and ParentID == ""`;
+      return send({ ...JOB_LIST, query: { namespace: "*", filter } }, decodeRevisions);
+    },
     /** Rejects with `permission` unless the token may list the jobs of any namespace. Only a rule for `*` covers this name. */
     requireAllNamespaces: () => send({ ...JOB_LIST, query: { namespace: "ibrl-no-such-namespace" } }, () => {}),
     /** Returns the canaries of each group whose deployment is in progress and not promoted. */
@@ -91,6 +96,18 @@ export function userJobCalls(send: SendNomadCall) {
 /** Nomad also calls a service dead that is scaled to zero. */
 function canRunAgain({ Stop, Status, Type }: json.JsonObject): boolean {
   return Stop !== true && (Status !== "dead" || Type === "service");
+}
+
+const revision = json.object({
+  namespace: json.at("Namespace", json.text),
+  jobId: json.at("ID", json.text),
+  /** The Raft index of the last change of the job's specification. */
+  index: json.at("JobModifyIndex", json.count),
+});
+
+function decodeRevisions(value: unknown) {
+  const jobs = json.array(json.anyObject).read(value);
+  return jobs.filter(canRunAgain).map((job) => revision.read(job));
 }
 
 const jobVersion = json.property("JobVersion", json.count);
