@@ -1,5 +1,6 @@
 /** Formats what `cluster explain` says about all jobs that have the blocks of `policy render`. */
 import { groupByKey } from "../../../beacon/group-by.js";
+import { groupLabel, obstacleLines } from "../../../features/steering/explain/group-summary.js";
 import type { GroupExplanation, JobExplanation } from "../../../features/steering/explain/job-explanation.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { countAllocations, paragraphsText } from "./job-explanation.js";
@@ -25,9 +26,9 @@ export function jobOverviewText(jobs: readonly JobExplanation[], options: TableO
   if (rows.length === 0) return NO_JOBS;
   const hidden = rows.every(({ job }) => job.namespace === "default") ? ["namespace"] : [];
   const reasons = rows.flatMap((row) =>
-    linesOf(row.group).map((reason) => ({
+    obstacleLines(row.group).map((reason) => ({
       reason,
-      label: labelOf(row),
+      label: groupLabel(row.job, row.group),
     })),
   );
   const isFixable = rows.some(({ group }) => group.cure.length > 0);
@@ -46,29 +47,4 @@ function countText({ job, group }: Row): string {
   if (job.launchesJobs) return "launches jobs";
   const { best, total } = countAllocations(group);
   return total === 0 ? "no allocation runs" : `${best ?? "?"} of ${total}`;
-}
-
-function labelOf({ job, group }: Row): string {
-  const namespace = job.namespace === "default" ? "" : `${job.namespace}/`;
-  return `${namespace}${job.job}${job.groups.length > 1 ? `.${group.group}` : ""}`;
-}
-
-/** The leader's reason for a stay often names the problem or the pause already. */
-function linesOf(group: GroupExplanation): string[] {
-  const reasons = reasonsOf(group);
-  const isNew = (line: string) => !reasons.some((reason) => reason.includes(line));
-  return [...group.problems.filter(isNew), ...group.pauses.filter(isNew), ...reasons];
-}
-
-/** Returns the first obstacle, because the later ones matter only once it is gone. */
-function reasonsOf(group: GroupExplanation): string[] {
-  if (group.reasonNotSteered !== null) return [group.reasonNotSteered];
-  if (!group.areRanksCurrent) return [`The ranks of ${group.policy} are frozen.`];
-  if (group.deploymentWait !== null) return [group.deploymentWait];
-  const others = group.copies.filter(({ isOnBestNode }) => !isOnBestNode);
-  if (others.length === 0) return [];
-  if (group.reasonNotToFollow !== null) return [`Running allocations are not moved. ${group.reasonNotToFollow}`];
-  const given = new Set(others.flatMap(({ reasonToStay }) => reasonToStay ?? []));
-  if (given.size > 0) return [...given];
-  return group.notes.length > 0 ? group.notes : ["The placement leader has found no better node so far."];
 }

@@ -1,0 +1,27 @@
+/** Names a task group, and says briefly what keeps it from its best nodes, for the list of jobs and the web UI. */
+import type { GroupExplanation, JobExplanation } from "./job-explanation.js";
+
+export function groupLabel(job: JobExplanation, group: GroupExplanation): string {
+  const namespace = job.namespace === "default" ? "" : `${job.namespace}/`;
+  return `${namespace}${job.job}${job.groups.length > 1 ? `.${group.group}` : ""}`;
+}
+
+/** The leader's reason for a stay often names the problem or the pause already. */
+export function obstacleLines(group: GroupExplanation): string[] {
+  const reasons = reasonsOf(group);
+  const isNew = (line: string) => !reasons.some((reason) => reason.includes(line));
+  return [...group.problems.filter(isNew), ...group.pauses.filter(isNew), ...reasons];
+}
+
+/** Returns the first obstacle, because the later ones matter only once it is gone. */
+function reasonsOf(group: GroupExplanation): string[] {
+  if (group.reasonNotSteered !== null) return [group.reasonNotSteered];
+  if (!group.areRanksCurrent) return [`The ranks of ${group.policy} are frozen.`];
+  if (group.deploymentWait !== null) return [group.deploymentWait];
+  const others = group.copies.filter(({ isOnBestNode }) => !isOnBestNode);
+  if (others.length === 0) return [];
+  if (group.reasonNotToFollow !== null) return [`Running allocations are not moved. ${group.reasonNotToFollow}`];
+  const given = new Set(others.flatMap(({ reasonToStay }) => reasonToStay ?? []));
+  if (given.size > 0) return [...given];
+  return group.notes.length > 0 ? group.notes : ["The placement leader has found no better node so far."];
+}
