@@ -37,7 +37,7 @@ import { createProgress, inBackground, type Progress } from "../dev/progress.js"
 import { projectRoot } from "../runtime/project-root.js";
 import { requestStart, serveStartRequests } from "../dev/start-node.js";
 import { checkJobNode, runSidecarJob, writeJobEnvironment } from "../dev/agents/job-node.js";
-import { EXAMPLE_DATABASE, MARKET_NODES, MARKET_NOTICE, marketEnvironment } from "../dev/agents/market.js";
+import { EXAMPLE_DATABASE, MARKET_NODES, marketEnvironment, marketNotice } from "../dev/layouts/market.js";
 import { writeNomadCommand } from "../dev/agents/nomad-command.js";
 import { waitFor } from "../dev/agents/readiness.js";
 import { OPTIONAL_DRIVERS } from "../dev/agents/nomad-agent.js";
@@ -82,7 +82,7 @@ export default class Dev extends BaseCommand {
     nodes: Flags.integer({ summary: "Number of nodes.", default: 3, min: 1, max: 50 }),
     market: Flags.boolean({
       summary: "Start four nodes with different prices. A simulated delay puts the cheapest one farther away.",
-      exclusive: ["nodes", "job", "try-job"],
+      exclusive: ["nodes"],
     }),
     once: Flags.boolean({ summary: "Print the node list, stop the cluster and exit." }),
     nomad: Flags.boolean({ summary: "Also start Nomad.", default: true, allowNo: true }),
@@ -216,7 +216,7 @@ export default class Dev extends BaseCommand {
         if (flags.once || shutdown.signal.aborted) throw error;
         progress.note(`✗ The cluster runs, but its first table is missing: ${reasonOf(error)}`);
       }
-      if (flags.market) this.logToStderr(MARKET_NOTICE);
+      if (flags.market) this.logToStderr(marketNotice(jobNode));
       if (!flags.once) {
         writeFileSync(moreCommandsFile(cluster), moreCommandsText(cluster, this.#programName(), canRunWorkloads));
         this.log(nextSteps(cluster, this.#programName(), flags.market, connectionVariables(process.env)));

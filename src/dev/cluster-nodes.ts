@@ -146,7 +146,14 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
       chroot,
       drivers: settings.drivers,
       extraConfig: isJobNode
-        ? { client: prepareJobClient(folder, address, ports.sidecarProbe) }
+        ? {
+            client: prepareJobClient(
+              folder,
+              address,
+              ports.sidecarProbe,
+              settings.sidecarEnv?.(index)["IBRL_BEACON_PRICE"],
+            ),
+          }
         : (settings.nomadConfig?.(index) ?? {}),
       access: settings.nomadAccess,
     });

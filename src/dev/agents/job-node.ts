@@ -32,7 +32,12 @@ export function checkJobNode(flag: string, { nodes, nomad }: { nodes: number; no
 }
 
 /** Creates the host volume in the node's directory. Returns the additions to Nomad's `client` block. */
-export function prepareJobClient(nodeFolder: string, address: string, probePort: number): Record<string, unknown> {
+export function prepareJobClient(
+  nodeFolder: string,
+  address: string,
+  probePort: number,
+  price?: string,
+): Record<string, unknown> {
   const path = join(nodeFolder, "job-state");
   mkdirSync(path, { recursive: true, mode: 0o700 });
   const settings = join(path, SETTINGS_FILE);
@@ -42,7 +47,11 @@ export function prepareJobClient(nodeFolder: string, address: string, probePort:
   );
   for (const each of [path, settings]) chownSync(each, uid, gid);
   // Nomad's JSON syntax expects labelled blocks as lists.
-  return { host_volume: [{ "hypercore-ibrl-state": [{ path }] }], chroot_env: execChroot(nodeJsLibraries()) };
+  return {
+    host_volume: [{ "hypercore-ibrl-state": [{ path }] }],
+    chroot_env: execChroot(nodeJsLibraries()),
+    ...(price !== undefined && { meta: { ibrl_price: price } }),
+  };
 }
 
 /** Writes a file for the user's shell, with the `nomad` command and the job's variables for this node. Returns its path. */

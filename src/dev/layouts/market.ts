@@ -11,9 +11,11 @@ export const MARKET_NODES = PRICES.length;
 /** The policy near-db needs this service in the first node's Consul agent. It has no port, because nothing runs. */
 export const EXAMPLE_DATABASE = { services: [{ name: "db" }] };
 
-export const MARKET_NOTICE =
-  `The prices are examples, and a simulated delay puts node-${MARKET_NODES} ${FAR_NODE_RTT_MS} ms away.\n` +
-  "Reputation appears in about a minute, when the nodes have rated each other.";
+/** A sidecar that runs as a Nomad job does not load packet-hook.ts, so the last node is then as near as the others. */
+export function marketNotice(hasJobNode: boolean): string {
+  const delay = hasJobNode ? "" : `, and a simulated delay puts node-${MARKET_NODES} ${FAR_NODE_RTT_MS} ms away`;
+  return `The prices are examples${delay}.\nReputation appears in about a minute, when the nodes have rated each other.`;
+}
 
 /** Returns the environment variables for the sidecar of the node with this zero-based index. */
 export function marketEnvironment(index: number): Record<string, string> {
