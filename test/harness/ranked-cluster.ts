@@ -110,7 +110,7 @@ export class RankedCluster {
         const instances = [...databases().map(({ name, tags = [] }) => ({ node: name, tags })), ...this.external];
         return { value: instances.map((instance) => ({ checks: [], meta: {}, ...instance })) };
       },
-    } as unknown as Pick<RankKeeperDeps["consul"], "nodes" | "serviceInstances">;
+    } as unknown as Pick<RankKeeperDeps["consul"], "nodes" | "serviceInstances" | "members" | "nodeEntry">;
     const keeper = new RankKeeper({
       names,
       policies: new NamedPolicies({ stored: storedRecordsInConsul(kv), wasm: {} }),

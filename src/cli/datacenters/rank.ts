@@ -1,5 +1,7 @@
 /** Reads several datacenters for `policy rank`, and ranks their nodes together. */
-import { findServiceNodes, referencedServiceNames } from "../../features/placement/policies/service-nodes.js";
+import { locateTargets } from "../../features/placement/targets/locate.js";
+import { lookUpInstances } from "../../features/placement/targets/look-up.js";
+import { selectorsOf, servicesOf } from "../../features/placement/targets/target.js";
 import { decideAcrossDatacenters } from "../../policy/across-datacenters.js";
 import type { Policies } from "../../policy/decide.js";
 import { readCluster } from "../sources/consul-reader.js";
@@ -13,11 +15,11 @@ export async function rankDatacenters(
   job: string | undefined,
 ) {
   const wan = await readWan(consul, wanted, async (datacenter, signal) => {
-    const [nodes, services] = await Promise.all([
+    const [nodes, instances] = await Promise.all([
       readCluster(consul, { datacenter, trust, signal }),
-      findServiceNodes({ consul }, referencedServiceNames(policies), { datacenter, signal }),
+      lookUpInstances({ consul }, selectorsOf(policies), { datacenter, signal }),
     ]);
-    return { nodes, services };
+    return { nodes, services: servicesOf(locateTargets(instances, { nodes })) };
   });
   return { wan, decision: await decideAcrossDatacenters({ ...wan, policies, request: { job }, nowMs: Date.now() }) };
 }

@@ -7,10 +7,11 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { parseQuantity, type QuantityUnit } from "../../runtime/settings/setting-values.js";
 import { PlacementError } from "../../features/placement/placement-error.js";
 import { parseImageReference } from "../../features/pinned-workloads/job/reference.js";
-import { referencedServiceNames } from "../../features/placement/policies/service-nodes.js";
+import { readTargets } from "../../features/placement/targets/read-targets.js";
+import { selectorsOf } from "../../features/placement/targets/target.js";
 import { MHZ_PER_CORE, parseSpawnRequest } from "../../features/pinned-workloads/spawn-order.js";
 import { UsageError } from "../command/failure.js";
-import { policyFlag, warnOfMissingServices } from "../sources/live-decision.js";
+import { policyFlag, warnOfTargets } from "../sources/live-decision.js";
 import { loadPolicy } from "../sources/policy-source.js";
 import { type PlacementSource, withPlacementSource } from "../sources/placement-source.js";
 import { readNodes } from "../sources/source.js";
@@ -104,8 +105,8 @@ export async function spawnRequest(
 /** Returns the policy's bytes, and warns of a service that the sidecar cannot place the workload near. */
 async function loadSpawnPolicy(policy: string, source: PlacementSource): Promise<Uint8Array> {
   const { bytes, evaluator } = await loadPolicy(policy, source.stored);
-  const names = referencedServiceNames({ spawn: evaluator });
-  if (names.length > 0) warnOfMissingServices(await source.services(names), await readNodes(source));
+  const names = selectorsOf({ spawn: evaluator });
+  if (names.length > 0) warnOfTargets(await readTargets(source, names, { nodes: await readNodes(source) }));
   return bytes;
 }
 

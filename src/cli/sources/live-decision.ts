@@ -7,8 +7,8 @@ import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { decide, type Decision, type Policies } from "../../policy/decide.js";
 import type { Evaluator } from "../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../policy/open-policy.js";
-import { referencedServiceNames } from "../../features/placement/policies/service-nodes.js";
-import { serviceWarnings, zoneHints } from "../../policy/target-warnings.js";
+import { readTargets } from "../../features/placement/targets/read-targets.js";
+import { problemsOf, selectorsOf, servicesOf, type Target } from "../../features/placement/targets/target.js";
 import { type SourceFlags, sourceFlags } from "../flags/flags.js";
 import { printable } from "../terminal/printable.js";
 import { invalidPolicyError, loadPolicy } from "./policy-source.js";
@@ -44,8 +44,8 @@ export interface PolicyEvaluationFlags extends SourceFlags {
 
 export interface LiveDecisionSource {
   policies: Policies;
-  /** Reads the nodes, and which of them run the services that the policies refer to. */
-  read(signal?: AbortSignal): Promise<{ nodes: NodeView[]; services: ServiceNodes }>;
+  /** Reads the nodes, and where the policies' targets are. */
+  read(signal?: AbortSignal): Promise<{ nodes: NodeView[]; targets: Target[]; services: ServiceNodes }>;
   freeCapacity: PlacementSource["freeCapacity"];
   wan: WanSource | undefined;
 }
@@ -65,18 +65,15 @@ export function withLiveDecisionSource<T>(
     try {
       if (policy !== undefined) policies.spawn = (await loadPolicy(policy, source.stored)).evaluator;
       policies.cluster = await openClusterPolicy(options["cluster-policy"], source);
-      const names = referencedServiceNames(policies);
       return await use({
         policies,
         freeCapacity: source.freeCapacity,
         wan: source.wan,
         read: async (signal) => {
-          const [nodes, services] = await Promise.all([
-            readNodes(source, signal),
-            names.length === 0 ? new Map<string, never>() : source.services(names),
-          ]);
+          const nodes = await readNodes(source, signal);
+          const targets = await readTargets(source, selectorsOf(policies), { nodes, signal });
           warned ||= warnOfClusterPolicy(policies, nodes);
-          return { nodes, services };
+          return { nodes, targets, services: servicesOf(targets) };
         },
       });
     } finally {
@@ -104,8 +101,12 @@ export async function withLiveDecision<T>(
       );
       return use(ranked.decision, ranked.wan);
     }
-    const [{ nodes, services }, known, job] = await Promise.all([read(), freeCapacity(), resolveJobFlag(options)]);
-    warnOfMissingServices(services, nodes);
+    const [{ nodes, targets, services }, known, job] = await Promise.all([
+      read(),
+      freeCapacity(),
+      resolveJobFlag(options),
+    ]);
+    warnOfTargets(targets);
     const usable = known.filter(({ problem }) => problem === undefined);
     const input = {
       nodes,
@@ -126,8 +127,8 @@ export async function withLiveDecision<T>(
   });
 }
 
-export function warnOfMissingServices(services: ServiceNodes, nodes: readonly NodeView[]): void {
-  for (const warning of [...serviceWarnings({ services, nodes }), ...zoneHints({ services, nodes })])
+export function warnOfTargets(targets: readonly Target[]): void {
+  for (const warning of [...problemsOf(targets), ...targets.flatMap(({ warnings }) => warnings)])
     process.stderr.write(`warning: ${printable(warning)}\n`);
 }
 

@@ -9,7 +9,7 @@ import type { CallOptions } from "../../api/client/grpc-call.js";
 import type { StoredDocument, StoredRecords } from "../../features/placement/stored-records.js";
 import type { WorkloadStatus } from "../../features/pinned-workloads/workload-status.js";
 import type { NodeAvailability } from "../../policy/evaluate/candidates.js";
-import type { ServiceNodes } from "../../policy/evaluate/target-ends.js";
+import type { Instances } from "../../features/placement/targets/instance.js";
 import type { SourceFlags } from "../flags/flags.js";
 import { type ClusterSource, withSource } from "./source.js";
 
@@ -27,7 +27,7 @@ export interface PlacementReader {
   /** Reads decisions, policies and traffic reports from Consul KV. The caller must verify them. */
   readonly stored: StoredRecords;
   /** Returns the instances of each of these services. Rejects with ApiError or ConsulError. */
-  services(names: readonly string[]): Promise<ServiceNodes>;
+  services(names: readonly string[]): Promise<Instances>;
   /** Returns the sidecar's cluster policy, unverified. It is undefined if there is none, and with --consul. */
   clusterPolicy(): Promise<StoredDocument | undefined>;
 }
@@ -73,16 +73,16 @@ const instancesInNomad: NomadUserJobs["serviceInstances"] = async (...query) => 
 };
 
 async function consulPlacementReader(consul: ConsulApi): Promise<PlacementReader> {
-  const [{ storedRecordsInConsul: storedIn }, { findServiceNodes: serviceNodes }] = await Promise.all([
+  const [{ storedRecordsInConsul: storedIn }, { lookUpInstances }] = await Promise.all([
     import("../../features/placement/stored-records.js"),
-    import("../../features/placement/policies/service-nodes.js"),
+    import("../../features/placement/targets/look-up.js"),
   ]);
   const userJobs = process.env["NOMAD_ADDR"] ? { serviceInstances: instancesInNomad } : undefined;
   return {
     workloads: async () => undefined,
     freeCapacity: async () => [],
     stored: storedIn(consul),
-    services: (names) => serviceNodes({ consul, ...(userJobs && { userJobs }) }, names),
+    services: (names) => lookUpInstances({ consul, ...(userJobs && { userJobs }) }, names),
     clusterPolicy: async () => undefined,
   };
 }

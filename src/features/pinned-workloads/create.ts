@@ -23,6 +23,7 @@ import { StopClaims } from "./job/stop-claims.js";
 import { DownWorkloads, watchDownWorkloads } from "./move/down-workloads.js";
 import { PlacementLeader } from "./move/placement-leader.js";
 import { PlacementOutcomes } from "./move/placement-outcomes.js";
+import { targetSourceOf } from "../placement/targets/read-targets.js";
 import { PolicyWatch } from "./move/policy-watch.js";
 import { Placer } from "./placer.js";
 import type { PlacementSettings } from "../placement/settings.js";
@@ -111,8 +112,7 @@ export function createPinnedWorkloads(core: Core, shared: Placement): PinnedWork
     stopClaims,
     selection,
     policies: new PolicyWatch({
-      consul,
-      userJobs: agents.nomad.userJobs,
+      targets: targetSourceOf({ consul, userJobs: agents.nomad.userJobs }),
       nodes,
       cache: view.cache,
       clusterPolicy,

@@ -12,7 +12,7 @@ import { NamedPolicies } from "./ranks/policies/named-policies.js";
 import { removePolicy } from "./ranks/policies/remove-policy.js";
 import { RankKeeper } from "./ranks/rank-keeper.js";
 import type { Placement, SteeringReports } from "../placement/create.js";
-import { findServiceNodes } from "../placement/policies/service-nodes.js";
+import { lookUpInstances } from "../placement/targets/look-up.js";
 import { SharedReadQueue, storedRecordsInConsul } from "../placement/stored-records.js";
 import { nomadRoute } from "./api/nomad-route.js";
 import { rankingRoutes } from "./api/ranking-routes.js";
@@ -114,7 +114,7 @@ function pageRoutes({ agents: { consul, nomad } }: Core, { stored, clusterPolicy
   return {
     ...rankingRoutes({
       stored,
-      services: (names, options) => findServiceNodes({ consul, userJobs: nomad.userJobs }, names, options),
+      services: (names, options) => lookUpInstances({ consul, userJobs: nomad.userJobs }, names, options),
       clientRanks: (policy, signal) => readClientRanks(nomad.eligibility, policy, { signal }),
       clusterEvaluator: clusterPolicy?.evaluator,
     }),

@@ -12,9 +12,13 @@ export interface TargetInstance {
   /** This unsigned label counts only if the node has no running sidecar. */
   zone?: string | undefined;
   tags?: readonly string[];
+  /** The state of the instance's checks, if that keeps it from counting. */
+  unusable?: "critical" | "maintenance" | "warning" | undefined;
+  /** The nodes that are known to be beside the instance. By default, some nodes of its zone stand in. */
+  standIns?: readonly string[];
 }
 
-/** Maps a selector to the healthy instances of its service, whatever their tags. */
+/** Maps a selector to the instances of its service, whatever their tags and their health. */
 export type ServiceNodes = ReadonlyMap<string, readonly TargetInstance[]>;
 
 export interface TargetContext {
@@ -33,18 +37,21 @@ export interface TargetEnds {
 
 export function targetEnds(target: LinkTarget, context: TargetContext): TargetEnds {
   if ("node" in target) return { hosts: [target.node], standIns: [] };
-  const located = locateInstances(target.service, context);
-  const zones = new Set(located.flatMap(({ host, zone }) => (host && isInService(host) ? [] : (zone ?? []))));
+  const { service } = target;
+  const located = selectedInstances(service, context.services).map((one) => locateInstance(service, one, context));
   return {
     hosts: located.flatMap(({ host }) => host?.name ?? []),
-    standIns: [...zones].flatMap((zone) => standInsOf(zone, context)),
+    standIns: [...new Set(located.flatMap(({ standIns }) => standIns))],
   };
 }
 
-/** Returns the instances that have the selector's tag. */
-export function selectedInstances(selector: string, services: ServiceNodes | undefined): TargetInstance[] {
+/** Returns the healthy instances that have the selector's tag. */
+export function selectedInstances<T extends TargetInstance>(
+  selector: string,
+  services: ReadonlyMap<string, readonly T[]> | undefined,
+): T[] {
   const { tag } = parseSelector(selector);
-  return (services?.get(selector) ?? []).filter((instance) => hasTag(instance, tag));
+  return (services?.get(selector) ?? []).filter((instance) => instance.unusable === undefined && hasTag(instance, tag));
 }
 
 /** Like Consul's DNS, this ignores the tag's case. Every instance matches if no tag is wanted. */
@@ -52,20 +59,19 @@ export function hasTag({ tags = [] }: Pick<TargetInstance, "tags">, wanted: stri
   return wanted === undefined || tags.some((tag) => tag.toLowerCase() === wanted.toLowerCase());
 }
 
-/** Returns the selected instances, each with its zone and with the node whose sidecar has signed a state, if any. */
-export function locateInstances(selector: string, context: TargetContext) {
+/** Returns the instance's zone and stand-ins, and its node if that has signed a state. */
+export function locateInstance(selector: string, instance: TargetInstance, context: TargetContext) {
   const isInNomad = parseSelector(selector).namespace !== undefined;
-  return selectedInstances(selector, context.services).map(({ node, zone, tags = [] }) => {
-    const host = context.nodes.find(
-      ({ name, state }) => state && node === (isInNomad ? state.record.nomadNodeId : name),
-    );
-    return { host, zone: (host && zoneOf(host, context)) ?? zone, tags };
-  });
+  const host = context.nodes.find(
+    ({ name, state }) => state && instance.node === (isInNomad ? state.record.nomadNodeId : name),
+  );
+  const zone = (host && zoneOf(host, context)) ?? instance.zone;
+  return { host, zone, standIns: host && isInService(host) ? [] : standInsOf({ ...instance, zone }, context) };
 }
 
 /** A slow node is a site of its own, so only the zone's largest site stands in. */
-function standInsOf(zone: string, context: TargetContext): string[] {
-  const site = context.sites?.largestIn(zone);
+function standInsOf({ zone, standIns = [] }: TargetInstance, context: TargetContext): string[] {
+  const site = standIns.length > 0 || zone === undefined ? standIns : context.sites?.largestIn(zone);
   return context.nodes
     .filter((view) => site?.includes(view.name) ?? zoneOf(view, context) === zone)
     .filter((view) => isTrusted(view.trust) && isInService(view))
@@ -74,6 +80,6 @@ function standInsOf(zone: string, context: TargetContext): string[] {
     .slice(0, MAX_STAND_INS);
 }
 
-function zoneOf({ name, state }: NodeView, { sites }: TargetContext): string | undefined {
+export function zoneOf({ name, state }: NodeView, { sites }: TargetContext): string | undefined {
   return state?.record.zone ?? sites?.of(name)?.zone;
 }

@@ -1,7 +1,7 @@
 /** Builds the policies that `policy put` makes without a file: near a service, or like another policy. */
 import { readFileSync } from "node:fs";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
-import { referencedServiceNames } from "../../../features/placement/policies/service-nodes.js";
+import { selectorsOf } from "../../../features/placement/targets/target.js";
 import type { StoredRecords } from "../../../features/placement/stored-records.js";
 import {
   AMONG_TAG_PREFIX,
@@ -80,7 +80,7 @@ export async function keepExisting(
 function scopeOf(bytes: Uint8Array, name: string): string {
   const opened = openPolicy(bytes, name);
   const spawn = opened.ok ? opened.evaluator : undefined;
-  const targets = referencedServiceNames({ spawn }).join(", ");
+  const targets = selectorsOf({ spawn }).join(", ");
   const among = formatAmong(amongOf(spawn?.policy)) || "all nodes";
   return `${targets === "" ? "no service as its target" : `the target ${targets}`}, among ${among}`;
 }

@@ -1,6 +1,4 @@
 /** Gathers what `cluster explain` needs besides the jobs: the leader's status, its reasons and the current scores. */
-import { AgentError } from "../../../agents/agent-error.js";
-import { ApiError } from "../../../api/messages/api-error.js";
 import { pauseText } from "../../../beacon/diagnosis/summary/pause-status.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { isLeaderLockKey } from "../../../features/placement/leader/leader-lock.js";
@@ -8,7 +6,8 @@ import { isLedgerKey } from "../../../features/placement/leader/ledger-key.js";
 import { pauseStatusIn } from "../../../features/placement/leader/pause.js";
 import type { StoredDocument } from "../../../features/placement/stored-records.js";
 import { PlacementError } from "../../../features/placement/placement-error.js";
-import { referencedServiceNames } from "../../../features/placement/policies/service-nodes.js";
+import { noneIfUnreadable, readTargets } from "../../../features/placement/targets/read-targets.js";
+import { problemsOf, selectorsOf, servicesOf } from "../../../features/placement/targets/target.js";
 import { explainJob, type JobExplanation } from "../../../features/steering/explain/job-explanation.js";
 import type { RankedJob } from "../../../features/steering/explain/ranked-job.js";
 import { pauseAfterFailure } from "../../../features/steering/follow/timing-rules.js";
@@ -19,7 +18,6 @@ import { parseRankStatus, parseRankStatuses } from "../../../features/steering/r
 import { decideForRanks, sitesOf } from "../../../features/steering/ranks/standings.js";
 import type { Decision } from "../../../policy/decide.js";
 import { nodesWithWarnings } from "../../../policy/node-warnings.js";
-import { serviceWarnings } from "../../../policy/target-warnings.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import { rankStatusWarnings } from "../../views/work/rank-warnings.js";
 import { openClusterPolicy } from "../live-decision.js";
@@ -110,15 +108,11 @@ async function applyPolicies(
   const incomparable: string[] = [];
   const decideBy = async (policy: string) => {
     const policies = { cluster, spawn: await named.open(policy) };
-    const names = referencedServiceNames(policies);
+    const names = selectorsOf(policies);
     // Often only the placers may read the service. Consul then refuses the request, or shows no instance.
-    const services = await source.services(names).catch((error: unknown) => {
-      if (error instanceof ApiError || error instanceof AgentError || error instanceof PlacementError) return undefined;
-      throw error;
-    });
-    if (services ? serviceWarnings({ nodes: own, services, sites }).length > 0 : names.length > 0)
-      incomparable.push(policy);
-    return decideForRanks({ nodes: own, policies, services, sites, nowMs });
+    const targets = await readTargets(source, names, { nodes: own, sites }).catch(noneIfUnreadable);
+    if (targets.length < names.length || problemsOf(targets).length > 0) incomparable.push(policy);
+    return decideForRanks({ nodes: own, policies, services: servicesOf(targets), sites, nowMs });
   };
   try {
     for (const policy of rankings.keys()) {

@@ -1,6 +1,6 @@
 /** Finds out why the blocks of `policy render` might not do what the user expects. */
-import { referencedServiceNames } from "../../../features/placement/policies/service-nodes.js";
-import { serviceWarnings } from "../../../policy/target-warnings.js";
+import { readTargets } from "../../../features/placement/targets/read-targets.js";
+import { problemsOf, selectorsOf, servicesOf } from "../../../features/placement/targets/target.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { isLeaderLockKey } from "../../../features/placement/leader/leader-lock.js";
 import { PlacementError } from "../../../features/placement/placement-error.js";
@@ -37,12 +37,17 @@ async function warningsOfCluster(name: string, source: PlacementSource): Promise
     const lock = documents.find((document) => isLeaderLockKey(document.name));
     const status = lock && parseRankStatus(lock.value, name);
     // A leader that ranks by the policy reports on its services, which this reader's token might not be able to see.
-    const names = status === undefined ? referencedServiceNames(policies) : [];
-    const services = names.length === 0 ? new Map<string, never>() : await source.services(names);
-    const { priceWarning } = await decideForRanks({ nodes, policies, services, nowMs: Date.now() });
+    const names = status === undefined ? selectorsOf(policies) : [];
+    const targets = await readTargets(source, names, { nodes });
+    const { priceWarning } = await decideForRanks({
+      nodes,
+      policies,
+      services: servicesOf(targets),
+      nowMs: Date.now(),
+    });
     return [
       ...rankStatusWarnings(name, status),
-      ...serviceWarnings({ services, nodes }),
+      ...problemsOf(targets),
       ...(priceWarning === undefined ? [] : [priceWarning]),
       ...unsharedRuleWarnings(policies.spawn.policy),
     ];

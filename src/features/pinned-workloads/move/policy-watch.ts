@@ -13,11 +13,8 @@ import { nodesWithWarnings } from "../../../policy/node-warnings.js";
 import type { WasmHostOptions } from "../../../policy/wasm/wasm-host.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { ClusterPolicy } from "../../placement/policies/cluster-policy.js";
-import {
-  findServiceNodes,
-  referencedServiceNames,
-  type ServiceCatalogs,
-} from "../../placement/policies/service-nodes.js";
+import { readTargets, type TargetSource } from "../../placement/targets/read-targets.js";
+import { selectorsOf, servicesOf } from "../../placement/targets/target.js";
 import { PolicyViolations } from "./policy-violations.js";
 import { RebalanceTargets } from "./rebalance-targets.js";
 
@@ -33,7 +30,8 @@ interface WatchedPolicies {
   targets: RebalanceTargets;
 }
 
-export interface PolicyWatchDeps extends ServiceCatalogs {
+export interface PolicyWatchDeps {
+  targets: TargetSource;
   /** Lists the nodes of this cluster, without those of federated clusters. */
   nodes: () => Promise<NodeView[]>;
   cache?: ClusterCache;
@@ -67,7 +65,8 @@ export class PolicyWatch {
     const warned = nodesWithWarnings(views, clock.nowMs(), this.deps.cache);
     for (const { policies, violations, targets } of watched) {
       try {
-        const services = await findServiceNodes(this.deps, referencedServiceNames(policies), { signal });
+        const located = await readTargets(this.deps.targets, selectorsOf(policies), { nodes: views, signal });
+        const services = servicesOf(located);
         const decision = await decide({ nodes: views, policies, nowMs: clock.nowMs(), services, warned: new Map() });
         violations.update(decision, { monoMs, maxGapMs: MAX_CHECK_GAP_MS });
         targets.update(decision, { monoMs, maxGapMs: MAX_CHECK_GAP_MS, warned });

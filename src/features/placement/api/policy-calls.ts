@@ -67,7 +67,9 @@ export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDef
       const services = [...found].map(([name, instances]) => ({
         name,
         nodes: [...new Set(selectedInstances(name, found).map(({ node }) => node))].sort(),
-        instances: instances.map(({ node, zone = "", tags = [] }) => ({ node, zone, tags: [...tags] })),
+        instances: instances
+          .filter(({ unusable }) => unusable === undefined)
+          .map(({ node, zone = "", tags = [] }) => ({ node, zone, tags: [...tags] })),
       }));
       return { services };
     },

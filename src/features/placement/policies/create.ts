@@ -6,7 +6,7 @@ import type { PlacementConfig } from "../config.js";
 import { Decisions } from "./decisions.js";
 import { PolicyQueries } from "./policy-queries.js";
 import { PolicyRequestHandler } from "./policy-requests.js";
-import { findServiceNodes } from "./service-nodes.js";
+import { targetSourceOf } from "../targets/read-targets.js";
 import { storedRecordsInConsul } from "../stored-records.js";
 
 /**
@@ -29,7 +29,8 @@ export function createPolicyComponents({ settings, runtime, agents, self, view }
   const nodes = () => view.list();
   const wasm = { observer: metrics.wasmObserver };
   const stored = storedRecordsInConsul(consul);
-  const decisions = new Decisions({ consul, nomad, userJobs, self, stateDir, clusterPolicy, clock, metrics, logger });
+  const targets = targetSourceOf({ consul, userJobs });
+  const decisions = new Decisions({ consul, nomad, targets, self, stateDir, clusterPolicy, clock, metrics, logger });
   return {
     decisions,
     stored,
@@ -37,7 +38,7 @@ export function createPolicyComponents({ settings, runtime, agents, self, view }
     service: {
       requests: new PolicyRequestHandler({ consul, decisions, self, nodes, clock, wasm }),
       stored,
-      services: (names, options) => findServiceNodes({ consul, userJobs }, names, options),
+      services: targets.services,
       maySubmit: (token, signal) => nomad.maySubmit(token, inputs.settings.jobDrivers, signal),
       clusterPolicy: () => clusterPolicy?.document,
     } satisfies Omit<PolicyService, "rankedJob" | "removePolicy">,

@@ -19,7 +19,8 @@ import type { PlacementMetrics } from "../metrics.js";
 import type { ClusterPolicy } from "./cluster-policy.js";
 import { type ListedDecision, readDecisionList, writeDecisionList } from "./decision-list.js";
 import { PlacementError } from "../placement-error.js";
-import { findServiceNodes, referencedServiceNames, type ServiceCatalogs } from "./service-nodes.js";
+import { readTargets, type TargetSource } from "../targets/read-targets.js";
+import { selectorsOf, servicesOf } from "../targets/target.js";
 import { decodeJobMeta } from "../../../agents/nomad/job-meta.js";
 
 /**
@@ -32,8 +33,9 @@ export const MAX_RECENT_DECISIONS = 100;
  */
 const PRUNE_BATCH_SIZE = 2;
 
-export interface DecisionsDeps extends ServiceCatalogs {
-  consul: Pick<ConsulApi, "kvPut" | "kvDelete" | "serviceInstances" | "nodes">;
+export interface DecisionsDeps {
+  consul: Pick<ConsulApi, "kvPut" | "kvDelete">;
+  targets: TargetSource;
   nomad: Pick<NomadJobs, "job">;
   /** The identity is read for each decision, because a key rotation replaces it. */
   self: Pick<Self, "identity" | "nodeRef">;
@@ -70,7 +72,8 @@ export class Decisions {
         "this sidecar has not joined a cluster yet, so it cannot place workloads",
       );
     const policies = { cluster: clusterPolicy?.evaluator, spawn };
-    const services = await findServiceNodes(this.deps, referencedServiceNames(policies), options);
+    const context = { nodes: input.nodes, signal: options.signal };
+    const services = servicesOf(await readTargets(this.deps.targets, selectorsOf(policies), context));
     const startedMs = clock.monoMs();
     let decision: Decision;
     try {

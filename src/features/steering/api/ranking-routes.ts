@@ -10,15 +10,14 @@ import {
   WEB_UI_NOT_FOUND,
 } from "../../../api/server/http-route.js";
 import { decide, type Decision, type Policies } from "../../../policy/decide.js";
-import type { ServiceNodes } from "../../../policy/evaluate/target-ends.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { JsonEvaluator } from "../../../policy/evaluate/json-evaluator.js";
 import { readPolicy } from "../../../policy/file/policy-file.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import { lacksText } from "../../../policy/explain/why.js";
 import { problemText } from "../../../policy/wording.js";
-import { referencedServiceNames } from "../../placement/policies/service-nodes.js";
-import { serviceWarnings } from "../../../policy/target-warnings.js";
+import { readTargets, type TargetSource } from "../../placement/targets/read-targets.js";
+import { problemsOf, selectorsOf, servicesOf } from "../../placement/targets/target.js";
 import { SharedReadQueue, type StoredRecords } from "../../placement/stored-records.js";
 import { shippedPolicies } from "../../placement/packaged-files.js";
 import { isLeaderLockKey } from "../../placement/leader/leader-lock.js";
@@ -28,9 +27,8 @@ import { NamedPolicies } from "../ranks/policies/named-policies.js";
 import { parseRankStatus } from "../ranks/rank-status.js";
 import type { ListedPolicy, PageRanking } from "./ranking-fields.js";
 
-export interface RankingRouteDeps {
+export interface RankingRouteDeps extends TargetSource {
   stored: Pick<StoredRecords, "policies" | "policy" | "policyBytes" | "eligibility">;
-  services: (names: readonly string[], options: { signal: AbortSignal }) => Promise<ServiceNodes>;
   /** Reads the ranks that Nomad's clients have by the policy. Rejects with NomadError. */
   clientRanks: (policy: string, signal: AbortSignal) => Promise<ClientRank[]>;
   clusterEvaluator?: Evaluator | undefined;
@@ -106,16 +104,13 @@ async function rankBy(
   policies: Policies,
   inNomad: readonly ClientRank[],
 ): Promise<PageRanking> {
-  const names = referencedServiceNames(policies);
-  const [nodes, services] = await Promise.all([
-    reader.list({ signal }),
-    names.length === 0 ? new Map<string, never>() : deps.services(names, { signal }).catch(explainPermission),
-  ]);
-  const decision = await decide({ nodes, policies, services, nowMs });
+  const nodes = await reader.list({ signal });
+  const targets = await readTargets(deps, selectorsOf(policies), { nodes, signal }).catch(explainPermission);
+  const decision = await decide({ nodes, policies, services: servicesOf(targets), nowMs });
   const ranksById = new Map(inNomad.map(({ id, rank }) => [id, rank]));
   const ranks = new Map(nodes.map(({ name, state }) => [name, ranksById.get(state?.record.nomadNodeId ?? "")]));
   return {
-    problems: [serviceWarnings({ services, nodes }), decision.priceWarning ?? []].flat(),
+    problems: [problemsOf(targets), decision.priceWarning ?? []].flat(),
     nodes: rowsOf(decision).map((row) => ({ rank: ranks.get(row.node) ?? null, ...row })),
   };
 }

@@ -4,12 +4,9 @@ import type { NodeView } from "../../../beacon/trust/node-view.js";
 import type { Policies } from "../../../policy/decide.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { amongOf, type ClientValues } from "../../../policy/file/among.js";
-import { serviceWarnings, zoneHints } from "../../../policy/target-warnings.js";
-import {
-  findServiceNodes,
-  referencedServiceNames,
-  type ServiceCatalogs,
-} from "../../placement/policies/service-nodes.js";
+import { locateTargets } from "../../placement/targets/locate.js";
+import { lookUpInstances, type Registries } from "../../placement/targets/look-up.js";
+import { problemsOf, selectorsOf, servicesOf } from "../../placement/targets/target.js";
 import { HeldRanks } from "./held-ranks.js";
 import { RANK, type Rank, type RankedClient, type RankScope } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
@@ -17,6 +14,9 @@ import { selectClients } from "./selected-clients.js";
 import type { Sites } from "./site-latencies.js";
 import { decideForRanks, standingsOf } from "./standings.js";
 import type { TargetMoves, TargetState } from "./target-moves.js";
+
+/** The limit for a target in the status, which has to fit into one KV value. Readers look a larger one up. */
+const MAX_PUBLISHED_PLACES = 16;
 
 /** All policies of a round are applied to this view. `atMs` is monotonic time, and `nowMs` is Unix time. */
 export interface RoundView {
@@ -40,7 +40,7 @@ export class PolicyRanks {
 
   constructor(
     private readonly policy: string,
-    private readonly catalogs: ServiceCatalogs,
+    private readonly registries: Registries,
     private readonly moves: TargetMoves,
   ) {
     this.held = new HeldRanks(policy);
@@ -72,30 +72,35 @@ export class PolicyRanks {
     const { clients, outsiders, among, noMatch } = selectClients(amongOf(policies.spawn.policy), view);
     this.#outsiders = outsiders;
     const { hash } = policies.spawn.identity;
-    const { services, missing } = await this.#findTargets(policies, view, signal);
+    const { instances, targets, missing } = await this.#findTargets(policies, view, signal);
+    const published = targets.filter(({ places }) => places.length <= MAX_PUBLISHED_PLACES);
+    const status = { policy, hash, ...(published.length > 0 && { targets: published }) };
     this.#isTargetMissing = missing.length > 0;
     if (this.#isTargetMissing) {
       // The other terms alone would rank the nodes, and jobs would follow them away from the target.
       held.keep(clients, warned, failing, atMs);
-      return { policy, hash, problem: `${missing.join(" ")} Healthy nodes keep their ranks.`, warnings: [] };
+      return { ...status, problem: `${missing.join(" ")} Healthy nodes keep their ranks.`, warnings: [] };
     }
+    const services = servicesOf(targets);
     const decision = await decideForRanks({ nodes, policies, services, sites, nowMs, ...(among && { among }) });
-    const isFailover = this.moves.observe(services, atMs, nowMs);
+    // Only the registry can tell of a failover. A place also changes with what the sidecars measure.
+    const isFailover = this.moves.observe(instances, atMs, nowMs);
     held.update(clients, standingsOf(decision, warned), atMs, { failing, isFailover });
-    const warnings = noMatch ? [noMatch] : [...zoneHints({ nodes, services, sites }), ...held.warnings(clients)];
+    const warnings = noMatch ? [noMatch] : [...targets.flatMap((target) => target.warnings), ...held.warnings(clients)];
     const pendingClients = this.#countPending(hash, view.clients);
-    return { policy, hash, pendingClients, warnings, ...(among && { hasMatch: noMatch === undefined }) };
+    return { ...status, pendingClients, warnings, ...(among && { hasMatch: noMatch === undefined }) };
   }
 
   async #findTargets(policies: Policies, { nodes, sites }: RoundView, signal: AbortSignal) {
     try {
-      const services = await findServiceNodes(this.catalogs, referencedServiceNames(policies), { signal });
-      return { services, missing: serviceWarnings({ nodes, services, sites }) };
+      const instances = await lookUpInstances(this.registries, selectorsOf(policies), { signal });
+      const targets = locateTargets(instances, { nodes, sites });
+      return { instances, targets, missing: problemsOf(targets) };
     } catch (error) {
       if (!(error instanceof AgentError) || signal.aborted) throw error;
       const lacksRule = error.name === "ConsulError" && error.code === "permission";
       const advice = lacksRule ? ["Give the placers the rule of `hypercore acl render --role services`."] : [];
-      return { missing: [`Cannot read the policy's service: ${error.message}.`, ...advice] };
+      return { targets: [], missing: [`Cannot read the policy's service: ${error.message}.`, ...advice] };
     }
   }
 

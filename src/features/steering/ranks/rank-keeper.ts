@@ -39,7 +39,7 @@ export interface RankKeeperDeps {
   clusterPolicy: ClusterPolicy | undefined;
   metadata: ClientMetadata;
   failingClients: FailingClients;
-  consul: Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete" | "serviceInstances" | "nodes">;
+  consul: Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete" | "serviceInstances" | "nodes" | "members" | "nodeEntry">;
   userJobs: Pick<NomadUserJobs, "serviceInstances" | "failedUpdates">;
   /** Resolves with the nodes of this cluster, or with undefined during a Consul outage. */
   nodes: () => Promise<NodeView[] | undefined>;

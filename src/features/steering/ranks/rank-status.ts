@@ -1,5 +1,6 @@
 /** The leader publishes in its lock how each policy's ranks fare, so the status ends with its leadership. */
 import * as json from "../../../beacon/json/json-fields.js";
+import { targetField } from "../../placement/targets/target.js";
 import { matchesPattern } from "./policies/ranked-names.js";
 
 export type RankStatus = ReturnType<typeof rankStatus.read>;
@@ -16,6 +17,8 @@ const rankStatus = json.object({
   hasMatch: json.lenient(json.boolean),
   /** These clients have rank 5, because that job's allocations fail to start there. Release 0.8 does not report them. */
   failingClients: json.lenient(json.array(json.object({ id: json.text, jobId: json.text }))),
+  /** The places of the policy's targets. Release 0.9 does not report them. */
+  targets: json.lenient(json.validItems(targetField)),
   /** The leader cannot keep the ranks up to date, for this reason. */
   problem: json.lenient(json.string),
   /** Each sentence names something that makes the ranks less useful. */

@@ -82,7 +82,7 @@ describe("PolicyRanks", () => {
     {
       instance: { nodeZone: "b", checks: [{ id: "_node_maintenance", status: "maintenance" as const }] },
       ranks: "555555",
-      problem: /no healthy/,
+      problem: /in maintenance mode on managed/,
     },
   ])("ranks by the zone of an external instance with $instance", async ({ instance, ranks, problem }) => {
     const { cluster, settled, status } = await rankedNear({ service: "postgres", tag: "rds" });

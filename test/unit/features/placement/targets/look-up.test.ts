@@ -1,17 +1,14 @@
 import type { ServiceInstance } from "../../../../../src/agents/consul/api.js";
-import {
-  findServiceNodes,
-  type ServiceCatalogs,
-} from "../../../../../src/features/placement/policies/service-nodes.js";
+import { lookUpInstances, type Registries } from "../../../../../src/features/placement/targets/look-up.js";
 import { selectedInstances } from "../../../../../src/policy/evaluate/target-ends.js";
 
 async function find(selector: string, instances: Partial<ServiceInstance>[]) {
   const value = instances.map((one, i) => ({ node: `db-${i + 1}`, tags: [], meta: {}, checks: [], ...one }));
   const consul = { nodes: async () => ({ value }), serviceInstances: async () => ({ value }) };
-  return selectedInstances(selector, await findServiceNodes({ consul } as unknown as ServiceCatalogs, [selector]));
+  return selectedInstances(selector, await lookUpInstances({ consul } as unknown as Registries, [selector]));
 }
 
-describe("findServiceNodes", () => {
+describe("lookUpInstances", () => {
   const nodeWarns = { checks: [{ id: "disk", status: "warning" as const }] };
   const warns = { ...nodeWarns, hasOwnWarning: true as const };
   const fails = { checks: [{ id: "serfHealth", status: "critical" as const }] };

@@ -1,0 +1,31 @@
+/** Turns what the registries say into places in the cluster. It does no I/O. */
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { locateInstance, selectedInstances, type TargetContext } from "../../../policy/evaluate/target-ends.js";
+import { parseSelector } from "../../../policy/file/service-selector.js";
+import type { Instance, Instances } from "./instance.js";
+import type { Place, Target } from "./target.js";
+import { problemText, warningTexts } from "./wording.js";
+
+export type LocateContext = Omit<TargetContext, "services">;
+
+export function locateTargets(found: Instances, context: LocateContext): Target[] {
+  return [...found].map(([selector, instances]) => {
+    const selected = selectedInstances(selector, found);
+    const places = selected.map((instance) => placeOf(selector, instance, context));
+    const isLocated = places.some(({ host, standIns }) => host !== undefined || standIns.length > 0);
+    const target = { selector, places, warnings: warningTexts({ selector, places }, selected) };
+    return isLocated ? target : { problem: problemText(target, instances, context), ...target };
+  });
+}
+
+function placeOf(selector: string, instance: Instance, context: LocateContext): Place {
+  const { node, address } = instance;
+  const { host, zone, standIns } = locateInstance(selector, instance, context);
+  const how = host === undefined ? sourceOfZone(selector, instance) : "sidecar";
+  return { node, how, standIns, ...omitUndefined({ host: host?.name, address, zone }) };
+}
+
+function sourceOfZone(selector: string, { zone }: Instance): Place["how"] {
+  if (zone === undefined) return "unknown";
+  return parseSelector(selector).namespace === undefined ? "label" : "datacenter";
+}

@@ -1,0 +1,57 @@
+/**
+ * Tells commands, spawns and the web UI where targets are. The leader's result comes first, because often only the
+ * leader may read the service. A reader locates the other targets itself.
+ */
+import { AgentError } from "../../../agents/agent-error.js";
+import type { ConsulApi } from "../../../agents/consul/api.js";
+import { ApiError } from "../../../api/messages/api-error.js";
+import * as json from "../../../beacon/json/json-fields.js";
+import { isLeaderLockKey } from "../leader/leader-lock.js";
+import { PlacementError } from "../placement-error.js";
+import { type StoredRecords, storedRecordsInConsul } from "../stored-records.js";
+import type { Instances } from "./instance.js";
+import { type LocateContext, locateTargets } from "./locate.js";
+import { lookUpInstances, type Registries } from "./look-up.js";
+import { type Target, targetField } from "./target.js";
+
+export interface TargetSource {
+  stored: Pick<StoredRecords, "eligibility">;
+  /** Works like lookUpInstances(), or rejects with ApiError. */
+  services(selectors: readonly string[], options?: { signal?: AbortSignal | undefined }): Promise<Instances>;
+}
+
+const targetsInLock = json.property("ranks", json.validItems(json.property("targets", json.validItems(targetField))));
+
+export function targetSourceOf(registries: Registries & { consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys"> }) {
+  return {
+    stored: storedRecordsInConsul(registries.consul),
+    services: (selectors, options) => lookUpInstances(registries, selectors, options),
+  } satisfies TargetSource;
+}
+
+/** Returns one target for each selector. Rejects like `source.services`. */
+export async function readTargets(
+  source: TargetSource,
+  selectors: readonly string[],
+  { signal, ...context }: LocateContext & { signal?: AbortSignal | undefined },
+): Promise<Target[]> {
+  if (selectors.length === 0) return [];
+  const documents = await source.stored.eligibility({ signal }).catch(noneIfUnreadable);
+  const lock = documents.find(({ name }) => isLeaderLockKey(name));
+  const published = json.parse(lock?.value, targetsInLock)?.flat() ?? [];
+  const locate = async (selector: string) => locateTargets(await source.services([selector], { signal }), context);
+  const read = async (selector: string) => {
+    const leaders = published.find((target) => target.selector === selector);
+    if (leaders === undefined) return locate(selector);
+    if (leaders.problem === undefined) return leaders;
+    // The service can have started since the leader's last round.
+    const own = await locate(selector).catch(noneIfUnreadable);
+    return own.find(({ problem }) => problem === undefined) ?? leaders;
+  };
+  return (await Promise.all(selectors.map(read))).flat();
+}
+
+export function noneIfUnreadable(error: unknown): never[] {
+  if (error instanceof ApiError || error instanceof AgentError || error instanceof PlacementError) return [];
+  throw error;
+}

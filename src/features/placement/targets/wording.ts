@@ -1,0 +1,77 @@
+/** Says why work cannot be placed near a policy's target, or not as near as its owner might expect. */
+import { hasTag, type TargetContext, zoneOf } from "../../../policy/evaluate/target-ends.js";
+import { parseSelector } from "../../../policy/file/service-selector.js";
+import type { Instance } from "./instance.js";
+import type { Target } from "./target.js";
+
+/** The texts end up in the leader's lock, and a catalog can have any number of tags. */
+const MAX_LISTED = 8;
+const MAX_LABEL_LENGTH = 40;
+
+type Located = Pick<Target, "selector" | "places">;
+
+/** Takes a target that has no place with a sidecar or a stand-in, and all instances of its service. */
+export function problemText({ selector, places }: Located, all: readonly Instance[], context: TargetContext): string {
+  const named = `The policy names the service "${parseSelector(selector).service}", but`;
+  if (places.length === 0) return `${named} ${whyNoInstance(selector, all)}`;
+  const zones = places.flatMap(({ zone }) => zone ?? []);
+  return zones.length === 0
+    ? `${named} none of its nodes has a sidecar. Set "zone" in the meta of the service or its node.`
+    : `${named} no sidecar runs on its nodes or in its zone (${listOf(zones)}). ${validZonesText(context)}`;
+}
+
+function whyNoInstance(selector: string, all: readonly Instance[]): string {
+  const { tag, namespace } = parseSelector(selector);
+  const nodesThatAre = (state: Instance["unusable"]) =>
+    listOf(all.filter((one) => one.unusable === state && hasTag(one, tag)).map(({ node }) => node));
+  const instance = tag === undefined ? "its instance" : `its instance with the tag "${tag}"`;
+  const [inMaintenance, failing] = [nodesThatAre("maintenance"), nodesThatAre("critical")];
+  if (inMaintenance !== "") return `${instance} is in maintenance mode on ${inMaintenance}.`;
+  if (failing !== "") return `${instance} fails a health check on ${failing}.`;
+  if (all.length > 0) return `no healthy instance has the tag "${tag}". Its tags: ${tagsOf(all)}.`;
+  return namespace === undefined
+    ? "Consul knows no healthy instance of it. With ACLs, the token needs service:read. " +
+        'A service in Nomad\'s registry needs the provider "nomad" in the policy.'
+    : `Nomad knows no instance of it in the namespace ${namespace}.`;
+}
+
+function validZonesText(context: TargetContext): string {
+  const zones = listOf(context.nodes.flatMap((view) => zoneOf(view, context) ?? []));
+  const hint = context.sites === undefined ? " A Nomad datacenter counts as a zone only for the ranks in Nomad." : "";
+  return `The cluster's zones: ${zones || "none"}.${hint}`;
+}
+
+/** `selected` has the instance of each place, in the same order. */
+export function warningTexts(target: Located, selected: readonly Instance[]): string[] {
+  return [severalZonesText(target, selected), unknownAddressText(target, selected)].flatMap((text) => text ?? []);
+}
+
+function severalZonesText({ selector, places }: Located, selected: readonly Instance[]): string | undefined {
+  const zones = new Set(places.flatMap(({ zone }) => zone ?? []));
+  if (zones.size < 2) return undefined;
+  const { service, tag } = parseSelector(selector);
+  const advice = tag === undefined ? ` To follow one instance, name its tag, as in --near TAG.${service}.` : "";
+  return (
+    `The service "${selector}" runs in several zones (${listOf([...zones])}), and each counts as near.${advice} ` +
+    `Its tags: ${tagsOf(selected)}.`
+  );
+}
+
+function unknownAddressText({ selector }: Located, selected: readonly Instance[]): string | undefined {
+  const first = selected.find(({ unknownAddress }) => unknownAddress !== undefined);
+  return (
+    first &&
+    `The service "${selector}" has the address ${first.unknownAddress?.slice(0, 253)}, which identifies no Consul member. ` +
+      `IBRL assumes that it runs on ${first.node}, where it is registered. ` +
+      "If it runs elsewhere, see docs/how-to/run-near-a-database.md."
+  );
+}
+
+function tagsOf(instances: readonly Instance[]): string {
+  return listOf(instances.flatMap(({ tags = [] }) => tags)) || "none";
+}
+
+export function listOf(labels: readonly string[]): string {
+  const all = [...new Set(labels.map((label) => label.slice(0, MAX_LABEL_LENGTH)))].sort();
+  return all.slice(0, MAX_LISTED).join(", ") + (all.length > MAX_LISTED ? " and others" : "");
+}
