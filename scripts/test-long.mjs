@@ -6,7 +6,7 @@ import { formatElapsed } from "../src/dev/progress.js";
 import { passThrough, root } from "./children.mjs";
 
 /** Returns the command that runs these tests on the pinned versions of Consul and Nomad. */
-const test = (...paths) => [process.execPath, join(root, "scripts/test.mjs"), "--all", ...paths];
+const test = (...paths) => [process.execPath, join(root, "scripts/test.mjs"), "--all", "--no-skips", ...paths];
 const pathOf = (name) => `test/long/${name}.test.ts`;
 const long = (...names) => test(...names.map(pathOf));
 const SECURED_TESTS = ["test/integration", "test/e2e", ...["churn", "placement-spread", "restarts"].map(pathOf)];

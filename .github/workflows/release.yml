@@ -32,7 +32,7 @@ jobs:
         run: sed -i "s|](docs/|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/docs/|g" "$RUNNER_TEMP/notes.md"
       - run: npm ci
       - run: npm run test:setup
-      - run: npm test -- --no-skips
+      - run: npm test -- --slow --no-skips
       - run: npm run package
         env:
           DEBEMAIL: ${{ vars.DEBEMAIL }}

@@ -5,7 +5,10 @@ import { root } from "../children.mjs";
 
 /** `npm test` runs only these of the tests on real agents, because all of them together take too long. */
 const MAIN_SCENARIOS = ["integration/listing", "integration/reasons", "e2e/cluster-links", "e2e/page"].map(pathOf);
-/** A plain `npm test` leaves out these files, which would more than double its time. Most are simulations. CI runs them. */
+/**
+ * A plain `npm test` leaves out these files, which would double its time. CI runs them. The tests of the code that stops
+ * allocations do not belong here, however slow they are.
+ */
 const SLOW_TESTS = [
   "e2e/page",
   "integration/reasons",
@@ -21,12 +24,7 @@ const SLOW_TESTS = [
   "unit/features/incidents/observer",
   "unit/features/incidents/stories",
   "unit/features/incidents/writer",
-  "unit/features/pinned-workloads/move/placement-leader",
   "unit/features/run-records/odd-allocations",
-  "unit/features/steering/controller-runs",
-  "unit/features/steering/eligibility/eligibility-keeper",
-  "unit/features/steering/follow/followed-cluster",
-  "unit/features/steering/follow/rank-follower",
   "unit/features/steering/generated-clusters",
   "unit/features/steering/ranks/rank-keeper",
   "unit/runtime/settings/setting-values",

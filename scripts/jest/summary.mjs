@@ -28,7 +28,7 @@ export class Summary {
   #skipped = [];
   #stages = [];
 
-  /** With `noSkips`, a test fails if it lacks an agent or a package. */
+  /** With `noSkips`, a test fails if it lacks an agent or a package, and a long test if it is skipped for any reason. */
   constructor({ noSkips }) {
     this.noSkips = noSkips;
   }
@@ -43,7 +43,9 @@ export class Summary {
 
   skip(file, reason) {
     const isAvoidable = LACKS_AGENT.test(reason) || LACKS_PACKAGE.test(reason);
-    (this.noSkips && isAvoidable ? this.#failed : this.#skipped).push(`${relative(root, file)}: ${reason}`);
+    const path = relative(root, file);
+    const isFailure = this.noSkips && (isAvoidable || path.startsWith("test/long/"));
+    (isFailure ? this.#failed : this.#skipped).push(`${path}: ${reason}`);
   }
 
   /** Takes jest's result for each file. */
