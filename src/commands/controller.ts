@@ -34,9 +34,10 @@ export default class Controller extends BaseCommand {
   async run(): Promise<void> {
     const { flags } = await this.parse(Controller);
     const settingsOf = () => resolveControllerSettings(settingSources(flags));
-    await runDaemon(this, "controller", settingsOf, async (settings, logger, signal) => {
+    const version = Controller.plugin?.version;
+    await runDaemon(this, { name: "controller", version }, settingsOf, async (settings, logger, signal) => {
       const { runController } = await import("../main.js");
-      await runController(settings, logger, signal, Controller.plugin?.version);
+      await runController(settings, logger, signal, version);
     });
   }
 }

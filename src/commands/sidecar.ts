@@ -42,10 +42,11 @@ export default class Sidecar extends BaseCommand {
   async run(): Promise<void> {
     const { flags } = await this.parse(Sidecar);
     const settingsOf = () => resolveSettings(settingSources(flags));
-    await runDaemon(this, "sidecar", settingsOf, async (settings, logger, signal) => {
+    const version = Sidecar.plugin?.version;
+    await runDaemon(this, { name: "sidecar", version }, settingsOf, async (settings, logger, signal) => {
       const { runSidecar } = await import("../main.js");
       const run = (until: AbortSignal, more = {}) =>
-        runSidecar(settings, logger, until, Sidecar.plugin?.version, { copy: copyFormerKey, ...more });
+        runSidecar(settings, logger, until, version, { copy: copyFormerKey, ...more });
       if (!settings.isNomadTask) return run(signal);
       const { stateDir } = settings;
       await runWithHandover(stateDir, signal, (until) =>

@@ -27,7 +27,7 @@ export function createRuntime(
     clock: systemClock,
     random,
     backoff: () => new Backoff(random),
-    metrics: createMetrics({ interfaces }),
+    metrics: createMetrics({ interfaces, version }),
     version,
   };
 }

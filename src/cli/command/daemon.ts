@@ -2,7 +2,9 @@
  * Helps the commands that run until they are stopped: it makes flags from settings, handles signals, and runs
  * `--watch`.
  */
+import { closeSync } from "node:fs";
 import { hostname } from "node:os";
+import { isatty } from "node:tty";
 import { type Command, Flags } from "@oclif/core";
 import type { Logger } from "pino";
 import { messageWithSource } from "../../agents/setting-text.js";
@@ -55,7 +57,7 @@ function flagFromSetting(spec: SettingSpec) {
 /** Runs a server until it is stopped. Log messages call the server `name`. */
 export async function runDaemon<S extends CoreSettings>(
   command: Command,
-  name: string,
+  { name, version }: { name: string; version: string | undefined },
   settingsOf: () => S,
   run: (settings: S, logger: Logger, signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
@@ -65,7 +67,7 @@ export async function runDaemon<S extends CoreSettings>(
     settings = settingsOf();
     const { createLogger } = await import("../../runtime/telemetry/log.js");
     logger = createLogger(settings);
-    await runUntilStopped(logger, run.bind(null, settings, logger));
+    await runUntilStopped(logger, { version, nodeJs: process.versions.node }, run.bind(null, settings, logger));
   } catch (error) {
     if (!(error instanceof Error) || !EXPECTED_ERRORS.has(error.name)) throw error;
     const reason = withoutSecrets(messageWithSource(error, settings?.places), command.argv);
@@ -75,19 +77,41 @@ export async function runDaemon<S extends CoreSettings>(
   }
 }
 
-/** The first SIGTERM or Ctrl-C starts a graceful shutdown, and the second exits at once. */
-async function runUntilStopped(logger: Logger, run: (signal: AbortSignal) => Promise<void>): Promise<void> {
+/**
+ * The first SIGTERM or Ctrl-C starts a graceful shutdown, and the second exits at once. On a terminal, SIGHUP means that
+ * the terminal has closed. Elsewhere it asks for a reload, which tokens and certificates do not need.
+ */
+async function runUntilStopped(
+  logger: Logger,
+  versions: object,
+  run: (signal: AbortSignal) => Promise<void>,
+): Promise<void> {
   const stop = new AbortController();
   const onSignal = (name: NodeJS.Signals) => {
     if (stop.signal.aborted) process.exit(name === "SIGINT" ? 130 : 143);
     logger.info({ signal: name }, "stopping; a second signal stops at once");
     stop.abort();
   };
+  // A closed terminal is no terminal any more, so this cannot wait for the signal.
+  const terminals = [0, 1, 2].filter((descriptor) => isatty(descriptor));
+  // At its exit, Node.js restores the settings of each terminal that it still has open, and aborts if one has gone.
+  process.once("exit", () => {
+    for (const descriptor of terminals) if (!isatty(descriptor)) closeSync(descriptor);
+  });
+  const onHangup = (name: NodeJS.Signals) => {
+    if (terminals.length === 0)
+      logger.info({ signal: name }, "continuing; token and certificate files reload by themselves");
+    // Both the kernel and the shell can report the same hangup.
+    else if (!stop.signal.aborted) onSignal(name);
+  };
+  process.on("SIGHUP", onHangup);
   process.on("SIGTERM", onSignal);
   process.on("SIGINT", onSignal);
   try {
+    logger.info(versions, "starting");
     await run(stop.signal);
   } finally {
+    process.off("SIGHUP", onHangup);
     process.off("SIGTERM", onSignal);
     process.off("SIGINT", onSignal);
   }

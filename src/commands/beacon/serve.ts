@@ -68,8 +68,9 @@ export default class BeaconServe extends BaseCommand {
       }),
       admit,
     });
-    await runDaemon(this, "federation", settingsOf, async (...running) =>
-      (await import("../../features/federation/main.js")).runFederationServer(...running),
+    const version = this.ctor.plugin?.version;
+    await runDaemon(this, { name: "federation", version }, settingsOf, async (...running) =>
+      (await import("../../features/federation/main.js")).runFederationServer(...running, version),
     );
   }
 }

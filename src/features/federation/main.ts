@@ -33,6 +33,7 @@ import { loadOrCreateApiToken } from "../../sidecar/disk/api-token.js";
 import { makeStateDir } from "../../sidecar/disk/atomic-file.js";
 import { loadOrCreateIdentity } from "../../sidecar/disk/identity.js";
 import type { Workloads } from "../pinned-workloads/workloads.js";
+import { addBuildInfo } from "../../runtime/telemetry/metrics/build-info.js";
 
 /** The limits are high because each member node keeps one connection with one stream open. */
 const SERVER_CONNECTION_LIMITS = { total: 4_096, perClient: 1_024 };
@@ -60,6 +61,7 @@ export async function runFederationServer(
   settings: FederationServerSettings,
   logger: Logger,
   signal: AbortSignal,
+  version: string | undefined,
 ): Promise<void> {
   const clock = systemClock;
   const members = new MemberLists({
@@ -75,6 +77,7 @@ export async function runFederationServer(
   const nonces = new Nonces(() => clock.monoMs());
   const memberStore = new MemberStore({ lists: members.current, nonces, identity, clock });
   const registry = new Registry();
+  addBuildInfo(registry, version);
   const { counter, countBy, scraped } = metricFactories(registry);
   const accepted = counter(
     "hypercore_ibrl_network_statements_total",

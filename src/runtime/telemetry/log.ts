@@ -26,13 +26,15 @@ export function createLogger({ logLevel, logFormat }: Pick<CoreSettings, "logLev
     formatters: { level: (label: string) => ({ level: label }) },
   };
   // Writes are synchronous, so that the last lines before an exit are not lost.
-  if (!isText) return pino(options, pino.destination({ fd: 2, sync: true }));
+  const destination = pino.destination({ fd: 2, sync: true });
+  // A write to a closed terminal fails, which must not interrupt the graceful stop.
+  if (process.stderr.isTTY) destination.on("error", () => {});
+  if (!isText) return pino(options, destination);
   const colorize = process.stderr.isTTY && process.env["NO_COLOR"] === undefined;
   return pino(
     options,
     pretty({
-      destination: 2,
-      sync: true,
+      destination,
       colorize,
       singleLine: true,
       translateTime: "SYS:HH:MM:ss.l",

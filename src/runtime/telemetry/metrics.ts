@@ -5,6 +5,7 @@
  */
 import { Registry } from "prom-client";
 import { createApiMetrics } from "./metrics/api.js";
+import { addBuildInfo } from "./metrics/build-info.js";
 import { addInterfaceMetrics, addNodeJsMetrics, type InterfaceReader } from "./metrics/host.js";
 import { createProbeMetrics } from "./metrics/probe.js";
 import { createPublishMetrics } from "./metrics/publish.js";
@@ -17,13 +18,15 @@ export interface MetricsOptions {
   defaults?: boolean;
   /** Each scrape calls this function. */
   interfaces?: InterfaceReader;
+  version?: string | undefined;
 }
 
 export type Metrics = ReturnType<typeof createMetrics>;
 
-export function createMetrics({ defaults = true, interfaces }: MetricsOptions = {}) {
+export function createMetrics({ defaults = true, interfaces, version }: MetricsOptions = {}) {
   const registry = new Registry();
   if (defaults) addNodeJsMetrics(registry);
+  addBuildInfo(registry, version);
   addInterfaceMetrics(registry, interfaces);
   return {
     registry,
