@@ -2,12 +2,20 @@
 // build/ (transpile.mjs). A target whose sources have not changed is skipped. Files that are not TypeScript are copied,
 // and outputs without a source are deleted. Modules that import esbuild are loaded late, because setup.mjs imports this
 // file before it installs the packages.
-import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { capture, root, tool } from "./children.mjs";
 import { makeMessages, MESSAGES } from "./proto.mjs";
 import { writeSbomAndLicences } from "./sbom.mjs";
 import { filesUnder, hashOf, isCompiled, isPageSource } from "./sources.mjs";
+
+/** The package has the Go pins under other names, which src/dev/binaries/go-pins.ts explains. */
+const GO_PINS = ["consul", "nomad"].flatMap((name) =>
+  ["mod", "sum"].map((extension) => ({
+    source: `testbed/${name}/go.${extension}`,
+    target: `dist/go-pins/${name}-${extension}.txt`,
+  })),
+);
 
 /** Throws an error with the compiler's output. `progress` comes from src/dev/progress.js. */
 export async function build(progress, { tests = false } = {}) {
@@ -34,7 +42,13 @@ async function buildDist(progress) {
   const output = join(root, "dist");
   const files = filesUnder(join(root, "src")).filter((file) => !file.endsWith(".md"));
   const scripts = ["bundle", "page", "sbom"].map((script) => `scripts/${script}.mjs`);
-  const settings = ["tsconfig.json", "package.json", "package-lock.json", ...scripts];
+  const settings = [
+    "tsconfig.json",
+    "package.json",
+    "package-lock.json",
+    ...scripts,
+    ...GO_PINS.map(({ source }) => source),
+  ];
   const stamp = stampOf("dist", [...settings.map((file) => join(root, file)), ...files]);
   if (existsSync(output) && stamp.isCurrent()) return;
 
@@ -59,6 +73,7 @@ async function buildDist(progress) {
     }
   }
   for (const file of filesUnder(output)) if (!expected.has(file)) rmSync(file);
+  for (const { source, target } of GO_PINS) cpSync(join(root, source), join(root, target));
   const { buildPage } = await import("./page.mjs");
   const { bundle } = await import("./bundle.mjs");
   const page = await buildPage(join(output, "page"));

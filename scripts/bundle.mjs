@@ -25,8 +25,8 @@ const SHARED = {
   "messages.cjs": [MESSAGES],
 };
 const IMPORTS_OF_SHARED = /^@(oclif\/core|grpc\/grpc-js)|^consul$|\/proto\/messages\.js$/;
-/** A chunk with this share of library code gets short names too, which keeps the package within its size limit. */
-const MIN_LIBRARY_SHARE = 0.75;
+/** `npm run package` collects the maps for the release. The package has neither them nor links to them. */
+const SOURCE_MAPS = { sourcemap: "external", sourcesContent: false };
 
 const COMMON_OPTIONS = {
   absWorkingDir: root,
@@ -62,14 +62,15 @@ export async function bundle() {
   return { outputs: Object.assign({}, ...results.map(({ metafile }) => metafile.outputs)) };
 }
 
-async function bundleTogether(entryPoints) {
-  const result = await build({
+function bundleTogether(entryPoints) {
+  return build({
     entryPoints,
     outdir: OUTPUT,
     entryNames: "[name]",
     splitting: true,
     format: "esm",
     ...COMMON_OPTIONS,
+    ...SOURCE_MAPS,
     // CommonJS packages expect `require` and `__dirname`, which ES modules lack.
     banner: { js: 'const require = process.getBuiltinModule("node:module").createRequire(import.meta.url);' },
     define: {
@@ -77,16 +78,6 @@ async function bundleTogether(entryPoints) {
     },
     plugins: [redirectToShared(IMPORTS_OF_SHARED)],
   });
-  const ofLibraries = Object.entries(result.metafile.outputs).filter(([, output]) => isMostlyLibraries(output));
-  await Promise.all(ofLibraries.map(([file]) => shortenNames(file, "esm")));
-  return result;
-}
-
-function isMostlyLibraries({ inputs, bytes }) {
-  const libraryBytes = Object.entries(inputs)
-    .filter(([path]) => path.includes("node_modules/"))
-    .reduce((sum, [, { bytesInOutput }]) => sum + bytesInOutput, 0);
-  return libraryBytes >= MIN_LIBRARY_SHARE * bytes;
 }
 
 /**
@@ -96,6 +87,7 @@ function isMostlyLibraries({ inputs, bytes }) {
 function bundleListings() {
   return build({
     ...COMMON_OPTIONS,
+    ...SOURCE_MAPS,
     entryPoints: ["dist/commands/listings.js"],
     outfile: `${OUTPUT}/listings.cjs`,
     format: "cjs",
@@ -117,16 +109,17 @@ async function bundleShared([file, modules]) {
     },
     plugins: modules.includes(PROTO_LOADER) ? [] : [redirectToShared(/^@grpc\/proto-loader$/)],
   });
-  await shortenNames(outfile, "cjs");
+  await shortenNames(outfile);
   return result;
 }
 
 /**
- * The local names of libraries and generated code do not help in a stack trace. This is a pass of its own, because
+ * V8 keeps the source text in memory, and the local names of libraries and generated code do not help in a stack trace.
+ * This is a pass of its own, because
  * esbuild wraps each module in an arrow function if it shortens names while it bundles. V8 scans the functions inside
  * an arrow function again at each start, which makes a short command a tenth slower.
  */
-function shortenNames(file, format) {
+function shortenNames(file) {
   return build({
     ...COMMON_OPTIONS,
     bundle: false,
@@ -134,7 +127,7 @@ function shortenNames(file, format) {
     entryPoints: [file],
     outfile: file,
     allowOverwrite: true,
-    format,
+    format: "cjs",
     minifyIdentifiers: true,
   });
 }

@@ -1,5 +1,6 @@
 // `npm run package` writes to packages/: a .deb with the systemd unit and a tarball, each for x64 and arm64 and with
-// Node.js inside, the npm package, and SHA256SUMS. It needs dpkg-deb, tar, and the npm registry, which has Node.js.
+// Node.js inside, the npm package with its SBOM and source maps, and SHA256SUMS.
+// It needs dpkg-deb, tar, and the npm registry, which has Node.js.
 // With --tarball, it writes only the tarball for this machine's architecture and SHA256SUMS, and needs no dpkg-deb.
 import { createHash } from "node:crypto";
 import {
@@ -21,7 +22,7 @@ import { parseArgs } from "node:util";
 import { createProgress } from "../src/dev/progress.js";
 import { build } from "./build.mjs";
 import { capture, root } from "./children.mjs";
-import { addNodeToSbom, LICENCES } from "./sbom.mjs";
+import { addNodeToSbom, LICENCES, SBOM } from "./sbom.mjs";
 import { setup } from "./setup.mjs";
 
 const DEBIAN = { x64: "amd64", arm64: "arm64" };
@@ -131,6 +132,15 @@ async function makeDebian(home, version, architecture, maintainer) {
   );
 }
 
+async function addSbomAndSourceMaps(version) {
+  copyFileSync(join(root, SBOM), join(output, `${NAME}-${version}.cdx.json`));
+  const maps = readdirSync(join(root, "dist/program/js"))
+    .filter((file) => file.endsWith(".map"))
+    .map((file) => `dist/program/js/${file}`);
+  const archive = join(output, `${NAME}-${version}-source-maps.tar.gz`);
+  await run("tar", "--owner=0", "--group=0", "-czf", archive, "-C", root, ...maps);
+}
+
 async function make(progress, tarballOnly) {
   if (tarballOnly && !(process.arch in DEBIAN)) throw new Error(`There is no tarball for ${process.arch}.`);
   const maintainer = maintainerOf(process.env);
@@ -155,6 +165,7 @@ async function make(progress, tarballOnly) {
       if (!tarballOnly) await makeDebian(join(work, name), version, architecture, maintainer ?? NAME);
       step.done();
     }
+    if (!tarballOnly) await addSbomAndSourceMaps(manifest.version);
     const sumOf = (file) =>
       createHash("sha256")
         .update(readFileSync(join(output, file)))

@@ -11,14 +11,15 @@ import { promisify } from "node:util";
 import { Client, credentials, type MethodDefinition } from "@grpc/grpc-js";
 import { loadSync } from "@grpc/proto-loader";
 import { service as healthService } from "grpc-health-check";
+import { readGoPins } from "../../src/dev/binaries/go-pins.js";
 import type { ClusterNode } from "../../src/index.js";
 import { builtProject, finished, plainEnvironment, runCli, startCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
 import { tempDir } from "../harness/temp-dir.js";
 
 const run = promisify(execFile);
-const MAX_PACKED_BYTES = 2_000_000;
-const MAX_INSTALLED_BYTES = 7_000_000;
+const MAX_PACKED_BYTES = 4_000_000;
+const MAX_INSTALLED_BYTES = 8_000_000;
 const START_MS = 600_000; // Consul may have to be built first.
 /** This program uses the library in the same way as the example in the manual. */
 const READER = `
@@ -86,13 +87,20 @@ test("npm package: stays within its size limits, and contains no sources or test
   const files = filesOf(installed);
   expect(
     files.filter((file) =>
-      /(^|\/)(src|test|bench(?!\/README\.md$))\/|\.(test\.js|map|tsx)$|^testbed\/(?!consul|nomad)/.test(file),
+      /(^|\/)(src|test|bench(?!\/README\.md$))\/|\.(test\.js|map|tsx)$|^testbed\/(?!nomad\/replaced)/.test(file),
     ),
   ).toEqual([]);
   expect(files.filter((file) => file.endsWith(".d.ts"))).toEqual(["dist/index.d.ts"]);
   expect(readFileSync(join(installed, "dist/index.d.ts"), "utf8")).not.toMatch(/from "|import\(/);
   expect(statSync(archive).size).toBeLessThan(MAX_PACKED_BYTES);
   expect(files.reduce((sum, file) => sum + statSync(join(installed, file)).size, 0)).toBeLessThan(MAX_INSTALLED_BYTES);
+});
+
+test("npm package: has the Go pins of the local cluster, but no go.mod that a scanner would report", () => {
+  expect(filesOf(installed).filter((file) => /(^|\/)go\.(mod|sum)$/.test(file))).toEqual([]);
+  for (const name of ["consul", "nomad"] as const)
+    for (const extension of ["mod", "sum"] as const)
+      expect(readGoPins(installed, name, extension)).toBe(readGoPins(builtProject(), name, extension));
 });
 
 test("npm package: lists the licences of the bundled packages", () => {

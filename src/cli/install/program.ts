@@ -5,7 +5,7 @@ import { promisify } from "node:util";
 import { gunzip, gzip } from "node:zlib";
 import * as json from "../../beacon/json/json-fields.js";
 import { fetchNodeJs, localNodeJs } from "./node-js.js";
-import { packProgram } from "../../runtime/program-archive.js";
+import { type NodeJs, packProgram } from "../../runtime/program-archive.js";
 import { projectRoot } from "../../runtime/project-root.js";
 import { errorMessage } from "../../runtime/error-message.js";
 import { CommandError } from "../command/command-error.js";
@@ -48,7 +48,7 @@ export async function downloadAndPack(architecture: string, note: (text: string)
 }
 
 /** The same program and Node.js give the same checksum on every workstation, so a second run restarts nothing. */
-function packUpload(architecture: string, nodeJs: Buffer, note: (text: string) => void): Upload {
+function packUpload(architecture: string, nodeJs: NodeJs, note: (text: string) => void): Upload {
   note(`Packing the program for ${architecture}`);
   const archive = packProgram(projectRoot(), nodeJs);
   const compress = async () => {

@@ -1,18 +1,17 @@
 /** Makes and serves the tarball that the sidecar's Nomad job downloads in a local cluster. */
 import { createHash } from "node:crypto";
 import { once } from "node:events";
-import { readFile } from "node:fs/promises";
 import type { AddressInfo } from "node:net";
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
 import { createServer } from "../../agents/node-http.js";
-import { packProgram } from "../../runtime/program-archive.js";
+import { packProgram, runningNodeJs } from "../../runtime/program-archive.js";
 
 const NAME = "hypercore-ibrl-local";
 
 /** Packs a built project with the running Node.js, so that nothing is downloaded. */
 export async function packTarball(project: string): Promise<Buffer> {
-  return promisify(gzip)(packProgram(project, await readFile(process.execPath)), { level: 1 });
+  return promisify(gzip)(packProgram(project, runningNodeJs()), { level: 1 });
 }
 
 /** Serves the tarball on loopback until the signal aborts. Returns the job's variables that name it. */

@@ -1,12 +1,12 @@
 /** Finds the `consul` and `nomad` programs on this machine, or else fetches or builds them. */
-import { readFileSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { resolve } from "node:path";
 import { DevError } from "../dev-error.js";
 import type { Progress } from "../progress.js";
 import { projectRoot } from "../../runtime/project-root.js";
 import { findInCache } from "./cache.js";
 import { fromConda, isCondaPlatform } from "./conda.js";
 import { fromGo } from "./go-build.js";
+import { readGoPins } from "./go-pins.js";
 import {
   type BinaryName,
   findOnPath,
@@ -71,11 +71,10 @@ export async function findBinary(name: BinaryName, options: FindBinaryOptions): 
 
 /** Returns the program version that testbed/NAME/go.mod requires, without the leading `v`. */
 export function pinnedVersion(name: BinaryName, root: string): string {
-  const file = join(root, "testbed", name, "go.mod");
   const found = new RegExp(`^(?:require)?\\s*github\\.com/hashicorp/${name} v(\\S+)`, "m").exec(
-    readFileSync(file, "utf8"),
+    readGoPins(root, name, "mod"),
   );
-  if (!found?.[1]) throw new Error(`${file} requires no github.com/hashicorp/${name}`);
+  if (!found?.[1]) throw new Error(`testbed/${name}/go.mod requires no github.com/hashicorp/${name}`);
   return found[1];
 }
 

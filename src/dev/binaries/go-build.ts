@@ -2,11 +2,12 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
-import { copyFile, readFile, writeFile } from "node:fs/promises";
+import { appendFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { ProgressStep } from "../progress.js";
 import { addToCache } from "./cache.js";
+import { readGoPins } from "./go-pins.js";
 import { execute, findOnPath, type Program, DISPLAY_NAMES, type BinaryRequest } from "./program.js";
 import * as json from "../../beacon/json/json-fields.js";
 
@@ -16,23 +17,24 @@ export async function fromGo(wanted: BinaryRequest): Promise<Program | null> {
   if (go === null) return null;
   const title = `Building ${DISPLAY_NAMES[name]} ${pinned} with Go`;
   return addToCache(wanted, title, "about 5 minutes on 2 free cores, only once", async (folder, step) => {
-    const program = join(folder, name);
-    await build(go, wanted, program, await patchModuleCopy(go, wanted, folder), step);
-    return program;
+    for (const extension of ["mod", "sum"] as const)
+      await writeFile(join(folder, `go.${extension}`), readGoPins(wanted.root, name, extension));
+    await patchModuleCopy(go, wanted, folder);
+    await build(go, wanted, folder, step);
+    return join(folder, name);
   });
 }
 
 /**
- * Copies the Go module, overwrites files with those in testbed/NAME/replaced, and returns the flags to build from that
+ * Copies the Go module, overwrites files with those in testbed/NAME/replaced, and points the folder's go.mod at that
  * copy. Three files of Nomad's module are replaced because they are not open source. The copy is needed because Go
  * refuses `-overlay` for downloaded modules.
  */
-async function patchModuleCopy(go: string, wanted: BinaryRequest, folder: string): Promise<string[]> {
+async function patchModuleCopy(go: string, wanted: BinaryRequest, folder: string): Promise<void> {
   const { name, pinned, root } = wanted;
-  const pins = join(root, "testbed", name);
-  const ours = join(pins, "replaced");
-  if (!existsSync(ours)) return [];
-  const options = goOptions(wanted);
+  const ours = join(root, "testbed", name, "replaced");
+  if (!existsSync(ours)) return;
+  const options = goOptions(wanted, folder);
   const { stdout } = await execute(
     go,
     ["mod", "download", "-json", `github.com/hashicorp/${name}@v${pinned}`],
@@ -46,32 +48,19 @@ async function patchModuleCopy(go: string, wanted: BinaryRequest, folder: string
     ["-c", 'cp -R "$1" "$2" && chmod -R u+w "$2" && cp -R "$3/." "$2"', "sh", module, copy, ours],
     options,
   );
-  const modFile = join(folder, "go.mod");
-  const required = await readFile(join(pins, "go.mod"), "utf8");
-  await writeFile(modFile, `${required}\nreplace github.com/hashicorp/${name} => ${JSON.stringify(copy)}\n`);
-  await copyFile(join(pins, "go.sum"), join(folder, "go.sum"));
-  return ["-modfile", modFile];
+  await appendFile(join(folder, "go.mod"), `\nreplace github.com/hashicorp/${name} => ${JSON.stringify(copy)}\n`);
 }
 
-/**
- * Returns the options for running Go in testbed/NAME, which it only reads. A go.work file in a parent directory is
- * ignored.
- */
-function goOptions({ name, root, env, signal }: BinaryRequest) {
-  return { cwd: join(root, "testbed", name), env: { ...env, GOWORK: "off" }, signal };
+/** A go.work file in a parent directory is ignored. */
+function goOptions({ env, signal }: BinaryRequest, cwd: string) {
+  return { cwd, env: { ...env, GOWORK: "off" }, signal };
 }
 
 /** Runs `go build`. If that fails, it rejects with the last lines of the compiler's output. */
-async function build(
-  go: string,
-  wanted: BinaryRequest,
-  output: string,
-  flags: readonly string[],
-  step: ProgressStep,
-): Promise<void> {
+async function build(go: string, wanted: BinaryRequest, folder: string, step: ProgressStep): Promise<void> {
   const lean = ["-p", "2", "-trimpath", "-ldflags", "-s -w"];
-  const args = ["build", "-v", ...lean, ...flags, "-o", output, `github.com/hashicorp/${wanted.name}`];
-  const child = spawn(go, args, { ...goOptions(wanted), stdio: ["ignore", "ignore", "pipe"] });
+  const args = ["build", "-v", ...lean, "-o", join(folder, wanted.name), `github.com/hashicorp/${wanted.name}`];
+  const child = spawn(go, args, { ...goOptions(wanted, folder), stdio: ["ignore", "ignore", "pipe"] });
   let downloaded = 0;
   let compiled = 0;
   const messages: string[] = [];

@@ -5,6 +5,7 @@ import { packProgram } from "../../../src/runtime/program-archive.js";
 import { tempDir } from "../../harness/temp-dir.js";
 
 const FILES = [
+  "LICENSE",
   "package.json",
   "oclif.manifest.json",
   "bin/run.js",
@@ -13,7 +14,7 @@ const FILES = [
   "dist/proto/grpc/a.proto",
   "nomad/a.hcl",
 ];
-const NODE_JS = Buffer.from("node");
+const NODE_JS = { program: Buffer.from("node"), licence: Buffer.from("MIT") };
 
 function project(files: readonly string[], mode: number): string {
   const root = tempDir("ibrl-archive-");
@@ -36,6 +37,7 @@ describe("packProgram", () => {
     const cwd = tempDir("ibrl-archive-");
     execFileSync("tar", ["-xf", "-"], { cwd, input: packProgram(project(FILES, 0o600), NODE_JS) });
     expect(FILES.map((file) => readFileSync(join(cwd, "hypercore-ibrl", file), "utf8"))).toEqual(FILES);
+    expect(readFileSync(join(cwd, "hypercore-ibrl/LICENSE.node"), "utf8")).toBe("MIT");
     expect(statSync(join(cwd, "hypercore-ibrl/bin/node")).mode & 0o100).toBe(0o100);
   });
 });

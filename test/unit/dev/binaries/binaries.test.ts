@@ -26,6 +26,7 @@ beforeEach(() => {
     join(base, "root", "testbed", "consul", "go.mod"),
     "module testbed\n\nrequire (\n\tgithub.com/hashicorp/consul/api v1.31.0\n\tgithub.com/hashicorp/consul v1.2.3\n)\n",
   );
+  writeFileSync(join(base, "root", "testbed", "consul", "go.sum"), "");
   lines = [];
   const tell = (text = ""): void => void lines.push(text);
   progress = { note: tell, step: () => ({ update: () => {}, done: tell, fail: tell }) };
@@ -343,14 +344,13 @@ describe("findBinary with a Go build", () => {
       writeFileSync(join(folder, "helper/backoff.go"), text);
     }
     writeFileSync(join(base, "module/main.go"), "theirs");
-    writeFileSync(join(pins, "go.sum"), "");
     // Go makes downloaded modules read-only.
     for (const path of ["module/helper/backoff.go", "module/helper"]) chmodSync(join(base, path), 0o555);
     program(
       "bin/go",
       `if [ "$1" = mod ]; then echo '{"Dir": "${base}/module"}'; exit; fi
-       while [ "$1" != -modfile ]; do shift; done; cp "$2" ${base}/mod
-       cat "\${2%go.mod}"module/*.go "\${2%go.mod}"module/helper/*.go > ${base}/built
+       cp go.mod ${base}/mod
+       cat module/*.go module/helper/*.go > ${base}/built
        while [ "$1" != -o ]; do shift; done; printf '#!/bin/sh\\necho Consul v1.2.3\\n' > "$2"; chmod 755 "$2"`,
     );
     expect(await find()).toMatchObject({ source: "go" });
