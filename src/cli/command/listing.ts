@@ -23,6 +23,7 @@ import type { Overview } from "../datacenters/overview.js";
 import type { DeniedPart } from "../sources/consul-reader.js";
 import type { ClusterSource, WanSource } from "../sources/source.js";
 import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
+import { withNomadName } from "../flags/nomad-names.js";
 
 export interface OutputRenderers<D> {
   /**
@@ -35,7 +36,7 @@ export interface OutputRenderers<D> {
   /** The command can show the nodes of several datacenters together. */
   acceptsDatacenters?: true;
   /** Throws if these nodes cannot be shown as requested. That counts as a failed read. */
-  check?: (nodes: readonly NodeView[]) => void;
+  check?: (nodes: readonly NodeView[]) => Promise<void>;
   /** Returns the text output, without a final newline. */
   text: (nodes: readonly NodeView[], options: TableOptions & { verdict: ClusterHealth }, cache: ClusterCache) => string;
   /** Returns the JSON output. `outages` lists the dependencies, such as Consul, that do not respond to the sidecar. */
@@ -77,6 +78,9 @@ interface ListingDeps<D> {
 }
 
 export class Listing<D extends object> {
+  /** The names of --node, kept so that --watch asks Nomad only once. */
+  #names: string[] | undefined;
+
   constructor(private readonly deps: ListingDeps<D>) {}
 
   async read(signal: AbortSignal): Promise<ClusterReadResult> {
@@ -90,9 +94,10 @@ export class Listing<D extends object> {
     const { all, overview } = cluster;
     // A node in a lost datacenter must not look like a wrong name.
     if (flags.node?.length) for (const why of overview?.missingReasons ?? []) hint(`warning: ${why}`);
-    const nodes = sortNodes(selectNodes(all, flags.node ?? []).filter(passes), flags.sort);
+    this.#names ??= await Promise.all((flags.node ?? []).map((name) => withNomadName(all, name)));
+    const nodes = sortNodes(selectNodes(all, this.#names).filter(passes), flags.sort);
     if (nodes.length === 0) for (const line of passes.hints?.(all) ?? []) hint(line);
-    renderers.check?.(nodes);
+    await renderers.check?.(nodes);
     return { nodes, ...cluster };
   }
 

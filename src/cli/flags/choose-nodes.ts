@@ -27,7 +27,7 @@ export function findNodeName(names: readonly string[], given: string): string | 
 }
 
 /** Matches a node's name, or a prefix of its node ID or key ID of at least four characters. */
-function matchesName(view: NodeView, wanted: string): boolean {
+export function matchesName(view: NodeView, wanted: string): boolean {
   if (isSameNodeName(view.name, wanted)) return true;
   const prefix = wanted.toLowerCase();
   return (

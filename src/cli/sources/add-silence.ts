@@ -16,6 +16,7 @@ import { selectNodes } from "../flags/choose-nodes.js";
 import { parseUpTo, UP_TO_EXAMPLES } from "../flags/silence-flags.js";
 import { findingSummary, targetText } from "../views/silences.js";
 import { readCluster } from "./consul-reader.js";
+import { withNomadName } from "../flags/nomad-names.js";
 
 export interface SilenceRequest extends Pick<Silence, "mode" | "reason"> {
   /** Without `nodes` and `meta`, the silence is for the cluster. */
@@ -47,7 +48,8 @@ export async function addSilence(
     readSilences(consul, datacenter),
   ]);
   const nowMs = Date.now();
-  const target = targetOf(request, views);
+  const nodes = await Promise.all(request.nodes.map((name) => withNomadName(views, name)));
+  const target = targetOf({ ...request, nodes }, views);
   const metaByNode = new Map(catalog.value.map(({ node, nodeMeta }) => [node, nodeMeta]));
   const names = new Set(
     views.flatMap(({ name, state }) =>

@@ -19,6 +19,7 @@ import { documentHeader } from "../../cli/views/nodes/outages.js";
 import { EligibilityActions, actionTable } from "../../cli/views/work/eligibility-actions.js";
 import { DAY_MS, formatSinceUtc, formatUtcTime } from "../../beacon/text/time-text.js";
 import { parseSinceFlag } from "../../cli/flags/time-flag.js";
+import { withNomadName } from "../../cli/flags/nomad-names.js";
 
 export default class ClusterFaults extends ReadingCommand {
   static override summary = "List the network faults of the last 24 hours, or the incidents of up to 30 days.";
@@ -92,8 +93,11 @@ export default class ClusterFaults extends ReadingCommand {
             this.logToStderr(note);
           }
         },
-        check: (nodes) =>
-          args.node !== undefined && select(nodes, clusterHealthOf({ nodes, silent: [], nowMs: Date.now() })),
+        check: async (nodes) => {
+          if (args.node === undefined) return;
+          args.node = await withNomadName(nodes, args.node);
+          select(nodes, clusterHealthOf({ nodes, silent: [], nowMs: Date.now() }));
+        },
         text: (nodes, options) => {
           const { faults, actions: done } = select(nodes, options.verdict);
           const first = faults.length === 0 ? `${noFaultText()}${justStartedText(nodes)}` : faultTable(faults, options);
@@ -128,7 +132,7 @@ export default class ClusterFaults extends ReadingCommand {
       { ...flags, sort: "name" },
       {
         readAlongside: async (source) => void (stored = await readIncidents(source, { sinceMs: 0, id })),
-        check: find,
+        check: async (nodes) => void find(nodes),
         text: (nodes, options) => {
           const { incident, signer } = find(nodes);
           const timeText = chooseTimeFormatter(options);

@@ -9,6 +9,7 @@ import { linksDocument } from "../../cli/views/nodes/link-document.js";
 import { linkTable, sortLinksWorstFirst } from "../../cli/views/nodes/link-list.js";
 import { linkMatrix } from "../../cli/views/nodes/link-matrix.js";
 import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
+import { withNomadName } from "../../cli/flags/nomad-names.js";
 
 /** In a larger cluster, unprobed pairs are counted instead of listed, unless the user asks for them. */
 const MAX_NODES_FOR_ALL_PAIRS = 100;
@@ -73,7 +74,10 @@ export default class ClusterLinks extends ReadingCommand {
       return { links, unprobed: isAll ? 0 : countPairs(nodes, node) - links.length };
     };
     return this.readAndPrint(flags, {
-      check: (nodes) => void named(nodes),
+      check: async (nodes) => {
+        args.node &&= await withNomadName(nodes, args.node);
+        named(nodes);
+      },
       text: (nodes, options, cache) => {
         if (flags.matrix)
           return linkMatrix(linksAmong(nodes, options.verdict, cache, true).links, options, named(nodes));

@@ -4,6 +4,7 @@ import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { parseNodeName, TrustCommand } from "../../cli/command/trust-command.js";
 import { retireNode } from "../../sidecar/view/retire-node.js";
+import { consulNameOf } from "../../cli/flags/nomad-names.js";
 
 /** The operator's policy lacks these rules on purpose: they also allow removing Raft peers and any node's records. */
 const TOKEN_ADVICE =
@@ -21,11 +22,13 @@ export default class ClusterRetire extends TrustCommand {
     'Any other token needs the role `reader`, operator = "write", and write access to ibrl/v1/nodes/ and ' +
     "ibrl/v1/incidents/.";
   static override examples = this.examplesWith("node-3");
-  static override args = { node: Args.string({ description: "Name of the node in Consul.", required: true }) };
+  static override args = { node: Args.string({ description: "Node name in Consul or Nomad.", required: true }) };
 
   async run() {
-    const node = parseNodeName((await this.parse(ClusterRetire)).args.node);
+    const given = parseNodeName((await this.parse(ClusterRetire)).args.node);
     return this.withConsul(undefined, async (consul, datacenter) => {
+      const isKnown = (await consul.members()).some(({ name }) => name === given);
+      const node = isKnown ? given : parseNodeName(await consulNameOf(given));
       const outcome = await retireNode(consul, { node, datacenter }).catch((error: unknown) => {
         const isDenied = error instanceof AgentError && error.code === "permission";
         throw isDenied ? new CommandError(error.code, `${error.message}\n${TOKEN_ADVICE}`) : error;

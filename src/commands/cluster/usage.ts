@@ -16,6 +16,7 @@ import { usageCsv } from "../../cli/views/work/usage-csv.js";
 import { missingLines, rejectedReportLine, usageTable } from "../../cli/views/work/usage-table.js";
 import { type BillRow, billRows } from "../../features/traffic/bill/rows.js";
 import type { BillQuery } from "../../features/traffic/bill/stored-usage.js";
+import { consulNameOf } from "../../cli/flags/nomad-names.js";
 
 export default class ClusterUsage extends PlainCommand {
   static override summary = "Show network traffic and its cost for each workload.";
@@ -100,8 +101,9 @@ export default class ClusterUsage extends PlainCommand {
     const { flags } = await this.parse(ClusterUsage);
     const by = parseDimensions(flags.by);
     const nowMs = Date.now();
+    const isOffline = flags["state-dir"] !== undefined || flags.from !== undefined;
     const query = {
-      ...(flags.node === undefined ? {} : { node: flags.node }),
+      ...(flags.node === undefined ? {} : { node: isOffline ? flags.node : await consulNameOf(flags.node) }),
       fromMs: parseSinceFlag(flags.since, nowMs) ?? 0,
       toMs: parseTimeFlag("--until", flags.until, nowMs) ?? 0,
     };

@@ -14,6 +14,7 @@ import { UsageError } from "../../cli/command/failure.js";
 import type { SourceFlags } from "../../cli/flags/flags.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { storedValuesText, whyNotDocument, whyNotText } from "../../cli/views/work/ranking.js";
+import { consulNameOf } from "../../cli/flags/nomad-names.js";
 
 export default class ClusterWhyNot extends PlainCommand {
   static override summary = "Explain why a node is not the first choice, and what would change that.";
@@ -27,7 +28,7 @@ export default class ClusterWhyNot extends PlainCommand {
     "node-3 3f2a6c0e91d84b7795e0c1a2b3d4e5f6",
   );
   static override args = {
-    node: Args.string({ description: "Consul node name.", required: true }),
+    node: Args.string({ description: "Node name in Consul or Nomad.", required: true }),
     decision: Args.string({
       description: "Decision ID, or the ID or name of a workload. You cannot combine it with --policy.",
     }),
@@ -41,7 +42,7 @@ export default class ClusterWhyNot extends PlainCommand {
       throw new UsageError("name either a decision or a policy (--policy)");
     const show = async (decision: Decision, passedOver: readonly PassedOverNode[] = []): Promise<object> => {
       const names = [...decision.all(), ...passedOver, ...(decision.request.leftOut ?? [])].map(({ node }) => node);
-      const name = findNodeName(names, args.node) ?? args.node;
+      const name = findNodeName(names, args.node) ?? (await consulNameOf(args.node));
       const answer = await whyNot(decision, name);
       const reasonIn = (all: readonly PassedOverNode[] = []) => all.find(({ node }) => node === name)?.reason;
       const failure = reasonIn(passedOver);

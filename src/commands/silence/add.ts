@@ -22,7 +22,7 @@ export default class SilenceAdd extends TrustCommand {
     '--meta lifecycle=spot --kind no-answer --accept --reason "spot nodes vanish"',
   );
   static override args = {
-    node: Args.string({ description: "Consul node name." }),
+    node: Args.string({ description: "Node name in Consul or Nomad." }),
     peer: Args.string({ description: "Other end of the link. Without it, the silence is for the node." }),
   };
   static override flags = {

@@ -6,6 +6,7 @@ import { selectNodes } from "../../cli/flags/choose-nodes.js";
 import { readNodes, withSource } from "../../cli/sources/source.js";
 import { TrustCommand } from "../../cli/command/trust-command.js";
 import { type TrustRecords, trustShowText, trustShowDocument } from "../../cli/views/trust/trust-list.js";
+import { withNomadName } from "../../cli/flags/nomad-names.js";
 
 export default class TrustShow extends TrustCommand {
   static override summary = "Show a node's trust state and keys, and how to fix any problem.";
@@ -20,7 +21,8 @@ export default class TrustShow extends TrustCommand {
 
   async run() {
     const { args, flags } = await this.parse(TrustShow);
-    const [view] = selectNodes(await withSource(flags, readNodes), [args.node]);
+    const nodes = await withSource(flags, readNodes);
+    const [view] = selectNodes(nodes, [await withNomadName(nodes, args.node)]);
     if (view === undefined) throw new Error("the selected node is missing");
     // Consul can be unreachable while the sidecar responds, so a failed read is shown instead of thrown.
     const problem = ({ message }: Error) => ({ problem: message });

@@ -12,6 +12,14 @@ import { decodeCapacities, decodeNode, decodeSelf, decodeServerVersions, decodeW
 import { listedClientFields } from "../eligibility.js";
 import type { NomadSender } from "./sender.js";
 
+const clientList = json.array(
+  json.object({
+    modifyIndex: json.at("ModifyIndex", json.count),
+    name: json.at("Name", json.lenient(json.string)),
+    ...listedClientFields,
+  }),
+);
+
 export function nodeCalls({ send, fixedCall, callById, reportingSkips }: NomadSender) {
   return {
     self: fixedCall({ operation: "self", needs: "agent:read", path: "/v1/agent/self", stale: true }, decodeSelf),
@@ -39,9 +47,7 @@ export function nodeCalls({ send, fixedCall, callById, reportingSkips }: NomadSe
       decodeServerVersions,
     ),
     /** Lists all clients. A client's `modifyIndex` changes with its metadata, but not with a heartbeat. */
-    clients: fixedCall(NODE_LIST, (value) =>
-      json.array(json.object({ modifyIndex: json.at("ModifyIndex", json.count), ...listedClientFields })).read(value),
-    ),
+    clients: fixedCall(NODE_LIST, clientList.read),
     /** Sets dynamic metadata of a Nomad client. Null removes a key, and keys that are not listed stay unchanged. */
     setNodeMeta: async (nodeId: string, meta: NodeMeta, options?: NomadCallOptions): Promise<void> => {
       const call = {
