@@ -1,6 +1,7 @@
 /**
  * Compares the cost of an idle sidecar and of `cluster metrics` with the last release. Two labs with the settings of
  * `hypercore install` run side by side, one for each version. The kernel counts the bytes and the conntrack entries.
+ * A Consul client and smokeping_prober are measured in the same run.
  */
 import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -10,7 +11,8 @@ import { type Host, Lab, NOBODY, whyNoLab } from "../test/harness/lab.js";
 import { PROBE_PORT } from "../test/harness/lab-faults.js";
 import { missing } from "../test/harness/needs.js";
 import { builtRelease, LAST_RELEASE, whyNoRelease } from "../test/harness/released.js";
-import { childCpuTicks, clockTicksPerSecond, cpuTicks, memory } from "./proc.js";
+import { smokepingProgram, startSmokeping } from "./gray-faults/smokeping.js";
+import { backgroundCpuTicks, childCpuTicks, clockTicksPerSecond, cpuTicks, memory, privateMb } from "./proc.js";
 import { median, type Report, runBench } from "./report.js";
 
 const SAMPLE_INTERVAL_MS = 5_000;
@@ -34,7 +36,9 @@ const FIGURES = [
   { key: "bytes", what: "probe bytes per second", limit: MAX_RATIO },
   { key: "packets", what: "probe packets per second", limit: null },
   { key: "cpuPercent", what: "CPU, % of a core", limit: MAX_RATIO },
-  { key: "rssMb", what: "RSS, MB", limit: MAX_RATIO },
+  { key: "proberPercent", what: "CPU of the prober's and V8's threads, % of a core", limit: MAX_RATIO },
+  { key: "privateMb", what: "private memory, MB", limit: MAX_RATIO },
+  { key: "rssMb", what: "RSS, MB", limit: null },
   { key: "entries", what: "connection table entries, mean", limit: null },
   { key: "mostEntries", what: "connection table entries, most", limit: null },
 ] as const;
@@ -56,9 +60,20 @@ async function measure({ hosts, "warm-up": warmUpS, seconds }: typeof DEFAULTS, 
   const projects = [builtProject(), await builtRelease(testRunFolder(), LAST_RELEASE)];
   const labs = await Promise.all(projects.map((project) => startLab(project, hosts)));
   try {
+    const program = await smokepingProgram(testRunFolder());
+    const pingers = await Promise.all(labs.map((lab) => startSmokeping(program, lab.hosts[1] as Host, lab.hosts)));
     await sleep(warmUpS * 1_000, undefined, { signal });
     const observed = labs.map((lab) => Promise.all(lab.hosts.map((host) => observe(host, seconds, signal))));
-    const [today = [], released = []] = await Promise.all(observed);
+    const [[today = [], released = []], ...others] = await Promise.all([
+      Promise.all(observed),
+      observeOthers(
+        "Consul client",
+        labs.map((lab) => (lab.hosts[1] as Host).consul),
+        seconds,
+        signal,
+      ),
+      observeOthers("smokeping_prober", pingers, seconds, signal),
+    ]);
     const atRest = FIGURES.map(({ key, what, limit }) => {
       const of = (figures: readonly Figures[]) => median(figures.map((each) => each[key]));
       return { what, today: of(today), released: of(released), limit };
@@ -81,7 +96,7 @@ async function measure({ hosts, "warm-up": warmUpS, seconds }: typeof DEFAULTS, 
         { key: "ratio", heading: "Ratio", digits: 2 },
         { key: "limit", heading: "Limit", digits: 2 },
       ],
-      rows: [...atRest, ...listings].map((row) => ({ ...row, ratio: row.today / row.released })),
+      rows: [...atRest, ...listings, ...others.flat()].map((row) => ({ ...row, ratio: row.today / row.released })),
     };
   } finally {
     await Promise.all(labs.map((lab) => lab.end()));
@@ -120,11 +135,29 @@ async function timeListings(labs: readonly Lab[], signal: AbortSignal): Promise<
   }));
 }
 
+/** Takes one process of each lab, and returns the rows of their memory and CPU. */
+async function observeOthers(
+  name: string,
+  processes: readonly { pid: number | undefined }[],
+  seconds: number,
+  signal: AbortSignal,
+) {
+  const [today, released] = processes.map(({ pid }) => pid) as [number, number];
+  const before = new Map([today, released].map((pid) => [pid, cpuTicks(pid)]));
+  await sleep(seconds * 1_000, undefined, { signal });
+  const cpuPercent = (pid: number) =>
+    (100 * (cpuTicks(pid) - (before.get(pid) ?? 0))) / clockTicksPerSecond() / seconds;
+  return [
+    { what: `${name}: private memory, MB`, today: privateMb(today), released: privateMb(released), limit: null },
+    { what: `${name}: CPU, % of a core`, today: cpuPercent(today), released: cpuPercent(released), limit: null },
+  ];
+}
+
 async function observe(host: Host, seconds: number, signal: AbortSignal): Promise<Figures> {
   const pid = host.sidecar.pid as number;
   const isOurs = new RegExp(`port=${PORT} | mark=1 `);
   await host.space.exec("nft", "reset counter ip cost probes");
-  const [fromMs, ticks] = [performance.now(), cpuTicks(pid)];
+  const [fromMs, ticks, proberTicks] = [performance.now(), cpuTicks(pid), backgroundCpuTicks(pid)];
   const entries: number[] = [];
   for (let atMs = SAMPLE_INTERVAL_MS; atMs <= seconds * 1_000; atMs += SAMPLE_INTERVAL_MS) {
     await sleep(Math.max(0, fromMs + atMs - performance.now()), undefined, { signal });
@@ -138,6 +171,8 @@ async function observe(host: Host, seconds: number, signal: AbortSignal): Promis
     bytes: Number(bytes) / elapsedS,
     packets: Number(packets) / elapsedS,
     cpuPercent: (100 * (cpuTicks(pid) - ticks)) / clockTicksPerSecond() / elapsedS,
+    proberPercent: (100 * (backgroundCpuTicks(pid) - proberTicks)) / clockTicksPerSecond() / elapsedS,
+    privateMb: privateMb(pid),
     rssMb: memory(pid).rssMb,
     entries: entries.reduce((sum, count) => sum + count, 0) / entries.length,
     mostEntries: Math.max(...entries),

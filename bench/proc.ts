@@ -15,13 +15,19 @@ export function cpuTicks(pid: number): number {
   return statField(pid, 14) + statField(pid, 15);
 }
 
+/** Returns the part of `cpuTicks` that the main thread has not used. */
+export function backgroundCpuTicks(pid: number): number {
+  const main = `${String(pid)}/task/${String(pid)}`;
+  return cpuTicks(pid) - statField(main, 14) - statField(main, 15);
+}
+
 /** Returns the user and system time of the process's children that have ended. */
 export function childCpuTicks(pid: number): number {
   return statField(pid, 16) + statField(pid, 17);
 }
 
 /** The fields have their numbers in proc(5). Field 2 may hold spaces and brackets, so this counts from its end. */
-function statField(pid: number, field: number): number {
+function statField(pid: number | string, field: number): number {
   const stat = readFileSync(`/proc/${String(pid)}/stat`, "utf8");
   return Number(stat.slice(stat.lastIndexOf(")") + 2).split(" ")[field - 3]);
 }
@@ -30,6 +36,11 @@ export function memory(pid: number): { rssMb: number; pssMb: number | undefined 
   const rssMb = megabytes(readFileSync(`/proc/${String(pid)}/status`, "utf8"), "VmRSS");
   if (rssMb === undefined) throw new Error(`process ${String(pid)} has no memory: it has ended`);
   return { rssMb, pssMb: megabytes(readIfThere(`/proc/${String(pid)}/smaps_rollup`), "Pss") };
+}
+
+/** Returns the anonymous memory. Unlike the RSS, it does not fall when the kernel reclaims pages of the program's file. */
+export function privateMb(pid: number): number {
+  return megabytes(readFileSync(`/proc/${String(pid)}/status`, "utf8"), "RssAnon") ?? Number.NaN;
 }
 
 /** Parses one field. The kernel's "kB" means 1024 bytes. */

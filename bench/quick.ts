@@ -33,7 +33,6 @@ const LIMITS: readonly Limit[] = [
   { program: "page", row: /^1000$/, key: "paintRatio", atMost: 2, unit: "× the page of 10 nodes" },
   // A sidecar at rest still probes and scans its links, and reads the counters of its host.
   { program: "idle-sidecar --nodes 9", row: /^sidecar/, key: "cpuRatio", atMost: 2.5, unit: "× a Consul client" },
-  { program: "prober-cpu", row: /default/, key: "ratio", atMost: 3.2, unit: "× C sender" },
 ];
 
 await runBench({ only: "" }, ({ only }) => {
