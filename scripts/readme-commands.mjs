@@ -1,4 +1,4 @@
-// Writes the index of commands into docs/reference/commands.md, between <!-- commands --> and <!-- commandsstop -->.
+// Writes each command and flag into docs/reference/commands.md, between <!-- commands --> and <!-- commandsstop -->.
 // It reads the manifest, so run scripts/manifest.mjs first. `--check` fails if the page is out of date.
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,11 +10,56 @@ const committed = readFileSync(page, "utf8");
 if (!committed.includes(START) || !committed.includes(END))
   throw new Error(`docs/reference/commands.md has no ${START} and ${END}: put both where the commands belong`);
 
-const { commands } = JSON.parse(readFileSync(join(root, "oclif.manifest.json"), "utf8"));
-const lines = Object.entries(commands)
+/** A flag that this many commands define alike is described once. */
+const MIN_SHARING_COMMANDS = 4;
+
+const manifest = JSON.parse(readFileSync(join(root, "oclif.manifest.json"), "utf8"));
+const commands = Object.entries(manifest.commands)
   .filter(([id, { hidden, aliases }]) => !hidden && id !== "help" && !aliases.includes(id))
   .toSorted(([a], [b]) => (a < b ? -1 : 1))
-  .map(([id, { summary, description }]) => `- \`${id.replaceAll(":", " ")}\`: ${summary ?? description}`);
+  .map(([, command]) => command);
+
+const visible = (inputs) => Object.values(inputs).filter(({ hidden }) => !hidden);
+const table = (rows) => (rows.length === 0 ? [] : ["| argument or flag | meaning |", "|---|---|", ...rows, ""]);
+
+function row(usage, { summary, description, default: value, env }) {
+  const meaning = [summary ?? description, value && `Default: ${value}.`, env && `Variable: ${env}.`].filter(Boolean);
+  const cells = [`\`${usage}\``, meaning.join(" ").replaceAll("<%= config.bin %>", "hypercore")];
+  return `| ${cells.map((cell) => cell.replaceAll("|", "\\|").replaceAll("\n", " ")).join(" | ")} |`;
+}
+
+function flagRow(flag) {
+  const name = `${flag.char ? `-${flag.char}, ` : ""}--${flag.allowNo ? "[no-]" : ""}${flag.name}`;
+  return row(flag.type === "boolean" ? name : `${name} ${flag.helpValue ?? flag.options?.join("|") ?? "VALUE"}`, flag);
+}
+
+/** Maps a flag's name to its most frequent row, if enough commands have that row. */
+function sharedRows() {
+  const all = commands.flatMap(({ flags }) => visible(flags).map((flag) => [flag.name, flagRow(flag)]));
+  const countOf = ([, wanted]) => all.filter(([, text]) => text === wanted).length;
+  return new Map(all.filter((one) => countOf(one) >= MIN_SHARING_COMMANDS).sort((a, b) => countOf(a) - countOf(b)));
+}
+
+function section({ id, summary, description, args, flags }, shared) {
+  const isShared = (flag) => shared.get(flag.name) === flagRow(flag);
+  const names = visible(flags).flatMap((flag) => (isShared(flag) ? `\`--${flag.name}\`` : []));
+  return [
+    `## ${id.replaceAll(":", " ")}\n`,
+    `${summary ?? description}\n`,
+    ...table([
+      ...visible(args).map((arg) => row((arg.required ? arg.name : `[${arg.name}]`).toUpperCase(), arg)),
+      ...visible(flags).flatMap((flag) => (isShared(flag) ? [] : flagRow(flag))),
+    ]),
+    ...(names.length === 0 ? [] : [`[Shared flags](#shared-flags): ${names.join(", ")}\n`]),
+  ];
+}
+
+const shared = sharedRows();
+const lines = [
+  ...commands.flatMap((command) => section(command, shared)),
+  "## Shared flags\n",
+  ...table([...shared.values()].sort((a, b) => (a < b ? -1 : 1))),
+];
 
 const text = [committed.split(START)[0] + START, ...lines, END + committed.split(END)[1]].join("\n");
 if (!process.argv.includes("--check")) writeFileSync(page, text);
