@@ -1,20 +1,12 @@
 /** Gathers what `cluster explain` needs besides the jobs: the leader's status, its reasons and the current scores. */
-import { pauseText } from "../../../beacon/diagnosis/summary/pause-status.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
-import { isLeaderLockKey } from "../../../features/placement/leader/leader-lock.js";
-import { isLedgerKey } from "../../../features/placement/leader/ledger-key.js";
-import { pauseStatusIn } from "../../../features/placement/leader/pause.js";
-import type { StoredDocument } from "../../../features/placement/stored-records.js";
 import { PlacementError } from "../../../features/placement/placement-error.js";
 import { noneIfUnreadable, readTargets } from "../../../features/placement/targets/read-targets.js";
 import { problemsOf, selectorsOf, servicesOf } from "../../../features/placement/targets/target.js";
 import { explainJob, type JobExplanation } from "../../../features/steering/explain/job-explanation.js";
+import { leaderStateOf } from "../../../features/steering/explain/leader-state.js";
 import type { RankedJob } from "../../../features/steering/explain/ranked-job.js";
-import { pauseAfterFailure } from "../../../features/steering/follow/timing-rules.js";
-import { stayText } from "../../../features/steering/moves/stay-text.js";
-import { type Ledger, parseLedger } from "../../../features/steering/ledger.js";
 import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
-import { parseRankStatus, parseRankStatuses } from "../../../features/steering/ranks/rank-status.js";
 import { decideForRanks, sitesOf } from "../../../features/steering/ranks/standings.js";
 import type { Decision } from "../../../policy/decide.js";
 import { nodesWithWarnings } from "../../../policy/node-warnings.js";
@@ -35,19 +27,11 @@ export async function explainJobs(
   jobs: readonly RankedJob[],
   { source, nodes, sourceArguments }: ExplainContext,
 ): Promise<{ jobs: JobExplanation[]; warnings: string[] }> {
-  const documents = await source.stored.eligibility();
-  const lock = documents.find(({ name }) => isLeaderLockKey(name));
-  const stored = documents.find(({ name }) => isLedgerKey(name));
-  const statusOf = (policy: string) => lock && parseRankStatus(lock.value, policy);
   const rankings = new Map(jobs.flatMap((job) => job.rankings.map(({ policy, clients }) => [policy, clients])));
   const policies = [...rankings.keys()];
-  // Only a leader that ranks keeps its reasons up to date.
-  const isRanked = policies.some((policy) => statusOf(policy) !== undefined);
-  const ledger = stored && isRanked ? parseLedger(stored.name, stored.value) : undefined;
-  const stays = ledger?.following?.stays ?? [];
-  const currentPolicies = policies.filter((policy) => statusOf(policy) && !statusOf(policy)?.problem);
-
   const nowMs = Date.now();
+  const { statusOf, inputs: fromLeader } = leaderStateOf(await source.stored.eligibility(), policies, nowMs);
+  const { currentPolicies } = fromLeader;
   const { decisions, incomparable, failures } = await applyPolicies(rankings, source, nodes, nowMs);
   const warnings = policies.flatMap((policy) => {
     const [status, failure] = [statusOf(policy), failures.get(policy)];
@@ -64,32 +48,9 @@ export async function explainJobs(
     warnings.push(
       `Cannot read the service of policy ${policy}. To see why a node is worse, add --consul, with a token that may read it.`,
     );
-  const rankedNames = lock === undefined ? [] : parseRankStatuses(lock.value).map(({ policy }) => policy);
   const warned = nodesWithWarnings(nodes, nowMs);
-  const failingClients = policies.flatMap((policy) => statusOf(policy)?.failingClients ?? []);
-  const failedJobs = new Map(failingClients.map(({ id, jobId }) => [id, jobId]));
-  const pauses = pauseTexts(documents, ledger, nowMs);
-  const inputs = {
-    nodes,
-    decisions,
-    incomparable,
-    warned,
-    stays,
-    pauses,
-    failedJobs,
-    currentPolicies,
-    rankedNames,
-    sourceArguments,
-  };
+  const inputs = { ...fromLeader, nodes, decisions, incomparable, warned, sourceArguments };
   return { jobs: jobs.map((job) => explainJob(job, inputs)), warnings: [...new Set(warnings)] };
-}
-
-function pauseTexts(documents: readonly StoredDocument[], ledger: Ledger | undefined, nowMs: number): string[] {
-  const byOperator = pauseStatusIn(documents, nowMs);
-  const afterFailure = ledger && pauseAfterFailure(ledger, nowMs);
-  return [byOperator && pauseText(byOperator, nowMs), afterFailure && stayText(afterFailure, nowMs)].filter(
-    (text) => text !== undefined,
-  );
 }
 
 /** Applies each policy to the nodes as the leader does. `rankings` has the ranked clients by policy. */

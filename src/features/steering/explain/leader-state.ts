@@ -1,0 +1,39 @@
+/** Takes from the leader's lock, its ledger and the pause what the explanation of a job needs. It is pure. */
+import { pauseText } from "../../../beacon/diagnosis/summary/pause-status.js";
+import { isLeaderLockKey } from "../../placement/leader/leader-lock.js";
+import { isLedgerKey } from "../../placement/leader/ledger-key.js";
+import { pauseStatusIn } from "../../placement/leader/pause.js";
+import type { StoredDocument } from "../../placement/stored-records.js";
+import { pauseAfterFailure } from "../follow/timing-rules.js";
+import { type Ledger, parseLedger } from "../ledger.js";
+import { stayText } from "../moves/stay-text.js";
+import { parseRankStatus, parseRankStatuses } from "../ranks/rank-status.js";
+
+export type LeaderState = ReturnType<typeof leaderStateOf>;
+
+/** Takes the result of `StoredRecords.eligibility()`, and the policies that the jobs name. Throws LedgerError. */
+export function leaderStateOf(documents: readonly StoredDocument[], policies: readonly string[], nowMs: number) {
+  const lock = documents.find(({ name }) => isLeaderLockKey(name));
+  const stored = documents.find(({ name }) => isLedgerKey(name));
+  const statusOf = (policy: string) => lock && parseRankStatus(lock.value, policy);
+  // Only a leader that ranks keeps its reasons up to date.
+  const isRanked = policies.some((policy) => statusOf(policy) !== undefined);
+  const ledger = stored && isRanked ? parseLedger(stored.name, stored.value) : undefined;
+  const failingClients = policies.flatMap((policy) => statusOf(policy)?.failingClients ?? []);
+  const inputs = {
+    stays: ledger?.following?.stays ?? [],
+    pauses: pauseTexts(documents, ledger, nowMs),
+    failedJobs: new Map(failingClients.map(({ id, jobId }) => [id, jobId])),
+    currentPolicies: policies.filter((policy) => statusOf(policy) && !statusOf(policy)?.problem),
+    rankedNames: lock === undefined ? [] : parseRankStatuses(lock.value).map(({ policy }) => policy),
+  };
+  return { statusOf, ledger, inputs };
+}
+
+function pauseTexts(documents: readonly StoredDocument[], ledger: Ledger | undefined, nowMs: number): string[] {
+  const byOperator = pauseStatusIn(documents, nowMs);
+  const afterFailure = ledger && pauseAfterFailure(ledger, nowMs);
+  return [byOperator && pauseText(byOperator, nowMs), afterFailure && stayText(afterFailure, nowMs)].filter(
+    (text) => text !== undefined,
+  );
+}
