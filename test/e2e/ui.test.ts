@@ -52,6 +52,7 @@ test(
         "/incidents": 200,
         "/page/bill": 200,
         "/page/nomad": 200,
+        "/page/placement": 200,
         "/page/policies": 200,
         "/spawn": 404,
         "/stop": 404,

@@ -15,6 +15,7 @@ import type { Silence } from "../../src/beacon/silence.js";
 import type { NodeView, DependencyOutage } from "../../src/beacon/trust/node-view.js";
 import { isSelected } from "../../src/features/incidents/listing.js";
 import { workloadApi } from "../../src/features/pinned-workloads/api/calls.js";
+import { placementRoute } from "../../src/features/steering/api/placement/route.js";
 import { rankingRoutes } from "../../src/features/steering/api/ranking-routes.js";
 import { storedRecordsInConsul } from "../../src/features/placement/stored-records.js";
 import { KvStore } from "./kv-store.js";
@@ -24,6 +25,7 @@ import { LinkHistory, HISTORY_STEP_MS, STEPS_PER_DAY } from "../../src/sidecar/p
 import { PageStateCache } from "../../src/sidecar/view/live-state.js";
 import { fullView } from "./node-views.js";
 import { identity, NOW_MS, verifiedState, workload } from "./records.js";
+import { placedState, placementSources, type ShownPlacement } from "./shown-placement.js";
 import { someGuard } from "./some-guard.js";
 import { someWorkloads } from "./some-workloads.js";
 
@@ -49,6 +51,7 @@ export interface ShownCluster {
   incidents?: readonly Incident[];
   /** The page gets this from /page/nomad. */
   nomad?: NomadStatus & { actions: readonly IncidentAction[] };
+  placement?: ShownPlacement;
 }
 
 const IDLE_NOMAD = { leader: "node-1", mode: null, ineligible: [], declined: [], actions: [] };
@@ -91,6 +94,7 @@ export function viewsOf(cluster: ShownCluster): NodeView[] {
             links,
             workloads,
             ...(zone === undefined ? {} : { zone }),
+            ...(cluster.placement && placedState(cluster.placement, host)),
             ...cluster.stateOf?.(host),
           },
           key,
@@ -200,6 +204,14 @@ export async function servePage(first: ShownCluster, speed = 1) {
           services: async () => new Map(),
           stored: storedRecordsInConsul(new KvStore()),
           clientRanks: async () => [],
+        }),
+      },
+      {
+        routes: placementRoute({
+          ...placementSources(() => shown.placement),
+          scope: "following",
+          nodes: async () => views,
+          clock: { nowMs: () => NOW_MS, monoMs: () => performance.now() * speed },
         }),
       },
       { routes: pageRoutes({ stored: { decision: async () => undefined } }) },

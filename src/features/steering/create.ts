@@ -15,6 +15,7 @@ import type { Placement, SteeringReports } from "../placement/create.js";
 import { lookUpInstances } from "../placement/targets/look-up.js";
 import { SharedReadQueue, storedRecordsInConsul } from "../placement/stored-records.js";
 import { nomadRoute } from "./api/nomad-route.js";
+import { placementRoute } from "./api/placement/route.js";
 import { rankingRoutes } from "./api/ranking-routes.js";
 import { RANKED_JOB_DOCUMENT, type RankedJob, RankedJobReader, readClientRanks } from "./explain/ranked-job.js";
 import { createSteeringMetrics } from "./metrics.js";
@@ -110,7 +111,8 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
   };
 }
 
-function pageRoutes({ agents: { consul, nomad } }: Core, { stored, clusterPolicy }: Placement) {
+function pageRoutes({ agents, settings, runtime, view }: Core, { stored, clusterPolicy, nodes }: Placement) {
+  const { consul, nomad } = agents;
   return {
     ...rankingRoutes({
       stored,
@@ -119,5 +121,14 @@ function pageRoutes({ agents: { consul, nomad } }: Core, { stored, clusterPolicy
       clusterEvaluator: clusterPolicy?.evaluator,
     }),
     ...nomadRoute(stored),
+    ...placementRoute({
+      stored,
+      nodes,
+      nomad: { ...nomad.eligibility, ...nomad.userJobs },
+      // A sidecar's token may read every job, but the visitors of its page may not.
+      scope: settings.isViewer && settings.nomadEnv["NOMAD_ADDR"] ? "all" : "following",
+      cache: view.cache,
+      clock: runtime.clock,
+    }),
   };
 }

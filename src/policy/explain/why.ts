@@ -84,6 +84,17 @@ export function reasonsRankedLower(decision: Decision, node: string, other: stri
   return worse.length > 0 ? worse : said.length > 0 ? said : [EQUALLY_GOOD_TEXT];
 }
 
+/** Words the node's value in the term with the largest weight, as in `price $0.05/GB`, unless that value is unknown. */
+export function mainValueText(decision: Decision, node: string): string | undefined {
+  const index = decision.indexOf(node);
+  if (index === undefined) return undefined;
+  const terms = decision.reasonsFor(node).at(-1)?.reasons.terms ?? [];
+  const [main] = terms.toSorted((a, b) => b.term.weight - a.term.weight);
+  if (main?.value === undefined) return undefined;
+  const { term, value } = main;
+  return `${TERM_LABELS[term.name] ?? term.name} ${candidateValueText(term, value, decision.table.candidates[index])}`;
+}
+
 /** Says in one sentence under which conditions the workload will be moved off its node. */
 export function describeMoveConditions({ applied }: Decision): string {
   const policies = applied.flatMap(({ evaluator }) => evaluator.policy ?? []);

@@ -1,0 +1,64 @@
+/** Places allocations by the nodes' signed workloads. Those can lag, so the leader's ledger decides about moves. */
+import type { JobName } from "../../../../agents/nomad/eligibility.js";
+import { groupByKey } from "../../../../beacon/group-by.js";
+import type { Workload } from "../../../../beacon/records/record.js";
+import { isCurrent, type NodeView } from "../../../../beacon/trust/node-view.js";
+import type { AllocationMove, Ledger } from "../../ledger.js";
+import { allocationText } from "../../moves/move-step.js";
+import type { PageAllocation } from "./fields.js";
+
+export type GroupName = JobName & { group: string };
+
+export interface LocatedAllocation extends Omit<PageAllocation, "label"> {
+  node: string;
+  /** The ID of the Nomad client. Undefined for an allocation that is leaving. */
+  clientId?: string | undefined;
+}
+
+type SignedWorkload = Workload & { view: NodeView };
+
+/** The leader's clock dates a move, and that of a Nomad server dates its replacement. */
+const CLOCK_TOLERANCE_MS = 5_000;
+/** The suffix by which the ID of a launched job differs from its parent's. */
+const LAUNCH_SUFFIX = /\/(periodic|dispatch)-[^/]+$/;
+
+const groupKey = ({ namespace, jobId, group }: GroupName) => JSON.stringify([namespace, jobId, group]);
+
+export function movesIn(ledger: Ledger | undefined): AllocationMove[] {
+  return [ledger?.replacing ?? [], ledger?.move ?? []].flat();
+}
+
+/** Returns a function that lists the allocations of a task group. */
+export function allocationFinder(nodes: readonly NodeView[], ledger: Ledger | undefined) {
+  const signed = groupByKey(
+    nodes.flatMap((view) => view.state?.record.workloads?.map((workload) => ({ ...workload, view })) ?? []),
+    ({ namespace, job, taskGroup }) => groupKey({ namespace, jobId: job.replace(LAUNCH_SUFFIX, ""), group: taskGroup }),
+  );
+  const moves = new Map(movesIn(ledger).map((move) => [groupKey(move), move]));
+  const done = ledger?.actions.filter(({ isDryRun }) => !isDryRun) ?? [];
+  return (name: GroupName): LocatedAllocation[] => {
+    const move = moves.get(groupKey(name));
+    // A node still lists a stopped allocation during its shutdown_delay.
+    const hasLeft = (allocationId: string) => {
+      const text = allocationText({ ...name, allocationId });
+      return allocationId === move?.allocationId || done.some(({ reason }) => reason.startsWith(text));
+    };
+    const workloads = signed.get(groupKey(name))?.filter(({ id }) => !hasLeft(id)) ?? [];
+    return move === undefined ? workloads.map(locate) : withMove(workloads, move);
+  };
+}
+
+function locate({ id, status, view }: SignedWorkload): LocatedAllocation {
+  const state = status === "running" ? "running" : "starting";
+  return { id, node: view.name, clientId: view.state?.record.nomadNodeId, state: isCurrent(view) ? state : "unknown" };
+}
+
+function withMove(workloads: readonly SignedWorkload[], move: AllocationMove): LocatedAllocation[] {
+  const replacement = workloads.find(({ createdAtMs }) => createdAtMs >= move.atMs - CLOCK_TOLERANCE_MS);
+  const others = workloads.filter((one) => one !== replacement).map(locate);
+  const ends = { id: move.allocationId, to: replacement?.view.name };
+  const arrival = replacement && { ...locate(replacement), move: ends };
+  if (move.hasFailed === true) return arrival ? [...others, { ...arrival, state: "failed" }] : others;
+  const leaving = { id: move.allocationId, node: move.node, state: "leaving", move: ends } as const;
+  return arrival ? [...others, leaving, { ...arrival, state: "arriving" }] : [...others, leaving];
+}

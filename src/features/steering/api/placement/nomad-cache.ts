@@ -1,0 +1,122 @@
+/**
+ * Holds what the tab "Placement" needs from Nomad, for all visitors together. It reads only on request. After loading,
+ * each interval has one list of jobs, two changed jobs and the seven ranks of one policy: at most 60 calls a minute.
+ */
+import { undefinedOnError } from "../../../../agents/agent-error.js";
+import { forEachConcurrently } from "../../../../agents/for-each-concurrently.js";
+import { NomadError } from "../../../../agents/nomad/api.js";
+import type { JobName, NomadEligibility } from "../../../../agents/nomad/eligibility.js";
+import type { NomadUserJobs } from "../../../../agents/nomad/user-jobs.js";
+import type { Clock } from "../../../../runtime/clock.js";
+import { type ClientRank, type RankedJob, readClientRanks } from "../../explain/ranked-job.js";
+import { jobKey } from "../../moves/job-turns.js";
+import { outlineOf } from "./job-outline.js";
+
+const READ_INTERVAL_MS = 10_000;
+const JOBS_PER_INTERVAL = 2;
+const MAX_CONCURRENT_READS = 4;
+/** The time without a request after which the next visitor loads afresh, instead of seeing old data. */
+const IDLE_AFTER_MS = 60_000;
+
+export interface NomadCacheDeps {
+  nomad: Pick<NomadEligibility, "job" | "clientsWithMeta"> & Pick<NomadUserJobs, "revisions">;
+  scope: "all" | "following";
+  clock: Pick<Clock, "monoMs" | "nowMs">;
+}
+
+export interface KnownJobs {
+  /** The jobs that name a policy. Undefined if Nomad did not list the jobs. */
+  jobs: RankedJob[] | undefined;
+  /** The number of jobs whose present version has not been read. */
+  unread: number;
+  error: NomadError | undefined;
+}
+
+interface CachedJob {
+  name: JobName;
+  /** The index in Nomad's list, and the one at the last successful read. */
+  index: number;
+  readIndex?: number;
+  triedAtMs: number;
+  outline?: RankedJob | undefined;
+  error?: NomadError | undefined;
+}
+
+/** Calls must not overlap. */
+export class NomadCache {
+  #jobs = new Map<string, CachedJob>();
+  #listError: NomadError | undefined;
+  #listedAtMs = -Infinity;
+  readonly #ranks = new Map<string, { clients: ClientRank[] | NomadError; readAtMs: number; askedAtMs: number }>();
+
+  constructor(private readonly deps: NomadCacheDeps) {}
+
+  async jobs(): Promise<KnownJobs> {
+    const { clock } = this.deps;
+    const ageMs = clock.monoMs() - this.#listedAtMs;
+    if (ageMs >= READ_INTERVAL_MS) {
+      const hasNeverListed = this.#listError !== undefined && this.#jobs.size === 0;
+      await this.#refreshJobs(ageMs >= IDLE_AFTER_MS || hasNeverListed ? Infinity : JOBS_PER_INTERVAL);
+      this.#listedAtMs = clock.monoMs();
+    }
+    if (this.#listError !== undefined) return { jobs: undefined, unread: 0, error: this.#listError };
+    const all = [...this.#jobs.values()];
+    return {
+      jobs: all.flatMap(({ outline }) => outline ?? []),
+      unread: all.filter(isOutdated).length,
+      error: all.find(({ error }) => error !== undefined)?.error,
+    };
+  }
+
+  /** The policies that visitors watch take turns. */
+  async ranks(policy: string): Promise<ClientRank[] | NomadError> {
+    const { nomad, clock } = this.deps;
+    const nowMs = clock.monoMs();
+    for (const [name, { askedAtMs }] of this.#ranks) if (nowMs - askedAtMs >= IDLE_AFTER_MS) this.#ranks.delete(name);
+    const cached = this.#ranks.get(policy);
+    if (cached !== undefined) {
+      cached.askedAtMs = nowMs;
+      const all = [...this.#ranks.values()];
+      const isTooSoon = all.some(({ readAtMs }) => nowMs - readAtMs < READ_INTERVAL_MS);
+      const watched = all.filter(({ askedAtMs }) => nowMs - askedAtMs < 2 * READ_INTERVAL_MS);
+      if (isTooSoon || watched.some(({ readAtMs }) => readAtMs < cached.readAtMs)) return cached.clients;
+    }
+    const clients = await readClientRanks(nomad, policy).catch(asNomadError);
+    this.#ranks.set(policy, { clients, readAtMs: clock.monoMs(), askedAtMs: nowMs });
+    return clients;
+  }
+
+  async #refreshJobs(maxReads: number): Promise<void> {
+    const listed = await this.deps.nomad.revisions(this.deps.scope).catch(asNomadError);
+    this.#listError = listed instanceof NomadError ? listed : undefined;
+    if (listed instanceof NomadError) return;
+    this.#jobs = new Map(
+      listed.map(({ index, ...name }) => [
+        jobKey(name),
+        { triedAtMs: 0, ...this.#jobs.get(jobKey(name)), name, index },
+      ]),
+    );
+    // A job that the token may not read must not take every turn.
+    const due = [...this.#jobs.values()].filter(isOutdated).sort((a, b) => a.triedAtMs - b.triedAtMs);
+    await forEachConcurrently(due.slice(0, maxReads), MAX_CONCURRENT_READS, (cached) => this.#readJob(cached));
+  }
+
+  async #readJob(cached: CachedJob): Promise<void> {
+    const { nomad, scope, clock } = this.deps;
+    cached.triedAtMs = clock.monoMs();
+    const job = await undefinedOnError("not-found", nomad.job(cached.name)).catch(asNomadError);
+    cached.error = job instanceof NomadError ? job : undefined;
+    if (job instanceof NomadError) return;
+    cached.readIndex = cached.index;
+    cached.outline = job && (scope === "all" || job.followsRanks) ? outlineOf(job, clock.nowMs()) : undefined;
+  }
+}
+
+function isOutdated({ index, readIndex }: CachedJob): boolean {
+  return index !== readIndex;
+}
+
+function asNomadError(error: unknown): NomadError {
+  if (error instanceof NomadError) return error;
+  throw error;
+}

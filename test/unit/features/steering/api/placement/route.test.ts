@@ -1,0 +1,157 @@
+import type { PagePlacement } from "../../../../../../src/features/steering/api/placement/fields.js";
+import { PlacementReader } from "../../../../../../src/features/steering/api/placement/route.js";
+import { actionOf } from "../../../../../../src/features/steering/moves/move-step.js";
+import { manualClock } from "../../../../../harness/manual-clock.js";
+import { NOW_MS } from "../../../../../harness/records.js";
+import { type ShownCluster, viewsOf } from "../../../../../harness/shown-cluster.js";
+import {
+  allocationId,
+  databaseOn,
+  firstMove,
+  placementSources,
+  type ShownPlacement,
+} from "../../../../../harness/shown-placement.js";
+
+const API = { id: "api", hosts: [1, 2, 3] };
+const REPLACED = { ...API, hosts: [1, 2, 3, 4], count: 3 };
+const MOVE = firstMove(API);
+const STAY = { attempts: [], stays: [{ allocationId: allocationId(0, 1), reason: "No better node has room for it." }] };
+
+/** Nodes 1 and 2 are in the zone `east`. The database and the other two are in `west`, 36 ms away. */
+function setUp(
+  given: Partial<ShownPlacement> = {},
+  scope: "all" | "following" = "following",
+  more?: Partial<ShownCluster>,
+) {
+  const placement: ShownPlacement = { jobs: [API], ranks: [3, 3, 1, 1], statuses: [databaseOn(4, "west")], ...given };
+  const views = viewsOf({ hosts: 4, zoneOf: (host) => (host < 3 ? "east" : "west"), placement, ...more });
+  const sources = placementSources(() => placement);
+  const clock = manualClock(NOW_MS);
+  const reader = new PlacementReader({ ...sources, scope, clock, nodes: async () => views });
+  return { placement, clock, calls: sources.calls, read: (policy = "") => reader.read(policy) };
+}
+
+const nodesOf = ({ picture }: PagePlacement) => picture?.zones.flatMap(({ nodes }) => nodes) ?? [];
+const statesOf = (result: PagePlacement) =>
+  nodesOf(result).map(({ allocations }) => allocations.map(({ state }) => state).join());
+
+describe("PlacementReader", () => {
+  test("marks the database's zone, with each zone's round trip and the leader's reasons", async () => {
+    const result = await setUp({ ledger: { following: STAY } }).read();
+    expect(result).toMatchObject({
+      gaps: [],
+      picture: {
+        target: "primary.postgres",
+        total: 3,
+        stays: [{ labels: ["api"], reason: "No better node has room for it." }],
+        zones: [
+          { name: "east", targetHosts: [], rttUs: expect.closeTo(36_400, -3) as number },
+          { name: "west", targetHosts: ["node-4"], rttUs: 344 },
+        ],
+      },
+    });
+    expect(nodesOf(result).map(({ rank, value }) => value ?? rank)).toEqual([3, 3, 1, 1]);
+  });
+
+  test.each([
+    ["no move", API, {}, ["running", "running", "running", ""]],
+    ["a move without a replacement", API, { move: MOVE }, ["leaving", "running", "running", ""]],
+    ["a replacement that starts", REPLACED, { replacing: [MOVE] }, ["leaving", "running", "running", "arriving"]],
+    [
+      "a failed replacement",
+      REPLACED,
+      { replacing: [{ ...MOVE, hasFailed: true }] },
+      ["", "running", "running", "failed"],
+    ],
+    [
+      "a finished move whose old node lags",
+      REPLACED,
+      { actions: [actionOf(MOVE, false)] },
+      ["", "running", "running", "running"],
+    ],
+    ["a dry run", API, { actions: [actionOf(MOVE, true)] }, ["running", "running", "running", ""]],
+  ])("counts three allocations with %s", async (_, job, ledger, states) => {
+    const result = await setUp({ jobs: [job], ledger }).read();
+    expect([result.picture?.total, statesOf(result)]).toEqual([3, states]);
+  });
+
+  test("does not call the allocation of a dead node running", async () => {
+    const result = await setUp({}, "following", { isDown: (host) => host === 2 }).read();
+    expect(nodesOf(result)[1]).toMatchObject({ fault: "does not answer", allocations: [{ state: "unknown" }] });
+  });
+
+  test("shows the price for a policy without a database, and prefers the policy that has jobs", async () => {
+    const statuses = [databaseOn(4, "west"), { policy: "cost-optimized", warnings: [] }, { policy: "*", warnings: [] }];
+    const result = await setUp({ jobs: [{ ...API, policy: "cost-optimized" }], statuses }).read();
+    expect(result.policies).toEqual(["cost-optimized", "near-db"]);
+    expect(nodesOf(result)[0]?.value).toMatch(/^price \$[\d.]+\/GB$/);
+  });
+
+  test("shows a job that has not opted in only with the scope all", async () => {
+    const jobs = [{ ...API, id: "private", follows: false }];
+    expect(JSON.stringify(await setUp({ jobs }).read())).not.toContain("private");
+    expect((await setUp({ jobs }, "all").read()).picture?.stays).toEqual([
+      {
+        labels: ["private"],
+        reason: `Running allocations are not moved. The job's meta lacks ibrl_follow_ranks = "true".`,
+      },
+    ]);
+  });
+
+  test("quotes nothing from a job file", async () => {
+    const group = { Meta: { password: "secret" }, Volumes: { secret: { Type: "host" } } };
+    const result = await setUp({ jobs: [{ ...API, group }] }).read();
+    expect(result.picture?.stays[0]?.reason).toContain("`hypercore cluster explain` names it");
+    expect(JSON.stringify(result)).not.toContain("secret");
+  });
+
+  test("still shows the database, a move and the reasons if Nomad refuses the token", async () => {
+    const result = await setUp({ refused: /./, ledger: { move: MOVE, following: STAY } }).read();
+    expect(result).toMatchObject({
+      scope: "none",
+      gaps: [
+        "To show the jobs, NOMAD_TOKEN needs list-jobs and read-job.",
+        "To show the ranks, NOMAD_TOKEN needs node:read.",
+      ],
+      picture: { target: "primary.postgres", stays: [{ labels: ["api"] }] },
+    });
+    expect(statesOf(result)).toEqual(["leaving", "", "", ""]);
+  });
+
+  test.each<[Partial<ShownPlacement>, string]>([
+    [{ refused: /job\/api/ }, "To show 1 job, NOMAD_TOKEN needs list-jobs and read-job."],
+    [{ ranks: [3, 3, 1, 1, 5] }, "No sidecar reports the allocations on node-5."],
+    [
+      { statuses: [{ policy: "near-db", warnings: [] }] },
+      "A leader of release 0.9 or earlier does not publish the database's zone.",
+    ],
+  ])("names what it cannot read: %j", async (given, gap) => {
+    expect((await setUp(given).read()).gaps).toEqual([gap]);
+  });
+
+  test("reads a job again only after it has changed", async () => {
+    const { placement, clock, calls, read } = setUp();
+    for (; clock.ms < 200_000; clock.ms += 10_000) await read();
+    expect(calls.filter((path) => path === "/v1/job/api")).toHaveLength(1);
+    placement.jobs = [{ ...API, count: 5, index: 2 }];
+    expect((await read()).picture?.total).toBe(5);
+  });
+
+  test("asks Nomad at most 60 times a minute, while visitors watch three policies and all jobs keep changing", async () => {
+    const policies = ["near-db", "cost-optimized", "balanced"];
+    const jobs = Array.from({ length: 100 }, (_, i) => ({ id: `job-${i}`, hosts: [], policy: policies[i % 3] ?? "" }));
+    const { placement, clock, calls, read } = setUp({ jobs });
+    const visit = () => Promise.all([...policies, ...policies, `invented-${clock.ms}`].map((policy) => read(policy)));
+    expect((await visit())[0]?.picture?.groups).toBe(34);
+    placement.ranks = [1, 1, 3, 3];
+    const totals: number[] = [];
+    for (; clock.ms < 180_000; clock.ms += 1_000) {
+      placement.jobs = jobs.map((job) => ({ ...job, index: clock.ms }));
+      await visit();
+      totals.push(calls.length);
+    }
+    const perMinute = totals.slice(60).map((total, second) => total - (totals[second] ?? 0));
+    expect(Math.max(...perMinute)).toBe(60);
+    for (const result of await visit()) expect(nodesOf(result).map(({ rank }) => rank)).toEqual([1, 1, 3, 3]);
+  });
+});
