@@ -9,18 +9,17 @@ import { StatusHeader } from "./headline.js";
 import { faults, followIncidents } from "./incidents.js";
 import { Matrix } from "./map/matrix.js";
 import { Nodes } from "./tabs/nodes.js";
-import { followNomad, hasNomadReport, Nomad } from "./tabs/nomad.js";
+import { followNomad } from "./tabs/nomad.js";
+import { followPlacementAddress, Placement } from "./tabs/placement/placement.js";
 import { activeTab, cluster, subscribeToState } from "./state.js";
 import { Traffic } from "./tabs/traffic.js";
 import { PolicyDryRun } from "./tabs/policy.js";
 import { workloadCount, Workloads } from "./tabs/work.js";
 
-const TABS = { Nodes, Faults, Workloads, Traffic, Nomad, "Try a policy": PolicyDryRun } as const;
+const TABS = { Nodes, Faults, Workloads, Traffic, Placement, "Try a policy": PolicyDryRun } as const;
 
 function Tabs() {
-  const names = (Object.keys(TABS) as (keyof typeof TABS)[]).filter(
-    (name) => name !== "Nomad" || name === activeTab.value || hasNomadReport(),
-  );
+  const names = Object.keys(TABS) as (keyof typeof TABS)[];
   const Shown = TABS[activeTab.value];
   const counts: Partial<Record<keyof typeof TABS, number>> = {
     Nodes: cluster.value?.nodes.length ?? 0,
@@ -79,4 +78,5 @@ function Page() {
 subscribeToState();
 followIncidents();
 followNomad();
+followPlacementAddress();
 render(<Page />, document.body);

@@ -45,7 +45,7 @@ export function closeDetails(): void {
   setTimeout(() => detailsOpener instanceof HTMLElement && detailsOpener.focus());
 }
 
-export const activeTab = signal<"Nodes" | "Faults" | "Workloads" | "Traffic" | "Nomad" | "Try a policy">("Nodes");
+export const activeTab = signal<"Nodes" | "Faults" | "Workloads" | "Traffic" | "Placement" | "Try a policy">("Nodes");
 
 /** The matrix still marks a fault for this long after it has ended. */
 export const RECENT_FAULT_MS = 300_000;

@@ -10,12 +10,13 @@ import type { Browser, BrowserContext, BrowserContextOptions, CDPSession, Page }
 import type { Incident } from "../../src/beacon/incidents/incident.js";
 import type { LinkFault } from "../../src/beacon/records/record.js";
 import { launchBrowser } from "../harness/browser.js";
+import { builtProject } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { NOW_MS, workload } from "../harness/records.js";
 import { servePage, type ShownCluster } from "../harness/shown-cluster.js";
+import { allocationId, databaseOn, firstMove, type ShownPlacement } from "../harness/shown-placement.js";
 
-const PAGE_SOURCE_DIR = join(import.meta.dirname, "../../src/page");
 const test = testUnless(missing("chromium"));
 
 const SINCE_MS = NOW_MS - 1_900_000;
@@ -146,12 +147,11 @@ async function accessibilityViolations(page: Page): Promise<string[]> {
 const sizeOf = (page: Page, what: string): Promise<{ y: number; height: number; x: number; width: number }> =>
   page.locator(what).first().boundingBox() as never;
 
-test("web UI: all files total less than 60 kB gzipped", () => {
-  const files = readdirSync(PAGE_SOURCE_DIR, { recursive: true, encoding: "utf8" }).filter((name) =>
-    /\.\w+$/.test(name),
-  );
-  const sizes = files.map((name) => gzipSync(readFileSync(join(PAGE_SOURCE_DIR, name))).length);
-  expect(sizes.length).toBeGreaterThan(3);
+test("web UI: the built files total less than 60 kB gzipped", () => {
+  const directory = join(builtProject(), "dist/page");
+  const files = readdirSync(directory, { recursive: true, encoding: "utf8" }).filter((name) => /\.\w+$/.test(name));
+  const sizes = files.map((name) => gzipSync(readFileSync(join(directory, name))).length);
+  expect(files).toEqual(expect.arrayContaining(["app.js", "style.css", "index.html"]));
   expect(sizes.reduce((sum, size) => sum + size, 0)).toBeLessThan(60_000);
 });
 
@@ -418,7 +418,7 @@ test("web UI: shows a silenced fault in grey, and what the leader does in Nomad"
       await page.emulateMedia({ colorScheme });
       expect(await accessibilityViolations(page)).toEqual([]);
     }
-    await page.getByRole("tab", { name: "Nomad" }).click();
+    await page.getByRole("tab", { name: "Placement" }).click();
     expect(await page.getByRole("tabpanel").innerText()).toMatch(
       /node-2 is the placement leader[^]*node-3 is held ineligible[^]*No node has room\.[^]*made ineligible/,
     );
@@ -499,3 +499,112 @@ test("web UI: reports a lost connection, and marks all values as stale", async (
     expect(await accessibilityViolations(page)).toEqual([]);
   });
 }, 90_000);
+
+describe("web UI, tab Placement", () => {
+  const api = { id: "api", hosts: [1, 3, 3, 4], count: 3 };
+  const inTwoZones = (placement: Partial<ShownPlacement>): ShownCluster => ({
+    hosts: 4,
+    zoneOf: (host) => (host < 3 ? "zone-a" : "zone-b"),
+    placement: { jobs: [], ranks: [3, 3, 1, 1], statuses: [databaseOn(4, "zone-b")], ...placement },
+  });
+  const heading = (page: Page, name: string) => page.getByRole("heading", { name, exact: true }).waitFor();
+  const openTab = (page: Page) => page.getByRole("tab", { name: "Placement" }).click();
+
+  async function expectAccessible(page: Page): Promise<void> {
+    for (const [colorScheme, width] of [
+      ["light", 320],
+      ["dark", 1_280],
+    ] as const) {
+      await page.emulateMedia({ colorScheme });
+      await page.setViewportSize({ width, height: 800 });
+      expect(await accessibilityViolations(page)).toEqual([]);
+      expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(width);
+    }
+  }
+
+  test("opens by its address, and shows a move while it happens", async () => {
+    const shop = { id: "shop", hosts: [3, 4, 4] };
+    await withPage(
+      inTwoZones({ jobs: [api, shop], ledger: { replacing: [firstMove(api)] } }),
+      async (page, { url, show }) => {
+        await page.goto(`${url}#placement`);
+        await heading(page, "5 of 6 allocations run beside primary.postgres in zone-b. One is moving.");
+        expect(await page.locator(".home .zone-head").innerText()).toMatch(
+          /^zone-b\s+0\.34 ms to the database\s+primary\.postgres\s+on node-4$/,
+        );
+        expect(await page.locator(".node").first().innerText()).toMatch(
+          /^node-1\s+rank 3: next best\s+api moving to node-4$/,
+        );
+        await page.locator(".arrows path[d^=M]").waitFor();
+        await expectAccessible(page);
+        show(inTwoZones({ jobs: [{ ...api, hosts: [3, 3, 4] }, shop] }));
+        await heading(page, "6 of 6 allocations run beside primary.postgres in zone-b.");
+        await page.locator(".arrows path[d^=M]").waitFor({ state: "detached" });
+      },
+    );
+  }, 120_000);
+
+  test("shows a pause and a reason, and a job whose name contains HTML stays text", async () => {
+    const id = "<img src=x><i>api</i>";
+    const following = { attempts: [], stays: [{ allocationId: allocationId(0, 0), reason: "No room." }] };
+    await withPage(
+      inTwoZones({ jobs: [{ id, hosts: [1, 3, 4] }], ledger: { following }, pausedUntilMs: NOW_MS + 60_000 }),
+      async (page) => {
+        await openTab(page);
+        await page.getByText(`${id}: No room.`).waitFor();
+        await page.getByText(/^Moves are paused until/).waitFor();
+        expect(await page.locator(".allocations li").allInnerTexts()).toEqual([id, id, id]);
+        expect(await page.locator(".placement :is(img, i)").count()).toBe(0);
+      },
+    );
+  }, 120_000);
+
+  test("draws one policy at a time, and shows README's commands for one without jobs", async () => {
+    const jobs = [{ id: "video", hosts: [1, 3, 4], policy: "cost-optimized" }];
+    await withPage(inTwoZones({ jobs }), async (page) => {
+      await openTab(page);
+      await heading(page, "2 of 3 allocations run on the best nodes by policy cost-optimized.");
+      expect(await page.getByText(/^price \$/).count()).toBe(4);
+      await page.getByRole("combobox", { name: "Policy" }).selectOption("near-db");
+      await heading(page, "primary.postgres is in zone-b. No job follows the policy near-db.");
+      const readme = readFileSync(join(builtProject(), "README.md"), "utf8");
+      for (const line of (await page.locator(".placement pre").innerText()).split("\n"))
+        expect(readme).toContain(line.replace(/ +#.*/, ""));
+      await expectAccessible(page);
+    });
+  }, 120_000);
+
+  test("shows counts for 500 nodes, and opens a zone on a click", async () => {
+    const ranks = Array.from({ length: 500 }, (_, i) => (i < 100 ? 1 : 3));
+    const jobs = [{ id: "api", hosts: Array.from({ length: 30 }, (_, i) => 81 + i) }];
+    const placement = { jobs, ranks, statuses: [databaseOn(1, "zone-1")] };
+    await withPage({ hosts: 500, zoneOf: (host) => `zone-${Math.ceil(host / 100)}`, placement }, async (page) => {
+      await openTab(page);
+      await heading(page, "20 of 30 allocations run beside primary.postgres in zone-1.");
+      expect(await page.locator(".home .node").innerText()).toMatch(/^100 nodes\s+rank 1: best\s+api × 20$/);
+      await page.locator(".home").getByRole("button", { name: "Show 100 nodes" }).click();
+      expect(await page.locator(".node").count()).toBe(104);
+    });
+  }, 120_000);
+
+  test("polls only while it is visible", async () => {
+    await withPage(inTwoZones({}), async (page) => {
+      const requestsWithin = async (ms: number): Promise<number> => {
+        const sinceMs = await page.evaluate<number>("performance.now()");
+        await page.waitForTimeout(ms);
+        return page.evaluate(
+          `performance.getEntries().filter((one) => one.name.includes("/page/placement") && one.startTime > ${sinceMs}).length`,
+        );
+      };
+      const setHidden = (value: boolean) =>
+        page.evaluate(`void Object.defineProperty(document, "hidden", { value: ${value}, configurable: true })`);
+      await setHidden(true);
+      await openTab(page);
+      expect(await requestsWithin(3_000)).toBe(0);
+      await setHidden(false);
+      await eventually(async () => expect(await requestsWithin(3_000)).toBeGreaterThan(0));
+      await page.getByRole("tab", { name: "Nodes" }).click();
+      expect(await requestsWithin(3_000)).toBe(0);
+    });
+  }, 120_000);
+});

@@ -128,8 +128,11 @@ test("web UI: names a slow node within a minute, marks its row and column, and s
       .first()
       .click({ timeout: 60_000 });
     await page.getByRole("heading", { name: /^Incident [\da-f]{8}$/ }).waitFor();
-    await page.getByRole("tab", { name: "Nomad" }).click();
-    expect(await page.getByRole("tabpanel").innerText()).toMatch(/^node-\d is the placement leader\./);
+    await page.getByRole("tab", { name: "Placement" }).click();
+    await page.getByText(/^node-\d is the placement leader\./).waitFor();
+    // The tab says this only if Nomad has listed the jobs.
+    await page.getByText(/^Only jobs with ibrl_follow_ranks/).waitFor();
+    await page.getByRole("tab", { name: "Nodes" }).click();
   } finally {
     ending.abort();
     await slow;

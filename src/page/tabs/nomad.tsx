@@ -1,5 +1,6 @@
 /** Shows what the placement leader does in Nomad: the nodes that it holds, its refusals, and its actions. */
 import { signal } from "@preact/signals";
+import { useState } from "preact/hooks";
 import type { IncidentAction } from "../../beacon/incidents/incident.js";
 import { formatUtcTime } from "../../beacon/text/time-text.js";
 import { actionText, nomadStatusLines } from "../../cli/views/work/nomad-status.js";
@@ -10,19 +11,14 @@ import { cluster, poll } from "../state.js";
 type NomadReport = NomadStatus & { actions: readonly IncidentAction[] };
 
 const POLL_INTERVAL_MS = 10_000;
+const FIRST_ACTIONS = 5;
 const nomad = signal<NomadReport | undefined>(undefined);
 
 export function followNomad(): void {
   poll("/page/nomad", POLL_INTERVAL_MS, nomad, undefined);
 }
 
-/** Returns false in a cluster that does not use placement. */
-export function hasNomadReport(): boolean {
-  const { leader = null, ineligible = [], actions = [] } = nomad.value ?? {};
-  return leader !== null || ineligible.length > 0 || actions.length > 0;
-}
-
-export function Nomad() {
+export function LeaderReport() {
   const { atMs = 0 } = cluster.value ?? {};
   if (nomad.value === undefined) return null;
   const { leader, actions } = nomad.value;
@@ -31,13 +27,32 @@ export function Nomad() {
   const idle = `${whoLeads}. Without --nomad-eligibility, no bad node is made ineligible.`;
   return (
     <>
-      <ul class="works">
+      <RecentActions title="Recent moves" actions={actions.filter(isMove)} />
+      <h3>Placement leader</h3>
+      <ul>
         {(lines.length > 0 ? lines : [idle]).map((line) => (
           <li key={line}>{line}</li>
         ))}
       </ul>
-      {actions.length > 0 && <h3>Actions, newest first</h3>}
-      <ActionList actions={actions} />
+      <RecentActions title="Other actions" actions={actions.filter((action) => !isMove(action))} />
+    </>
+  );
+}
+
+function isMove({ what }: IncidentAction): boolean {
+  return what === "moved" || what === "followed";
+}
+
+function RecentActions({ title, actions }: { title: string; actions: readonly IncidentAction[] }) {
+  const [maxRows, setMaxRows] = useState(FIRST_ACTIONS);
+  if (actions.length === 0) return null;
+  return (
+    <>
+      <h3>{title}</h3>
+      <ActionList actions={actions.slice(0, maxRows)} />
+      {actions.length > maxRows && (
+        <button onClick={() => setMaxRows(Infinity)}>{actions.length - maxRows} more</button>
+      )}
     </>
   );
 }

@@ -1,7 +1,7 @@
 /** Words a node's rank, for `cluster explain` and the web UI. */
 import { RANK, type Rank } from "../../../features/steering/ranks/rank.js";
 
-const RANK_WORDS: Readonly<Record<Rank, string>> = {
+export const RANK_WORDS: Readonly<Record<Rank, string>> = {
   [RANK.best]: "best",
   [RANK.runnerUp]: "runner-up",
   [RANK.next]: "next best",

@@ -1,0 +1,158 @@
+/** Draws the zones as columns, with the database, the nodes and their allocations. */
+import { useState } from "preact/hooks";
+import { groupBy } from "../../../beacon/group-by.js";
+import { listText } from "../../../beacon/text/figure-text.js";
+import { RANK_WORDS } from "../../../cli/views/work/rank-text.js";
+import type {
+  PageAllocation,
+  PageZone,
+  PolicyPicture,
+  RankedNode,
+} from "../../../features/steering/api/placement/fields.js";
+import { RANK, type Rank } from "../../../features/steering/ranks/rank.js";
+import { compactLatencyText } from "../../words.js";
+import { MoveArrows } from "./arrows.js";
+
+/** If any zone has more nodes, all zones show counts. */
+const MAX_UNFOLDED_NODES = 8;
+/** More allocations than this are counted by job. */
+const MAX_SINGLE_ALLOCATIONS = 6;
+const MAX_FOLDED_JOBS = 12;
+
+const collator = new Intl.Collator("en", { numeric: true });
+const byName = (a: RankedNode, b: RankedNode) => collator.compare(a.name, b.name);
+
+export function Zones({ zones, target }: PolicyPicture) {
+  const [opened, setOpened] = useState<string>();
+  const isFolded = zones.some(({ nodes }) => nodes.length > MAX_UNFOLDED_NODES);
+  return (
+    <div class="zones">
+      {zones.map((zone) => {
+        const { name, nodes, targetHosts } = zone;
+        const isOpen = !isFolded || opened === name;
+        return (
+          <div key={name} class={targetHosts.length > 0 ? "zone home" : "zone"}>
+            <ZoneHead zone={zone} title={name || (zones.length > 1 ? "No known zone" : "All nodes")} target={target} />
+            <div>
+              {isFolded && nodes.length > 0 && (
+                <button aria-expanded={isOpen} onClick={() => setOpened(isOpen ? undefined : name)}>
+                  {isOpen ? "Hide" : "Show"} {nodeCountText(nodes)}
+                </button>
+              )}
+              <ul>
+                {isOpen ? (
+                  nodes.toSorted(byName).map((node) => <Node key={node.name} {...node} />)
+                ) : (
+                  <RankCounts nodes={nodes} />
+                )}
+              </ul>
+            </div>
+          </div>
+        );
+      })}
+      <MoveArrows />
+    </div>
+  );
+}
+
+function ZoneHead({ zone, title, target }: { zone: PageZone; title: string; target: string | undefined }) {
+  const { targetHosts, rttUs } = zone;
+  return (
+    <div class="zone-head">
+      <div>
+        <h3>{title}</h3>
+        {target !== undefined && (
+          <p>
+            {rttUs === undefined ? "No measured round trip" : <strong>{compactLatencyText(rttUs)}</strong>} to the
+            database
+          </p>
+        )}
+      </div>
+      {targetHosts.length > 0 && (
+        <p class="database">
+          <svg viewBox="0 0 32 36" aria-hidden="true">
+            <ellipse cx="16" cy="7" rx="14" ry="5" />
+            <path d="M2 7v22a14 5 0 0 0 28 0V7M2 18a14 5 0 0 0 28 0" />
+          </svg>
+          <span>
+            <strong>{target}</strong> on{" "}
+            {targetHosts.length > 2 ? `${targetHosts.length} hosts` : listText(targetHosts)}
+          </span>
+        </p>
+      )}
+    </div>
+  );
+}
+
+function Node({ name, rank, value, fault, allocations }: RankedNode) {
+  return (
+    <li class="node">
+      <p>
+        <strong>{name}</strong> <RankWords rank={rank} /> {value !== undefined && <span>{value}</span>}
+      </p>
+      <Allocations allocations={allocations} />
+      {fault !== undefined && (
+        <p class="bad">
+          {name} {fault}
+        </p>
+      )}
+    </li>
+  );
+}
+
+function RankCounts({ nodes }: Pick<PageZone, "nodes">) {
+  const bestFirst = nodes.toSorted((a, b) => (a.rank ?? RANK.noData) - (b.rank ?? RANK.noData));
+  return groupBy(bestFirst, ({ rank }) => rank).map((same) => {
+    const faulty = same.filter(({ fault }) => fault !== undefined);
+    return (
+      <li key={same[0].rank ?? 0} class="node">
+        <p>
+          <strong>{nodeCountText(same)}</strong> <RankWords rank={same[0].rank} />
+        </p>
+        <Allocations allocations={same.flatMap(({ allocations }) => allocations)} maxJobs={MAX_FOLDED_JOBS} />
+        {faulty.length > 0 && <p class="bad">{nodeCountText(faulty)} with a fault</p>}
+      </li>
+    );
+  });
+}
+
+function RankWords({ rank }: { rank: Rank | undefined }) {
+  return <span>{rank === undefined ? "no known rank" : `rank ${rank}: ${RANK_WORDS[rank]}`}</span>;
+}
+
+function Allocations({ allocations, maxJobs = Infinity }: { allocations: PageAllocation[]; maxJobs?: number }) {
+  const isCounted = allocations.length > MAX_SINGLE_ALLOCATIONS;
+  const all = groupBy(
+    allocations.toSorted((a, b) => a.label.localeCompare(b.label)),
+    ({ id, label, state, move }) => (isCounted && move === undefined ? `${state} ${label}` : id),
+  );
+  const hidden = all.filter(([{ move }]) => move === undefined).slice(maxJobs);
+  return (
+    <ul class="allocations">
+      {all
+        .filter((same) => !hidden.includes(same))
+        .map(([one, ...others]) => (
+          <li key={one.id} class={one.state} data-move={one.move?.id}>
+            <b>{one.label}</b> {others.length > 0 && `× ${others.length + 1} `}
+            {stateText(one)}
+          </li>
+        ))}
+      {hidden.length > 0 && <li class="more">and {hidden.flat().length} more</li>}
+    </ul>
+  );
+}
+
+function stateText({ state, move }: PageAllocation): string {
+  return {
+    running: "",
+    starting: "starting",
+    leaving: move?.to === undefined ? "moving" : `moving to ${move.to}`,
+    arriving: "starting",
+    failed: "failed after its move",
+    unknown: "last seen here",
+  }[state];
+}
+
+function nodeCountText({ length }: readonly RankedNode[]): string {
+  return length === 1 ? "1 node" : `${length} nodes`;
+}
