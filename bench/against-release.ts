@@ -68,7 +68,7 @@ async function measure({ hosts, "warm-up": warmUpS, seconds }: typeof DEFAULTS, 
       Promise.all(observed),
       observeOthers(
         "Consul client",
-        labs.map((lab) => (lab.hosts[1] as Host).consul),
+        labs.map((lab) => (lab.hosts[1] as Host).agent),
         seconds,
         signal,
       ),
