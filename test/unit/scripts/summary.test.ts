@@ -34,6 +34,12 @@ describe("Summary", () => {
     expect(summaryOfSkip(reason, true).hasFailed).toBe(hasFailed);
   });
 
+  test("with --no-skips, a long test fails whatever it is skipped for", () => {
+    const summary = new Summary({ noSkips: true });
+    summary.skip(join(projectRoot(), "test/long/a.test.ts"), "needs root on Linux");
+    expect(summary.lines()[0]).toBe("failed: test/long/a.test.ts: needs root on Linux");
+  });
+
   test("counts a file that could not run as a failed test", () => {
     const summary = new Summary({});
     summary.add([{ name, status: "failed", assertionResults: [] }]);
