@@ -13,6 +13,7 @@ import { loadPlacementConfig, type PlacementConfig } from "./features/placement/
 import { createControllerMembership, joinAsViewer } from "./features/placement/leader/controller.js";
 import { createRunRecords } from "./features/run-records/create.js";
 import { createSteering, type Steering } from "./features/steering/create.js";
+import { createHandshakes } from "./features/steering/hosts/create.js";
 import { createTraffic } from "./features/traffic/create.js";
 import { createWatchdog } from "./features/watchdog/create.js";
 import { createRuntime } from "./runtime/runtime.js";
@@ -47,6 +48,7 @@ export async function runSidecar(
     createIncidents(core, settings),
     ...placement,
     createWatchdog(core),
+    createHandshakes(core),
     createRunRecords(core, settings, traffic.totals),
     traffic,
     createBandwidth(core, effectiveSettings, traffic.totals),

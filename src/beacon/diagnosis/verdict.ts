@@ -9,7 +9,7 @@ import { omitUndefined } from "../omit-undefined.js";
 import type { SlowPort } from "../records/record.js";
 import { isAboutClock } from "./causes/clocks.js";
 import { withCounters } from "./causes/counters.js";
-import { diagnoseCluster, type Diagnosis, type DiagnosisInputs } from "./diagnosis.js";
+import { diagnoseCluster, type Diagnosis, type DiagnosisInputs, suspectsOf } from "./diagnosis.js";
 import { compareFindings, type Finding, hasJustStarted } from "./findings.js";
 import { historyOf, type History } from "./history/past.js";
 import type { FaultLevel } from "./kinds.js";
@@ -35,6 +35,7 @@ import { withTraces } from "./summary/hops.js";
 import { nomadServerFindings } from "./summary/servers.js";
 import { type LinkTestSummary, summarizeLinkTests } from "./summary/test-coverage.js";
 import { type WatchdogReports, watchdogReportsOf } from "./summary/watchdog-reports.js";
+import { judgeWatchedHosts, type WatchedHost } from "./summary/watched-hosts.js";
 import { endsOf, linkKeyOf, type LinkIssue } from "./link-issue.js";
 
 /** The cluster's state is the first one in this list that applies. */
@@ -100,6 +101,8 @@ export interface ClusterHealth
   isRaftWatched?: true;
   /** These ends of bad links have just started their sidecar. The field is absent if there is none. */
   justStarted?: readonly string[];
+  /** The hosts without a sidecar that are up, and are tested by handshakes. Absent if there is none. */
+  watchedHosts?: readonly WatchedHost[];
   /** These nodes have no link yet. */
   unlinked: readonly string[];
   /** These faults ended in the last day, newest first. Only the bad ones affect the state. */
@@ -143,14 +146,17 @@ function summaryOf(whole: Diagnosis, { ended, outageStartsMs }: History, inputs:
   const outages = silent.filter((one) => one.source === "this-host" || outageHidesNodeStates(one, silent));
   const isConsulSilent = outages.some(({ source }) => source !== "this-host");
   const lost = unresponsiveHostsOf(whole, outageStartsMs);
-  // A fault of a Consul agent must not change where work runs.
-  const hints = agentHintsOf(heeds === countsForWork ? [] : nodes);
+  // A fault of a Consul agent, or of a target's host, must not change where work runs.
+  const reporters = heeds === countsForWork ? [] : nodes;
+  const hints = agentHintsOf(reporters);
+  const watched = judgeWatchedHosts(reporters, whole.findings);
   const ofNodes = nodeFindingsOf(whole, inputs, isConsulSilent);
   const ofAgents = agentFindings(hints, [...whole.findings, ...ofNodes], lost);
-  const allFindings = [...withTraces(whole.findings, whole.present), ...ofNodes, ...ofAgents];
+  const allFindings = [...withTraces(whole.findings, whole.present), ...ofNodes, ...ofAgents, ...watched.findings];
+  const suspects = [...whole.suspects, ...suspectsOf(watched.findings, whole.present)];
 
   const silenceOf = silenceLookup(nodes, nowMs, heeds);
-  const rest = withoutSilenced({ ...whole, missed: lost, findings: allFindings }, silenceOf, nowMs);
+  const rest = withoutSilenced({ ...whole, missed: lost, findings: allFindings, suspects }, silenceOf, nowMs);
   const explained = (finding: Finding) => withCounters(finding, (node) => nodes.find(({ name }) => name === node));
   const ofOwnNode = isConsulSilent ? ownNodeFinding(rest) : undefined;
   const own = ofOwnNode && explained(ofOwnNode);
@@ -169,6 +175,7 @@ function summaryOf(whole: Diagnosis, { ended, outageStartsMs }: History, inputs:
     ...omitUndefined({
       isolated: isolatedNodeOf(rest, own, isConsulSilent),
       downWorkloads: downWorkloadsOf(nodes),
+      watchedHosts: watched.hosts.length > 0 ? watched.hosts : undefined,
       areLinksDenied: areLinksDenied || undefined,
       tested: summarizeLinkTests(unsilencedLinksOf(rest)),
     }),

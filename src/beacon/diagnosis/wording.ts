@@ -1,4 +1,5 @@
 /** Puts findings into words for all outputs: what is wrong, the figures that show it, and what to do. Pure. */
+import { percentText } from "../text/figure-text.js";
 import { agentWords } from "./causes/agent-causes.js";
 import { clockWords } from "./causes/clocks.js";
 import { BOTH_PORTS_TEXT, groupWords } from "./causes/closed-group.js";
@@ -51,8 +52,22 @@ export function causeWordsOf(finding: Finding): CauseWords | undefined {
   if (hint?.type === "gap") return gapWords(hint);
   if (hint?.type === "new-key") return newKeyWords(locationText(finding));
   if (hint?.type === "nomad-client") return nomadClientWords(locationText(finding));
+  if (hint?.type === "target-host") return targetHostWords(finding, hint.service);
   if (hint?.type === "all-overdue") return ALL_OVERDUE_WORDS;
   return hint?.type === "agent" ? agentWords(hint, scope === "cluster" ? "several nodes" : hint.node) : undefined;
+}
+
+function targetHostWords(finding: Finding, service: string): CauseWords {
+  const { kind, links, worst } = finding;
+  const node = locationText(finding);
+  const share = worst?.kind === "loss" ? `about ${percentText(worst.lossRatio)}` : "all";
+  const suspects = kind === "loss" ? "its network" : "its network and its firewall";
+  return {
+    text: `${node}, a host of ${service}, ${KINDS[kind].words.one}.`,
+    past: `${node}, a host of ${service}, ${KINDS[kind].words.past}`,
+    proof: `${links} sidecars lose ${share} of their TCP handshakes with its Consul agent's gossip port.`,
+    cure: `Look at ${node} first: ${suspects}. For more detail, install a sidecar there from the Debian package.`,
+  };
 }
 
 /** Returns a sentence such as `node-3 drops large packets.` */

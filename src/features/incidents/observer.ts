@@ -44,7 +44,8 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
     ];
     const ended = checkedAgainst(nodes, endedFaultsOf(verdict));
     // A node with a new key is back, which ends its outage.
-    const measured = new Set([...namesOf(nodes.filter(isMeasured)), ...rekeyed.map(({ node }) => node)]);
+    const others = [...rekeyed, ...(verdict.watchedHosts ?? [])].map(({ node }) => node);
+    const measured = new Set([...namesOf(nodes.filter(isMeasured)), ...others]);
     const awaitsNode = linkWaits.update(present, { links, undecided: verdict.undecided }, clock.monoMs());
     const awaitsGroup = outageWait.update(nodes, clock.monoMs());
     return {

@@ -16,6 +16,8 @@ export interface RecordContribution {
     | "hasOverdueMessage"
     | "downWorkloads"
     | "uptimes"
+    | "offersHandshakes"
+    | "handshakes"
     | keyof WatchdogState
   >;
   /** Returns a reference to the newest signed record of a Nomad allocation's run, or undefined if there is none. */

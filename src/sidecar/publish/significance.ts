@@ -4,6 +4,7 @@
  * or the probe address, count at once.
  */
 import { hasFaultSeverityChanged } from "../../beacon/diagnosis/detect/present.js";
+import { handshakeStatusOf } from "../../beacon/records/codecs/handshake-codec.js";
 import type {
   Beacon,
   Cause,
@@ -159,6 +160,7 @@ export const hasStateChanged: ChangeDetector<NodeState> = (before, now) =>
   hasFaultSeverityChanged(before.links, now.links) ||
   before.bandwidthTests?.at(-1)?.id !== now.bandwidthTests?.at(-1)?.id ||
   anyFieldDiffers(before, now, STATE_FIELDS_WITHOUT_DEADBAND) ||
+  serializeHandshakes(before) !== serializeHandshakes(now) ||
   serializeWorkloads(before) !== serializeWorkloads(now);
 
 /** Returns true if another counter has risen, or a busy period has begun. Counts and rates wait for the next write. */
@@ -177,6 +179,11 @@ function hasNewCause(before: NodeState, now: NodeState): boolean {
 function hasClockStepped(before: RecordHeader, now: RecordHeader): boolean {
   const laterMs = now.issuedAtMs - before.issuedAtMs;
   return laterMs < 0 || laterMs > before.validityMs;
+}
+
+/** A host's first report counts, and so does the start or end of its fault. The figures wait for the next write. */
+function serializeHandshakes({ handshakes = [] }: NodeState): string {
+  return handshakes.map((report) => `${report.nodeId} ${handshakeStatusOf(report)}`).join();
 }
 
 /** Serializes the workloads for comparison, without their `proof` fields, which change constantly. */

@@ -39,7 +39,7 @@ export function testTcpPort(
 ): Promise<{ result: TcpResult; connectMs?: number }> {
   if (signal?.aborted === true) return Promise.resolve({ result: "unknown" });
   return new Promise((resolve) => {
-    const startMs = performance.now();
+    let startMs = performance.now();
     let connectMs: number | undefined;
     const abort = (): void => settle("unknown");
     const settle = (result: TcpResult): void => {
@@ -56,6 +56,8 @@ export function testTcpPort(
       cancelTimeout = onTimeout(timeoutMs, () => void whyNotClosed(remoteFamily, localPort, port).then(settle));
       socket.end().resume();
     });
+    // Setting up the socket takes about as long as a round trip within a zone, and varies with the CPU.
+    socket.on("connectionAttempt", () => (startMs = performance.now()));
     socket.on("end", () => settle("connected"));
     // A reset after the handshake is the peer's response to a later packet.
     socket.on("error", ({ code = "", syscall }: NodeJS.ErrnoException) => {

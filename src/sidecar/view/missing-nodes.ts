@@ -1,12 +1,13 @@
 /**
- * Finds the nodes that are down although no check of a sidecar says so: Consul's servers, and clients that Consul has
- * forgotten. Sidecars, commands with --consul and the doctor all use these rules. Pure.
+ * Finds the nodes that are down although no check of a sidecar says so: Consul's servers, clients that Consul has
+ * forgotten, and targets' hosts. Sidecars, commands with --consul and the doctor all use these rules. Pure.
  */
 import type { CatalogNode, Member, MemberStatus } from "../../agents/consul/api.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { DAY_MS } from "../../beacon/text/time-text.js";
 import type { NodeFault } from "../../beacon/trust/node-view.js";
 import type { Roster, RosterEntry } from "./roster.js";
+import type { TargetHost } from "./target-hosts.js";
 
 export interface Membership {
   /** The local agent's gossip members. The list is empty for another datacenter. */
@@ -47,6 +48,20 @@ export function deadServersOf(membership: Membership): MissingNode[] {
   const failureTolerance = live.length - quorumOf(peers);
   // A lost quorum is an outage of Consul. If Consul works all the same, it is this agent's gossip that is broken.
   return failureTolerance < 0 ? [] : dead.map(({ entry }) => asMissingNode(entry, failureTolerance));
+}
+
+/** The list is unsigned and can outlive its leader, so it cannot make a live or a retired member count as down. */
+export function deadTargetHostsOf(
+  hosts: readonly TargetHost[],
+  catalog: readonly CatalogNode[],
+  members: readonly Member[],
+): MissingNode[] {
+  return hosts.flatMap(({ node, nodeId, down }): MissingNode[] => {
+    const entry = down && catalog.find((one) => one.node === node && one.nodeId === nodeId);
+    if (!down || !entry || members.some(({ name, status }) => name === node && status !== "failed")) return [];
+    const what = down.isOnlyAgent ? "agent-down" : "node-down";
+    return [{ node, nodeId, address: entry.address, fault: { what, sinceMs: down.sinceMs } }];
+  });
 }
 
 function asMissingNode(

@@ -1,9 +1,10 @@
-/** Reads what missing-nodes.ts needs. While all servers are alive, that costs one small read from KV now and then. */
+/** Reads what missing-nodes.ts needs. While all servers are alive, that costs two small reads from KV now and then. */
 import { undefinedOnError } from "../../agents/agent-error.js";
 import type { CatalogNode, ConsulApi, Member, ReadOptions } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
-import { type MissingNode, missingNodesOf, serversOf } from "./missing-nodes.js";
+import { deadTargetHostsOf, type MissingNode, missingNodesOf, serversOf } from "./missing-nodes.js";
 import { readRoster, type Roster } from "./roster.js";
+import { readTargetHosts, type TargetHost } from "./target-hosts.js";
 
 export interface MissingReaderDeps {
   consul: Pick<ConsulApi, "kvGet" | "members">;
@@ -16,10 +17,12 @@ export interface MissingReaderDeps {
 const READ_INTERVAL_MS = { whileMissing: 2_000, atRest: 20_000 };
 /** After a power cut, a new writer has listed the missing nodes within this time of the sidecars' start. */
 const STARTUP_MS = 120_000;
+const TARGET_HOSTS_INTERVAL_MS = 10_000;
 
 export class MissingReader {
   #roster: Roster | undefined;
   #readAtMs = Number.NEGATIVE_INFINITY;
+  #targetHosts: { hosts: readonly TargetHost[]; atMs: number } = { hosts: [], atMs: Number.NEGATIVE_INFINITY };
   #firstReadAtMs: number | undefined;
 
   constructor(private readonly deps: MissingReaderDeps) {}
@@ -41,13 +44,24 @@ export class MissingReader {
       this.#roster = await undefinedOnError("permission", readRoster(consul, datacenter, options));
       this.#readAtMs = clock.monoMs();
     }
+    const hosts = await this.#readTargetHosts(datacenter, options);
     const { dead } = serversOf(membership(known));
     // The list of members is large, so it is read only to confirm a suspicion: a listed server may just have returned.
     const isInDoubt =
       peerRecords === undefined
-        ? dead.length > 0 || !isComplete(this.#roster)
+        ? dead.length > 0 || !isComplete(this.#roster) || hosts.some(({ down }) => down)
         : dead.some(({ entry }) => catalog.some(({ node }) => node === entry.node));
-    return missingNodesOf(membership(isInDoubt ? await this.#membersOf(catalog, options) : known));
+    const members = isInDoubt ? await this.#membersOf(catalog, options) : known;
+    return [...missingNodesOf(membership(members)), ...deadTargetHostsOf(hosts, catalog, members)];
+  }
+
+  async #readTargetHosts(datacenter: string, options: ReadOptions): Promise<readonly TargetHost[]> {
+    const { consul, clock } = this.deps;
+    if (clock.monoMs() - this.#targetHosts.atMs >= TARGET_HOSTS_INTERVAL_MS) {
+      const list = await undefinedOnError("permission", readTargetHosts(consul, datacenter, clock.nowMs(), options));
+      this.#targetHosts = { hosts: list?.hosts ?? [], atMs: clock.monoMs() };
+    }
+    return this.#targetHosts.hosts;
   }
 
   /** Returns no members if the catalog is that of another datacenter than the agent's. */

@@ -154,7 +154,8 @@ export interface Silenced {
 export function withoutSilenced(whole: Diagnosis, silenceOf: SilenceLookup, nowMs: number): Diagnosis & Silenced {
   const { present, links, faults } = whole;
   const ofLinks = whole.findings.filter(
-    ({ scope, hint, nodes: [node = ""] }) => scope !== "host" || present.has(node) || hint?.type === "agent",
+    ({ scope, hint, nodes: [node = ""] }) =>
+      scope !== "host" || present.has(node) || hint?.type === "agent" || hint?.type === "target-host",
   );
   const { findings, silenced, isSilenced } = applySilences(
     ofLinks,

@@ -15,7 +15,7 @@ interface DatedHint {
 export type AgentHints = ReadonlyMap<string, DatedHint>;
 
 /** These faults drop an agent's own packets too, so it warns although its settings are right. */
-const KINDS_THAT_DROP_PACKETS: readonly FindingKind[] = ["loss", "some-paths", "no-answer", "flapping"];
+export const KINDS_THAT_DROP_PACKETS: readonly FindingKind[] = ["loss", "some-paths", "no-answer", "flapping"];
 const LOOPBACK_ADDRESS = /^127\.|^::1$/;
 
 export function agentHintsOf(nodes: readonly NodeView[]): AgentHints {

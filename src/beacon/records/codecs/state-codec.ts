@@ -47,6 +47,7 @@ import {
   workloadField,
   workloadBatchesField,
 } from "./workload-codec.js";
+import { handshakeFields } from "./handshake-codec.js";
 import { watchdogFields } from "./watchdog-codec.js";
 
 const MAX_POLICY_TAGS = 16;
@@ -336,6 +337,7 @@ const nodeStateFields = {
     message({ count: int(MAX_U32, 1), oldest: list(message(downWorkloadFields), MAX_DOWN_WORKLOADS) }),
   ),
   ...watchdogFields,
+  ...handshakeFields,
   /** The field is absent if the node has no history of any other. */
   uptimes: optional(uptimesField),
 };

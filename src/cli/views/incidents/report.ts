@@ -116,7 +116,7 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
     hint?.type === "clock" ||
     (hint?.type === "agent" && hint.cause !== "replaced") ||
     ["agent-down", "gossip-lost", "sidecar-down"].includes(condition ?? "");
-  const { seen, ruledOut } = (isOfAgent ? undefined : EXPLANATIONS[kind]) ?? {};
+  const { seen, ruledOut } = (isOfAgent || hint?.type === "target-host" ? undefined : EXPLANATIONS[kind]) ?? {};
   const link = worst && `between ${named(worst.from.name)} and ${named(worst.to.name)}`;
   return {
     What: [`${incident === undefined ? faultText(fault) : incidentText(incident)} ${seen ?? ""}`],

@@ -62,6 +62,7 @@ export function nodeStates(
       silencedLinks: unexplainedSilencedLinks.filter(isOwn),
     };
     return (
+      watchedHostState(node, verdict, nowMs) ??
       noSidecarState(node, verdict, nowMs) ??
       untrustedState(node, nowMs) ??
       maintenanceState(node) ??
@@ -88,6 +89,13 @@ interface NodeFacts {
 /** The faults must be sorted worst first. */
 function worstByNode(faults: readonly PresentFault[]) {
   return new Map(faults.toReversed().map((fault) => [fault.node, fault]));
+}
+
+function watchedHostState(node: NodeFacts, { watchedHosts }: CurrentHealth, nowMs: number): StateText | undefined {
+  const host = watchedHosts?.find((one) => one.node === node.view.name);
+  if (host === undefined) return undefined;
+  const text = host.isMeasured ? "watched" : "not measured";
+  return silencedState(node, nowMs) ?? faultState(node, nowMs) ?? { text, tone: "neutral" };
 }
 
 /** A dedicated server or an excluded client needs no sidecar. The watchdog names the clients that should have one. */

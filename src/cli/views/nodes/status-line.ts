@@ -84,6 +84,7 @@ function remarksOf(verdict: ClusterHealth, nowMs: number): Sentences {
     unsent,
     slowPortsText(verdict),
     silencedText(verdict),
+    ...watchedHostsTexts(verdict),
     excludedNodesText(verdict),
     newClientsText(verdict),
   ];
@@ -351,7 +352,17 @@ const EXCLUSION_PHRASES: Record<keyof ClusterHealth["aside"], string> = {
   "not-trusted": "not trusted",
 };
 
-function excludedNodesText({ aside }: ClusterHealth): string | undefined {
+function watchedHostsTexts({ watchedHosts = [] }: ClusterHealth): Sentences {
+  const measured = hostsText(watchedHosts.filter(({ isMeasured }) => isMeasured));
+  const hidden = hostsText(watchedHosts.filter(({ isMeasured }) => !isMeasured));
+  return [
+    measured && `Watched without a sidecar: ${measured}.`,
+    hidden && `Not measured: ${hidden}, whose gossip port no sidecar reaches.`,
+  ];
+}
+
+function excludedNodesText({ aside: all, watchedHosts = [] }: ClusterHealth): string | undefined {
+  const aside = { ...all, "no-sidecar": all["no-sidecar"] - watchedHosts.length };
   const reasons = Object.keys(EXCLUSION_PHRASES) as (keyof typeof aside)[];
   const counted = reasons.filter((reason) => aside[reason] > 0);
   const texts = counted.map((reason) => `${pluralize(aside[reason], "node")} ${EXCLUSION_PHRASES[reason]}`);

@@ -60,6 +60,7 @@ const HINTS: { [T in CauseHint["type"]]: Field<Omit<Extract<CauseHint, { type: T
   group: object({ size: count, named: strings }),
   "new-key": object({}),
   "nomad-client": object({}),
+  "target-host": object({ service: text }),
   "all-overdue": object({}),
   "no-peers": object({}),
   "never-worked": object({}),
