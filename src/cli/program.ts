@@ -28,7 +28,8 @@ export async function runProgram(argv: string[], root: string, only?: CommandExp
     else if (only !== undefined) await run(argv, { root, plugins: await pluginWith(only, root, pjson) });
     else await run(/^(-?version|-v)$/.test(first) ? ["--version"] : argv, options);
     if (first.startsWith("autocomplete")) await extendCompletion(options);
-    await flush();
+    // A terminal needs no flush, and one that has closed would fail it.
+    if (!process.stdout.isTTY) await flush();
   } catch (error) {
     // The help text would push the error off the screen.
     await handle(Object.assign(error as Error, { showHelp: false }));
