@@ -84,7 +84,8 @@ export class NomadAgent extends ManagedService {
     }
     const node = json.object({ Name: json.string, Status: json.string });
     const nodes = json.array(node).read(await this.getJson("/v1/nodes", signal));
-    return nodes.some(({ Name, Status }) => Name === this.spec.nodeName && Status === "ready");
+    const name = this.spec.extraConfig?.["name"] ?? this.spec.nodeName;
+    return nodes.some(({ Name, Status }) => Name === name && Status === "ready");
   }
 
   protected override configFiles() {
