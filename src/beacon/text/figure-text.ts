@@ -13,8 +13,13 @@ export function timeText(us: number): string {
   return `${roundForDisplay(us / 1_000)} ms`;
 }
 
+/** Groups the digits of a whole number. The first call of toLocaleString() would make ICU list all its locales. */
+export function withCommas(count: number): string {
+  return String(count).replace(/\B(?=(\d{3})+$)/g, ",");
+}
+
 export function bytesText(bytes: number): string {
-  return `${bytes.toLocaleString("en-US")} bytes`;
+  return `${withCommas(bytes)} bytes`;
 }
 
 /** Rounds for display. Two significant digits are enough to see what is wrong. */

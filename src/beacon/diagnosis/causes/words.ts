@@ -1,5 +1,6 @@
 /** Puts a node's counters, slow ports and traffic into words for all outputs. Pure. */
 import type { BusyPeriod, Cause, CounterReport, SlowPort } from "../../records/record.js";
+import { withCommas } from "../../text/figure-text.js";
 import { formatSinceUtc } from "../../text/time-text.js";
 import { COUNTER_SOURCES } from "./sources.js";
 
@@ -28,7 +29,7 @@ export function causeText(node: string, cause: Cause): string {
 /** Returns what the counter shows, without a time, and its cure, which is empty for an unknown counter. */
 export function causeWords(node: string, { counter, device = "", count }: Cause): { fact: string; cure: string } {
   const { text = `The counter ${counter} of NODE has risen by COUNT`, cure = "" } = sourceOf(counter) ?? {};
-  const values: Record<string, string> = { NODE: node, DEVICE: device, COUNT: count.toLocaleString("en-US") };
+  const values: Record<string, string> = { NODE: node, DEVICE: device, COUNT: withCommas(count) };
   const fill = (words: string): string =>
     words
       .replace(/\{(.*?)\|(.*?)\}/g, count === 1 ? "$1" : "$2")
