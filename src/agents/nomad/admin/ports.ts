@@ -32,7 +32,7 @@ export function portCalls(send: SendNomadCall) {
 
     /** Reads every registered job, including stopped ones. A periodic or parameterized job stands for its children. */
     staticPorts: async (): Promise<StaticPorts[]> => {
-      const names = await send({ ...JOB_LIST, query: { namespace: "*" } }, (value) =>
+      const names = await send({ ...JOB_LIST, query: { namespace: "*", filter: 'ParentID == ""' } }, (value) =>
         jobNames(value, (job) => !job["ParentID"]),
       );
       const found: StaticPorts[] = [];

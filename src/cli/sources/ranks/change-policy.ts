@@ -18,6 +18,7 @@ import { CommandError } from "../../command/command-error.js";
 import type { SourceFlags } from "../../flags/flags.js";
 import { type ApiTokenFlags, callOptionsFromFlags } from "../../flags/sidecar-flags.js";
 import { withSource } from "../source.js";
+import { nomadAdvice } from "./nomad-advice.js";
 
 export type ChangeFlags = SourceFlags & ApiTokenFlags;
 
@@ -85,10 +86,7 @@ async function jobsNaming(attribute: string) {
     return await userJobs.jobsNaming(attribute, {});
   } catch (error) {
     if (!(error instanceof NomadError)) throw error;
-    const advice =
-      error.code === "permission"
-        ? 'Set NOMAD_TOKEN to a token with namespace "*" { policy = "read" }.'
-        : "Check NOMAD_ADDR.";
+    const advice = nomadAdvice(error, 'namespace "*" { policy = "read" }');
     throw new CommandError(error.code, `Cannot check whether a job uses the policy: ${error.message}\n${advice}`);
   }
 }

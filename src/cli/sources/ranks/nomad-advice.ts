@@ -1,0 +1,10 @@
+/** Says what to do if a command cannot read Nomad's jobs. */
+import type { NomadError } from "../../../agents/nomad/api.js";
+
+/** `permission` completes the words "a token with". */
+export function nomadAdvice({ code }: NomadError, permission: string): string {
+  if (code === "permission") return `Set NOMAD_TOKEN to a token with ${permission}.`;
+  if (code === "too-large")
+    return "Nomad holds more than this command can read. `nomad system gc` removes finished work.";
+  return "Check NOMAD_ADDR.";
+}
