@@ -31,6 +31,8 @@ export interface HttpCall {
   mayBeAbsent?: boolean;
   /** If this is true, the response needs no body, and status 204 is a success too. */
   mayBeEmpty?: boolean;
+  /** The receiver of a successful response's body, whose `text` then stays empty. It can throw ShapeError. */
+  onChunk?: (chunk: Buffer) => void;
 }
 
 export interface HttpResponse {
@@ -133,8 +135,12 @@ export class AgentHttp {
   /** Sends the request and decodes the response. Rejects with an AgentError, also if the response is malformed. */
   async call<T>(call: HttpCall, decode: (result: HttpResponse) => T): Promise<T> {
     const result = await this.#sendWithTimeout(call, (response) => this.#readBody(call, response));
+    return this.#decode(call, () => decode(result));
+  }
+
+  #decode<T>(call: HttpCall, decode: () => T): T {
     try {
-      return decode(result);
+      return decode();
     } catch (error) {
       throw this.#createError(call, "protocol", `not an answer of ${this.options.agent}: ${malformedReason(error)}`);
     }
@@ -184,7 +190,8 @@ export class AgentHttp {
     const chunks: Buffer[] = [];
     let sizeBytes = 0;
     for await (const chunk of response as AsyncIterable<Buffer>) {
-      chunks.push(chunk);
+      if (isSuccess && call.onChunk) this.#decode(call, () => call.onChunk?.(chunk));
+      else chunks.push(chunk);
       sizeBytes += chunk.length;
       if (!isSuccess && sizeBytes > MAX_ERROR_BODY_BYTES) break;
       if (sizeBytes > call.maxBytes)

@@ -53,21 +53,37 @@ export type OnSkipped = (operation: string, skipped: SkippedEntry) => void;
 
 /**
  * Decodes each entry of a list. A malformed entry is skipped and reported, so that it does not hide the others. If all
- * entries are malformed, the response is not the expected list, and the function throws.
+ * entries are malformed, the response is not the expected list, and end() throws.
  */
-export function decodeEntries<T>(value: unknown, entryField: Field<T>, skip: (skipped: SkippedEntry) => void): T[] {
-  let reason: string | undefined;
-  const decoded = json.anyArray.read(value).flatMap((entry) => {
+export class EntryDecoder<T> {
+  readonly #decoded: T[] = [];
+  #reason: string | undefined;
+
+  constructor(
+    private readonly entryField: Field<T>,
+    private readonly skip: (skipped: SkippedEntry) => void,
+  ) {}
+
+  add(entry: unknown): void {
     try {
-      return [entryField.read(entry)];
+      this.#decoded.push(this.entryField.read(entry));
     } catch (error) {
-      reason = malformedReason(error, "an entry");
-      skip({ item: nameForErrorMessage(entry), reason });
-      return [];
+      this.#reason = malformedReason(error, "an entry");
+      this.skip({ item: nameForErrorMessage(entry), reason: this.#reason });
     }
-  });
-  if (reason !== undefined && decoded.length === 0) throw new ShapeError(reason);
-  return decoded;
+  }
+
+  end(): T[] {
+    if (this.#reason !== undefined && this.#decoded.length === 0) throw new ShapeError(this.#reason);
+    return this.#decoded;
+  }
+}
+
+/** Decodes a whole list by the rules of EntryDecoder. */
+export function decodeEntries<T>(value: unknown, entryField: Field<T>, skip: (skipped: SkippedEntry) => void): T[] {
+  const entries = new EntryDecoder(entryField, skip);
+  for (const entry of json.anyArray.read(value)) entries.add(entry);
+  return entries.end();
 }
 
 function nameForErrorMessage(entry: unknown): string {

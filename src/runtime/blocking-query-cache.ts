@@ -10,6 +10,21 @@ export type BlockingQuery<T> = (options: BlockingQueryOptions) => Promise<{ valu
 
 /** This pause limits the query rate if the list changes often. */
 const MIN_QUERY_INTERVAL_MS = 1_000;
+const PAUSE_PER_NODE_MS = 30;
+
+export interface WatchTiming<T> {
+  waitMs?: number;
+  /** Returns the pause before the next blocking query. */
+  pauseMs?: (value: T) => number;
+}
+
+/**
+ * Returns the pause for a watch of Consul's nodes. Consul resends that list after a change of any service, which in a
+ * large cluster means all the time.
+ */
+export function nodeListPauseMs(nodes: readonly unknown[]): number {
+  return Math.max(MIN_QUERY_INTERVAL_MS, nodes.length * PAUSE_PER_NODE_MS);
+}
 
 export class BlockingQueryCache<T> {
   #cached: { value: T; index: string } | undefined;
@@ -19,6 +34,7 @@ export class BlockingQueryCache<T> {
     private readonly query: BlockingQuery<T>,
     private readonly clock: Pick<Clock, "sleep">,
     private readonly onChange: () => void,
+    private readonly timing: WatchTiming<T> = {},
   ) {}
 
   /**
@@ -42,15 +58,18 @@ export class BlockingQueryCache<T> {
 
   /** Never rejects. */
   async #watch(signal: AbortSignal): Promise<void> {
+    const { waitMs = BLOCKING_QUERY_WAIT_MS } = this.timing;
+    const pauseMs = () => (this.#cached && this.timing.pauseMs?.(this.#cached.value)) ?? MIN_QUERY_INTERVAL_MS;
     const queryOnce = async (): Promise<void> => {
       const { index = "" } = this.#cached ?? {};
-      const read = await this.query({ signal, index, waitMs: BLOCKING_QUERY_WAIT_MS }).catch(() => undefined);
-      if (signal.aborted || read?.index === index) return;
+      const read = await this.query({ signal, index, waitMs }).catch(() => undefined);
+      if (signal.aborted) return;
+      // A response with the same index counts too, because Nomad's garbage collection need not change the index.
       if (read === undefined) this.forget();
       else this.#cached = read;
-      this.onChange();
+      if (read?.index !== index) this.onChange();
     };
-    await this.clock.sleep(MIN_QUERY_INTERVAL_MS, signal);
-    await every(this.clock, MIN_QUERY_INTERVAL_MS, queryOnce)(signal);
+    await this.clock.sleep(pauseMs(), signal);
+    await every(this.clock, pauseMs, queryOnce)(signal);
   }
 }

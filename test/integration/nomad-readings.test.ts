@@ -136,12 +136,7 @@ test(
 test(
   "queueDepthOf: counts a pending allocation",
   async () => {
-    // A node that has just joined may have its own evaluations pending for a moment.
-    await waitFor(
-      "an idle node",
-      async () => (queueDepthOf(IDLE_SERF, await read(nodeAt(1))).value?.nomadWaiting === 0 ? true : undefined),
-      { timeoutMs: WAIT_TIMEOUT_MS },
-    );
+    expect(queueDepthOf(IDLE_SERF, await read(nodeAt(1))).value?.nomadWaiting).toBe(0);
     await runSleeper("waiter", nodeAt(1), "never/written");
     const local = await waitFor(
       "pending",
@@ -151,7 +146,7 @@ test(
       },
       { timeoutMs: WAIT_TIMEOUT_MS },
     );
-    expect(queueDepthOf(IDLE_SERF, { ...local, evaluations: measured([]) }).value).toEqual({
+    expect(queueDepthOf(IDLE_SERF, local).value).toEqual({
       total: 1,
       serf: 0,
       nomadWaiting: 1,
@@ -166,32 +161,6 @@ test(
         const { value } = workloadsOf((await read(nodeAt(1))).allocations);
         return value?.length === 0 ? true : undefined;
       },
-      { timeoutMs: WAIT_TIMEOUT_MS },
-    );
-  },
-  2 * WAIT_TIMEOUT_MS,
-);
-
-test(
-  "queueDepthOf: counts a blocked system job only on the node where it does not fit",
-  async () => {
-    const host = nodeAt(1);
-    await register(sleeperOn("giant", host, "system", { Resources: { CPU: 20, MemoryMB: 1_000_000_000 } }));
-    const local = await waitFor(
-      "blocked",
-      async () => {
-        const found = await read(host);
-        return found.evaluations.value?.some(({ status }) => status === "blocked") ? found : undefined;
-      },
-      { timeoutMs: WAIT_TIMEOUT_MS },
-    );
-    expect(local.evaluations.value).toEqual([{ id: expect.any(String), jobId: "giant", status: "blocked" }]);
-    expect(queueDepthOf(IDLE_SERF, local).value).toEqual({ total: 1, serf: 0, nomadWaiting: 1 });
-    expect(queueDepthOf(IDLE_SERF, await read(nodeAt(0))).value).toEqual({ total: 0, serf: 0, nomadWaiting: 0 });
-    await stopJob("giant");
-    await waitFor(
-      "waits no longer",
-      async () => ((await read(host)).evaluations.value?.length === 0 ? true : undefined),
       { timeoutMs: WAIT_TIMEOUT_MS },
     );
   },

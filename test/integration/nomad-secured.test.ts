@@ -187,9 +187,6 @@ test(
     const hidden = await read(narrow);
     expect(hidden.node.value?.drivers.get("raw_exec")).toEqual({ detected: true, healthy: true });
     expect(hidden.allocations.reason).toBe("nomad-allocations-hidden");
-    // Nomad refuses to list evaluations, so no count is needed to detect that they are hidden.
-    expect([hidden.evaluations.value, hidden.evaluations.reason]).toEqual([undefined, "nomad-permission"]);
-    expect((await read(full)).evaluations.value).toBeDefined();
 
     await nomad(management, "job", "stop", "-purge", "-detach", "sleeper");
     // Wait until the client has collected the allocation, so that none of Nomad's mounts stays in our directory.

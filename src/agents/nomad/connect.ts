@@ -7,6 +7,7 @@ import type { OnSkipped } from "../json.js";
 import { allocationCalls } from "./calls/allocations.js";
 import { evictionCalls } from "./calls/evictions.js";
 import { jobCalls } from "./calls/jobs.js";
+import { nodeAllocationCalls } from "./calls/node-allocations.js";
 import { nodeCalls } from "./calls/nodes.js";
 import { createSender, type NomadLimits } from "./calls/sender.js";
 import { tokenCalls } from "./calls/tokens.js";
@@ -34,6 +35,7 @@ export function connectNomad(
     ...nodeCalls(sender),
     ...jobCalls(sender),
     ...allocationCalls(sender),
+    ...nodeAllocationCalls(sender),
     ...tokenCalls(sender.send),
     eligibility: eligibilityCalls(sender.send),
     evictions: evictionCalls(sender),

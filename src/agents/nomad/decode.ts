@@ -8,8 +8,9 @@
 import * as json from "../../beacon/json/json-fields.js";
 import { MAX_U32, sanitizeText, flag, RecordError } from "../../beacon/records/fields.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { hashJob } from "../../beacon/proofs/job-hash.js";
 import { decodeEntries, ShapeError, type SkippedEntry, countInText } from "../json.js";
-import { reservedBandwidthKbit } from "./job-meta.js";
+import { decodeJobMeta, reservedBandwidthKbit } from "./job-meta.js";
 import { serverContactOf } from "./server-contact.js";
 
 /** A list decoder calls this for each malformed entry that it skips. */
@@ -112,24 +113,6 @@ export function decodeNode(value: unknown, index: string | undefined) {
   const node = nomadNode.read(value);
   const zone = node.meta.get("zone") ?? ZONE_ATTRIBUTES.map((name) => node.attributes.get(name)).find(Boolean);
   return { index: decodeIndexHeader(index), ...node, ...(zone !== undefined && { zone: sanitizeText(zone) }) };
-}
-
-const waitingStatus = json.checked<string>(
-  "of an evaluation that waits",
-  (one) => one === "blocked" || one === "pending",
-);
-const waitingEvaluation = json.object({
-  id: json.at("ID", json.text),
-  jobId: json.at("JobID", json.text),
-  status: json.at("Status", waitingStatus),
-});
-
-/**
- * Decodes `GET /v1/evaluations`, filtered to two statuses. A `blocked` evaluation waits for free capacity, and a
- * `pending` one for a scheduler. Any other status means that Nomad ignored the filter.
- */
-export function decodeWaitingEvaluations(value: unknown) {
-  return [...json.array(waitingEvaluation).read(value)];
 }
 
 /** Decodes `GET /v1/job/ID/evaluations`, and returns true if an evaluation is pending. */
@@ -391,16 +374,11 @@ function newestFirst(a: { createdAtMs: number }, b: { createdAtMs: number }): nu
 const MAX_DRIVER_NAME_LENGTH = 63;
 const MAX_DRIVERS = 16;
 
-/** Decodes `GET /v1/node/ID/allocations`, in which each allocation contains its whole job. */
-export function decodeNodeAllocations(value: unknown, skip: SkipHandler) {
-  return decodeEntries(value, json.field(decodeNodeAllocation), skip);
-}
-
 const groupDrivers = json.property("Tasks", json.arrayOrEmpty(json.property("Driver", json.string)));
 const nodeAllocation = json.object({
-  /** This is the job's unmodified JSON. */
   job: json.at("Job", json.anyObject),
   ...allocationFields,
+  modifyIndex: json.at("ModifyIndex", json.withDefault(json.count, 0)),
   jobVersion: json.at("Job.Version", json.count),
   meta: json.at("Job.Meta", stringMap),
   /** The allocation has an address of its own only in bridge mode, once its network is set up. */
@@ -411,19 +389,25 @@ const nodeAllocation = json.object({
 
 /**
  * Decodes an allocation and sanitizes its names so that signed records can contain them. Sanitizing can change every
- * name except the ID, so use only the ID in further requests to Nomad.
+ * name except the ID, so use only the ID in further requests to Nomad. The result lacks the job, because a sidecar can
+ * hold thousands of finished allocations.
  */
 export function decodeNodeAllocation(entry: unknown) {
-  const given = nodeAllocation.read(entry);
+  const { job, meta, ...given } = nodeAllocation.read(entry);
   if (sanitizeText(given.id) !== given.id) throw new RecordError("ID", "is not an allocation ID");
   const drivers = groupDrivers
-    .read(findTaskGroup(given.job, given.taskGroup))
+    .read(findTaskGroup(job, given.taskGroup))
     .map((name) => sanitizeText(name, MAX_DRIVER_NAME_LENGTH));
   return {
     /** The list has the drivers of the allocation's tasks, sorted and without duplicates. */
     drivers: [...new Set(drivers)].sort().slice(0, MAX_DRIVERS),
     /** The endpoints are the allocation's host ports. */
     endpoints: decodePorts(entry).map(({ address, port }) => ({ address, port })),
+    jobHash: hashJob(job),
+    /** The spawn request, if IBRL placed the job. */
+    source: decodeJobMeta(meta)?.source,
+    reservedKbit: reservedBandwidthKbit(meta),
+    network: decodeJobNetwork(job, given.taskGroup),
     ...given,
     jobId: sanitizeText(given.jobId),
     namespace: sanitizeText(given.namespace),
@@ -442,7 +426,7 @@ const groupNetwork = json.object({
 });
 
 /** Decodes what only the traffic meter needs from an allocation's job. */
-export function decodeJobNetwork(job: json.JsonObject, taskGroup: string) {
+function decodeJobNetwork(job: json.JsonObject, taskGroup: string) {
   const { modes, tasks } = groupNetwork.read(findTaskGroup(job, taskGroup));
   return {
     /** The job is a run of this periodic or parameterized job. */

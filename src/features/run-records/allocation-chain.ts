@@ -213,8 +213,7 @@ export class AllocationChain {
       eventsUntilNs: this.#latestEventTimesNs(run),
     };
     this.write(log);
-    // An ended allocation's log is never written again, so its records need not stay in memory.
-    this.#log = ended === "" ? log : { ...log, segments: [] };
+    this.#log = log;
     [this.#lastSegment, this.#unsignedUsageSpans, this.#beaconHashes] = [signed, [], beaconHashes];
   }
 

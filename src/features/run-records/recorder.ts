@@ -2,6 +2,7 @@
  * Samples this node's Nomad allocations at every --proof-interval and appends to their run logs. If one log cannot be
  * continued, that allocation is skipped and the others are still recorded.
  */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Logger } from "pino";
 import type { Indexed } from "../../agents/nomad/call.js";
 import { type MarkedTraffic, toProofReference } from "../../beacon/proofs/proof-record.js";
@@ -41,6 +42,8 @@ export interface RunRecorderDeps {
 
 export class RunRecorder {
   readonly #chains = new Map<string, AllocationChain>();
+  /** The last record of each ended allocation, which takes far less memory than its chain. */
+  readonly #lastRecords = new Map<string, ProofReference>();
   /** This is the last logged error that affected all allocations. The same error is not logged twice in a row. */
   #lastLoggedError: string | undefined;
   /** The map holds each allocation's traffic total at its previous sample, keyed by allocation ID. */
@@ -80,7 +83,7 @@ export class RunRecorder {
   /** Returns a reference to the newest run record of a local allocation, or undefined if it has none. */
   newestRecordOf(allocation: string): ProofReference | undefined {
     const newest = this.#chains.get(allocation)?.newest;
-    return newest === undefined ? undefined : toProofReference(newest);
+    return newest === undefined ? this.#lastRecords.get(allocation) : toProofReference(newest);
   }
 
   async #sampleAll(signal: AbortSignal): Promise<void> {
@@ -90,16 +93,29 @@ export class RunRecorder {
     const allocations = response.value;
     this.#lastLoggedError = undefined;
     const traffic = await this.deps.traffic(signal, response);
-    for (const one of allocations)
+    for (const one of allocations.filter(({ id }) => !this.#lastRecords.has(id))) {
+      if (signal.aborted) return;
       await this.#isolateFailure(one.id, () => this.#sampleAllocation(one, traffic.get(one.id), signal));
+      this.#releaseIfEnded(one.id);
+      // The first sample can read or write thousands of logs, which must not hold up the other loops.
+      await nextTurn();
+    }
     const listed = new Set(allocations.map(({ id }) => id));
-    for (const allocation of this.#chains.keys()) if (!listed.has(allocation)) this.#chains.delete(allocation);
+    for (const known of [this.#chains, this.#lastRecords])
+      for (const allocation of known.keys()) if (!listed.has(allocation)) known.delete(allocation);
     // A restarting Nomad server can omit an allocation for a moment, whose total must not be recorded twice.
     for (const allocation of this.#sampledTraffic.keys())
       if (!traffic.has(allocation)) this.#sampledTraffic.delete(allocation);
     // A run log is kept while Nomad lists its allocation. Otherwise a second log would start and contradict the first.
     for (const old of this.deps.runLogs.prune((allocation) => listed.has(allocation)))
       this.deps.rootPublisher.remove(old);
+  }
+
+  #releaseIfEnded(allocation: string): void {
+    const chain = this.#chains.get(allocation);
+    if (chain?.newest === undefined || !chain.ended) return;
+    this.#lastRecords.set(allocation, toProofReference(chain.newest));
+    this.#chains.delete(allocation);
   }
 
   async #sampleAllocation(

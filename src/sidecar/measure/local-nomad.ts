@@ -1,23 +1,21 @@
 /**
- * Reads this host's Nomad node, allocations and evaluations. NOMAD_ADDR could point to a server or to another machine,
+ * Reads this host's Nomad node and allocations. NOMAD_ADDR could point to a server or to another machine,
  * whose data must not be published as this node's. So the Nomad node must have this Consul node's name or, failing
  * that, this hostname.
  */
 import type {
   NomadAgentSelf,
   NodeAllocation,
+  NodeAllocations,
   NomadApi,
   NomadCallOptions,
-  NomadEvaluation,
   NomadNode,
 } from "../../agents/nomad/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import { BlockingQueryCache } from "../../runtime/blocking-query-cache.js";
 import { measured, type Reading, awaitReading, unmeasured } from "./reading.js";
 
-export type LocalNomadApi = Pick<NomadApi, "self" | "node" | "allocations" | "waitingEvaluations">;
-
-type AllocationList = Awaited<ReturnType<NomadApi["allocations"]>>;
+export type LocalNomadApi = Pick<NomadApi, "self" | "node" | "allocations">;
 
 export interface LocalNodeNames {
   /** The field is absent while no Consul agent responds. */
@@ -29,8 +27,6 @@ export interface LocalNomadReadings {
   node: Reading<NomadNode>;
   /** The list includes allocations that have ended. */
   allocations: Reading<NodeAllocation[]>;
-  /** The list has the blocked and pending evaluations for this node. */
-  evaluations: Reading<NomadEvaluation[]>;
 }
 
 /** Rejects only if aborted. */
@@ -40,22 +36,18 @@ export async function readLocalNomad(
   options: NomadCallOptions = {},
 ): Promise<LocalNomadReadings> {
   const self = await awaitReading(nomad.self(options));
-  if (self.value === undefined) return { node: self, allocations: self, evaluations: self };
+  if (self.value === undefined) return { node: self, allocations: self };
   if (!self.value.isClient) return unmeasuredNomadReadings("nomad-not-a-client");
 
   const node = await awaitReading(nomad.node(self.value.nodeId, { ...options, stale: true }));
-  if (node.value === undefined) return { node, allocations: node, evaluations: node };
+  if (node.value === undefined) return { node, allocations: node };
   if (!isThisNode(node.value, identity))
     return unmeasuredNomadReadings("nomad-other-node", `the agent's node is ${node.value.name}`);
 
-  const [allocations, evaluations] = await Promise.all([
-    awaitReading(nomad.allocations(self.value.nodeId, options)),
-    awaitReading(nomad.waitingEvaluations(self.value.nodeId, options)),
-  ]);
+  const allocations = await awaitReading(nomad.allocations(self.value.nodeId, options));
   return {
     node,
     allocations: allocations.value === undefined ? allocations : allocationsIfComplete(self.value, allocations.value),
-    evaluations,
   };
 }
 
@@ -66,7 +58,7 @@ export async function readLocalNomad(
  */
 function allocationsIfComplete(
   self: NomadAgentSelf & { isClient: true },
-  { value: shown, skipped = 0 }: AllocationList,
+  { value: shown, skipped }: NodeAllocations,
 ): Reading<NodeAllocation[]> {
   if (!self.aclEnabled || shown.length + skipped >= self.heldAllocations) return measured(shown);
   return unmeasured("nomad-allocations-hidden", `${self.heldAllocations} held, ${shown.length} shown`);
@@ -80,77 +72,50 @@ function isThisNode(node: NomadNode, identity: LocalNodeNames): boolean {
 
 function unmeasuredNomadReadings(reason: string, detail?: string): LocalNomadReadings {
   const unknown = unmeasured(reason, detail);
-  return { node: unknown, allocations: unknown, evaluations: unknown };
+  return { node: unknown, allocations: unknown };
 }
 
-/** An empty list of evaluations is cached this long, because Nomad's servers scan all evaluations to find a node's. */
-const NO_EVALUATIONS_TTL_MS = 60_000;
+/** The time for which the watched list of allocations can lag behind the client's count. */
+const LIST_LAG_MS = 15_000;
 
 const NEVER_ABORTED = new AbortController().signal;
 
-interface NodeWatches {
-  nodeId: string;
-  node: BlockingQueryCache<NomadNode>;
-  allocations: BlockingQueryCache<AllocationList>;
-  /** The node was last found to have no waiting evaluations at this monotonic time. */
-  noEvaluationsAtMs?: number;
-}
-
 /**
- * Caches the reads that go to Nomad's servers, because every node makes them every few seconds. Blocking queries keep
- * the cache current. The local client is asked each time, and a change in its allocation count drops the cached list.
+ * Caches the node, because every sidecar needs it every few seconds, and a blocking query keeps it current. The given
+ * client already watches the allocations (own-allocations.ts). The local agent is asked about itself each time.
  */
 export class CachingNomad implements LocalNomadApi {
-  #watches: NodeWatches | undefined;
-  #lastAllocationCount: number | undefined;
+  #watch: { nodeId: string; node: BlockingQueryCache<NomadNode> } | undefined;
+  #recentCounts: { held: number; atMs: number }[] = [];
 
   constructor(
     private readonly nomad: LocalNomadApi,
     private readonly clock: Pick<Clock, "monoMs" | "sleep">,
   ) {}
 
+  /** Reports the lowest recent count of allocations, so that one which the list still lacks does not look hidden. */
   async self(options?: NomadCallOptions): Promise<NomadAgentSelf> {
     const self = await this.nomad.self(options);
-    const held = self.isClient ? self.heldAllocations : undefined;
-    if (held !== this.#lastAllocationCount) this.#watches?.allocations.forget();
-    this.#lastAllocationCount = held;
-    return self;
+    if (!self.isClient) return self;
+    const atMs = this.clock.monoMs();
+    const counts = [...this.#recentCounts, { held: self.heldAllocations, atMs }];
+    this.#recentCounts = counts.filter((count) => atMs - count.atMs < LIST_LAG_MS);
+    return { ...self, heldAllocations: Math.min(...counts.map(({ held }) => held)) };
   }
 
   node(nodeId: string, { signal = NEVER_ABORTED }: NomadCallOptions = {}): Promise<NomadNode> {
-    return this.#ensureWatches(nodeId).node.read(signal);
+    if (this.#watch?.nodeId !== nodeId) {
+      this.#watch?.node.forget();
+      const query = async (options: NomadCallOptions) => {
+        const value = await this.nomad.node(nodeId, { ...options, stale: true });
+        return { value, index: value.index };
+      };
+      this.#watch = { nodeId, node: new BlockingQueryCache(query, this.clock, () => {}) };
+    }
+    return this.#watch.node.read(signal);
   }
 
-  allocations(nodeId: string, { signal = NEVER_ABORTED }: NomadCallOptions = {}): Promise<AllocationList> {
-    return this.#ensureWatches(nodeId).allocations.read(signal);
-  }
-
-  async waitingEvaluations(nodeId: string, options?: NomadCallOptions): Promise<NomadEvaluation[]> {
-    const watches = this.#ensureWatches(nodeId);
-    if (this.clock.monoMs() - (watches.noEvaluationsAtMs ?? Number.NEGATIVE_INFINITY) < NO_EVALUATIONS_TTL_MS)
-      return [];
-    const waiting = await this.nomad.waitingEvaluations(nodeId, options);
-    if (waiting.length === 0) watches.noEvaluationsAtMs = this.clock.monoMs();
-    return waiting;
-  }
-
-  #ensureWatches(nodeId: string): NodeWatches {
-    if (this.#watches?.nodeId === nodeId) return this.#watches;
-    this.#watches?.node.forget();
-    this.#watches?.allocations.forget();
-    const watch = <T extends { index: string }>(query: (options: NomadCallOptions) => Promise<T>) =>
-      new BlockingQueryCache(
-        async (options) => {
-          const value = await query(options);
-          return { value, index: value.index };
-        },
-        this.clock,
-        () => {},
-      );
-    return (this.#watches = {
-      nodeId,
-      node: watch((options) => this.nomad.node(nodeId, { ...options, stale: true })),
-      allocations: watch((options) => this.nomad.allocations(nodeId, options)),
-    });
+  allocations(nodeId: string, options?: NomadCallOptions): Promise<NodeAllocations> {
+    return this.nomad.allocations(nodeId, options);
   }
 }

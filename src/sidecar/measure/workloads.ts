@@ -1,6 +1,5 @@
 /** Derives this node's workloads and queue depth from Nomad's allocations and Serf's queues. */
 import type { Workload } from "../../beacon/records/record.js";
-import { reservedBandwidthKbit, decodeJobMeta } from "../../agents/nomad/job-meta.js";
 import type { NodeAllocation } from "../../agents/nomad/api.js";
 import { measured, type Reading } from "./reading.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -27,7 +26,7 @@ export function reservationsOf(allocations: Reading<readonly NodeAllocation[]>):
     new Map(
       allocations.value
         .filter(isRunningOrQueued)
-        .map(({ id, meta }) => [id, reservedBandwidthKbit(meta)] as const)
+        .map(({ id, reservedKbit }) => [id, reservedKbit] as const)
         .filter(([, kbit]) => kbit > 0),
     ),
   );
@@ -45,7 +44,7 @@ function allocationToWorkload(a: NodeAllocation): Workload {
     taskGroup: a.taskGroup,
     status: a.clientStatus,
     createdAtMs: a.createdAtMs,
-    source: decodeJobMeta(a.meta)?.source,
+    source: a.source,
     endpoints: a.endpoints.length === 0 ? undefined : a.endpoints.slice(0, MAX_ENDPOINTS),
   });
 }
@@ -57,15 +56,12 @@ export function isQueued(allocation: NodeAllocation): boolean {
 
 /**
  * The queue depth is the number of messages in the local agent's three Serf broadcast queues, plus the queued
- * allocations and the blocked or pending evaluations of this node in Nomad. It is unknown without Consul.
+ * allocations of this node in Nomad. It is unknown without Consul.
  */
 export interface QueueDepth {
   total: number;
   serf: number;
-  /**
-   * The field counts Nomad's queued allocations and waiting evaluations. If they are unknown, it is absent and left out
-   * of the total.
-   */
+  /** Nomad's queued allocations. If they are unknown, the total leaves them out. */
   nomadWaiting?: number;
 }
 
@@ -99,12 +95,12 @@ export async function sampleSerfBacklog(
 
 export function queueDepthOf(
   agent: Reading<Pick<AgentSelf, "serfQueues">>,
-  { allocations, evaluations }: Pick<LocalNomadReadings, "allocations" | "evaluations">,
+  { allocations }: Pick<LocalNomadReadings, "allocations">,
 ): Reading<QueueDepth> {
   if (agent.value === undefined) return agent;
   const serf = totalQueueLength(agent.value.serfQueues);
-  if (allocations.value === undefined || evaluations.value === undefined) return measured({ total: serf, serf });
-  const nomadWaiting = allocations.value.filter(isQueued).length + evaluations.value.length;
+  if (allocations.value === undefined) return measured({ total: serf, serf });
+  const nomadWaiting = allocations.value.filter(isQueued).length;
   return measured({ total: serf + nomadWaiting, serf, nomadWaiting });
 }
 

@@ -6,6 +6,7 @@ import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
 import type { Loops } from "../../runtime/loops.js";
 import type { Runtime } from "../../runtime/runtime.js";
 import type { CoreSettings } from "../../runtime/settings/settings.js";
+import { OwnAllocations } from "./own-allocations.js";
 import { OwnProblems } from "./own-problems.js";
 import { LeftOutItems } from "./left-out.js";
 import { ConsulHealth } from "./consul-health.js";
@@ -19,6 +20,7 @@ import { WriteHealth } from "./write-health.js";
 
 export interface Agents {
   consul: ConsulConnection;
+  /** The client of Nomad. Its `allocations` is only for this node, because all callers share one watch. */
   nomad: NomadConnection;
   consulHealth: ConsulHealth;
   problems: OwnProblems;
@@ -68,11 +70,16 @@ export function connectAgents(settings: CoreSettings, runtime: Runtime, connect 
     agent: () => consulHealth.agent,
     onFailedJoin: (join) => problems.set("node-id", join?.reason === "node-id" ? join.twin : undefined),
   });
+  const allocations = new OwnAllocations({ nomad, clock });
   const contact = new NomadContact(clock);
   const serverPorts = createServerPorts({ consul, consulHealth, nomad: contact }, runtime);
   return {
     consul: settings.isController ? withControllerSessions(consul) : consul,
-    nomad: { ...nomad, self: (options) => contact.observe(nomad.self(options)) },
+    nomad: {
+      ...nomad,
+      self: (options) => contact.observe(nomad.self(options)),
+      allocations: (nodeId, options) => allocations.read(nodeId, options),
+    },
     consulHealth,
     problems,
     leftOut,

@@ -1,42 +1,20 @@
 /** Implements the calls that read allocations, with their usage, reservations and logs. */
-import { undefinedOnError } from "../../agent-error.js";
-import { forEachConcurrently } from "../../for-each-concurrently.js";
 import { decodeEntries } from "../../json.js";
-import {
-  type BlockingCallOptions,
-  type Indexed,
-  isSingleItemError,
-  JOB_LIST,
-  jobPath,
-  jobRead,
-  nodePath,
-  type NomadCallOptions,
-} from "../call.js";
+import { JOB_LIST, jobPath, jobRead, nodePath, type NomadCallOptions } from "../call.js";
 import {
   bandwidthReservation,
   decodeAllocationReservations,
   decodeAllocations,
   decodeJobAllocations,
-  decodeNodeAllocation,
-  decodeNodeAllocations,
   decodePorts,
   decodeStopOnDisconnectDelays,
   decodeUsage,
-  type SkipHandler,
 } from "../decode.js";
 import { BANDWIDTH_META_KEY } from "../job-meta.js";
 import { type NomadSender, withBlockingIndex } from "./sender.js";
 
-type NodeAllocation = ReturnType<typeof decodeNodeAllocation>;
-
 /** This is the longest delay that a Node.js timer supports, about 24 days. */
 const MAX_TIMER_MS = 0x7fff_ffff;
-/**
- * If a node's allocations are read one by one, the response size limit `maxBytes` is divided equally among them, but
- * each gets at least this fraction of it.
- */
-const MIN_SIZE_LIMIT_SHARE_PER_ALLOCATION = 1 / 128;
-const MAX_CONCURRENT_READS = 4;
 
 export interface LogRequest {
   allocationId: string;
@@ -48,35 +26,13 @@ export interface LogRequest {
 }
 
 /** Describes a request for an allocation list without task states. */
-const allocationList = (query: Record<string, string>) =>
+export const allocationList = (query: Record<string, string>) =>
   jobRead("allocations", "/v1/allocations", { ...query, task_states: "false" });
-const allocationCall = (id: string) => jobRead("allocation", `/v1/allocation/${encodeURIComponent(id)}`);
+export const allocationCall = (id: string) => jobRead("allocation", `/v1/allocation/${encodeURIComponent(id)}`);
 
 export function allocationCalls(sender: NomadSender) {
-  const { send, callById, reportingSkips, onSkipped } = sender;
+  const { send, callById, reportingSkips } = sender;
   return {
-    /**
-     * Lists a node's allocations, including ended ones that Nomad still keeps. Nomad silently omits namespaces in which
-     * the token lacks `read-job`. `skipped` counts the allocations that were malformed or too large.
-     */
-    allocations: async (
-      nodeId: string,
-      options: BlockingCallOptions = {},
-    ): Promise<Indexed<NodeAllocation[]> & { skipped?: number }> => {
-      let skipped = 0;
-      const skip: SkipHandler = (entry) => {
-        skipped += 1;
-        onSkipped("allocations", entry);
-      };
-      const path = `${nodePath(nodeId)}/allocations`;
-      const call = { operation: "allocations", needs: "node:read, namespace:read-job", path, stale: true };
-      const decode = withBlockingIndex((value) => decodeNodeAllocations(value, skip));
-      const { index: _, waitMs: __, ...plain } = options;
-      const read =
-        (await undefinedOnError("too-large", send(call, decode, options))) ??
-        (await readAllocationsSingly(sender, nodeId, skip, plain));
-      return skipped === 0 ? read : { skipped, ...read };
-    },
     /** Reads the current CPU and memory use of an allocation. */
     usage: callById((id) => jobRead("usage", `/v1/client/allocation/${encodeURIComponent(id)}/stats`), decodeUsage),
     /** Lists the running and pending allocations of the cluster, with the resources that each has reserved. */
@@ -143,30 +99,4 @@ export function allocationCalls(sender: NomadSender) {
       return sender.stream(call, { ...options, ...(follow && { timeoutMs: MAX_TIMER_MS }) });
     },
   };
-}
-
-/**
- * Reads a node's allocations with one request each, for use when their list exceeds the size limit. An allocation
- * contains its whole job, and is skipped if it is too large by itself.
- */
-async function readAllocationsSingly(
-  { send, limits }: NomadSender,
-  nodeId: string,
-  skip: SkipHandler,
-  options: NomadCallOptions,
-) {
-  const query = { namespace: "*", filter: `NodeID == ${JSON.stringify(nodeId)}` };
-  const read = withBlockingIndex((value) => decodeAllocations(value, skip));
-  const { value: listed, index } = await send({ ...allocationList(query), stale: true }, read, options);
-  const maxBytes = Math.floor(limits.maxBytes * Math.max(MIN_SIZE_LIMIT_SHARE_PER_ALLOCATION, 1 / listed.length));
-  const found = new Map<string, NodeAllocation>();
-  await forEachConcurrently(listed, MAX_CONCURRENT_READS, async ({ id }) => {
-    try {
-      found.set(id, await send({ ...allocationCall(id), stale: true, maxBytes }, decodeNodeAllocation, options));
-    } catch (error) {
-      if (!isSingleItemError(error)) throw error;
-      skip({ item: id, reason: error.message });
-    }
-  });
-  return { value: listed.flatMap(({ id }) => found.get(id) ?? []), index };
 }

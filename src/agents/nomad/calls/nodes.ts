@@ -1,14 +1,7 @@
 /** Implements the calls about Nomad's agents: the local one, the clients and the servers. */
 import * as json from "../../../beacon/json/json-fields.js";
-import {
-  type BlockingCallOptions,
-  jobRead,
-  NODE_LIST,
-  type NodeMeta,
-  nodePath,
-  type NomadCallOptions,
-} from "../call.js";
-import { decodeCapacities, decodeNode, decodeSelf, decodeServerVersions, decodeWaitingEvaluations } from "../decode.js";
+import { type BlockingCallOptions, NODE_LIST, type NodeMeta, nodePath, type NomadCallOptions } from "../call.js";
+import { decodeCapacities, decodeNode, decodeSelf, decodeServerVersions } from "../decode.js";
 import { listedClientFields } from "../eligibility.js";
 import type { NomadSender } from "./sender.js";
 
@@ -20,7 +13,7 @@ const clientList = json.array(
   }),
 );
 
-export function nodeCalls({ send, fixedCall, callById, reportingSkips }: NomadSender) {
+export function nodeCalls({ send, fixedCall, reportingSkips }: NomadSender) {
   return {
     self: fixedCall({ operation: "self", needs: "agent:read", path: "/v1/agent/self", stale: true }, decodeSelf),
     /** Reads a Nomad node. With `stale`, any server can respond, even without a leader, so the data might be old. */
@@ -30,15 +23,6 @@ export function nodeCalls({ send, fixedCall, callById, reportingSkips }: NomadSe
         decodeNode,
         options,
       ),
-    /**
-     * Lists a node's blocked and pending evaluations in the namespaces that the token may read. Nomad refuses the call
-     * if there is no such namespace.
-     */
-    waitingEvaluations: callById((nodeId) => {
-      const filter = `NodeID == ${JSON.stringify(nodeId)} and (Status == "blocked" or Status == "pending")`;
-      const query = { filter, namespace: "*" };
-      return { ...jobRead("waitingEvaluations", "/v1/evaluations", query), stale: true };
-    }, decodeWaitingEvaluations),
     /** Returns the capacity of each node that is ready, eligible and not draining. */
     capacities: fixedCall({ ...NODE_LIST, query: { resources: "true" } }, reportingSkips("nodes", decodeCapacities)),
     /** Returns the Nomad version of each server in this region, such as "1.6.1". */

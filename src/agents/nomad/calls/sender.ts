@@ -1,5 +1,7 @@
 /** Turns a description of a call into an HTTP request, with the client's token, region, namespace and limits. */
+import type { Field } from "../../../beacon/records/fields.js";
 import { AgentHttp, type HttpClient } from "../../http.js";
+import { JsonListReader } from "../../json-list.js";
 import { type OnSkipped, parseJsonBody } from "../../json.js";
 import { type BlockingCallOptions, type Indexed, type NomadCall, type NomadCallOptions, NomadError } from "../call.js";
 import { decodeIndexHeader, type SkipHandler } from "../decode.js";
@@ -7,6 +9,8 @@ import type { NomadSettings } from "../settings.js";
 
 /** Nomad adds random jitter of up to a sixteenth to the wait of a blocking query. */
 const WAIT_JITTER_FACTOR = 17 / 16;
+/** A list that is decoded while it arrives can be this many times larger than other responses. */
+const STREAMED_SIZE_FACTOR = 16;
 
 export interface NomadLimits {
   timeoutMs: number;
@@ -44,27 +48,41 @@ export function createSender(
     maxBytes: call.maxBytes ?? limits.maxBytes,
     ...(body !== undefined && { body: JSON.stringify(body) }),
   });
-  const send = <T>(call: NomadCall, read: ResponseDecoder<T>, options: BlockingCallOptions = {}): Promise<T> => {
+  const blockingCall = (call: NomadCall, options: BlockingCallOptions) => {
     const { index, waitMs = 0, timeoutMs = limits.timeoutMs } = options;
-    const request =
-      index === undefined
-        ? httpCall(call, options)
-        : httpCall(
-            { ...call, query: { ...call.query, index, wait: `${waitMs}ms` } },
-            { ...options, timeoutMs: timeoutMs + waitMs * WAIT_JITTER_FACTOR },
-          );
-    return http.call(request, (response) =>
+    if (index === undefined) return httpCall(call, options);
+    return httpCall(
+      { ...call, query: { ...call.query, index, wait: `${waitMs}ms` } },
+      { ...options, timeoutMs: timeoutMs + waitMs * WAIT_JITTER_FACTOR },
+    );
+  };
+  const send = <T>(call: NomadCall, read: ResponseDecoder<T>, options: BlockingCallOptions = {}): Promise<T> =>
+    http.call(blockingCall(call, options), (response) =>
       read(
         call.mayBeEmpty === true ? undefined : parseJsonBody(response),
         response.headers["x-nomad-index"]?.toString(),
       ),
     );
-  };
 
   return {
-    limits,
     onSkipped,
     send,
+    /** Decodes a long list while it arrives. `skipped` counts the entries that were malformed or too large. */
+    sendForList: <T>(call: NomadCall, entryField: Field<T>, options: BlockingCallOptions) => {
+      let skipped = 0;
+      const skip: SkipHandler = (entry) => {
+        skipped += 1;
+        onSkipped(call.operation, entry);
+      };
+      const list = new JsonListReader(entryField, skip, limits.maxBytes);
+      const request = blockingCall({ maxBytes: limits.maxBytes * STREAMED_SIZE_FACTOR, ...call }, options);
+      return http.call({ onChunk: (chunk) => list.push(chunk), ...request }, ({ headers }) => ({
+        value: list.end(),
+        index: decodeIndexHeader(headers["x-nomad-index"]?.toString()),
+        skipped,
+        sizeBytes: list.sizeBytes,
+      }));
+    },
     stream: (call: NomadCall, options: NomadCallOptions) => http.stream(httpCall(call, options)),
     /** Makes a client method that takes no argument except the options. */
     fixedCall:

@@ -1,7 +1,5 @@
 /** Follows which of this node's allocations the meter must count, and how each is connected. */
 import type { NodeAllocation } from "../../../agents/nomad/api.js";
-import { decodeJobNetwork } from "../../../agents/nomad/decode.js";
-import { decodeJobMeta } from "../../../agents/nomad/job-meta.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { type LocalAllocation, withValidAddresses } from "./counters.js";
 
@@ -51,8 +49,8 @@ export class LocalAllocations {
 }
 
 function toLocalAllocation(allocation: NodeAllocation): LocalAllocation {
-  const { id, jobId: job, namespace, endpoints, ownAddress, ownAddress6, createdAtMs, clientStatus, meta } = allocation;
-  const { parentJob, mode, tasks } = decodeJobNetwork(allocation.job, allocation.taskGroup);
+  const { id, jobId: job, namespace, endpoints, ownAddress, ownAddress6, createdAtMs, clientStatus } = allocation;
+  const { parentJob, mode, tasks } = allocation.network;
   const hasOwnNetwork = ownAddress !== undefined || (mode !== "host" && mode !== "none");
   const isOnDockerBridge = tasks.some(({ driver, networkMode }) => driver === "docker" && networkMode !== "host");
   // A CNI network such as macvlan, or a task with a network of its own, can bypass the allocation's counters.
@@ -67,7 +65,7 @@ function toLocalAllocation(allocation: NodeAllocation): LocalAllocation {
       ownAddress,
       ownAddress6,
       createdAtMs,
-      name: decodeJobMeta(meta)?.source.name,
+      name: allocation.source?.name,
       phase: phaseOf(clientStatus),
       hasOwnNetwork,
       dockerTasks: isOnDockerBridge && endpoints.length > 0 ? tasks.length : undefined,

@@ -123,7 +123,7 @@ describe("connectNomad", () => {
 
   test("returns index 1 instead of 0, so that the next query blocks", async () => {
     const nomad = await clientOfServer((_, response) => response.setHeader("x-nomad-index", "0").end("[]"));
-    expect(await nomad.allocations("n1")).toEqual({ index: "1", value: [] });
+    expect(await nomad.allocations("n1")).toEqual({ index: "1", value: [], skipped: 0, sizeBytes: 2 });
   });
 
   test("allocations lists only the drivers of the allocation's own task group", async () => {
@@ -132,9 +132,12 @@ describe("connectNomad", () => {
     );
     expect(await (await nomad).allocations("n1")).toEqual({
       index: "7",
+      skipped: 0,
+      sizeBytes: JSON.stringify([ALLOCATION]).length,
       value: [
         {
           id: "a1",
+          modifyIndex: 0,
           jobId: "web",
           namespace: "default",
           nodeId: "n1",
@@ -146,33 +149,14 @@ describe("connectNomad", () => {
           createdAtMs: 1_795_466_308_030,
           modifiedAtMs: 1_795_466_309_030,
           tasks: new Map(),
-          job: ALLOCATION.Job,
+          jobHash: expect.stringMatching(/^[\da-f]{64}$/),
+          network: expect.objectContaining({ mode: "host" }),
           drivers: ["docker", "exec"],
-          meta: new Map([["owner", "web"]]),
+          reservedKbit: 0,
           endpoints: [],
         },
       ],
     });
-  });
-
-  test("waitingEvaluations filters by node in all namespaces, and rejects evaluations of another status", async () => {
-    const queries: URLSearchParams[] = [];
-    const evaluation = { ID: "e1", JobID: "web", Status: "blocked", NodeID: "n1", Type: "system" };
-    const answers = [
-      [evaluation, { ...evaluation, ID: "e2", Status: "pending" }],
-      [{ ...evaluation, Status: "complete" }],
-    ];
-    const nomad = await clientOfServer((request, response) => {
-      queries.push(new URL(request.url ?? "", "http://nomad").searchParams);
-      response.end(JSON.stringify(answers.shift()));
-    });
-    expect(await nomad.waitingEvaluations('n"1')).toEqual([
-      { id: "e1", jobId: "web", status: "blocked" },
-      { id: "e2", jobId: "web", status: "pending" },
-    ]);
-    const filter = 'NodeID == "n\\"1" and (Status == "blocked" or Status == "pending")';
-    expect(Object.fromEntries(queries[0] ?? [])).toEqual({ stale: "true", namespace: "*", filter });
-    expect((await failure(nomad.waitingEvaluations("n1"))).code).toBe("protocol");
   });
 
   test("escapes a node ID in the request path", async () => {
@@ -256,26 +240,20 @@ describe("connectNomad", () => {
     expect((await failure(nomad.jobAllocations("web"))).code).toBe("protocol");
   });
 
-  test("allocations skips only the oversized job if the node's list is too large", async () => {
+  test("allocations reads a list above the size limit, and skips only an oversized job", async () => {
     const large = { ...ALLOCATION, ID: "a0", Job: { ...ALLOCATION.Job, Meta: { filler: "x".repeat(5_000) } } };
-    const answers: Record<string, unknown> = {
-      "/v1/node/n1/allocations": [large, ALLOCATION],
-      "/v1/allocations": [large, ALLOCATION].map((one) => ({ ...one, Job: undefined, JobVersion: 3 })),
-      "/v1/allocation/a0": large,
-      "/v1/allocation/a1": ALLOCATION,
-    };
+    const body = JSON.stringify([large, ...Array.from({ length: 20 }, () => ALLOCATION)]);
     const skipped: unknown[] = [];
-    const nomad = await clientOfServer(
-      ({ url = "" }, response) =>
-        response.setHeader("x-nomad-index", "7").end(JSON.stringify(answers[url.replace(/\?.*/, "")])),
-      { onSkipped: (_, entry) => skipped.push(entry) },
-    );
-    expect(await nomad.allocations("n1")).toMatchObject({
-      value: [{ id: "a1", drivers: ["docker", "exec"] }],
-      index: "7",
-      skipped: 1,
+    const nomad = await clientOfServer((_, response) => response.setHeader("x-nomad-index", "7").end(body), {
+      onSkipped: (_, entry) => skipped.push(entry),
     });
-    expect(skipped).toEqual([{ item: "a0", reason: "allocation: the answer has more than 2048 bytes" }]);
+    expect(await nomad.allocations("n1")).toMatchObject({ value: { length: 20 }, index: "7", skipped: 1 });
+    expect(skipped).toEqual([{ item: "an entry", reason: "it has more than 4096 bytes" }]);
+  });
+
+  test("allocations fails with `protocol` if the response is HTML", async () => {
+    const nomad = await clientOfServer((_, response) => response.end("<html>Welcome</html>"));
+    expect((await failure(nomad.allocations("n1"))).code).toBe("protocol");
   });
 
   test("shortens an error response to one line and redacts the token", async () => {

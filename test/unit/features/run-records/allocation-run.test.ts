@@ -1,5 +1,5 @@
 /** Checks how Nomad's allocations and usage become the input of run records. The fixtures follow Nomad 1.10.5. */
-import { decodeNodeAllocations, decodeUsage } from "../../../../src/agents/nomad/decode.js";
+import { decodeNodeAllocation, decodeUsage } from "../../../../src/agents/nomad/decode.js";
 import { toAllocationRun } from "../../../../src/features/run-records/allocation-run.js";
 
 const job = {
@@ -43,8 +43,7 @@ const allocation = {
   Job: job,
   TaskStates: { a: state },
 };
-const decodeRuns = (value: unknown) =>
-  decodeNodeAllocations(value, () => {}).flatMap((one) => toAllocationRun(one) ?? []);
+const decodeRuns = (value: unknown[]) => value.map(decodeNodeAllocation).flatMap((one) => toAllocationRun(one) ?? []);
 
 describe("toAllocationRun", () => {
   test("returns the tasks' times, events and exit codes", () => {
@@ -116,11 +115,11 @@ describe("decodeUsage", () => {
   });
 });
 
-describe("decodeNodeAllocations", () => {
+describe("decodeNodeAllocation", () => {
   test.each([
     [[{ ...allocation, Job: null }]],
     [[{ ...allocation, TaskStates: { a: { ...state, Restarts: -1 } } }]],
-    [{}],
+    [[{}]],
   ])("throws for a malformed response: %j", (value) => {
     expect(() => decodeRuns(value)).toThrow();
   });

@@ -9,7 +9,7 @@ import { jest } from "@jest/globals";
 import fc from "fast-check";
 import { pino } from "pino";
 import type { NodeAllocation } from "../../../../src/agents/nomad/api.js";
-import { decodeNodeAllocations, decodeUsage } from "../../../../src/agents/nomad/decode.js";
+import { decodeNodeAllocation, decodeUsage } from "../../../../src/agents/nomad/decode.js";
 import { checkChain } from "../../../../src/beacon/proofs/proof-chain.js";
 import type { MarkedTraffic } from "../../../../src/beacon/proofs/proof-record.js";
 import type { UsageStatement } from "../../../../src/beacon/proofs/usage-record.js";
@@ -83,9 +83,7 @@ function allocation(i: number, changes: Partial<typeof ORDINARY_JOB> = {}) {
 }
 
 function decodeAllocations(entries: readonly object[]): NodeAllocation[] {
-  return decodeNodeAllocations(entries, ({ item, reason }) => {
-    throw new Error(`${item} was left out: ${reason}`);
-  });
+  return entries.map(decodeNodeAllocation);
 }
 
 interface Sample {

@@ -64,7 +64,6 @@ describe("LocalNodeReader", () => {
         node: (_: string, { index }: { index?: string }) =>
           index === undefined ? Promise.resolve({ ...node(), drivers: new Map(), devices: [], index: "1" }) : never,
         allocations: () => Promise.reject(new NomadError("permission", "allocations", "denied")),
-        waitingEvaluations: async () => [],
       } as unknown as NomadApi;
       const { reader } = fixture({ fallbackZone: "fra", nomad });
       const zones = [];

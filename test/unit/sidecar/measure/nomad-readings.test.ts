@@ -5,7 +5,6 @@ import {
   type NodeAllocation,
   type NomadApi,
   NomadError,
-  type NomadEvaluation,
   type NomadNode,
 } from "../../../../src/agents/nomad/api.js";
 import { type AgentSelf, ConsulError } from "../../../../src/agents/consul/api.js";
@@ -22,7 +21,6 @@ import {
   reservationsOf,
 } from "../../../../src/sidecar/measure/workloads.js";
 import { measured, awaitReading, unmeasured } from "../../../../src/sidecar/measure/reading.js";
-import { BANDWIDTH_META_KEY } from "../../../../src/agents/nomad/job-meta.js";
 import { jobAllocation } from "../../../harness/workload-parts.js";
 
 const CLIENT: NomadAgentSelf = { isClient: true, nodeId: "n1", heldAllocations: 0, aclEnabled: false };
@@ -33,9 +31,12 @@ function allocation(id: string, clientStatus: string, desiredStatus = "run"): No
   const place = { jobId: "job", nodeId: "n1", nodeName: "nomad-1", taskGroup: "group" };
   return {
     ...jobAllocation({ id, ...place, clientStatus, desiredStatus, createdAtMs: atMs, modifiedAtMs: atMs }),
-    job: {},
+    modifyIndex: 1,
+    jobHash: "",
+    source: undefined,
+    reservedKbit: 0,
+    network: { parentJob: undefined, mode: "host", tasks: [] },
     drivers: [],
-    meta: new Map(),
     endpoints: [],
   };
 }
@@ -54,12 +55,7 @@ function node(attributes: Record<string, string>): NomadNode {
   };
 }
 
-function nomad(parts: {
-  self?: NomadAgentSelf;
-  node?: NomadNode;
-  allocations?: NodeAllocation[];
-  evaluations?: NomadEvaluation[];
-}): NomadApi {
+function nomad(parts: { self?: NomadAgentSelf; node?: NomadNode; allocations?: NodeAllocation[] }): NomadApi {
   const answer = <T>(operation: string, value: T | undefined): Promise<T> =>
     value === undefined
       ? Promise.reject(new NomadError("permission", operation, `${operation} refused`))
@@ -67,9 +63,9 @@ function nomad(parts: {
   return {
     self: () => answer("self", parts.self),
     node: () => answer("node", parts.node),
-    allocations: () => answer("allocations", parts.allocations && { value: parts.allocations, index: "1" }),
+    allocations: () =>
+      answer("allocations", parts.allocations && { value: parts.allocations, index: "1", skipped: 0, sizeBytes: 0 }),
     usage: () => answer<AllocationUsage>("usage", undefined),
-    waitingEvaluations: () => answer("waitingEvaluations", parts.evaluations),
   };
 }
 
@@ -102,7 +98,6 @@ describe("readLocalNomad", () => {
     expect(local.node.value?.id).toBe(ours ? "n1" : undefined);
     expect(local.node.reason).toBe(ours ? undefined : "nomad-other-node");
     expect(local.allocations).toEqual(ours ? { value: [] } : local.node);
-    expect(local.evaluations.reason).toBe(ours ? "nomad-permission" : "nomad-other-node");
   });
 
   const OURS = node({ "unique.consul.name": "web-1" });
@@ -140,52 +135,29 @@ describe("readLocalNomad", () => {
 });
 
 describe("CachingNomad", () => {
-  test("caches the servers' responses, and rereads allocations if the client's count changes", async () => {
-    const asked: string[] = [];
-    let held = 0;
-    let waiting: NomadEvaluation[] = [];
-    let nowMs = 0;
-    const waits: ((error: Error) => void)[] = [];
-    /** The first query gets a response, and a blocking query stays pending. */
-    const answer = <T>(what: string, options: { index?: string | undefined } | undefined, value: T): Promise<T> => {
-      if (options?.index !== undefined) return new Promise((_, reject) => waits.push(reject));
-      asked.push(what);
-      return Promise.resolve(value);
-    };
+  function fixture() {
+    const world = { held: 0, nowMs: 0, nodeReads: 0 };
     const calls: LocalNomadApi = {
-      self: async () => ({ ...CLIENT, heldAllocations: held }),
-      node: (_, options) => answer("node", options, node({ "unique.consul.name": "web-1" })),
-      allocations: (_, options) =>
-        answer("allocations", options, {
-          value: Array.from({ length: held }, (__, i) => allocation(String(i), "running")),
-          index: "7",
-        }),
-      waitingEvaluations: () => answer("evaluations", {}, waiting),
+      ...nomad({ allocations: [] }),
+      self: async () => ({ ...CLIENT, aclEnabled: true, heldAllocations: world.held }),
+      node: async () => (world.nodeReads++, node({ "unique.consul.name": "web-1" })),
     };
-    const end = new AbortController();
-    const nomadOf = new CachingNomad(calls, { monoMs: () => nowMs, sleep: async () => {} });
-    const running = async () => (await readLocalNomad(nomadOf, HERE, { signal: end.signal })).allocations.value?.length;
-    for (; nowMs < 60_000; nowMs += 5_000) expect(await running()).toBe(0);
-    expect(asked.sort()).toEqual(["allocations", "evaluations", "node"]);
-    held = 2;
-    expect(await running()).toBe(2);
-    expect(asked.sort()).toEqual(["allocations", "allocations", "evaluations", "evaluations", "node"]);
+    const caching = new CachingNomad(calls, { monoMs: () => world.nowMs, sleep: () => new Promise(() => {}) });
+    return { world, read: () => readLocalNomad(caching, HERE) };
+  }
 
-    // While an evaluation is waiting, the list is read each time.
-    nowMs += 60_000;
-    const waitingNow = async () =>
-      (await readLocalNomad(nomadOf, HERE, { signal: end.signal })).evaluations.value?.length;
-    waiting = [{ id: "e1", jobId: "job", status: "pending" }];
-    expect(await waitingNow()).toBe(1);
-    waiting = [];
-    expect(await waitingNow()).toBe(0);
+  test("reads the node from the servers once", async () => {
+    const { world, read } = fixture();
+    for (; world.nowMs < 60_000; world.nowMs += 5_000) expect((await read()).node.value?.id).toBe("n1");
+    expect(world.nodeReads).toBe(1);
+  });
 
-    // After a blocking query fails, the next reading repeats the request and gets the error.
-    for (const fail of waits.splice(0)) fail(new NomadError("unreachable", "node", "gone"));
-    await new Promise((resolve) => setImmediate(resolve));
-    calls.allocations = () => Promise.reject(new NomadError("no-leader", "allocations", "gone"));
-    expect((await readLocalNomad(nomadOf, HERE, { signal: end.signal })).allocations.reason).toBe("nomad-no-leader");
-    end.abort();
+  test("takes a new allocation for hidden only after the list has had time to show it", async () => {
+    const { world, read } = fixture();
+    await read();
+    world.held = 1;
+    for (; world.nowMs <= 15_000; world.nowMs += 5_000) expect((await read()).allocations).toEqual({ value: [] });
+    expect((await read()).allocations.reason).toBe("nomad-allocations-hidden");
   });
 });
 
@@ -222,7 +194,6 @@ describe("workloadsOf", () => {
 });
 
 describe("queueDepthOf", () => {
-  const EVALUATION: NomadEvaluation = { id: "e1", jobId: "job", status: "blocked" };
   const none = measured<never[]>([]);
   const gone = unmeasured("nomad-unreachable");
   const agent = measured({ serfQueues: { intent: 1, event: 20, query: 300 } });
@@ -233,21 +204,16 @@ describe("queueDepthOf", () => {
       allocation("b", "pending", "stop"),
       allocation("c", "running"),
     ]);
-    const evaluations = measured([EVALUATION, { ...EVALUATION, id: "e2", status: "pending" as const }]);
-    expect(queueDepthOf(agent, { allocations: waiting, evaluations })).toEqual({
-      value: { total: 324, serf: 321, nomadWaiting: 3 },
+    expect(queueDepthOf(agent, { allocations: waiting })).toEqual({
+      value: { total: 322, serf: 321, nomadWaiting: 1 },
     });
-    expect(queueDepthOf(agent, { allocations: none, evaluations: none })).toEqual({
+    expect(queueDepthOf(agent, { allocations: none })).toEqual({
       value: { total: 321, serf: 321, nomadWaiting: 0 },
     });
   });
 
-  test.each([
-    ["Nomad", gone, gone],
-    ["a right to read allocations", gone, measured([EVALUATION])],
-    ["a right to read evaluations", measured([allocation("a", "pending")]), gone],
-  ])("counts only Serf's queues without %s", (_, allocations, evaluations) => {
-    expect(queueDepthOf(agent, { allocations, evaluations })).toEqual({ value: { total: 321, serf: 321 } });
+  test("counts only Serf's queues without Nomad", () => {
+    expect(queueDepthOf(agent, { allocations: gone })).toEqual({ value: { total: 321, serf: 321 } });
   });
 
   test("counts a lasting Serf backlog, but not an event that is gone half a second later", async () => {
@@ -267,7 +233,6 @@ describe("queueDepthOf", () => {
     expect(
       queueDepthOf(unmeasured("consul-unreachable"), {
         allocations: measured([allocation("a", "pending")]),
-        evaluations: none,
       }),
     ).toEqual({
       value: undefined,
@@ -294,8 +259,10 @@ describe("awaitReading", () => {
 
 describe("reservationsOf", () => {
   test("returns the reserved bandwidth of running and queued allocations only", () => {
-    const meta = new Map([[BANDWIDTH_META_KEY, "2.5"]]);
-    const reserving = ["running", "pending", "complete"].map((status) => ({ ...allocation(status, status), meta }));
+    const reserving = ["running", "pending", "complete"].map((status) => ({
+      ...allocation(status, status),
+      reservedKbit: 2_500,
+    }));
     const { value } = reservationsOf(measured([...reserving, allocation("unreserved", "running")]));
     expect(Object.fromEntries(value ?? [])).toEqual({ running: 2_500, pending: 2_500 });
   });

@@ -8,8 +8,7 @@ function finished(id: string, finishedAtMs: number): NodeAllocation {
     id,
     clientStatus: "complete",
     endpoints: [],
-    meta: new Map(),
-    job: {},
+    network: { mode: "host", tasks: [] },
     tasks: new Map([["main", { state: "dead", startedAtMs: finishedAtMs - 2_000, finishedAtMs }]]),
   } as unknown as NodeAllocation;
 }
