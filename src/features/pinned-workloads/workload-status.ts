@@ -127,10 +127,10 @@ export async function listWorkloadsNotRunning(
   { nomad, leftOut, clock }: ListNotRunningDeps,
   deadline: Pick<Deadline, "signal">,
 ): Promise<WorkloadStatus[]> {
-  const [{ value: jobs }, { value: all }] = await Promise.all([
-    nomad.jobs(JOB_PREFIX, deadline),
-    nomad.allocationsOf(JOB_PREFIX, deadline),
-  ]);
+  const { value: jobs } = await nomad.jobs(JOB_PREFIX, deadline);
+  // The second list makes Nomad scan all allocations.
+  if (jobs.every(({ stopped }) => stopped)) return [];
+  const { value: all } = await nomad.allocationsOf(JOB_PREFIX, deadline);
   const newest = new Map<string, JobAllocation>();
   for (const allocation of all)
     if (allocation.jobVersion > (newest.get(allocation.jobId)?.jobVersion ?? -1))

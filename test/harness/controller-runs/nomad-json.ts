@@ -45,8 +45,9 @@ export function clientJson(client: ModelClient) {
   };
 }
 
-export function listedJobJson({ spec }: ModelJob) {
+export function listedJobJson({ spec, version }: ModelJob) {
   return {
+    JobModifyIndex: version + 1,
     ID: spec.id,
     Name: spec.id,
     Namespace: spec.namespace,

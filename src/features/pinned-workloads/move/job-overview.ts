@@ -9,7 +9,7 @@ import type { JobAllocation, ListedJob, NomadJob, NomadJobs } from "../../../age
 import { rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { type BlockingQuery, BlockingQueryCache } from "../../../runtime/blocking-query-cache.js";
+import { type BlockingQuery, BlockingQueryCache, nodeListPauseMs } from "../../../runtime/blocking-query-cache.js";
 import type { PlacementSettings } from "../../placement/settings.js";
 import { type PlacedJob, toPlacedJob } from "./job-check.js";
 import type { NodeLiveness } from "./move-rules.js";
@@ -30,7 +30,7 @@ export interface JobOverviewDeps {
 export class JobOverview {
   readonly #jobList: BlockingQueryCache<ListedJob[]>;
   readonly #allocations: BlockingQueryCache<JobAllocation[]>;
-  readonly #catalogNodes: BlockingQueryCache<ReadonlySet<string>>;
+  readonly #catalogNodes: BlockingQueryCache<readonly string[]>;
   readonly #failedNodes: BlockingQueryCache<readonly string[]>;
   readonly #jobs = new Map<string, NomadJob>();
   /**
@@ -44,13 +44,14 @@ export class JobOverview {
     const watch = <T>(query: BlockingQuery<T>) => new BlockingQueryCache(query, clock, onChange);
     this.#jobList = watch((options) => nomad.jobs(JOB_PREFIX, options));
     this.#allocations = watch((options) => nomad.allocationsOf(JOB_PREFIX, options));
-    this.#catalogNodes = watch(async (options) => {
+    const queryNodes: BlockingQuery<readonly string[]> = async (options) => {
       const { value, index } = await rejectIfFilteredByAcl(consul.nodes(options), "catalog.nodes", "node:read");
-      return { value: new Set(value.map(({ node }) => node)), index };
-    });
+      return { value: value.map(({ node }) => node), index };
+    };
+    this.#catalogNodes = new BlockingQueryCache(queryNodes, clock, onChange, { pauseMs: nodeListPauseMs });
     // An ACL-filtered response is accepted here, because Consul from 1.20 on also flags it as filtered if it withheld
     // other services' checks. Reading the catalog's nodes already proves that the token has node:read.
-    this.#failedNodes = watch((options) => consul.failedNodes(options));
+    this.#failedNodes = watch<readonly string[]>((options) => consul.failedNodes(options));
   }
 
   /**
@@ -58,21 +59,35 @@ export class JobOverview {
    * or ConsulError if a list cannot be read.
    */
   async read(signal: AbortSignal): Promise<{ ids: ReadonlySet<string>; placed: PlacedJob[] }> {
-    const [listed, all, nodes, failed] = await Promise.all([
-      this.#jobList.read(signal),
-      this.#allocations.read(signal),
-      this.#catalogNodes.read(signal),
-      this.#failedNodes.read(signal),
-    ]);
-    this.#reportedLiveness = (node) => (!nodes.has(node) ? "left" : failed.includes(node) ? "failed" : "alive");
-    const active = listed.filter(({ stopped }) => !stopped);
+    const active = (await this.#jobList.read(signal)).filter(({ stopped }) => !stopped);
+    if (active.length === 0) {
+      // The watch of the allocations makes Nomad scan all of them whenever any one changes.
+      this.#forgetWorkloads();
+      return { ids: new Set(), placed: [] };
+    }
+    const all = await this.#allocations.read(signal);
     const ids = new Set(active.map(({ id }) => id));
     for (const id of this.#jobs.keys()) if (!ids.has(id)) this.#jobs.delete(id);
     await this.#readChangedJobs(active, signal);
     const allocations = new Map(active.map(({ id }): [string, JobAllocation[]] => [id, []]));
     for (const allocation of all) allocations.get(allocation.jobId)?.push(allocation);
     const placed = [...this.#jobs.values()].flatMap((job) => toPlacedJob(job, allocations.get(job.id) ?? []) ?? []);
+    await this.#readLiveness(placed, signal);
     return { ids, placed };
+  }
+
+  /** The cached catalog can lag by many seconds, so it is read afresh whenever a failover depends on it. */
+  async #readLiveness(placed: readonly PlacedJob[], signal: AbortSignal): Promise<void> {
+    const [cached, failed] = await Promise.all([this.#catalogNodes.read(signal), this.#failedNodes.read(signal)]);
+    const isInDoubt = ({ meta, allocations, count }: PlacedJob) => {
+      const { node } = meta.placed;
+      if (count === 0 || (meta.batch && hasExited(allocations[0]))) return false;
+      // A node that is no longer listed as failed has either recovered or been removed.
+      return !cached.includes(node) || (this.#reportedLiveness(node) === "failed" && !failed.includes(node));
+    };
+    if (placed.some(isInDoubt)) this.#catalogNodes.forget();
+    const nodes = new Set(await this.#catalogNodes.read(signal));
+    this.#reportedLiveness = (node) => (!nodes.has(node) ? "left" : failed.includes(node) ? "failed" : "alive");
   }
 
   /**
@@ -91,7 +106,12 @@ export class JobOverview {
   }
 
   forget(): void {
-    for (const list of [this.#jobList, this.#allocations, this.#catalogNodes, this.#failedNodes]) list.forget();
+    this.#jobList.forget();
+    this.#forgetWorkloads();
+  }
+
+  #forgetWorkloads(): void {
+    for (const list of [this.#allocations, this.#catalogNodes, this.#failedNodes]) list.forget();
     this.#jobs.clear();
     this.#missingSinceMs.clear();
   }
@@ -107,4 +127,8 @@ export class JobOverview {
       }
     });
   }
+}
+
+function hasExited(allocation: JobAllocation | undefined): boolean {
+  return allocation?.clientStatus === "complete" || allocation?.clientStatus === "failed";
 }

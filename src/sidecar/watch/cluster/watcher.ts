@@ -16,7 +16,7 @@ import type { WatchTelemetry } from "../watch-telemetry.js";
 import { type CatalogNode, type ConsulApi, type ReadResult, type ServiceInstance } from "../../../agents/consul/api.js";
 import { NO_BLOCKING_INDEX, rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
 import { MonotonicReads } from "../../../agents/consul/monotonic-reads.js";
-import { type BlockingQuery, BlockingQueryCache } from "../../../runtime/blocking-query-cache.js";
+import { type BlockingQuery, BlockingQueryCache, nodeListPauseMs } from "../../../runtime/blocking-query-cache.js";
 import { PinRefresher } from "../trust/pin-refresher.js";
 import type { RecordIntake } from "../records/record-intake.js";
 import type { RotationReader } from "../trust/rotation-reader.js";
@@ -80,7 +80,7 @@ export class Watcher {
     const nodeReads = new MonotonicReads(readNodes);
     const queryNodes: BlockingQuery<readonly CatalogNode[]> = (options) =>
       nodeReads.confirm(readNodes({ ...options, consistency: "stale" }), options.signal);
-    this.#nodes = new BlockingQueryCache(queryNodes, clock, () => {});
+    this.#nodes = new BlockingQueryCache(queryNodes, clock, () => {}, { pauseMs: nodeListPauseMs });
     this.#pinRefresher = new PinRefresher({ consul, clock, pins, rotations, observer, self });
   }
 
@@ -195,6 +195,10 @@ export class Watcher {
     const nodesWithNewKey = new Set<string>();
     for (const instance of instances) if (this.#noteBeacon(instance, datacenter)) nodesWithNewKey.add(instance.node);
     await this.#pinRefresher.refresh(datacenter, instances, nodesWithNewKey, signal);
+    // The list of nodes can lag, and a node that has come or gone must not pass for one whose sidecar has.
+    const { sidecars } = registry;
+    if (sidecars && (sidecars.size !== instances.length || instances.some(({ node }) => !sidecars.has(node))))
+      this.#nodes.forget();
     await ingestInstances(instances, datacenter, registry, intake, clock.nowMs());
   }
 
