@@ -171,6 +171,20 @@ export class Namespace {
     return { bad: () => wire.kill("SIGUSR1"), clean: () => wire.kill("SIGUSR2") };
   }
 
+  /**
+   * Moves this namespace and `others` to a switch of their own, whose link to the rest delays each direction by
+   * `delayUs`. This needs a C compiler and /dev/net/tun.
+   */
+  async formZone(others: readonly Namespace[], delayUs: number): Promise<void> {
+    const { folder, hub, port } = this;
+    const [near, far, bridge] = [`in-${port}`, `out-${port}`, `zone-${port}`];
+    await this.#startInHub("zone-wire", bridge, [near, far, delayUs]);
+    await execIn(hub, ["ip", "link", "add", bridge, "up", "type", "bridge"], folder);
+    await execIn(hub, ["ip", "link", "set", far, "master", "br0", "up"], folder);
+    for (const device of [near, port, ...others.map((other) => other.port)])
+      await execIn(hub, ["ip", "link", "set", device, "master", bridge, "up"], folder);
+  }
+
   /** Returns the name of the TUN device through which `delay` routes the delayed packets. */
   get lateDevice(): string {
     return `late-${this.port}`;
