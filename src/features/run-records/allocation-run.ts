@@ -12,9 +12,10 @@ export interface TaskRun extends Pick<TaskState, "startedAtMs" | "finishedAtMs" 
   events: readonly Omit<TaskState["events"][number], "message">[];
 }
 
-/** Returns undefined if none of the allocation's tasks has started. */
+/** Returns undefined if none of the allocation's tasks has started. Throws if its job has no hash. */
 export function toAllocationRun({ tasks, ...listed }: NodeAllocation): AllocationRun | undefined {
   if (![...tasks.values()].some(({ startedAtMs }) => startedAtMs !== undefined)) return undefined;
+  if (listed.jobHash === undefined) throw new RangeError("its job is nested too deeply to be hashed");
   const decisionId = listed.source?.decisionId;
   return {
     allocation: listed.id,
