@@ -176,3 +176,14 @@ describe("listWorkloadsNotRunning", () => {
     expect(named).toEqual(["job ibrl-large"]);
   });
 });
+
+describe("listWorkloadsNotRunning without an active workload", () => {
+  test("does not make Nomad scan its allocations", async () => {
+    const nomad = {
+      jobs: async () => ({ value: [{ id: "ibrl-old", stopped: true }] }),
+      allocationsOf: () => Promise.reject(new Error("scanned")),
+    } as unknown as NomadJobs;
+    const deps = { nomad, leftOut: { add: () => {} }, clock: { nowMs: () => 0 } };
+    expect(await listWorkloadsNotRunning(deps, new AbortController())).toEqual([]);
+  });
+});

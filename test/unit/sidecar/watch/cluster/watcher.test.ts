@@ -280,6 +280,26 @@ describe("Watcher with a node that floods the catalog", () => {
   });
 });
 
+describe("Watcher.nodes", () => {
+  test("pauses its watch for 15 s with 500 nodes", async () => {
+    const cluster = new Cluster();
+    cluster.instances = Array.from({ length: 500 }, (_, i) => serviceInstance(`n${i}`));
+    const { watcher, clock } = createWatcher(cluster);
+    await watcher.nodes();
+    expect(clock.elapsedMs).toBe(15_000);
+  });
+
+  test("does not lag behind the sidecars that come and go", async () => {
+    const cluster = new Cluster();
+    const { watcher, after } = createWatcher(cluster);
+    for (const names of [["n1"], ["n1", "n2"], ["n1", "n3"], ["n1"]]) {
+      cluster.instances = names.map((name) => serviceInstance(name));
+      await after(1);
+      expect((await watcher.nodes()).map(({ node }) => node)).toEqual(names);
+    }
+  });
+});
+
 describe("Watcher: a server that replays its Raft log", () => {
   /** The watcher has read n1 and n2 at index 5. From then on, stale reads have index 3 and only n1. */
   async function afterRestart(askLeader: () => { index: string; value: ServiceInstance[] }) {
