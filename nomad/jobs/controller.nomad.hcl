@@ -142,6 +142,9 @@ job "hypercore-ibrl-controller" {
       network {
         port "grpc" {}
         port "http" {}
+
+        # The leader resolves the names of managed databases, and a narrow chroot_env lacks /etc/resolv.conf.
+        dns {}
       }
 
       dynamic "volume" {

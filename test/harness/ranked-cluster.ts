@@ -61,6 +61,8 @@ export class RankedCluster {
   readonly hosts: Host[];
   /** These instances of the database are on nodes without agents. */
   external: Partial<ServiceInstance>[] = [];
+  /** The addresses of every DNS name, or an error code. */
+  dnsAnswer: string[] | string = "ENOTFOUND";
   catalogError: ConsulError | undefined;
   failedUpdates: FailedUpdate[] = [];
   /** The list has the allocations of users' jobs, in the format of Nomad's JSON API. */
@@ -124,6 +126,11 @@ export class RankedCluster {
           databases().map(({ name, tags = [] }) => ({ clientId: name, datacenter: "dc1", tags })),
       },
       nodes: async () => (this.isViewStale ? undefined : (this.#views ?? this.resample(0))),
+      resolve: async () => {
+        if (typeof this.dnsAnswer === "string")
+          throw Object.assign(new Error("query failed"), { code: this.dnsAnswer });
+        return this.dnsAnswer;
+      },
       leads: () => "dc1",
       stillLeads: async () => this.holdsLock,
       onRound: () => {},

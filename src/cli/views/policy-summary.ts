@@ -1,4 +1,6 @@
 /** Says in a terminal what a policy does, and whether it steers jobs. A pipe gets the formats of stored-policies.ts. */
+import { placeTexts } from "../../features/placement/targets/place-text.js";
+import type { Target } from "../../features/placement/targets/target.js";
 import { amongOf, formatAmong } from "../../policy/file/among.js";
 import type { Policy } from "../../policy/file/policy.js";
 import type { TableOptions } from "../terminal/columns.js";
@@ -14,6 +16,8 @@ export interface PolicySummary {
   isShipped: boolean;
   purpose: string;
   steering: SteeringState;
+  /** The targets as the leader has located them. */
+  targets?: readonly Target[];
 }
 
 /** The list shows the policies in this order. */
@@ -46,9 +50,9 @@ export function policySummaryList(summaries: readonly PolicySummary[], { columns
   const indented = (text: string) => wrapWords(printable(text), columns - 2).map((line) => `  ${line}`);
   const entries = summaries
     .toSorted((a, b) => order(a) - order(b))
-    .flatMap(({ name, isShipped, purpose, steering }) => [
+    .flatMap(({ name, isShipped, purpose, steering, targets }) => [
       `${printable(name)}${isShipped ? " (shipped)" : ""}: ${STATE_TEXTS[steering.state]}`,
-      ...indented(purpose),
+      ...[purpose, ...placeTexts(targets)].flatMap(indented),
       ...(steering.state === "blocked" ? indented(`The placement leader says: ${steering.problem}`) : []),
     ]);
   const advice =

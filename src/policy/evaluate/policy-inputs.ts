@@ -4,6 +4,7 @@
  * have the order of these lists.
  */
 import type { CopyGroup, LinkTarget, Policy, TrafficPart } from "../file/policy.js";
+import { isDnsName, selectorName } from "../file/service-selector.js";
 
 export interface PolicyInputs {
   targets: readonly LinkTarget[];
@@ -38,7 +39,7 @@ export function policyInputsOf(policies: readonly Policy[], job: string | undefi
   return {
     targets: distinct(
       policies.flatMap(({ links }) => links.map(({ target }) => target)),
-      targetName,
+      targetKey,
     ),
     copies: distinct(
       policies.flatMap((policy) => copyGroupsOfPolicy(policy).map((copies) => withDefaultJob(copies, job))),
@@ -51,15 +52,19 @@ export function policyInputsOf(policies: readonly Policy[], job: string | undefi
 }
 
 export function targetIndex(inputs: PolicyInputs, target: LinkTarget): number {
-  return inputs.targets.findIndex((other) => targetName(other) === targetName(target));
+  return inputs.targets.findIndex((other) => targetKey(other) === targetKey(target));
 }
 
 export function copyGroupIndex(inputs: PolicyInputs, copies: CopyGroup, job: string | undefined): number {
   return inputs.copies.findIndex((other) => copyGroupKey(other) === copyGroupKey(withDefaultJob(copies, job)));
 }
 
-/** The result is unique to the target, because a node name cannot contain a space. */
 export function targetName(target: LinkTarget): string {
+  return "service" in target && isDnsName(target.service) ? selectorName(target.service) : targetKey(target);
+}
+
+/** The result is unique to the target, because a node name cannot contain a space. */
+function targetKey(target: LinkTarget): string {
   return "node" in target ? target.node : `service ${target.service}`;
 }
 

@@ -1,7 +1,7 @@
 /** Finds the nodes by which the latency and the price to a policy's target are judged. It does no I/O. */
 import { isInService, isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import type { LinkTarget } from "../file/policy.js";
-import { parseSelector } from "../file/service-selector.js";
+import { isDnsName, parseSelector } from "../file/service-selector.js";
 
 /** With several stand-ins, one that fails does not make its whole zone look unreachable. */
 const MAX_STAND_INS = 3;
@@ -62,7 +62,7 @@ export function hasTag({ tags = [] }: Pick<TargetInstance, "tags">, wanted: stri
 /** Returns the instance's zone and stand-ins, and its node if that has signed a state. */
 export function locateInstance(selector: string, instance: TargetInstance, context: TargetContext) {
   const isInNomad = parseSelector(selector).namespace !== undefined;
-  const host = context.nodes.find(
+  const host = (isDnsName(selector) ? [] : context.nodes).find(
     ({ name, state }) => state && instance.node === (isInNomad ? state.record.nomadNodeId : name),
   );
   const zone = (host && zoneOf(host, context)) ?? instance.zone;

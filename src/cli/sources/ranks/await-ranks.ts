@@ -35,6 +35,10 @@ export async function awaitRanks(
     const status = all.find(({ policy }) => policy === name) ?? all.find(({ policy }) => matchesPattern(policy, name));
     if (lock !== undefined && status === undefined)
       throw failure(`Add ${name}, or a pattern that matches it, to --nomad-policies on each placer or controller.`);
+    if (status?.problem?.includes(".subnets: unknown field"))
+      throw failure(
+        "The placement leader is of release 0.9 or earlier, which lacks --subnets. Run `hypercore install`.",
+      );
     if (status?.hash === hash && status.problem !== undefined) {
       // The problem can end by itself, as after a failover or a new ACL rule.
       if (status.problem !== shownProblem) onProgress(`Waiting for this to change: ${status.problem}`);

@@ -33,7 +33,7 @@ export function nearPolicy(name: string, target: ServiceFields, among: readonly 
   const retargeted = <T>(entries: readonly T[] = []) => entries.map((entry) => ({ ...entry, ...target }));
   return fileOf(name, among, {
     ...template,
-    description: `Near the service ${formatSelector(target)}, by latency and by the price of that traffic.`,
+    description: `Near ${target.subnets ? target.service : `the service ${formatSelector(target)}`}, by latency and by the price of that traffic.`,
     traffic: retargeted(template.traffic),
     rules: { ...template.rules, links: retargeted(template.rules?.links) },
   });

@@ -6,6 +6,8 @@ export interface Instance extends TargetInstance {
   address?: string | undefined;
   /** A registered address that could not be matched with a node, so that `node` is only the one that registered it. */
   unknownAddress?: string | undefined;
+  /** The error code of a DNS name that could not be resolved, such as ENOTFOUND. */
+  dnsError?: string;
 }
 
 /** All instances of each selector's service, whatever their tags and their health. */

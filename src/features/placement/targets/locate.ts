@@ -1,7 +1,8 @@
 /** Turns what the registries say into places in the cluster. It does no I/O. */
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { locateInstance, selectedInstances, type TargetContext } from "../../../policy/evaluate/target-ends.js";
-import { parseSelector } from "../../../policy/file/service-selector.js";
+import { isDnsName, parseSelector } from "../../../policy/file/service-selector.js";
+import { dnsProblemText, dnsWarningTexts } from "./dns-wording.js";
 import type { Instance, Instances } from "./instance.js";
 import type { Place, Target } from "./target.js";
 import { problemText, warningTexts } from "./wording.js";
@@ -13,6 +14,10 @@ export function locateTargets(found: Instances, context: LocateContext): Target[
     const selected = selectedInstances(selector, found);
     const places = selected.map((instance) => placeOf(selector, instance, context));
     const isLocated = places.some(({ host, standIns }) => host !== undefined || standIns.length > 0);
+    if (isDnsName(selector))
+      return isLocated
+        ? { selector, places, warnings: dnsWarningTexts(selector, selected, context) }
+        : { selector, places, warnings: [], problem: dnsProblemText(selector, selected, context) };
     const target = { selector, places, warnings: warningTexts({ selector, places }, selected) };
     return isLocated ? target : { problem: problemText(target, instances, context), ...target };
   });
@@ -27,5 +32,6 @@ function placeOf(selector: string, instance: Instance, context: LocateContext): 
 
 function sourceOfZone(selector: string, { zone }: Instance): Place["how"] {
   if (zone === undefined) return "unknown";
+  if (isDnsName(selector)) return "subnet";
   return parseSelector(selector).namespace === undefined ? "label" : "datacenter";
 }

@@ -6,6 +6,7 @@ import { AgentError } from "../../../agents/agent-error.js";
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import * as json from "../../../beacon/json/json-fields.js";
+import { isDnsName } from "../../../policy/file/service-selector.js";
 import { isLeaderLockKey } from "../leader/leader-lock.js";
 import { PlacementError } from "../placement-error.js";
 import { type StoredRecords, storedRecordsInConsul } from "../stored-records.js";
@@ -42,6 +43,7 @@ export async function readTargets(
   const locate = async (selector: string) => locateTargets(await source.services([selector], { signal }), context);
   const read = async (selector: string) => {
     const leaders = published.find((target) => target.selector === selector);
+    if (isDnsName(selector)) return leaders ?? locateTargets(new Map([[selector, []]]), context);
     if (leaders === undefined) return locate(selector);
     if (leaders.problem === undefined) return leaders;
     // The service can have started since the leader's last round.

@@ -21,7 +21,7 @@ export function problemText({ selector, places }: Located, all: readonly Instanc
 }
 
 function whyNoInstance(selector: string, all: readonly Instance[]): string {
-  const { tag, namespace } = parseSelector(selector);
+  const { service, tag, namespace } = parseSelector(selector);
   const nodesThatAre = (state: Instance["unusable"]) =>
     listOf(all.filter((one) => one.unusable === state && hasTag(one, tag)).map(({ node }) => node));
   const instance = tag === undefined ? "its instance" : `its instance with the tag "${tag}"`;
@@ -29,13 +29,14 @@ function whyNoInstance(selector: string, all: readonly Instance[]): string {
   if (inMaintenance !== "") return `${instance} is in maintenance mode on ${inMaintenance}.`;
   if (failing !== "") return `${instance} fails a health check on ${failing}.`;
   if (all.length > 0) return `no healthy instance has the tag "${tag}". Its tags: ${tagsOf(all)}.`;
+  if (tag?.includes(".")) return `it has no instance. If ${tag}.${service} is a DNS name, the policy needs --subnets.`;
   return namespace === undefined
     ? "Consul knows no healthy instance of it. With ACLs, the token needs service:read. " +
         'A service in Nomad\'s registry needs the provider "nomad" in the policy.'
     : `Nomad knows no instance of it in the namespace ${namespace}.`;
 }
 
-function validZonesText(context: TargetContext): string {
+export function validZonesText(context: TargetContext): string {
   const zones = listOf(context.nodes.flatMap((view) => zoneOf(view, context) ?? []));
   const hint = context.sites === undefined ? " A Nomad datacenter counts as a zone only for the ranks in Nomad." : "";
   return `The cluster's zones: ${zones || "none"}.${hint}`;

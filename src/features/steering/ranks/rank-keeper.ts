@@ -15,6 +15,7 @@ import { onTick } from "../../../runtime/loops.js";
 import type { ClusterPolicy } from "../../placement/policies/cluster-policy.js";
 import type { SteeringMetrics } from "../metrics.js";
 import { PlacementError } from "../../placement/placement-error.js";
+import { DnsNames, type Resolve } from "../../placement/targets/ways/dns-name.js";
 import { type ClientMetadata, type MetadataChange, WRITE_VISIBLE_AFTER_MS } from "./client-metadata.js";
 import type { FailingClients } from "./failing-clients.js";
 import type { NamedPolicies } from "./policies/named-policies.js";
@@ -44,6 +45,8 @@ export interface RankKeeperDeps {
   /** Resolves with the nodes of this cluster, or with undefined during a Consul outage. */
   nodes: () => Promise<NodeView[] | undefined>;
   cache?: ClusterCache;
+  /** A replacement for the host's DNS servers. */
+  resolve?: Resolve;
   /** Returns the datacenter if this sidecar was the placement leader at the last check, otherwise undefined. */
   leads: () => string | undefined;
   /** Asks Consul whether this sidecar still holds the leader lock. */
@@ -70,10 +73,13 @@ export class RankKeeper {
   readonly #ranks = new Map<string, PolicyRanks>();
   /** These outlast a failed round, which often comes with a failover. */
   readonly #targetMoves = new Map<string, TargetMoves>();
+  readonly #dns: DnsNames;
   #view: Pick<RoundView, "atMs" | "clients" | "sites"> | undefined;
   #status: readonly RankStatus[] | undefined;
 
-  constructor(private readonly deps: RankKeeperDeps) {}
+  constructor(private readonly deps: RankKeeperDeps) {
+    this.#dns = new DnsNames(deps.resolve);
+  }
 
   /** Runs until the signal aborts. The keys stay, so that a restart or another leader does not disturb any job. */
   async run(signal: AbortSignal): Promise<void> {
@@ -152,6 +158,7 @@ export class RankKeeper {
         for (const name of byPolicy.keys()) if (!names.includes(name)) byPolicy.delete(name);
       await policies.close(names);
     }
+    await this.#dns.refresh();
     const view = await this.#readView(datacenter, signal);
     const status: RankStatus[] = [];
     for (const name of names) status.push(await this.#rank(name, view, signal));
@@ -233,7 +240,7 @@ export class RankKeeper {
       const policies = { cluster: clusterPolicy?.evaluator, spawn: await this.deps.policies.open(policy, { signal }) };
       const moves = this.#targetMoves.get(policy) ?? new TargetMoves();
       this.#targetMoves.set(policy, moves);
-      const ranks = this.#ranks.get(policy) ?? new PolicyRanks(policy, this.deps, moves);
+      const ranks = this.#ranks.get(policy) ?? new PolicyRanks(policy, { dns: this.#dns, ...this.deps }, moves);
       const status = await ranks.update(policies, view, signal);
       this.#ranks.set(policy, ranks);
       return status;
@@ -281,6 +288,7 @@ export class RankKeeper {
     this.#term = undefined;
     this.#view = undefined;
     this.#status = undefined;
+    this.#dns.forget();
     this.deps.metrics.setRanksCurrent(new Map());
     await this.deps.policies.close();
   }
