@@ -30,6 +30,8 @@ export interface ModelAllocation {
   fields?: object;
   /** The map has each check's status in Consul's terms. By default, there is one passing check named "http". */
   checks?: Record<string, NodeCheck["status"]>;
+  /** The checks of each registered service. By default, there is one service named "web", which has `checks`. */
+  services?: Record<string, Record<string, NodeCheck["status"]>>;
 }
 
 interface ModelJob {
@@ -42,6 +44,8 @@ interface ModelJob {
   replacesOn?: number;
   count: number;
   version: number;
+  /** The status of the latest deployment. */
+  deployment?: string;
   /** These fields are added to the task group, in the format of Nomad's JSON API. */
   group?: object;
   /** These fields are added to the job, or replace its own. */
@@ -66,6 +70,8 @@ export class EligibilityModel {
   mayReadServices = true;
   /** The Consul agents of these nodes have died. */
   readonly deadAgents = new Set<string>();
+  /** The Consul nodes that have a check with a warning. */
+  readonly warningNodes = new Set<string>();
   /** Each plan for a move to a better rank adds the clients that it asked about. */
   readonly plannedOn: (readonly string[])[] = [];
   /** The model logs each call that changed something in Nomad here. */
@@ -204,18 +210,21 @@ export class EligibilityModel {
   }
 
   health(): HealthReader {
+    const nodeServices = async (node: string) =>
+      this.#allocations()
+        .filter(({ clientId }) => this.mayReadServices && this.clients.get(clientId)?.consulNode === node)
+        .flatMap(servicesOf);
     const nodeChecks = async (node: string): Promise<NodeCheck[]> => [
       { id: "serfHealth", name: "Serf", serviceId: "", status: this.deadAgents.has(node) ? "critical" : "passing" },
-      ...this.#allocations()
-        .filter(({ clientId }) => this.mayReadServices && this.clients.get(clientId)?.consulNode === node)
-        .flatMap((allocation) =>
-          checksOf(allocation).map(([name, status]) => {
-            const serviceId = `_nomad-task-${allocation.id}-group-web`;
-            return { id: `_nomad-check-${name}`, name, serviceId, status };
-          }),
-        ),
+      { id: "disk", name: "Disk", serviceId: "", status: this.warningNodes.has(node) ? "warning" : "passing" },
+      ...(await nodeServices(node)).flatMap(({ id: serviceId, checks }) =>
+        checks.map(([name, status]) => {
+          const id = serviceId.endsWith("-sidecar-proxy") ? `service:${serviceId}` : `_nomad-check-${name}`;
+          return { id, name, serviceId, status };
+        }),
+      ),
     ];
-    return new HealthReader({ consul: { nodeChecks }, nomad: this.nomad(), clock: this.time });
+    return new HealthReader({ consul: { nodeChecks, nodeServices }, nomad: this.nomad(), clock: this.time });
   }
 
   #allocations(): ModelAllocation[] {
@@ -296,12 +305,18 @@ export class EligibilityModel {
         const { allocations } = await read(`read ${name.jobId}`, () => jobOf(name.jobId));
         return responding(allocations.map((one, index) => this.#documentOf(one, index))).allocations(name);
       },
+      hasActiveDeployment: async (name) => {
+        const { deployment } = await read(`deployment ${name.jobId}`, () => jobOf(name.jobId));
+        return responding(deployment === undefined ? null : { Status: deployment }).hasActiveDeployment(name);
+      },
       allocationChecks: async (namespace, id) => {
         const allocation = await read(`checks ${id}`, () => this.#allocations().find((one) => one.id === id));
-        const results = checksOf(allocation as ModelAllocation).map(([Check, status]) => [
-          Check,
-          { Check, Status: status === "passing" ? "success" : "failure", Mode: "healthiness" },
-        ]);
+        const results = servicesOf(allocation as ModelAllocation).flatMap(({ name: Service, checks }) =>
+          checks.map(([Check, status]) => {
+            const Mode = Check === "ready" ? "readiness" : "healthiness";
+            return [Check, { Check, Service, Mode, Status: status === "passing" ? "success" : "failure" }];
+          }),
+        );
         return responding(Object.fromEntries(results)).allocationChecks(namespace, id);
       },
       planExtraAllocation: ({ jobId }) =>
@@ -335,8 +350,12 @@ function responding(document: unknown): NomadEligibility {
   return eligibilityCalls(async (_, decode) => decode(document));
 }
 
-function checksOf({ checks = { http: "passing" } }: ModelAllocation) {
-  return Object.entries(checks);
+function servicesOf({ id, checks = { http: "passing" }, services = { web: checks } }: ModelAllocation) {
+  return Object.entries(services).map(([name, own]) => ({
+    id: `_nomad-task-${id}-group-${name}`,
+    name,
+    checks: Object.entries(own),
+  }));
 }
 
 function allocationOn(id: string, host: number): ModelAllocation {

@@ -205,6 +205,7 @@ export class ModelConsul {
       },
       nodeEntry: () => Promise.reject(new Error("only a sidecar in a Nomad job asks this")),
       nodeChecks: async () => [],
+      nodeServices: async () => [],
       failedNodes: async ({ index, waitMs = 60_000, signal }: BlockingOptions = {}) => {
         if (index !== undefined) await this.time.sleep(waitMs, signal);
         sent(0);

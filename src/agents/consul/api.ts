@@ -136,6 +136,11 @@ export interface NodeCheck {
   status: CheckStatus;
 }
 
+export interface NodeService {
+  id: string;
+  name: string;
+}
+
 export interface ServiceInstance {
   node: string;
   nodeId: string;
@@ -241,6 +246,8 @@ export interface ConsulApi {
   failedNodes(options?: BlockingOptions): Promise<ReadResult<string[]>>;
   /** Returns the checks of a node and of its services. Consul silently omits those that the token may not read. */
   nodeChecks(node: string, options?: ReadOptions): Promise<readonly NodeCheck[]>;
+  /** Returns the services of a node that the token may read, including those without a check. */
+  nodeServices(node: string, options?: ReadOptions): Promise<readonly NodeService[]>;
   /** Returns null if the node has no network coordinate yet, as in its first seconds. */
   coordinate(node: string, options?: ReadOptions): Promise<NodeCoordinate | null>;
 

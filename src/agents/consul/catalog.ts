@@ -19,7 +19,7 @@ import type { Field } from "../../beacon/records/fields.js";
 
 type CatalogCalls = Pick<
   ConsulApi,
-  "serviceInstances" | "nodes" | "nodeEntry" | "failedNodes" | "nodeChecks" | "coordinate"
+  "serviceInstances" | "nodes" | "nodeEntry" | "failedNodes" | "nodeChecks" | "nodeServices" | "coordinate"
 >;
 
 export function catalogCalls(transport: Transport): CatalogCalls & ConsulWan {
@@ -82,6 +82,14 @@ export function catalogCalls(transport: Transport): CatalogCalls & ConsulWan {
         maxBytes: MAX_LIST_RESPONSE_BYTES,
         // A malformed check is not skipped, because its service could look healthy without it.
         decode: (response) => json.arrayOrEmpty(nodeCheck).read(response.json()),
+      }),
+    nodeServices: (node, options) =>
+      transport.call(options, {
+        operation: "catalog.node",
+        needs: `node:read on "${node}"`,
+        request: requests.catalog.node.services(node),
+        maxBytes: MAX_LIST_RESPONSE_BYTES,
+        decode: (response) => [...nodeServices.read(response.json() ?? {}).values()],
       }),
     coordinate: (node, options) =>
       transport.call(options, {
@@ -165,6 +173,11 @@ const nodeCheck = json.object({
   serviceId: json.at("ServiceID", json.stringOrEmpty),
   status: json.at("Status", checkStatus),
 });
+
+const nodeServices = json.property(
+  "Services",
+  json.mapOf(json.object({ id: json.at("ID", json.text), name: json.at("Service", json.text) })),
+);
 
 const zone = json.lenient(json.text);
 

@@ -16,7 +16,7 @@ import {
 } from "./call.js";
 import { decodePlan, stringMap, taskGroups } from "./decode.js";
 import { writableMountsOf } from "./driver-mounts.js";
-import { allocationHealthFields, decodeCheckResults, decodeHealthRules } from "./health.js";
+import { allocationHealthFields, decodeCheckResults, decodeHealthRules, isActiveDeployment } from "./health.js";
 import { decodeClientProperties, decodePlacementRules, isDistinctProperty } from "./placement-rules.js";
 import { planSender } from "./plan.js";
 import { flag, type RecordOf } from "../../beacon/records/fields.js";
@@ -91,6 +91,8 @@ export function eligibilityCalls(send: SendNomadCall) {
         (value) => json.anyArray.read(value).map(decodeGroupAllocation),
         options,
       ),
+    hasActiveDeployment: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
+      send(jobRead("job deployment", `${jobPath(jobId)}/deployment`, { namespace }), isActiveDeployment, options),
     /** Returns the results of the checks of services with `provider = "nomad"`. */
     allocationChecks: (namespace: string, id: string, options?: NomadCallOptions) =>
       send(
@@ -261,11 +263,22 @@ const taskGroup = json.object({
   volumes: json.at("Volumes", json.mapOf(volume)),
 });
 
+const reschedulePolicy = json.object({
+  hasNoAttempts: json.at(
+    "ReschedulePolicy.Attempts",
+    json.field((attempts) => attempts === 0),
+  ),
+  isUnlimited: json.at("ReschedulePolicy.Unlimited", flag),
+});
+
 function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
   const { count, minHealthy, configs, disk, volumes } = taskGroup.read(group);
+  const { hasNoAttempts, isUnlimited } = reschedulePolicy.read(group);
   return {
     count,
     minHealthy,
+    /** True if Nomad replaces an allocation that has failed. */
+    isRescheduled: isUnlimited || !hasNoAttempts,
     health: decodeHealthRules(group),
     ...decodePlacementRules(group, job),
     writableMounts: configs.flatMap(writableMountsOf),

@@ -1,34 +1,78 @@
-/** Decodes what a job and its allocations say about health: the declared checks, the tasks' states and check results. */
+/** Decodes what a job and its allocations say about health: the declared services, the tasks' states and check results. */
 import * as json from "../../beacon/json/json-fields.js";
 import { flag } from "../../beacon/records/fields.js";
 import { taskState } from "./decode.js";
 
 export interface DeclaredCheck {
+  /** The name before Nomad has filled in variables such as `${NOMAD_JOB_NAME}`. */
+  name: string;
+  /** `require_healthy`, `ignore_warnings` or `ignore`. An empty value means the first. */
+  onUpdate: string;
+  /** A key that is equal for the checks that Nomad's own registry runs as one. */
+  identity: string;
+}
+
+export interface DeclaredService {
   name: string;
   provider: "consul" | "nomad";
-  /** The value is `require_healthy`, `ignore_warnings` or `ignore`. An empty one means the first. */
-  onUpdate: string;
+  /** True if Nomad also registers a Connect proxy for the service. */
+  hasProxy: boolean;
+  checks: readonly DeclaredCheck[];
+}
+
+export interface DeclaredTask {
+  name: string;
+  /** True for a `poststart` task without `sidecar`, which can be a short script or a server. */
+  mayFinish: boolean;
+  services: readonly DeclaredService[];
 }
 
 /** Says what a task group requires of a healthy allocation. */
 export interface HealthRules {
-  /** These tasks run for as long as the allocation does. The list omits those that only prepare or clean up. */
-  longLivedTasks: readonly string[];
-  /** The group and its long-lived tasks declare these checks. */
-  checks: readonly DeclaredCheck[];
+  /** The group's tasks, without those that only prepare or clean up. */
+  tasks: readonly DeclaredTask[];
+  /** The services outside the tasks. */
+  services: readonly DeclaredService[];
   minHealthyMs: number;
   healthyDeadlineMs: number;
 }
 
+/** The inputs of NomadCheckID in Nomad's nomad/structs/checks.go, which include neither the service nor its port. */
+const CHECK_ID_FIELDS = [
+  "TaskName",
+  "Name",
+  "Type",
+  "PortLabel",
+  "OnUpdate",
+  "AddressMode",
+  "Interval",
+  "Timeout",
+  "Protocol",
+  "Path",
+  "Method",
+];
+
+const name = json.at("Name", json.stringOrEmpty);
 const onUpdate = json.at("OnUpdate", json.stringOrEmpty);
-const service = json.object({
-  isInNomad: json.at("Provider", json.equals("nomad")),
-  onUpdate,
-  checks: json.at("Checks", json.arrayOrEmpty(json.object({ name: json.at("Name", json.stringOrEmpty), onUpdate }))),
-});
+const checkIdentity = json.mapped(json.anyObject, (check) => JSON.stringify(CHECK_ID_FIELDS.map((key) => check[key])));
+const service = json.mapped(
+  json.object({
+    name,
+    isInNomad: json.at("Provider", json.equals("nomad")),
+    hasProxy: json.at("Connect.SidecarService", json.field(Boolean)),
+    onUpdate,
+    checks: json.at("Checks", json.arrayOrEmpty(json.object({ name, onUpdate, identity: json.at("", checkIdentity) }))),
+  }),
+  (one): DeclaredService => ({
+    name: one.name,
+    provider: one.isInNomad ? "nomad" : "consul",
+    hasProxy: one.hasProxy,
+    checks: one.checks.map((check) => ({ ...check, onUpdate: check.onUpdate || one.onUpdate })),
+  }),
+);
 const services = json.at("Services", json.arrayOrEmpty(service));
 const task = json.object({
-  name: json.at("Name", json.stringOrEmpty),
+  name,
   hook: json.at("Lifecycle.Hook", json.stringOrEmpty),
   isSidecar: json.at("Lifecycle.Sidecar", flag),
   services,
@@ -44,18 +88,17 @@ const taskGroup = json.object({
 
 export function decodeHealthRules(document: json.JsonObject): HealthRules {
   const group = taskGroup.read(document);
-  const longLived = group.tasks.filter(({ hook, isSidecar }) => hook === "" || (isSidecar && hook !== "poststop"));
-  const checks = [group, ...longLived]
-    .flatMap((level) => level.services)
-    .flatMap((one) =>
-      one.checks.map((check): DeclaredCheck => ({
-        name: check.name,
-        provider: one.isInNomad ? "nomad" : "consul",
-        onUpdate: check.onUpdate || one.onUpdate,
-      })),
-    );
-  const { minHealthyMs, healthyDeadlineMs } = group;
-  return { longLivedTasks: longLived.map(({ name }) => name), checks, minHealthyMs, healthyDeadlineMs };
+  const tasks = group.tasks
+    .filter(({ hook, isSidecar }) => hook !== "poststop" && (hook !== "prestart" || isSidecar))
+    .map((one) => ({ name: one.name, mayFinish: one.hook === "poststart" && !one.isSidecar, services: one.services }));
+  return { ...group, tasks };
+}
+
+const deploymentStatus = json.property("Status", json.text);
+
+/** Decodes a job's latest deployment, which is null if it has none. A paused or an unknown state counts as active. */
+export function isActiveDeployment(value: unknown): boolean {
+  return value !== null && !["successful", "failed", "cancelled"].includes(deploymentStatus.read(value));
 }
 
 export const allocationHealthFields = {
@@ -70,6 +113,8 @@ export const allocationHealthFields = {
 const checkResults = json.mapOf(
   json.object({
     name: json.at("Check", json.stringOrEmpty),
+    service: json.at("Service", json.stringOrEmpty),
+    task: json.at("Task", json.stringOrEmpty),
     isPassing: json.at("Status", json.equals("success")),
     /** The check has `on_update = "ignore"`. */
     isIgnored: json.at("Mode", json.equals("readiness")),

@@ -5,7 +5,7 @@ import { forEachConcurrently } from "../for-each-concurrently.js";
 import { JOB_LIST, jobPath, jobRead, NODE_LIST, type NomadCallOptions, type SendNomadCall } from "./call.js";
 import { nanosAsMs } from "./decode.js";
 import { FOLLOW_META_KEY, type JobName, jobNames } from "./eligibility.js";
-import { allocationHealthFields } from "./health.js";
+import { allocationHealthFields, isActiveDeployment } from "./health.js";
 
 const MAX_CONCURRENT_READS = 4;
 
@@ -131,9 +131,7 @@ const deploymentGroups = json.property(
 );
 
 function decodeUnpromotedCanaries(value: unknown) {
-  const deployment = json.anyObject.read(value ?? {});
-  const hasEnded = ["successful", "failed", "cancelled"].includes(String(deployment["Status"]));
-  const groups = hasEnded ? [] : [...deploymentGroups.read(deployment)];
+  const groups = isActiveDeployment(value) ? [...deploymentGroups.read(value)] : [];
   return new Map(
     groups.flatMap(([name, { isPromoted, ...canaries }]) =>
       canaries.wanted > 0 && !isPromoted ? [[name, canaries] as const] : [],

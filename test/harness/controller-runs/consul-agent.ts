@@ -77,7 +77,10 @@ export function connectModelConsul(process: Process, onPut: (key: string) => voi
 
 function respond(world: World, { path }: HttpCall): unknown {
   const name = path.slice(path.lastIndexOf("/") + 1);
-  if (path === `/v1/catalog/node/${name}`) return { Node: nodeJson(name) };
+  if (path === `/v1/catalog/node/${name}`) {
+    const ids = nodeChecksJson(world, name).flatMap(({ ServiceID }) => ServiceID || []);
+    return { Node: nodeJson(name), Services: Object.fromEntries(ids.map((ID) => [ID, { ID, Service: "web" }])) };
+  }
   if (path === `/v1/health/node/${name}`) return nodeChecksJson(world, name);
   if (path !== `/v1/health/service/${name}`) throw new Error(`The model of Consul lacks ${path}`);
   const Service = { ID: "db", Service: "db", Address: "", Port: 5_432, Tags: [], Meta: {} };

@@ -80,6 +80,8 @@ class NomadRequest {
         return this.#refuse("conflict", "Enforcing job modify index: job does not exist");
       case "GET /v1/job/ID":
         return jobJson(this.#job(id));
+      case "GET /v1/job/ID/deployment":
+        return null;
       case "PUT /v1/job/ID/plan":
         return this.#plan(id);
       case "GET /v1/job/ID/allocations": {

@@ -40,7 +40,11 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
   const nomad = nomadOf(running, scheduler, stops, behaviour);
   const logger = { info: () => {}, warn: () => {} };
   // The jobs declare no checks.
-  const health = new HealthReader({ nomad, consul: { nodeChecks: async () => [] }, clock });
+  const health = new HealthReader({
+    nomad,
+    consul: { nodeChecks: async () => [], nodeServices: async () => [] },
+    clock,
+  });
   const pause = { isPaused: false, allowsMoves: async () => true };
   const stopping = new AbortController();
   const ended = new RoundLoop({
@@ -124,6 +128,7 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
     followingJobs: async () => [...jobs.keys()].map((jobId) => ({ namespace: "default", jobId })),
     job: (name) => responding(documentOf(jobs.get(name.jobId) as Job)).job(name),
     allocations: (name) => responding(allocationsOf(jobs.get(name.jobId) as Job)).allocations(name),
+    hasActiveDeployment: async () => false,
     planAllocations: async ({ jobId }, { count, clientIds }) => {
       scheduler.clients = running.clients();
       const withRoom = scheduler

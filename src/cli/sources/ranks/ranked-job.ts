@@ -14,7 +14,7 @@ import {
   type RankedJob,
   RankedJobReader,
 } from "../../../features/steering/explain/ranked-job.js";
-import { HealthReader } from "../../../features/steering/health/health-reader.js";
+import { HealthReader, type HealthReaderDeps } from "../../../features/steering/health/health-reader.js";
 import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
 import { systemClock } from "../../../runtime/clock.js";
 import { CommandError } from "../../command/command-error.js";
@@ -51,7 +51,9 @@ function readFromNomad(name: JobName, consul?: ConsulApi): Promise<RankedJob | u
 }
 
 /** Without a connection to Consul, the checks there count as unread. */
-function createReader(nomad: NomadConnection, consul: Pick<ConsulApi, "nodeChecks"> = { nodeChecks: async () => [] }) {
+const NO_CONSUL: HealthReaderDeps["consul"] = { nodeChecks: async () => [], nodeServices: async () => [] };
+
+function createReader(nomad: NomadConnection, consul = NO_CONSUL) {
   const health = new HealthReader({ consul, nomad: nomad.eligibility, clock: systemClock });
   return new RankedJobReader({ ...nomad, health });
 }

@@ -31,6 +31,11 @@ export function policiesOf({ affinities }: MovableGroup): string[] {
 
 /** Returns why no allocation of the group follows the ranks, or undefined if they do. */
 export function reasonNotToFollow(job: MovableJob, group: MovableGroup): GroupObstacle | undefined {
+  return reasonNeverToMove(job, group) ?? (group.isRescheduled ? undefined : { code: "not-rescheduled" });
+}
+
+/** Returns why the group does not even leave a faulty node for its rank. */
+function reasonNeverToMove(job: MovableJob, group: MovableGroup): GroupObstacle | undefined {
   if (!job.isService) return { code: "not-a-service" };
   if (policiesOf(group).length !== 1) return { code: "not-one-policy" };
   const obstacle = tieToNode(group) ?? reasonTooSmall(group) ?? localData(group);
@@ -69,7 +74,7 @@ export function followingAllocations(
   const clientsById = new Map(clients.map((client) => [client.id, client]));
   const allRanked = allocations.flatMap((allocation) => {
     const group = job.groups.get(allocation.group);
-    if (!allocation.isLive || group === undefined || reasonNotToFollow(job, group) !== undefined) return [];
+    if (!allocation.isLive || group === undefined || reasonNeverToMove(job, group) !== undefined) return [];
     const [policy = ""] = policiesOf(group);
     const client = clientsById.get(allocation.clientId);
     const rank = client?.ranks.get(policy);

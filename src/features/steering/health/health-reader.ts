@@ -1,15 +1,17 @@
-/** Reads the present results of allocations' checks from Consul or Nomad, and lets health.ts judge them. */
+/** Reads the present state of allocations' services from Consul or Nomad, and joins it with that of their tasks. */
 import { AgentError } from "../../../agents/agent-error.js";
-import type { ConsulApi, NodeCheck } from "../../../agents/consul/api.js";
+import type { ConsulApi } from "../../../agents/consul/api.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import type { GroupAllocation, MovableJob, NomadEligibility } from "../../../agents/nomad/eligibility.js";
-import type { DeclaredCheck } from "../../../agents/nomad/health.js";
+import type { DeclaredService } from "../../../agents/nomad/health.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { ClientCache } from "../client-cache.js";
-import { consulCheckProblem, type HealthProblem, nomadCheckProblem, type ProblemOf, taskProblem } from "./health.js";
+import type { Health, HealthOf, ProblemOf } from "./health.js";
+import { consulHealth, type ConsulNode, nomadHealth, type RegistryHealth } from "./registries.js";
+import { expectedTasks, taskProblem } from "./tasks.js";
 
 export interface HealthReaderDeps {
-  consul: Pick<ConsulApi, "nodeChecks">;
+  consul: Pick<ConsulApi, "nodeChecks" | "nodeServices">;
   nomad: Pick<NomadEligibility, "client" | "allocationChecks">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }
@@ -17,7 +19,7 @@ export interface HealthReaderDeps {
 /** Holds what the allocations of one job share while they are read. */
 interface Reading {
   job: MovableJob;
-  checksByClient: Map<string, Promise<readonly NodeCheck[] | undefined>>;
+  nodesByClient: Map<string, Promise<ConsulNode | undefined>>;
   signal: AbortSignal | undefined;
 }
 
@@ -25,6 +27,7 @@ interface Reading {
 const MAX_CONCURRENT_READS = 16;
 /** Nomad forwards the call to the allocation's client, which might be unreachable. */
 const READ_TIMEOUT_MS = 3_000;
+const NOT_READ: Health = { problem: { code: "unreadable", error: "it was not read" }, instances: undefined };
 
 export class HealthReader {
   readonly #clients: ClientCache;
@@ -35,56 +38,96 @@ export class HealthReader {
 
   /** Judges live allocations of one job. A failed call makes its allocation `unreadable`. Rejects only if aborted. */
   async read(job: MovableJob, allocations: readonly GroupAllocation[], signal?: AbortSignal): Promise<ProblemOf> {
-    const reading: Reading = { job, checksByClient: new Map(), signal };
-    const problems = new Map<string, HealthProblem | undefined>();
-    await forEachConcurrently(allocations, MAX_CONCURRENT_READS, async (allocation) => {
-      problems.set(allocation.id, await this.#judge(allocation, reading));
-    });
-    return ({ id }) => (problems.has(id) ? problems.get(id) : { code: "unreadable", error: "it was not read" });
+    const healthOf = await this.readWithInstances(job, allocations, signal);
+    return (allocation) => healthOf(allocation).problem;
   }
 
-  async #judge(allocation: GroupAllocation, reading: Reading): Promise<HealthProblem | undefined> {
+  /** Works like read(), and also returns what the callers of each allocation get. */
+  async readWithInstances(
+    job: MovableJob,
+    allocations: readonly GroupAllocation[],
+    signal?: AbortSignal,
+  ): Promise<HealthOf> {
+    const reading: Reading = { job, nodesByClient: new Map(), signal };
+    const byId = new Map<string, Health>();
+    await forEachConcurrently(allocations, MAX_CONCURRENT_READS, async (allocation) => {
+      byId.set(allocation.id, await this.#judge(allocation, reading));
+    });
+    return ({ id }) => byId.get(id) ?? NOT_READ;
+  }
+
+  async #judge(allocation: GroupAllocation, reading: Reading): Promise<Health> {
+    const { job } = reading;
+    const rules = job.groups.get(allocation.group)?.health;
+    if (rules === undefined || allocation.jobVersion !== job.version)
+      return { problem: { code: "other-version" }, instances: undefined };
+    const inTasks = taskProblem(allocation, rules, this.deps.clock.nowMs());
+    const declared = [rules, ...expectedTasks(allocation, rules)].flatMap(({ services }) => services);
+    const { instances, failure, gap } = await this.#readRegistry(allocation, declared, reading);
+    return {
+      // A move ends when its replacement is only settling, so that state must not hide a failing check.
+      problem: inTasks?.code === "task-settling" ? (failure ?? gap ?? inTasks) : (inTasks ?? failure ?? gap),
+      // Nomad deregisters the services of a task that is down, which explains the gap.
+      instances: gap === undefined || inTasks?.code === "task-down" ? instances : undefined,
+    };
+  }
+
+  /** Nomad requires all services of a group to have the same provider. */
+  async #readRegistry(
+    allocation: GroupAllocation,
+    declared: readonly DeclaredService[],
+    reading: Reading,
+  ): Promise<RegistryHealth> {
+    if (declared.length === 0) return { instances: [] };
     try {
-      return (
-        taskProblem(allocation, reading.job, this.deps.clock.nowMs()) ??
-        (await this.#judgeInConsul(allocation, reading)) ??
-        (await this.#judgeInNomad(allocation, reading))
-      );
+      return declared.some(({ provider }) => provider === "consul")
+        ? await this.#readConsul(allocation, declared, reading)
+        : await this.#readNomad(allocation, declared, reading);
     } catch (error) {
       if (!(error instanceof AgentError) || reading.signal?.aborted === true) throw error;
-      return { code: "unreadable", error: error.message };
+      return unreadable(error.message);
     }
   }
 
-  async #judgeInConsul({ id, clientId, group }: GroupAllocation, reading: Reading): Promise<HealthProblem | undefined> {
-    const { job, checksByClient, signal } = reading;
-    const declared = declaredChecks(job, group, "consul");
-    if (declared.length === 0) return undefined;
-    if (!checksByClient.has(clientId)) checksByClient.set(clientId, this.#readNodeChecks(clientId, signal));
-    const onNode = await checksByClient.get(clientId);
-    if (onNode !== undefined) return consulCheckProblem(id, declared, onNode);
+  async #readConsul(
+    { id, clientId }: GroupAllocation,
+    declared: readonly DeclaredService[],
+    { nodesByClient, signal }: Reading,
+  ) {
+    if (!nodesByClient.has(clientId)) nodesByClient.set(clientId, this.#readConsulNode(clientId, signal));
+    const node = await nodesByClient.get(clientId);
+    if (node !== undefined) return consulHealth(id, declared, node);
     // The client reports its node as soon as it has found its Consul agent.
     this.#clients.forget(clientId);
-    return { code: "unreadable", error: "its Nomad client reports no Consul node" };
+    return unreadable("its Nomad client reports no Consul node");
   }
 
   /** A client's Consul node can have another name, and can be in another datacenter. */
-  async #readNodeChecks(clientId: string, signal: AbortSignal | undefined): Promise<readonly NodeCheck[] | undefined> {
+  async #readConsulNode(clientId: string, signal: AbortSignal | undefined): Promise<ConsulNode | undefined> {
+    const { consul } = this.deps;
     const clientOf = await this.#clients.read([clientId], signal);
     const { consulNode, consulDatacenter: datacenter } = clientOf(clientId) ?? {};
     if (consulNode === undefined) return undefined;
-    const options = { consistency: "default", timeoutMs: READ_TIMEOUT_MS, signal } as const;
-    return this.deps.consul.nodeChecks(consulNode, datacenter === undefined ? options : { datacenter, ...options });
+    const options = {
+      consistency: "default",
+      timeoutMs: READ_TIMEOUT_MS,
+      signal,
+      ...(datacenter !== undefined && { datacenter }),
+    } as const;
+    const [services, checks] = await Promise.all([
+      consul.nodeServices(consulNode, options),
+      consul.nodeChecks(consulNode, options),
+    ]);
+    return { services, checks };
   }
 
-  async #judgeInNomad({ id, group }: GroupAllocation, { job, signal }: Reading): Promise<HealthProblem | undefined> {
-    const declared = declaredChecks(job, group, "nomad");
-    if (declared.length === 0) return undefined;
-    const results = await this.deps.nomad.allocationChecks(job.namespace, id, { timeoutMs: READ_TIMEOUT_MS, signal });
-    return nomadCheckProblem(declared, results);
+  async #readNomad({ id }: GroupAllocation, declared: readonly DeclaredService[], { job, signal }: Reading) {
+    if (declared.every(({ checks }) => checks.length === 0)) return nomadHealth(declared, []);
+    const options = { timeoutMs: READ_TIMEOUT_MS, signal };
+    return nomadHealth(declared, await this.deps.nomad.allocationChecks(job.namespace, id, options));
   }
 }
 
-function declaredChecks(job: MovableJob, group: string, provider: DeclaredCheck["provider"]): DeclaredCheck[] {
-  return job.groups.get(group)?.health.checks.filter((check) => check.provider === provider) ?? [];
+function unreadable(error: string): RegistryHealth {
+  return { instances: [], gap: { code: "unreadable", error } };
 }

@@ -1,6 +1,7 @@
 /** Decides whether an allocation can leave its node. It does no I/O. */
 import type { GroupAllocation, MovableGroup, MovableJob } from "../../../agents/nomad/eligibility.js";
-import { isFailing, isUnknown, type ProblemOf } from "../health/health.js";
+import { type HealthOf, isFailing, isUnknown, LEVEL } from "../health/health.js";
+import { lackOfStandIns, outageOf } from "./caller-rules.js";
 import type { GroupObstacle, StayReason } from "./stay-reason.js";
 
 export const DEFAULT_MIN_HEALTHY = 2;
@@ -15,19 +16,20 @@ export interface ProposedStop {
 
 /**
  * Returns why the allocation must stay, or undefined if it can move. The caller checks for free capacity. `live` has the
- * live allocations of its job. Without `problemOf`, the function applies only the rules that need no reading of health.
+ * live allocations of its job. Without `healthOf`, the function applies only the rules that need no reading of health.
  */
 export function reasonToStay(
   stop: ProposedStop,
   job: MovableJob,
   live: readonly GroupAllocation[],
-  problemOf: ProblemOf = () => undefined,
+  healthOf?: HealthOf,
 ): StayReason | undefined {
   const { allocation, avoided, minHealthyOthers } = stop;
   const group = job.groups.get(allocation.group);
   if (group === undefined) return { code: "group-removed" };
   const tie = tieToNode(group);
   if (tie !== undefined) return tie;
+  if (!group.isRescheduled && !stop.isOnFaultyNode) return { code: "not-rescheduled" };
   // The replacement would run the current version, and only a running allocation shows that this version works.
   if (allocation.jobVersion !== job.version) return { code: "old-version" };
   const members = live.filter((one) => one.group === allocation.group);
@@ -35,27 +37,46 @@ export function reasonToStay(
   if (members.length !== group.count || others.length === members.length) return { code: "group-incomplete" };
   const counted = others.filter(({ clientId }) => !avoided.has(clientId));
   if (counted.length < minHealthyOthers) return { code: "too-few-healthy", needed: minHealthyOthers };
+  if (healthOf === undefined) return undefined;
   // In a group of one, only the allocation's own health shows that its replacement can be judged.
   for (const one of others.length === 0 ? members : counted) {
-    const problem = problemOf(one);
-    if (problem === undefined || sharesFault(one, stop, problemOf)) continue;
-    return {
-      code: isUnknown(problem) ? "health-unknown" : "unhealthy",
-      allocationId: one.id,
-      node: one.clientName,
-      problem,
-    };
+    const reason = unhealthy(one, healthOf);
+    if (reason !== undefined && !sharesFault(one, stop, healthOf)) return reason;
   }
-  return undefined;
+  return harmToCallers(stop, counted, healthOf);
+}
+
+function unhealthy(allocation: GroupAllocation, healthOf: HealthOf): StayReason | undefined {
+  const { problem } = healthOf(allocation);
+  if (problem === undefined) return undefined;
+  const code = isUnknown(problem) ? "health-unknown" : "unhealthy";
+  return { code, allocationId: allocation.id, node: allocation.clientName, problem };
+}
+
+/** A healthy sibling need not serve, because `on_update` can excuse a check for which callers avoid that sibling. */
+function harmToCallers(
+  { allocation, isOnFaultyNode, minHealthyOthers }: ProposedStop,
+  counted: readonly GroupAllocation[],
+  healthOf: HealthOf,
+): StayReason | undefined {
+  const own = healthOf(allocation).instances;
+  const siblings = counted.map((one) => healthOf(one).instances ?? []);
+  if (own !== undefined)
+    return (
+      lackOfStandIns(own, siblings, minHealthyOthers) ?? (isOnFaultyNode ? undefined : outageOf([own, ...siblings]))
+    );
+  // A bad network often hides the allocation's own state. It can still leave if nothing could serve better than its siblings.
+  const flawless = siblings.filter((all) => all.length > 0 && all.every(({ level }) => level === LEVEL.passing));
+  return flawless.length >= Math.max(1, minHealthyOthers) ? undefined : unhealthy(allocation, healthOf);
 }
 
 /**
  * Returns true if both allocations fail on the same faulty node. They would otherwise wait for each other, although
  * stopping one costs no instance that serves.
  */
-function sharesFault(other: GroupAllocation, { allocation, isOnFaultyNode }: ProposedStop, problemOf: ProblemOf) {
+function sharesFault(other: GroupAllocation, { allocation, isOnFaultyNode }: ProposedStop, healthOf: HealthOf) {
   const fails = (one: GroupAllocation) => {
-    const problem = problemOf(one);
+    const { problem } = healthOf(one);
     return problem !== undefined && isFailing(problem);
   };
   return isOnFaultyNode && other.clientId === allocation.clientId && fails(allocation) && fails(other);

@@ -31,7 +31,10 @@ export function moveProgress(
     return moved === undefined || ageMs(move, nowMs) > CALL_LOST_AFTER_MS ? "over" : "requested";
   }
   const replacements = replacementsOf(move, all);
-  const problems = replacements.filter(({ isLive }) => isLive).flatMap((one) => problemOf(one)?.code ?? []);
+  const problems = replacements
+    .filter(({ isLive }) => isLive)
+    .flatMap((one) => problemOf(one)?.code ?? [])
+    .filter((code) => code !== "task-settling");
   const isPlaced = all.filter((one) => one.group === move.group && one.isLive).length >= group.count;
   if ((isPlaced && problems.length === 0) || isAbandoned(move, nowMs)) return "over";
   const hasCrashed =

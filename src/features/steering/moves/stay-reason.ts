@@ -6,13 +6,16 @@ export type StayReason = GroupObstacle | UnsafeStop | NoGain | NotYet | LeaderFa
 /** The job file keeps all allocations of the group in place. */
 export type GroupObstacle =
   | { code: "not-opted-in" | "not-a-service" | "not-one-policy" | "invalid-min-healthy" | "sticky-disk" }
+  | { code: "not-rescheduled" }
   | { code: "group-too-small"; count: number; minHealthy: number | undefined }
   | { code: "sticky-volume" | "per-allocation-volume" | "single-node-volume"; volume: string }
   | { code: "local-data"; kind: "host volume" | "mount"; name: string };
 
 /** The stop could harm the service. */
 type UnsafeStop =
-  | { code: "group-removed" | "old-version" | "group-incomplete" }
+  | { code: "group-removed" | "old-version" | "group-incomplete" | "deploying" }
+  | { code: "serves-alone" | "none-serving"; service: string }
+  | { code: "too-few-serving"; service: string; needed: number }
   | { code: "too-few-healthy"; needed: number }
   | { code: "unhealthy" | "health-unknown"; allocationId: string; node: string; problem: HealthProblem };
 

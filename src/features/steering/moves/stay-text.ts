@@ -15,6 +15,8 @@ const TEXTS: Texts = {
   "not-one-policy": () => "The group's affinities must name the ranks of exactly one policy.",
   "invalid-min-healthy": () => `The group's ${MIN_HEALTHY_META_KEY} must be a whole number, such as "1".`,
   "group-too-small": ({ count, minHealthy }) => tooSmallText(count, minHealthy),
+  "not-rescheduled": () =>
+    "Nomad would not reschedule a failed replacement, so the group leaves only faulty nodes. Allow attempts in its reschedule block.",
   "sticky-disk": () => "The group's ephemeral disk is sticky or migrates.",
   "sticky-volume": ({ volume }) => `The volume "${volume}" is sticky.`,
   "per-allocation-volume": ({ volume }) => `The volume "${volume}" is per allocation.`,
@@ -25,6 +27,14 @@ const TEXTS: Texts = {
   "group-removed": () => "The group is not in the job's current version.",
   "old-version": () => "The allocation does not run the job's current version.",
   "group-incomplete": () => "The group is being deployed, or lacks an allocation.",
+  deploying: () => "The move waits until the job's deployment has ended.",
+  "serves-alone": ({ service }) =>
+    `No other allocation on a good node serves "${service}". The others are standbys, or are not ready.`,
+  "none-serving": ({ service }) =>
+    `No allocation on a good node serves "${service}", so the move waits until one does.`,
+  "too-few-serving": ({ service, needed }) =>
+    `${needed === 1 ? "No other allocation serves" : `Fewer than ${needed} other allocations serve`} as well as this one. ` +
+    `Look for a warning or a failure in the checks of "${service}" and of its nodes.`,
   "too-few-healthy": ({ needed }) =>
     needed === 1
       ? "The group has no healthy allocation on another good node."
@@ -99,6 +109,9 @@ export function healthText({
       return `${subject} runs another version of the job.`;
     case "task-down":
       return `${subject} is not running its task "${problem.task}".`;
+    case "task-restarting":
+      return `${subject} is restarting its task "${problem.task}".`;
+    case "task-settling":
     case "task-restarted":
       return `${subject} restarted its task "${problem.task}" less than a minute ago.`;
     case "check-failing":
@@ -108,7 +121,7 @@ export function healthText({
     case "checks-missing":
       return problem.provider === "nomad"
         ? `${subject} has no result for one of its checks.`
-        : `${subject} lacks one of its checks in Consul. With ACLs, the leader's token needs service:read, ` +
+        : `${subject} lacks one of its services or checks in Consul. With ACLs, the leader's token needs service:read, ` +
             "which the policy of `hypercore acl render --role services` grants.";
   }
 }

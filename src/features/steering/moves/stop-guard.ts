@@ -1,20 +1,21 @@
-/** Makes the last check before a stop: it reads whether the rest of the allocation's group serves now. */
+/** Makes the last check before a stop: it reads whether the rest of the group serves, and whether the job is at rest. */
 import type { GroupAllocation, MovableJob, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { ProblemOf } from "../health/health.js";
+import type { HealthOf } from "../health/health.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { type ProposedStop, reasonToStay } from "./allocation-rules.js";
 import type { Verdict } from "./stay-reason.js";
 
 export interface StopGuardDeps {
-  nomad: Pick<NomadEligibility, "allocations">;
+  nomad: Pick<NomadEligibility, "allocations" | "hasActiveDeployment">;
   health: HealthReader;
   clock: Pick<Clock, "monoMs">;
 }
 
 interface GroupReading {
   live: readonly GroupAllocation[];
-  problemOf: ProblemOf;
+  healthOf: HealthOf;
+  isDeploying: boolean;
   readAtMs: number;
 }
 
@@ -32,7 +33,9 @@ export class StopGuard {
     const { group } = stop.allocation;
     const reading = this.#byGroup.get(group) ?? (await this.#read(group, signal));
     this.#byGroup.set(group, reading);
-    const stay = reasonToStay(stop, this.job, reading.live, reading.problemOf);
+    // A stop reopens a group that a deployment has finished. If its deadline has passed, Nomad fails the whole deployment.
+    if (reading.isDeploying) return { stay: { code: "deploying" } };
+    const stay = reasonToStay(stop, this.job, reading.live, reading.healthOf);
     return stay === undefined ? { readAtMs: reading.readAtMs } : { stay };
   }
 
@@ -41,6 +44,7 @@ export class StopGuard {
     const { nomad, health, clock } = this.deps;
     const readAtMs = clock.monoMs();
     const live = (await nomad.allocations(this.job, { signal })).filter((one) => one.isLive && one.group === group);
-    return { live, problemOf: await health.read(this.job, live, signal), readAtMs };
+    const healthOf = await health.readWithInstances(this.job, live, signal);
+    return { live, healthOf, isDeploying: await nomad.hasActiveDeployment(this.job, { signal }), readAtMs };
   }
 }

@@ -9,6 +9,9 @@ const checked = (Provider: string, check: object = {}) => ({
 });
 const withTask = (Lifecycle: object, more = {}) => ({ Tasks: [MAIN, { Name: "extra", Lifecycle, ...more }] });
 const tasks = (TaskStates: object) => ({ fields: { TaskStates: { main: RUNNING, ...TaskStates } } });
+const TEMPLATE = "Restart Signaled/Template with change_mode restart re-rendered";
+const events = (...texts: string[]) =>
+  texts.map((text) => text.split("/")).map(([Type, DisplayMessage], i) => ({ Type, DisplayMessage, Time: i + 1 }));
 
 /** The allocations on node 3 should leave it, for its rank or because it is bad. */
 function cluster({ motive = "rank", on = [1, 2, 3], group = {} as object }) {
@@ -66,6 +69,35 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
       group: checked("nomad"),
       fault: (model) => model.failures.set("checks api-0", "permission"),
     },
+    {
+      title: "fails an ignored check",
+      group: checked("consul", { OnUpdate: "ignore" }),
+      sibling: { checks: { http: "critical" } },
+    },
+    {
+      title: "has an ignored warning",
+      group: checked("consul", { OnUpdate: "ignore_warnings" }),
+      sibling: { checks: { http: "warning" } },
+    },
+    { title: "has a warning on its node", fault: (model) => model.warningNodes.add("node-1") },
+    {
+      title: "has no check, and a dead agent",
+      group: { Services: [{}] },
+      fault: (model) => model.deadAgents.add("node-1"),
+    },
+    {
+      title: "has no check, and is hidden",
+      group: { Services: [{}] },
+      fault: (model) => (model.mayReadServices = false),
+    },
+    {
+      title: "has one result for two different checks in Nomad",
+      group: { Services: [...checked("nomad").Services, ...checked("nomad", { Path: "/b" }).Services] },
+    },
+    {
+      title: "was told to restart, and still runs",
+      sibling: tasks({ main: { ...RUNNING, Events: events("Started", TEMPLATE) } }),
+    },
   ])("stops nothing if a sibling $title", async (one) => {
     expect(await play(one)).toEqual([]);
   });
@@ -82,15 +114,10 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
       group: withTask({ Hook: "prestart" }, checked("consul")),
       sibling: tasks({ extra: { State: "dead", Restarts: 0 } }),
     },
+    { title: "has a service without a check", group: { Services: [{}] }, sibling: { checks: {} } },
     {
-      title: "fails an ignored check",
-      group: checked("consul", { OnUpdate: "ignore" }),
-      sibling: { checks: { http: "critical" } },
-    },
-    {
-      title: "has an ignored warning",
-      group: checked("consul", { OnUpdate: "ignore_warnings" }),
-      sibling: { checks: { http: "warning" } },
+      title: "has one result for two equal checks in Nomad",
+      group: { Services: [...checked("nomad").Services, ...checked("nomad").Services] },
     },
   ])("stops the allocation if a sibling $title", async (one) => {
     expect(await play(one)).toEqual(["stop api-2"]);
@@ -108,6 +135,27 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
     Object.assign(model.pause, resumed);
     await model.pass(100);
     expect(stops()).toEqual(["stop api-2"]);
+  });
+
+  test.each([
+    ["running", "successful"],
+    ["paused", "failed"],
+    ["pending", "cancelled"],
+    ["initializing", "successful"],
+    ["blocked", "successful"],
+    ["unblocking", "successful"],
+  ])("waits while the job's deployment is %s, until it is %s", async (active, ended) => {
+    const { model, job, stops } = cluster({ motive });
+    job.deployment = active;
+    await model.pass(300);
+    expect(stops()).toEqual([]);
+    job.deployment = ended;
+    await model.pass(60);
+    expect(stops()).toEqual(["stop api-2"]);
+  });
+
+  test("stops nothing if the deployment cannot be read", async () => {
+    expect(await play({ title: "", fault: (model) => model.failures.set("deployment api", "permission") })).toEqual([]);
   });
 
   test("skips the stop while a slow write outdates the reading", async () => {
@@ -157,5 +205,147 @@ describe("StopGuard with failing allocations that should move", () => {
     }
     await model.pass(200);
     expect(stops()).toEqual(stopped);
+  });
+});
+
+describe("StopGuard and what callers get", () => {
+  const [UP, WARN, DOWN] = [{ ready: "passing" }, { ready: "warning" }, { ready: "critical" }] as const;
+  const READY = { Checks: [{ Name: "ready", OnUpdate: "ignore" }] };
+  const CONNECT = { Connect: { SidecarService: {} } };
+  type Services = NonNullable<ModelAllocation["services"]>;
+  const web = (...all: Services[string][]) => all.map((checks) => ({ web: checks }));
+  const proxied = (proxy: Services[string], checks = {}) => ({ web: checks, "web-sidecar-proxy": proxy });
+  const meshStandby = proxied({ "Connect Sidecar Aliasing web": "critical" }, DOWN);
+
+  async function outcome({ model, stops }: ReturnType<typeof cluster>) {
+    await model.pass(200);
+    expect(model.errors).toEqual([]);
+    return stops().length > 0 ? "moves" : (await model.stayCodes()).join();
+  }
+
+  /** The third allocation should move. */
+  function serving(Services: object[], registered: Services[], motive = "rank") {
+    const made = cluster({ motive, group: { Services } });
+    registered.forEach((services, i) => (made.job.allocations[i]!.services = services));
+    return made;
+  }
+
+  describe.each(["consul", "nomad"])("in the registry of %s", (Provider) => {
+    test.each<[string, string, Services[]]>([
+      ["the active instance", "serves-alone", web(DOWN, DOWN, UP)],
+      ["a standby", "moves", web(UP, DOWN, DOWN)],
+      ["one of two ready instances", "too-few-serving", web(UP, DOWN, UP)],
+      ["a group that is not ready", "none-serving", web(DOWN, DOWN, DOWN)],
+      ["names by index", "moves", [{ a: UP }, { b: UP }, { c: UP }]],
+      ["names by index with a sibling down", "too-few-serving", [{ a: DOWN }, { b: UP }, { c: UP }]],
+      ["a hidden instance beside standbys", "health-unknown", [...web(DOWN, DOWN), {}]],
+      ["a hidden instance beside passing ones", "moves", [...web(UP, UP), {}]],
+    ])("%s: %s", async (_, expected, registered) => {
+      expect(await outcome(serving([{ Provider, ...READY }], registered))).toBe(expected);
+    });
+  });
+
+  test.each<[string, string, object[], Services[]]>([
+    ["a warning beside warnings", "moves", [READY], web(WARN, UP, WARN)],
+    ["a passing instance beside warnings", "too-few-serving", [READY], web(WARN, WARN, UP)],
+    ["a warning beside failures", "serves-alone", [READY], web(DOWN, DOWN, WARN)],
+    [
+      "the leader in a second service",
+      "serves-alone",
+      [{}, READY],
+      [DOWN, DOWN, UP].map((leader) => ({ all: {}, leader })),
+    ],
+    ["a group that only serves metrics", "none-serving", [{}, READY], Array(3).fill({ metrics: {}, web: DOWN })],
+    [
+      "a standby whose check has a variable name",
+      "moves",
+      [{ OnUpdate: "ignore", Checks: [{ Name: "r${X}y" }] }],
+      web(UP, DOWN, DOWN),
+    ],
+    ["working proxies", "moves", [CONNECT], [proxied(UP), proxied(UP), proxied(UP)]],
+    ["a sibling's broken proxy", "unhealthy", [CONNECT], [proxied(DOWN), proxied(UP), proxied(UP)]],
+    ["hidden proxies", "health-unknown", [CONNECT], web({}, {}, {})],
+    ["a standby with a proxy", "moves", [{ ...CONNECT, ...READY }], [proxied(UP, UP), meshStandby, meshStandby]],
+  ])("%s: %s", async (_, expected, declared, registered) => {
+    expect(await outcome(serving(declared, registered))).toBe(expected);
+  });
+
+  test("a group that is not ready still leaves a bad node", async () => {
+    expect(await outcome(serving([READY], web(DOWN, DOWN, DOWN), "bad node"))).toBe("moves");
+  });
+
+  test("allocations leave a node whose warning they share", async () => {
+    const made = cluster({ on: [3, 3, 3] });
+    made.model.warningNodes.add("node-3");
+    expect(await outcome(made)).toBe("moves");
+  });
+
+  test.each([
+    ["server runs", "moves", RUNNING],
+    ["server has crashed", "unhealthy", { State: "pending", Restarts: 2 }],
+    ["server has exited", "too-few-serving", { State: "dead", Restarts: 0 }],
+    ["script has finished", "moves", { State: "dead", Restarts: 1 }],
+  ])("a sibling's poststart %s: %s", async (title, expected, state) => {
+    const services = title.startsWith("server") ? checked("consul") : {};
+    const made = cluster({ group: { Services: null, ...withTask({ Hook: "poststart" }, services) } });
+    made.job.allocations.forEach((one, i) => Object.assign(one, tasks({ extra: i === 0 ? state : RUNNING })));
+    expect(await outcome(made)).toBe(expected);
+  });
+
+  test.each([
+    { Attempts: 0, Unlimited: false, isFaulty: false, expected: "not-rescheduled" },
+    { Attempts: 0, Unlimited: false, isFaulty: true, expected: "moves" },
+    { Attempts: 0, Unlimited: true, isFaulty: false, expected: "moves" },
+    { Attempts: 2, Unlimited: false, isFaulty: false, expected: "moves" },
+  ])("the reschedule block: %j", async ({ isFaulty, expected, ...ReschedulePolicy }) => {
+    const made = cluster({ group: { ReschedulePolicy } });
+    if (isFaulty) {
+      made.model.ranks = [1, 1, 6, 1];
+      made.model.set(3, "bad");
+    }
+    expect(await outcome(made)).toBe(expected);
+  });
+});
+
+describe("MoveTracker with a replacement that restarts", () => {
+  const CRASH = ["Terminated", "Restarting"];
+
+  async function restart(State: string, history: string[], more: Partial<ModelAllocation> = {}) {
+    const { model, job } = cluster({});
+    await model.pass(160);
+    const Events = events("Started", ...history, ...(State === "running" ? ["Started"] : []));
+    const StartedAt = new Date(model.time.nowMs()).toISOString();
+    Object.assign(job.allocations[3]!, tasks({ main: { State, Restarts: 1, StartedAt, Events } }), more);
+    await model.pass(30);
+    return model;
+  }
+
+  describe.each(["pending", "running"])("and is %s", (state) => {
+    test.each([
+      ["a template", false, [TEMPLATE, ...CRASH]],
+      ["a secret", false, ["Restart Signaled/Vault: new Vault token acquired", ...CRASH]],
+      ["a person", false, ["Restart Signaled/User requested task to restart", ...CRASH]],
+      ["check_restart", true, ['Restart Signaled/healthcheck: check "http" unhealthy', ...CRASH]],
+      ["a crash after a template", true, [TEMPLATE, ...CRASH, "Started", ...CRASH]],
+      ["a failed start after a template", true, [TEMPLATE, ...CRASH, "Driver Failure", "Restarting"]],
+      ["a forgotten cause", true, []],
+    ])("%s is a failure: %s", async (_, isFailure, history) => {
+      const model = await restart(state, history);
+      expect((await model.ledger()).lastFailure !== undefined).toBe(isFailure);
+    });
+  });
+
+  test("the deadline still applies", async () => {
+    const model = await restart("pending", [TEMPLATE, ...CRASH]);
+    await model.pass(300);
+    expect((await model.ledger()).lastFailure).toBeDefined();
+  });
+
+  test.each([
+    ["passing", 0],
+    ["critical", 1],
+  ] as const)("a %s check leaves %i moves open", async (http, open) => {
+    const model = await restart("running", [TEMPLATE, ...CRASH], { isHealthy: true, checks: { http } });
+    expect((await model.ledger()).replacing ?? []).toHaveLength(open);
   });
 });

@@ -1,0 +1,88 @@
+/** Judges an allocation by what Consul or Nomad reports about the services that its job declares. It does no I/O. */
+import type { NodeCheck, NodeService } from "../../../agents/consul/api.js";
+import type { DeclaredCheck, DeclaredService, decodeCheckResults } from "../../../agents/nomad/health.js";
+import { type HealthProblem, type Instance, LEVEL } from "./health.js";
+
+export interface ConsulNode {
+  services: readonly NodeService[];
+  checks: readonly NodeCheck[];
+}
+
+export interface RegistryHealth {
+  instances: readonly Instance[];
+  /** A check that fails, and that its `on_update` does not excuse. */
+  failure?: HealthProblem;
+  /** The reason why the instances or their checks might be incomplete. */
+  gap?: HealthProblem;
+}
+
+/** The checks of a node apply to all of its services. If an agent dies, only the node's own check fails. */
+export function consulHealth(
+  allocationId: string,
+  declared: readonly DeclaredService[],
+  node: ConsulNode,
+): RegistryHealth {
+  // Nomad gives this prefix to the services of the group, of its tasks and of its Connect proxies.
+  const prefix = `_nomad-task-${allocationId}`;
+  const checks = node.checks.filter(({ serviceId }) => serviceId === "" || serviceId.startsWith(prefix));
+  const instances = node.services
+    .filter(({ id }) => id.startsWith(prefix))
+    .map(({ id, name }) => {
+      const levels = checks.filter(({ serviceId }) => serviceId === "" || serviceId === id).map(levelOf);
+      return { key: id.slice(prefix.length), service: name, level: Math.min(LEVEL.passing, ...levels) };
+    });
+  const declaredChecks = declared.flatMap((service) => service.checks);
+  const failing = checks.find((check) => check.status !== "passing" && !isExcused(check, declaredChecks));
+  const isComplete =
+    instances.length >= declared.length + declared.filter(({ hasProxy }) => hasProxy).length &&
+    checks.filter(({ id }) => id.startsWith("_nomad-check-")).length >= declaredChecks.length;
+  return {
+    instances,
+    ...(failing && { failure: { code: "check-failing", check: failing.name } }),
+    ...(!isComplete && { gap: { code: "checks-missing", provider: "consul" } }),
+  };
+}
+
+function levelOf({ status }: NodeCheck): number {
+  return status === "maintenance" ? LEVEL.critical : LEVEL[status];
+}
+
+function isExcused({ id, name, status, serviceId }: NodeCheck, declared: readonly DeclaredCheck[]): boolean {
+  if (serviceId === "") return status === "warning";
+  // A proxy's alias check only repeats the checks of its service and of its node.
+  if (!id.startsWith("_nomad-check-")) return name.startsWith("Connect Sidecar Aliasing ");
+  const namesakes = declared.filter((check) => canExpandTo(check.name, name));
+  const excuses = ({ onUpdate }: DeclaredCheck) =>
+    onUpdate === "ignore" || (onUpdate === "ignore_warnings" && status === "warning");
+  return namesakes.length > 0 && namesakes.every(excuses);
+}
+
+/** Compares only the text before and after the variables. An unnamed check contains the name of its service. */
+function canExpandTo(declared: string, name: string): boolean {
+  const start = declared.indexOf("${");
+  if (start < 0) return declared === name;
+  return name.startsWith(declared.slice(0, start)) && name.endsWith(declared.slice(declared.lastIndexOf("}") + 1));
+}
+
+/** Nomad's registry also lists failing instances, so only the results of the checks tell which ones serve. */
+export function nomadHealth(
+  declared: readonly DeclaredService[],
+  results: ReturnType<typeof decodeCheckResults>,
+): RegistryHealth {
+  const unchecked = declared
+    .filter(({ checks }) => checks.length === 0)
+    .map(({ name }) => ({ service: name, task: "", isPassing: true }));
+  const instances = new Map<string, Instance>();
+  for (const { service, task, isPassing } of [...unchecked, ...results]) {
+    const key = `${task}/${service}`;
+    if (!isPassing || !instances.has(key))
+      instances.set(key, { key, service, level: isPassing ? LEVEL.passing : LEVEL.critical });
+  }
+  const failing = results.find(({ isPassing, isIgnored }) => !isPassing && !isIgnored);
+  const distinctChecks = new Set(declared.flatMap(({ checks }) => checks.map(({ identity }) => identity)));
+  return {
+    instances: [...instances.values()],
+    ...(failing && { failure: { code: "check-failing", check: failing.name } }),
+    ...(results.length < distinctChecks.size && { gap: { code: "checks-missing", provider: "nomad" } }),
+  };
+}
