@@ -30,6 +30,10 @@ const METADATA_DELAY_MS = 8_000;
 export interface HostSpec {
   isDrained?: boolean;
   zone?: string;
+  /** The zone that the node signs. */
+  label?: string;
+  /** True for a host with a sidecar, but without Nomad. */
+  lacksClient?: boolean;
   usdPerGb?: number;
   pool?: string;
   nodeClass?: string;
@@ -67,6 +71,8 @@ export class RankedCluster {
   failedUpdates: FailedUpdate[] = [];
   /** The list has the allocations of users' jobs, in the format of Nomad's JSON API. */
   allocations: { JobID: string; ClientStatus: string }[] = [];
+  /** A replacement for the round trips of zones that are 10 ms apart. */
+  rttOf: ((a: HostSpec, b: HostSpec) => { minUs: number; p50Us: number }) | undefined;
   isViewStale = false;
   holdsLock = true;
   writes = 0;
@@ -154,7 +160,8 @@ export class RankedCluster {
     });
     const measuring = this.hosts.filter(({ lacksSidecar }) => !lacksSidecar);
     const members = measuring.map(({ name }) => name);
-    const views = this.hosts.map(({ name, zone, usdPerGb, signed, lacksSidecar, isLossy, isNew }): NodeView => {
+    const views = this.hosts.map((host): NodeView => {
+      const { name, zone, label, usdPerGb, signed, lacksSidecar, isLossy, isNew } = host;
       if (lacksSidecar) return bareView(name);
       const rttUs = (peer: Host) =>
         (peer.zone === zone ? SAME_ZONE_RTT_US : OTHER_ZONE_RTT_US) + Math.round(400 * random());
@@ -164,7 +171,8 @@ export class RankedCluster {
         .filter((peer) => chosen.includes(peer.name))
         .map((peer) => {
           const us = rttUs(peer);
-          const rtt = { minUs: us, p50Us: us, p95Us: us, p99Us: us };
+          const { minUs = us, p50Us = us } = this.rttOf?.(host, peer) ?? {};
+          const rtt = { minUs, p50Us, p95Us: p50Us, p99Us: p50Us };
           return {
             ...(isLossy || peer.isLossy ? lossy : report),
             peer: peer.name,
@@ -177,7 +185,7 @@ export class RankedCluster {
       return {
         ...(isNew ? unobserved(signed) : signed),
         beacon: { ...beacon, record: { ...beacon.record, ...price } },
-        state: { ...state, record: { ...state.record, links, nomadNodeId: name } },
+        state: { ...state, record: { ...state.record, links, nomadNodeId: name, ...(label && { zone: label }) } },
       };
     });
     this.#views = withNetworkValues(views, NOW_MS);
@@ -199,7 +207,8 @@ export class RankedCluster {
     return {
       clients: async () => {
         this.listings += 1;
-        return this.hosts.map(({ name, modifyIndex, isDown, isDrained, pool = "default", datacenter = "dc1" }) => ({
+        const clients = this.hosts.filter(({ lacksClient }) => !lacksClient);
+        return clients.map(({ name, modifyIndex, isDown, isDrained, pool = "default", datacenter = "dc1" }) => ({
           id: name,
           modifyIndex,
           isReady: !isDown,

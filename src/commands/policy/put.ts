@@ -1,6 +1,6 @@
 import { statSync } from "node:fs";
 import { Args, Flags, type Interfaces } from "@oclif/core";
-import { verifyStoredPolicy, POLICY_NAME_RULE, policyHash } from "../../policy/stored-policy.js";
+import { verifyStoredPolicy, POLICY_HASH_RULE, POLICY_NAME_RULE, policyHash } from "../../policy/stored-policy.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { repeatable, type SourceFlags, sourceFlags } from "../../cli/flags/flags.js";
 import { apiTokenFlags } from "../../cli/flags/sidecar-flags.js";
@@ -12,10 +12,17 @@ import { PlainCommand } from "../../cli/command/plain-command.js";
 import { checkPolicy, singleProblemError } from "../../cli/sources/policy-source.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import { awaitRanks } from "../../cli/sources/ranks/await-ranks.js";
-import { keepExisting, likePolicy, nearPolicy, parseAmong } from "../../cli/sources/ranks/derived-policy.js";
+import {
+  keepExisting,
+  likePolicy,
+  nearPolicy,
+  parseAmong,
+  withZoneRule,
+} from "../../cli/sources/ranks/derived-policy.js";
 import { parseNear, rejectPatroniScope } from "../../cli/sources/ranks/near-target.js";
 import { purposeOf, readPolicySummaries } from "../../cli/sources/ranks/policy-summaries.js";
 import { steeringText } from "../../cli/views/policy-summary.js";
+import type { StoredRecords } from "../../features/placement/stored-records.js";
 import { formatAmong } from "../../policy/file/among.js";
 import { systemClock } from "../../runtime/clock.js";
 import { storedPolicyDocument, storedPolicyText } from "../../cli/views/work/stored-policies.js";
@@ -43,7 +50,7 @@ export default class PolicyPut extends PlainCommand {
   static override args = {
     policy: Args.string({
       description:
-        "Name of the new policy if you use --near or --like. Otherwise, a policy file or WebAssembly module.",
+        "Name of the new policy if you use --near or --like, or of an existing one with --prefer-zone. Otherwise, a policy file or WebAssembly module.",
       required: true,
     }),
   };
@@ -80,6 +87,11 @@ export default class PolicyPut extends PlainCommand {
       helpValue: "SELECTOR",
       ...repeatable,
     }),
+    "prefer-zone": Flags.boolean({
+      summary:
+        "Change an existing policy so that its target's zone wins over close zones. A new --near policy does that already.",
+      exclusive: ["name", "near", "like", "among", "force"],
+    }),
     force: Flags.boolean({
       summary: "With --near or --like, replace another policy of this name, and accept a service that looks misspelt.",
     }),
@@ -91,6 +103,7 @@ export default class PolicyPut extends PlainCommand {
 
   async run() {
     const { args, flags } = await this.parse(PolicyPut);
+    if (flags["prefer-zone"]) return this.#preferZone(args.policy, flags);
     if ((flags.near ?? flags.like) !== undefined) return this.#putDerived(args.policy, flags);
     if (flags.among !== undefined || flags.force)
       throw new UsageError(`--${flags.force ? "force" : "among"} needs --near or --like.`);
@@ -121,14 +134,28 @@ export default class PolicyPut extends PlainCommand {
       await checkPolicy(name, { name, bytes });
       if (target && !force) await rejectPatroniScope(target, source);
       const kept = force ? bytes : await keepExisting({ name, bytes, keepsEdits: target !== undefined }, stored);
-      const signed = await this.#store(name, kept, flags);
-      const onProgress = (text: string) => this.logToStderr(printable(text));
-      const awaited = { ...signed.record, among: formatAmong(among) };
-      const warnings = await awaitRanks({ stored, clock: systemClock, onProgress }, awaited);
-      for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
-      this.log(steeringText({ name, steering: { state: "steers" } }));
-      return { schemaVersion: 1, ...storedPolicyDocument(signed), warnings };
+      return this.#awaitRanks(await this.#store(name, kept, flags), stored, formatAmong(among));
     });
+  }
+
+  #preferZone(name: string, flags: ChangeFlags) {
+    if (!POLICY_NAME_RULE.test(name) || POLICY_HASH_RULE.test(name))
+      throw new UsageError("With --prefer-zone, give a name that `hypercore policy list` shows.");
+    return withPlacementSource(flags, async ({ stored }) => {
+      const bytes = await withZoneRule(name, stored);
+      await checkPolicy(name, { name, bytes });
+      return this.#awaitRanks(await this.#store(name, bytes, flags), stored);
+    });
+  }
+
+  async #awaitRanks(signed: Parameters<typeof storedPolicyDocument>[0], stored: StoredRecords, among = "") {
+    const { name } = signed.record;
+    const onProgress = (text: string) => this.logToStderr(printable(text));
+    const awaited = { ...signed.record, among };
+    const warnings = await awaitRanks({ stored, clock: systemClock, onProgress }, awaited);
+    for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
+    this.log(steeringText({ name, steering: { state: "steers" } }));
+    return { schemaVersion: 1, ...storedPolicyDocument(signed), warnings };
   }
 
   async #store(name: string, bytes: Uint8Array, flags: ChangeFlags) {

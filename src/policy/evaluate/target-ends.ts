@@ -33,6 +33,8 @@ export interface TargetEnds {
   hosts: string[];
   /** These nodes are in the zone of an instance that no sidecar measures. */
   standIns: string[];
+  /** True if the stand-ins are from a measured location that has no clear lead. */
+  isZoneUncertain?: boolean;
 }
 
 export function targetEnds(target: LinkTarget, context: TargetContext): TargetEnds {

@@ -19,6 +19,7 @@ export const UNSET_PRICE_AS_HIGHEST_TAG = "ibrl:unset-price-as-highest";
 /** Unlike the field `traffic`, this tag changes only the score, and so not what a cluster policy's cap refuses. */
 export const INTERNET_PRICE_TAG = "ibrl:internet-price";
 export const PREFER_UPTIME_TAG = "ibrl:prefer-uptime";
+export const PREFER_ZONE_TAG = "ibrl:prefer-zone";
 
 const millisecondsField = (help: string) => number("milliseconds", help);
 const percentField = (help: string) => number("percent", help, { max: 100 });
@@ -138,6 +139,7 @@ export const VERSION_2_FIELDS = {
       `If you add "${UNSET_PRICE_AS_HIGHEST_TAG}" to that, an unset price ties with the highest one that is set. ` +
       `With "${INTERNET_PRICE_TAG}" and no "traffic", the score uses the internet's price. ` +
       `With "${RANK_BY_DATACENTER_TAG}", each Nomad datacenter has its own best nodes. ` +
+      `With "${PREFER_ZONE_TAG}", the ranks in Nomad prefer the zone of the links' target, however close the others are. ` +
       `With "${AMONG_TAG_PREFIX}SELECTOR", the ranks in Nomad compare only the clients that match. ` +
       `With "${PREFER_UPTIME_TAG}", a long and good uptime adds up to 1 to the score.`,
     16,

@@ -11,7 +11,7 @@ import {
   type NodeSelector,
   parseNodeSelector,
 } from "../../../policy/file/among.js";
-import type { FileV2 } from "../../../policy/file/policy-fields.js";
+import { type FileV2, PREFER_ZONE_TAG } from "../../../policy/file/policy-fields.js";
 import { formatSelector, type ServiceFields } from "../../../policy/file/service-selector.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import { CommandError } from "../../command/command-error.js";
@@ -34,6 +34,8 @@ export function nearPolicy(name: string, target: ServiceFields, among: readonly 
   return fileOf(name, among, {
     ...template,
     description: `Near ${target.subnets ? target.service : `the service ${formatSelector(target)}`}, by latency and by the price of that traffic.`,
+    // The leader reads the shipped file itself, so a tag there would move jobs when IBRL is updated.
+    tags: [...(template.tags ?? []), PREFER_ZONE_TAG],
     traffic: retargeted(template.traffic),
     rules: { ...template.rules, links: retargeted(template.rules?.links) },
   });
@@ -46,6 +48,18 @@ export async function likePolicy(name: string, like: string, among: readonly Nod
     return fileOf(name, among, JSON.parse(new TextDecoder().decode(bytes)) as FileV2);
   const kind = evaluator.policy === undefined ? "a WebAssembly module" : 'a policy without "version": 2';
   throw new UsageError(`--like: ${like} is ${kind}, which cannot hold the selectors of --among.`);
+}
+
+/** Returns the stored or shipped policy with the zone rule. Rejects with UsageError, or with the errors of `stored`. */
+export async function withZoneRule(name: string, stored: StoredRecords): Promise<Uint8Array> {
+  const { bytes } = await fetchStoredPolicy(name, stored);
+  const opened = openPolicy(bytes, name);
+  const policy = opened.ok ? opened.evaluator.policy : undefined;
+  if (policy === undefined || policy.scoring.weights.link === 0)
+    throw new UsageError(`--prefer-zone: ${name} does not score the latency to a target. Make a policy with --near.`);
+  if (policy.tags.includes(PREFER_ZONE_TAG)) return bytes;
+  const file = JSON.parse(new TextDecoder().decode(bytes)) as FileV2;
+  return fileOf(policy.name, [], { ...file, tags: [...policy.tags, PREFER_ZONE_TAG] });
 }
 
 /** If there are selectors, they replace those of the template. */

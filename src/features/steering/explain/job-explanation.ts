@@ -1,14 +1,19 @@
 /** Says for each allocation of a user's job which nodes are better, why they are, and why the allocation is not there. It is pure. */
 import { groupBy } from "../../../beacon/group-by.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
-import type { Decision } from "../../../policy/decide.js";
 import { failuresOf } from "../../../policy/explain/no-match.js";
 import { EQUALLY_GOOD_TEXT, reasonsRankedLower } from "../../../policy/explain/why.js";
 import { amongOf, formatAmong } from "../../../policy/file/among.js";
 import type { Following } from "../ledger.js";
 import { rankByBands } from "../ranks/bands.js";
 import { isClearlyWorse, RANK, type Rank } from "../ranks/rank.js";
-import { isRankedByDatacenter, type Standings, standingsOf } from "../ranks/standings.js";
+import {
+  isRankedByDatacenter,
+  losesByZone,
+  type RankDecision,
+  type Standings,
+  standingsOf,
+} from "../ranks/standings.js";
 import { allowedClients, alternativesTo, findMismatch, type GroupRanking } from "./allowed-nodes.js";
 import { type FixContext, fixLines } from "./fix.js";
 import { deploymentWait, rankNotes, jobFileNotes } from "./group-notes.js";
@@ -67,7 +72,7 @@ export interface AllocationExplanation {
 export interface ExplanationInputs extends FixContext {
   nodes: readonly NodeView[];
   /** The map is keyed by policy, and lacks those that could not be applied. */
-  decisions: ReadonlyMap<string, Decision>;
+  decisions: ReadonlyMap<string, RankDecision>;
   /** This reader cannot see the services of these policies, so its values would not explain the leader's ranks. */
   incomparable: readonly string[];
   /** The map has the network fault of each node that has one. */
@@ -87,7 +92,7 @@ interface Comparison {
   allowed: readonly ClientRank[];
   /** The map has the trusted nodes' names by the IDs of their Nomad clients. */
   names: ReadonlyMap<string | undefined, string>;
-  decision: Decision | undefined;
+  decision: RankDecision | undefined;
   isMismatched: boolean;
   /** After a mismatch, these ranks from the current scores replace those in Nomad. */
   ownRanks: ReadonlyMap<string, Rank> | undefined;
@@ -216,7 +221,7 @@ function reasonToStay(own: ClientRank, leadersReason: string | undefined, compar
 function whyWorse(
   node: string | null,
   other: string,
-  decision: Decision | undefined,
+  decision: RankDecision | undefined,
   warned: ReadonlyMap<string, string>,
 ): string[] {
   if (node === null) return ["it has no sidecar"];
@@ -229,5 +234,8 @@ function whyWorse(
   // Nomad's ranks lag behind the values, as in the minute after a failover.
   const isWorseNow =
     decision.ranking.scorePpm(own) < decision.ranking.scorePpm(better) && !reasons[0]?.startsWith(EQUALLY_GOOD_TEXT);
-  return isWorseNow ? reasons : ["its rank has not caught up with the latest measurements"];
+  if (isWorseNow) return reasons;
+  if (losesByZone(decision, node) && !losesByZone(decision, other))
+    return ["it is outside the zone of the policy's target"];
+  return ["its rank has not caught up with the latest measurements"];
 }

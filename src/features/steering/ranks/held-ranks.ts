@@ -117,6 +117,11 @@ export class HeldRanks {
       );
     else if (scopes.some((scope) => countBest(scope) < nodesNeededForSample(scope.length)))
       warnings.push("Fewer than 5 % of the nodes have the best rank. Nomad scores only 100 nodes, and can miss them.");
+    else if (scopes.some((scope) => this.#doZonesTie(scope)))
+      warnings.push(
+        "Other zones tie with the target's zone, because they are close. " +
+          `To let the target's zone win, run \`hypercore policy put ${this.policy} --prefer-zone\`.`,
+      );
     else if (scopes.some((scope) => countBest(scope) > 1) && !scopes.flat().some(({ id }) => this.#breaksTie(id))) {
       const within = this.isByDatacenter ? " within each datacenter" : pools > 1 ? " within each node pool" : "";
       warnings.push(`All healthy nodes tie${within}. ${this.#standings?.reasonForTie}`);
@@ -126,6 +131,12 @@ export class HeldRanks {
     if (pools < scopes.length)
       warnings.push("Each Nomad datacenter has its own best nodes, so the ranks do not choose between datacenters.");
     return warnings;
+  }
+
+  /** Returns true if the zone rule would divide the clients that have the best rank. */
+  #doZonesTie(scope: readonly RankedClient[]): boolean {
+    const best = scope.filter(({ id }) => this.rankOf(id) === RANK.best && !this.#breaksTie(id));
+    return new Set(best.map(({ node = "" }) => this.#standings?.sparedOutsiders.has(node))).size > 1;
   }
 
   /** Returns true if the client is outscored or refused, or its rank is about to change. */

@@ -11,7 +11,7 @@ import { HeldRanks } from "./held-ranks.js";
 import { RANK, type Rank, type RankedClient, type RankScope } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import { selectClients } from "./selected-clients.js";
-import type { Sites } from "./site-latencies.js";
+import type { Sites } from "./sites/site-latencies.js";
 import { decideForRanks, standingsOf } from "./standings.js";
 import type { TargetMoves, TargetState } from "./target-moves.js";
 

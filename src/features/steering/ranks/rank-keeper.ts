@@ -219,7 +219,7 @@ export class RankKeeper {
     const checked = clients.map((one) =>
       signedIds.get(one.node ?? "") === one.id ? one : { ...one, node: undefined },
     );
-    const sites = sitesOf({ nodes, clients, nowMs: clock.nowMs() }, cache, this.#view?.sites);
+    const sites = sitesOf({ nodes, clients, atMs, nowMs: clock.nowMs() }, cache, this.#view?.sites);
     return {
       atMs,
       nowMs: clock.nowMs(),

@@ -1,6 +1,6 @@
 /** Applies a policy to the nodes for all jobs at once, and says of each node how it stands. It does no I/O. */
 import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
-import { measuredLinks } from "../../../beacon/quality/links.js";
+import { type LinkView, measuredLinks } from "../../../beacon/quality/links.js";
 import { PPM } from "../../../beacon/records/fields.js";
 import { type AppliedPolicy, decide, type DecideInput, type Decision } from "../../../policy/decide.js";
 import {
@@ -13,10 +13,14 @@ import { buildCandidates } from "../../../policy/evaluate/candidates.js";
 import type { RuleOutcome, ScoreTermResult } from "../../../policy/evaluate/evaluator.js";
 import { type TargetEnds, targetEnds } from "../../../policy/evaluate/target-ends.js";
 import { amongOf, comparesAcrossPools } from "../../../policy/file/among.js";
-import { RANK_BY_DATACENTER_TAG } from "../../../policy/file/policy-fields.js";
+import { PREFER_ZONE_TAG, RANK_BY_DATACENTER_TAG } from "../../../policy/file/policy-fields.js";
 import { fillInReputations } from "./missing-reputations.js";
 import type { RankedClient } from "./rank.js";
-import { findSites, type Sites } from "./site-latencies.js";
+import { findSites, type Sites, type TimedLink } from "./sites/site-latencies.js";
+import { findTargetZone, type TargetZone, zonePenaltyPpm } from "./sites/zone-rule.js";
+
+/** The minimum of fewer round trips is too noisy to tell close zones apart. */
+const MIN_SAMPLES = 10;
 
 export interface Standing {
   /** `RANK` defines the states other than `good`. */
@@ -32,33 +36,47 @@ export interface Standings {
   isAcrossPools: boolean;
   /** If all good nodes tie, these sentences say why. */
   reasonForTie: string;
+  /** The nodes that the zone rule would put behind, if the policy lacks that rule. */
+  sparedOutsiders: ReadonlySet<string>;
 }
 
 interface SitesInput extends Pick<DecideInput, "nodes" | "nowMs"> {
   /** A node that signs no zone has the Nomad datacenter of its client as its zone. */
   clients?: readonly Pick<RankedClient, "id" | "datacenter">[];
+  /** Monotonic time, which only a series of calls needs. */
+  atMs?: number;
 }
 
+export type RankDecision = Decision & { targetZone?: TargetZone };
+
 /** `before` is the result of the previous call. */
-export function sitesOf({ nodes, clients = [], nowMs }: SitesInput, cache?: ClusterCache, before?: Sites): Sites {
-  const links = cache?.links(nodes, nowMs) ?? measuredLinks(nodes, nowMs);
+export function sitesOf(input: SitesInput, cache?: ClusterCache, before?: Sites): Sites {
+  const { nodes, clients = [], nowMs, atMs = 0 } = input;
+  const links = (cache?.links(nodes, nowMs) ?? measuredLinks(nodes, nowMs)).flatMap(timedLink);
   const datacenters = new Map(clients.map(({ id, datacenter }) => [id, datacenter]));
-  return findSites(
-    links.flatMap(({ a, b, rtt }) => (rtt === undefined ? [] : { a: a.name, b: b.name, rttUs: rtt.p50Us })),
-    new Map(
-      nodes.map(({ name, state }) => [name, state?.record.zone ?? datacenters.get(state?.record.nomadNodeId ?? "")]),
-    ),
-    before,
+  const zones = new Map(
+    nodes.map(({ name, state }) => [name, state?.record.zone ?? datacenters.get(state?.record.nomadNodeId ?? "")]),
   );
+  const labelled = new Set(nodes.filter(({ state }) => state?.record.zone !== undefined).map(({ name }) => name));
+  return findSites({ links, zones, labelled, atMs }, before);
+}
+
+/** Like its other values, a link's minimum is the worse of its two ends'. */
+function timedLink({ a, b, rtt, fromA, fromB }: LinkView): TimedLink[] {
+  if (rtt === undefined) return [];
+  const minimums = [fromA?.report, fromB?.report].flatMap((report) =>
+    report?.rtt !== undefined && report.received >= MIN_SAMPLES ? report.rtt.minUs : [],
+  );
+  return [{ a: a.name, b: b.name, rttUs: rtt.p50Us, minUs: minimums.length > 0 ? Math.max(...minimums) : undefined }];
 }
 
 /**
  * Decides as a spawn does, with three differences. A node counts like the others of its site, even if it runs the
  * target. No job's allocations count. Nodes with a fault stay among the candidates. Rejects with WasmPolicyError.
  */
-export function decideForRanks(
+export async function decideForRanks(
   input: Pick<DecideInput, "nodes" | "policies" | "services" | "nowMs" | "among"> & { sites?: Sites },
-): Promise<Decision> {
+): Promise<RankDecision> {
   const { nodes, sites = sitesOf(input) } = input;
   const context = { ...input, sites, pricesSameNodeAsZone: true };
   const steadyLink = (node: string, link: CandidateLink, { hosts, standIns }: TargetEnds): CandidateLink => {
@@ -68,7 +86,7 @@ export function decideForRanks(
     if (rttsUs.length === 0) return link;
     return { ...link, state: link.state === "unknown" ? "estimated" : link.state, latencyUs: Math.min(...rttsUs) };
   };
-  return decide({
+  const decision = await decide({
     ...input,
     warned: new Map(),
     candidatesFor: (needed) => {
@@ -81,6 +99,17 @@ export function decideForRanks(
       }));
     },
   });
+  const policy = decision.applied.at(-1)?.evaluator.policy;
+  if (policy === undefined || policy.scoring.weights.link === 0) return decision;
+  const targets = policy.links.map(({ target }) => targetEnds(target, context));
+  const names = decision.table.candidates.map(({ node }) => node);
+  return Object.assign(decision, { targetZone: findTargetZone(targets, names, sites) });
+}
+
+/** Returns true if the policy has the zone rule, and the node is outside its target's zone. */
+export function losesByZone({ applied, targetZone }: RankDecision, node: string): boolean {
+  const hasRule = applied.at(-1)?.evaluator.policy?.tags.includes(PREFER_ZONE_TAG) === true;
+  return hasRule && targetZone?.outsiders.has(node) === true;
 }
 
 /** Returns true if each Nomad datacenter has its own best nodes. Otherwise ranks compare within a whole node pool. */
@@ -89,8 +118,8 @@ export function isRankedByDatacenter({ applied }: Decision): boolean {
 }
 
 /** `warned` has the nodes with a network fault, by name. */
-export function standingsOf(decision: Decision, warned: ReadonlyMap<string, string>): Standings {
-  const { table, applied, ranking } = decision;
+export function standingsOf(decision: RankDecision, warned: ReadonlyMap<string, string>): Standings {
+  const { table, applied, ranking, targetZone } = decision;
   const { evaluation: scoring, evaluator } = applied.at(-1) as AppliedPolicy;
   const { policy } = evaluator;
   const scored = fillInReputations(
@@ -117,26 +146,38 @@ export function standingsOf(decision: Decision, warned: ReadonlyMap<string, stri
     const lacksValue = policiesWith("unknown-fails").length > 0 || termsByIndex[index]?.some(isMissing);
     return lacksValue && !isAlone ? "noData" : "good";
   };
+  const tolerancePpm = Math.max(1, scoring.equalWithinPpm);
+  const scoreOf = ({ node }: Candidate, index: number) => {
+    const { scorePpm = 0, terms = [] } = scored[index] ?? {};
+    return targetZone && losesByZone(decision, node)
+      ? scorePpm - zonePenaltyPpm(terms, targetZone, tolerancePpm)
+      : scorePpm;
+  };
   return {
     byNode: new Map(
-      table.candidates.map((one, index) => [
-        one.node,
-        { state: stateOf(one, index), scorePpm: scored[index]?.scorePpm ?? 0 },
-      ]),
+      table.candidates.map((one, index) => [one.node, { state: stateOf(one, index), scorePpm: scoreOf(one, index) }]),
     ),
-    tolerancePpm: Math.max(1, scoring.equalWithinPpm),
+    tolerancePpm,
     isByDatacenter: isRankedByDatacenter(decision),
     isAcrossPools: comparesAcrossPools(amongOf(policy)),
-    reasonForTie: reasonForTie(termsByIndex[0] ?? [], table.candidates),
+    reasonForTie: reasonForTie(termsByIndex[0] ?? [], decision),
+    sparedOutsiders: new Set([...(targetZone?.outsiders ?? [])].filter((node) => !losesByZone(decision, node))),
   };
 }
 
 /** Names the term with the largest weight. A WebAssembly policy has no terms. */
-function reasonForTie(terms: readonly ScoreTermResult[], candidates: readonly Candidate[]): string {
+function reasonForTie(terms: readonly ScoreTermResult[], { table, targetZone }: RankDecision): string {
   const main = terms.toSorted((a, b) => b.term.weight - a.term.weight)[0]?.term.name;
-  if (main === "link")
-    return 'They are about equally near the target. Zones less than 2 ms apart need the node meta "zone" to differ.';
-  if (main === "price" && candidates.every((candidate) => configuredPrice(candidate) === undefined))
+  if (main === "link") {
+    const cause = targetZone?.hasOtherZones
+      ? "They are about equally near the target."
+      : "IBRL sees them all in one zone.";
+    return (
+      `${cause} If they are in several zones, add node_meta { zone = "NAME" } to the configuration of each Consul agent, ` +
+      "including the database's, and run `consul reload`."
+    );
+  }
+  if (main === "price" && table.candidates.every((candidate) => configuredPrice(candidate) === undefined))
     return "None has a price. Set --beacon-price.";
   return `Their ${main ?? "score"} is about the same.`;
 }

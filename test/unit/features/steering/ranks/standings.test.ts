@@ -32,7 +32,7 @@ describe("standingsOf", () => {
     const keeper = cluster.lead("near-db");
     await cluster.time.pass(SETTLE_MS);
     expect(cluster.ranks("near-db")).toBe("111");
-    expect(keeper.status()[0]?.warnings).toEqual([expect.stringMatching(/tie.*equally near.*"zone"/)]);
+    expect(keeper.status()[0]?.warnings).toEqual([expect.stringMatching(/tie.*all in one zone.*node_meta \{ zone/)]);
   });
 
   test("gives each datacenter its own best nodes once the policy has the tag", async () => {

@@ -1,10 +1,12 @@
-import { findSites, type Sites } from "../../../../../src/features/steering/ranks/site-latencies.js";
+import { findSites, type Sites } from "../../../../../../src/features/steering/ranks/sites/site-latencies.js";
 
 /** A node's name begins with its zone, and "x" stands for none. All pairs are probed. */
 function sitesOf(names: string, rttMs: (a: string, b: string) => number, before?: Sites): Sites {
   const nodes = names.split(" ");
   const links = nodes.flatMap((a, i) => nodes.slice(i + 1).map((b) => ({ a, b, rttUs: 1_000 * rttMs(a, b) })));
-  return findSites(links, new Map(nodes.map((node) => [node, node.startsWith("x") ? undefined : node[0]])), before);
+  const zones = new Map(nodes.map((node) => [node, node.startsWith("x") ? undefined : node[0]]));
+  const timed = links.map((link) => ({ minUs: link.rttUs, ...link }));
+  return findSites({ links: timed, zones, labelled: new Set(), atMs: 0 }, before);
 }
 const apart = (ms: number) => (a: string, b: string) => (a[0] === b[0] ? 0.2 : ms);
 
@@ -34,6 +36,14 @@ describe("findSites", () => {
   ])("lets the largest sites of $names stand for their zone if a9 is 4 ms away", ({ names, expected }) => {
     const sites = sitesOf(names, (a, b) => (a + b === "a1a2" ? 0.2 : 4));
     expect(sites.largestIn("a")).toEqual(expected);
+  });
+
+  test("counts a datacenter as another zone from 0.15 ms farther, and down to half of that", () => {
+    let sites: Sites | undefined;
+    const verdicts = [0.3, 0.36, 0.3, 0.25, 0.3].map((ms) =>
+      (sites = sitesOf("a1 a2 b1 b2", apart(ms), sites)).isInOtherZone("b1", "a1"),
+    );
+    expect(verdicts).toEqual([false, true, true, false, false]);
   });
 
   test("joins nodes below 2 ms, and parts them from 3 ms", () => {

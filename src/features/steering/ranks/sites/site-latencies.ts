@@ -3,8 +3,10 @@
  * Nodes are grouped by single-linkage clustering, and each group is divided by zone into sites. A zone never joins
  * nodes, so a slow node stays a site of its own. A pair gets the median of the probed links between its two sites.
  */
-import { groupBy, groupByKey } from "../../../beacon/group-by.js";
-import { median } from "../../../beacon/quality/statistics.js";
+import { groupByKey } from "../../../../beacon/group-by.js";
+import { median } from "../../../../beacon/quality/statistics.js";
+import { guessZones } from "./guessed-zones.js";
+import type { Nearest } from "./nearest.js";
 
 /** A link that is faster than this joins its ends into one group. */
 const JOIN_RTT_US = 2_000;
@@ -19,11 +21,15 @@ const EQUAL_SIZE_SHARE = 0.75;
  * so each new sample of links could otherwise refuse or admit a whole site that is near the limit.
  */
 const DEADBAND_SHARE = 0.1;
+/** The extra minimum round trip from which a zone counts as farther, and that down to which it stays so. */
+const FARTHER_BY_US = { enter: 150, leave: 75 };
 
 export interface TimedLink {
   a: string;
   b: string;
   rttUs: number;
+  /** The minimum round trip, which busy CPUs hardly disturb. It is undefined while the link has few samples. */
+  minUs: number | undefined;
 }
 
 interface Site {
@@ -31,57 +37,73 @@ interface Site {
   nodes: readonly string[];
   /** Sites that only their zones divide share this set. */
   group: ReadonlySet<string>;
+  isLabelled: boolean;
   rttUsTo: Map<Site, number>;
+  /** The lowest minimum round trip of the links to each site, including this one. */
+  minUsTo: Map<Site, number>;
+  /** The zones that are measurably farther from this site than its neighbours are. */
+  fartherZones: ReadonlySet<string | undefined>;
   medianUs?: number | undefined;
 }
 
 export interface Sites {
   /** Returns undefined if none of the node's links is probed. */
   of(node: string): Site | undefined;
-  /** Returns the nodes of the zone's largest site, or of all that tie, because nothing tells which is the odd one. */
+  /** Returns the nodes of the zone's largest site, or of all that tie unless one is plainly the slow one. */
   largestIn(zone: string): readonly string[];
   /** Returns undefined if no link between the nodes' two sites is probed. */
   betweenUs(a: string, b: string): number | undefined;
   /** Returns the median latency from the node's site to the cluster's nodes. */
   medianUs(node: string): number | undefined;
+  /** Returns false in doubt. A Nomad datacenter can be a role, such as `web`, so it must also be measurably farther. */
+  isInOtherZone(node: string, target: string): boolean;
+  /** The guessed zones of the nodes that have none. */
+  guesses: ReadonlyMap<string, Nearest>;
 }
 
 /** Maps a node and one of its peers to their round-trip time in microseconds. */
 type ProbedPairs = ReadonlyMap<string, ReadonlyMap<string, number>>;
 
-/** `zones` is keyed by node. `before` is the result of the previous call. */
-export function findSites(
-  links: readonly TimedLink[],
-  zones: ReadonlyMap<string, string | undefined>,
-  before?: Sites,
-): Sites {
-  const probed = new Map<string, Map<string, number>>();
-  for (const { a, b, rttUs } of links) {
-    probed.set(a, (probed.get(a) ?? new Map<string, number>()).set(b, rttUs));
-    probed.set(b, (probed.get(b) ?? new Map<string, number>()).set(a, rttUs));
-  }
-  const sites = linkedGroups(probed, before).flatMap((group) => {
-    // A database's host often has neither a zone nor a Nomad client. It gets the zone of its nearest peer.
-    const zoneOf = (node: string) =>
-      zones.get(node) ??
-      [...(probed.get(node) ?? [])]
-        .filter(([peer]) => group.has(peer))
-        .sort(([, aUs], [, bUs]) => aUs - bUs)
-        .map(([peer]) => zones.get(peer))
-        .find(Boolean);
-    const parts = groupBy([...group], (node) => zoneOf(node) ?? "");
-    return parts.map((nodes): Site => ({ zone: zoneOf(nodes[0] as string), nodes, group, rttUsTo: new Map() }));
-  });
+export interface SiteInputs {
+  links: readonly TimedLink[];
+  /** Each node's zone. */
+  zones: ReadonlyMap<string, string | undefined>;
+  /** The nodes whose zone is from a label or from the cloud, and not only their Nomad datacenter. */
+  labelled: ReadonlySet<string>;
+  /** Monotonic time. */
+  atMs: number;
+}
+
+/** `before` is the result of the previous call. */
+export function findSites({ links, zones, labelled, atMs }: SiteInputs, before?: Sites): Sites {
+  const probed = pairsOf(links, "rttUs");
+  const minUs = pairsOf(links, "minUs");
+  const guesses = guessZones(minUs, zones, before?.guesses, atMs);
+  const zoneOf = (node: string) => zones.get(node) ?? guesses.get(node)?.name;
+  const sites = linkedGroups(probed, before).flatMap((group) =>
+    [...groupByKey([...group], zoneOf)].map(([zone, nodes]): Site => ({
+      zone,
+      nodes,
+      group,
+      isLabelled: nodes.some((node) => labelled.has(node)),
+      rttUsTo: new Map(),
+      minUsTo: new Map(),
+      fartherZones: new Set(),
+    })),
+  );
   sites.sort((a, b) => b.nodes.length - a.nodes.length);
   const byNode = new Map(sites.flatMap((site) => site.nodes.map((node) => [node, site])));
-  for (const site of sites) measureSite(site, byNode, probed);
+  for (const site of sites) measureSite(site, byNode, probed, minUs);
+  for (const site of sites) site.fartherZones = fartherZones(site, before);
   const weights = weightsOf(sites);
   for (const site of sites) site.medianUs = withDeadband(weightedMedianUs(site, weights), site, before);
   return {
     of: (node) => byNode.get(node),
     largestIn: (zone) => {
-      const parts = sites.filter((site) => site.zone === zone).map(({ nodes }) => nodes);
-      return parts.filter(({ length }) => length === parts[0]?.length).flat();
+      const parts = sites.filter((site) => site.zone === zone);
+      const tied = parts.filter(({ nodes }) => nodes.length === parts[0]?.nodes.length);
+      const limitUs = Math.min(...tied.map(fastestUs)) + LEAVE_RTT_US;
+      return tied.filter((site) => fastestUs(site) <= limitUs).flatMap(({ nodes }) => nodes);
     },
     betweenUs: (a, b) => {
       const other = byNode.get(b);
@@ -90,7 +112,24 @@ export function findSites(
       return usualUs !== undefined && ownUs > 2 * usualUs + OUTLIER_MARGIN_US ? ownUs : usualUs;
     },
     medianUs: (node) => byNode.get(node)?.medianUs,
+    isInOtherZone: (node, target) => {
+      const [own, home] = [byNode.get(node), byNode.get(target)];
+      if (own?.zone === undefined || home?.zone === undefined || own.zone === home.zone) return false;
+      if (guesses.get(target)?.isClear === false) return false;
+      return (own.isLabelled && home.isLabelled) || home.fartherZones.has(own.zone);
+    },
+    guesses,
   };
+}
+
+function pairsOf(links: readonly TimedLink[], field: "rttUs" | "minUs"): ProbedPairs {
+  const pairs = new Map<string, Map<string, number>>();
+  for (const { a, b, [field]: us } of links) {
+    if (us === undefined) continue;
+    pairs.set(a, (pairs.get(a) ?? new Map<string, number>()).set(b, us));
+    pairs.set(b, (pairs.get(b) ?? new Map<string, number>()).set(a, us));
+  }
+  return pairs;
 }
 
 function linkedGroups(probed: ProbedPairs, before: Sites | undefined): Set<string>[] {
@@ -110,12 +149,36 @@ function linkedGroups(probed: ProbedPairs, before: Sites | undefined): Set<strin
   return groups;
 }
 
-function measureSite(site: Site, byNode: ReadonlyMap<string, Site>, probed: ProbedPairs): void {
+function measureSite(site: Site, byNode: ReadonlyMap<string, Site>, probed: ProbedPairs, minUs: ProbedPairs): void {
   const links = site.nodes.flatMap((node) => [...(probed.get(node) ?? [])]);
   // A site of one node has no link within itself.
   site.rttUsTo.set(site, 0);
   for (const [other, toOther] of groupByKey(links, ([peer]) => byNode.get(peer) as Site))
     site.rttUsTo.set(other, median(toOther.map(([, rttUs]) => rttUs)) ?? 0);
+  for (const [peer, us] of site.nodes.flatMap((node) => [...(minUs.get(node) ?? [])])) {
+    const other = byNode.get(peer) as Site;
+    site.minUsTo.set(other, Math.min(us, site.minUsTo.get(other) ?? us));
+  }
+}
+
+function fastestUs({ minUsTo }: Site): number {
+  return Math.min(...minUsTo.values());
+}
+
+/** Even a zone's fastest link must be slower, so a role that has nodes beside the site does not count. */
+function fartherZones(home: Site, before: Sites | undefined): Set<string | undefined> {
+  // A zone that is not measured at present stays as it was.
+  const farther = new Set(
+    home.nodes.map((node) => before?.of(node)).find((one) => one?.zone === home.zone)?.fartherZones,
+  );
+  for (const [zone, parts] of groupByKey([...home.minUsTo], ([other]) => other.zone)) {
+    // A site of one node has no link within itself, so the other zone shows how near neighbours are.
+    const references = home.minUsTo.has(home) ? [home] : [home, ...parts.map(([other]) => other)];
+    const extraUs = Math.min(...parts.map(([, us]) => us)) - Math.min(...references.map(fastestUs));
+    if (extraUs >= FARTHER_BY_US.enter) farther.add(zone);
+    else if (extraUs < FARTHER_BY_US.leave) farther.delete(zone);
+  }
+  return farther;
 }
 
 /** Sites of nearly equal size weigh the same, so that a node that comes or goes makes none of them the majority. */

@@ -1,0 +1,43 @@
+/**
+ * Lets the zone of a policy's target win, even if the other zones are so close that their latencies would tie. The rule
+ * lowers only the scores behind the ranks, so limits, displayed latencies and signed decisions stay as measured.
+ */
+import { PPM } from "../../../../beacon/records/fields.js";
+import type { ScoreTermResult } from "../../../../policy/evaluate/evaluator.js";
+import { termScore } from "../../../../policy/evaluate/scoring.js";
+import type { TargetEnds } from "../../../../policy/evaluate/target-ends.js";
+import type { Sites } from "./site-latencies.js";
+
+/** The least lead of the target's zone. It exceeds the hysteresis of bands.ts, and equals 1.2 ms under `--near`. */
+const LEAD_TOLERANCES = 2.2;
+
+export interface TargetZone {
+  /** The nodes that are known to be in another zone than a target. */
+  outsiders: ReadonlySet<string>;
+  /** The usual latency within the target's site. A much slower node is no part of that site, and so can still lose. */
+  withinUs: number;
+  /** False if all nodes share one zone. */
+  hasOtherZones: boolean;
+}
+
+export function findTargetZone(targets: readonly TargetEnds[], nodes: readonly string[], sites: Sites): TargetZone {
+  const located = targets
+    .filter(({ isZoneUncertain }) => !isZoneUncertain)
+    .map(({ hosts, standIns }) => [...hosts, ...standIns].filter((end) => sites.of(end) !== undefined))
+    .filter((ends) => ends.length > 0);
+  const isOutside = (node: string) => located.some((ends) => ends.every((end) => sites.isInOtherZone(node, end)));
+  return {
+    outsiders: new Set(nodes.filter(isOutside)),
+    withinUs: Math.max(0, ...located.flat().map((end) => sites.betweenUs(end, end) ?? 0)),
+    hasOtherZones: new Set(nodes.flatMap((node) => sites.of(node)?.zone ?? [])).size > 1,
+  };
+}
+
+/** Returns what an outsider with these score terms loses. It is 0 if its latency already costs it enough. */
+export function zonePenaltyPpm(terms: readonly ScoreTermResult[], zone: TargetZone, tolerancePpm: number): number {
+  const link = terms.find(({ term }) => term.name === "link");
+  if (link === undefined) return 0;
+  const totalWeight = terms.reduce((sum, { term }) => (term.name === "dependability" ? sum : sum + term.weight), 0);
+  const behindPpm = (PPM * link.term.weight * (termScore(zone.withinUs, link.term) - link.score)) / totalWeight;
+  return Math.max(0, Math.round(LEAD_TOLERANCES * tolerancePpm - behindPpm));
+}
