@@ -16,6 +16,7 @@ import { DevError, reasonOf } from "../dev/dev-error.js";
 import {
   unexpectedExitNotice,
   jobNotice,
+  type Layout,
   runningJobNotice,
   moreCommandsText,
   moreCommandsFile,
@@ -38,6 +39,15 @@ import { projectRoot } from "../runtime/project-root.js";
 import { requestStart, serveStartRequests } from "../dev/start-node.js";
 import { checkJobNode, runSidecarJob, writeJobEnvironment } from "../dev/agents/job-node.js";
 import { EXAMPLE_DATABASE, MARKET_NODES, marketEnvironment, marketNotice } from "../dev/layouts/market.js";
+import {
+  createDatabase,
+  DATABASE_POLICY,
+  DATABASE_TARGET,
+  failOver,
+  tagReplica,
+} from "../dev/layouts/movable-database.js";
+import { NODE_ZONES, zonesEnvironment, zonesNotice } from "../dev/layouts/zones.js";
+import { execute } from "../dev/binaries/program.js";
 import { writeNomadCommand } from "../dev/agents/nomad-command.js";
 import { waitFor } from "../dev/agents/readiness.js";
 import { OPTIONAL_DRIVERS } from "../dev/agents/nomad-agent.js";
@@ -66,10 +76,12 @@ export default class Dev extends BaseCommand {
     "The test cluster does not affect a Consul or Nomad that already runs on this machine. " +
     "Ctrl-C stops the cluster and deletes all its data.\n\n" +
     "To see how IBRL reports a fault, run the command in a second terminal with --kill, --slow, --lossy or " +
-    "--fault.";
+    "--fault. To see a job follow its database, start the cluster with --zones, and then use --failover.";
   static override examples = [
     "<%= config.bin %> dev",
     "<%= config.bin %> dev --market",
+    "<%= config.bin %> dev --zones",
+    "<%= config.bin %> dev --failover",
     "<%= config.bin %> dev --nodes 5",
     "<%= config.bin %> dev --once",
     "<%= config.bin %> dev --kill node-2",
@@ -77,12 +89,25 @@ export default class Dev extends BaseCommand {
     "<%= config.bin %> dev --slow node-3",
     "<%= config.bin %> dev --fault large-packets node-3",
   ];
-  static override args = { node: Args.string({ description: "Node for --fault." }) };
+  static override args = {
+    node: Args.string({
+      description: "Node for --fault. For --failover, the cluster's directory if several are running.",
+    }),
+  };
   static override flags = {
     nodes: Flags.integer({ summary: "Number of nodes.", default: 3, min: 1, max: 50 }),
     market: Flags.boolean({
       summary: "Start four nodes with different prices. A simulated delay puts the cheapest one farther away.",
       exclusive: ["nodes"],
+    }),
+    zones: Flags.boolean({
+      summary:
+        "Start two zones of two nodes, with a simulated delay between them, an example database and a policy for it.",
+      exclusive: ["nodes", "market", "once", "job", "try-job"],
+    }),
+    failover: Flags.boolean({
+      summary: "Move the example database of the running --zones cluster to the other zone.",
+      exclusive: ["zones", "market", "nodes", "kill", "slow", "lossy", "fault", "start"],
     }),
     once: Flags.boolean({ summary: "Print the node list, stop the cluster and exit." }),
     nomad: Flags.boolean({ summary: "Also start Nomad.", default: true, allowNo: true }),
@@ -142,12 +167,16 @@ export default class Dev extends BaseCommand {
 
   async run(): Promise<void> {
     const { args, flags } = await this.parse(Dev);
+    if (flags.failover) return this.log(await failOver(DEV_FOLDER_PREFIX, args.node));
     if (flags.fault !== undefined) {
       if (args.node !== undefined) return this.#injectFault(args.node, flags.fault);
       throw new DevError("bad-option", `--fault needs a node, for example: --fault ${flags.fault} node-3`);
     }
     if (args.node !== undefined)
-      throw new DevError("bad-option", `Unexpected argument ${JSON.stringify(args.node)}. Only --fault takes one.`);
+      throw new DevError(
+        "bad-option",
+        `Unexpected argument ${JSON.stringify(args.node)}. Only --fault and --failover take one.`,
+      );
     if (flags.start !== undefined) return this.#restartNode(flags.start);
     if (flags.kill !== undefined)
       return this.log(`${flags.kill}: killed ${killNode(flags.kill, DEV_FOLDER_PREFIX).length} processes`);
@@ -155,8 +184,9 @@ export default class Dev extends BaseCommand {
     if (flags.lossy !== undefined) return this.#injectFault(flags.lossy, "lossy");
     const jobNode = flags.job || flags["try-job"];
     if (jobNode) checkJobNode(flags.job ? "--job" : "--try-job", flags);
-    if (flags.driver !== undefined && !flags.nomad)
-      throw new DevError("bad-option", "--driver needs Nomad. Leave out --no-nomad.");
+    if ((flags.zones || flags.driver !== undefined) && !flags.nomad)
+      throw new DevError("bad-option", `--${flags.zones ? "zones" : "driver"} needs Nomad. Leave out --no-nomad.`);
+    const layout: Layout = (["market", "zones"] as const).find((name) => flags[name]) ?? "plain";
     const { settings, withheld } = sidecarSettings(process.env, flags["pass-env"] ?? []);
     const progress = createProgress();
     const shutdown = new AbortController();
@@ -178,20 +208,25 @@ export default class Dev extends BaseCommand {
     const startedAt = performance.now();
     try {
       cluster = await startLocalCluster({
-        nodes: flags.market ? MARKET_NODES : flags.nodes,
+        nodes: { plain: flags.nodes, market: MARKET_NODES, zones: NODE_ZONES.length }[layout],
         servers: flags.nodes < 3 ? 1 : 3, // Three servers keep their quorum if one is killed.
         // By default, Consul removes a dead server within seconds, and the table could not show it as down.
-        consulConfig: (index) => ({ autopilot: { cleanup_dead_servers: false }, ...(index === 0 && EXAMPLE_DATABASE) }),
+        consulConfig: (index) => ({
+          autopilot: { cleanup_dead_servers: false },
+          ...(flags.zones ? { node_meta: { zone: NODE_ZONES[index] } } : index === 0 && EXAMPLE_DATABASE),
+        }),
+        nomadConfig: (index) => (flags.zones ? { client: { meta: { zone: NODE_ZONES[index] } } } : {}),
         jobNode,
         drivers: flags.driver ?? [],
         nomad: canRunWorkloads && "later",
         addressing: flags.addressing ?? defaultAddressing(),
         // A reporting period of one minute lets the user see a traffic report soon after the start.
-        sidecarEnv: (index) => ({
+        sidecarEnv: (index, nodes) => ({
           IBRL_USAGE_PERIOD: "1m",
           [DEV_CLUSTER_VARIABLE]: "1",
-          ...(canRunWorkloads && { IBRL_NOMAD_POLICIES: "cost-optimized,low-latency,near-db" }),
+          ...(canRunWorkloads && { IBRL_NOMAD_POLICIES: "cost-optimized,low-latency,near-db,*" }),
           ...(flags.market && marketEnvironment(index)),
+          ...(flags.zones && zonesEnvironment(index, nodes)),
           ...settings,
         }),
         packetFaults: true,
@@ -201,12 +236,17 @@ export default class Dev extends BaseCommand {
       });
       const running = cluster;
       running.onUnexpectedExit((death) => this.logToStderr(`\n${unexpectedExitNotice(running, death)}`));
-      // Nomad starts in the background, because building it can take minutes and the table does not need it.
-      if (canRunWorkloads)
-        void this.#addNomad(running, progress).then(async (hasNomad) => {
+      if (flags.zones) {
+        await running.addNomad(progress, shutdown.signal);
+        await announceNomad(running, progress);
+        await setUpDatabase(running, progress, shutdown.signal);
+      } else if (canRunWorkloads) {
+        // Nomad starts in the background, because building it can take minutes and the table does not need it.
+        void addNomadInBackground(running, progress).then(async (hasNomad) => {
           canRunWorkloads = hasNomad;
           if (jobNode) await setUpJob(running, progress, flags.job, shutdown.signal);
         });
+      }
       try {
         await waitForMeasurements(cluster, progress, shutdown.signal);
         this.logToStderr(clusterStartedLine(cluster, performance.now() - startedAt));
@@ -217,10 +257,15 @@ export default class Dev extends BaseCommand {
         progress.note(`✗ The cluster runs, but its first table is missing: ${reasonOf(error)}`);
       }
       if (flags.market) this.logToStderr(marketNotice(jobNode));
+      if (flags.zones) this.logToStderr(zonesNotice(settings));
       if (!flags.once) {
         writeFileSync(moreCommandsFile(cluster), moreCommandsText(cluster, this.#programName(), canRunWorkloads));
-        this.log(nextSteps(cluster, this.#programName(), flags.market, connectionVariables(process.env)));
-        await serveStartRequests(cluster, ({ name }) => this.logToStderr(`\n${name} runs again.`), shutdown.signal);
+        this.log(nextSteps(cluster, this.#programName(), layout, connectionVariables(process.env)));
+        const onStarted = ({ name }: LocalNode): void => {
+          if (flags.zones) void tagReplica(running.folder);
+          this.logToStderr(`\n${name} runs again.`);
+        };
+        await serveStartRequests(cluster, onStarted, shutdown.signal);
       }
     } catch (error) {
       // Ctrl-C is the normal way to stop. With --once it is a failure, because the nodes were not printed.
@@ -229,21 +274,6 @@ export default class Dev extends BaseCommand {
     } finally {
       await stopCluster(cluster, progress);
       for (const signal of SHUTDOWN_SIGNALS) process.removeListener(signal, onSignal);
-    }
-  }
-
-  /** Starts Nomad and tells the user the outcome. Resolves with false if the cluster has to run without Nomad. */
-  async #addNomad(cluster: LocalCluster, progress: Progress): Promise<boolean> {
-    try {
-      const binary = await cluster.addNomad(inBackground(progress));
-      const agent = cluster.nodes.find(({ nomad }) => nomad !== null)?.nomad;
-      if (agent) writeNomadCommand(cluster.folder, binary.path, agent.httpUrl);
-      progress.note(await nomadNotice(cluster));
-      return true;
-    } catch (error) {
-      // An AbortError only means that the user is stopping the cluster.
-      if ((error as Error).name !== "AbortError") progress.note(noNomadNotice(error));
-      return false;
     }
   }
 
@@ -270,6 +300,42 @@ export default class Dev extends BaseCommand {
     if (error instanceof DevError)
       this.error(withoutSecrets(error.message, this.argv), { exit: error.code === "bad-option" ? 2 : 1 });
     await super.catch(error);
+  }
+}
+
+/** Writes the cluster's `nomad` command, and tells the user that Nomad is ready. */
+async function announceNomad(cluster: LocalCluster, progress: Progress): Promise<void> {
+  const { folder, nodes, nomadBinary } = cluster;
+  const agent = nodes.find(({ nomad }) => nomad !== null)?.nomad;
+  if (agent && nomadBinary) writeNomadCommand(folder, nomadBinary.path, agent.httpUrl);
+  progress.note(await nomadNotice(cluster));
+}
+
+/** Starts Nomad and tells the user the outcome. Resolves with false if the cluster has to run without Nomad. */
+async function addNomadInBackground(cluster: LocalCluster, progress: Progress): Promise<boolean> {
+  try {
+    await cluster.addNomad(inBackground(progress));
+    await announceNomad(cluster, progress);
+    return true;
+  } catch (error) {
+    // An AbortError only means that the user is stopping the cluster.
+    if ((error as Error).name !== "AbortError") progress.note(noNomadNotice(error));
+    return false;
+  }
+}
+
+/** Registers the example database, and stores its policy with the user's own command, which waits for the ranks. */
+async function setUpDatabase(cluster: LocalCluster, progress: Progress, signal: AbortSignal): Promise<void> {
+  const { node, zone } = await createDatabase(cluster);
+  const words = ["policy", "put", DATABASE_POLICY, "--near", DATABASE_TARGET];
+  const step = progress.step(`Running hypercore ${words.join(" ")}`);
+  const env = { ...withoutClusterVariables(process.env), ...cluster.environment() };
+  try {
+    await execute(process.execPath, [join(projectRoot(), "bin", "run.js"), ...words], { env, signal });
+    step.done(`The policy ${DATABASE_POLICY} prefers nodes near ${DATABASE_TARGET} on ${node} (${zone})`);
+  } catch (error) {
+    step.fail();
+    throw new DevError("command-failed", reasonOf(error));
   }
 }
 

@@ -47,7 +47,7 @@ export interface NodeSettings {
   nomadAccess?: SecuredFetch;
   /** Returns additional flags for `hypercore sidecar`. `sidecarEnv` returns additional environment variables. */
   sidecarArgs?: (index: number) => readonly string[];
-  sidecarEnv?: (index: number) => Readonly<Record<string, string>>;
+  sidecarEnv?: (index: number, nodes: readonly NodeEndpoints[]) => Readonly<Record<string, string>>;
   /** If true, the sidecars load packet-hook.ts, so that disturbNode() can delay and drop their packets. */
   packetFaults?: boolean;
   placement?: (index: number) => NamespacePlacement;
@@ -151,7 +151,7 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
               folder,
               address,
               ports.sidecarProbe,
-              settings.sidecarEnv?.(index)["IBRL_BEACON_PRICE"],
+              settings.sidecarEnv?.(index, endpoints)["IBRL_BEACON_PRICE"],
             ),
           }
         : (settings.nomadConfig?.(index) ?? {}),
@@ -171,7 +171,7 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
             ...(nomad === false ? [] : ["--enable-placement", ...JOB_DRIVER_FLAGS]),
             ...(settings.sidecarArgs?.(index) ?? []),
           ],
-          env: { ...BANDWIDTH_LIMIT_ENV, ...sidecarEnv, ...hook?.env, ...settings.sidecarEnv?.(index) },
+          env: { ...BANDWIDTH_LIMIT_ENV, ...sidecarEnv, ...hook?.env, ...settings.sidecarEnv?.(index, endpoints) },
           execArgv: hook?.execArgv ?? [],
         })
       : null;

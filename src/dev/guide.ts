@@ -1,12 +1,15 @@
 /** The texts that `hypercore dev` prints around the node table. Every command in them can be pasted into a shell. */
 import { join } from "node:path";
 import { isVersionAtLeast } from "../beacon/text/version.js";
+import { projectRoot } from "../runtime/project-root.js";
 import { type UnexpectedExit, isFullyStopped, isFullyRunning } from "./exit-watcher.js";
 import { reasonOf } from "./dev-error.js";
 import { formatElapsed } from "./progress.js";
-import { nomadCommandPath } from "./agents/nomad-command.js";
+import { nomadCommandPath, shellQuote } from "./agents/nomad-command.js";
 import type { LocalCluster, LocalNode } from "./local-cluster.js";
 import type { ProcessExit } from "./agents/managed-process.js";
+
+export type Layout = "plain" | "market" | "zones";
 
 /**
  * Returns the lines below the node table. With three nodes and the default ports, the table and these lines fit on a
@@ -16,16 +19,15 @@ import type { ProcessExit } from "./agents/managed-process.js";
 export function nextSteps(
   cluster: LocalCluster,
   program: string,
-  isMarket: boolean,
+  layout: Layout,
   foreignVariables: readonly string[],
 ): string {
-  const target = isMarket ? undefined : faultTarget(cluster);
   const hasOtherPorts = cluster.shift !== 0;
   const hasForeignShell = foreignVariables.length > 0;
   return joinLines([
     "",
     `Web UI:          http://${webUiAddress(cluster)}`,
-    isMarket && `Consul's UI:     ${consulPageUrl(cluster)}`,
+    layout === "market" && `Consul's UI:     ${consulPageUrl(cluster)}`,
     `Logs and state:  ${cluster.folder}`,
     "",
     hasOtherPorts && `This cluster uses other ports, because ${cluster.busyAddresses.join(", ")} is in use.`,
@@ -33,20 +35,48 @@ export function nextSteps(
     (hasOtherPorts || hasForeignShell) && "Run this in each new terminal first:",
     hasForeignShell && `  unset ${foreignVariables.join(" ")}`,
     ...(hasOtherPorts ? shellExportLines(cluster, 0) : []),
-    "In a second terminal, print the table again:",
-    `  ${program} cluster metrics`,
-    isMarket && "Find the cheapest node, and the best one near the example database on node-1:",
-    isMarket && `  ${program} policy rank cost-optimized`,
-    isMarket && `  ${program} policy rank near-db`,
-    // The suggested fault is packet loss, because its detection needs no baseline. A delay added this early would be
-    // learned as the link's usual latency.
-    target && `Make ${target} lose packets. The web UI names it within a minute:`,
-    target && `  ${program} dev --lossy ${target}`,
+    ...FIRST_STEPS[layout](cluster, program),
     "List more commands to try:",
     `  cat ${moreCommandsFile(cluster)}`,
-    !isMarket && "On a node of your own Consul cluster, begin with `hypercore doctor`.",
+    layout === "plain" && "On a node of your own Consul cluster, begin with `hypercore doctor`.",
     "Ctrl-C stops the cluster and deletes all its data.",
   ]);
+}
+
+const FIRST_STEPS: Record<Layout, (cluster: LocalCluster, program: string) => (string | undefined)[]> = {
+  plain: (cluster, program) => {
+    const target = faultTarget(cluster);
+    return [
+      "In a second terminal, print the table again:",
+      `  ${program} cluster metrics`,
+      // The suggested fault is packet loss, because its detection needs no baseline. A delay added this early would be
+      // learned as the link's usual latency.
+      target && `Make ${target} lose packets. The web UI names it within a minute:`,
+      target && `  ${program} dev --lossy ${target}`,
+    ];
+  },
+  market: (_, program) => [
+    "In a second terminal, print the table again:",
+    `  ${program} cluster metrics`,
+    "Find the cheapest node, and the best one near the example database on node-1:",
+    `  ${program} policy rank cost-optimized`,
+    `  ${program} policy rank near-db`,
+    "To watch a job follow a database's failover, press Ctrl-C and run:",
+    program === "bin/run.js" ? "  npm start -- --zones" : `  ${program} dev --zones`,
+  ],
+  zones: (cluster, program) => [
+    "In a second terminal, run a job beside the database:",
+    `  ${nomadCommandPath(cluster.folder)} job run ${shellPath("nomad/near-database.nomad.hcl")}`,
+    `Open http://${webUiAddress(cluster)}/#placement, and move the database to the other zone:`,
+    `  ${program} dev --failover`,
+    "The job follows within three minutes. To see that in the terminal:",
+    `  ${program} cluster explain api`,
+  ],
+};
+
+/** Returns the path of a shipped file, for a shell in the current directory. */
+function shellPath(file: string): string {
+  return process.cwd() === projectRoot() ? file : shellQuote(join(projectRoot(), file));
 }
 
 /** The commands that do not fit on the screen go into a file, because they contain this cluster's ports and paths. */

@@ -159,10 +159,12 @@ export class LocalCluster {
 
   /**
    * Finds or fetches Nomad for a cluster with `nomad: "later"`, starts it on each running node, and resolves when it is
-   * ready. If it rejects, the cluster continues without Nomad. stop() cancels it.
+   * ready. If it rejects, the cluster continues without Nomad. stop() and the signal cancel it.
    */
-  addNomad(progress: Progress): Promise<Binary> {
-    this.#addingNomad = this.#addNomad(progress, this.#stopController.signal);
+  addNomad(progress: Progress, signal?: AbortSignal): Promise<Binary> {
+    const adding = childController(this.#stopController.signal);
+    signal?.addEventListener("abort", () => adding.abort(), { once: true });
+    this.#addingNomad = this.#addNomad(progress, adding.signal);
     return this.#addingNomad;
   }
 

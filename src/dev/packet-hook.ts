@@ -9,6 +9,7 @@ import { type RemoteInfo, Socket } from "node:dgram";
 import {
   activeFaults,
   DISTANCE_VARIABLE,
+  DISTANT_REFLECTORS_VARIABLE,
   FAULT_DIRECTORY_VARIABLE,
   delayOrLoss,
   type PacketFault,
@@ -19,7 +20,7 @@ const FAULT_POLL_INTERVAL_MS = 250;
 type SocketMethod = (this: Socket, ...args: unknown[]) => unknown;
 type RemoteEndpoint = Pick<RemoteInfo, "address" | "port">;
 
-function installPacketHook(directory: string, extraRttMs: number): void {
+function installPacketHook(directory: string, extraRttMs: number, distantReflectors: string[] | undefined): void {
   const prototype = Socket.prototype as unknown as Record<"send" | "emit", SocketMethod>;
   const { send, emit } = prototype;
   let faults: ReadonlySet<PacketFault> = new Set();
@@ -41,7 +42,8 @@ function installPacketHook(directory: string, extraRttMs: number): void {
     const datagram = { payloadBytes, localPort, remotePort: remote.port, remoteAddress: remote.address };
     const fate = delayOrLoss(datagram, faults, Math.random);
     if (fate === "lost") return;
-    const delayMs = fate + extraRttMs / 2;
+    const isDistant = distantReflectors?.includes(`${remote.address}:${remote.port}`) ?? true;
+    const delayMs = fate + (isDistant ? extraRttMs / 2 : 0);
     if (delayMs === 0) deliver();
     else setTimeout(() => isOpen(socket) && deliver(), delayMs).unref();
   }
@@ -80,4 +82,9 @@ function isOpen(socket: Socket): boolean {
 }
 
 const directory = process.env[FAULT_DIRECTORY_VARIABLE];
-if (directory !== undefined) installPacketHook(directory, Number(process.env[DISTANCE_VARIABLE] ?? 0));
+if (directory !== undefined)
+  installPacketHook(
+    directory,
+    Number(process.env[DISTANCE_VARIABLE] ?? 0),
+    process.env[DISTANT_REFLECTORS_VARIABLE]?.split(","),
+  );

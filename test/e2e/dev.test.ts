@@ -185,6 +185,9 @@ test.each([
   ["--fault large-packets", "--fault needs a node"],
   ["--fault cables node-1", "one of: large-packets, some-paths"],
   ["--driver docker --no-nomad", "--driver needs Nomad"],
+  ["--zones --no-nomad", "--zones needs Nomad"],
+  ["--zones --market", "cannot also be provided"],
+  ["--failover no-such-cluster", "zones"],
   ["--pass-env IBRL_NOTIFY_URL", "is not set"],
   ["node-1", 'Unexpected argument "node-1"'],
 ])("dev %s is refused, and starts no cluster", async (words, message) => {

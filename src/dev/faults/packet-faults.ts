@@ -17,6 +17,11 @@ export type PacketFault = (typeof PACKET_FAULTS)[number];
 export const FAULT_DIRECTORY_VARIABLE = "HYPERCORE_FAULT_DIRECTORY";
 /** This environment variable makes each round trip of a sidecar longer, in milliseconds, from its first packet on. */
 export const DISTANCE_VARIABLE = "HYPERCORE_DISTANCE_MS";
+/**
+ * The environment variable that limits the distance to the sidecar's own probes of these reflectors (ADDRESS:PORT, separated
+ * by commas). The peers must delay their probes themselves, because on loopback a probe's source does not identify its node.
+ */
+export const DISTANT_REFLECTORS_VARIABLE = "HYPERCORE_DISTANT_REFLECTORS";
 
 const ONE_WAY_DELAY_MS = 50;
 const ONE_WAY_LOSS_RATIO = 0.1;

@@ -9,6 +9,8 @@ import {
   activeFaults,
   beginFault,
   delayOrLoss,
+  DISTANCE_VARIABLE,
+  DISTANT_REFLECTORS_VARIABLE,
   faultDirectory,
   type PacketFault,
 } from "../../../src/dev/faults/packet-faults.js";
@@ -100,6 +102,18 @@ describe("packet-hook", () => {
     // Residence time would be subtracted, and a stalled sender would have no round trip. A timer can be 1 ms early.
     expect(own.maxUs).toBeGreaterThan(97_000);
     expect(answered.maxUs).toBeGreaterThan(97_000);
+  });
+
+  test("a distance to some reflectors delays only the packets of those endpoints", async () => {
+    const [near, far] = await Promise.all([openClient(), openClient()]);
+    const distance = {
+      [DISTANCE_VARIABLE]: "3600000",
+      [DISTANT_REFLECTORS_VARIABLE]: `127.0.0.9:8862,127.0.0.1:${far.socket.endpoint.port}`,
+    };
+    const { echo } = await startThread({ ...hook, env: { ...hook.env, ...distance } });
+    for (const { socket } of [far, near]) socket.send(new Uint8Array(10), echo);
+    await eventually(() => expect(near.received).toEqual([10]));
+    expect(far.received).toEqual([]);
   });
 
   test("large-packets drops only large datagrams, until the fault ends", async () => {
