@@ -53,6 +53,12 @@ variable "check" {
   type        = object({ address = string, port = string })
 }
 
+variable "memory" {
+  description = "Memory of each sidecar, in MB."
+  type        = number
+  default     = 192
+}
+
 variable "max_parallel" {
   description = "Number of sidecars that an update replaces at a time."
   type        = number
@@ -274,7 +280,7 @@ job "hypercore-ibrl" {
 
       resources {
         cpu    = 100
-        memory = 192
+        memory = var.memory
       }
     }
   }

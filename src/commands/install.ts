@@ -67,6 +67,13 @@ export default class Install extends PlainCommand {
     "grpc-port": port("Port of the gRPC API. Default: 8000."),
     "http-port": port("Port of the web UI and the metrics. Default: 8001."),
     "probe-port": port("Port for probes. Default: 8862."),
+    "sidecar-memory": Flags.integer({
+      helpGroup: "Settings",
+      helpValue: "MB",
+      summary: "Memory of each sidecar. The plan recommends a size for a large cluster. Default: 192.",
+      min: 128,
+      max: 4_096,
+    }),
     set: list(
       "Settings",
       "NAME=VALUE",
@@ -157,6 +164,7 @@ function requestOf(flags: Interfaces.InferredFlags<typeof Install.flags>, releas
     mayDowngrade: flags.downgrade,
     settings,
     ports: { grpc: flags["grpc-port"], http: flags["http-port"], probe: flags["probe-port"] },
+    sidecarMemoryMb: flags["sidecar-memory"],
     hasPlacement: flags.placement,
     followNamespaces: names(flags["follow-namespace"]),
     datacenters: datacenters?.length === 0 ? ["*"] : datacenters,

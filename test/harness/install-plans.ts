@@ -28,6 +28,7 @@ export function client(name: string, more: Partial<ClientDetails> = {}): ClientD
     datacenter: "lis-a",
     pool: "default",
     meta: new Map(),
+    jobAddresses: [],
     hasExecDriver: true,
     volumes: new Map(),
     reservedPorts: [],

@@ -10,6 +10,7 @@ export const RECORD_VARIABLE = "hypercore-ibrl/install";
 
 /** The first release with an install did not record its version. */
 export const FIRST_RELEASE = "0.8.0";
+export const DEFAULT_SIDECAR_MEMORY_MB = 192;
 
 const strings = json.mapped(json.mapOf(json.string), (all): Readonly<Record<string, string>> =>
   Object.fromEntries(all),
@@ -36,6 +37,7 @@ const choiceFields = {
   /** The clients with these IDs get no sidecar. */
   excluded: json.array(json.text),
   priority: json.count,
+  sidecarMemoryMb: json.withDefault(json.count, DEFAULT_SIDECAR_MEMORY_MB),
   stagger: json.text,
   state: stringEnum(["volume", "sticky"]),
   /** The list is empty if the program is uploaded. */

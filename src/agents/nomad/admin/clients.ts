@@ -18,6 +18,8 @@ export interface ClientDetails {
   architecture: string;
   consulNode: string | undefined;
   consulDatacenter: string | undefined;
+  /** The addresses of the default host network, on which jobs get their ports. */
+  jobAddresses: readonly string[];
   hasExecDriver: boolean;
   hasVolumePlugin: boolean;
   hasCgroupV1: boolean;
@@ -59,11 +61,20 @@ const volumeKind = json.property(
   json.field((id): "static" | "dynamic" => (id ? "dynamic" : "static")),
 );
 
+const hostNetwork = json.property(
+  "Addresses",
+  json.arrayOrEmpty(json.object({ Alias: json.stringOrEmpty, Address: json.stringOrEmpty })),
+);
+const defaultAddresses = json.mapped(json.arrayOrEmpty(hostNetwork), (networks) =>
+  networks.flat().flatMap(({ Alias, Address }) => (Alias === "default" ? Address : [])),
+);
+
 const client = json.object({
   ...listedClientFields,
   name: json.at("Name", json.text),
   attributes: json.at("Attributes", stringMap),
   meta: json.at("Meta", stringMap),
+  jobAddresses: json.at("NodeResources.NodeNetworks", defaultAddresses),
   hasExecDriver: json.at("Drivers.exec.Healthy", json.equals(true)),
   volumes: json.at("HostVolumes", json.mapOf(volumeKind)),
   reservedPorts: json.at("ReservedResources.Networks.ReservedHostPorts", portRanges),

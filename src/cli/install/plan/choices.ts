@@ -1,7 +1,7 @@
 /** Applies the flags of `hypercore install` to the choices of the earlier run, or to the defaults of a new install. */
 import { UsageError } from "../../command/failure.js";
 import { STATE_VOLUME } from "../names.js";
-import type { Choices, Download } from "../record.js";
+import { type Choices, DEFAULT_SIDECAR_MEMORY_MB, type Download } from "../record.js";
 import type { Survey } from "../survey.js";
 import { changeSettings, type Files, portChange, type Settings, withHealthPort } from "./settings.js";
 
@@ -13,6 +13,7 @@ export interface InstallRequest {
   /** The keys are names of settings. */
   settings: ReadonlyMap<string, string>;
   ports: Readonly<Record<"grpc" | "http" | "probe", number | undefined>>;
+  sidecarMemoryMb?: number | undefined;
   hasPlacement?: boolean | undefined;
   followNamespaces?: readonly string[] | undefined;
   datacenters?: readonly string[] | undefined;
@@ -48,6 +49,7 @@ export function defaultChoices({ clients, consulAgent: { httpPort, httpsPort } }
     pool: "all",
     excluded: [],
     priority: 10,
+    sidecarMemoryMb: DEFAULT_SIDECAR_MEMORY_MB,
     stagger: "30s",
     state: canHaveVolume ? "volume" : "sticky",
     downloads: [],
@@ -74,6 +76,7 @@ export function applyRequest(
     choices: {
       ...choices,
       settings: withHealthPort({ ...changed.settings, ...Object.fromEntries(ports) }),
+      sidecarMemoryMb: request.sidecarMemoryMb ?? choices.sidecarMemoryMb,
       hasPlacement: request.hasPlacement ?? choices.hasPlacement,
       followNamespaces: request.followNamespaces ?? choices.followNamespaces,
       datacenters: request.datacenters ?? choices.datacenters,

@@ -12,7 +12,7 @@ export type JobFiles = { sidecar: JobFile; controller: JobFile | undefined };
 
 export function jobFilesOf(plan: Plan, tarballs: readonly Tarball[]): JobFiles {
   const { survey, choices, listeners, controllers, volumeTask } = plan;
-  const { pool, datacenters, excluded, priority, state, stagger } = choices;
+  const { pool, datacenters, excluded, priority, state, stagger, sidecarMemoryMb: memory } = choices;
   const file = (role: TokenRole, variables: object): JobFile => {
     const { settings, items } = plan.tasks[role];
     return {
@@ -42,7 +42,7 @@ export function jobFilesOf(plan: Plan, tarballs: readonly Tarball[]): JobFiles {
       ? ["--watch", `--node-pool=${pool}`, ...datacenters.map((name) => `--nomad-datacenter=${name}`)]
       : ["--watch", "--restore-only"];
   return {
-    sidecar: file("sidecar", { state, stagger, max_parallel: plan.maxParallel, ...listeners }),
+    sidecar: file("sidecar", { state, stagger, memory, max_parallel: plan.maxParallel, ...listeners }),
     controller:
       controllers === 0 && volumeTask === "none"
         ? undefined

@@ -5,6 +5,7 @@ import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { parseBoolean } from "../../../runtime/settings/setting-values.js";
 import { MANUAL_VARIABLES, STATE_VOLUME } from "../names.js";
 import type { Choices } from "../record.js";
+import { DEFAULT_SIDECAR_MEMORY_MB } from "../record.js";
 import type { Survey } from "../survey.js";
 import { FILE_ITEMS, type Files, isPlacementSetting, nameOf, secretPath, type Settings, specOf } from "./settings.js";
 
@@ -68,6 +69,7 @@ export function readTakeover(
         .filter(({ LTarget, Operand }) => LTarget === "${node.unique.id}" && Operand === "!=")
         .map(({ RTarget }) => RTarget),
       priority: job.priority,
+      sidecarMemoryMb: DEFAULT_SIDECAR_MEMORY_MB,
       stagger: `${Math.round(job.staggerNs / 1e9) || 30}s`,
       state: job.groups.some(({ isSticky }) => isSticky) ? "sticky" : "volume",
       downloads: [],

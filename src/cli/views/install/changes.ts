@@ -20,6 +20,7 @@ export function changeLines(plan: Plan): string[] {
   if (before === undefined) return [];
   return [
     ...settingChanges(before.settings, plan.choices.settings),
+    ...memoryChanges(before.sidecarMemoryMb, plan.choices.sidecarMemoryMb),
     ...fileChanges(plan),
     ...tokenChanges(plan),
     ...scopeChanges(plan, before),
@@ -43,6 +44,10 @@ function* settingChanges(before: Settings, after: Settings): Generator<string> {
     const [from, to] = values.map((value) => (value === undefined ? "the default" : settingText(variable, value)));
     yield `${nameOf(variable)} changes from ${from} to ${to}.`;
   }
+}
+
+function* memoryChanges(fromMb: number, toMb: number): Generator<string> {
+  if (fromMb !== toMb) yield `The sidecars' memory changes from ${fromMb} to ${toMb} MB.`;
 }
 
 function* fileChanges({ survey, takeover, tasks, choices }: Plan): Generator<string> {

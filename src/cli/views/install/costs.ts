@@ -1,7 +1,8 @@
-/** Words how much disk and time an install needs. The times are estimates. */
+/** Words how much memory, disk and time an install needs. The times are estimates. */
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { formatTimeSpan } from "../../../beacon/text/time-text.js";
 import type { Plan } from "../../install/plan/plan.js";
+import { DEFAULT_SIDECAR_MEMORY_MB } from "../../install/record.js";
 import { formatBytes, pluralize } from "../../terminal/format-values.js";
 
 const UPLOAD_MB = 52;
@@ -12,6 +13,20 @@ const SENT_BITS_PER_BYTE = 8 * (8 / 6);
 /** A sidecar stops, and its successor starts and stays healthy for ten seconds. */
 const BATCH_MS = 30_000;
 const LONG_RUN_MS = 600_000;
+/** The writer of the incidents needs about 35 MB more for every 250 nodes. The rest of each step is headroom. */
+const MEMORY_STEPS = { fromNodes: 500, nodes: 250, mb: 64 };
+
+/** The plan only recommends a size, because a larger sidecar may not fit on a full client. */
+export function memoryLines({ survey, clients, choices }: Plan): string[] {
+  const nodes = clients.wanted.length + survey.otherSidecars.length;
+  const steps = Math.max(0, Math.ceil((nodes - MEMORY_STEPS.fromNodes) / MEMORY_STEPS.nodes));
+  const recommendedMb = DEFAULT_SIDECAR_MEMORY_MB + steps * MEMORY_STEPS.mb;
+  if (choices.sidecarMemoryMb >= recommendedMb) return [];
+  return [
+    `For ${pluralize(nodes, "node")}, we recommend --sidecar-memory ${recommendedMb}. Any sidecar can become the writer of ` +
+      `the incidents, which reads all nodes, and may need more than ${choices.sidecarMemoryMb} MB.`,
+  ];
+}
 
 export function diskLines({ choices, controllers, volumeTask }: Plan): (string | false)[] {
   // The volume keeps the previous program too.

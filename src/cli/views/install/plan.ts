@@ -9,8 +9,8 @@ import { portConflicts } from "../../install/plan/ports.js";
 import { nameOf } from "../../install/plan/settings.js";
 import { pluralize } from "../../terminal/format-values.js";
 import { changeLines, settingText } from "./changes.js";
-import { diskLines, timeLines } from "./costs.js";
-import { byReason } from "./names.js";
+import { diskLines, memoryLines, timeLines } from "./costs.js";
+import { byReason, someNames } from "./names.js";
 import { wayBackText } from "./outcome.js";
 import { sectionsText } from "./sections.js";
 
@@ -37,12 +37,19 @@ function planSections(plan: Plan, details: PlanDetails) {
     Jobs: jobLines(plan, details),
     "Left out": byReason(leftOut).map(([reason, names]) => `${names}: ${reason}`),
     Program: programLines(plan, details),
+    Memory: memoryLines(plan),
     Disk: diskLines(plan),
     Time: timeLines(plan, workOf(plan, details)),
     Settings: settingLines(plan, details),
     Changes: changeLines(plan),
     Access: accessLines(plan),
-    Risks: [...tokenRisks(plan), ...portRisks(plan), ...updateRisks(plan), ...otherRisks(plan)],
+    Risks: [
+      ...tokenRisks(plan),
+      ...portRisks(plan),
+      ...interfaceRisks(plan),
+      ...updateRisks(plan),
+      ...otherRisks(plan),
+    ],
   };
 }
 
@@ -91,7 +98,7 @@ function jobLines(plan: Plan, details: PlanDetails) {
   ].filter((text) => text !== false);
   return [
     `${SIDECAR_JOB} (${takeover ? "taken over with its settings and keys" : change(survey.ownsSidecarJob, differs.sidecar)}): ` +
-      `a sidecar with 192 MB of memory on ${pluralize(clients.wanted.length, "client")}` +
+      `a sidecar with ${plan.choices.sidecarMemoryMb} MB of memory on ${pluralize(clients.wanted.length, "client")}` +
       (survey.sidecarJob !== undefined && added > 0 ? ` (${added} without one so far)` : "") +
       ` in ${distinct(clients.wanted.map(({ datacenter }) => datacenter))}, ` +
       `node pool ${distinct(clients.wanted.map(({ pool }) => pool))}. Ports ${listText(ports)}.`,
@@ -186,6 +193,22 @@ function portRisks(plan: Plan): string[] {
   return [
     ...portConflicts(plan).map(({ text }) => text),
     `A later job with the static port ${grpc} or ${http} will conflict with the sidecars. --grpc-port and --http-port move the sidecars' ports.`,
+  ];
+}
+
+function interfaceRisks({ survey, clients }: Plan): string[] {
+  const consulAddresses = new Map(survey.consulNodes.map(({ node, address }) => [node, address]));
+  const affected = clients.wanted.flatMap(({ name, consulNode = "", jobAddresses }) => {
+    const address = consulAddresses.get(consulNode);
+    const differs = address !== undefined && jobAddresses.length > 0 && !jobAddresses.includes(address);
+    return differs ? { name, example: `${jobAddresses[0]} instead of ${address}` } : [];
+  });
+  const [first] = affected;
+  if (first === undefined) return [];
+  return [
+    `On ${someNames(affected.map(({ name }) => name))}, Nomad gives jobs another address than Consul's, such as ${first.example}. ` +
+      "IBRL does not measure a job's network if that is on another interface than Consul's, and can move jobs to a " +
+      "client on which that interface is broken.",
   ];
 }
 

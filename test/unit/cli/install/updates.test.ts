@@ -64,6 +64,41 @@ describe("planInstall: files and tokens", () => {
   });
 });
 
+describe("planInstall: the sidecars' memory", () => {
+  test.each([
+    { nodes: 500, recommended: undefined },
+    { nodes: 501, recommended: "256" },
+    { nodes: 1_000, recommended: "320" },
+  ])("for $nodes nodes, an update recommends $recommended and changes nothing", ({ nodes, recommended }) => {
+    const { text, jobs } = planned(installed(manyClients(nodes)));
+    expect(/--sidecar-memory (\d+)/.exec(text)?.[1]).toBe(recommended);
+    expect(jobs.sidecar.variables).toContain("memory = 192\n");
+  });
+
+  test("the flag is shown as a change, and a later run keeps its value", () => {
+    expect(planned(installed(), { sidecarMemoryMb: 300 }).text).toContain("memory changes from 192 to 300 MB");
+    const later = planned(installed(manyClients(600), { sidecarMemoryMb: 300 }));
+    expect(later.jobs.sidecar.variables).toContain("memory = 300\n");
+    expect(later.text).not.toMatch(/recommend|memory changes/);
+  });
+});
+
+describe("planInstall: the jobs' interface", () => {
+  test("names only the clients whose jobs do not use Consul's address", () => {
+    const jobAddresses = { a: ["fd00::1", "10.0.0.1"], b: ["172.16.0.2"], c: [] };
+    const { text } = planned({
+      clients: Object.entries(jobAddresses).map(([name, own]) => client(name, { jobAddresses: own })),
+      consulNodes: ["a", "b", "c"].map((node, index) => ({
+        node,
+        nodeId: node,
+        datacenter: "lis",
+        address: `10.0.0.${index + 1}`,
+      })),
+    });
+    expect(text).toMatch(/On b, Nomad gives .* 172.16.0.2 instead of 10.0.0.2. IBRL does not measure/);
+  });
+});
+
 describe("planInstall: releases", () => {
   test.each([
     { older: "0.8.0", newer: "0.9.0" },
