@@ -143,13 +143,13 @@ export class JobLab {
     await this.#lab?.end();
   }
 
-  async startNomad(index: number): Promise<void> {
+  async startNomad(index: number, binary = this.nomad): Promise<void> {
     const node = this.node(index);
     const files = Object.entries(execChroot([...nodeJsLibraries(), "/usr/sbin/nft", ...UNPACKING_PROGRAMS])).filter(
       ([path]) => !path.includes("python"),
     );
     node.nomad = node.createNomad({
-      binary: this.nomad,
+      binary,
       servers: this.layout.servers,
       chroot: Object.fromEntries(files),
     });

@@ -1,4 +1,5 @@
 /** Works out which release and which files an existing install has. It makes no call. */
+import type { SubmittedJob } from "../../agents/nomad/admin/jobs.js";
 import { SECRETS_VARIABLES, TOKEN_ROLES, VARIABLES_OF_0_8 } from "./names.js";
 import type { Files } from "./plan/settings.js";
 import { FIRST_RELEASE } from "./record.js";
@@ -8,6 +9,11 @@ import type { Survey } from "./survey.js";
 export function installedRelease(survey: Survey): string | undefined {
   if (survey.record?.choices === undefined) return undefined;
   return isFromFirstRelease(survey) ? FIRST_RELEASE : survey.record.release;
+}
+
+/** Returns the checksum of the program that the job runs on this architecture. */
+export function programOf(job: SubmittedJob | undefined, architecture: string): string | undefined {
+  return job?.groups[0]?.tasks[0]?.env.get(`SHA256_${architecture}`);
 }
 
 /** Returns the files and tokens that the last run has stored. */

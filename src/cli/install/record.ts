@@ -46,16 +46,31 @@ const choiceFields = {
   mayCreateVolumes: json.boolean,
 };
 
+const versionFields = {
+  /** The version of the command that wrote the choices. */
+  release: json.optional(json.text),
+  /** The item of each file and token in the role's Nomad variable. */
+  items: json.optional(json.object({ sidecar: strings, controller: strings })),
+};
+
+export type Fallback = RecordOf<typeof fallbackFields>;
+const fallbackFields = {
+  choices: json.object(choiceFields),
+  ...versionFields,
+  sidecarDigest: json.text,
+  /** Absent if there was no controller job. */
+  controllerDigest: json.optional(json.text),
+};
+
 const storedRecord = json.versioned(
   json.object({
     id: json.checked<string>("an ID", (id) => /^[\da-f]{8}$/.test(String(id))),
     consulDatacenter: json.text,
     /** The choices are absent after an uninstall that has kept the keys and the data in Consul. */
     choices: json.optional(json.object(choiceFields)),
-    /** The version of the command that wrote the choices. */
-    release: json.optional(json.text),
-    /** The item of each file and token in the role's Nomad variable. */
-    items: json.optional(json.object({ sidecar: strings, controller: strings })),
+    ...versionFields,
+    /** The install as it last worked. A run removes it once its own jobs work. */
+    fallback: json.optional(json.object(fallbackFields)),
   }),
 );
 

@@ -7,13 +7,15 @@ import { confirm, requireAnswerForJson } from "../terminal/confirm.js";
 import { pluralize } from "../terminal/format-values.js";
 import { printable } from "../terminal/printable.js";
 import { listingText } from "../views/install/listing.js";
-import { leftoversText, problemsText, progressText } from "../views/install/outcome.js";
+import { adviceText, leftoversText, problemsText, progressText } from "../views/install/outcome.js";
 import { planText } from "../views/install/plan.js";
 import { type ApplyOptions, applyPlan } from "./apply/apply.js";
 import type { Problem } from "./apply/problems.js";
+import { isReverted, revertUpdate } from "./apply/revert.js";
 import type { Stage } from "./apply/stages.js";
 import { type Connections, withConnections } from "./connections.js";
 import { writeFilesForGit } from "./files-for-git.js";
+import { programOf } from "./installed.js";
 import type { InstallRequest } from "./plan/choices.js";
 import { jobFilesOf } from "./plan/job-files.js";
 import { type Plan, trustOf } from "./plan/plan.js";
@@ -71,11 +73,11 @@ export async function runInstall(given: InstallRequest, flags: InstallFlags, out
     refuseFor(refusalsOf({ ...shown, survey: await surveyAgain(connections, shown.survey) }, request));
     if (newKeyFile !== undefined) createOperatorKey(newKeyFile);
     const plan = planWithNewKey?.() ?? shown;
-    const readNodes = () =>
-      readCluster(connections.consul, { datacenter: connections.datacenter, trust: trustOf(plan) });
+    const readNodes = (applied: Plan) =>
+      readCluster(connections.consul, { datacenter: connections.datacenter, trust: trustOf(applied) });
     const result = await carryOut(connections, plan, { uploads, readNodes, timeoutMs: flags.timeout * 1_000 }, output);
     if (result.problems.length === 0 && flags.json !== true)
-      output.log(listingText(await readNodes(), plan.parsed.probePeers, stdoutTableOptions(), Date.now()));
+      output.log(listingText(await readNodes(plan), plan.parsed.probePeers, stdoutTableOptions(), Date.now()));
     return result;
   });
 }
@@ -95,8 +97,8 @@ function uploadedArchitectures({ choices, clients }: Plan): Set<string> {
 
 /** The checksum for a `missing` architecture is not known yet, so the comparison assumes the checksum that runs. */
 async function compareJobs({ nomad }: Connections, plan: Plan, packed: readonly Upload[], missing: readonly string[]) {
-  const env = plan.survey.sidecarJob?.groups[0]?.tasks[0]?.env;
-  const running = (architecture: string) => env?.get(`SHA256_${architecture}`);
+  const { sidecarJob } = plan.survey;
+  const running = (architecture: string) => programOf(sidecarJob, architecture);
   const tarballs = [
     ...plan.choices.downloads,
     ...packed,
@@ -108,7 +110,8 @@ async function compareJobs({ nomad }: Connections, plan: Plan, packed: readonly 
       sidecar: await nomad.differs(jobs.sidecar),
       controller: jobs.controller !== undefined && (await nomad.differs(jobs.controller)),
     },
-    isNewProgram: env !== undefined && tarballs.some(({ architecture, sha256 }) => running(architecture) !== sha256),
+    isNewProgram:
+      sidecarJob !== undefined && tarballs.some(({ architecture, sha256 }) => running(architecture) !== sha256),
   };
 }
 
@@ -127,17 +130,23 @@ async function carryOut(
   };
   // A step can quote a task's log.
   const onStep = (text: string) => output.note(printable(text));
-  const outcome = await applyPlan(connections, plan, { ...options, onProgress, onStep });
+  const reporting = { ...options, onProgress, onStep };
+  const outcome = await applyPlan(connections, plan, reporting);
   const result = resultOf(plan, outcome, false);
   for (const { name, reason } of outcome.leftOut) output.log(`${name} ${reason}, and was left out.`);
-  if (outcome.problems.length > 0) output.note(problemsText(plan, outcome, result.clients));
-  else {
-    // The old job's tokens are needed to go back to it, so they stay until the operator deletes them.
-    const leftovers = [...outcome.leftovers, ...(plan.takeover ? await manualLeftovers(connections, plan.survey) : [])];
-    output.log(`IBRL runs on ${pluralize(result.clients.length, "client")}.`);
-    if (leftovers.length > 0) output.log(leftoversText(leftovers));
-    output.log("");
+  if (outcome.problems.length > 0) {
+    output.note(problemsText(outcome.problems, result.clients));
+    const revert = outcome.isFailedUpdate
+      ? await revertUpdate(connections, plan, outcome.recordIndex, reporting)
+      : undefined;
+    output.note(adviceText(plan, outcome.canSpread, revert));
+    return { ...result, reverted: isReverted(revert?.result) };
   }
+  // The old job's tokens are needed to go back to it, so they stay until the operator deletes them.
+  const leftovers = [...outcome.leftovers, ...(plan.takeover ? await manualLeftovers(connections, plan.survey) : [])];
+  output.log(`IBRL runs on ${pluralize(result.clients.length, "client")}.`);
+  if (leftovers.length > 0) output.log(leftoversText(leftovers));
+  output.log("");
   return result;
 }
 
@@ -150,5 +159,6 @@ function resultOf({ installId, clients }: Plan, outcome: Record<"problems" | "le
     clients: clients.wanted.map(({ name }) => name).filter((name) => !unserved.has(name)),
     leftOut: [...clients.leftOut.map(({ client, reason }) => ({ name: client.name, reason })), ...outcome.leftOut],
     problems: outcome.problems,
+    reverted: false,
   };
 }

@@ -1,5 +1,6 @@
 /** Reads the tokens of an install, and which items of its Nomad variables are in use. */
 import type { NomadAdmin } from "../../agents/nomad/admin/connect.js";
+import type { SubmittedJob } from "../../agents/nomad/admin/jobs.js";
 import type { Connections } from "./connections.js";
 import { aclName, JOB_OF_ROLE, type TokenRole } from "./names.js";
 
@@ -11,6 +12,11 @@ export type ItemsInUse = ReadonlyMap<string, ReadonlySet<string>>;
 /** The templates in nomad/jobs/ read an item in this form. */
 const ITEM_IN_TEMPLATE = /nomadVar "([^"]+)" \}\}[^{]*\{\{ \.(\w+)/g;
 
+export function itemsNamedBy({ groups }: SubmittedJob): { path: string; item: string }[] {
+  const templates = groups.flatMap(({ tasks }) => tasks).flatMap((task) => task.templates);
+  return [...templates.join("\n").matchAll(ITEM_IN_TEMPLATE)].map(([, path = "", item = ""]) => ({ path, item }));
+}
+
 /** An item is in use if a registered job names it, or if the job version of a live allocation does. */
 export async function readItemsInUse(nomad: NomadAdmin): Promise<ItemsInUse> {
   const inUse = new Map<string, Set<string>>();
@@ -18,9 +24,7 @@ export async function readItemsInUse(nomad: NomadAdmin): Promise<ItemsInUse> {
     const live = (await nomad.taskAllocations(jobId)).filter(({ hasEnded }) => !hasEnded);
     const onePerVersion = [...new Map(live.map(({ jobVersion, id }) => [jobVersion, id])).values()];
     const jobs = await Promise.all([nomad.submittedJob(jobId), ...onePerVersion.map(nomad.jobOfAllocation)]);
-    const tasks = jobs.flatMap((job) => job?.groups ?? []).flatMap((group) => group.tasks);
-    const templates = tasks.flatMap((task) => task.templates).join("\n");
-    for (const [, path = "", item = ""] of templates.matchAll(ITEM_IN_TEMPLATE))
+    for (const { path, item } of jobs.flatMap((job) => (job ? itemsNamedBy(job) : [])))
       inUse.set(path, (inUse.get(path) ?? new Set<string>()).add(item));
   }
   return inUse;

@@ -121,7 +121,7 @@ export async function surveyCluster(connections: Connections): Promise<Survey> {
     allocations,
     sidecarJob,
     controllerJob,
-    hasFailedDeployment: sidecarJob !== undefined && (await nomad.hasFailedDeployment(SIDECAR_JOB)),
+    hasFailedDeployment: sidecarJob !== undefined && (await nomad.latestDeployment(SIDECAR_JOB))?.hasFailed === true,
     ownsSidecarJob: isOwn(sidecarJob),
     ownsControllerJob: isOwn(controllerJob),
     variables: await readVariables(nomad),

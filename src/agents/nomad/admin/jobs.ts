@@ -1,4 +1,5 @@
 /** Implements the calls that submit a job file, and that follow its allocations. */
+import { createHash } from "node:crypto";
 import * as json from "../../../beacon/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { JOB_LIST, jobPath, jobRead, jobWrite, type SendNomadCall } from "../call.js";
@@ -12,6 +13,7 @@ export interface JobFile {
 }
 
 export type SubmittedJob = ReturnType<typeof submittedJob.read>;
+export type JobVersion = ReturnType<typeof jobVersion.read>;
 export type TaskAllocation = ReturnType<typeof taskAllocation.read>;
 
 export function jobFileCalls(send: SendNomadCall) {
@@ -40,11 +42,16 @@ export function jobFileCalls(send: SendNomadCall) {
     },
     submittedJob: (jobId: string) =>
       undefinedOnError("not-found", send(jobRead("job", jobPath(jobId)), submittedJob.read)),
-    /** Returns whether the job's latest deployment has failed, whichever version it was for. */
-    hasFailedDeployment: (jobId: string) =>
-      send(
-        jobRead("deployment", `${jobPath(jobId)}/deployment`),
-        (value) => json.anyObject.read(value ?? {})["Status"] === "failed",
+    /** Lists the versions that Nomad keeps, the newest first. The list is empty if there is no such job. */
+    jobVersions: async (jobId: string) => {
+      const call = jobRead("job versions", `${jobPath(jobId)}/versions`);
+      return (
+        (await undefinedOnError("not-found", send(call, json.property("Versions", json.array(jobVersion)).read))) ?? []
+      );
+    },
+    latestDeployment: (jobId: string) =>
+      send(jobRead("deployment", `${jobPath(jobId)}/deployment`), (value) =>
+        value === null ? undefined : deployment.read(value),
       ),
     /** Returns the job version that the allocation runs, even if that version has left the job's history. */
     jobOfAllocation: (id: string) =>
@@ -130,6 +137,22 @@ const submittedJob = json.object({
       }),
     ),
   ),
+});
+
+/** The fields of a job that the files in nomad/jobs/ set. */
+const SPECIFIED_FIELDS = ["NodePool", "Datacenters", "Priority", "Meta", "Constraints", "TaskGroups"];
+
+const jobVersion = json.mapped(json.anyObject, (job) => ({
+  ...submittedJob.read(job),
+  /** A hash of the specification, which a revert keeps although it gives the version a new number. */
+  digest: createHash("sha256")
+    .update(JSON.stringify(SPECIFIED_FIELDS.map((name) => job[name])))
+    .digest("hex"),
+}));
+
+const deployment = json.object({
+  jobVersion: json.at("JobVersion", json.count),
+  hasFailed: json.at("Status", json.equals("failed")),
 });
 
 const taskEvent = json.object({

@@ -2,10 +2,11 @@
  * Carries out the plan of `hypercore install`. Each step compares before it writes, so a second run finishes one that
  * was interrupted anywhere.
  */
+import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
 import { deleteSkippedNodes, storeSkippedNodes } from "../../../features/watchdog/skipped-nodes.js";
 import { systemClock } from "../../../runtime/clock.js";
 import type { Connections } from "../connections.js";
-import { CONTROLLER_JOB, SIDECAR_JOB, TOKEN_ROLES } from "../names.js";
+import { CONTROLLER_JOB, TOKEN_ROLES } from "../names.js";
 import { jobFilesOf } from "../plan/job-files.js";
 import type { Plan } from "../plan/plan.js";
 import type { Upload } from "../program.js";
@@ -14,9 +15,10 @@ import { endPlacement, type Leftover } from "../remove/end-placement.js";
 import { purgeJob } from "../remove/purge-job.js";
 import { grantAccess, revokeAccess } from "./access.js";
 import { problemsOf } from "./problems.js";
-import { mustRevert, Rollout, type RolloutDeps } from "./rollout.js";
+import { hasHealthySidecar, isFailedUpdate, Rollout, type RolloutDeps } from "./rollout.js";
 import { storeSecrets } from "./secrets.js";
 import { Supply } from "./supply.js";
+import { readFallback, readWorkingVersion } from "./working-version.js";
 
 export interface ApplyOptions extends Pick<RolloutDeps, "timeoutMs" | "readNodes" | "onProgress"> {
   uploads: readonly Upload[];
@@ -24,7 +26,8 @@ export interface ApplyOptions extends Pick<RolloutDeps, "timeoutMs" | "readNodes
 }
 
 /** Rejects with CommandError, ConsulError or NomadError. */
-export async function applyPlan(connections: Connections, plan: Plan, { uploads, onStep, ...options }: ApplyOptions) {
+export async function applyPlan(connections: Connections, plan: Plan, options: ApplyOptions) {
+  const { uploads, onStep } = options;
   const { nomad, datacenter } = connections;
   const { survey, choices, installId } = plan;
   const endsPlacement = survey.record?.choices?.hasPlacement === true && !choices.hasPlacement;
@@ -35,9 +38,12 @@ export async function applyPlan(connections: Connections, plan: Plan, { uploads,
     release: plan.release,
     items: { sidecar: plan.tasks.sidecar.items, controller: plan.tasks.controller.items },
   };
+  const working = survey.ownsSidecarJob ? await readWorkingVersion(nomad, installId) : undefined;
+  const fallback = working && (await readFallback(nomad, plan, working));
   // This write comes first, because it fails if another run has begun. The record keeps placement until that has ended.
   let index = await writeRecord(nomad, {
     ...((endsPlacement && survey.record) || record),
+    ...(fallback && { fallback }),
     index: survey.record?.index ?? 0,
   });
   const jobIndexes = {
@@ -57,19 +63,14 @@ export async function applyPlan(connections: Connections, plan: Plan, { uploads,
         sharesConsul: survey.otherInstall.length > 0,
       })),
     );
-    index = await writeRecord(nomad, { ...record, index });
+    index = await writeRecord(nomad, { ...record, ...(fallback && { fallback }), index });
   }
 
   onStep("Checking the tokens and volumes");
   const tokens = await grantAccess(connections, plan);
   await storeSecrets(nomad, plan, tokens);
   const jobs = jobFilesOf(plan, [...choices.downloads, ...uploads]);
-  const supply = new Supply(nomad, plan, uploads, (client, sizeBytes) =>
-    onStep(`Uploading ${Math.round(sizeBytes / 1e6)} MB to ${client}`),
-  );
-  const onProblem = (client: string, problem: string) =>
-    onStep(`The sidecar on ${client} is not healthy yet: ${problem}`);
-  const rollout = new Rollout({ connections, plan, supply, clock: systemClock, onProblem, ...options });
+  const { rollout, supply } = createRollout(connections, plan, options, working);
   await rollout.prepareClients();
   // In a takeover, the controllers must be waiting for the lock when the placers stop.
   for (const role of TOKEN_ROLES.toReversed()) {
@@ -81,26 +82,35 @@ export async function applyPlan(connections: Connections, plan: Plan, { uploads,
   await tellStatusLine(connections, plan);
   const result = await rollout.follow();
   const outcome = await problemsOf({ connections, plan, supply }, result);
-  const isReverted = mustRevert(plan, result) && (await revertSidecars(connections, plan));
   // If a later run has begun meanwhile, it may need the items and tokens that this plan does not.
-  if (outcome.problems.length === 0 && (await readRecord(nomad))?.index === index) {
+  const isLatestRun = (await readRecord(nomad))?.index === index;
+  if (isLatestRun && fallback && hasHealthySidecar(result) && result.missingTasks.length === 0)
+    index = await writeRecord(nomad, { ...record, index });
+  if (isLatestRun && outcome.problems.length === 0) {
     await storeSecrets(nomad, plan, tokens);
     await revokeAccess(connections, installId, plan);
   }
-  return { ...outcome, leftovers, isReverted };
+  const { canSpread } = result;
+  return { ...outcome, leftovers, canSpread, isFailedUpdate: isFailedUpdate(plan, result), recordIndex: index };
 }
 
-/** Takes back the job version of this run. Returns false if this run has submitted none, or if another one has followed. */
-async function revertSidecars({ nomad }: Connections, { survey }: Plan): Promise<boolean> {
-  const before = survey.sidecarJob?.version;
-  const now = (await nomad.submittedJob(SIDECAR_JOB))?.version;
-  if (before === undefined || now !== before + 1) return false;
-  await nomad.revert(SIDECAR_JOB, { from: now, to: before });
-  return true;
+/** An upload keeps the program of the `working` version. */
+export function createRollout(
+  connections: Connections,
+  plan: Plan,
+  { uploads, onStep, ...options }: ApplyOptions,
+  working?: SubmittedJob,
+) {
+  const onUpload = (client: string, sizeBytes: number) =>
+    onStep(`Uploading ${Math.round(sizeBytes / 1e6)} MB to ${client}`);
+  const onProblem = (client: string, problem: string) =>
+    onStep(`The sidecar on ${client} is not healthy yet: ${problem}`);
+  const supply = new Supply(connections.nomad, plan, uploads, onUpload, working);
+  return { supply, rollout: new Rollout({ connections, plan, supply, clock: systemClock, onProblem, ...options }) };
 }
 
 /** The status line names a node that appears later without a sidecar, if it needs another run. */
-async function tellStatusLine({ consul, datacenter }: Connections, { survey, clients, newClientsJoin }: Plan) {
+export async function tellStatusLine({ consul, datacenter }: Connections, { survey, clients, newClientsJoin }: Plan) {
   if (newClientsJoin) return deleteSkippedNodes(consul, datacenter);
   const served = new Set(clients.wanted.map(({ consulNode }) => consulNode));
   const skipped = survey.consulNodes.map(({ node }) => node).filter((node) => !served.has(node));

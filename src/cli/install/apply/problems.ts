@@ -21,13 +21,12 @@ interface Context {
 }
 
 /** A client that has been drained or has gone down meanwhile has no problem, and is returned as left out. */
-export async function problemsOf(context: Context, { clients, missingTasks }: RolloutResult) {
+export async function problemsOf(context: Context, { clients, missingTasks, canSpread }: RolloutResult) {
   const { nomad } = context.connections;
   const problems: Problem[] = [];
   const leftOut: Problem[] = [];
   const isUpdateHeld =
-    context.plan.stopsBadUpdates &&
-    clients.some(({ state }) => state.allocation !== undefined && state.phase !== "healthy");
+    !canSpread && clients.some(({ state }) => state.allocation !== undefined && state.phase !== "healthy");
   for (const progress of clients.filter(({ stage }) => stage !== "done")) {
     const { id, name } = progress.client;
     const now = await nomad.clientDetails(id);

@@ -24,8 +24,8 @@ export interface RolloutDeps {
   plan: Plan;
   supply: Supply;
   clock: Clock;
-  /** Returns the nodes as the sidecars will judge them. */
-  readNodes: () => Promise<readonly NodeView[]>;
+  /** Returns the nodes as the sidecars of the plan will judge them. */
+  readNodes: (plan: Plan) => Promise<readonly NodeView[]>;
   /** The rollout ends if no client has advanced for this long. */
   timeoutMs: number;
   onProgress: (stages: readonly Stage[]) => void;
@@ -43,6 +43,8 @@ export interface RolloutResult {
   clients: readonly ClientProgress[];
   /** These tasks of the controller job should run, and do not. The allocation is absent if there is none. */
   missingTasks: readonly { group: string; allocation: TaskAllocation | undefined }[];
+  /** True if clients still run an earlier version, and no deployment keeps a bad update from them. */
+  canSpread: boolean;
 }
 
 const POLL_INTERVAL_MS = 2_000;
@@ -124,7 +126,7 @@ export class Rollout {
         if (stages.every((stage) => stage === "done") && result.missingTasks.length === 0) return result;
         const hasLastingProblem = await this.#diagnose(result.clients);
         // A minute after a sidecar has failed, the write of its client's rank would carry the update to the next client.
-        if (hasLastingProblem && mustRevert(plan, result)) return result;
+        if (hasLastingProblem && result.canSpread && isFailedUpdate(plan, result)) return result;
         const progress = this.#stepsSeen.size;
         if (progress > best.progress) best = { progress, atMs: clock.monoMs() };
         else if (stalledMs > patienceMs(result, timeoutMs)) return result;
@@ -175,7 +177,10 @@ export class Rollout {
       ...(needsEvaluation(clients, earlier.length > 0) ? [SIDECAR_JOB] : []),
       ...(hasFailedTask ? [CONTROLLER_JOB] : []),
     ]);
-    return { clients, missingTasks };
+    // The plan only predicts whether Nomad creates a deployment.
+    const deployment = await connections.nomad.latestDeployment(SIDECAR_JOB);
+    const isGuarded = deployment?.hasFailed === false && deployment.jobVersion === versions.sidecar;
+    return { clients, missingTasks, canSpread: earlier.length > 0 && !isGuarded };
   }
 
   async #supplyTasks(allocations: readonly TaskAllocation[]): Promise<void> {
@@ -209,7 +214,7 @@ export class Rollout {
   async #readClients(sidecars: readonly TaskAllocation[], outdated: ReadonlySet<string>): Promise<ClientProgress[]> {
     const { connections, plan, supply } = this.deps;
     const { nomad } = connections;
-    const views = await this.deps.readNodes();
+    const views = await this.deps.readNodes(plan);
     const failing = await this.#failingClients();
     const viewByNode = new Map(views.map((view) => [view.name, view]));
     const newest = new Map(sidecars.map((allocation) => [allocation.clientId, allocation]));
@@ -267,10 +272,13 @@ function isStartingOrFailed({ state: { phase, allocation } }: ClientProgress): b
   return phase === "starting" || (allocation?.hasEnded === true && allocation.isWanted);
 }
 
-/** While Nomad keeps a failed deployment, it stops no bad update. The command then has to spare the remaining clients. */
-export function mustRevert({ survey }: Plan, { clients }: RolloutResult): boolean {
-  const canSpread = survey.hasFailedDeployment && clients.some(({ state }) => state.runsEarlierVersion);
-  return canSpread && clients.some(isStartingOrFailed);
+export function hasHealthySidecar({ clients }: RolloutResult): boolean {
+  return clients.some(({ state }) => state.phase === "healthy" && state.allocation?.isTaskRunning === true);
+}
+
+/** Returns true if no sidecar of an update is healthy. A first install and a takeover are not updates. */
+export function isFailedUpdate({ survey }: Plan, result: RolloutResult): boolean {
+  return survey.ownsSidecarJob && !hasHealthySidecar(result);
 }
 
 /** A client that is only slow gets the whole timeout, even beside a broken one. */

@@ -2,8 +2,9 @@
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import type { NomadAdmin } from "../../../agents/nomad/admin/connect.js";
-import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
+import type { SubmittedJob, TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
 import { NomadError } from "../../../agents/nomad/call.js";
+import { programOf } from "../installed.js";
 import { PROGRAM_VOLUME, STATE_VOLUME, UPLOAD_VARIABLE } from "../names.js";
 import type { Plan } from "../plan/plan.js";
 import type { Upload } from "../program.js";
@@ -18,12 +19,13 @@ const HAS_PROGRAM = `[ -d /program ] || exit ${NO_VOLUME}; [ -e "/program/$0" ]`
 /**
  * $0 is the program's checksum, and $1 that of the compressed bytes. The program that the task runs stays until the next
  * upload, so that Nomad can revert an update. If the task still waits for its program, the newest program stays.
+ * So does $2, the program of the healthy sidecars, which a client with a broken sidecar needs for its repair.
  */
 const STORE_PROGRAM = `set -e
 eval "kept=/program/\\$SHA256_$ARCH"
 rm -f /program/*.part
 [ -e "$kept" ] || for file in /program/*; do [ "$kept" -nt "$file" ] || kept=$file; done
-for file in /program/*; do [ "$file" = "$kept" ] || rm -f "$file"; done
+for file in /program/*; do [ "$file" = "$kept" ] || [ "$file" = "/program/$2" ] || rm -f "$file"; done
 cat > "/program/$0.part"
 [ "$(sha256sum < "/program/$0.part")" = "$1  -" ] || { echo "the upload is damaged" >&2; exit 1; }
 mv "/program/$0.part" "/program/$0"`;
@@ -39,6 +41,7 @@ export class Supply {
     private readonly plan: Plan,
     private readonly uploads: readonly Upload[],
     private readonly onUpload: (client: string, sizeBytes: number) => void,
+    private readonly workingVersion?: SubmittedJob,
   ) {}
 
   hasVolumes(clientId: string): boolean {
@@ -126,7 +129,8 @@ export class Supply {
     if (found.exitCode !== 0) {
       const { bytes, sha256 } = await upload.compressed();
       this.onUpload(client.name, bytes.length);
-      const { exitCode, stderr } = await run(STORE_PROGRAM, [sha256], bytes);
+      const kept = programOf(this.workingVersion, client.architecture) ?? upload.sha256;
+      const { exitCode, stderr } = await run(STORE_PROGRAM, [sha256, kept], bytes);
       if (exitCode !== 0)
         throw new NomadError("server", "exec", `the upload failed: ${stderr || `exit code ${exitCode}`}`);
     }

@@ -1,5 +1,6 @@
 /** Decides which Nomad clients get a sidecar. The rules are those of the constraints in nomad/jobs/. */
 import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
+import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { matchesGlob } from "../../sources/volumes/state-volumes.js";
 import { STATE_VOLUME } from "../names.js";
 import type { Choices } from "../record.js";
@@ -30,6 +31,20 @@ export function selectClients(survey: Pick<Survey, "clients" | "datacenter" | "o
 function reasonOutOfScope(client: ClientDetails, { otherSidecars }: Pick<Survey, "otherSidecars">, choices: Choices) {
   if (choices.excluded.includes(client.id))
     return otherSidecars.includes(client.consulNode ?? "") ? "has a sidecar of its own" : "is excluded";
+  return reasonOutsideJob(client, choices);
+}
+
+/**
+ * Returns the clients because of which Nomad creates no deployment for the sidecars. Nomad looks at every eligible client
+ * in the job's pool and datacenters, whatever the job's constraints say.
+ */
+export function clientsWithoutDeployments({ clients }: Pick<Survey, "clients">, choices: Choices): ClientDetails[] {
+  return clients
+    .filter((client) => client.isReady && client.isEligible && reasonOutsideJob(client, choices) === undefined)
+    .filter(({ version }) => !nomadHas("systemDeployments", version));
+}
+
+function reasonOutsideJob(client: ClientDetails, choices: Choices) {
   if (choices.pool !== "all" && client.pool !== choices.pool) return `is in the node pool ${client.pool}`;
   if (!choices.datacenters.some((pattern) => matchesGlob(client.datacenter, pattern)))
     return `is in the Nomad datacenter ${client.datacenter}`;

@@ -7,7 +7,7 @@ import { STATE_VOLUME, type TokenRole } from "../names.js";
 import type { Choices } from "../record.js";
 import type { Survey } from "../survey.js";
 import type { Configuration } from "./choices.js";
-import { type ClientSelection, selectClients } from "./clients.js";
+import { type ClientSelection, clientsWithoutDeployments, selectClients } from "./clients.js";
 import { type Rights, rightsOf, type VolumeTask } from "./rights.js";
 import { planSecrets, type SecretsPlan } from "./secrets.js";
 import {
@@ -78,7 +78,10 @@ export function planInstall({ survey, installId, release, takeover, choices, fil
   const clients = selectClients(survey, choices);
   const versions = [...survey.serverVersions, ...clients.capable.map(({ version }) => version)];
   const nomadVersion = versions.reduce((oldest, one) => (isVersionAtLeast(one, numbersOf(oldest)) ? oldest : one));
-  const stopsBadUpdates = nomadHas("systemDeployments", nomadVersion) && !survey.hasFailedDeployment;
+  const stopsBadUpdates =
+    nomadHas("systemDeployments", nomadVersion) &&
+    !survey.hasFailedDeployment &&
+    clientsWithoutDeployments(survey, choices).length === 0;
   const volumeTask = volumeTaskOf(survey, choices, nomadVersion);
   const { hasPlacement, followNamespaces } = choices;
   const rights = rightsOf({

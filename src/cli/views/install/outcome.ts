@@ -1,6 +1,7 @@
 /** Words the progress and the result of `hypercore install` and `uninstall`. */
 import { listText } from "../../../beacon/text/figure-text.js";
 import type { Problem } from "../../install/apply/problems.js";
+import { isReverted, type Revert, type RevertResult } from "../../install/apply/revert.js";
 import { type Stage, STAGES } from "../../install/apply/stages.js";
 import { installedRelease } from "../../install/installed.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../../install/names.js";
@@ -24,6 +25,17 @@ const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
   done: "ready",
 };
 
+const REVERT_TEXTS: Readonly<Record<RevertResult, string>> = {
+  all: "The command has reverted the jobs and your stored choices to the version that works.",
+  sidecars:
+    `The command has reverted the job ${SIDECAR_JOB}, but Nomad no longer has the earlier controllers or choices. ` +
+    "The next run uses the new values again, unless you change them.",
+  "no-working-version": "Nothing was reverted, because Nomad has no version of this install with a healthy sidecar.",
+  "files-deleted":
+    "Nothing was reverted, because the files of the healthy sidecars are no longer in their Nomad variable.",
+  overtaken: "Nothing was reverted, because another run of the command has begun.",
+};
+
 export function progressText(stages: readonly Stage[]): string {
   const counts = [...new Set(STAGES.map((stage) => STAGE_TEXTS[stage]))].map(
     (text) => [text, stages.filter((stage) => STAGE_TEXTS[stage] === text).length] as const,
@@ -32,29 +44,45 @@ export function progressText(stages: readonly Stage[]): string {
 }
 
 /** `ready` names the clients that run the new job version, and are trusted and ranked. */
-export function problemsText(
-  plan: Plan,
-  { problems, isReverted }: { problems: readonly Problem[]; isReverted: boolean },
-  ready: readonly string[],
-): string {
-  const isUpdate = plan.survey.sidecarJob !== undefined;
-  const changes = changeLines(plan).map((line) => `  ${line}`);
-  const keepsSpreading = isUpdate && !plan.stopsBadUpdates && !isReverted;
+export function problemsText(problems: readonly Problem[], ready: readonly string[]): string {
   return joinLines(
     "The install is not complete.",
     ready.length === 0 ? [] : `${someNames(ready)}: Ready.`,
-    byReason(problems).map(([reason, names]) => `${names}: ${reason}`),
+    problemLines(problems),
     "",
-    keepsSpreading ? "Nomad does not stop this update, so the update can reach every client." : [],
-    isReverted
-      ? `The command has reverted the job ${SIDECAR_JOB}, because Nomad would not have stopped this update. ` +
-          "The next run uses the new values again, unless you change them."
-      : "The jobs stay registered and keep trying.",
-    "Fix the cause, and run `hypercore install` again.",
-    isUpdate ? wayBackText(plan) : [],
-    "To remove the jobs, run `hypercore uninstall`.",
+  );
+}
+
+function problemLines(problems: readonly Problem[]): string[] {
+  return byReason(problems).map(([reason, names]) => `${names}: ${reason}`);
+}
+
+/** Says in which state a failed run has left the install, and what to do next. */
+export function adviceText(plan: Plan, canSpread: boolean, revert: Revert | undefined): string {
+  const changes = changeLines(plan).map((line) => `  ${line}`);
+  return joinLines(
+    revert === undefined ? [] : REVERT_TEXTS[revert.result],
+    revert && isReverted(revert.result) ? repairLines(revert) : unrevertedLines(plan, canSpread),
     changes.length === 0 ? [] : ["", "The plan of this run had these changes:", ...changes],
   );
+}
+
+function repairLines({ result, problems }: Revert): string[] {
+  return [
+    problems.length === 0 ? "The sidecars are healthy again." : "These have not recovered:",
+    ...problemLines(problems),
+    `Fix the cause, and run \`hypercore install\` again${result === "all" ? " with all flags of your change" : ""}.`,
+  ];
+}
+
+function unrevertedLines(plan: Plan, canSpread: boolean): string[] {
+  return [
+    canSpread && "Nomad does not stop this update, so the update can reach every client.",
+    "The jobs stay registered and keep trying.",
+    "Fix the cause, and run `hypercore install` again.",
+    plan.survey.sidecarJob !== undefined && wayBackText(plan),
+    "To remove the jobs, run `hypercore uninstall`.",
+  ].filter((line) => line !== false);
 }
 
 export function wayBackText({ survey, release, takeover }: Plan): string {

@@ -4,6 +4,7 @@ import { listText } from "../../../beacon/text/figure-text.js";
 import { installedRelease } from "../../install/installed.js";
 import { CONTROLLER_JOB, SIDECAR_JOB, type TokenRole } from "../../install/names.js";
 import { NODE_JS } from "../../install/node-js.js";
+import { clientsWithoutDeployments } from "../../install/plan/clients.js";
 import type { Plan } from "../../install/plan/plan.js";
 import { portConflicts } from "../../install/plan/ports.js";
 import { nameOf } from "../../install/plan/settings.js";
@@ -213,15 +214,26 @@ function interfaceRisks({ survey, clients }: Plan): string[] {
 }
 
 function updateRisks(plan: Plan): string[] {
-  if (plan.survey.sidecarJob === undefined || plan.stopsBadUpdates) return [];
-  if (plan.survey.hasFailedDeployment)
+  const { survey, choices } = plan;
+  if (survey.sidecarJob === undefined || plan.stopsBadUpdates) return [];
+  const reverts = survey.ownsSidecarJob
+    ? "Keep this command running: it reverts the update if all new sidecars fail. "
+    : "";
+  const advice = reverts + wayBackText(plan);
+  if (survey.hasFailedDeployment)
     return [
-      `An earlier deployment of ${SIDECAR_JOB} has failed, so Nomad will not stop a bad update. ` +
-        "Keep this command running: it reverts the job if a new sidecar fails.",
+      `An earlier deployment of ${SIDECAR_JOB} has failed, so Nomad will not stop a bad update. ${advice}`,
       "To restore Nomad's own protection, run `nomad system gc` after an update has replaced all sidecars. " +
         "That command also deletes the finished allocations of your other jobs.",
     ];
-  return [`Before Nomad ${NOMAD_SINCE.systemDeployments}, a bad update reaches every client. ${wayBackText(plan)}`];
+  const since = NOMAD_SINCE.systemDeployments;
+  const old = clientsWithoutDeployments(survey, choices).map(({ name }) => name);
+  if (old.length === 0 || !survey.serverVersions.every((version) => nomadHas("systemDeployments", version)))
+    return [`Before Nomad ${since}, a bad update reaches every client. ${advice}`];
+  return [
+    `Nomad will not stop a bad update, because it is older than ${since} on ${someNames(old)}. ${advice}`,
+    "To restore Nomad's own protection, upgrade each such client or make it ineligible, even if it has no sidecar.",
+  ];
 }
 
 function otherRisks({ survey, choices, parsed, controllers }: Plan) {

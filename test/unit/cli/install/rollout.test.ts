@@ -3,7 +3,7 @@ import type { NomadAdmin } from "../../../../src/agents/nomad/admin/connect.js";
 import type { TaskCommand } from "../../../../src/agents/nomad/admin/exec.js";
 import { NomadError } from "../../../../src/agents/nomad/call.js";
 import { problemsOf } from "../../../../src/cli/install/apply/problems.js";
-import { mustRevert, Rollout } from "../../../../src/cli/install/apply/rollout.js";
+import { isFailedUpdate, Rollout } from "../../../../src/cli/install/apply/rollout.js";
 import { Supply } from "../../../../src/cli/install/apply/supply.js";
 import type { Connections } from "../../../../src/cli/install/connections.js";
 import { SIDECAR_JOB, UPLOAD_VARIABLE } from "../../../../src/cli/install/names.js";
@@ -29,7 +29,7 @@ interface Host {
   isOutdated?: boolean;
 }
 
-async function rollOut(hosts: Record<string, Host>, { hasFailedDeployment = false } = {}) {
+async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1, hasFailed: false }) {
   const clock = skippingClock();
   const names = Object.keys(hosts);
   const nameIn = (id: string) => id.split("-").at(-1) ?? "";
@@ -46,6 +46,7 @@ async function rollOut(hosts: Record<string, Host>, { hasFailedDeployment = fals
       evaluateJob: async () => {},
       named: async () => names.map((name) => ({ clientId: `id-of-${name}`, state: "ready" })),
     },
+    latestDeployment: async () => deployment,
     submittedJob: async () => ({ version: 1 }),
     taskAllocations: async (jobId: string) =>
       (jobId === SIDECAR_JOB ? names : []).map((name) =>
@@ -88,7 +89,6 @@ async function rollOut(hosts: Record<string, Host>, { hasFailedDeployment = fals
     ...planned(
       installed({
         clients: names.map((name) => client(name, { hasCgroupV1: hostOf(name).hasCgroupV1 === true })),
-        hasFailedDeployment,
       }),
     ),
     controllers: 0,
@@ -119,7 +119,7 @@ async function rollOut(hosts: Record<string, Host>, { hasFailedDeployment = fals
   const { problems } = await problemsOf({ connections, plan, supply }, result);
   return {
     reported,
-    reverts: mustRevert(plan, result),
+    reverts: isFailedUpdate(plan, result),
     problems: problems.map(({ name, reason }) => `${name}: ${reason}`).join("\n"),
     entered: [...entered],
     elapsedMs: clock.ms,
@@ -155,20 +155,29 @@ describe("Rollout", () => {
 
   test("reports a sidecar's error once, long before the timeout", async () => {
     const { reported, elapsedMs, reverts } = await rollOut(BAD_UPDATE);
-    expect({ reported, reverts }).toMatchObject({ reported: [{ text: "a: unknown authority" }], reverts: false });
+    expect({ reported, reverts }).toMatchObject({ reported: [{ text: "a: unknown authority" }], reverts: true });
     expect(reported[0]?.atMs).toBeLessThan(45_000);
     expect(elapsedMs).toBeGreaterThan(TIMEOUT_MS);
   });
 
-  test("after a failed deployment, ends a bad update before a new rank can spread it", async () => {
-    const { elapsedMs, reverts } = await rollOut(BAD_UPDATE, { hasFailedDeployment: true });
-    expect({ reverts }).toEqual({ reverts: true });
-    expect(elapsedMs).toBeLessThan(45_000);
-  });
+  const FAILED = { jobVersion: 1, hasFailed: true };
+
+  test.each([FAILED, { jobVersion: 0, hasFailed: false }])(
+    "with the deployment %j, ends a bad update before a new rank can spread it",
+    async (deployment) => {
+      const { elapsedMs, reverts } = await rollOut(BAD_UPDATE, deployment);
+      expect({ reverts }).toEqual({ reverts: true });
+      expect(elapsedMs).toBeLessThan(45_000);
+    },
+  );
 
   test("after a failed deployment, still waits for a slow sidecar", async () => {
     const hosts = { a: { stepMs: 100_000 }, b: { isOutdated: true } };
-    expect(await rollOut(hosts, { hasFailedDeployment: true })).toMatchObject({ reported: [], reverts: false });
+    expect(await rollOut(hosts, FAILED)).toMatchObject({ reported: [], reverts: false });
+  });
+
+  test("an update with one healthy sidecar has not failed", async () => {
+    expect(await rollOut({ ...BAD_UPDATE, c: {} }, FAILED)).toMatchObject({ reverts: false });
   });
 
   test("does not count a crash loop as progress", async () => {

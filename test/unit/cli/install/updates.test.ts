@@ -99,6 +99,19 @@ describe("planInstall: the jobs' interface", () => {
   });
 });
 
+describe("planInstall: an old client without a sidecar", () => {
+  test.each([
+    { old: {}, warns: true },
+    { old: { isEligible: false }, warns: false },
+    { old: { isReady: false }, warns: false },
+    { old: { pool: "windows" }, warns: false },
+  ])("with $old, it turns off Nomad's protection: $warns", ({ old, warns }) => {
+    const clients = [...manyClients(100).clients, client("old", { version: "1.10.5", hasExecDriver: false, ...old })];
+    const { maxParallel, text } = planned(installed({ clients }, { pool: "default" }));
+    expect([maxParallel, text.includes("older than 1.11 on old")]).toEqual([warns ? 1 : 5, warns]);
+  });
+});
+
 describe("planInstall: releases", () => {
   test.each([
     { older: "0.8.0", newer: "0.9.0" },
