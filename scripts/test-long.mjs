@@ -80,6 +80,7 @@ const SUITES = [
   // These suites follow the page of the Nomad job, and need root and micromamba. Both write to packages/.
   { name: "job", command: long("nomad-job") },
   { name: "local-job", command: long("try-job") },
+  { name: "local-zones", command: long("local-zones") },
   // This suite provokes faults that the kernel counts, and a download. It needs root.
   { name: "causes", command: long("causes") },
   // This suite tests scans behind the kernel's rate limits and beside earlier releases. It needs root and nftables.
