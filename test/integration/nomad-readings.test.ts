@@ -4,12 +4,12 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
 import { connectNomad } from "../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
-import { type NomadApi, NomadError } from "../../src/agents/nomad/api.js";
+import { NomadError } from "../../src/agents/nomad/api.js";
 import { detectCapabilities } from "../../src/sidecar/measure/capabilities.js";
 import { type LocalNomadReadings, readLocalNomad } from "../../src/sidecar/measure/local-nomad.js";
 import { queueDepthOf, workloadsOf } from "../../src/sidecar/measure/workloads.js";
 import { measured } from "../../src/sidecar/measure/reading.js";
-import { startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { nomadJob } from "../harness/nomad-job.js";
 
 const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
@@ -31,7 +31,7 @@ function nodeAt(index: number): LocalNode {
   return node;
 }
 
-function nomadOf(node: LocalNode): NomadApi {
+function nomadOf(node: LocalNode) {
   return connectNomad(nomadSettingsFrom({ NOMAD_ADDR: node.nomad?.httpUrl }));
 }
 
@@ -39,10 +39,10 @@ async function read(node: LocalNode): Promise<LocalNomadReadings> {
   return readLocalNomad(nomadOf(node), { consulNode: node.name, hostname: "not-this-host" });
 }
 
-function sleeperOn(id: string, node: LocalNode, Type: string, task: object) {
+function sleeperOn(id: string, node: LocalNode, task: object) {
   return nomadJob(id, ["sleep", "600"], {
     node: node.name,
-    job: { Type },
+    job: { Type: "batch" },
     group: { Name: "sleepers" },
     task: { Name: "sleep", Resources: { CPU: 20, MemoryMB: 20 }, ...task },
   });
@@ -63,7 +63,7 @@ async function register(Job: object): Promise<void> {
 async function runSleeper(job: string, node: LocalNode, needs?: string): Promise<void> {
   const waits =
     needs === undefined ? {} : { Templates: [{ EmbeddedTmpl: `{{ key "${needs}" }}`, DestPath: "local/needed" }] };
-  await register(sleeperOn(job, node, "batch", waits));
+  await register(sleeperOn(job, node, waits));
 }
 
 async function stopJob(job: string): Promise<void> {
@@ -166,6 +166,31 @@ test(
   },
   2 * WAIT_TIMEOUT_MS,
 );
+
+test("updatedAllocations: agrees with the node's whole list", async () => {
+  const nomad = nomadOf(nodeAt(1));
+  const nodeId = (await read(nodeAt(1))).node.value?.id ?? "";
+  const nothing = { value: [], index: "1", skipped: 0, sizeBytes: 0 };
+  await eventually(async () => {
+    const whole = await nomad.allocations(nodeId);
+    const updated = await nomad.updatedAllocations(nodeId, nothing, {});
+    expect(whole.value).not.toEqual([]);
+    expect([new Set(updated.value), updated.index]).toEqual([new Set(whole.value), whole.index]);
+  });
+});
+
+test("jobsNaming: finds a service that is scaled to zero, without downloading the finished batch jobs", async () => {
+  await register(nomadJob("idle", ["sleep", "600"], { job: { Type: "service" }, group: { Count: 0 } }));
+  const settings = nomadSettingsFrom({ NOMAD_ADDR: nodeAt(0).nomad?.httpUrl ?? "" });
+  const { userJobs } = connectNomad(settings, { maxBytes: 10_000 });
+  for (let i = 0; i < 30; i += 1) {
+    await register(nomadJob(`done-${i}`, ["true"], { job: { Type: "batch" }, group: { Count: 0 } }));
+    await stopJob(`done-${i}`);
+  }
+  await eventually(async () =>
+    expect(await userJobs.jobsNaming("600", {})).toEqual([{ namespace: "default", jobId: "idle" }]),
+  );
+});
 
 test(
   "readLocalNomad: returns no allocations after Nomad's garbage collection",

@@ -44,6 +44,11 @@ export interface JobName {
   jobId: string;
 }
 
+export interface JobRevision extends JobName {
+  /** An index that changes whenever the job is edited, scaled or stopped. */
+  modifyIndex?: number | undefined;
+}
+
 type PlannedJob = Pick<MovableJob, "namespace" | "jobId" | "document">;
 
 export interface ExtraAllocations {
@@ -55,10 +60,14 @@ export interface ExtraAllocations {
 
 export function eligibilityCalls(send: SendNomadCall) {
   /** Lists the service jobs that have opted in with the key, in all namespaces that the token may list. */
-  const jobsWith = (key: string, options?: NomadCallOptions): Promise<JobName[]> => {
+  const jobsWith = (key: string, options?: NomadCallOptions): Promise<JobRevision[]> => {
     const query = { meta: "true", namespace: "*", filter: `"${key}" in Meta` };
     const decode = (value: unknown) =>
-      jobNames(value, (job) => job["Type"] === "service" && job["Stop"] !== true && optIn(key).read(job));
+      json
+        .array(json.anyObject)
+        .read(value)
+        .filter((job) => job["Type"] === "service" && job["Stop"] !== true && optIn(key).read(job))
+        .map((job) => jobRevision.read(job));
     return send({ ...JOB_LIST, query }, decode, options);
   };
   const planWith = (job: PlannedJob, TaskGroups: readonly json.JsonObject[], options?: NomadCallOptions) => {
@@ -81,7 +90,7 @@ export function eligibilityCalls(send: SendNomadCall) {
       const path = `${nodePath(id)}/eligibility`;
       return send({ operation: "eligibility", needs: "node:write", method: "POST", path, body }, () => {}, options);
     },
-    movableJobs: (options?: NomadCallOptions) => jobsWith(MOVE_OPT_IN_META_KEY, options),
+    movableJobs: async (options?: NomadCallOptions) => (await jobsWith(MOVE_OPT_IN_META_KEY, options)).map(toJobName),
     followingJobs: (options?: NomadCallOptions) => jobsWith(FOLLOW_META_KEY, options),
     job: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
       send(jobRead("job", jobPath(jobId), { namespace }), decodeMovableJob, options),
@@ -140,7 +149,13 @@ export function eligibilityCalls(send: SendNomadCall) {
   };
 }
 
+export function toJobName({ namespace, jobId }: JobName): JobName {
+  return { namespace, jobId };
+}
+
 const jobNameFields = { namespace: json.at("Namespace", json.text), jobId: json.at("ID", json.text) };
+const jobRevisionFields = { modifyIndex: json.at("JobModifyIndex", json.optional(json.count)), ...jobNameFields };
+const jobRevision = json.object(jobRevisionFields);
 
 /** Decodes `GET /v1/jobs` into the names of the wanted jobs. */
 export function jobNames(value: unknown, isWanted: (job: json.JsonObject) => boolean): JobName[] {
@@ -223,7 +238,7 @@ const constraints = json.property("Constraints", json.arrayOrEmpty(json.anyObjec
 const groupName = json.property("Name", json.text);
 
 const movableJob = json.object({
-  ...jobNameFields,
+  ...jobRevisionFields,
   version: json.at("Version", json.count),
   isService: json.at("Type", json.equals("service")),
   isStopped: json.at("Stop", flag),

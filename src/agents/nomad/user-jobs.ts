@@ -8,6 +8,8 @@ import { FOLLOW_META_KEY, type JobName, jobNames } from "./eligibility.js";
 import { allocationHealthFields, isActiveDeployment } from "./health.js";
 
 const MAX_CONCURRENT_READS = 4;
+/** A filter without the finished batch jobs, of which Nomad can keep tens of thousands. */
+const NOT_FINISHED = 'Status != "dead" or Type == "service"';
 
 export type NomadUserJobs = ReturnType<typeof userJobCalls>;
 export type FailedAllocation = ReturnType<typeof failedAllocation.read>;
@@ -67,7 +69,7 @@ export function userJobCalls(send: SendNomadCall) {
     /** Lists the jobs that name a node attribute such as `${meta.zone}` anywhere. It reads every job. */
     jobsNaming: async (attribute: string, options: JobListOptions): Promise<JobName[]> => {
       const found: JobName[] = [];
-      await forEachJob("", options, async (name) => {
+      await forEachJob(NOT_FINISHED, options, async (name) => {
         if (await send(callFor(name), (job) => JSON.stringify(job).includes(attribute), options)) found.push(name);
       });
       return found;

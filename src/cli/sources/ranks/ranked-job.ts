@@ -19,6 +19,7 @@ import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
 import { systemClock } from "../../../runtime/clock.js";
 import { CommandError } from "../../command/command-error.js";
 import type { PlacementSource } from "../placement-source.js";
+import { nomadAdvice } from "./nomad-advice.js";
 
 const MAX_CONCURRENT_READS = 4;
 
@@ -85,8 +86,7 @@ export async function listRankedJobs({ endpoint }: PlacementSource, namespace = 
     });
   } catch (error) {
     if (!(error instanceof NomadError)) throw error;
-    const advice =
-      error.code === "permission" ? "Set NOMAD_TOKEN to a token with this permission." : "Check NOMAD_ADDR.";
+    const advice = nomadAdvice(error, "this permission");
     throw new CommandError(error.code, `Cannot list the jobs: ${error.message}\n${advice}`);
   }
   return jobs.sort((a, b) => a.namespace.localeCompare(b.namespace) || a.jobId.localeCompare(b.jobId));
