@@ -581,7 +581,9 @@ describe("web UI, tab Placement", () => {
     await withPage({ hosts: 500, zoneOf: (host) => `zone-${Math.ceil(host / 100)}`, placement }, async (page) => {
       await openTab(page);
       await heading(page, "20 of 30 allocations run beside primary.postgres in zone-1.");
-      expect(await page.locator(".home .node").innerText()).toMatch(/^100 nodes\s+rank 1: best\s+api × 20$/);
+      expect(await page.locator(".home .node").innerText()).toMatch(
+        /^100 nodes, 20 allocations\s+rank 1: best\s+api × 20$/,
+      );
       await page.locator(".home").getByRole("button", { name: "Show 100 nodes" }).click();
       expect(await page.locator(".node").count()).toBe(104);
     });

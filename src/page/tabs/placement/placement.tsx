@@ -39,6 +39,12 @@ export function Placement() {
       {!isLoaded && error === undefined && <p class="quiet">Reading the jobs …</p>}
       {isLoaded && <Overview {...placement} onChoose={setPolicy} />}
       <LeaderReport />
+      <p class="limits">
+        {placement?.scope === "following" && (
+          <Sentence text='Only jobs with `ibrl_follow_ranks = "true"` are shown. `hypercore ui` with `NOMAD_ADDR` also finds the others. ' />
+        )}
+        <Sentence text="This tab does not read health checks or constraints, but `hypercore cluster explain` does." />
+      </p>
     </div>
   );
 }
@@ -87,12 +93,6 @@ function Overview({ policies, scope, gaps, picture, onChoose }: PagePlacement & 
       {picture !== undefined && <Reasons {...picture} />}
       <Lines title="Not shown" lines={gaps} />
       {(picture === undefined || (picture.groups === 0 && scope !== "none")) && <FirstSteps />}
-      <p class="limits">
-        {scope === "following" && (
-          <Sentence text='Only jobs with `ibrl_follow_ranks = "true"` are shown. `hypercore ui` with `NOMAD_ADDR` also finds the others. ' />
-        )}
-        <Sentence text="This tab does not read health checks or constraints, but `hypercore cluster explain` does." />
-      </p>
     </>
   );
 }

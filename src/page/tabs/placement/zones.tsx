@@ -17,7 +17,7 @@ import { MoveArrows } from "./arrows.js";
 const MAX_UNFOLDED_NODES = 8;
 /** More allocations than this are counted by job. */
 const MAX_SINGLE_ALLOCATIONS = 6;
-const MAX_FOLDED_JOBS = 12;
+const MAX_FOLDED_JOBS = 6;
 
 const collator = new Intl.Collator("en", { numeric: true });
 const byName = (a: RankedNode, b: RankedNode) => collator.compare(a.name, b.name);
@@ -36,7 +36,7 @@ export function Zones({ zones, target }: PolicyPicture) {
             <div>
               {isFolded && nodes.length > 0 && (
                 <button aria-expanded={isOpen} onClick={() => setOpened(isOpen ? undefined : name)}>
-                  {isOpen ? "Hide" : "Show"} {nodeCountText(nodes)}
+                  {isOpen ? "Hide" : "Show"} {countText(nodes, "node")}
                 </button>
               )}
               <ul>
@@ -103,14 +103,18 @@ function Node({ name, rank, value, fault, allocations }: RankedNode) {
 function RankCounts({ nodes }: Pick<PageZone, "nodes">) {
   const bestFirst = nodes.toSorted((a, b) => (a.rank ?? RANK.noData) - (b.rank ?? RANK.noData));
   return groupBy(bestFirst, ({ rank }) => rank).map((same) => {
+    const allocations = same.flatMap((node) => node.allocations);
     const faulty = same.filter(({ fault }) => fault !== undefined);
     return (
       <li key={same[0].rank ?? 0} class="node">
         <p>
-          <strong>{nodeCountText(same)}</strong> <RankWords rank={same[0].rank} />
+          <strong>
+            {countText(same, "node")}, {countText(allocations, "allocation")}
+          </strong>{" "}
+          <RankWords rank={same[0].rank} />
         </p>
-        <Allocations allocations={same.flatMap(({ allocations }) => allocations)} maxJobs={MAX_FOLDED_JOBS} />
-        {faulty.length > 0 && <p class="bad">{nodeCountText(faulty)} with a fault</p>}
+        <Allocations allocations={allocations} maxJobs={MAX_FOLDED_JOBS} />
+        {faulty.length > 0 && <p class="bad">{countText(faulty, "node")} with a fault</p>}
       </li>
     );
   });
@@ -123,7 +127,7 @@ function RankWords({ rank }: { rank: Rank | undefined }) {
 function Allocations({ allocations, maxJobs = Infinity }: { allocations: PageAllocation[]; maxJobs?: number }) {
   const isCounted = allocations.length > MAX_SINGLE_ALLOCATIONS;
   const all = groupBy(
-    allocations.toSorted((a, b) => a.label.localeCompare(b.label)),
+    allocations.toSorted((a, b) => collator.compare(a.label, b.label)),
     ({ id, label, state, move }) => (isCounted && move === undefined ? `${state} ${label}` : id),
   );
   const hidden = all.filter(([{ move }]) => move === undefined).slice(maxJobs);
@@ -153,6 +157,6 @@ function stateText({ state, move }: PageAllocation): string {
   }[state];
 }
 
-function nodeCountText({ length }: readonly RankedNode[]): string {
-  return length === 1 ? "1 node" : `${length} nodes`;
+function countText({ length }: readonly unknown[], noun: string): string {
+  return `${length} ${noun}${length === 1 ? "" : "s"}`;
 }
