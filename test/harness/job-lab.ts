@@ -13,7 +13,7 @@ import { isCondaPlatform } from "../../src/dev/binaries/conda.js";
 import { execute, findOnPath, type Program } from "../../src/dev/binaries/program.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import { builtProject, type Finished, finished, plainEnvironment } from "./built-cli.js";
+import { builtProject, type Finished, finished, localEnvironment, plainEnvironment } from "./built-cli.js";
 import { failureDiagnostics, SHIPPED_RULES, testRunFolder } from "./cluster.js";
 import { type ConsulRules, securedBy } from "./consul-security.js";
 import type { Namespace } from "./netns.js";
@@ -42,6 +42,8 @@ interface Layout {
   servers: 1 | 3;
   rules: ConsulRules;
   nomadHasTls?: boolean;
+  /** True if jobs use Connect, for which Nomad needs Consul's gRPC port and the command `consul`. */
+  runsProxies?: boolean;
   /** The Nomad agents of this many last nodes start only when a test starts them. */
   spareClients?: number;
   /** Each node has this zone in Consul's node meta, and as its Nomad datacenter. */
@@ -106,7 +108,7 @@ export class JobLab {
   }
 
   async start(): Promise<void> {
-    const { nodes, servers, rules, zones, nomadHasTls = false, nomadConfig } = this.layout;
+    const { nodes, servers, rules, zones, nomadHasTls = false, nomadConfig, runsProxies } = this.layout;
     this.#lab = await Lab.start(0, { spare: nodes + 1, folder: this.folder });
     const { addresses } = this.#lab;
     const tls = nomadHasTls ? await nomadTls(this.nomad.path, this.folder.path, addresses) : undefined;
@@ -118,7 +120,9 @@ export class JobLab {
       sidecars: false,
       folderPrefix: FOLDER_PREFIX,
       ...(this.secured && { secured: securedBy(rules) }),
+      ...(runsProxies && { env: { ...localEnvironment(), PATH: this.env["PATH"] } }),
       consulConfig: (index) => ({
+        ...(runsProxies && { ports: { grpc: 8502 } }),
         ...(zones && { node_meta: { zone: zones[index] } }),
         client_addr: "0.0.0.0",
         connect: { enabled: true },

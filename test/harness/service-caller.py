@@ -1,7 +1,8 @@
-"""Calls each service in its arguments five times a second, without retries, and prints the outcome of each call.
+"""Calls each service in its arguments $CALLS_PER_S times a second, without retries, and prints the outcome of each call.
 
 Before each call, it reads which instances pass their checks, and takes the next one. A service whose name ends in
-"-nomad" is in Nomad's registry, and any other is in Consul. The usual CONSUL_* and NOMAD_* variables apply.
+"-nomad" is in Nomad's registry, and any other is in Consul. If the name ends in "-mesh", the calls go to its Connect
+proxies. The usual CONSUL_* and NOMAD_* variables apply.
 """
 import functools
 import http.client
@@ -14,7 +15,7 @@ import threading
 import time
 import urllib.request
 
-CALLS_PER_S = 5
+CALLS_PER_S = int(os.environ["CALLS_PER_S"])
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -29,15 +30,18 @@ class Agent:
             context.load_cert_chain(os.environ[f"{name}_CLIENT_CERT"], os.environ[f"{name}_CLIENT_KEY"])
             self.connection = http.client.HTTPSConnection(address, context=context)
 
-    def get(self, path):
+    def get(self, path, may_fail=False):
         self.connection.request("GET", path, headers=self.headers)
         response = self.connection.getresponse()
         body = response.read()
+        if response.status != 200 and not may_fail:
+            raise RuntimeError(f"the lookup got status {response.status}")
         return json.loads(body) if response.status == 200 else {}
 
 
 def passing_in_consul(consul, service, call):
-    instances = consul.get(f"/v1/health/service/{service}?passing")
+    kind = "connect" if service.endswith("-mesh") else "service"
+    instances = consul.get(f"/v1/health/{kind}/{service}?passing")
     if not instances:
         raise LookupError("no instance passes")
     instance = instances[call % len(instances)]
@@ -54,7 +58,7 @@ def passing_in_nomad(nomad, service, call):
     instances = nomad.get(f"/v1/service/{service}")
     for offset in range(len(instances)):
         instance = instances[(call + offset) % len(instances)]
-        checks = nomad.get(f"/v1/client/allocation/{instance['AllocID']}/checks")
+        checks = nomad.get(f"/v1/client/allocation/{instance['AllocID']}/checks", may_fail=True)
         if {check["Status"] for check in checks.values()} == {"success"}:
             return client_address(nomad, instance["NodeID"]), instance["Port"]
     raise LookupError("no instance passes")

@@ -46,7 +46,7 @@ export async function runWebJob(lab: JobLab, policy: string, { name, count, prov
 }
 
 /** Runs service-caller.py on the first node. Each outcome is a line that ends in " ok" or names the error. */
-export async function startCaller(lab: JobLab, jobs: readonly WebJob[]) {
+export async function startCaller(lab: JobLab, jobs: readonly Pick<WebJob, "name">[], callsPerS = 5) {
   const script = join(projectRoot(), "test/harness/service-caller.py");
   const [command = "", ...args] = [...lab.space(0).prefix, "/usr/bin/python3", script, ...jobs.map(({ name }) => name)];
   const logFile = join(lab.folder.path, "caller.log");
@@ -54,7 +54,7 @@ export async function startCaller(lab: JobLab, jobs: readonly WebJob[]) {
     name: "caller",
     command,
     args,
-    env: lab.env,
+    env: { ...lab.env, CALLS_PER_S: String(callsPerS) },
     cwd: "/",
     logFile,
     run: lab.folder,

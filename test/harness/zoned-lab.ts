@@ -16,6 +16,10 @@ import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 export type Zone = "a" | "b";
 export const PROVIDERS = { a: "Google Cloud", b: "AWS" } as const;
 export const FOLLOW_ANYWHERE = 'meta {\nibrl_follow_ranks = "true"\nibrl_cross_datacenters = "true"\n}';
+/** Debian's CNI plugins have no version number, so a job replaces Nomad's constraints on it. */
+export const ANY_CNI_VERSION = ["bridge", "firewall", "host-local", "loopback", "portmap"].map(
+  (plugin) => `constraint {\nattribute = "\${attr.plugins.cni.version.${plugin}}"\noperator = "!="\nvalue = "none"\n}`,
+);
 const SAME_ZONE_MS = 10;
 export const PATIENTLY = { timeoutMs: 480_000, everyMs: 2_000 };
 

@@ -9,7 +9,7 @@ import { whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { PricedLab } from "../harness/priced-lab.js";
-import { onlyOn, PATIENTLY, taskBlock } from "../harness/zoned-lab.js";
+import { ANY_CNI_VERSION, onlyOn, PATIENTLY, taskBlock } from "../harness/zoned-lab.js";
 
 const STEP_MS = 600_000;
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/lib/cni/bridge");
@@ -27,10 +27,6 @@ const CLIENTS = [
 const FOLLOW = 'meta { ibrl_follow_ranks = "true" }';
 const constraint = (attribute: string, operator: string, value = "") =>
   `constraint {\nattribute = "\${${attribute}}"\noperator = "${operator}"\nvalue = "${value}"\n}`;
-/** Debian's CNI plugins have no version number, so the job replaces Nomad's constraints on it. */
-const ANY_CNI_VERSION = ["bridge", "firewall", "host-local", "loopback", "portmap"].map(
-  (plugin) => `constraint {\nattribute = "\${attr.plugins.cni.version.${plugin}}"\noperator = "!="\nvalue = "none"\n}`,
-);
 /** Neither Debian nor conda-forge has Envoy, so the proxy only sleeps. Nomad and Consul still see a job with Connect. */
 const CONNECT = `${ANY_CNI_VERSION.join("\n")}
 network { mode = "bridge" }

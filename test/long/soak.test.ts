@@ -75,7 +75,7 @@ async function step(title: string, body: () => unknown): Promise<void> {
   countRequests();
 }
 
-/** The faults and crashes make requests fail, but a stop by IBRL must not make an allocation refuse one. */
+/** The faults and crashes make requests fail, but Consul must always have a passing instance, which refuses none. */
 function countRequests(): void {
   const outcomes = caller?.outcomes().slice(requests.sent) ?? [];
   const failed = outcomes.filter((line) => !line.endsWith(" ok"));
@@ -83,7 +83,7 @@ function countRequests(): void {
   requests.failed += failed.length;
   for (const line of new Set(failed)) {
     // Errors of the lookup in Consul are not wrapped in URLError.
-    const report = line.includes("URLError(ConnectionRefusedError") ? recordFailure : note;
+    const report = /URLError\(ConnectionRefusedError|no instance passes/.test(line) ? recordFailure : note;
     report(`${failed.filter((one) => one === line).length} of ${outcomes.length} requests: ${line}`);
   }
 }
