@@ -23,14 +23,14 @@ test.each([
   "cluster faults i-0ab2",
   "cluster why-not i-0ab2 --policy cost-optimized",
   "trust show I-0AB2",
-  "silence add i-0ab2 --for 1h --reason cabling",
+  "silence add i-0ab2 --for 1h --kind loss --up-to 5% --reason cabling",
 ])("%s finds the node", async (line) => {
   expect(await hypercore(line)).toMatchObject({ code: 0, stdout: expect.stringContaining("node-2") });
 });
 
 test.each(NOMAD_NAMES)("cluster metrics --node %s lists only the Consul node node-2", async (name) => {
   const { stdout } = await hypercore(`cluster metrics --node ${name}`);
-  expect(stdout.split("\nNODE")[1]?.match(/^node-\d/gm)).toEqual(["node-2"]);
+  expect(stdout.match(/^node-\d/gm)).toEqual(["node-2"]);
 });
 
 test.each([
