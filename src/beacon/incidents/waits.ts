@@ -13,7 +13,7 @@ export const LEASE_TTL_MS = 14_000;
 export const ROUND_INTERVAL_MS = 5_000;
 
 // 3. The fault of a link waits for a finding on its node, and the outage of a node that has reached no peers yet waits
-//    for a finding on its group (locating.ts, observer.ts, tracker.ts).
+//    for a finding on its group (locating.ts, observer.ts, tracker.ts). A missing Consul agent waits for its restart.
 
 /** The wait grows with the signs on the node's other links. After `short`, the message still comes within 30 s. */
 export const LINK_WAIT_MS = { short: 17_000, scan: 60_000, long: 90_000, check: 150_000, max: 300_000 };
@@ -21,6 +21,8 @@ export const LINK_WAIT_MS = { short: 17_000, scan: 60_000, long: 90_000, check: 
 export const LOCATING_MS = 120_000;
 /** Sidecars that start in a closed group need up to this long to show it (diagnosis/causes/closed-group.ts). */
 export const CLOSED_GROUP_WAIT_MS = 150_000;
+/** The time for a planned restart of the Consul agent on a node that still replies (notify/agent-restarts.ts). */
+export const AGENT_RESTART_WAIT_MS = 60_000;
 
 // 4. A fault that no writer saw waits for its signed history (tracker.ts).
 

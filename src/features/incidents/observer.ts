@@ -13,6 +13,7 @@ import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { signedStateOf } from "../../sidecar/watch/records/state-store.js";
 import { actionsOf, type LedgerAction, readLedger } from "../steering/ledger.js";
 import type { Core } from "../../feature.js";
+import { AgentRestarts } from "./notify/agent-restarts.js";
 import { type FaultStatus, type LinkEvidence, statusOnLinks, waitForNodeMs } from "./locating.js";
 import { Restarts } from "./restarts.js";
 import { SustainedLoss } from "./sustained-loss.js";
@@ -27,6 +28,7 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
   const readActions = actionReader(core);
   const linkWaits = new LinkWaits();
   const outageWait = new OutageWait();
+  const agentRestarts = new AgentRestarts();
   const loss = new SustainedLoss();
   const restarts = new Restarts();
   return async (signal) => {
@@ -47,13 +49,15 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
     const others = [...rekeyed, ...(verdict.watchedHosts ?? [])].map(({ node }) => node);
     const measured = new Set([...namesOf(nodes.filter(isMeasured)), ...others]);
     const awaitsNode = linkWaits.update(present, { links, undecided: verdict.undecided }, clock.monoMs());
+    const awaitsAgent = agentRestarts.update(verdict.faults, nodes, clock.monoMs());
     const awaitsGroup = outageWait.update(nodes, clock.monoMs());
     return {
       present,
       ended,
       actions: await readActions([...present, ...ended], signal),
       statusOf: faultStatusLookup(nodes, links, restarts.update(nodes, clock.monoMs()), nowMs),
-      isBeingLocated: (fault) => (fault.finding.scope === "link" ? awaitsNode(fault) : awaitsGroup(fault)),
+      isBeingLocated: (fault) =>
+        fault.finding.scope === "link" ? awaitsNode(fault) : awaitsGroup(fault) || awaitsAgent(fault),
       isMeasured: (node) => measured.has(node),
       isMember: (node) => nodes.some(({ name, alive }) => name === node && alive !== false),
     };

@@ -33,7 +33,7 @@ export interface Observation {
   isMeasured: (node: string) => boolean;
   /** Returns whether the node is a live member. For a server, which may have no links, that is the recovery. */
   isMember?: (node: string) => boolean;
-  /** Returns true for a new fault while the diagnosis may soon name a wider place: a link's node, or a node's group. */
+  /** Returns true for a new fault that may soon turn out to be a wider place's, or only the restart of an agent. */
   isBeingLocated: (fault: Fault) => boolean;
   /** Returns whether the links at the incident's place still have its fault. */
   statusOf?: (incident: Incident) => FaultStatus;
