@@ -15,10 +15,12 @@ export const MINUTES = { timeoutMs: 420_000, everyMs: 5_000 };
 const ZONES = ["a", "a", "b", "b"];
 
 export class OperatedLab extends InstallLab {
-  #query: (query: string) => Promise<string> = () => Promise.reject(new Error("Prometheus has not started"));
+  query: (query: string) => Promise<string> = () => Promise.reject(new Error("Prometheus has not started"));
 
-  constructor(nomad: Program) {
-    super(nomad, true, { nodes: ZONES.length, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, zones: ZONES });
+  /** Spare clients are in zone a, and run only Consul until a test starts their Nomad agent. */
+  constructor(nomad: Program, spare: { spareClients?: number } = {}) {
+    const zones = [...ZONES, ...Array<string>(spare.spareClients ?? 0).fill("a")];
+    super(nomad, true, { nodes: zones.length, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, zones, ...spare });
   }
 
   override async start(): Promise<void> {
@@ -32,7 +34,7 @@ export class OperatedLab extends InstallLab {
       `${CERTIFICATE_FLAGS} --notify-url-file url --set http-bind-addr=0.0.0.0:8001 --set insecure-bind=true`,
     );
     const sidecars = [1, 2, 3].map((index) => `${this.space(index).address}:8001`);
-    this.#query = await startPrometheus(workstation, this.folder, sidecars);
+    this.query = await startPrometheus(workstation, this.folder, sidecars);
   }
 
   /** Returns each message that the webhook has got, as its status, its kind and its text on one line. */
@@ -63,7 +65,7 @@ export class OperatedLab extends InstallLab {
   }
 
   async firingAlerts(): Promise<string[]> {
-    const { data } = JSON.parse(await this.#query('ALERTS{alertstate="firing"}')) as {
+    const { data } = JSON.parse(await this.query('ALERTS{alertstate="firing"}')) as {
       data: { result: { metric: { alertname: string } }[] };
     };
     return data.result.map(({ metric }) => metric.alertname).sort();

@@ -4,6 +4,7 @@
  */
 import type { HttpClient } from "../http.js";
 import type { OnSkipped } from "../json.js";
+import { clientCalls } from "./admin/clients.js";
 import { allocationCalls } from "./calls/allocations.js";
 import { evictionCalls } from "./calls/evictions.js";
 import { jobCalls } from "./calls/jobs.js";
@@ -33,6 +34,7 @@ export function connectNomad(
   const sender = createSender(settings, { ...DEFAULT_LIMITS, ...given }, onSkipped, http);
   return {
     ...nodeCalls(sender),
+    ...clientCalls(sender.send),
     ...jobCalls(sender),
     ...allocationCalls(sender),
     ...nodeAllocationCalls(sender),

@@ -210,7 +210,8 @@ function stateOf(facts: HealthFacts, presentNodes: number, nowMs: number): Clust
 function levelOf(state: ClusterHealth["state"], facts: HealthFacts): ClusterHealth["level"] {
   const isBadState = CLUSTER_STATES.indexOf(state) < CLUSTER_STATES.indexOf("measuring");
   if (isBadState || facts.downWorkloads !== undefined) return "bad";
-  if (facts.findings.length > 0 || facts.noLeader !== undefined || facts.evictions !== undefined) return "degraded";
+  if (facts.findings.length > 0 || (facts.noLeader ?? facts.evictions ?? facts.notices) !== undefined)
+    return "degraded";
   return state === "good" || state === "over" ? "good" : "unknown";
 }
 

@@ -93,8 +93,8 @@ export function createIncidents(
     sidecars,
     offer,
     hasFailureToTell: () => {
-      const { evictions, leaderlessSinceMs } = self.records?.state?.record ?? {};
-      return evictions !== undefined || leaderlessSinceMs !== undefined;
+      const { evictions, leaderlessSinceMs, notices } = self.records?.state?.record ?? {};
+      return (evictions ?? leaderlessSinceMs ?? notices) !== undefined;
     },
     onResult: logResult("consul incident writer"),
   });

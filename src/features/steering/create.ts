@@ -19,6 +19,7 @@ import { placementRoute } from "./api/placement/route.js";
 import { rankingRoutes } from "./api/ranking-routes.js";
 import { RANKED_JOB_DOCUMENT, type RankedJob, RankedJobReader, readClientRanks } from "./explain/ranked-job.js";
 import { createSteeringMetrics } from "./metrics.js";
+import { noticeLoops } from "./notices/create.js";
 import { jobKey } from "./moves/job-turns.js";
 
 export type Steering = Feature & SteeringReports;
@@ -92,7 +93,11 @@ export function createSteering(core: Core, placement: Placement, isLeading: () =
       return classifyNodes(views, healthForWorkOf({ nodes: views, silent: view.outages(), nowMs, links }));
     },
   });
-  const loops: Loops = { eligibility: (signal) => rounds.run(signal), ranks: (signal) => ranks.run(signal) };
+  const loops: Loops = {
+    eligibility: (signal) => rounds.run(signal),
+    ranks: (signal) => ranks.run(signal),
+    ...noticeLoops(core, placement, { ranks, follower, rounds, health, leads }),
+  };
   const jobReads = new SharedReadQueue<RankedJob | undefined>();
   return {
     loops: settings.placer ? loops : {},

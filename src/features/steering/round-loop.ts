@@ -14,6 +14,7 @@ import { addObservation, NO_CONDITIONS, type NodeCondition } from "./eligibility
 import { appendToHistory, encodeLedger, type Ledger, readLedger, withRefusals } from "./ledger.js";
 import type { SteeringMetrics } from "./metrics.js";
 import { Mover, type MoverDeps } from "./moves/mover.js";
+import type { Stay } from "./moves/stay.js";
 import type { Round } from "./round.js";
 
 export interface RoundLoopDeps extends Omit<MoverDeps, "onStay"> {
@@ -60,6 +61,8 @@ const ACTION_LOG_MESSAGES: Readonly<Record<string, readonly [done: string, dryRu
 };
 
 export class RoundLoop {
+  /** The allocations that stayed on a bad or a worse node when this round began. */
+  stays: readonly Stay[] = [];
   #conditions = NO_CONDITIONS;
   #ledgerState: LedgerState = "unknown";
   #nextRoundDelayMs = ROUND_INTERVAL_MS;
@@ -104,7 +107,10 @@ export class RoundLoop {
     const datacenter = leads();
     this.#nextRoundDelayMs = ROUND_INTERVAL_MS;
     this.#refusal = undefined;
-    metrics.setStays(datacenter === undefined ? [] : this.#mover.stayReasons());
+    const hadStays = this.stays.length > 0;
+    this.stays = datacenter === undefined ? [] : this.#mover.stays();
+    // A placer that does not lead clears the gauge only once, because its watchdog sets it too.
+    if (datacenter !== undefined || hadStays) metrics.setStays(this.stays);
     if (datacenter === undefined || this.#conditions.state !== "fresh") follower?.pauseWaits();
     if (datacenter === undefined) {
       this.#conditions = NO_CONDITIONS;

@@ -5,6 +5,7 @@ import { onTick } from "../../runtime/loops.js";
 import { Evictions } from "./evictions.js";
 import { LeaderWatch } from "./leader-watch.js";
 import { createWatchdogMetrics } from "./metrics.js";
+import { NewClients } from "./new-clients.js";
 import { Watchdog } from "./watchdog.js";
 
 export function createWatchdog({ agents, runtime, self, watch }: Core): Feature {
@@ -13,19 +14,20 @@ export function createWatchdog({ agents, runtime, self, watch }: Core): Feature 
   const metrics = createWatchdogMetrics(runtime.metrics.registry);
   const leader = new LeaderWatch({ consul, clock, metrics });
   const evictions = new Evictions({ consul, nomad, clock });
-  const watchdog = new Watchdog({ consul, self, peerRecords: watch.peerRecords, leader, evictions });
+  const newClients = new NewClients({ consul, nomad, clock });
+  const watchdog = new Watchdog({ self, peerRecords: watch.peerRecords, leader, evictions, newClients });
   // The core reports a token that may not read KV.
   const check = (signal: AbortSignal) => undefinedOnError("permission", watchdog.check(signal));
   return {
     loops: {
       watchdog: onTick(clock, () => watchdog.intervalMs, check, consulHealth.health("consul watchdog")),
-      evictions: onTick(
+      "missing sidecars": onTick(
         clock,
         () => watchdog.intervalMs,
-        (signal) => watchdog.checkEvictions(signal),
+        (signal) => watchdog.checkClients(signal),
         {
           // A cluster need not have Nomad, and the core reports a Nomad client that is down.
-          onResult: (error) => error && logger.debug({ err: error }, "could not check for evicted sidecars"),
+          onResult: (error) => error && logger.debug({ err: error }, "could not check for missing sidecars"),
         },
       ),
     },

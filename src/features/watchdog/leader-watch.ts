@@ -1,13 +1,14 @@
 /** Reads the lock of the placement leader: whether anybody holds it, and what the holder publishes there. */
 import type { ConsulApi } from "../../agents/consul/api.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import type { WatchdogState } from "../../beacon/records/codecs/watchdog-codec.js";
+import type { SignedNotice, WatchdogState } from "../../beacon/records/codecs/watchdog-codec.js";
 import { CONTROLLER_NODE } from "../../beacon/records/consul-documents.js";
 import type { Clock } from "../../runtime/clock.js";
 import { parseLeaderLock, readHeldLock } from "../placement/leader/leader-lock.js";
 import { readLeaderProblem } from "../placement/leader/leader-problem.js";
 import { parseLeaderReport } from "../placement/leader/leader-report.js";
 import { pauseStatusOf, readPauseEnd } from "../placement/leader/pause.js";
+import { dueNotices, readNotices } from "../steering/notices/stored-notices.js";
 import { readWrittenPolicies } from "../steering/ranks/policies/written-policies.js";
 import { parseRankStatuses } from "../steering/ranks/rank-status.js";
 import type { WatchdogMetrics } from "./metrics.js";
@@ -30,6 +31,8 @@ type LockState =
 export class LeaderWatch {
   /** The sidecar signs these fields into its state. */
   report: Pick<WatchdogState, "leaderlessSinceMs" | "leaderProblem" | "pause"> = {};
+  /** The notices of the last successful read, because a failed one does not show that they have ended. */
+  notices: readonly SignedNotice[] = [];
   #lock: LockState = { is: "unknown" };
   #wasPauseUnconfirmed = false;
 
@@ -39,7 +42,7 @@ export class LeaderWatch {
     return this.#lock.is === "unused";
   }
 
-  /** Rejects with ConsulError. Nothing is reported then, because an outage of Consul has its own report. */
+  /** Rejects with ConsulError. `report` is empty then, because an outage of Consul has its own report. */
   async check(datacenter: string, signal: AbortSignal): Promise<void> {
     const { consul, clock } = this.deps;
     try {
@@ -51,13 +54,20 @@ export class LeaderWatch {
         leaderProblem: isOverdue ? await readLeaderProblem(consul, datacenter, { signal }) : undefined,
         pause: lock.is === "unused" ? undefined : await this.#readPause(datacenter, lock, signal),
       });
+      this.notices =
+        lock.is === "unused" ? [] : dueNotices((await readNotices(consul, datacenter, { signal })).notices);
     } catch (error) {
-      this.forget();
+      this.#forgetLock();
       throw error;
     }
   }
 
   forget(): void {
+    this.#forgetLock();
+    this.notices = [];
+  }
+
+  #forgetLock(): void {
     this.#setLock({ is: "unknown" });
     this.report = {};
   }
@@ -95,10 +105,11 @@ export class LeaderWatch {
 
   #exportGauges(lockValue: Uint8Array | undefined): void {
     const { clock, metrics } = this.deps;
-    const { down = [], stuck } = parseLeaderReport(lockValue);
+    const { down = [], stuck, staying = [] } = parseLeaderReport(lockValue);
     const ranks = lockValue === undefined ? [] : parseRankStatuses(lockValue);
     metrics.setDown(down, clock.nowMs());
     metrics.setStuck(stuck);
+    metrics.setStaying(staying);
     metrics.setRanksCurrent(new Map(ranks.map(({ policy, problem }) => [policy, problem === undefined])));
   }
 }

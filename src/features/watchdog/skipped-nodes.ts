@@ -1,20 +1,25 @@
 /**
- * Finds the clients that wait for another `hypercore install`. If an install cannot serve new clients unattended, it
- * stores in Consul KV which nodes it saw and left without a sidecar. Any other client without one has joined since.
+ * If an install cannot serve new clients unattended, it stores in Consul KV which clients it would serve. It also stores
+ * the nodes that it saw and left without a sidecar, which is all that release 0.9 writes and reads.
  */
-import type { CallOptions, ConsulApi, Member } from "../../agents/consul/api.js";
+import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
 import * as json from "../../beacon/json/json-fields.js";
-import { pinKey, pinsPrefix, skippedNodesKey } from "../../beacon/records/consul-documents.js";
+import { skippedNodesKey } from "../../beacon/records/consul-documents.js";
+import { type InstallScope, installScope } from "./install-scope.js";
 
-const skippedNodes = json.property("nodes", json.array(json.string));
+const skippedNodes = json.object({ nodes: json.array(json.string), scope: json.optional(installScope) });
 
 /** An empty list is stored too, because only the key says that new clients need a run. Rejects with ConsulError. */
 export async function storeSkippedNodes(
   consul: Pick<ConsulApi, "kvPut">,
   datacenter: string,
   nodes: readonly string[],
+  scope?: InstallScope,
 ): Promise<void> {
-  await consul.kvPut(skippedNodesKey(datacenter), JSON.stringify({ nodes: nodes.toSorted() }));
+  await consul.kvPut(
+    skippedNodesKey(datacenter),
+    JSON.stringify(skippedNodes.read({ nodes: nodes.toSorted(), scope })),
+  );
 }
 
 /** Rejects with ConsulError. */
@@ -22,23 +27,8 @@ export function deleteSkippedNodes(consul: Pick<ConsulApi, "kvDelete">, datacent
   return consul.kvDelete(skippedNodesKey(datacenter));
 }
 
-/** Returns the names of the waiting clients among these members, which have no sidecar. Rejects with ConsulError. */
-export async function findNewClients(
-  consul: Pick<ConsulApi, "kvGet" | "kvKeys">,
-  datacenter: string,
-  withoutSidecar: readonly Member[],
-  { signal }: CallOptions,
-): Promise<string[]> {
-  const clients = withoutSidecar.filter(({ status, serverId }) => status === "alive" && serverId === undefined);
-  if (clients.length === 0) return [];
-  const options = { consistency: "stale", signal } as const;
+/** Returns undefined if new clients need no further run. Rejects with ConsulError. */
+export async function readSkippedNodes(consul: Pick<ConsulApi, "kvGet">, datacenter: string, options: ReadOptions) {
   const { value: entry } = await consul.kvGet(skippedNodesKey(datacenter), options);
-  const stored = json.parse(entry?.value, skippedNodes);
-  if (stored === undefined) return [];
-  const skipped = new Set(stored);
-  const unseen = clients.map(({ name }) => name).filter((name) => !skipped.has(name));
-  if (unseen.length === 0) return [];
-  // A sidecar that has only stopped, as during an update, leaves its pin behind.
-  const pins = new Set((await consul.kvKeys(pinsPrefix(datacenter), options)).value);
-  return unseen.filter((name) => !pins.has(pinKey(datacenter, name))).sort();
+  return json.parse(entry?.value, skippedNodes);
 }

@@ -1,33 +1,27 @@
 /** Lets a few sidecars check the placement leader, and the clients without a sidecar. README.md has the reasons. */
-import type { ConsulApi, Member } from "../../agents/consul/api.js";
+import type { Member } from "../../agents/consul/api.js";
 import { groupBy } from "../../beacon/group-by.js";
-import {
-  MAX_EVICTING_JOBS,
-  MAX_NAMED_CLIENTS,
-  type WatchdogState,
-} from "../../beacon/records/codecs/watchdog-codec.js";
+import { firstNamesOf, MAX_EVICTING_JOBS, type WatchdogState } from "../../beacon/records/codecs/watchdog-codec.js";
 import { sanitizeText } from "../../beacon/records/fields.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { PeerRecords } from "../../sidecar/watch/peer-records.js";
 import type { Evictions } from "./evictions.js";
 import type { LeaderWatch } from "./leader-watch.js";
-import { findNewClients } from "./skipped-nodes.js";
+import type { NewClients } from "./new-clients.js";
 
 /** Only so many sidecars check, so the load does not grow with the cluster. Some of them can be dead or too old. */
 const WATCHERS = 5;
 const INTERVAL_MS = { withPlacement: 10_000, without: 30_000 };
 
 export interface WatchdogDeps {
-  consul: Pick<ConsulApi, "kvGet" | "kvKeys">;
   self: Pick<Self, "nodeRef">;
   peerRecords: Pick<PeerRecords, "nodes" | "members" | "isAlive">;
   leader: LeaderWatch;
   evictions: Pick<Evictions, "sidecars" | "update">;
+  newClients: NewClients;
 }
 
 export class Watchdog {
-  #newClients: readonly string[] = [];
-
   constructor(private readonly deps: WatchdogDeps) {}
 
   get intervalMs(): number {
@@ -35,42 +29,42 @@ export class Watchdog {
   }
 
   stateFields(): WatchdogState {
-    const { leader, evictions } = this.deps;
+    const { leader, evictions, newClients } = this.deps;
+    const notices = leader.notices.concat(newClients.notice ?? []);
     const byJob = groupBy(evictions.sidecars, ({ job }) => job)
-      .map((group) => ({ job: sanitizeText(group[0].job), ...namedClients(group.map(({ node }) => node)) }))
+      .map((group) => ({ job: sanitizeText(group[0].job), ...firstNamesOf(group.map(({ node }) => node).sort()) }))
       .sort((a, b) => a.job.localeCompare(b.job));
     return {
       ...leader.report,
-      ...(this.#newClients.length > 0 && { newClients: namedClients(this.#newClients) }),
+      ...(newClients.names.length > 0 && { newClients: firstNamesOf(newClients.names) }),
+      ...(notices.length > 0 && { notices }),
       ...(byJob.length > 0 && { evictions: byJob.slice(0, MAX_EVICTING_JOBS) }),
     };
   }
 
-  /** Checks the leader and the new clients. Rejects with ConsulError. */
+  /** Checks the leader. Rejects with ConsulError. */
   async check(signal: AbortSignal): Promise<void> {
-    const { consul, self, leader } = this.deps;
+    const { self, leader } = this.deps;
     const { nodeRef } = self;
-    if (nodeRef === undefined || !this.#isWatcher(nodeRef.node)) {
-      this.#newClients = [];
-      return leader.forget();
-    }
+    if (nodeRef === undefined || !this.#isWatcher(nodeRef.node)) return leader.forget();
     await leader.check(nodeRef.datacenter, signal);
-    this.#newClients = await findNewClients(consul, nodeRef.datacenter, this.#withoutSidecar(), { signal });
   }
 
-  /** Rejects with ConsulError or NomadError. */
-  async checkEvictions(signal: AbortSignal): Promise<void> {
-    const { self, evictions } = this.deps;
+  /** Checks for evicted sidecars and new clients. Rejects with ConsulError or NomadError. */
+  async checkClients(signal: AbortSignal): Promise<void> {
+    const { self, evictions, newClients } = this.deps;
     const { nodeRef } = self;
     if (nodeRef === undefined) return;
-    const members = this.#isWatcher(nodeRef.node) ? this.#withoutSidecar() : [];
-    const names = members.filter(({ status }) => status === "alive").map(({ name }) => name);
-    await evictions.update(nodeRef.datacenter, new Set(names), signal);
+    const members = this.#isWatcher(nodeRef.node) ? this.#aliveWithoutSidecar() : [];
+    await evictions.update(nodeRef.datacenter, new Set(members.map(({ name }) => name)), signal);
+    await newClients.update(nodeRef.datacenter, members, signal);
   }
 
-  #withoutSidecar(): Member[] {
+  #aliveWithoutSidecar(): Member[] {
     const { peerRecords } = this.deps;
-    return peerRecords.members.filter(({ name }) => peerRecords.nodes?.has(name) === false);
+    return peerRecords.members.filter(
+      ({ name, status }) => status === "alive" && peerRecords.nodes?.has(name) === false,
+    );
   }
 
   /** The watchers are the live sidecars with the lowest key IDs. Names would choose nodes of one kind or rack. */
@@ -83,13 +77,4 @@ export class Watchdog {
     );
     return lower.length < WATCHERS;
   }
-}
-
-function namedClients(names: readonly string[]): { count: number; first: string[] } {
-  // Consul allows any name, and one that a record cannot hold would stop this node's publishing.
-  const first = names
-    .toSorted()
-    .slice(0, MAX_NAMED_CLIENTS)
-    .map((name) => sanitizeText(name));
-  return { count: names.length, first };
 }

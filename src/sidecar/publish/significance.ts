@@ -136,6 +136,7 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "newClients",
   "evictions",
   "pause",
+  "notices",
 ];
 
 function anyFieldDiffers<R>(before: R, now: R, fields: readonly (keyof R)[]): boolean {

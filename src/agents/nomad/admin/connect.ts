@@ -6,7 +6,6 @@ import { createSender } from "../calls/sender.js";
 import { connectNomad } from "../connect.js";
 import type { NomadSettings } from "../settings.js";
 import { accessCalls } from "./access.js";
-import { clientCalls } from "./clients.js";
 import { taskExecutor } from "./exec.js";
 import { jobFileCalls } from "./jobs.js";
 import { portCalls } from "./ports.js";
@@ -22,7 +21,6 @@ export function connectNomadAdmin(settings: NomadSettings) {
   return {
     ...connectNomad(settings, LIMITS),
     ...accessCalls(send),
-    ...clientCalls(send),
     ...jobFileCalls(send),
     ...portCalls(send),
     execInTask: taskExecutor(settings),

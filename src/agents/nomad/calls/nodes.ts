@@ -32,6 +32,14 @@ export function nodeCalls({ send, fixedCall, reportingSkips }: NomadSender) {
     ),
     /** Lists all clients. A client's `modifyIndex` changes with its metadata, but not with a heartbeat. */
     clients: fixedCall(NODE_LIST, clientList.read),
+    /** Lists the clients beside the Consul agents with these names. It can also list some with a similar name. */
+    clientsOnConsulNodes: (names: readonly string[], options: NomadCallOptions) => {
+      // A wildcard for each unusual character needs no escaping, in the filter or in the regular expression.
+      const pattern = names.map((name) => name.replace(/[^\w-]/gu, ".")).join("|");
+      const filter = `"unique.consul.name" in Attributes and Attributes["unique.consul.name"] matches "^(${pattern})$"`;
+      const client = json.object({ id: listedClientFields.id, modifyIndex: json.at("ModifyIndex", json.count) });
+      return send({ ...NODE_LIST, query: { filter } }, json.arrayOrEmpty(client).read, options);
+    },
     /** Sets dynamic metadata of a Nomad client. Null removes a key, and keys that are not listed stay unchanged. */
     setNodeMeta: async (nodeId: string, meta: NodeMeta, options?: NomadCallOptions): Promise<void> => {
       const call = {

@@ -2,16 +2,17 @@
  * Has the words for the failures of IBRL itself, which the status line and the notifications share. Such a failure is no
  * finding, so it counts against no node's network. Pure.
  */
-import type { Eviction, LeaderProblem } from "../../records/codecs/watchdog-codec.js";
+import type { Eviction, LeaderProblem, NoticeKind, SignedNotice } from "../../records/codecs/watchdog-codec.js";
 import { listText } from "../../text/figure-text.js";
 import { formatSinceUtc } from "../../text/time-text.js";
 import type { DependencyOutage } from "../../trust/node-view.js";
+import { NOTICE_WORDS } from "./notice-words.js";
 import type { WatchdogReports } from "./watchdog-reports.js";
 
 export interface OwnFailure {
   /** The ID is the same on every sidecar, for as long as the failure lasts. */
   id: string;
-  kind: "no-placement-leader" | "sidecar-evicted" | "token-revoked";
+  kind: "no-placement-leader" | "sidecar-evicted" | "token-revoked" | NoticeKind;
   nodes: readonly string[];
   text: string;
   proof: string;
@@ -40,8 +41,27 @@ export function revokedTokenFailure(node: string): OwnFailure {
   };
 }
 
-export function reportedFailures({ noLeader, evictions = [] }: WatchdogReports, nowMs: number): OwnFailure[] {
-  return [...(noLeader === undefined ? [] : [noLeaderFailure(noLeader, nowMs)]), ...evictions.map(evictionFailure)];
+export function reportedFailures(
+  { noLeader, evictions = [], notices = [] }: WatchdogReports,
+  nowMs: number,
+): OwnFailure[] {
+  return [
+    ...(noLeader === undefined ? [] : [noLeaderFailure(noLeader, nowMs)]),
+    ...evictions.map(evictionFailure),
+    ...notices.map((notice) => noticeFailure(notice, nowMs)),
+  ];
+}
+
+function noticeFailure(notice: SignedNotice & { kind: NoticeKind }, nowMs: number): OwnFailure {
+  const { kind, count, first, sinceMs, reason } = notice;
+  const words = NOTICE_WORDS[kind]({
+    names: firstNamesText(notice),
+    count,
+    oldest: first[0] ?? "",
+    since: formatSinceUtc(sinceMs, nowMs),
+    reason: /[.?]$/.test(reason) ? reason : `${reason}.`,
+  });
+  return { id: kind, kind, nodes: kind === "clients-waiting" ? first : [], ...words };
 }
 
 function noLeaderFailure(

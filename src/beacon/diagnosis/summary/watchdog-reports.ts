@@ -1,5 +1,12 @@
 /** Finds, in the nodes' signed states, what the watchdog has noticed (features/watchdog/). */
-import type { Eviction, LeaderProblem, WatchdogState } from "../../records/codecs/watchdog-codec.js";
+import {
+  type Eviction,
+  type LeaderProblem,
+  NOTICE_KINDS,
+  type NoticeKind,
+  type SignedNotice,
+  type WatchdogState,
+} from "../../records/codecs/watchdog-codec.js";
 import { isCurrent, isTrusted, type NodeView } from "../../trust/node-view.js";
 import type { PauseStatus } from "./pause-status.js";
 
@@ -8,19 +15,28 @@ export interface WatchdogReports {
   noLeader?: { sinceMs: number; reporter: string; problem?: LeaderProblem };
   /** Nomad has evicted these sidecars. That too makes a good cluster degraded, and is no fault. */
   evictions?: readonly Eviction[];
-  /** These clients wait for another `hypercore install`. They affect no level. */
+  /** These clients wait for another `hypercore install`. They affect no level until they cause a notice. */
   newClients?: NonNullable<WatchdogState["newClients"]>;
   /** A pause affects no level. */
   pause?: PauseStatus;
+  /** What needs a person. It makes a good cluster degraded, and is no fault. */
+  notices?: readonly (SignedNotice & { kind: NoticeKind })[];
 }
 
 /** Several sidecars report the same. The newest report of a live, trusted node counts. */
 export function watchdogReportsOf(nodes: readonly NodeView[], nowMs: number): WatchdogReports {
-  const newest = (field: keyof WatchdogState) =>
+  const newestFirst = (field: keyof WatchdogState) =>
     nodes
       .filter((view) => view.state?.record[field] !== undefined && isTrusted(view.trust) && isCurrent(view))
       .flatMap(({ state }) => state?.record ?? [])
-      .sort((a, b) => b.issuedAtMs - a.issuedAtMs)[0];
+      .sort((a, b) => b.issuedAtMs - a.issuedAtMs);
+  const newest = (field: keyof WatchdogState) => newestFirst(field)[0];
+  // A watcher that has just started lacks the kind that it times itself.
+  const signed = newestFirst("notices").flatMap((record) => record.notices ?? []);
+  const notices = NOTICE_KINDS.flatMap((kind) => {
+    const notice = signed.find((one) => one.kind === kind);
+    return notice === undefined ? [] : { ...notice, kind };
+  });
   const { node: reporter = "", leaderlessSinceMs: sinceMs, leaderProblem: problem } = newest("leaderlessSinceMs") ?? {};
   const { newClients } = newest("newClients") ?? {};
   const { evictions } = newest("evictions") ?? {};
@@ -32,5 +48,6 @@ export function watchdogReportsOf(nodes: readonly NodeView[], nowMs: number): Wa
     ...(evictions && { evictions }),
     ...(newClients && nodes.some(isWaiting) && { newClients }),
     ...(pause && pause.untilMs > nowMs && { pause }),
+    ...(notices.length > 0 && { notices }),
   };
 }

@@ -1,11 +1,37 @@
 /** Declares the fields of a node's state in which the watchdog reports on IBRL itself (features/watchdog/). */
-import { flag, int, list, MAX_U32, message, nonEmpty, optional, type RecordOf, text, time } from "../fields.js";
+import {
+  flag,
+  int,
+  list,
+  MAX_U32,
+  message,
+  nonEmpty,
+  optional,
+  type RecordOf,
+  sanitizeText,
+  text,
+  time,
+} from "../fields.js";
 
-export const MAX_NAMED_CLIENTS = 3;
+const MAX_NAMES = 3;
+/** The limit leaves room for the kinds of later releases, which a reader ignores. */
+const MAX_NOTICES = 8;
 export const MAX_EVICTING_JOBS = 5;
 
-/** The list has the first names of `count` clients. */
-const clientsFields = { count: int(MAX_U32, 1), first: list(text, MAX_NAMED_CLIENTS) };
+/** The first names of `count` clients, jobs or policies. */
+const namesFields = { count: int(MAX_U32, 1), first: list(text, MAX_NAMES) };
+
+export function firstNamesOf(names: readonly string[]): RecordOf<typeof namesFields> {
+  // Consul and Nomad allow almost any name, and one that a record cannot hold would stop this node's publishing.
+  return { count: names.length, first: names.slice(0, MAX_NAMES).map((name) => sanitizeText(name)) };
+}
+
+export const NOTICE_KINDS = ["replacement-failed", "move-blocked", "ranks-frozen", "clients-waiting"] as const;
+export type NoticeKind = (typeof NOTICE_KINDS)[number];
+
+/** `sinceMs` and `reason` belong to the first name. The reason can be empty. */
+const noticeFields = { kind: text, ...namesFields, sinceMs: time, reason: text };
+export interface SignedNotice extends RecordOf<typeof noticeFields> {}
 
 const leaderProblemFields = {
   /** The Consul node on which the controller or the placer runs. */
@@ -18,7 +44,7 @@ const leaderProblemFields = {
 export interface LeaderProblem extends RecordOf<typeof leaderProblemFields> {}
 
 /** `job` is empty if Nomad no longer has the evicting allocation, or does not let the sidecar read it. */
-const evictionFields = { job: text, ...clientsFields };
+const evictionFields = { job: text, ...namesFields };
 export interface Eviction extends RecordOf<typeof evictionFields> {}
 
 export const watchdogFields = {
@@ -27,10 +53,12 @@ export const watchdogFields = {
   /** A controller or a placer has stored this reason why it cannot lead. */
   leaderProblem: optional(message(leaderProblemFields)),
   /** These clients get no sidecar until `hypercore install` runs again. */
-  newClients: optional(message(clientsFields)),
+  newClients: optional(message(namesFields)),
   /** Nomad has evicted the sidecars of these clients. The list has one entry for each evicting job. */
   evictions: nonEmpty(list(message(evictionFields), MAX_EVICTING_JOBS)),
   /** An operator has paused the moves. */
   pause: optional(message({ untilMs: time, isConfirmed: flag })),
+  /** What needs a person, with one entry for each kind. */
+  notices: nonEmpty(list(message(noticeFields), MAX_NOTICES)),
 };
 export interface WatchdogState extends RecordOf<typeof watchdogFields> {}

@@ -110,9 +110,12 @@ export function createRollout(
 }
 
 /** The status line names a node that appears later without a sidecar, if it needs another run. */
-export async function tellStatusLine({ consul, datacenter }: Connections, { survey, clients, newClientsJoin }: Plan) {
+export async function tellStatusLine(
+  { consul, datacenter }: Connections,
+  { survey, clients, choices, newClientsJoin }: Plan,
+) {
   if (newClientsJoin) return deleteSkippedNodes(consul, datacenter);
   const served = new Set(clients.wanted.map(({ consulNode }) => consulNode));
   const skipped = survey.consulNodes.map(({ node }) => node).filter((node) => !served.has(node));
-  return storeSkippedNodes(consul, datacenter, skipped);
+  return storeSkippedNodes(consul, datacenter, skipped, choices);
 }

@@ -8,6 +8,7 @@ import { ledgerKey } from "../../../features/placement/leader/ledger-key.js";
 import { pauseKey } from "../../../features/placement/leader/pause.js";
 import { isIneligibleByUs } from "../../../features/steering/eligibility/eligibility-rules.js";
 import { encodeLedger, readLedger } from "../../../features/steering/ledger.js";
+import { noticesKey } from "../../../features/steering/notices/stored-notices.js";
 import { forgetWrittenPolicies } from "../../../features/steering/ranks/policies/written-policies.js";
 import { targetHostsKey } from "../../../sidecar/view/target-hosts.js";
 import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
@@ -39,8 +40,8 @@ export async function endPlacement(
     // Removing the ranks can take minutes. The sidecars report a lost leader as long as the written policies are listed.
     if (endsRanks) {
       await forgetWrittenPolicies(consul, datacenter);
-      for (const key of [leaderProblemKey(datacenter), pauseKey(datacenter), targetHostsKey(datacenter)])
-        await consul.kvDelete(key);
+      for (const keyOf of [leaderProblemKey, pauseKey, targetHostsKey, noticesKey])
+        await consul.kvDelete(keyOf(datacenter));
     }
     if ((await consul.nodeEntry(CONTROLLER_NODE)) !== null) await consulAdmin.deregister(CONTROLLER_NODE);
   }

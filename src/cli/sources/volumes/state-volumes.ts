@@ -3,10 +3,11 @@ import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { NomadError } from "../../../agents/nomad/api.js";
 import type { NomadVolumes, VolumeClient } from "../../../agents/nomad/volumes.js";
+import { STATE_VOLUME } from "../../../features/watchdog/install-scope.js";
 import type { Clock } from "../../../runtime/clock.js";
 
 export const JOB_ID = "hypercore-ibrl";
-export const VOLUME_NAME = "hypercore-ibrl-state";
+export const VOLUME_NAME = STATE_VOLUME;
 const MAX_CONCURRENT_CHANGES = 4;
 /** `nomad job stop` returns before the sidecars have exited, and they use their volumes until then. */
 const RELEASE_TIMEOUT_MS = 60_000;

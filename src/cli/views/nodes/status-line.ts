@@ -369,8 +369,8 @@ function excludedNodesText({ aside: all, watchedHosts = [] }: ClusterHealth): st
   return texts.length === 0 ? undefined : `Not counted: ${texts.join(", ")}.`;
 }
 
-function newClientsText({ newClients }: ClusterHealth): string | undefined {
-  if (newClients === undefined) return undefined;
+function newClientsText({ newClients, notices }: ClusterHealth): string | undefined {
+  if (newClients === undefined || notices?.some(({ kind }) => kind === "clients-waiting")) return undefined;
   return `${firstNamesText(newClients)} ${newClients.count === 1 ? "is new, and needs" : "are new, and need"} a second \`hypercore install\`.`;
 }
 

@@ -48,14 +48,15 @@ export class FailureNotices {
     this.#hasReadFile = true;
     if (!notifier.isSender && this.#tracked.size === 0) return;
 
-    const { failures, isComplete } = await this.#observe(from);
+    const { failures, isComplete, hasNewClients = false } = await this.#observe(from);
     for (const { id } of failures)
       if (!this.#tracked.has(id)) this.#tracked.set(id, { notice: new Notice(clock, WAITS) });
     for (const [id, tracked] of this.#tracked) {
       const { notice, sent } = tracked;
       const failure = failures.find((one) => one.id === id);
       if (sent !== undefined) {
-        const mayPersist = failure !== undefined || !isComplete;
+        // Watchers that have restarted time the clients' wait anew.
+        const mayPersist = failure !== undefined || !isComplete || (sent.kind === "clients-waiting" && hasNewClients);
         if (notice.update(mayPersist ? "" : undefined)?.status === "resolved") this.#resolve(sent, from);
       } else if (!notifier.isSender || (failure === undefined && isComplete)) {
         this.#tracked.delete(id);
@@ -67,13 +68,15 @@ export class FailureNotices {
   }
 
   /** Without Consul, the list is not complete, and a failure that is missing from it may not have ended. */
-  async #observe({ node }: Sender): Promise<{ failures: OwnFailure[]; isComplete: boolean }> {
+  async #observe({ node }: Sender): Promise<{ failures: OwnFailure[]; isComplete: boolean; hasNewClients?: boolean }> {
     const outages = this.deps.outages();
     if (outages.some(isTokenRevoked)) return { failures: [revokedTokenFailure(node)], isComplete: false };
     const nodes = outages.some(blocksReading) ? undefined : await this.deps.nodes();
     const nowMs = this.deps.clock.nowMs();
+    const reports = watchdogReportsOf(nodes ?? [], nowMs);
     return {
-      failures: reportedFailures(watchdogReportsOf(nodes ?? [], nowMs), nowMs),
+      failures: reportedFailures(reports, nowMs),
+      hasNewClients: reports.newClients !== undefined,
       isComplete: nodes !== undefined,
     };
   }

@@ -36,7 +36,16 @@ export function leaderGauges(registry: Registry) {
     "1 while the ranks of a policy in --nomad-policies are kept up to date, and otherwise 0.",
     "policy",
   );
+  const staying = gaugeBy(
+    "hypercore_ibrl_allocations_staying",
+    "Allocations that should leave a bad or a worse node, by the reason why they stay.",
+    "reason",
+  );
   return {
+    setStaying: (counts: NonNullable<LeaderReport["staying"]>) => {
+      staying.reset();
+      for (const { reason, count } of counts) staying.set({ reason }, count);
+    },
     /** Passing undefined removes the gauge's values. */
     setStuck: (counts: StuckCounts | undefined) => {
       stuck.reset();

@@ -11,6 +11,12 @@ import { MAX_DOWN_WORKLOADS } from "../../../beacon/records/codecs/state-codec.j
  */
 export type StuckCounts = Readonly<Record<"moved-too-often" | "may-live" | "no-node", number>>;
 
+export interface NamespacePermission {
+  name: string;
+  /** Nomad's error, if the leader may not move the namespace's jobs. */
+  refusal?: string | undefined;
+}
+
 export interface LeaderReport {
   /** The leader runs on this Consul node. */
   host?: string | undefined;
@@ -20,7 +26,14 @@ export interface LeaderReport {
   pausedUntilMs?: number | undefined;
   down?: readonly { id: string; name: string; reason: string; sinceMs: number }[] | undefined;
   stuck?: StuckCounts | undefined;
+  /** The number of allocations that stay for each reason. Release 0.9 writes neither this field nor the next. */
+  staying?: readonly { reason: string; count: number }[] | undefined;
+  /** The tested namespaces, among those with jobs that follow their ranks. */
+  namespaces?: readonly NamespacePermission[] | undefined;
 }
+
+/** Each reason becomes a series of a gauge. */
+const MAX_STAY_REASONS = 100;
 
 const downWorkload = json.object({ id: json.string, name: json.string, reason: json.string, sinceMs: json.time });
 const leaderReport = json.object({
@@ -29,6 +42,8 @@ const leaderReport = json.object({
   pausedUntilMs: json.lenient(json.time),
   down: json.lenient(json.array(downWorkload, MAX_DOWN_WORKLOADS)),
   stuck: json.lenient(json.object({ "moved-too-often": json.count, "may-live": json.count, "no-node": json.count })),
+  staying: json.lenient(json.array(json.object({ reason: json.text, count: json.count }), MAX_STAY_REASONS)),
+  namespaces: json.lenient(json.array(json.object({ name: json.text, refusal: json.textOrAbsent }))),
 });
 
 /** The lock is not signed, and can hold anything. An invalid field is left out. */

@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "pino";
 import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { MoveStep } from "../moves/move-step.js";
+import { failedCall, type Stay } from "../moves/stay.js";
 import type { StayReason, Verdict } from "../moves/stay-reason.js";
 import { stayText } from "../moves/stay-text.js";
 import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
@@ -43,7 +44,10 @@ import {
 import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
 export interface RankFollowerDeps extends WaitsDeps {
-  nomad: Pick<NomadEligibility, "followingJobs" | "job" | "allocations" | "client" | "planAllocations">;
+  nomad: Pick<
+    NomadEligibility,
+    "followingJobs" | "job" | "allocations" | "client" | "planAllocations" | "hasActiveDeployment"
+  >;
   health: HealthReader;
   pause: { readonly isPaused: boolean };
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
@@ -87,7 +91,7 @@ export class RankFollower {
   constructor(private readonly deps: RankFollowerDeps) {
     this.#turns = new JobTurns({
       clock: deps.clock,
-      onRefusal: (name, { message }) => this.#noteFailure(name, { code: "call-failed", error: message }),
+      onRefusal: (name, error) => this.#noteFailure(name, failedCall(name, error)),
     });
     this.#waits = new Waits(deps);
     this.#room = new Room(deps);
@@ -106,8 +110,13 @@ export class RankFollower {
   }
 
   /** Returns why each allocation that has a better node has not moved. */
-  stays(): { allocationId: string; reason: StayReason }[] {
-    return this.#waits.stays();
+  stays(): Stay[] {
+    return this.listedJobs.flatMap((name) => this.#waits.stays(name));
+  }
+
+  /** The jobs that had opted in at the last search. */
+  get listedJobs(): readonly JobName[] {
+    return this.#listed?.jobs ?? [];
   }
 
   /** Picks the next allocation to move. The `avoided` clients are bad or unresponsive. Rejects with NomadError. */

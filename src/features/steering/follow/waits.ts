@@ -8,6 +8,7 @@
 import type { JobName } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { jobKey, retainJobs } from "../moves/job-turns.js";
+import type { Stay } from "../moves/stay.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { RANK } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
@@ -51,8 +52,10 @@ export class Waits {
     return this.#byJob.get(jobKey(name)) ?? [];
   }
 
-  stays(): { allocationId: string; reason: StayReason }[] {
-    return this.#all().map(({ ranked, state, reason }) => ({
+  stays(name: JobName): Stay[] {
+    return this.of(name).map(({ ranked, state, reason }) => ({
+      namespace: name.namespace,
+      jobId: name.jobId,
       allocationId: ranked.allocation.id,
       reason: state.name === "counting" ? reason : { code: state.name },
     }));

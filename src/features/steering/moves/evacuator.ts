@@ -2,13 +2,15 @@
  * Finds the next allocation to move off an ineligible node, among the jobs with ibrl_leave_bad_hosts. It only reads.
  * mover.ts records the move in the ledger and stops the allocation.
  */
+import { isRefusal } from "../../../agents/nomad/api.js";
 import type { GroupAllocation, JobName, MovableJob, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthReader } from "../health/health-reader.js";
-import type { LedgerEntry } from "../ledger.js";
+import type { AllocationMove, LedgerEntry } from "../ledger.js";
 import { DEFAULT_MIN_HEALTHY, type ProposedStop, reasonToStay } from "./allocation-rules.js";
 import { jobKey, JobTurns, retainJobs } from "./job-turns.js";
 import { actionOf, type MoveStep } from "./move-step.js";
+import { failedCall, type Stay } from "./stay.js";
 import type { StayReason } from "./stay-reason.js";
 import { stayText } from "./stay-text.js";
 import { StopGuard } from "./stop-guard.js";
@@ -22,11 +24,9 @@ export interface EvacuatorDeps {
   onStay: (fields: { node?: string; job: string; allocation?: string; reason: string }) => void;
 }
 
-export interface StayOnBadNode extends JobName {
+export interface StayOnBadNode extends Stay {
   node: string;
   group: string;
-  allocationId: string;
-  reason: StayReason;
 }
 
 export class Evacuator {
@@ -68,9 +68,10 @@ export class Evacuator {
     return (await this.#turns.find(movable, (name) => this.#nextMoveInJob(name, notes, avoided, signal))) ?? {};
   }
 
-  /** Skips the job for `forMs`, so that other jobs go first. */
-  postpone(name: JobName, forMs: number): void {
-    this.#turns.postpone(name, forMs);
+  /** Skips the job for `forMs`, because the move's allocation could not be stopped. */
+  postpone(move: AllocationMove, forMs: number, reason: StayReason): void {
+    this.#turns.postpone(move, forMs);
+    if (move.rankReason === undefined) this.#staysByJob.get(jobKey(move))?.push({ reason, ...move });
   }
 
   async #nextMoveInJob(
@@ -125,7 +126,12 @@ export class Evacuator {
     const reason = reasonToStay(stop, job, live);
     if (reason !== undefined) return reason;
     if (this.deps.pause.isPaused) return { code: "paused" };
-    const obstacles = await this.deps.nomad.planExtraAllocation(job, stop.allocation.group, { signal });
-    return obstacles.length === 0 ? undefined : { code: "no-room", obstacles };
+    try {
+      const obstacles = await this.deps.nomad.planExtraAllocation(job, stop.allocation.group, { signal });
+      return obstacles.length === 0 ? undefined : { code: "no-room", obstacles };
+    } catch (error) {
+      if (!isRefusal(error)) throw error;
+      return failedCall(job, error);
+    }
   }
 }

@@ -16,12 +16,10 @@ export function actionOf(move: AllocationMove, isDryRun: boolean): LedgerAction 
     : { atMs, node, what: "followed", reason: `${allocationText(move)} ${rankReason}`, isDryRun };
 }
 
-export function allocationText({
-  namespace,
-  jobId,
-  group,
-  allocationId,
-}: JobName & { group: string; allocationId: string }): string {
-  const job = namespace === "default" ? jobId : `${namespace}/${jobId}`;
-  return `Allocation ${allocationId.slice(0, 8)} of job ${job}, group ${group}.`;
+export function allocationText(allocation: JobName & { group: string; allocationId: string }): string {
+  return `Allocation ${allocation.allocationId.slice(0, 8)} of job ${jobText(allocation)}, group ${allocation.group}.`;
+}
+
+export function jobText({ namespace, jobId }: JobName): string {
+  return namespace === "default" ? jobId : `${namespace}/${jobId}`;
 }

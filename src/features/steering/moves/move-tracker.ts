@@ -38,6 +38,12 @@ export class MoveTracker {
     return { replacing: left.length === 0 ? undefined : left, ...checked.find(({ failure }) => failure)?.failure };
   }
 
+  /** Returns true if a replacement serves or none is needed, however long ago the stop was. Rejects with NomadError. */
+  async isReplaced(stopped: Omit<AllocationMove, "atMs" | "isStopped">, signal: AbortSignal): Promise<boolean> {
+    // A move that has just begun cannot end by a deadline.
+    return (await this.#readPhase({ ...stopped, isStopped: true, atMs: this.deps.clock.nowMs() }, signal)) === "over";
+  }
+
   async #check(move: AllocationMove, signal: AbortSignal) {
     const phase = await this.#readPhase(move, signal);
     if (phase === "stopped") return { phase, move: { ...move, isStopped: true } };

@@ -3,7 +3,6 @@
  * replacement. All moves pass through here, so that two allocations of a group are never stopped at once.
  */
 import type { Logger } from "pino";
-import { errorMessage } from "../../../runtime/error-message.js";
 import type { PauseReader } from "../../placement/leader/pause.js";
 import type { RankFollower } from "../follow/rank-follower.js";
 import { type AllocationMove, CALL_LOST_AFTER_MS } from "../ledger.js";
@@ -11,7 +10,7 @@ import type { Round } from "../round.js";
 import { Evacuator, type EvacuatorDeps } from "./evacuator.js";
 import { allocationText, type MoveStep } from "./move-step.js";
 import { MoveTracker } from "./move-tracker.js";
-import type { StayReason } from "./stay-reason.js";
+import { failedCall, type Stay } from "./stay.js";
 import { stayText } from "./stay-text.js";
 
 export interface MoverDeps extends EvacuatorDeps {
@@ -58,10 +57,10 @@ export class Mover {
       .map((stay) => ({ node: stay.node, reason: `${allocationText(stay)} ${stayText(stay.reason, nowMs)}` }));
   }
 
-  /** Returns the reason of each allocation that stays on a bad or a worse node. */
-  stayReasons(): StayReason[] {
+  /** Returns each allocation that stays on a bad or a worse node. */
+  stays(): Stay[] {
     const stays = [...(this.deps.follower?.stays() ?? []), ...this.#evacuator.stays()];
-    return [...new Map(stays.map(({ allocationId, reason }) => [allocationId, reason])).values()];
+    return [...new Map(stays.map((stay) => [stay.allocationId, stay])).values()];
   }
 
   async #nextStep({ mode, ledger, conditions, signal }: Round): Promise<MoveStep> {
@@ -100,8 +99,9 @@ export class Mover {
       await nomad.stopAllocation(move.namespace, move.allocationId, { signal: round.signal });
       round.confirmSoon();
     } catch (error) {
-      this.#evacuator.postpone(move, RETRY_REFUSED_STOP_AFTER_MS);
-      follower?.postpone(move, RETRY_REFUSED_STOP_AFTER_MS, { code: "call-failed", error: errorMessage(error) });
+      const reason = failedCall(move, error);
+      this.#evacuator.postpone(move, RETRY_REFUSED_STOP_AFTER_MS, reason);
+      follower?.postpone(move, RETRY_REFUSED_STOP_AFTER_MS, reason);
       throw error;
     }
   }

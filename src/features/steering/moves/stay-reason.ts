@@ -36,7 +36,7 @@ type NotYet =
   | { code: "too-many-replacements"; count: number }
   | { code: "other-replacement"; jobId: string };
 
-type LeaderFailure = { code: "call-failed"; error: string } | { code: "reading-too-old" };
+type LeaderFailure = { code: "call-failed"; namespace: string; error: string } | { code: "reading-too-old" };
 
 /** Holds the result of a rule that lets a move proceed with some values, or says why the allocation stays. */
 export type Verdict<T> = (T & { stay?: undefined }) | { stay: StayReason };

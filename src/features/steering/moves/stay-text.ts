@@ -1,5 +1,6 @@
 /** Turns the reason why an allocation stays into sentences for the operator. */
 import { FOLLOW_META_KEY, LEAVE_DATA_META_KEY, MIN_HEALTHY_META_KEY } from "../../../agents/nomad/eligibility.js";
+import { quoteForShell } from "../../../beacon/text/shell-word.js";
 import { formatTimeSpan, formatUtcTime } from "../../../beacon/text/time-text.js";
 import type { HealthProblem } from "../health/health.js";
 import { NOMAD_SAMPLE_SIZE } from "../ranks/bands.js";
@@ -74,7 +75,7 @@ const TEXTS: Texts = {
   "other-replacement": ({ jobId }) =>
     `A group of one is down during its move, so it waits up to an hour until the replacement in job ${jobId} is healthy.`,
 
-  "call-failed": ({ error }) => `The leader cannot move the allocation: ${error}`,
+  "call-failed": failedCallText,
   "reading-too-old": () =>
     "The leader skipped the stop, because Consul or Nomad responded too slowly. It will try again.",
 };
@@ -82,6 +83,16 @@ const TEXTS: Texts = {
 export function stayText(reason: StayReason, nowMs: number): string {
   const textOf = TEXTS[reason.code] as (reason: StayReason, nowMs: number) => string;
   return textOf(reason, nowMs);
+}
+
+export function failedCallText({ namespace, error }: { namespace: string; error: string }): string {
+  const permission = /lacks namespace:([\w-]+)/.exec(error)?.[1];
+  if (permission === undefined) return `The leader cannot move the allocation: ${error}`;
+  return (
+    `The leader may not move jobs in the namespace ${namespace}, because its token lacks ${permission} there. ` +
+    `Run \`hypercore install --follow-namespace ${quoteForShell(namespace)}\`, and repeat the flag for each namespace ` +
+    "that you have named before. If you use placers, extend their Nomad policy."
+  );
 }
 
 function tooSmallText(count: number, minHealthy: number | undefined): string {

@@ -27,7 +27,10 @@ const rankStatus = json.object({
 
 /** Returns undefined if the leader does not rank by the policy, and reports no problem with a pattern for it. */
 export function parseRankStatus(lockValue: Uint8Array, name: string): RankStatus | undefined {
-  const all = parseRankStatuses(lockValue);
+  return findRankStatus(parseRankStatuses(lockValue), name);
+}
+
+export function findRankStatus(all: readonly RankStatus[], name: string): RankStatus | undefined {
   return (
     all.find(({ policy }) => policy === name) ??
     all.find(({ policy, problem }) => problem !== undefined && matchesPattern(policy, name))

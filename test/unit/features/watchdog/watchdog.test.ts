@@ -8,11 +8,14 @@ import {
   readWrittenPolicies,
 } from "../../../../src/features/steering/ranks/policies/written-policies.js";
 import { deleteSkippedNodes, storeSkippedNodes } from "../../../../src/features/watchdog/skipped-nodes.js";
-import { Watchdog, type WatchdogDeps } from "../../../../src/features/watchdog/watchdog.js";
+import { Watchdog } from "../../../../src/features/watchdog/watchdog.js";
 import { encodeLeaderProblem, leaderProblemKey } from "../../../../src/features/placement/leader/leader-problem.js";
 import { storePause } from "../../../../src/features/placement/leader/pause.js";
 import { LeaderWatch, type LeaderWatchDeps } from "../../../../src/features/watchdog/leader-watch.js";
 import { createWatchdogMetrics } from "../../../../src/features/watchdog/metrics.js";
+import { NewClients, type NewClientsDeps } from "../../../../src/features/watchdog/new-clients.js";
+import { noticesKey } from "../../../../src/features/steering/notices/stored-notices.js";
+import type { ClientDetails } from "../../../../src/agents/nomad/admin/clients.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { manualClock } from "../../../harness/manual-clock.js";
 
@@ -24,6 +27,18 @@ const member = (name: string, more: Partial<Member> = {}): Member => ({
   ...more,
 });
 
+const SCOPE = { pool: "default", datacenters: ["eu-*"], excluded: ["id-excluded"], state: "volume", downloads: [] };
+const SERVED_CLIENT: Partial<ClientDetails> = {
+  isReady: true,
+  isEligible: true,
+  pool: "default",
+  datacenter: "eu-1",
+  consulDatacenter: "dc2",
+  architecture: "arm64",
+  hasExecDriver: true,
+  hasVolumePlugin: true,
+};
+
 /** The sidecars are n0, n1 and so on, in the order of their key IDs. */
 function cluster(sidecars = 3) {
   const [kv, clock] = [new KvStore(), manualClock()];
@@ -33,11 +48,12 @@ function cluster(sidecars = 3) {
     lock: "free" as "free" | "held" | "unreadable",
     lockValue: {},
     reads: 0,
+    clientReads: 0,
     gauge: undefined as unknown,
     dead: new Set<string>(),
   };
   const members = names.map((name) => member(name));
-  const consul: WatchdogDeps["consul"] & LeaderWatchDeps["consul"] = {
+  const consul: NewClientsDeps["consul"] & LeaderWatchDeps["consul"] = {
     kvGet: async (key) => {
       world.reads += 1;
       if (world.lock === "unreadable") throw new ConsulError("no-leader", "kv.get", "no leader");
@@ -52,13 +68,23 @@ function cluster(sidecars = 3) {
     kvPut: () => Promise.reject(new Error("the watchdog must not write")),
     kvDelete: () => Promise.reject(new Error("the watchdog must not write")),
   };
+  const clients: ClientDetails[] = [];
+  const nomad: NewClientsDeps["nomad"] = {
+    clientsOnConsulNodes: async (wanted) =>
+      clients.filter(({ consulNode = "" }) => wanted.includes(consulNode)).map(({ id }) => ({ id, modifyIndex: 1 })),
+    clientDetails: async (id) => ((world.clientReads += 1), clients.find((one) => one.id === id)),
+  };
+  const addClient = (name: string, more: Partial<ClientDetails> = {}) => {
+    members.push(member(name));
+    clients.push({ ...SERVED_CLIENT, id: `id-${name}`, consulNode: name, ...more } as ClientDetails);
+  };
   const registry = new Registry();
   const metrics = createWatchdogMetrics(registry);
   metrics.placementLockHeld.set = (value) => void (world.gauge = value);
   const samples = async () => (await registry.metrics()).match(/^hypercore.*/gm) ?? [];
   const watchdogOn = (node: string) =>
     new Watchdog({
-      consul,
+      newClients: new NewClients({ consul, nomad, clock }),
       self: { nodeRef: { node, datacenter: "dc2" } },
       peerRecords: { nodes, members, isAlive: (name) => !world.dead.has(name) },
       leader: new LeaderWatch({ consul, clock, metrics }),
@@ -67,12 +93,12 @@ function cluster(sidecars = 3) {
   const watchdog = watchdogOn("n0");
   const runFor = async (seconds: number) => {
     for (const endMs = clock.ms + seconds * 1_000; clock.ms < endMs; clock.ms += watchdog.intervalMs)
-      await watchdog.check(signal).catch(() => {});
+      await Promise.allSettled([watchdog.check(signal), watchdog.checkClients(signal)]);
     return watchdog.stateFields();
   };
   const writeRanks = async (entry = "near-pg") =>
     (await readWrittenPolicies(kv, "dc2", signal)).store(["near-pg"], [entry]);
-  return { kv, clock, world, names, members, watchdogOn, runFor, writeRanks, samples };
+  return { kv, clock, world, names, nodes, members, addClient, watchdogOn, runFor, writeRanks, samples };
 }
 
 describe("Watchdog", () => {
@@ -139,6 +165,7 @@ describe("Watchdog", () => {
         ranks: [{ policy: "near-pg", problem: "no instance" }],
         down: [{ id: "ibrl-1", name: "web", reason: "exit 1", sinceMs: 0 }],
         stuck: { "moved-too-often": 1, "may-live": 0, "no-node": 0 },
+        staying: [{ reason: "call-failed", count: 250 }],
       };
       await runFor(80);
       expect(await samples()).toEqual(
@@ -146,6 +173,7 @@ describe("Watchdog", () => {
           'hypercore_ibrl_ranks_current{policy="near-pg"} 0',
           'hypercore_ibrl_workload_down_seconds{id="ibrl-1",workload="web",reason="exit 1"} 70',
           'hypercore_ibrl_workloads_stuck{state="moved-too-often"} 1',
+          'hypercore_ibrl_allocations_staying{reason="call-failed"} 250',
         ]),
       );
       Object.assign(world, change);
@@ -154,13 +182,13 @@ describe("Watchdog", () => {
     },
   );
 
-  test("lets five of 1,000 sidecars read the lock and the pause, also after the first five have died", async () => {
+  test("lets five of 1,000 sidecars read the lock, the pause and the notices, also after the first five have died", async () => {
     const { world, names, watchdogOn } = cluster(1_000);
     world.lock = "held";
     for (const dead of [[], names.slice(0, 5)]) {
       Object.assign(world, { reads: 0, dead: new Set(dead) });
       for (const name of names.slice(dead.length)) await watchdogOn(name).check(signal);
-      expect(world.reads).toBe(5 * 2);
+      expect(world.reads).toBe(5 * 3);
     }
   });
 
@@ -171,10 +199,46 @@ describe("Watchdog", () => {
     await kv.kvPut(pinKey("dc2", "stopped"), "pin");
     expect(await runFor(30)).toEqual({});
     await storeSkippedNodes(kv, "dc2", ["windows"]);
-    expect(await runFor(30)).toEqual({ newClients: { count: 4, first: ["new-a", "new-b", "new-c"] } });
+    expect(await runFor(900)).toEqual({ newClients: { count: 4, first: ["new-a", "new-b", "new-c"] } });
     await deleteSkippedNodes(kv, "dc2");
-    expect(await runFor(30)).toEqual({});
+    expect(await runFor(60)).toEqual({});
     await kv.kvPut(skippedNodesKey("dc2"), '{"nodes": 7}');
-    expect(await runFor(30)).toEqual({});
+    expect(await runFor(60)).toEqual({});
+  });
+
+  test("signs a notice for the Nomad clients that the install would serve, from ten minutes until they have a sidecar", async () => {
+    const { kv, world, nodes, members, addClient, runFor } = cluster();
+    await storeSkippedNodes(kv, "dc2", [], SCOPE);
+    members.push(...Array.from({ length: 120 }, (_, i) => member(`database-${i}`)));
+    const leftOut = [{ pool: "gpu" }, { datacenter: "us-1" }, { hasExecDriver: false }, { isEligible: false }];
+    for (const [i, more] of leftOut.entries()) addClient(`other-${i}`, more);
+    for (const name of ["excluded", "new"]) addClient(name);
+    const waiting = { count: 1, first: ["new"] };
+    expect(await runFor(570)).toEqual({ newClients: waiting });
+    world.lock = "unreadable";
+    expect((await runFor(300)).notices).toMatchObject([{ kind: "clients-waiting", ...waiting }]);
+    nodes.set("new", { keyId: "f" } as RecordDigest);
+    expect([await runFor(30), world.clientReads]).toEqual([{}, 6]);
+  });
+
+  test("does not let the URL of a download reach Consul with the install's scope", async () => {
+    const { kv } = cluster();
+    const downloads = [{ architecture: "amd64", url: "https://user:secret@example.com/" }];
+    await storeSkippedNodes(kv, "dc2", [], { ...SCOPE, downloads });
+    const stored = Buffer.from((await kv.kvGet(skippedNodesKey("dc2"))).value?.value ?? []).toString();
+    expect(JSON.parse(stored)).toEqual({ nodes: [], scope: { ...SCOPE, downloads: [{ architecture: "amd64" }] } });
+  });
+
+  test("signs the leader's due notices, the oldest first, and keeps them without a leader or without Consul", async () => {
+    const { kv, world, runFor, writeRanks } = cluster();
+    await writeRanks();
+    const frozenRanks = [5, 4, 3, 2, 1].map((i) => ({ policy: `p${i}`, reason: `a\n${i}`, sinceMs: i, isDue: i < 5 }));
+    await kv.kvPut(noticesKey("dc2"), JSON.stringify({ frozenRanks }));
+    for (const lock of ["held", "free", "unreadable"] as const) {
+      world.lock = lock;
+      expect((await runFor(60)).notices).toEqual([
+        { kind: "ranks-frozen", count: 4, first: ["p1", "p2", "p3"], sinceMs: 1, reason: "a\ufffd1" },
+      ]);
+    }
   });
 });

@@ -34,6 +34,21 @@ describe("the status line with a watchdog's report", () => {
   });
 
   test.each([
+    ["replacement-failed", "A replacement has failed in 5 jobs", "nomad alloc status"],
+    ["move-blocked", "IBRL cannot move 5 jobs", "hypercore cluster explain"],
+    ["ranks-frozen", "The ranks of 5 policies are frozen", "hypercore policy remove"],
+    ["clients-waiting", "5 new Nomad clients have no sidecar", "hypercore install"],
+  ])("shows the notice %s with its count, first names and fix, as degraded but as no fault", (kind, text, fix) => {
+    const notices = [{ kind, count: 5, first: ["a", "b", "c"], sinceMs: NOW_MS, reason: "" }];
+    expect(statusWith({ notices })).toMatchObject({
+      suspect: `${text}: a, b, c and 2 more.`,
+      advice: expect.stringContaining(fix),
+      level: "degraded",
+      faults: [],
+    });
+  });
+
+  test.each([
     {
       isController: true,
       isRefused: true,

@@ -1,12 +1,12 @@
 import { join } from "node:path";
-import type { WatchdogState } from "../../../../../src/beacon/records/codecs/watchdog-codec.js";
+import { NOTICE_KINDS, type WatchdogState } from "../../../../../src/beacon/records/codecs/watchdog-codec.js";
 import type { DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { FailureNotices } from "../../../../../src/features/incidents/notify/failure-notices.js";
 import { NoticeFile } from "../../../../../src/features/incidents/notify/notice-file.js";
 import { Notifier } from "../../../../../src/features/incidents/notify/notifier.js";
 import { every } from "../../../../../src/runtime/loops.js";
 import { silentLogger as logger } from "../../../../harness/loggers.js";
-import { fullView } from "../../../../harness/node-views.js";
+import { bareView, fullView } from "../../../../harness/node-views.js";
 import { NOW_MS, verifiedState } from "../../../../harness/records.js";
 import { tempDir } from "../../../../harness/temp-dir.js";
 import { VirtualTime } from "../../../../harness/virtual-time.js";
@@ -17,6 +17,9 @@ const HEALTHY = { report: {} as WatchdogState, outages: [] as DependencyOutage[]
 const NO_LEADER = { report: { leaderlessSinceMs: NOW_MS } };
 const evictedFor = (...jobs: string[]) => ({
   report: { evictions: jobs.map((job) => ({ job, count: 1, first: ["db-1"] })) },
+});
+const noticeOf = (kind: string, first = ["api"]) => ({
+  report: { notices: [{ kind, count: first.length, first, sinceMs: NOW_MS, reason: "" }] },
 });
 
 function sidecar(stateDir = tempDir("notices-")) {
@@ -39,7 +42,7 @@ function sidecar(stateDir = tempDir("notices-")) {
     });
     if (isWriter) notifier.offer([]);
     const view = fullView();
-    const nodes = async () => [{ ...view, state }];
+    const nodes = async () => [{ ...view, state }, bareView("api")];
     const notices = new FailureNotices({ notifier, nodes, file: new NoticeFile({ stateDir, logger }), ...deps });
     void notifier.run(running.signal);
     void every(clock, 5_000, () => notices.round())(running.signal);
@@ -60,6 +63,7 @@ describe("FailureNotices", () => {
     { id: "no-placement-leader", failure: NO_LEADER },
     { id: "sidecar-evicted-logs", failure: evictedFor("logs") },
     { id: "token-revoked-web-1", failure: { outages: [REVOKED] } },
+    ...NOTICE_KINDS.map((id) => ({ id, failure: noticeOf(id) })),
   ])("for $id", ({ id, failure }) => {
     test("sends one message and one resolution, although the fix restarts the sender and ends its lease", async () => {
       const { start, live } = sidecar();
@@ -85,6 +89,20 @@ describe("FailureNotices", () => {
     expect(await live(10, { outages: [OUTAGE] })).toEqual([expect.stringMatching(/^firing consul-/)]);
     expect(await live(1, HEALTHY)).toEqual([expect.stringMatching(/^resolved consul-/)]);
     expect(await live(5, NO_LEADER)).toEqual([]);
+  });
+
+  test("sends one message for a kind, however its names change, and none for a kind of a later release", async () => {
+    const { live } = sidecar();
+    expect(await live(3, noticeOf("later-kind"))).toEqual([]);
+    expect(await live(3, noticeOf("move-blocked"))).toEqual(["firing move-blocked"]);
+    expect(await live(5, noticeOf("move-blocked", ["shop", "web"]))).toEqual([]);
+  });
+
+  test("does not resolve waiting clients while restarted watchers time them anew", async () => {
+    const { live } = sidecar();
+    await live(3, noticeOf("clients-waiting"));
+    expect(await live(10, { report: { newClients: { count: 1, first: ["api"] } } })).toEqual([]);
+    expect(await live(3, HEALTHY)).toEqual(["resolved clients-waiting"]);
   });
 
   test("tells of each evicting job, even if the state directory cannot be written", async () => {

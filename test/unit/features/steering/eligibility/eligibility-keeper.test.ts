@@ -330,6 +330,12 @@ describe("EligibilityKeeper: calls that Nomad refuses", () => {
     expect(model.calls).toEqual(["client-3 ineligible", "stop z-2"]);
   });
 
+  test.each(["plan a", "stop a-2"])("records why an allocation stays if '%s' is refused", async (request) => {
+    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3]), m.failures.set(request, "permission")]);
+    await model.pass(90);
+    expect(await model.registry.metrics()).toContain('allocations_staying{reason="call-failed"} 1');
+  });
+
   test("moves the next job after ten minutes if a job becomes unreadable during its move", async () => {
     const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3]), m.addJob("b", [1, 2, 3])]);
     model.failures.set("read a", "permission");

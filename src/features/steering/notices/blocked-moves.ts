@@ -1,0 +1,72 @@
+/** Tracks the jobs whose moves unreadable health or a refused call blocks. README.md says what ends an entry. */
+import { NomadError } from "../../../agents/nomad/api.js";
+import type { NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import { groupByKey } from "../../../beacon/group-by.js";
+import type { Clock } from "../../../runtime/clock.js";
+import { policiesOf } from "../follow/follow-rules.js";
+import { hasTurn } from "../follow/timing-rules.js";
+import type { Ledger } from "../ledger.js";
+import { jobKey } from "../moves/job-turns.js";
+import { isTransient, type Stay } from "../moves/stay.js";
+import { stayText } from "../moves/stay-text.js";
+import { type BlockedMove, MAX_ENTRIES, MAX_REASON_LENGTH, seenNow } from "./stored-notices.js";
+
+const WAIT_MS = 1_800_000;
+/** The time within which even a new leader has confirmed the ranks and the bad nodes, and has checked each job. */
+const SETTLED_AFTER_MS = 300_000;
+
+export interface BlockedMovesDeps {
+  nomad: Pick<NomadEligibility, "job" | "allocations">;
+  isFrozen: (policy: string) => boolean;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+}
+
+/** An instance lasts for one term as the leader. */
+export class BlockedMoves {
+  /** The monotonic time since which the leader has had no reason to move a job, by jobKey(). */
+  #contentSinceMs = new Map<string, number>();
+
+  constructor(private readonly deps: BlockedMovesDeps) {}
+
+  async review(before: readonly BlockedMove[], stays: readonly Stay[], ledger: Ledger, signal: AbortSignal) {
+    const { clock } = this.deps;
+    const entries = new Map(before.map((entry) => [jobKey(entry), entry]));
+    const staysByJob = groupByKey(stays, jobKey);
+    for (const [key, ofJob] of staysByJob) {
+      const blocked = ofJob.find(({ reason }) => reason.code === "health-unknown" || reason.code === "call-failed");
+      if (blocked !== undefined) entries.set(key, entryFor(blocked, entries.get(key), clock.nowMs()));
+      else if (!ofJob.some(({ reason }) => isTransient(reason.code))) entries.delete(key);
+    }
+
+    const contentSinceMs = new Map<string, number>();
+    for (const [key, entry] of entries) {
+      const state = staysByJob.has(key) ? "unknown" : await this.#stateWithoutStay(entry, ledger, signal);
+      if (state === "unknown") continue;
+      const sinceMs = this.#contentSinceMs.get(key) ?? clock.monoMs();
+      if (state === "gone" || clock.monoMs() - sinceMs >= SETTLED_AFTER_MS) entries.delete(key);
+      else contentSinceMs.set(key, sinceMs);
+    }
+    this.#contentSinceMs = contentSinceMs;
+    return [...entries.values()].slice(0, MAX_ENTRIES);
+  }
+
+  /** A job also lacks a stay if the leader has not been able to compare its nodes, or has not come to check it. */
+  async #stateWithoutStay(entry: BlockedMove, ledger: Ledger, signal: AbortSignal) {
+    const { nomad, isFrozen, clock } = this.deps;
+    try {
+      const allocations = await nomad.allocations(entry, { signal });
+      if (!allocations.some(({ id, isLive }) => id === entry.allocationId && isLive)) return "gone";
+      if (ledger.move !== undefined || !hasTurn(entry, ledger, clock.nowMs())) return "unknown";
+      const { groups } = await nomad.job(entry, { signal });
+      return [...groups.values()].flatMap(policiesOf).some(isFrozen) ? "unknown" : "content";
+    } catch (error) {
+      if (!(error instanceof NomadError)) throw error;
+      return error.code === "not-found" ? "gone" : "unknown";
+    }
+  }
+}
+
+function entryFor({ namespace, jobId, allocationId, reason }: Stay, known: BlockedMove | undefined, nowMs: number) {
+  const text = stayText(reason, nowMs).slice(0, MAX_REASON_LENGTH);
+  return { namespace, jobId, allocationId, reason: text, ...seenNow(known, WAIT_MS, nowMs) };
+}

@@ -1,0 +1,49 @@
+/** Builds the loops in which the leader finds what needs a person, and publishes it. */
+import { nomadSettingsFrom } from "../../../agents/nomad/settings.js";
+import type { Core } from "../../../feature.js";
+import { type Loops, onTick } from "../../../runtime/loops.js";
+import type { Placement } from "../../placement/create.js";
+import type { RankFollower } from "../follow/rank-follower.js";
+import type { HealthReader } from "../health/health-reader.js";
+import { MoveTracker } from "../moves/move-tracker.js";
+import { countByReason } from "../moves/stay.js";
+import type { RankKeeper } from "../ranks/rank-keeper.js";
+import type { RoundLoop } from "../round-loop.js";
+import { NamespacePermissions } from "./namespace-permissions.js";
+import { NoticeKeeper } from "./notice-keeper.js";
+
+const INTERVAL_MS = 20_000;
+
+export interface SteeringParts {
+  ranks: Pick<RankKeeper, "status">;
+  follower: Pick<RankFollower, "listedJobs">;
+  rounds: Pick<RoundLoop, "stays">;
+  health: HealthReader;
+  leads: () => string | undefined;
+}
+
+export function noticeLoops({ agents, settings, runtime }: Core, { lock }: Placement, parts: SteeringParts): Loops {
+  const { ranks, follower, rounds, health, leads } = parts;
+  const { consul, consulHealth } = agents;
+  const { clock } = runtime;
+  const nomad = agents.nomad.eligibility;
+  const keeper = new NoticeKeeper({
+    consul,
+    nomad,
+    tracker: new MoveTracker({ nomad, health, clock }),
+    stays: () => rounds.stays,
+    rankStatus: () => ranks.status(),
+    leads,
+    stillLeads: (signal) => lock.stillHeld(signal),
+    clock,
+  });
+  const ownNamespace = nomadSettingsFrom(settings.nomadEnv).namespace ?? "default";
+  const permissions = new NamespacePermissions({ nomad, ownNamespace, clock });
+  const testPermissions = (signal: AbortSignal) =>
+    permissions.update(leads() === undefined ? [] : follower.listedJobs, signal);
+  lock.addReport(() => ({ staying: countByReason(rounds.stays), namespaces: permissions.results() }));
+  return {
+    notices: onTick(clock, INTERVAL_MS, (signal) => keeper.round(signal), consulHealth.health("consul notices")),
+    "namespace permissions": onTick(clock, INTERVAL_MS, testPermissions, consulHealth.health("nomad namespaces")),
+  };
+}

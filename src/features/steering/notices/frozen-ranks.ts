@@ -1,0 +1,22 @@
+/** Tracks the policies whose ranks were current once, and are not now. It does no I/O. */
+import { isPattern } from "../ranks/policies/ranked-names.js";
+import { findRankStatus, type RankStatus } from "../ranks/rank-status.js";
+import { MAX_REASON_LENGTH, seenNow, type StoredNotices } from "./stored-notices.js";
+
+const WAIT_MS = 600_000;
+
+type FrozenRanks = Pick<StoredNotices, "frozenRanks" | "provenPolicies">;
+
+/** An entry ends when its ranks are current, or when the leader no longer ranks by its policy. */
+export function reviewFrozenRanks(before: FrozenRanks, statuses: readonly RankStatus[], nowMs: number): FrozenRanks {
+  const current = statuses.filter(({ policy, problem }) => problem === undefined && !isPattern(policy));
+  const provenPolicies = [...new Set([...before.provenPolicies, ...current.map(({ policy }) => policy)])].filter(
+    (policy) => findRankStatus(statuses, policy) !== undefined,
+  );
+  const frozenRanks = provenPolicies.flatMap((policy) => {
+    const reason = findRankStatus(statuses, policy)?.problem?.slice(0, MAX_REASON_LENGTH);
+    const known = before.frozenRanks.find((one) => one.policy === policy);
+    return reason === undefined ? [] : { policy, reason, ...seenNow(known, WAIT_MS, nowMs) };
+  });
+  return { frozenRanks, provenPolicies };
+}

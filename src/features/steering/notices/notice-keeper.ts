@@ -1,0 +1,53 @@
+/** Lets the placement leader keep the stored notices up to date. The watchdog reads them, and a sidecar sends them. */
+import { isDeepStrictEqual } from "node:util";
+import type { ConsulApi } from "../../../agents/consul/api.js";
+import { readLedger } from "../ledger.js";
+import type { MoveTracker } from "../moves/move-tracker.js";
+import type { Stay } from "../moves/stay.js";
+import { findRankStatus, type RankStatus } from "../ranks/rank-status.js";
+import { BlockedMoves, type BlockedMovesDeps } from "./blocked-moves.js";
+import { reviewFailedReplacements } from "./failed-replacements.js";
+import { reviewFrozenRanks } from "./frozen-ranks.js";
+import { noticesKey, readNotices, type StoredNotices } from "./stored-notices.js";
+
+export interface NoticeKeeperDeps extends Omit<BlockedMovesDeps, "isFrozen"> {
+  consul: Pick<ConsulApi, "kvGet" | "kvPut">;
+  tracker: Pick<MoveTracker, "isReplaced">;
+  stays: () => readonly Stay[];
+  rankStatus: () => readonly RankStatus[];
+  /** Returns the datacenter if this process was the placement leader at the last check, otherwise undefined. */
+  leads: () => string | undefined;
+  stillLeads: (signal: AbortSignal) => Promise<boolean>;
+}
+
+export class NoticeKeeper {
+  /** Absent while this process does not lead. */
+  #blocked: BlockedMoves | undefined;
+
+  constructor(private readonly deps: NoticeKeeperDeps) {}
+
+  /** Writes only if something has changed. Rejects with ConsulError or LedgerError. */
+  async round(signal: AbortSignal): Promise<void> {
+    const { leads, rankStatus } = this.deps;
+    const datacenter = leads();
+    const isFrozen = (policy: string) => findRankStatus(rankStatus(), policy)?.problem !== undefined;
+    if (datacenter === undefined) this.#blocked = undefined;
+    // In its first round, a leader may not have ranked yet.
+    else if (this.#blocked === undefined) this.#blocked = new BlockedMoves({ isFrozen, ...this.deps });
+    else await this.#update(datacenter, this.#blocked, signal);
+  }
+
+  async #update(datacenter: string, blocked: BlockedMoves, signal: AbortSignal): Promise<void> {
+    const { consul, tracker, stays, rankStatus, stillLeads, clock } = this.deps;
+    const { notices: before, index } = await readNotices(consul, datacenter, { signal });
+    const { ledger } = await readLedger(consul, datacenter, { signal });
+    const nowMs = clock.nowMs();
+    const notices: StoredNotices = {
+      failedReplacements: await reviewFailedReplacements(before.failedReplacements, ledger, tracker, { nowMs, signal }),
+      blockedMoves: await blocked.review(before.blockedMoves, stays(), ledger, signal),
+      ...reviewFrozenRanks(before, rankStatus(), nowMs),
+    };
+    if (!isDeepStrictEqual(notices, before) && (await stillLeads(signal)))
+      await consul.kvPut(noticesKey(datacenter), JSON.stringify(notices), { cas: index, signal });
+  }
+}

@@ -1,0 +1,83 @@
+/**
+ * Stores in Consul KV what may need a person, and since when. The value has its own key, because the lock's value ends
+ * with its leader, and a leader of release 0.9 drops what it does not know from the ledger.
+ */
+import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
+import * as json from "../../../beacon/json/json-fields.js";
+import { firstNamesOf, type NoticeKind, type SignedNotice } from "../../../beacon/records/codecs/watchdog-codec.js";
+import { placementPrefix } from "../../../beacon/records/consul-documents.js";
+import { flag, type RecordOf, sanitizeText } from "../../../beacon/records/fields.js";
+import { jobText } from "../moves/move-step.js";
+
+/** The limit of each list, which keeps the value small for the watchers that poll it. */
+export const MAX_ENTRIES = 200;
+export const MAX_REASON_LENGTH = 400;
+
+const timingFields = {
+  sinceMs: json.time,
+  /** True once a leader has still seen the problem at the end of its wait. */
+  isDue: flag,
+};
+type Timing = RecordOf<typeof timingFields>;
+
+const allocationFields = { namespace: json.text, jobId: json.text, allocationId: json.text };
+
+/** `allocationId` and `node` belong to the allocation that was stopped. */
+export type FailedReplacement = RecordOf<typeof replacementFields>;
+const replacementFields = { ...allocationFields, group: json.text, node: json.text, ...timingFields };
+
+/** A job has one entry, which names one of its blocked allocations. */
+export type BlockedMove = RecordOf<typeof blockedFields>;
+const blockedFields = { ...allocationFields, reason: json.string, ...timingFields };
+
+const frozenFields = { policy: json.text, reason: json.string, ...timingFields };
+
+export type StoredNotices = RecordOf<typeof noticesFields>;
+const noticesFields = {
+  failedReplacements: json.arrayOrEmpty(json.object(replacementFields)),
+  blockedMoves: json.arrayOrEmpty(json.object(blockedFields)),
+  frozenRanks: json.arrayOrEmpty(json.object(frozenFields)),
+  /** The policies whose ranks have been current at some time. */
+  provenPolicies: json.arrayOrEmpty(json.text),
+};
+const storedNotices = json.object(noticesFields);
+
+export function noticesKey(datacenter: string): string {
+  return `${placementPrefix(datacenter)}notices`;
+}
+
+/** An invalid value counts as empty. `index` is for a check-and-set. Rejects with ConsulError. */
+export async function readNotices(consul: Pick<ConsulApi, "kvGet">, datacenter: string, options?: CallOptions) {
+  const { value: entry } = await consul.kvGet(noticesKey(datacenter), options);
+  return {
+    notices: json.parse(entry?.value, storedNotices) ?? storedNotices.read({}),
+    index: entry?.modifyIndex ?? "0",
+  };
+}
+
+/** Returns the timing of a problem that the leader sees now. */
+export function seenNow(before: Timing | undefined, waitMs: number, nowMs: number): Timing {
+  const { sinceMs = nowMs, isDue = false } = before ?? {};
+  return { sinceMs, isDue: isDue || nowMs - sinceMs >= waitMs };
+}
+
+/** Returns one notice for each kind that has a due entry, in a form that a signed record can hold. */
+export function dueNotices({ failedReplacements, blockedMoves, frozenRanks }: StoredNotices): SignedNotice[] {
+  return [
+    ...summarize("replacement-failed", failedReplacements, jobText),
+    ...summarize("move-blocked", blockedMoves, jobText),
+    ...summarize("ranks-frozen", frozenRanks, ({ policy }) => policy),
+  ];
+}
+
+function summarize<Entry extends Timing & { reason?: string }>(
+  kind: NoticeKind,
+  entries: readonly Entry[],
+  nameOf: (entry: Entry) => string,
+): SignedNotice[] {
+  const due = entries.filter(({ isDue }) => isDue).sort((a, b) => a.sinceMs - b.sinceMs);
+  const [oldest] = due;
+  if (oldest === undefined) return [];
+  const reason = sanitizeText(oldest.reason ?? "", MAX_REASON_LENGTH);
+  return [{ kind, sinceMs: oldest.sinceMs, reason, ...firstNamesOf([...new Set(due.map(nameOf))]) }];
+}

@@ -1,0 +1,38 @@
+/** Says which Nomad clients an install serves. The rules are those of the constraints in nomad/jobs/. */
+import type { ClientDetails } from "../../agents/nomad/admin/clients.js";
+import { allowsDatacenter } from "../../agents/nomad/placement-rules.js";
+import * as json from "../../beacon/json/json-fields.js";
+
+/** The operator's choices that select clients. Reading drops all others, such as a download's URL. */
+export const installScope = json.object({
+  datacenters: json.array(json.text),
+  pool: json.text,
+  excluded: json.array(json.text),
+  state: json.text,
+  downloads: json.array(json.object({ architecture: json.text })),
+});
+export type InstallScope = ReturnType<typeof installScope.read>;
+
+export const STATE_VOLUME = "hypercore-ibrl-state";
+const UPLOADED_ARCHITECTURES = ["amd64", "arm64"];
+
+/** `otherSidecars` has the Consul nodes whose sidecar is not the install's. */
+export function reasonOutOfScope(client: ClientDetails, scope: InstallScope, otherSidecars: readonly string[] = []) {
+  if (scope.excluded.includes(client.id))
+    return otherSidecars.includes(client.consulNode ?? "") ? "has a sidecar of its own" : "is excluded";
+  if (scope.pool !== "all" && client.pool !== scope.pool) return `is in the node pool ${client.pool}`;
+  if (!allowsDatacenter(scope.datacenters, client.datacenter)) return `is in the Nomad datacenter ${client.datacenter}`;
+  return undefined;
+}
+
+export function reasonIncapable(client: ClientDetails, datacenter: string, { downloads, state }: InstallScope) {
+  if (!client.hasExecDriver) return "lacks the driver exec";
+  if (client.consulDatacenter === undefined) return "has no Consul agent";
+  if (client.consulDatacenter !== datacenter) return `is in the Consul datacenter ${client.consulDatacenter}`;
+  const isUploaded = downloads.length === 0;
+  const architectures = isUploaded ? UPLOADED_ARCHITECTURES : downloads.map(({ architecture }) => architecture);
+  if (!architectures.includes(client.architecture)) return `needs a tarball for ${client.architecture}`;
+  if (client.hasVolumePlugin) return undefined;
+  if (isUploaded) return "needs --url, because an upload needs the dynamic host volumes of Nomad 1.10";
+  return state === "volume" && !client.volumes.has(STATE_VOLUME) ? `lacks the host volume ${STATE_VOLUME}` : undefined;
+}

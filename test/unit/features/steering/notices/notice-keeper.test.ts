@@ -1,0 +1,134 @@
+import { NomadError } from "../../../../../src/agents/nomad/api.js";
+import { ledgerKey } from "../../../../../src/features/placement/leader/ledger-key.js";
+import { type AllocationMove, encodeLedger } from "../../../../../src/features/steering/ledger.js";
+import { MoveTracker } from "../../../../../src/features/steering/moves/move-tracker.js";
+import type { StayReason } from "../../../../../src/features/steering/moves/stay-reason.js";
+import { NoticeKeeper } from "../../../../../src/features/steering/notices/notice-keeper.js";
+import { dueNotices, readNotices } from "../../../../../src/features/steering/notices/stored-notices.js";
+import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
+import { EligibilityModel } from "../../../../harness/eligibility-model.js";
+import { KvStore } from "../../../../harness/kv-store.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
+
+const { signal } = new AbortController();
+const ALLOCATION = { namespace: "default", jobId: "api", allocationId: "api-0" };
+const FAILED_MOVE = {
+  ...ALLOCATION,
+  allocationId: "collected",
+  group: "web",
+  node: "node-1",
+  atMs: 0,
+  isStopped: true,
+  hasFailed: true,
+};
+const REFUSED: StayReason = { code: "call-failed", namespace: "default", error: "no" };
+const UNREADABLE: StayReason = {
+  code: "health-unknown",
+  allocationId: "api-1",
+  node: "node-2",
+  problem: { code: "unreadable", error: "no" },
+};
+const FROZEN = { ranks: [{ policy: "near", problem: "no instance" }] };
+
+interface World {
+  stay?: StayReason;
+  replacing?: AllocationMove[];
+  ranks?: { policy: string; problem?: string }[];
+  isNomadDown?: boolean;
+}
+
+function cluster() {
+  const [consul, clock, model] = [new KvStore(), manualClock(), new EligibilityModel(3)];
+  const job = model.addJob("api", [1, 2, 3], { group: { Affinities: rankAffinities("near") } });
+  const unreachable = () => Promise.reject(new NomadError("unreachable", "job", "cannot reach Nomad"));
+  /** Lets a new leader work for this long, and returns the notices that are due then. */
+  const lead = async (minutes: number, { stay, replacing, ranks = [{ policy: "near" }], isNomadDown }: World = {}) => {
+    await consul.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions: [], replacing }));
+    const nomad = isNomadDown ? { job: unreachable, allocations: unreachable } : model.nomad();
+    const keeper = new NoticeKeeper({
+      consul,
+      nomad,
+      clock,
+      tracker: new MoveTracker({ nomad, health: model.health(), clock }),
+      stays: () => (stay === undefined ? [] : [{ reason: stay, ...ALLOCATION }]),
+      rankStatus: () => ranks.map((one) => ({ warnings: [], ...one })),
+      leads: () => "dc1",
+      stillLeads: async () => true,
+    });
+    for (const endMs = clock.ms + minutes * 60_000; clock.ms < endMs; clock.ms += 20_000) await keeper.round(signal);
+    return dueNotices((await readNotices(consul, "dc1")).notices).map(({ kind, first }) => `${kind} ${first.join()}`);
+  };
+  return { consul, allocation: job.allocations[0]!, lead };
+}
+
+describe("NoticeKeeper", () => {
+  test("reports a failed replacement from three minutes until it serves, long after the ledger has dropped it", async () => {
+    const { allocation, lead } = cluster();
+    allocation.isLive = false;
+    expect(await lead(2, { replacing: [FAILED_MOVE] })).toEqual([]);
+    expect(await lead(2, { replacing: [FAILED_MOVE] })).toEqual(["replacement-failed api"]);
+    expect(await lead(120)).toEqual(["replacement-failed api"]);
+    allocation.isLive = true;
+    expect(await lead(20, { isNomadDown: true })).toEqual(["replacement-failed api"]);
+    expect(await lead(1)).toEqual([]);
+  });
+
+  test.each([{ hasFailed: false }, { group: "removed" }])("reports no replacement with %j", async (change) => {
+    const { allocation, lead } = cluster();
+    allocation.isLive = false;
+    expect(await lead(10, { replacing: [{ ...FAILED_MOVE, ...change }] })).toEqual([]);
+  });
+
+  test.each([REFUSED, UNREADABLE])("reports $code from half an hour until the allocation has moved", async (stay) => {
+    const { allocation, lead } = cluster();
+    expect(await lead(29, { stay })).toEqual([]);
+    expect(await lead(2, { stay })).toEqual(["move-blocked api"]);
+    const hiding: World[] = [
+      { stay: { code: "paused" } },
+      { stay: { code: "deploying" } },
+      { isNomadDown: true },
+      FROZEN,
+    ];
+    for (const world of hiding) expect(await lead(90, world)).toContain("move-blocked api");
+    expect(await lead(4)).toEqual(["move-blocked api"]);
+    allocation.isLive = false;
+    expect(await lead(1)).toEqual([]);
+  });
+
+  test.each<[string, World]>([
+    ["is on a best node again", {}],
+    ["stays for another lasting reason", { stay: { code: "no-room", obstacles: [] } }],
+  ])("ends a blocked move whose allocation %s", async (_, world) => {
+    const { lead } = cluster();
+    expect(await lead(31, { stay: REFUSED })).toEqual(["move-blocked api"]);
+    expect(await lead(6, world)).toEqual([]);
+  });
+
+  test("does not report a single refusal that a long pause follows", async () => {
+    const { lead } = cluster();
+    await lead(1, { stay: REFUSED });
+    expect(await lead(60, { stay: { code: "paused" } })).toEqual([]);
+  });
+
+  test.each(["near", "*"])(
+    "reports ranks that were once current and freeze, until the status of %s is good",
+    async (policy) => {
+      const { lead } = cluster();
+      expect(await lead(30, FROZEN)).toEqual([]);
+      await lead(1, { ranks: [{ policy: "near" }, { policy: "*" }] });
+      expect(await lead(9, FROZEN)).toEqual([]);
+      expect(await lead(2, FROZEN)).toEqual(["ranks-frozen near"]);
+      expect(await lead(20, { ranks: [{ policy: "*", problem: "no leader" }] })).toEqual(["ranks-frozen near"]);
+      expect(await lead(1, { ranks: [{ policy }] })).toEqual([]);
+    },
+  );
+
+  test("writes nothing while its problems stay the same", async () => {
+    const { consul, lead } = cluster();
+    await lead(1);
+    await lead(31, { stay: REFUSED, ...FROZEN });
+    const before = await readNotices(consul, "dc1");
+    await lead(60, { stay: REFUSED, ...FROZEN });
+    expect(await readNotices(consul, "dc1")).toEqual(before);
+  });
+});
