@@ -66,11 +66,17 @@ export function userJobCalls(send: SendNomadCall) {
         options,
       );
     },
-    /** Lists the jobs that name a node attribute such as `${meta.zone}` anywhere. It reads every job. */
-    jobsNaming: async (attribute: string, options: JobListOptions): Promise<JobName[]> => {
+    /** Lists the jobs that name a node attribute such as `${meta.zone}` anywhere. It passes every job to `onJob`. */
+    jobsNaming: async (
+      attribute: string,
+      options: JobListOptions,
+      onJob?: (name: JobName, job: json.JsonObject) => void,
+    ): Promise<JobName[]> => {
       const found: JobName[] = [];
       await forEachJob(NOT_FINISHED, options, async (name) => {
-        if (await send(callFor(name), (job) => JSON.stringify(job).includes(attribute), options)) found.push(name);
+        const job = await send(callFor(name), json.anyObject.read, options);
+        if (JSON.stringify(job).includes(attribute)) found.push(name);
+        onJob?.(name, job);
       });
       return found;
     },

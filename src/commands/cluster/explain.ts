@@ -21,7 +21,8 @@ export default class ClusterExplain extends PlainCommand {
     "For a Nomad job with the affinities of `policy render`, the output shows each allocation's node and rank. " +
     "The output also names the better nodes that the job may use. " +
     "On a workstation, the command reads the job from NOMAD_ADDR.\n\n" +
-    "Without an argument, the command reads all jobs from NOMAD_ADDR, and lists those that have the affinities.\n\n" +
+    "Without an argument, the command reads all jobs from NOMAD_ADDR, and lists those that have the affinities. " +
+    "That list also warns of other jobs that a move would restart.\n\n" +
     "For a spawned workload, the output shows why the other nodes were not chosen. " +
     "The command verifies the decision's signature, and recomputes the decision from the inputs that are " +
     "stored with it. `policy replay` accepts the output of --json.\n\n" +

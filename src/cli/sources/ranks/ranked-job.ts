@@ -2,12 +2,14 @@
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import { NomadError } from "../../../agents/nomad/api.js";
+import { servicesThatRestart } from "../../../agents/nomad/calls/service-uses.js";
 import { connectNomad, type NomadConnection } from "../../../agents/nomad/connect.js";
 import type { JobName } from "../../../agents/nomad/eligibility.js";
 import { nomadSettingsFrom } from "../../../agents/nomad/settings.js";
 import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { fetchRankedJob } from "../../../features/placement/api/policy-client.js";
+import type { DependentJob } from "../../../features/steering/explain/move-warnings.js";
 import {
   parseRankedJob,
   RANKED_JOB_DOCUMENT,
@@ -78,10 +80,14 @@ export async function listRankedJobs({ endpoint }: PlacementSource, namespace = 
   const nomad = connectNomad(nomadSettingsFrom(process.env));
   const reader = createReader(nomad, endpoint.kind === "consul" ? endpoint.consul : undefined);
   const jobs: RankedJob[] = [];
+  const dependents: DependentJob[] = [];
   try {
-    const names = await nomad.userJobs.jobsNaming(`\${meta.${RANK_KEY_PREFIX}`, { namespace });
+    const names = await nomad.userJobs.jobsNaming(`\${meta.${RANK_KEY_PREFIX}`, { namespace }, (name, job) => {
+      const services = servicesThatRestart(job);
+      if (services.length > 0) dependents.push({ services, ...name });
+    });
     await forEachConcurrently(names, MAX_CONCURRENT_READS, async (name) => {
-      const job = await reader.read(name);
+      const job = await reader.read(name, dependents);
       if (job !== undefined && job.rankings.length > 0) jobs.push(job);
     });
   } catch (error) {

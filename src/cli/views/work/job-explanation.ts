@@ -41,7 +41,11 @@ function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, optio
   if (policy === null) return [[`${title}: it names no policy.`]];
   const notes = [group.problems, group.reasonNotSteered ?? [], group.deploymentWait ?? [], group.notes].flat();
   if (group.copies.length === 0)
-    return [[`${title}: it names the policy ${policy}, and no allocation runs.`, ...notes], group.cure];
+    return [
+      [`${title}: it names the policy ${policy}, and no allocation runs.`, ...notes],
+      warningLines(group, []),
+      group.cure,
+    ];
   const allocations = group.copies.toSorted(
     (a, b) => (a.rank ?? 0) - (b.rank ?? 0) || nodeOf(a).localeCompare(nodeOf(b)),
   );
@@ -56,8 +60,14 @@ function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, optio
           : `${shortId(allocationId)}: ${reasonToStay}`,
       ),
     ],
+    warningLines(group, [followingText(group)]),
     group.cure,
   ];
+}
+
+/** Leaves out the warnings that are part of the `shown` lines. */
+export function warningLines({ warnings }: GroupExplanation, shown: readonly string[]): string[] {
+  return warnings.filter((warning) => !shown.some((line) => line.includes(warning))).map((one) => `Warning: ${one}`);
 }
 
 /** Counts missing allocations too, but no canaries. `best` is undefined if the group's nodes cannot be compared. */
@@ -80,13 +90,13 @@ function summaryText(group: GroupExplanation): string {
     : `not steered by ${policy}, with ${best} of ${allocations} on the best nodes that it may use`;
 }
 
-function followingText({ reasonNotToFollow, areRanksCurrent, reasonNotSteered, deploymentWait }: GroupExplanation) {
-  if (reasonNotToFollow !== null) return `Running allocations are not moved. ${reasonNotToFollow}`;
-  if (deploymentWait !== null) return "Running allocations follow the ranks after the deployment.";
-  if (reasonNotSteered !== null) return "The job asks to follow the ranks, but those do not fit it.";
-  return areRanksCurrent
+function followingText(group: GroupExplanation): string {
+  if (group.reasonNotToFollow !== null) return `Running allocations are not moved. ${group.reasonNotToFollow}`;
+  if (group.reasonNotSteered !== null) return "The job asks to follow the ranks, but those do not fit it.";
+  if (!group.areRanksCurrent) return "The job asks to follow the ranks, but those are frozen.";
+  return group.reasonToWait === null
     ? "Running allocations follow the ranks."
-    : "The job asks to follow the ranks, but those are frozen.";
+    : `The job asks to follow the ranks, but ${group.reasonToWait}.`;
 }
 
 /** Nodes that are better for the same reasons share a line. */

@@ -3,7 +3,7 @@ import { groupByKey } from "../../../beacon/group-by.js";
 import { groupLabel, obstacleLines } from "../../../features/steering/explain/group-summary.js";
 import type { GroupExplanation, JobExplanation } from "../../../features/steering/explain/job-explanation.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
-import { countAllocations, paragraphsText } from "./job-explanation.js";
+import { countAllocations, paragraphsText, warningLines } from "./job-explanation.js";
 
 interface Row {
   job: JobExplanation;
@@ -25,12 +25,13 @@ export function jobOverviewText(jobs: readonly JobExplanation[], options: TableO
   const rows = jobs.flatMap((job) => job.groups.flatMap((group) => (group.policy === null ? [] : { job, group })));
   if (rows.length === 0) return NO_JOBS;
   const hidden = rows.every(({ job }) => job.namespace === "default") ? ["namespace"] : [];
-  const reasons = rows.flatMap((row) =>
-    obstacleLines(row.group).map((reason) => ({
+  const reasons = rows.flatMap(({ job, group }) => {
+    const obstacles = obstacleLines(group);
+    return [...obstacles, ...warningLines(group, obstacles)].map((reason) => ({
       reason,
-      label: groupLabel(row.job, row.group),
-    })),
-  );
+      label: groupLabel(job, group),
+    }));
+  });
   const isFixable = rows.some(({ group }) => group.cure.length > 0);
   return paragraphsText([
     layOutTable(COLUMNS, rows, options, hidden).lines,

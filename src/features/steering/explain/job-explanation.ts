@@ -4,7 +4,6 @@ import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { failuresOf } from "../../../policy/explain/no-match.js";
 import { EQUALLY_GOOD_TEXT, reasonsRankedLower } from "../../../policy/explain/why.js";
 import { amongOf, formatAmong } from "../../../policy/file/among.js";
-import type { Following } from "../ledger.js";
 import { rankByBands } from "../ranks/bands.js";
 import { isClearlyWorse, RANK, type Rank } from "../ranks/rank.js";
 import {
@@ -16,6 +15,7 @@ import {
 } from "../ranks/standings.js";
 import { allowedClients, alternativesTo, findMismatch, type GroupRanking } from "./allowed-nodes.js";
 import { type FixContext, fixLines } from "./fix.js";
+import { type FollowingInputs, followingOf, type GroupFollowing } from "./following.js";
 import { deploymentWait, rankNotes, jobFileNotes } from "./group-notes.js";
 import type { ClientRank, RankedJob } from "./ranked-job.js";
 
@@ -27,11 +27,9 @@ export interface JobExplanation {
   groups: GroupExplanation[];
 }
 
-export interface GroupExplanation {
+export interface GroupExplanation extends GroupFollowing {
   group: string;
   policy: string | null;
-  follows: boolean;
-  reasonNotToFollow: string | null;
   /** This is false if no placement leader keeps the ranks up to date. */
   areRanksCurrent: boolean;
   /** This says why the best ranks do not mark the best nodes that the group may use. */
@@ -69,7 +67,7 @@ export interface AllocationExplanation {
   reasonToStay: string | null;
 }
 
-export interface ExplanationInputs extends FixContext {
+export interface ExplanationInputs extends FixContext, FollowingInputs {
   nodes: readonly NodeView[];
   /** The map is keyed by policy, and lacks those that could not be applied. */
   decisions: ReadonlyMap<string, RankDecision>;
@@ -77,9 +75,6 @@ export interface ExplanationInputs extends FixContext {
   incomparable: readonly string[];
   /** The map has the network fault of each node that has one. */
   warned: ReadonlyMap<string, string>;
-  stays: Following["stays"];
-  /** These sentences describe the pauses that apply to all jobs. */
-  pauses: readonly string[];
   /** For each client that has rank 5 because of failed starts, the map has the job that failed there. */
   failedJobs: ReadonlyMap<string, string>;
   /** The leader keeps the ranks of these policies up to date. */
@@ -129,8 +124,7 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
   return {
     group: group.name,
     policy: policy || null,
-    follows: group.reasonNotToFollow === undefined,
-    reasonNotToFollow: group.reasonNotToFollow ?? null,
+    ...followingOf(job, group, inputs),
     areRanksCurrent: inputs.currentPolicies.includes(policy),
     reasonNotSteered: fixable?.reason ?? null,
     cure: fixable === undefined ? [] : fixLines(fixable, ranking, inputs),

@@ -10,6 +10,7 @@ import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
 import {
   array,
   arrayOrEmpty,
+  boolean,
   checked,
   count,
   object,
@@ -28,6 +29,7 @@ import { stayText } from "../moves/stay-text.js";
 import { canCancelRanks, ownRulesOf } from "../follow/own-rules.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { groupHealth } from "./group-health.js";
+import { type DependentJob, moveWarnings } from "./move-warnings.js";
 
 /** No policy can have this name. That matters because a sidecar of release 0.5 responds with its policies. */
 export const RANKED_JOB_DOCUMENT = "nomad/job";
@@ -65,6 +67,8 @@ const groupFields = {
   problems: arrayOrEmpty(text),
   hasUnreadChecks: flag,
   canCancelRanks: flag,
+  /** A sidecar of release 0.9 omits the warnings, and the job's `hasOptedIn` and `isDeploying`. */
+  warnings: optional(array(text)),
 };
 
 export type RankedJob = RecordOf<typeof jobFields>;
@@ -77,12 +81,14 @@ const jobFields = {
   /** A sidecar of release 0.7 omits the pool, and each group's requirements and canaries. */
   pool: optional(string),
   crossesDatacenters: flag,
+  hasOptedIn: optional(boolean),
+  isDeploying: optional(boolean),
   groups: array(object(groupFields)),
   rankings: array(object({ policy: text, clients: array(object(clientFields)) })),
 };
 
 export interface RankedJobReaderDeps {
-  eligibility: Pick<NomadEligibility, "job" | "allocations" | "clientsWithMeta">;
+  eligibility: Pick<NomadEligibility, "job" | "allocations" | "clientsWithMeta" | "hasActiveDeployment">;
   userJobs: Pick<NomadUserJobs, "clientsOutside" | "unpromotedCanaries">;
   health: HealthReader;
 }
@@ -97,7 +103,7 @@ export class RankedJobReader {
   constructor(private readonly deps: RankedJobReaderDeps) {}
 
   /** Returns undefined if Nomad has no such job. Rejects with NomadError. */
-  async read(name: JobName): Promise<RankedJob | undefined> {
+  async read(name: JobName, dependents: readonly DependentJob[] = []): Promise<RankedJob | undefined> {
     const { eligibility, userJobs, health } = this.deps;
     const job = await undefinedOnError("not-found", eligibility.job(name));
     if (job === undefined) return undefined;
@@ -106,6 +112,7 @@ export class RankedJobReader {
     // Only a service keeps `count` allocations running, and has Nomad judge their health.
     const isJudged = job.isService && !job.isStopped;
     const problemOf = await health.read(job, isJudged ? live : []);
+    const isDeploying = await eligibility.hasActiveDeployment(name);
     const canaries = await userJobs.unpromotedCanaries(name);
     const requirements = requirementsByGroup(job.document);
     const groups = [];
@@ -122,6 +129,7 @@ export class RankedJobReader {
         }),
         ...(isJudged && { count: group.count }),
         ...groupHealth(isJudged ? group.count : 0, judged, problemOf),
+        warnings: moveWarnings(job, groupName, dependents),
         ownRules: ownRulesOf(group),
         canCancelRanks: canCancelRanks(group),
         requirements: policies.length === 0 ? [] : await this.#judge(requirements.get(groupName) ?? []),
@@ -135,7 +143,17 @@ export class RankedJobReader {
     }
     const { isParent, datacenters, crossesDatacenters } = job;
     const pool = jobPool.read(job.document) ?? "default";
-    return { ...name, isParent, datacenters, pool, crossesDatacenters, groups, rankings };
+    return {
+      ...name,
+      isParent,
+      datacenters,
+      pool,
+      crossesDatacenters,
+      hasOptedIn: job.followsRanks,
+      isDeploying,
+      groups,
+      rankings,
+    };
   }
 
   async #judge(requirements: readonly NodeRequirement[]): Promise<RankedGroup["requirements"]> {

@@ -87,10 +87,29 @@ describe("jobExplanationText", () => {
     expect(text).toContain(line);
   });
 
+  test.each<Setting & { says: string }>([
+    {
+      namespaces: [{ name: "default", refusal: "plan: the Nomad ACL token lacks namespace:submit-job" }],
+      says: "hypercore install --follow-namespace default",
+    },
+    { namespaces: [{ name: "ibrl" }], says: "has yet to test its permissions in the namespace default" },
+    { stays: [{ allocationId: "api-1", code: "health-unknown", reason: "" }], says: "some allocations cannot move" },
+    { last: { isLive: false }, says: "a missing or unhealthy allocation" },
+  ])("does not claim that allocations follow, but says once: $says", async ({ says, ...setting }) => {
+    const text = await explained([1, 2, 2], {}, true, setting);
+    expect(text.split(says)).toHaveLength(2);
+    expect(text).not.toContain("Running allocations follow");
+  });
+
+  test.each([true, false])("warns of a missing shutdown_delay only if the job has opted in: %s", async (hasOptedIn) => {
+    const text = await explained([1, 2, 2], { Services: [{ Name: "api" }], Tasks: [{ Name: "main" }] }, hasOptedIn);
+    expect(text.includes("Warning: The service api has no effective shutdown_delay")).toBe(hasOptedIn);
+  });
+
   test("names a pause, and the job whose failed starts gave a node rank 5", async () => {
     const failedJobs = new Map([["client-1", "shop"]]);
     const text = await explained([1, 2, 2], {}, true, { ranks: [5, 1, 1, 6, 5], failedJobs, pauses: ["Paused."] });
-    expect(text).toContain("follow the ranks.\nPaused.\n");
+    expect(text).toContain("follow the ranks, but moves are paused.\nPaused.\n");
     expect(text).toContain("node-1 is worse than node-2 (rank 1): allocations of job shop failed to start there");
   });
 

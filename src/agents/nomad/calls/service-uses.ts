@@ -1,0 +1,94 @@
+/** Decodes which services a job registers, and which services its templates list. */
+import * as json from "../../../beacon/json/json-fields.js";
+import { flag } from "../../../beacon/records/fields.js";
+
+export interface ServiceName {
+  name: string;
+  provider: "consul" | "nomad";
+}
+
+export interface GroupService extends ServiceName {
+  /** The task that declares the service. Absent if the group does. */
+  task?: string;
+  /** True if Nomad waits between deregistering the service and stopping the task behind it. */
+  hasShutdownDelay: boolean;
+}
+
+const provider = json.field((value): ServiceName["provider"] => (value === "nomad" ? "nomad" : "consul"));
+const name = json.at("Name", json.stringOrEmpty);
+const levelFields = {
+  name,
+  services: json.at("Services", json.arrayOrEmpty(json.object({ name, provider: json.at("Provider", provider) }))),
+  hasDelay: json.at("ShutdownDelay", json.field(Boolean)),
+};
+const template = json.object({
+  text: json.at("EmbeddedTmpl", json.stringOrEmpty),
+  left: json.at("LeftDelim", json.textOrAbsent),
+  right: json.at("RightDelim", json.textOrAbsent),
+  restarts: json.at("ChangeMode", json.equals("restart")),
+  isRenderedOnce: json.at("Once", flag),
+});
+const taskFields = {
+  ...levelFields,
+  hook: json.at("Lifecycle.Hook", json.stringOrEmpty),
+  isSidecar: json.at("Lifecycle.Sidecar", flag),
+  templates: json.at("Templates", json.arrayOrEmpty(template)),
+};
+const groupFields = { ...levelFields, tasks: json.at("Tasks", json.arrayOrEmpty(json.object(taskFields))) };
+const job = json.object({ name, groups: json.at("TaskGroups", json.arrayOrEmpty(json.object(groupFields))) });
+
+/**
+ * Nomad stops an allocation in this order: it deregisters the group's services, and waits for the group's delay. For each
+ * task, it then deregisters the task's services, waits for the task's delay, and stops the task.
+ */
+export function servicesOfGroup(document: json.JsonObject, groupName: string): GroupService[] {
+  const { name: jobName, groups } = job.read(document);
+  const group = groups.find((one) => one.name === groupName);
+  if (group === undefined) return [];
+  const hasShutdownDelay = group.hasDelay || group.tasks.every(({ hook, hasDelay }) => hasDelay || hook !== "");
+  const services: GroupService[] = [
+    ...group.services.map((service) => ({ hasShutdownDelay, ...service })),
+    ...group.tasks.flatMap((task) =>
+      task.services.map((service) => ({ task: task.name, hasShutdownDelay: task.hasDelay, ...service })),
+    ),
+  ];
+  return services.map((service) => {
+    const values: Record<string, string | undefined> = { JOB: jobName, GROUP: groupName, TASK: service.task };
+    const valueOf = (variable: string, level: string) => values[level] ?? variable;
+    return { ...service, name: service.name.replace(/\$\{NOMAD_(JOB|GROUP|TASK)_NAME\}/g, valueOf) };
+  });
+}
+
+/** A function of consul-template with a literal query. `nomadService` can take a count and a hash key first. */
+const SERVICE_CALL =
+  /(?<![\w.$])(service|connect|nomadService)\s+(?:\d+\s+(?:\([^()]*\)|[^\s()]+)\s+)?["`]([^"`\s]+)["`]/g;
+
+/** Returns the services whose changes restart a task of the job. A template in a file or an artifact is not visible. */
+export function servicesThatRestart(document: json.JsonObject): ServiceName[] {
+  return job
+    .read(document)
+    .groups.flatMap(({ tasks }) => tasks)
+    .filter(({ hook, isSidecar }) => isSidecar || (hook !== "prestart" && hook !== "poststop"))
+    .flatMap(({ templates }) => templates.filter(({ restarts, isRenderedOnce }) => restarts && !isRenderedOnce))
+    .flatMap(actionsOf)
+    .flatMap((action) => [...action.matchAll(SERVICE_CALL)])
+    .map(([, call, query = ""]) => ({
+      name: serviceOf(query),
+      provider: call === "nomadService" ? "nomad" : "consul",
+    }));
+}
+
+/** A query has the form `TAG.NAME?PARAMETERS@DATACENTER~NEAR|FILTER`, in which only the name is required. */
+function serviceOf(query: string): string {
+  const tagged = query.replace(/[?@~|].*/, "");
+  return tagged.slice(tagged.lastIndexOf(".") + 1);
+}
+
+/** Returns the text between the template's delimiters, without comments. */
+function actionsOf({ text, left = "{{", right = "}}" }: ReturnType<typeof template.read>): string[] {
+  return text
+    .split(left)
+    .slice(1)
+    .flatMap((rest) => rest.split(right, 1))
+    .filter((action) => !/^-?\s*\/\*/.test(action));
+}

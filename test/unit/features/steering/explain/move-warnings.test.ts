@@ -1,0 +1,56 @@
+import { servicesThatRestart } from "../../../../../src/agents/nomad/calls/service-uses.js";
+import { type DependentJob, moveWarnings } from "../../../../../src/features/steering/explain/move-warnings.js";
+import { EligibilityModel } from "../../../../harness/eligibility-model.js";
+
+const DELAY = { ShutdownDelay: 10e9 };
+const SERVICE = { Services: [{ Name: "api" }] };
+const main = (fields: object = {}) => ({ Name: "main", ...fields });
+
+async function warningsFor(group: object, dependents: DependentJob[] = [], on = [1, 2, 3]): Promise<string[]> {
+  const model = new EligibilityModel(3);
+  model.addJob("api", on, { followsRanks: true, fields: { Name: "api" }, group });
+  return moveWarnings(await model.nomad().job({ namespace: "default", jobId: "api" }), "web", dependents);
+}
+
+function dependent(EmbeddedTmpl: string, { namespace = "default", template = {}, task = {} } = {}): DependentJob {
+  const Templates = [{ EmbeddedTmpl, ChangeMode: "restart", ...template }];
+  const services = servicesThatRestart({ TaskGroups: [{ Tasks: [{ Templates, ...task }] }] });
+  return { namespace, jobId: "front", services };
+}
+
+describe("moveWarnings", () => {
+  const proxy = { Name: "proxy", Lifecycle: { Hook: "prestart", Sidecar: true } };
+  test.each([
+    { group: { ...SERVICE, Tasks: [main()] }, places: ["the group"] },
+    { group: { ...SERVICE, Tasks: [main(), { ...proxy, ...DELAY }] }, places: ["the group"] },
+    { group: { ...DELAY, Tasks: [main(SERVICE)] }, places: ['the task "main"'] },
+    { group: { ...SERVICE, ...DELAY, Tasks: [main()] }, places: [] },
+    { group: { ...SERVICE, Tasks: [main(DELAY), proxy] }, places: [] },
+    { group: { Tasks: [main({ ...SERVICE, ...DELAY })] }, places: [] },
+    { group: { Tasks: [main()] }, places: [] },
+  ])("asks for a shutdown_delay in $places (case %#), but never in a group of one", async ({ group, places }) => {
+    expect(await warningsFor(group)).toEqual(places.map((place) => expect.stringContaining(`"10s" to ${place}`)));
+    expect(await warningsFor(group, [], [1])).toEqual([]);
+  });
+
+  const LISTING = '{{ range service "api" }}{{ .Address }}{{ end }}';
+  test.each([
+    { text: LISTING, options: { namespace: "shop" }, names: ["shop/front"] },
+    { text: '{{- range $i, $s := (service "v1.2.api@dc1~_agent|passing") -}}', names: ["front"] },
+    { text: "{{ range connect `api` }}", names: ["front"] },
+    { text: '[[ service "api" ]]', options: { template: { LeftDelim: "[[", RightDelim: "]]" } }, names: ["front"] },
+    { text: '{{ nomadService 2 (env "NOMAD_ALLOC_ID") "api" }}', Provider: "nomad", names: ["front"] },
+    { text: '{{ nomadService 1 $id "api" }}', Provider: "nomad", names: ["front"] },
+    { text: '{{ nomadService "api" }}', Provider: "nomad", options: { namespace: "shop" }, names: [] },
+    { text: '{{ nomadService "api" }}', names: [] },
+    { text: '{{ service "api.web" }} service "api" {{/* service "api" */}} {{ service "api-2" }}', names: [] },
+    { text: LISTING, options: { template: { ChangeMode: "signal" } }, names: [] },
+    { text: LISTING, options: { template: { Once: true } }, names: [] },
+    { text: LISTING, options: { task: { Lifecycle: { Hook: "prestart" } } }, names: [] },
+  ])("names $names for the template $text (case %#)", async ({ text, Provider, options, names }) => {
+    const group = { ...DELAY, Services: [{ Name: "${NOMAD_JOB_NAME}", Provider }] };
+    expect(await warningsFor(group, [dependent(text, options)])).toEqual(
+      names.map((name) => expect.stringMatching(`restarts the job ${name}, .*change_mode = "signal"`)),
+    );
+  });
+});
