@@ -12,7 +12,7 @@ import { stayText } from "../moves/stay-text.js";
 import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
 import { StopGuard } from "../moves/stop-guard.js";
 import type { HealthReader } from "../health/health-reader.js";
-import { JOB_RECHECK_INTERVAL_MS, jobKey, JobTurns } from "../moves/job-turns.js";
+import { jobKey, JobTurns } from "../moves/job-turns.js";
 import type { AllocationMove, FollowAttempt, Ledger } from "../ledger.js";
 import type { RankedClient, RankScope } from "../ranks/rank.js";
 import { type FollowedJob, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
@@ -27,6 +27,7 @@ import {
   type RankedAllocation,
   targetsOf,
 } from "./follow-rules.js";
+import { FollowingJobs } from "./following-jobs.js";
 import { JobClients } from "./job-clients.js";
 import { createRuleCheck, ownRulesOf } from "./own-rules.js";
 import { Room } from "./room.js";
@@ -86,13 +87,14 @@ export class RankFollower {
   readonly #room: Room;
   readonly #clients: ClientCache;
   readonly #jobClients = new JobClients();
-  #listed: { jobs: readonly JobName[]; atMonoMs: number } | undefined;
+  readonly #jobs: FollowingJobs;
 
   constructor(private readonly deps: RankFollowerDeps) {
     this.#turns = new JobTurns({
       clock: deps.clock,
       onRefusal: (name, error) => this.#noteFailure(name, failedCall(name, error)),
     });
+    this.#jobs = new FollowingJobs(deps);
     this.#waits = new Waits(deps);
     this.#room = new Room(deps);
     this.#clients = new ClientCache(deps);
@@ -116,7 +118,7 @@ export class RankFollower {
 
   /** The jobs that had opted in at the last search. */
   get listedJobs(): readonly JobName[] {
-    return this.#listed?.jobs ?? [];
+    return this.#jobs.names;
   }
 
   /** Picks the next allocation to move. The `avoided` clients are bad or unresponsive. Rejects with NomadError. */
@@ -131,7 +133,7 @@ export class RankFollower {
       return {};
     }
     this.#waits.resumeKnown();
-    const jobs = await this.#jobs(signal);
+    const jobs = await this.#jobs.list(signal);
     this.#waits.retain(jobs);
     for (const name of this.#jobClients.withNewRanks(jobs, clients)) this.#turns.makeDue(name);
     const keys = new Set(jobs.map(jobKey));
@@ -150,13 +152,6 @@ export class RankFollower {
     return stored === undefined && stays.length === 0 ? {} : { following };
   }
 
-  async #jobs(signal: AbortSignal): Promise<readonly JobName[]> {
-    const { nomad, clock } = this.deps;
-    if (this.#listed === undefined || clock.monoMs() - this.#listed.atMonoMs >= JOB_RECHECK_INTERVAL_MS)
-      this.#listed = { jobs: await nomad.followingJobs({ signal }), atMonoMs: clock.monoMs() };
-    return this.#listed.jobs;
-  }
-
   async #nextMoveInJob(name: JobName, search: Search): Promise<MoveStep | undefined> {
     const check = await this.#readJob(name, search);
     const usable = search.clients.filter(({ id }) => !search.avoided.has(id));
@@ -171,6 +166,7 @@ export class RankFollower {
     const waits = this.#waits.update(name, worse, undecided);
     for (const [index, wait] of waits.entries()) {
       const verdict = await this.#judge(wait, betterThan(wait.ranked), check, search);
+      if (verdict.stay === undefined && (await this.#jobs.hasChanged(check.job, search.signal))) return undefined;
       wait.reason = verdict.stay ?? { code: "moving" };
       if (verdict.stay !== undefined) continue;
       // The job has no further check until the replacement is healthy, so earlier reasons would become outdated.
@@ -186,7 +182,7 @@ export class RankFollower {
     const { clients, avoided, signal } = search;
     const all = await nomad.allocations(name, { signal });
     const live = all.filter(({ isLive }) => isLive);
-    const job = await nomad.job(name, { signal });
+    const job = await this.#jobs.get(name, all, signal);
     this.#jobClients.record(
       name,
       live.map(({ clientId }) => clientId),

@@ -1,0 +1,53 @@
+/** Keeps the jobs that follow the ranks, and reads one again only after it has changed. Calls reject with NomadError. */
+import {
+  type GroupAllocation,
+  type JobName,
+  type MovableJob,
+  type NomadEligibility,
+  toJobName,
+} from "../../../agents/nomad/eligibility.js";
+import type { Clock } from "../../../runtime/clock.js";
+import { JOB_RECHECK_INTERVAL_MS, jobKey, retainJobs } from "../moves/job-turns.js";
+
+export interface FollowingJobsDeps {
+  nomad: Pick<NomadEligibility, "followingJobs" | "job">;
+  clock: Pick<Clock, "monoMs">;
+}
+
+export class FollowingJobs {
+  /** The jobs of the last list. */
+  names: readonly JobName[] = [];
+  #listedAtMs = -Infinity;
+  readonly #jobs = new Map<string, MovableJob>();
+
+  constructor(private readonly deps: FollowingJobsDeps) {}
+
+  async list(signal: AbortSignal): Promise<readonly JobName[]> {
+    const { nomad, clock } = this.deps;
+    if (clock.monoMs() - this.#listedAtMs < JOB_RECHECK_INTERVAL_MS) return this.names;
+    const listed = await nomad.followingJobs({ signal });
+    this.names = listed.map(toJobName);
+    this.#listedAtMs = clock.monoMs();
+    const unchanged = listed.filter((one) => one.modifyIndex === this.#jobs.get(jobKey(one))?.modifyIndex);
+    retainJobs(this.#jobs, unchanged);
+    return this.names;
+  }
+
+  /** The job can be as old as the list, but is not older than its `allocations`. */
+  async get(name: JobName, allocations: readonly GroupAllocation[], signal: AbortSignal): Promise<MovableJob> {
+    const known = this.#jobs.get(jobKey(name));
+    const isCurrent = known && allocations.every(({ isLive, jobVersion }) => !isLive || jobVersion <= known.version);
+    return isCurrent ? known : this.#read(name, signal);
+  }
+
+  /** Reads the job afresh, which must precede a stop. */
+  async hasChanged(job: MovableJob, signal: AbortSignal): Promise<boolean> {
+    return (await this.#read(job, signal)).modifyIndex !== job.modifyIndex;
+  }
+
+  async #read(name: JobName, signal: AbortSignal): Promise<MovableJob> {
+    const job = await this.deps.nomad.job(name, { signal });
+    if (job.modifyIndex !== undefined) this.#jobs.set(jobKey(name), job);
+    return job;
+  }
+}
