@@ -67,6 +67,7 @@ const WAITING_TESTS = [
   "integration/pins",
   "integration/fault-agent",
   "integration/lab-without-events",
+  "e2e/readme-sentences",
   "integration/shared-probe-key",
 ].map(pathOf);
 /** These are the other test files that take more than a minute. */

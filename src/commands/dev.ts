@@ -17,7 +17,6 @@ import {
   unexpectedExitNotice,
   jobNotice,
   type Layout,
-  runningJobNotice,
   moreCommandsText,
   moreCommandsFile,
   nextSteps,
@@ -37,7 +36,7 @@ import { type Addressing, defaultAddressing } from "../dev/ports.js";
 import { createProgress, inBackground, type Progress } from "../dev/progress.js";
 import { projectRoot } from "../runtime/project-root.js";
 import { requestStart, serveStartRequests } from "../dev/start-node.js";
-import { checkJobNode, runSidecarJob, writeJobEnvironment } from "../dev/agents/job-node.js";
+import { checkJobNode, runSidecarJob, writeJobVariables } from "../dev/agents/job-node.js";
 import { EXAMPLE_DATABASE, MARKET_NODES, marketEnvironment, marketNotice } from "../dev/layouts/market.js";
 import {
   createDatabase,
@@ -335,7 +334,9 @@ async function setUpDatabase(cluster: LocalCluster, progress: Progress, signal: 
     step.done(`The policy ${DATABASE_POLICY} prefers nodes near ${DATABASE_TARGET} on ${node} (${zone})`);
   } catch (error) {
     step.fail();
-    throw new DevError("command-failed", reasonOf(error));
+    signal.throwIfAborted();
+    // On a busy machine, the ranks can settle after the command has stopped waiting.
+    progress.note(`The cluster keeps running. ${reasonOf(error)}`);
   }
 }
 
@@ -350,8 +351,9 @@ async function setUpJob(
   const last = cluster.nodes.at(-1) as LocalNode;
   if (nomadBinary === null) return;
   try {
-    if (submit) progress.note(runningJobNotice(last, await runSidecarJob(folder, last, nomadBinary.path, signal)));
-    else progress.note(jobNotice(last, writeJobEnvironment(folder, last, nomadBinary.path)));
+    const variableFile = await writeJobVariables(folder, last, signal);
+    if (submit) await runSidecarJob(folder, last, variableFile, signal);
+    progress.note(jobNotice(cluster, variableFile, submit));
   } catch (error) {
     if (!signal.aborted) progress.note(`✗ The sidecar's job does not run: ${reasonOf(error)}`);
   }

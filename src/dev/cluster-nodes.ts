@@ -121,6 +121,7 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
   const agent = { nodeName: name, address, ports, datacenter, host };
   const isServer = index < servers;
   const isJobNode = settings.jobNode === true && index === endpoints.length - 1;
+  const ownEnv = settings.sidecarEnv?.(index, endpoints);
 
   const security = await context.security?.issue(name, address, isServer);
   const consul = new ConsulAgent({
@@ -146,14 +147,7 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
       chroot,
       drivers: settings.drivers,
       extraConfig: isJobNode
-        ? {
-            client: prepareJobClient(
-              folder,
-              address,
-              ports.sidecarProbe,
-              settings.sidecarEnv?.(index, endpoints)["IBRL_BEACON_PRICE"],
-            ),
-          }
+        ? { client: prepareJobClient(folder, ownEnv?.["IBRL_BEACON_PRICE"]) }
         : (settings.nomadConfig?.(index) ?? {}),
       access: settings.nomadAccess,
     });
@@ -171,7 +165,7 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
             ...(nomad === false ? [] : ["--enable-placement", ...JOB_DRIVER_FLAGS]),
             ...(settings.sidecarArgs?.(index) ?? []),
           ],
-          env: { ...BANDWIDTH_LIMIT_ENV, ...sidecarEnv, ...hook?.env, ...settings.sidecarEnv?.(index, endpoints) },
+          env: { ...BANDWIDTH_LIMIT_ENV, ...sidecarEnv, ...hook?.env, ...ownEnv },
           execArgv: hook?.execArgv ?? [],
         })
       : null;

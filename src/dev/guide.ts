@@ -5,6 +5,7 @@ import { projectRoot } from "../runtime/project-root.js";
 import { type UnexpectedExit, isFullyStopped, isFullyRunning } from "./exit-watcher.js";
 import { reasonOf } from "./dev-error.js";
 import { formatElapsed } from "./progress.js";
+import { SIDECAR_JOB_FILE } from "./agents/job-node.js";
 import { nomadCommandPath, shellQuote } from "./agents/nomad-command.js";
 import type { LocalCluster, LocalNode } from "./local-cluster.js";
 import type { ProcessExit } from "./agents/managed-process.js";
@@ -141,19 +142,18 @@ export async function nomadNotice(cluster: LocalCluster): Promise<string> {
   return `✓ Nomad ${cluster.nomadBinary?.version} is ready${webUi}`;
 }
 
-/** Tells the user of --try-job how to begin. `file` contains the environment variables for the user's shell. */
-export function jobNotice({ name }: LocalNode, file: string): string {
-  return [
-    `${name} has no sidecar. To run it there as a Nomad job (docs/how-to/run-the-job-file.md), begin in another terminal with:`,
-    `  . ${file}`,
-  ].join("\n");
-}
-
-export function runningJobNotice({ name }: LocalNode, file: string): string {
+/** Shows the `nomad job run` of the last node's sidecar, which --job has run already and --try-job leaves to the user. */
+export function jobNotice({ folder, nodes }: LocalCluster, variableFile: string, isRunning: boolean): string {
+  const { name } = nodes.at(-1) as LocalNode;
+  const nomad = nomadCommandPath(folder);
   return joinLines([
-    `✓ ${name}'s sidecar runs as a Nomad job. To see it, run in another terminal:`,
-    `  . ${file}`,
-    "  nomad job status hypercore-ibrl",
+    isRunning
+      ? `✓ ${name}'s sidecar runs as a Nomad job. It was submitted like this:`
+      : `${name} has no sidecar. To start one as a Nomad job, run in another terminal:`,
+    `  ${nomad} job run -var-file=${variableFile} ${shellPath(SIDECAR_JOB_FILE)}`,
+    "To see the job:",
+    `  ${nomad} job status hypercore-ibrl`,
+    "On a real cluster, use `hypercore install`, which submits the same job file.",
   ]);
 }
 

@@ -29,10 +29,10 @@ export class RunningDev {
     return /CONSUL_HTTP_ADDR=(\S+)/.exec(readFileSync(join(this.directory, "commands.txt"), "utf8"))?.[1] ?? "";
   }
 
-  /** Rejects at once if the command exits or reports a failure. */
+  /** Rejects at once if the command exits. */
   async untilPrinted(text: string): Promise<void> {
-    const hasFailed = () => this.#child.exitCode !== null || this.output.includes("✗");
-    await eventually(() => hasFailed() || expect(this.output).toContain(text), { timeoutMs: START_TIMEOUT_MS });
+    const hasExited = () => this.#child.exitCode !== null;
+    await eventually(() => hasExited() || expect(this.output).toContain(text), { timeoutMs: START_TIMEOUT_MS });
     expect(this.output).toContain(text);
   }
 

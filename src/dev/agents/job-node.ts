@@ -1,27 +1,34 @@
 /**
  * Prepares the last node for `hypercore dev --job` and `--try-job`. That node has no sidecar process, and its Nomad
- * client is set up so that nomad/sidecar.nomad.hcl can run there from a tarball. This needs root on Linux, because of
+ * client is set up so that the job of `hypercore install` can run there. This needs root on Linux, because of
  * Nomad's exec driver.
  */
 import { execFileSync } from "node:child_process";
-import { chownSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { chownSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { varFile } from "../../agents/nomad/admin/var-file.js";
+import * as json from "../../beacon/json/json-fields.js";
 import { execute } from "../binaries/program.js";
 import { DevError } from "../dev-error.js";
 import type { NodeEndpoints } from "../ports.js";
 import { projectRoot } from "../../runtime/project-root.js";
 import { execChroot, nodeJsLibraries } from "./exec-chroot.js";
 import { packTarball, serveTarball } from "./job-tarball.js";
-import { shellQuote, UNSET_NOMAD_ACCESS } from "./nomad-command.js";
+import type { NomadAgent } from "./nomad-agent.js";
+import { nomadCommandPath } from "./nomad-command.js";
 import { waitFor } from "./readiness.js";
 
 /** The node on which the sidecar's Nomad job is to run. */
 interface JobNode extends NodeEndpoints {
+  name: string;
   consul: { httpUrl: string };
+  nomad: NomadAgent | null;
 }
 
-const SETTINGS_FILE = "settings.json";
+export const SIDECAR_JOB_FILE = "nomad/jobs/sidecar.nomad.hcl";
 const JOB_READY_TIMEOUT_MS = 180_000;
+
+const listedClients = json.array(json.object({ ID: json.text, Name: json.text }));
 
 /** Throws DevError if the flag cannot work with these options or on this machine. */
 export function checkJobNode(flag: string, { nodes, nomad }: { nodes: number; nomad: boolean }): void {
@@ -32,78 +39,69 @@ export function checkJobNode(flag: string, { nodes, nomad }: { nodes: number; no
 }
 
 /** Creates the host volume in the node's directory. Returns the additions to Nomad's `client` block. */
-export function prepareJobClient(
-  nodeFolder: string,
-  address: string,
-  probePort: number,
-  price?: string,
-): Record<string, unknown> {
+export function prepareJobClient(nodeFolder: string, price: string | undefined): Record<string, unknown> {
   const path = join(nodeFolder, "job-state");
   mkdirSync(path, { recursive: true, mode: 0o700 });
-  const settings = join(path, SETTINGS_FILE);
-  writeFileSync(settings, JSON.stringify({ "probe-bind-addr": `${address}:${probePort}` }));
   const [uid = 0, gid = 0] = ["-u", "-g"].map((flag) =>
     Number(execFileSync("id", [flag, "nobody"], { encoding: "utf8" })),
   );
-  for (const each of [path, settings]) chownSync(each, uid, gid);
-  // Nomad's JSON syntax expects labelled blocks as lists.
+  chownSync(path, uid, gid);
   return {
+    // Nomad's JSON syntax expects labelled blocks as lists.
     host_volume: [{ "hypercore-ibrl-state": [{ path }] }],
     chroot_env: execChroot(nodeJsLibraries()),
     ...(price !== undefined && { meta: { ibrl_price: price } }),
   };
 }
 
-/** Writes a file for the user's shell, with the `nomad` command and the job's variables for this node. Returns its path. */
-export function writeJobEnvironment(
-  runFolder: string,
-  node: JobNode,
-  nomadBinary: string,
-  more: Record<string, string> = {},
-): string {
-  const { address, ports, consul } = node;
-  const nomadUrl = `http://${address}:${ports.nomadHttp}`;
+/**
+ * Writes the job's variable file, and returns its path. The file names a tarball of this program, which is served until
+ * the signal aborts. An upload would need the dynamic host volumes of Nomad 1.10.
+ */
+export async function writeJobVariables(runFolder: string, node: JobNode, signal: AbortSignal): Promise<string> {
+  const { name, address, ports, consul, nomad } = node;
+  if (nomad === null) throw new DevError("not-ready", `${name} has no Nomad agent`);
+  const clients = listedClients.read(await nomad.getJson("/v1/nodes", signal));
+  const tarball = await serveTarball(await packTarball(projectRoot()), signal);
   const variables = {
-    consul_http_addr: consul.httpUrl,
-    consul_token_file: "",
-    // The sidecar reaches Nomad over TCP, because the path of the task's socket would be too long here.
-    nomad_addr: nomadUrl,
-    bind_address: address,
-    grpc_port: ports.sidecarGrpc,
-    http_port: ports.sidecarHttp,
-    probe_port: ports.sidecarProbe,
-    settings_file: SETTINGS_FILE,
-    ...more,
+    install: { id: "local" },
+    clients: {
+      namespace: "default",
+      node_pool: "default",
+      datacenters: ["*"],
+      consul_datacenter: "dc1",
+      excluded: clients.filter(({ Name }) => Name !== name).map(({ ID }) => ID),
+      priority: 10,
+    },
+    tarballs: { [process.arch === "x64" ? "amd64" : process.arch]: tarball },
+    settings: {
+      CONSUL_HTTP_ADDR: consul.httpUrl,
+      // The sidecar reaches Nomad over TCP, because the path of the task's socket would be too long here.
+      NOMAD_ADDR: nomad.httpUrl,
+      IBRL_GRPC_BIND_ADDR: `${address}:${ports.sidecarGrpc}`,
+      IBRL_HTTP_BIND_ADDR: `${address}:${ports.sidecarHttp}`,
+      IBRL_PROBE_BIND_ADDR: `${address}:${ports.sidecarProbe}`,
+    },
+    state: "volume",
+    ports: { grpc: ports.sidecarGrpc, http: ports.sidecarHttp, probe: ports.sidecarProbe },
+    check: { address, port: "http" },
+    stagger: "30s",
   };
-  const bin = join(runFolder, "bin");
-  mkdirSync(bin);
-  symlinkSync(nomadBinary, join(bin, "nomad"));
-  const lines = [
-    `PATH=${shellQuote(bin)}:$PATH`,
-    `NOMAD_ADDR=${nomadUrl}`,
-    ...Object.entries(variables).map(([name, value]) => `NOMAD_VAR_${name}=${value}`),
-  ];
-  const file = join(runFolder, "job.env");
-  writeFileSync(file, [UNSET_NOMAD_ACCESS, ...lines.map((line) => `export ${line}`), ""].join("\n"));
+  const file = join(runFolder, "sidecar.vars.hcl");
+  writeFileSync(file, varFile(variables));
   return file;
 }
 
-/**
- * Submits the job with a tarball of this program, and waits until its sidecar is ready. The tarball is served until the
- * signal aborts. Returns the file of writeJobEnvironment().
- */
+/** Submits the job with the cluster's `nomad` command, and waits until its sidecar is ready. */
 export async function runSidecarJob(
   runFolder: string,
   node: JobNode,
-  nomadBinary: string,
+  variableFile: string,
   signal: AbortSignal,
-): Promise<string> {
-  const tarball = await serveTarball(await packTarball(projectRoot()), signal);
-  const file = writeJobEnvironment(runFolder, node, nomadBinary, tarball);
-  const script = `. ${shellQuote(file)} && exec nomad job run -detach nomad/sidecar.nomad.hcl`;
-  await execute("/bin/sh", ["-c", script], { cwd: projectRoot(), env: {}, signal });
+): Promise<void> {
+  const args = ["job", "run", "-detach", `-var-file=${variableFile}`, SIDECAR_JOB_FILE];
+  await execute(nomadCommandPath(runFolder), args, { cwd: projectRoot(), env: {}, signal });
   const url = `http://${node.address}:${node.ports.sidecarHttp}/readyz`;
   const isReady = async (attempt: AbortSignal) => (await fetch(url, { signal: attempt })).ok || undefined;
   await waitFor("the job's sidecar ready", isReady, { timeoutMs: JOB_READY_TIMEOUT_MS, signal });
-  return file;
 }

@@ -14,13 +14,12 @@ export async function packTarball(project: string): Promise<Buffer> {
   return promisify(gzip)(packProgram(project, runningNodeJs()), { level: 1 });
 }
 
-/** Serves the tarball on loopback until the signal aborts. Returns the job's variables that name it. */
-export async function serveTarball(tarball: Buffer, signal: AbortSignal): Promise<Record<string, string>> {
+/** Serves the tarball on loopback until the signal aborts. */
+export async function serveTarball(tarball: Buffer, signal: AbortSignal): Promise<{ url: string; sha256: string }> {
   const server = createServer((_, response) => response.end(tarball));
   await once(server.listen({ host: "127.0.0.1", port: 0, signal }).unref(), "listening", { signal });
-  const prefix = process.arch === "arm64" ? "arm64_" : "";
   return {
-    [`${prefix}tarball_url`]: `http://127.0.0.1:${(server.address() as AddressInfo).port}/${NAME}.tar.gz`,
-    [`${prefix}tarball_sha256`]: createHash("sha256").update(tarball).digest("hex"),
+    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/${NAME}.tar.gz`,
+    sha256: createHash("sha256").update(tarball).digest("hex"),
   };
 }

@@ -3,7 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 /** This line of shell drops what the `nomad` command would send of a real cluster. It also puts tokens into jobs. */
-export const UNSET_NOMAD_ACCESS =
+const UNSET_NOMAD_ACCESS =
   "unset NOMAD_TOKEN NOMAD_HTTP_AUTH NOMAD_NAMESPACE NOMAD_REGION CONSUL_HTTP_TOKEN VAULT_TOKEN";
 
 export function nomadCommandPath(runFolder: string): string {

@@ -2,6 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { JobFile } from "../../../agents/nomad/admin/jobs.js";
+import { varFile } from "../../../agents/nomad/admin/var-file.js";
 import { projectRoot } from "../../../runtime/project-root.js";
 import type { TokenRole } from "../names.js";
 import type { Tarball } from "../program.js";
@@ -48,11 +49,4 @@ export function jobFilesOf(plan: Plan, tarballs: readonly Tarball[]): JobFiles {
         ? undefined
         : file("controller", { controllers, volume_flags: volumeTask === "none" ? [] : volumeFlags }),
   };
-}
-
-/** JSON is valid HCL, except that HCL would evaluate `${` and `%{` in a string. */
-function varFile(variables: object): string {
-  return Object.entries(variables)
-    .map(([name, value]) => `${name} = ${JSON.stringify(value, null, 2).replace(/([$%])\{/g, "$1$1{")}\n`)
-    .join("");
 }
