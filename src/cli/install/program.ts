@@ -52,7 +52,7 @@ function packUpload(architecture: string, nodeJs: NodeJs, note: (text: string) =
   note(`Packing the program for ${architecture}`);
   const archive = packProgram(projectRoot(), nodeJs);
   const compress = async () => {
-    const bytes = await promisify(gzip)(archive, { level: 1 });
+    const bytes = await promisify(gzip)(archive, { level: 6 });
     return { bytes, sha256: sha256Of(bytes) };
   };
   let compressed: ReturnType<Upload["compressed"]> | undefined;

@@ -5,7 +5,7 @@ import type { Plan } from "../../install/plan/plan.js";
 import { DEFAULT_SIDECAR_MEMORY_MB } from "../../install/record.js";
 import { formatBytes, pluralize } from "../../terminal/format-values.js";
 
-const UPLOAD_MB = 52;
+const UPLOAD_MB = 48;
 const TASK_DISK_MB = 140;
 const ASSUMED_MBIT_PER_S = 100;
 /** Base64 turns six bits into eight. */
