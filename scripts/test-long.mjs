@@ -76,6 +76,7 @@ const SUITES = [
   { name: "own-failures", command: long("own-failures") },
   // This suite follows `hypercore install` and `uninstall`. It needs root, micromamba and Patroni.
   { name: "journey", command: long("journey", "install-again", "install-elsewhere") },
+  { name: "failed-updates", command: long("failed-updates") },
   { name: "job-file", command: long("job-file", "reboot", "failed-deployment") },
   // These suites follow the page of the Nomad job, and need root and micromamba. Both write to packages/.
   { name: "job", command: long("nomad-job") },

@@ -49,7 +49,7 @@ async function failWithWrongCa(command: string): Promise<string> {
 
 step("a wrong CA during the update from 0.8 reaches one client, and the message names the flag", async () => {
   expect(await failWithWrongCa("hypercore")).toMatch(
-    /consul-ca-file is replaced[^]*^node-\d.*certificate.*--client-consul-ca/m,
+    /consul-ca-file is replaced[^]*^node-\d.*certificate.*--client-consul-ca[^]*reverted the jobs.*\n.*healthy again/m,
   );
 });
 
