@@ -241,7 +241,10 @@ export interface ConsulApi {
   ): Promise<ReadResult<ServiceInstance[]>>;
   nodes(options?: BlockingOptions): Promise<ReadResult<CatalogNode[]>>;
   /** Returns a node with the Raft index of its last change, or null if the node is not in the catalog. */
-  nodeEntry(node: string, options?: ReadOptions): Promise<(CatalogNode & { modifyIndex: number }) | null>;
+  nodeEntry(
+    node: string,
+    options?: ReadOptions,
+  ): Promise<(CatalogNode & { modifyIndex: number; nodeZone?: string }) | null>;
   /** Returns the names of the nodes whose serfHealth check is critical. */
   failedNodes(options?: BlockingOptions): Promise<ReadResult<string[]>>;
   /** Returns the checks of a node and of its services. Consul silently omits those that the token may not read. */

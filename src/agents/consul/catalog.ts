@@ -64,7 +64,9 @@ export function catalogCalls(transport: Transport): CatalogCalls & ConsulWan {
         request: requests.catalog.node.services(node),
         decode: (response) => {
           const { Node } = json.anyObject.read(response.json() ?? {});
-          return Node ? { ...nodeWithMeta.read(Node), modifyIndex: modifyIndex.read(Node) } : null;
+          return Node
+            ? { ...nodeWithMeta.read(Node), modifyIndex: modifyIndex.read(Node), ...nodeZone.read(Node) }
+            : null;
         },
       }),
     failedNodes: (options) =>
@@ -180,6 +182,10 @@ const nodeServices = json.property(
 );
 
 const zone = json.lenient(json.text);
+const nodeZone = json.mapped(
+  json.object({ locality: json.at("Locality.Zone", zone), meta: json.at("Meta.zone", zone) }),
+  ({ locality, meta }) => omitUndefined({ nodeZone: locality ?? meta }),
+);
 
 /** A check of the node has no service ID. */
 const ownWarning = json.mapped(
@@ -190,8 +196,7 @@ const ownWarning = json.mapped(
 const instance = json.mapped(
   json.object({
     Node: catalogNode,
-    metaZone: json.at("Node.Meta.zone", zone),
-    localityZone: json.at("Node.Locality.Zone", zone),
+    zoneOfNode: json.at("Node", nodeZone),
     serviceZone: json.at("Service.Locality.Zone", zone),
     hasOwnWarning: json.at("Checks", ownWarning),
     Service: json.object({
@@ -208,10 +213,11 @@ const instance = json.mapped(
     /** A malformed check invalidates the whole instance, because the node could look healthy without that check. */
     Checks: json.array(check),
   }),
-  ({ Node, Service, Checks, metaZone, localityZone, serviceZone, hasOwnWarning }): ServiceInstance => ({
+  ({ Node, Service, Checks, zoneOfNode, serviceZone, hasOwnWarning }): ServiceInstance => ({
     nodeAddress: Node.address,
     checks: [...Checks],
-    ...omitUndefined({ nodeZone: localityZone ?? metaZone, serviceZone, hasOwnWarning }),
+    ...zoneOfNode,
+    ...omitUndefined({ serviceZone, hasOwnWarning }),
     ...Node,
     ...Service,
   }),

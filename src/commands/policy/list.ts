@@ -5,7 +5,7 @@ import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
-import { readPolicySummaries } from "../../cli/sources/ranks/policy-summaries.js";
+import { readPolicySummaries, readRankStatuses } from "../../cli/sources/ranks/policy-summaries.js";
 import { readNodes } from "../../cli/sources/source.js";
 import { policySummaryList } from "../../cli/views/policy-summary.js";
 import {
@@ -18,7 +18,7 @@ import {
 export default class PolicyList extends PlainCommand {
   static override summary = "List the policies that are stored in the cluster, and the shipped ones.";
   static override description =
-    "In a terminal, the list says what each policy does, and whether the policy steers jobs. " +
+    "In a terminal, the list says what each policy does, where its target is, and whether the policy steers jobs. " +
     "In a pipe or with --json, the list has each stored policy's SHA-256 and signer.";
   static override examples = this.examplesWith("", "--consul --json");
   static override flags = sourceFlags;
@@ -46,7 +46,12 @@ export default class PolicyList extends PlainCommand {
       });
       this.log(policyTable(policies, { ...stdoutTableOptions(), color: false }));
       this.log(`\n${shippedPoliciesText([...shippedPolicies().keys()], policies, stdoutTableOptions())}`);
-      return { schemaVersion: 1, policies: policies.map(listedPolicyDocument) };
+      const statuses = this.jsonEnabled() ? await readRankStatuses(source.stored) : undefined;
+      const targetsOf = (name: string) => statuses?.find(({ policy }) => policy === name)?.targets ?? [];
+      return {
+        schemaVersion: 1,
+        policies: policies.map((one) => ({ ...listedPolicyDocument(one), targets: targetsOf(one.name) })),
+      };
     });
   }
 }

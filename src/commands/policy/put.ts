@@ -19,10 +19,12 @@ import {
   parseAmong,
   withZoneRule,
 } from "../../cli/sources/ranks/derived-policy.js";
-import { parseNear, rejectPatroniScope } from "../../cli/sources/ranks/near-target.js";
+import { parseNear } from "../../cli/flags/near-flag.js";
+import { rejectMisreadName } from "../../cli/sources/ranks/near-target.js";
 import { purposeOf, readPolicySummaries } from "../../cli/sources/ranks/policy-summaries.js";
 import { steeringText } from "../../cli/views/policy-summary.js";
 import type { StoredRecords } from "../../features/placement/stored-records.js";
+import { placeTexts } from "../../features/placement/targets/place-text.js";
 import { formatAmong } from "../../policy/file/among.js";
 import { systemClock } from "../../runtime/clock.js";
 import { storedPolicyDocument, storedPolicyText } from "../../cli/views/work/stored-policies.js";
@@ -43,6 +45,7 @@ export default class PolicyPut extends PlainCommand {
     "If the local sidecar has --enable-placement, its API token or a Nomad token works too.";
   static override examples = this.examplesWith(
     "near-pg --near primary.postgres",
+    "near-rds --near db.example.com --subnets a=10.0.1.0/24,b=10.0.2.0/24",
     "cheap-compute --like cost-optimized --among node.class=compute",
     "nomad/policies/low-latency.json",
     "module.wasm --name short-queue",
@@ -60,9 +63,17 @@ export default class PolicyPut extends PlainCommand {
       helpValue: "NAME",
     }),
     near: Flags.string({
-      summary: "Service to run near, as in Consul's DNS, such as primary.postgres.",
-      helpValue: "[TAG.]SERVICE",
+      summary: "Service to run near, as in Consul's DNS, such as primary.postgres. With --subnets, a DNS name.",
+      helpValue: "[TAG.]SERVICE|HOST",
       exclusive: ["name"],
+    }),
+    subnets: Flags.string({
+      summary:
+        "Zone of each subnet that the host of --near can be in. IBRL resolves the name, and never connects to it.",
+      helpValue: "ZONE=CIDR,...",
+      dependsOn: ["near"],
+      exclusive: ["provider", "namespace"],
+      ...repeatable,
     }),
     provider: Flags.option({
       summary: "Registry that lists the service of --near. Default: consul.",
@@ -123,7 +134,7 @@ export default class PolicyPut extends PlainCommand {
   async #putDerived(name: string, flags: Interfaces.InferredFlags<typeof PolicyPut.flags>) {
     const { near, like = "", force } = flags;
     const among = parseAmong(flags.among);
-    const target = near === undefined ? undefined : parseNear(near, flags);
+    const target = near === undefined ? undefined : parseNear(near, flags, name);
     if (!POLICY_NAME_RULE.test(name) || /\.(json|wasm)$/.test(name))
       throw new UsageError(
         `With --${target ? "near" : "like"}, give a policy name such as ${target ? "near-pg" : "cheap-compute"}, and not ${JSON.stringify(name)}.`,
@@ -132,7 +143,7 @@ export default class PolicyPut extends PlainCommand {
       const { stored } = source;
       const bytes = target ? nearPolicy(name, target, among) : await likePolicy(name, like, among, stored);
       await checkPolicy(name, { name, bytes });
-      if (target && !force) await rejectPatroniScope(target, source);
+      if (target && !force) await rejectMisreadName(name, target, source);
       const kept = force ? bytes : await keepExisting({ name, bytes, keepsEdits: target !== undefined }, stored);
       return this.#awaitRanks(await this.#store(name, kept, flags), stored, formatAmong(among));
     });
@@ -154,8 +165,10 @@ export default class PolicyPut extends PlainCommand {
     const awaited = { ...signed.record, among };
     const warnings = await awaitRanks({ stored, clock: systemClock, onProgress }, awaited);
     for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
+    const targets = (await readPolicySummaries([name], stored))[0]?.targets ?? [];
+    for (const text of placeTexts(targets)) this.log(printable(text));
     this.log(steeringText({ name, steering: { state: "steers" } }));
-    return { schemaVersion: 1, ...storedPolicyDocument(signed), warnings };
+    return { schemaVersion: 1, ...storedPolicyDocument(signed), targets, warnings };
   }
 
   async #store(name: string, bytes: Uint8Array, flags: ChangeFlags) {

@@ -7,6 +7,7 @@ import { NAME_RULE } from "../../beacon/records/fields.js";
 import { AMONG_TAG_PREFIX } from "./among.js";
 import { choice, type ParsedFields, flag, list, number, object, required, text } from "./field-spec.js";
 import { NOMAD_NAMESPACE_RULE, SERVICE_TAG_RULE } from "./service-selector.js";
+import { MAX_SUBNETS, SUBNET_RULE } from "./subnets.js";
 import { LIMIT_NAMES } from "./values.js";
 
 /**
@@ -48,6 +49,11 @@ const serviceFields = {
     pattern: NOMAD_NAMESPACE_RULE,
     means: "a name: letters, digits, -",
   }),
+  subnets: list(
+    "Zone of each subnet. With this field, service is a DNS name, which the placement leader resolves.",
+    MAX_SUBNETS,
+    text("A subnet.", { max: 128, pattern: SUBNET_RULE, means: "ZONE=CIDR" }),
+  ),
 };
 
 type TextLimits = Parameters<typeof text>[1];

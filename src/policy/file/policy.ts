@@ -15,7 +15,8 @@ import {
 } from "./policy-fields.js";
 import { parseAmongTag } from "./among.js";
 import type { PolicyProblem } from "./read-fields.js";
-import { formatSelector } from "./service-selector.js";
+import { formatSelector, HOST_RULE } from "./service-selector.js";
+import { subnetsProblem } from "./subnets.js";
 import {
   LIMIT_NAMES,
   type LimitName,
@@ -196,13 +197,17 @@ export function findFieldConflicts(file: FileV2): PolicyProblem[] {
     'can only be used with by: "link"',
   );
   for (const [list, targets] of Object.entries({ "rules.links": links, traffic: file.traffic ?? [] })) {
-    for (const [i, { service, tag, provider, namespace }] of targets.entries()) {
+    for (const [i, { service, tag, provider, namespace, subnets }] of targets.entries()) {
       check(
         service === undefined && (tag ?? provider) !== undefined,
         `${list}[${i}]`,
         "tag and provider need a service",
       );
       check(namespace !== undefined && provider !== "nomad", `${list}[${i}].namespace`, 'needs provider: "nomad"');
+      if (subnets === undefined) continue;
+      const isHost = HOST_RULE.test(service ?? "") && (tag ?? provider) === undefined;
+      const message = isHost ? subnetsProblem(subnets) : "needs a full DNS name as the service, and no tag or provider";
+      if (message !== undefined) problems.push({ path: `${list}[${i}].subnets`, message });
     }
   }
   for (const [name, range] of Object.entries(ranges))

@@ -1,32 +1,39 @@
-/** Reads the service that `policy put --near` names, and notices the scope of a Patroni cluster in its place. */
-import { AgentError } from "../../../agents/agent-error.js";
-import { ApiError } from "../../../api/messages/api-error.js";
+/** Notices if the service of `policy put --near` is really a DNS name, or the scope of a Patroni cluster. */
+import { isUnreadable } from "../../../features/placement/targets/read-targets.js";
 import { formatSelector, SELECTOR_RULE, type ServiceFields } from "../../../policy/file/service-selector.js";
 import { CommandError } from "../../command/command-error.js";
-import { UsageError } from "../../command/failure.js";
+import { commandForHost } from "../../flags/near-flag.js";
 import type { PlacementReader } from "../placement-source.js";
 
 /** Patroni cuts a service's name to the length of a DNS label. */
 const MAX_LABEL_LENGTH = 63;
 
-/** Reads [TAG.]SERVICE as Consul's DNS does, where only the tag can contain dots. Throws UsageError. */
-export function parseNear(near: string, { provider, namespace }: Omit<ServiceFields, "service">): ServiceFields {
-  if (namespace !== undefined && provider !== "nomad") throw new UsageError("--namespace needs --provider nomad.");
-  const [, tag, service = ""] = /^(?:(.+)\.)?([\w-]+)$/.exec(near.replace(/\.service\.consul\.?$/, "")) ?? [];
-  if (/\.service\.[\w-]+\.consul\.?$/.test(near) || !SELECTOR_RULE.test(formatSelector({ service, tag })))
-    throw new UsageError(`--near: ${JSON.stringify(near)} is not SERVICE or TAG.SERVICE, such as primary.postgres.`);
-  return { service, tag, provider, namespace };
+/** Accepts a TAG.SERVICE that does not run yet. `policy` is the policy's name. Rejects with CommandError. */
+export async function rejectMisreadName(
+  policy: string,
+  target: ServiceFields,
+  source: Pick<PlacementReader, "services">,
+) {
+  const { service, tag, subnets } = target;
+  if (subnets !== undefined) return;
+  await rejectPatroniScope(target, source);
+  if (!tag?.includes(".") || (await hasInstance(formatSelector(target), source)) !== false) return;
+  throw new CommandError(
+    "not-found",
+    `--near ${tag}.${service} means the service "${service}" with the tag "${tag}", and that service has no instance. ` +
+      `If you mean this service, add --force. For a DNS name, run:\n  ${commandForHost(policy, `${tag}.${service}`)}`,
+  );
 }
 
 /** Rejects with CommandError if the service has no instance, but the name that Patroni would make of it has. */
-export async function rejectPatroniScope(target: ServiceFields, source: Pick<PlacementReader, "services">) {
+async function rejectPatroniScope(target: ServiceFields, source: Pick<PlacementReader, "services">) {
   const forms = target.provider === "nomad" ? [] : patroniForms(target);
   if (forms.length === 0 || (await hasInstance(target.service, source)) !== false) return;
   for (const { service, near } of forms) {
     if ((await hasInstance(service, source)) !== true) continue;
     throw new CommandError(
       "not-found",
-      `Consul knows no healthy instance of "${target.service}". Did you mean --near ${near}? ` +
+      `Consul knows no instance of "${target.service}". Did you mean --near ${near}? ` +
         "Patroni registers its scope in lower case, with hyphens for underscores and dots. " +
         "To store the policy as it is, add --force.",
     );
@@ -48,7 +55,7 @@ async function hasInstance(service: string, source: Pick<PlacementReader, "servi
   try {
     return Boolean((await source.services([service])).get(service)?.length);
   } catch (error) {
-    if (error instanceof ApiError || error instanceof AgentError) return undefined;
+    if (isUnreadable(error)) return undefined;
     throw error;
   }
 }

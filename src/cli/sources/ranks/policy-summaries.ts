@@ -12,8 +12,7 @@ import { fetchStoredPolicy } from "../policy-source.js";
 
 /** Each name is that of a stored or a shipped policy. Rejects with ApiError or ConsulError. */
 export async function readPolicySummaries(names: readonly string[], stored: StoredRecords): Promise<PolicySummary[]> {
-  const lock = (await stored.eligibility()).find(({ name }) => isLeaderLockKey(name));
-  const statuses = lock && parseRankStatuses(lock.value);
+  const statuses = await readRankStatuses(stored);
   const summaries: PolicySummary[] = [];
   for (const name of names) {
     try {
@@ -35,6 +34,12 @@ export async function readPolicySummaries(names: readonly string[], stored: Stor
     }
   }
   return summaries;
+}
+
+/** Resolves with undefined if there is no leader. Rejects with ApiError or ConsulError. */
+export async function readRankStatuses(stored: StoredRecords): Promise<RankStatus[] | undefined> {
+  const lock = (await stored.eligibility()).find(({ name }) => isLeaderLockKey(name));
+  return lock && parseRankStatuses(lock.value);
 }
 
 export function purposeOf(name: string, bytes: Uint8Array): string {

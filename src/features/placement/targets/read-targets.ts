@@ -53,7 +53,11 @@ export async function readTargets(
   return (await Promise.all(selectors.map(read))).flat();
 }
 
+export function isUnreadable(error: unknown): boolean {
+  return error instanceof ApiError || error instanceof AgentError || error instanceof PlacementError;
+}
+
 export function noneIfUnreadable(error: unknown): never[] {
-  if (error instanceof ApiError || error instanceof AgentError || error instanceof PlacementError) return [];
+  if (isUnreadable(error)) return [];
   throw error;
 }

@@ -24,7 +24,7 @@ export async function findAddressOwners(consul: MemberReads, addresses: Readonly
     const [owner, ...others] = alive.length > 0 ? alive : matching;
     if (owner === undefined || others.length > 0) continue;
     const entry = await consul.nodeEntry(owner.name, options);
-    owners.set(address, { node: owner.name, zone: entry?.nodeMeta?.["zone"] });
+    owners.set(address, { node: owner.name, zone: entry?.nodeZone });
   }
   return owners;
 }

@@ -5,7 +5,8 @@ import {
   nearPolicy,
   parseAmong,
 } from "../../../../../src/cli/sources/ranks/derived-policy.js";
-import { parseNear, rejectPatroniScope } from "../../../../../src/cli/sources/ranks/near-target.js";
+import { parseNear } from "../../../../../src/cli/flags/near-flag.js";
+import { rejectMisreadName } from "../../../../../src/cli/sources/ranks/near-target.js";
 import { ConsulError } from "../../../../../src/agents/consul/api.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { verifyStoredPolicy } from "../../../../../src/policy/stored-policy.js";
@@ -30,11 +31,11 @@ describe("parseNear", () => {
   });
 });
 
-describe("rejectPatroniScope", () => {
+describe("rejectMisreadName", () => {
   const check = (near: string, ...registered: string[]) => {
     const services = async (names: readonly string[]) =>
-      new Map(names.map((name) => [name, registered.includes(name) ? [{ node: "db-1" }] : []]));
-    return rejectPatroniScope(parseNear(near, {}), { services });
+      new Map(names.map((name) => [name, registered.includes(name.replace(/\[.*/, "")) ? [{ node: "db-1" }] : []]));
+    return rejectMisreadName("p", parseNear(near, {}), { services });
   };
 
   test.each([
@@ -46,11 +47,17 @@ describe("rejectPatroniScope", () => {
     await expect(check(near, registered)).rejects.toThrow(`Did you mean --near ${meant}?`);
   });
 
+  test("refuses three labels only if their service has no instance", async () => {
+    await expect(check("orders.example.com")).rejects.toThrow("policy put p --near orders.example.com --subnets");
+    await expect(check("v1.2.redis", "redis")).resolves.toBeUndefined();
+    await expect(check("primary.pg.service.consul")).resolves.toBeUndefined();
+  });
+
   test("accepts a name that has instances, one without a similar service, and one that it cannot read", async () => {
     await expect(check("primary.a_b", "a_b", "a-b")).resolves.toBeUndefined();
     await expect(check("primary.a_b", "other")).resolves.toBeUndefined();
     const services = () => Promise.reject(new ConsulError("permission", "health.service", "denied"));
-    await expect(rejectPatroniScope({ service: "a_b" }, { services })).resolves.toBeUndefined();
+    await expect(rejectMisreadName("p", { service: "a_b", tag: "v1.2" }, { services })).resolves.toBeUndefined();
   });
 });
 
@@ -81,6 +88,17 @@ describe("likePolicy", () => {
 });
 
 describe("keepExisting", () => {
+  test("refuses other subnets, but not another order", async () => {
+    const cluster = twoZones();
+    const near = (...subnets: string[]) => nearPolicy("p", { service: "db.example.com", subnets });
+    const [a, b] = ["a=10.0.1.0/24", "b=10.0.2.0/24"];
+    await cluster.store("p", JSON.parse(String(near(a, b))) as object);
+    const repeat = (bytes: Uint8Array) =>
+      keepExisting({ name: "p", bytes, keepsEdits: true }, storedRecordsInConsul(cluster.kv));
+    await expect(repeat(near(b, a))).resolves.toBeDefined();
+    await expect(repeat(near(a, "b=10.0.3.0/24"))).rejects.toThrow(/b=10\.0\.2\.0.*--force/);
+  });
+
   test("keeps an edited policy with the same target, and refuses a stored or shipped one with another", async () => {
     const cluster = twoZones();
     await cluster.store("near-pg", { ...fileNear("a.pg"), description: "edited" });
@@ -141,6 +159,7 @@ describe("awaitRanks", () => {
     ["There is no placement leader", undefined],
     ["to --nomad-policies on each placer", [{ policy: "far-*" }]],
     ["at most 16", [{ policy: "near-*", problem: "at most 16" }]],
+    ["lacks --subnets", [{ policy: "near-pg", problem: "is not valid: traffic[0].subnets: unknown field" }]],
     ["release 0.6", [{ policy: "near-pg" }]],
   ])("gives up: %s", async (reason, status) => {
     await expect(put(twoZones(), status && (() => status), "a.pg")).rejects.toThrow(reason);
