@@ -113,6 +113,7 @@ export class RankedCluster {
     const databases = () => this.hosts.filter(({ runsDatabase }) => runsDatabase);
     const catalog = {
       nodes: async () => ({ value: this.hosts }),
+      members: async () => [],
       serviceInstances: async () => {
         if (this.catalogError !== undefined) throw this.catalogError;
         const instances = [...databases().map(({ name, tags = [] }) => ({ node: name, tags })), ...this.external];

@@ -16,6 +16,8 @@ export interface TargetInstance {
   unusable?: "critical" | "maintenance" | "warning" | undefined;
   /** The nodes that are known to be beside the instance. By default, some nodes of its zone stand in. */
   standIns?: readonly string[];
+  /** True if those nodes are only slightly nearer than the nodes of another site. */
+  isZoneUncertain?: boolean | undefined;
 }
 
 /** Maps a selector to the instances of its service, whatever their tags and their health. */
@@ -40,10 +42,12 @@ export interface TargetEnds {
 export function targetEnds(target: LinkTarget, context: TargetContext): TargetEnds {
   if ("node" in target) return { hosts: [target.node], standIns: [] };
   const { service } = target;
-  const located = selectedInstances(service, context.services).map((one) => locateInstance(service, one, context));
+  const selected = selectedInstances(service, context.services);
+  const located = selected.map((one) => locateInstance(service, one, context));
   return {
     hosts: located.flatMap(({ host }) => host?.name ?? []),
     standIns: [...new Set(located.flatMap(({ standIns }) => standIns))],
+    ...(selected.some(({ isZoneUncertain }) => isZoneUncertain) && { isZoneUncertain: true }),
   };
 }
 

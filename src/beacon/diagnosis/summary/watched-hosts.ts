@@ -1,6 +1,6 @@
 /** Judges the hosts that have no sidecar, by the handshakes that other nodes have signed (features/steering/hosts/). Pure. */
 import { groupByKey } from "../../group-by.js";
-import { type HandshakeReport, handshakeStatusOf } from "../../records/codecs/handshake-codec.js";
+import { type HandshakeReport, handshakeStatusOf, REPORTED_HANDSHAKES } from "../../records/codecs/handshake-codec.js";
 import { isCurrent, isTrusted, type NodeView } from "../../trust/node-view.js";
 import { MIN_WITNESSES } from "../faulty-nodes.js";
 import type { Finding } from "../findings.js";
@@ -47,6 +47,15 @@ export function judgeWatchedHosts(
     hosts: watched.map(([node, reports]) => ({ node, isMeasured: reports.some(({ sent }) => sent > 0) })),
     findings: watched.flatMap(([, reports]) => findingOf(reports, causes) ?? []),
   };
+}
+
+/** Returns true while the reports still show the finding's fault, even if another finding has come to explain it. */
+export function isStillReported({ kind, nodes: [node = ""] }: Finding, nodes: readonly NodeView[]): boolean {
+  const reports = handshakesByHost(nodes).get(node) ?? [];
+  // A sidecar that has restarted counts losses for a while before it names the fault again.
+  const isSuspicious = (report: HandshakeReport) =>
+    kind === "loss" && report.lost > 1 && report.sent < REPORTED_HANDSHAKES.full;
+  return reports.filter((report) => handshakeStatusOf(report) === kind || isSuspicious(report)).length >= MIN_WITNESSES;
 }
 
 function findingOf(reports: readonly SignedHandshakes[], causes: readonly Finding[]): Finding | undefined {

@@ -11,6 +11,8 @@ const POLL_INTERVAL_MS = 2_000;
 const READ_TIMEOUT_MS = 50_000;
 /** This covers the hold-down of ranks that change, and Nomad's delay. It begins anew with each progress. */
 const WRITE_TIMEOUT_MS = 150_000;
+/** Longer than the leader waits for the first measurements of a host. */
+const LOCATE_TIMEOUT_MS = 200_000;
 
 export interface AwaitRanksDeps {
   stored: Pick<StoredRecords, "eligibility">;
@@ -27,6 +29,7 @@ export async function awaitRanks(
     new CommandError("not-ranked", `${name} is stored, but does not steer jobs yet. ${why}`);
   let deadlineMs = clock.monoMs() + READ_TIMEOUT_MS;
   let shownProblem: string | undefined;
+  let hasSeenLocating = false;
   let fewestPending = Infinity;
   onProgress("Waiting for the placement leader");
   for (;;) {
@@ -39,7 +42,15 @@ export async function awaitRanks(
       throw failure(
         "The placement leader is of release 0.9 or earlier, which lacks --subnets. Run `hypercore install`.",
       );
-    if (status?.hash === hash && status.problem !== undefined) {
+    const locating = status?.targets?.find(({ isBeingLocated }) => isBeingLocated)?.problem;
+    if (status?.hash === hash && status.problem === undefined && locating !== undefined) {
+      if (!hasSeenLocating) {
+        onProgress(locating);
+        deadlineMs = clock.monoMs() + LOCATE_TIMEOUT_MS;
+      }
+      hasSeenLocating = true;
+    } else if (status?.hash === hash && status.problem !== undefined) {
+      if (hasSeenLocating) throw failure(reasonForTimeout(status, hash));
       // The problem can end by itself, as after a failover or a new ACL rule.
       if (status.problem !== shownProblem) onProgress(`Waiting for this to change: ${status.problem}`);
       shownProblem = status.problem;

@@ -8,7 +8,15 @@ export interface Instance extends TargetInstance {
   unknownAddress?: string | undefined;
   /** The error code of a DNS name that could not be resolved, such as ENOTFOUND. */
   dnsError?: string;
+  /** Present in the leader if the instance's host has a Consul agent, but no sidecar. */
+  measurement?: Measurement;
 }
+
+/** What the sidecars' handshakes say about a host's place. An `unlisted` host exceeds the limits, and gets none. */
+export type Measurement =
+  | { state: "locating" | "unlisted" }
+  | { state: "located"; zone: string | undefined; nodes: readonly string[]; rttUs: number; isClear: boolean }
+  | { state: "failed"; reason: "unreached" | "no-measurer" | "site-gone" | "too-many"; zone?: string | undefined };
 
 /** All instances of each selector's service, whatever their tags and their health. */
 export type Instances = ReadonlyMap<string, readonly Instance[]>;

@@ -5,6 +5,7 @@ import { isDnsName, parseSelector } from "../../../policy/file/service-selector.
 import { dnsProblemText, dnsWarningTexts } from "./dns-wording.js";
 import type { Instance, Instances } from "./instance.js";
 import type { Place, Target } from "./target.js";
+import { atMeasuredSite, isBeingLocated, measuredWarnings, unlocatedText } from "./ways/measured.js";
 import { problemText, warningTexts } from "./wording.js";
 
 export type LocateContext = Omit<TargetContext, "services">;
@@ -19,15 +20,30 @@ export function locateTargets(found: Instances, context: LocateContext): Target[
         ? { selector, places, warnings: dnsWarningTexts(selector, selected, context) }
         : { selector, places, warnings: [], problem: dnsProblemText(selector, selected, context) };
     const target = { selector, places, warnings: warningTexts({ selector, places }, selected) };
-    return isLocated ? target : { problem: problemText(target, instances, context), ...target };
+    const { service } = parseSelector(selector);
+    if (isLocated)
+      return {
+        ...target,
+        warnings: [...target.warnings, ...measuredWarnings(service, { all: instances, selected }, context)],
+      };
+    const unlabelled = selected.filter(({ zone }) => zone === undefined);
+    const problem =
+      unlabelled.length > 0 ? unlocatedText(service, unlabelled, context) : problemText(target, instances, context);
+    return { problem, ...target, ...(selected.some(isBeingLocated) && { isBeingLocated: true }) };
   });
 }
 
 function placeOf(selector: string, instance: Instance, context: LocateContext): Place {
   const { node, address } = instance;
-  const { host, zone, standIns } = locateInstance(selector, instance, context);
-  const how = host === undefined ? sourceOfZone(selector, instance) : "sidecar";
-  return { node, how, standIns, ...omitUndefined({ host: host?.name, address, zone }) };
+  const measured = atMeasuredSite(instance);
+  const { host, zone, standIns } = locateInstance(selector, measured ?? instance, context);
+  const how = measured ? "measured" : host === undefined ? sourceOfZone(selector, instance) : "sidecar";
+  return {
+    node,
+    how,
+    standIns,
+    ...omitUndefined({ host: host?.name, address, zone, isZoneUncertain: measured?.isZoneUncertain }),
+  };
 }
 
 function sourceOfZone(selector: string, { zone }: Instance): Place["how"] {

@@ -21,6 +21,8 @@ const place = json.object({
   how: stringEnum(["sidecar", "label", "datacenter", "subnet", "measured", "unknown"]),
   /** The nodes whose links count in place of the instance's own, if no running sidecar measures those. */
   standIns: json.array(json.text),
+  /** True if the place is measured, and another site is about as near. */
+  isZoneUncertain: json.optional(json.boolean),
 });
 
 export type Target = ReturnType<typeof targetField.read>;
@@ -30,6 +32,8 @@ export const targetField = json.object({
   places: json.array(place),
   /** The reason why no work can be placed near the target. */
   problem: json.optional(json.string),
+  /** True if the problem is only that the first measurements are not in yet. */
+  isBeingLocated: json.optional(json.boolean),
   /** The reasons why work might not be as near as the policy's owner expects. */
   warnings: json.array(json.string),
 });

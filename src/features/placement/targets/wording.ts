@@ -15,9 +15,7 @@ export function problemText({ selector, places }: Located, all: readonly Instanc
   const named = `The policy names the service "${parseSelector(selector).service}", but`;
   if (places.length === 0) return `${named} ${whyNoInstance(selector, all)}`;
   const zones = places.flatMap(({ zone }) => zone ?? []);
-  return zones.length === 0
-    ? `${named} none of its nodes has a sidecar. Set "zone" in the meta of the service or its node.`
-    : `${named} no sidecar runs on its nodes or in its zone (${listOf(zones)}). ${validZonesText(context)}`;
+  return `${named} no sidecar runs on its nodes or in its zone (${listOf(zones)}). ${validZonesText(context)}`;
 }
 
 function whyNoInstance(selector: string, all: readonly Instance[]): string {

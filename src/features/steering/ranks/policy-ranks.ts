@@ -7,6 +7,7 @@ import { amongOf, type ClientValues } from "../../../policy/file/among.js";
 import { locateTargets } from "../../placement/targets/locate.js";
 import { lookUpInstances, type Registries } from "../../placement/targets/look-up.js";
 import { problemsOf, selectorsOf, servicesOf } from "../../placement/targets/target.js";
+import type { HostRound } from "../hosts/host-keeper.js";
 import { HeldRanks } from "./held-ranks.js";
 import { RANK, type Rank, type RankedClient, type RankScope } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
@@ -28,6 +29,7 @@ export interface RoundView {
   /** Allocations fail to start on the clients with these IDs. */
   failing: ReadonlySet<string>;
   sites: Sites;
+  hosts: HostRound;
   valuesOf: (clientId: string) => ClientValues;
 }
 
@@ -79,6 +81,13 @@ export class PolicyRanks {
     if (this.#isTargetMissing) {
       // The other terms alone would rank the nodes, and jobs would follow them away from the target.
       held.keep(clients, warned, failing, atMs);
+      if (targets.filter(({ isBeingLocated }) => isBeingLocated).length === missing.length)
+        return {
+          ...status,
+          pendingClients: view.clients.length,
+          warnings: missing,
+          ...(among && { hasMatch: noMatch === undefined }),
+        };
       return { ...status, problem: `${missing.join(" ")} Healthy nodes keep their ranks.`, warnings: [] };
     }
     const services = servicesOf(targets);
@@ -91,10 +100,10 @@ export class PolicyRanks {
     return { ...status, pendingClients, warnings, ...(among && { hasMatch: noMatch === undefined }) };
   }
 
-  async #findTargets(policies: Policies, { nodes, sites }: RoundView, signal: AbortSignal) {
+  async #findTargets(policies: Policies, { nodes, sites, hosts }: RoundView, signal: AbortSignal) {
     try {
       const instances = await lookUpInstances(this.registries, selectorsOf(policies), { signal });
-      const targets = locateTargets(instances, { nodes, sites });
+      const targets = locateTargets(await hosts.measure(instances), { nodes, sites });
       return { instances, targets, missing: problemsOf(targets) };
     } catch (error) {
       if (!(error instanceof AgentError) || signal.aborted) throw error;

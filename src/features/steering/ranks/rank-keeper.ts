@@ -13,6 +13,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import { errorMessage } from "../../../runtime/error-message.js";
 import { onTick } from "../../../runtime/loops.js";
 import type { ClusterPolicy } from "../../placement/policies/cluster-policy.js";
+import { HostKeeper } from "../hosts/host-keeper.js";
 import type { SteeringMetrics } from "../metrics.js";
 import { PlacementError } from "../../placement/placement-error.js";
 import { DnsNames, type Resolve } from "../../placement/targets/ways/dns-name.js";
@@ -64,6 +65,7 @@ interface Term {
   names: readonly string[];
   namesSinceMs: number;
   guard: UpdateGuard;
+  hosts: HostKeeper;
   isIdle: boolean;
 }
 
@@ -128,10 +130,16 @@ export class RankKeeper {
   }
 
   async #runRound(signal: AbortSignal): Promise<void> {
-    const { leads, clock } = this.deps;
+    const { leads, clock, consul, stillLeads } = this.deps;
     const datacenter = leads();
     if (datacenter === undefined) return this.#endTerm();
-    this.#term ??= { names: [], namesSinceMs: clock.monoMs(), guard: new UpdateGuard(this.deps), isIdle: false };
+    this.#term ??= {
+      names: [],
+      namesSinceMs: clock.monoMs(),
+      guard: new UpdateGuard(this.deps),
+      hosts: new HostKeeper(consul, stillLeads),
+      isIdle: false,
+    };
     if (this.#term.isIdle) return;
     // A time without a view does not count towards the hold-down.
     if (!this.#isViewFresh()) this.#ranks.clear();
@@ -159,7 +167,7 @@ export class RankKeeper {
       await policies.close(names);
     }
     await this.#dns.refresh();
-    const view = await this.#readView(datacenter, signal);
+    const view = await this.#readView(datacenter, term, signal);
     const status: RankStatus[] = [];
     for (const name of names) status.push(await this.#rank(name, view, signal));
     this.#view = { atMs: view.atMs, clients: view.clients, sites: view.sites };
@@ -172,6 +180,8 @@ export class RankKeeper {
     await written.store([...names, ...retired], entries);
 
     const { warnings, ...failure } = await this.#apply(term, view, retired, signal);
+    if (names.length === 0) term.hosts.forget();
+    await view.hosts.store();
     const failingClients = this.deps.failingClients.marked();
     const ranked = status.map((one) => ({
       ...one,
@@ -206,7 +216,7 @@ export class RankKeeper {
     return { warnings: [...warnings, `A client's rank could not be written: ${error.message}`] };
   }
 
-  async #readView(datacenter: string, signal: AbortSignal): Promise<RoundView> {
+  async #readView(datacenter: string, { hosts }: Term, signal: AbortSignal): Promise<RoundView> {
     const { metadata, failingClients, clock, cache } = this.deps;
     const clients = await metadata.read(datacenter, signal);
     const atMs = clock.monoMs();
@@ -228,6 +238,7 @@ export class RankKeeper {
       clients: checked,
       failing: new Set(failingClients.marked().map(({ id }) => id)),
       sites,
+      hosts: await hosts.beginRound(datacenter, { nodes, warned, sites, atMs, nowMs: clock.nowMs() }, signal),
       valuesOf: (id) => metadata.valuesOf(id),
     };
   }
