@@ -3,6 +3,7 @@ import { findPossibleGroup } from "../../beacon/diagnosis/causes/closed-group.js
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { silenceLookup } from "../../beacon/diagnosis/silences/matching.js";
 import type { EndedFault, Fault } from "../../beacon/diagnosis/summary/faults.js";
+import { isStillReported } from "../../beacon/diagnosis/summary/watched-hosts.js";
 import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
 import type { Incident } from "../../beacon/incidents/incident.js";
 import { endedFaultsOf } from "../../beacon/incidents/relation.js";
@@ -182,7 +183,8 @@ function faultStatusLookup(
   const reportedLinks = links.filter(({ a, b }) => reporting.has(a.name) && reporting.has(b.name));
   const areMostPaused = paused.size > reporting.size;
   return (incident: Incident): FaultStatus => {
-    const { scope, nodes: place, worst } = incident.finding;
+    const { scope, nodes: place, worst, hint } = incident.finding;
+    if (hint?.type === "target-host") return isStillReported(incident.finding, nodes) ? "ongoing" : "ended";
     const involves = (names: ReadonlySet<string>): boolean => place.some((node) => names.has(node));
     const onLinks = statusOnLinks(incident, reportedLinks);
     const isOfUnresponsiveNode = incident.condition !== undefined;
