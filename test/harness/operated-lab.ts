@@ -18,15 +18,15 @@ export class OperatedLab extends InstallLab {
   query: (query: string) => Promise<string> = () => Promise.reject(new Error("Prometheus has not started"));
 
   /** Spare clients are in zone a, and run only Consul until a test starts their Nomad agent. */
-  constructor(nomad: Program, spare: { spareClients?: number } = {}) {
-    const zones = [...ZONES, ...Array<string>(spare.spareClients ?? 0).fill("a")];
-    super(nomad, true, { nodes: zones.length, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, zones, ...spare });
+  constructor(nomad: Program, layout: { spareClients?: number; nodes?: number; zones?: string[] } = {}) {
+    const zones = [...ZONES, ...Array<string>(layout.spareClients ?? 0).fill("a")];
+    super(nomad, true, { nodes: zones.length, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, zones, ...layout });
   }
 
   override async start(): Promise<void> {
     await super.start();
     const workstation = this.space(0);
-    for (const index of [2, 3]) await this.space(index).delay(this.space(1), 20);
+    await this.separateZones();
     this.forgetMessages();
     await workstation.start("webhook", process.execPath, "-e", WEBHOOK, this.#messageFile, "", "");
     await this.run("nomad node eligibility -disable $ID1", `echo http://${workstation.address}:8080/ > url`);
@@ -35,6 +35,10 @@ export class OperatedLab extends InstallLab {
     );
     const sidecars = [1, 2, 3].map((index) => `${this.space(index).address}:8001`);
     this.query = await startPrometheus(workstation, this.folder, sidecars);
+  }
+
+  protected async separateZones(): Promise<void> {
+    for (const index of [2, 3]) await this.space(index).delay(this.space(1), 20);
   }
 
   /** Returns each message that the webhook has got, as its status, its kind and its text on one line. */
