@@ -81,7 +81,7 @@ export const aclToken = json.object({
 });
 
 /** Nomad fills these attributes from the metadata services of the cloud providers. */
-const ZONE_ATTRIBUTES = ["platform.aws.placement.availability-zone", "platform.gce.zone", "platform.azure.zone"];
+export const ZONE_ATTRIBUTES = ["platform.aws.placement.availability-zone", "platform.gce.zone", "platform.azure.zone"];
 
 const driverState = json.object({ detected: json.at("Detected", flag), healthy: json.at("Healthy", flag) });
 const nomadNode = json.object({

@@ -2,9 +2,10 @@ import { Args, Flags } from "@oclif/core";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
-import { readRankWarnings } from "../../cli/sources/ranks/rank-warnings.js";
+import { readRenderFacts } from "../../cli/sources/ranks/rank-warnings.js";
 import { printable } from "../../cli/terminal/printable.js";
 import {
+  escapeForTemplatefile,
   followComment,
   rankAffinities,
   rankBlocks,
@@ -32,6 +33,9 @@ export default class PolicyRender extends PlainCommand {
     hard: Flags.boolean({
       summary: "Add a constraint against nodes that the policy refuses. If it refuses all nodes, the job cannot start.",
     }),
+    templatefile: Flags.boolean({
+      summary: "Escape the output for a job file that Terraform's or OpenTofu's templatefile() reads.",
+    }),
   };
   protected override readonly acceptsLocalAgent = true;
 
@@ -43,11 +47,12 @@ export default class PolicyRender extends PlainCommand {
       throw new UsageError(
         `${printable(name)} is not a policy name. Store a file with \`hypercore policy put\` first.`,
       );
-    const warnings = await readRankWarnings(name, flags);
-    const hcl = rankBlocks(name, { count, hard });
+    const { warnings, zoneAttribute } = await readRenderFacts(name, flags);
+    const escaped = (text: string) => (flags.templatefile ? escapeForTemplatefile(text) : text);
+    const hcl = escaped(rankBlocks(name, { count, hard }));
     this.log(hcl);
-    this.log(followComment(count));
-    if (count !== 1) this.log(zoneLimitComment(count));
+    this.log(escaped(followComment(count)));
+    if (count !== 1) this.log(escaped(zoneLimitComment(zoneAttribute, count)));
     for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
     const constraints = hard ? [rankConstraint(name)] : [];
     return { schemaVersion: 1, policy: name, hcl, affinities: rankAffinities(name, count), constraints, warnings };

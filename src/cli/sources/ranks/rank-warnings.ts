@@ -1,11 +1,11 @@
-/** Finds out why the blocks of `policy render` might not do what the user expects. */
+/** Finds out why the blocks of `policy render` might not do what the user expects, and how Nomad names the zones. */
 import { readTargets } from "../../../features/placement/targets/read-targets.js";
 import { problemsOf, selectorsOf, servicesOf } from "../../../features/placement/targets/target.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { isLeaderLockKey } from "../../../features/placement/leader/leader-lock.js";
 import { PlacementError } from "../../../features/placement/placement-error.js";
 import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
-import { parseRankStatus } from "../../../features/steering/ranks/rank-status.js";
+import { parseRankStatus, type RankStatus } from "../../../features/steering/ranks/rank-status.js";
 import { decideForRanks } from "../../../features/steering/ranks/standings.js";
 import { AgentError } from "../../../agents/agent-error.js";
 import { ApiError } from "../../../api/messages/api-error.js";
@@ -15,21 +15,26 @@ import { rankStatusWarnings, unsharedRuleWarnings } from "../../views/work/rank-
 import { type PlacementSource, withPlacementSource } from "../placement-source.js";
 import { readNodes } from "../source.js";
 
+interface RenderFacts {
+  warnings: string[];
+  zoneAttribute?: RankStatus["zoneAttribute"];
+}
+
 /**
  * A job file is often written far from the cluster, so a shipped policy needs no connection. Rejects with UsageError if
  * there is no such policy, and with ApiError or ConsulError if it cannot be looked up.
  */
-export async function readRankWarnings(name: string, flags: SourceFlags): Promise<string[]> {
+export async function readRenderFacts(name: string, flags: SourceFlags): Promise<RenderFacts> {
   try {
-    return await withPlacementSource(flags, (source) => warningsOfCluster(name, source));
+    return await withPlacementSource(flags, (source) => factsOfCluster(name, source));
   } catch (error) {
     if (error instanceof PlacementError) throw new UsageError(`Cannot render: ${error.message}.`);
     if (!(error instanceof ApiError || error instanceof AgentError) || !shippedPolicies().has(name)) throw error;
-    return [`Cannot check whether the ranks of ${name} are being written: ${error.message}`];
+    return { warnings: [`Cannot check whether the ranks of ${name} are being written: ${error.message}`] };
   }
 }
 
-async function warningsOfCluster(name: string, source: PlacementSource): Promise<string[]> {
+async function factsOfCluster(name: string, source: PlacementSource): Promise<RenderFacts> {
   const named = new NamedPolicies({ stored: source.stored, wasm: {} });
   try {
     const policies = { spawn: await named.open(name) };
@@ -45,12 +50,13 @@ async function warningsOfCluster(name: string, source: PlacementSource): Promise
       services: servicesOf(targets),
       nowMs: Date.now(),
     });
-    return [
+    const warnings = [
       ...rankStatusWarnings(name, status),
       ...problemsOf(targets),
       ...(priceWarning === undefined ? [] : [priceWarning]),
       ...unsharedRuleWarnings(policies.spawn.policy),
     ];
+    return { warnings, zoneAttribute: status?.zoneAttribute };
   } finally {
     await named.close();
   }

@@ -8,6 +8,7 @@ import {
   MIN_HEALTHY_META_KEY,
 } from "../../../agents/nomad/eligibility.js";
 import { RANK, rankAttribute } from "./rank.js";
+import type { RankStatus } from "./rank-status.js";
 
 /**
  * Returns the penalties for a rank above 1, above 2 and above 3. Nomad divides them by their sum, so each step weakens
@@ -64,18 +65,30 @@ export function followComment(count: number | undefined): string {
 
 /**
  * Returns a comment with the constraint that keeps an allocation in a second zone. It cannot be a default, because it also
- * limits scaling, and Nomad places nothing on a client without the attribute.
+ * limits scaling. A wrong attribute would block placement, so the constraint appears only with the leader's `attribute`.
  */
-export function zoneLimitComment(count = 3): string {
-  const limit = { LTarget: "${node.datacenter}", Operand: "distinct_property", RTarget: String(count - 1) };
-  return [
-    `All allocations can gather in one zone. To allow at most ${count - 1} of ${count} there, add this to the group.`,
-    "Canaries count too, so leave room for them.",
-    "If your zones are not Nomad datacenters, name their attribute, such as ${meta.zone}.",
-    hclBlock("constraint", limit),
-  ]
-    .join("\n")
-    .replace(/^/gm, "# ");
+export function zoneLimitComment(attribute: RankStatus["zoneAttribute"], count = 3): string {
+  const lines = ["All allocations can gather in one zone."];
+  if (attribute === undefined)
+    lines.push(
+      'docs/how-to/follow-ranks.md has a constraint against that, under "Keep an allocation in another zone".',
+    );
+  else if (attribute === "")
+    lines.push(
+      "No constraint can prevent that yet, because no attribute in Nomad tells the clients' zones apart.",
+      'If you have several zones, set "zone" in the meta block of every Nomad client, and run this command again.',
+    );
+  else
+    lines.push(
+      `To allow at most ${count - 1} of ${count} there, add this to the group. Canaries count too, so leave room for them.`,
+      hclBlock("constraint", { LTarget: attribute, Operand: "distinct_property", RTarget: String(count - 1) }),
+    );
+  return lines.join("\n").replace(/^/gm, "# ");
+}
+
+/** Terraform's `templatefile` would take Nomad's attributes for its own variables, even in a comment. */
+export function escapeForTemplatefile(hcl: string): string {
+  return hcl.replaceAll("${", () => "$${");
 }
 
 function hclBlock(type: string, block: ReturnType<typeof rankConstraint> & { Weight?: number }): string {
