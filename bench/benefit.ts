@@ -26,26 +26,32 @@ const WAYS = ["alone", "policy", "hand"] as const;
 type Way = (typeof WAYS)[number];
 type Sample = { figure: string; way: Way; value: number };
 
-const REQUESTS_PER_COPY = 9;
+const REQUESTS_PER_COPY = 49;
 const MAX_FILL = 0.8;
 const FOLLOW_AFTER = "20s";
 const CURL = ["curl", "-fsS", "--noproxy", "*", "--max-time", "20"] as const;
-const FLAGS = { layouts: 6, "hosts-per-zone": 3, "delay-ms": 30, seed: 1 };
+const FLAGS = { layouts: 6, "hosts-per-zone": 3, "delay-ms": "30", seed: 1 };
+/** Closer zones are those of one region, and get no prices. */
+const MIN_PRICED_DELAY_MS = 1;
 
-await runBench(FLAGS, async ({ layouts, "hosts-per-zone": hostsPerZone, "delay-ms": delayMs, seed }, signal) => {
+await runBench(FLAGS, async ({ layouts, "hosts-per-zone": hostsPerZone, "delay-ms": delay, seed }, signal) => {
+  const delayMs = Number(delay);
+  if (!(delayMs > 0)) throw new Error("--delay-ms must be a number above 0.");
   const skipReason = whyNoLab ?? missing("curl") ?? (existsSync("/usr/bin/redis-server") ? null : "needs redis-server");
   if (skipReason !== null) throw new Error(`This benchmark ${skipReason}.`);
   const flags = ["--beacon-events=off"]; // This is the setting of `hypercore install`.
-  const zoned = await ZonedLab.start(hostsPerZone, delayMs, FOLLOW_AFTER, { hasDatacenters: true, flags });
+  const hasPrices = delayMs >= MIN_PRICED_DELAY_MS;
+  const zoned = await ZonedLab.start(hostsPerZone, delayMs, FOLLOW_AFTER, { hasDatacenters: true, hasPrices, flags });
   try {
     signal.throwIfAborted();
     const aborted = new Promise<never>((_, reject) => signal.addEventListener("abort", reject));
-    const samples = await Promise.race([measureLayouts(zoned, layouts, seededRandom(seed)), aborted]);
+    const samples = await Promise.race([measureLayouts(zoned, layouts, hasPrices, seededRandom(seed)), aborted]);
     return {
       title: "The benefit of placing by policy",
       method:
         `Two datacenters of ${hostsPerZone} nodes, ${delayMs} ms apart. Means over ${layouts} layouts, in which each node is ` +
-        `0 to ${100 * MAX_FILL} % full at random. A cost is the measured payload at the nodes' prices. ` +
+        `0 to ${100 * MAX_FILL} % full at random. ` +
+        (hasPrices ? "A cost is the measured payload at the nodes' prices. " : "No node has a price. ") +
         `--nomad-follow-after is ${FOLLOW_AFTER}.`,
       columns: [
         { key: "figure", heading: "figure" },
@@ -73,13 +79,21 @@ function rowOf(figure: string, samples: readonly Sample[]) {
   return { figure, alone, policy, hand, gainPercent: alone > hand ? (100 * (alone - policy)) / (alone - hand) : null };
 }
 
-async function measureLayouts(zoned: ZonedLab, layouts: number, random: () => number): Promise<Sample[]> {
+async function measureLayouts(
+  zoned: ZonedLab,
+  layouts: number,
+  hasPrices: boolean,
+  random: () => number,
+): Promise<Sample[]> {
   // The sink runs in the router's namespace, but with a host's environment, by which the lab finds and ends it.
   const sink = join(import.meta.dirname, "benefit/sink.js");
   void zoned.leader.exec("env", ...zoned.leader.router.prefix, process.execPath, sink);
   let zone: Zone = "a";
   let database = await moveDatabase(zoned, zone);
-  await zoned.ranksFavour("cost-optimized", "b");
+  const put = await zoned.leader.run("policy", "put", "near-db", "--near", "db", "--force");
+  if (put.code !== 0) throw new Error(put.stderr);
+  await zoned.ranksFavour("near-db", zone);
+  if (hasPrices) await zoned.ranksFavour("cost-optimized", "b");
   const render = async (policy: string) => (await zoned.leader.run("policy", "render", policy)).stdout;
   const near = `${await render("near-db")}\n${FOLLOW_ANYWHERE}`;
   const cheap = { alone: "", policy: await render("cost-optimized"), hand: onlyOn(zoned.hostsIn("b")) };
@@ -90,25 +104,26 @@ async function measureLayouts(zoned: ZonedLab, layouts: number, random: () => nu
     const placements = { alone: "", policy: near, hand: onlyOn(zoned.hostsIn(zone)) };
     for (const way of WAYS) await zoned.runJob(`api-${way}`, apiJob(placements[way]));
     for (const way of WAYS) samples.push(...(await measureApi(zoned, way, database, "API")));
-    for (const way of WAYS) samples.push(await measureUpload(zoned, way, cheap[way], `upload-${way}-${layout}`));
+    for (const way of hasPrices ? WAYS : [])
+      samples.push(await measureUpload(zoned, way, cheap[way], `upload-${way}-${layout}`));
 
     zone = zone === "a" ? "b" : "a";
     await zoned.runJob("api-hand", apiJob(onlyOn(zoned.hostsIn(zone))));
     database = await moveDatabase(zoned, zone);
+    await zoned.ranksFavour("near-db", zone);
     await eventually(() => hasFinishedFollowing(zoned, zone), PATIENTLY);
     for (const { reason } of await finalStays(zoned)) console.error(`A copy stays: ${reason}`);
     for (const way of WAYS) samples.push(...(await measureApi(zoned, way, database, "API after the database moved")));
     for (const way of WAYS) await zoned.nomad(["job", "stop", "-detach", `api-${way}`]);
   }
-  return samples;
+  return samples.filter(({ figure }) => hasPrices || !figure.includes("$"));
 }
 
-/** Runs Redis in the zone, and resolves with its host once the ranks reflect that. */
+/** Runs Redis in the zone, and resolves with its host. */
 async function moveDatabase(zoned: ZonedLab, zone: Zone): Promise<Host> {
   const host = zoned.hostsIn(zone).at(-1) as Host;
   await zoned.runJob("db", databaseJob(onlyOn([host])));
   await zoned.healthy("db", 1);
-  await zoned.ranksFavour("near-db", zone);
   return host;
 }
 

@@ -3,6 +3,7 @@ import { gainPercent, sum } from "../test/harness/generated-clusters/costs.js";
 import { type Outcome, playDeployments } from "../test/harness/generated-clusters/deployments.js";
 import { FIRST_UNSEEN_SEED, generateCluster, type Traits } from "../test/harness/generated-clusters/generate.js";
 import { playEqualSites, playFailover, playSteadyDay } from "../test/harness/generated-clusters/scenarios.js";
+import { closeZones } from "../test/harness/generated-clusters/variants.js";
 import { runBench } from "./report.js";
 
 const hasNearUnpricedZones = ({ policy, isFar, tariff }: Traits) =>
@@ -21,6 +22,12 @@ function row(what: string, over: readonly unknown[], value: number, target = "")
   return { what, clusters: over.length, value: Number.isNaN(value) ? null : value, target };
 }
 
+function gainOf(outcomes: readonly Outcome[]): number {
+  return gainPercent(
+    outcomes.map(({ alone, ranked, best }) => ({ alone: alone.cost, ranked: ranked.cost, best: best.cost })),
+  );
+}
+
 function deploymentRows(outcomes: readonly Outcome[]) {
   const gainful = outcomes.filter(({ canGain }) => canGain);
   const lossy = outcomes.filter(({ cluster }) => cluster.hasLossyNode);
@@ -30,12 +37,7 @@ function deploymentRows(outcomes: readonly Outcome[]) {
   return [
     ...KINDS.map(([name, minPercent, includes]) => {
       const some = gainful.filter(({ cluster }) => includes(cluster));
-      const costs = some.map(({ alone, ranked, best }) => ({
-        alone: alone.cost,
-        ranked: ranked.cost,
-        best: best.cost,
-      }));
-      return row(`Gain, %: ${name}`, some, gainPercent(costs), `≥ ${minPercent}`);
+      return row(`Gain, %: ${name}`, some, gainOf(some), `≥ ${minPercent}`);
     }),
     row("Clusters worse than with Nomad alone", gainful, gainful.filter((one) => one.isWorseThanAlone).length, "0"),
     row("Allocations on a lossy node, against Nomad alone", lossy, onLossy("ranked") / onLossy("alone"), "≤ 0.33"),
@@ -45,7 +47,7 @@ function deploymentRows(outcomes: readonly Outcome[]) {
   ];
 }
 
-await runBench({ clusters: 600, scenarios: 100, seed: FIRST_UNSEEN_SEED }, async (flags, signal) => {
+await runBench({ clusters: 600, scenarios: 100, regions: 100, seed: FIRST_UNSEEN_SEED }, async (flags, signal) => {
   const playAll = async <T>(count: number, play: (seed: number) => Promise<T>) => {
     const results: T[] = [];
     for (let seed = flags.seed; seed < flags.seed + count; seed++) {
@@ -58,6 +60,20 @@ await runBench({ clusters: 600, scenarios: 100, seed: FIRST_UNSEEN_SEED }, async
   const days = await playAll(flags.scenarios, playSteadyDay);
   const equal = await playAll(flags.scenarios, playEqualSites);
   const failovers = (await playAll(flags.scenarios, playFailover)).filter((one) => one !== undefined);
+  const closeZoneRows = async (hasZoneRule: boolean) => {
+    const title = `Close zones, ${hasZoneRule ? "--near" : "without the zone rule"}`;
+    const played = await playAll(flags.regions, (seed) =>
+      playDeployments(generateCluster(seed, closeZones(seed, hasZoneRule))),
+    );
+    const gainful = played.filter(({ canGain }) => canGain);
+    const unlabelled = gainful.filter(({ cluster }) => !cluster.hasLabels);
+    const writes = await playAll(flags.regions / 2, (seed) => playSteadyDay(seed, closeZones(seed, hasZoneRule)));
+    return [
+      row(`${title}: gain, %`, gainful, gainOf(gainful), hasZoneRule ? "≥ 90" : ""),
+      row(`${title}: gain without labels, %`, unlabelled, gainOf(unlabelled)),
+      row(`${title}: writes per node and day`, writes, sum(writes) / writes.length),
+    ];
+  };
   const futileShare = sum(failovers.map(({ futileStops }) => futileStops)) / sum(failovers.map(({ stops }) => stops));
   return {
     title: "Placement on generated clusters",
@@ -70,6 +86,8 @@ await runBench({ clusters: 600, scenarios: 100, seed: FIRST_UNSEEN_SEED }, async
     ],
     rows: [
       ...deploymentRows(outcomes),
+      ...(await closeZoneRows(true)),
+      ...(await closeZoneRows(false)),
       row("Steady day: writes per node", days, sum(days) / days.length, "≤ 0.1"),
       row(
         "Steady day: clusters without a write, %",

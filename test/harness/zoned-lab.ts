@@ -81,7 +81,11 @@ export class ZonedLab {
     hostsPerZone: number,
     delayMs: number,
     followAfter: string,
-    { hasDatacenters = false, flags = [] }: { hasDatacenters?: boolean; flags?: readonly string[] } = {},
+    {
+      hasDatacenters = false,
+      hasPrices = true,
+      flags = [],
+    }: { hasDatacenters?: boolean; hasPrices?: boolean; flags?: readonly string[] } = {},
   ): Promise<ZonedLab> {
     const { path } = await findBinary("nomad", { env: process.env, progress: quiet });
     const lab = await Lab.start(2 * hostsPerZone, {
@@ -92,12 +96,14 @@ export class ZonedLab {
         if (hasDatacenters) host.nomadConfig["datacenter"] = zone;
         if (host.number > 1) host.flags = [];
         else host.flags.push("--nomad-policies=near-db,cost-optimized", `--nomad-follow-after=${followAfter}`);
-        host.flags.push(...tariffFlags(PROVIDERS[zone]), ...flags);
+        host.flags.push(...(hasPrices ? tariffFlags(PROVIDERS[zone]) : []), ...flags);
       },
     });
     const zoned = new ZonedLab(lab, path);
     try {
-      await Promise.all(zoned.hostsIn("b").map((host) => host.delay(delayMs, ...zoned.hostsIn("a"))));
+      const [first, ...others] = zoned.hostsIn("b").map(({ space }) => space);
+      if (delayMs < 1) await first?.formZone(others, (1_000 * delayMs) / 2);
+      else await Promise.all(zoned.hostsIn("b").map((host) => host.delay(delayMs, ...zoned.hostsIn("a"))));
     } catch (error) {
       await lab.end();
       throw error;

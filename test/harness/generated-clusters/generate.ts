@@ -15,6 +15,12 @@ export interface Traits extends SchedulerConfig {
   hasEqualZones: boolean;
   /** The zones are 10 to 40 ms apart, instead of 0.5 to 3 ms. */
   isFar: boolean;
+  /** Zones that are not far are 0.3 to 0.7 ms apart, as in one region of a cloud. */
+  isClose: boolean;
+  /** The nodes sign their zones. */
+  hasLabels: boolean;
+  /** near-db is that of `policy put --near`, and not the shipped file. */
+  hasZoneRule: boolean;
   /** Each zone is a Nomad datacenter. */
   hasDatacenters: boolean;
   policy: string;
@@ -54,7 +60,7 @@ export interface GeneratedCluster extends Traits {
 export function generateCluster(seed: number, given: Partial<Traits> = {}): GeneratedCluster {
   const random = seededRandom(seed);
   const traits = drawTraits(random, given);
-  const { size, zoneCount, isFar } = traits;
+  const { size, zoneCount, isFar, isClose } = traits;
   const below = (limit: number) => Math.floor(limit * random());
   const priceFlagsIn = drawPrices(traits, random);
   const nodes = Array.from({ length: size }, (_, i) => {
@@ -62,8 +68,9 @@ export function generateCluster(seed: number, given: Partial<Traits> = {}): Gene
     const datacenter = `dc${traits.hasDatacenters ? zone + 1 : 1}`;
     return { zone, datacenter, priceFlags: priceFlagsIn(zone), delayMs: 0.08 * random() };
   });
-  const withinMs = 0.1 + 0.2 * random();
-  const betweenMs = Array.from({ length: 3 }, () => (isFar ? 10 + 30 * random() : 0.5 + 2.5 * random()));
+  const withinMs = 0.1 + (isClose ? 0.02 : 0.2) * random();
+  const [leastMs, rangeMs] = isFar ? [10, 30] : isClose ? [0.3, 0.4] : [0.5, 2.5];
+  const betweenMs = Array.from({ length: 3 }, () => leastMs + rangeMs * random());
   const database = below(size);
   return {
     ...traits,
@@ -89,6 +96,9 @@ function drawTraits(random: Random, given: Partial<Traits>): Traits {
     algorithm: random() < 0.7 ? ("binpack" as const) : ("spread" as const),
     countsZeroAffinity: random() < 0.5,
     hasLossyNode: random() < 0.5,
+    isClose: false,
+    hasLabels: true,
+    hasZoneRule: false,
     ...given,
   };
   const hasZones = drawn.zoneCount > 1;

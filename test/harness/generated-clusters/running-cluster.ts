@@ -2,7 +2,7 @@
 import { withNetworkValues } from "../../../src/beacon/quality/peer-measurements.js";
 import type { SignedLinkReport } from "../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../src/beacon/trust/node-view.js";
-import { likePolicy, parseAmong } from "../../../src/cli/sources/ranks/derived-policy.js";
+import { likePolicy, nearPolicy, parseAmong } from "../../../src/cli/sources/ranks/derived-policy.js";
 import { storedRecordsInConsul } from "../../../src/features/placement/stored-records.js";
 import { ranksInMeta } from "../../../src/features/steering/ranks/rank.js";
 import type { RankKeeper } from "../../../src/features/steering/ranks/rank-keeper.js";
@@ -79,6 +79,11 @@ export class RunningCluster extends RankedCluster {
   /** Begins the next sample of peers without the `absent` nodes, and resolves once Nomad shows the keeper's ranks. */
   async nextEpoch(absent: readonly number[] = []): Promise<Client[]> {
     this.hosts.forEach((_, i) => this.change(i, { isDown: absent.includes(i) }));
+    if (this.#epoch === 0 && this.generated.hasZoneRule)
+      await this.store(
+        "near-db",
+        JSON.parse(Buffer.from(nearPolicy("near-db", { service: "db" })).toString()) as object,
+      );
     this.#epoch += 1;
     this.#measured = undefined;
     const { keeper } = this;
@@ -98,7 +103,7 @@ export class RunningCluster extends RankedCluster {
   }
 
   #measure(): NodeView[] {
-    const { seed, nodes, lossy, rttMs } = this.generated;
+    const { seed, nodes, lossy, rttMs, hasLabels } = this.generated;
     const random = seededRandom(1_000 * seed + this.#epoch);
     const present = this.hosts.flatMap(({ name, signed, isDown }, i) => {
       const node = nodes[i] as GeneratedNode;
@@ -133,7 +138,13 @@ export class RunningCluster extends RankedCluster {
         },
         state: {
           ...state,
-          record: { links, zone: `zone-${node.zone}`, nomadNodeId: name, ...state.record, ...prices.state },
+          record: {
+            links,
+            nomadNodeId: name,
+            ...(hasLabels && { zone: `zone-${node.zone}` }),
+            ...state.record,
+            ...prices.state,
+          },
         },
       };
     });

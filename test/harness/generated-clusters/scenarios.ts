@@ -3,7 +3,7 @@ import { RANK } from "../../../src/features/steering/ranks/rank.js";
 import { pick, seededRandom } from "../seeded-random.js";
 import { bestChoice, meanCost, nodeCosts } from "./costs.js";
 import { nodeInOtherZone } from "./deployments.js";
-import { type GeneratedCluster, generateCluster } from "./generate.js";
+import { type GeneratedCluster, generateCluster, type Traits } from "./generate.js";
 import { follow } from "./mover.js";
 import { RunningCluster } from "./running-cluster.js";
 import { type Client, Scheduler } from "./scheduler.js";
@@ -12,9 +12,9 @@ const EPOCHS_PER_DAY = 48;
 const MINUTE_MS = 60_000;
 
 /** Returns the writes per node after the first ranks, in a day in which only the samples of peers change. */
-export async function playSteadyDay(seed: number): Promise<number> {
+export async function playSteadyDay(seed: number, traits: Partial<Traits> = {}): Promise<number> {
   const size = pick([6, 9, 12, 20, 30], seededRandom(-seed));
-  const running = new RunningCluster(generateCluster(seed, { size, policy: "near-db" }));
+  const running = new RunningCluster(generateCluster(seed, { size, policy: "near-db", ...traits }));
   for (let epoch = 0; epoch <= EPOCHS_PER_DAY; epoch++) await running.nextEpoch();
   return (running.writes - size) / size;
 }

@@ -1,7 +1,7 @@
-/** Gives a generated cluster node classes, node pools or new clients. The cluster of a seed otherwise stays the same. */
+/** Gives a generated cluster node classes, node pools, new clients or close zones. The cluster of a seed otherwise stays the same. */
 import { pick, type Random, seededRandom } from "../seeded-random.js";
 import { nodeCosts } from "./costs.js";
-import { type GeneratedCluster, generateCluster, MAX_BOUND_LOAD } from "./generate.js";
+import { type GeneratedCluster, generateCluster, MAX_BOUND_LOAD, type Traits } from "./generate.js";
 import { type Job, NODE_CAPACITY } from "./scheduler.js";
 
 const NEW_SHARE = 1 / 3;
@@ -46,6 +46,19 @@ function drawParts(cluster: GeneratedCluster, random: Random): string[] {
   if (costs === undefined || random() < 0.5) return cluster.nodes.map(() => pick(names, random));
   const cheapCost = costs.toSorted((a, b) => a - b)[Math.floor(cluster.size / 4)] ?? 0;
   return costs.map((cost) => (cost <= cheapCost ? "a" : pick(names.slice(1), random)));
+}
+
+/** Returns the traits of one cloud region without prices. In a third of them, only Nomad's datacenters name the zones. */
+export function closeZones(seed: number, hasZoneRule = true): Partial<Traits> {
+  const random = seededRandom(-7 * seed);
+  const region = {
+    isFar: false,
+    isClose: true,
+    policy: "near-db",
+    tariff: "none",
+    zoneCount: pick([2, 3, 3], random),
+  } as const;
+  return { hasZoneRule, ...region, ...(random() < 1 / 3 && { hasLabels: false, hasDatacenters: true }) };
 }
 
 /** Returns a cluster that is placed by price, and in which about a third of the nodes have no reputation. */

@@ -4,6 +4,7 @@ import { playDeployments } from "../../../harness/generated-clusters/deployments
 import { playFailovers } from "../../../harness/generated-clusters/failovers.js";
 import { generateCluster, type Traits } from "../../../harness/generated-clusters/generate.js";
 import { playEqualSites, playFailover, playSteadyDay } from "../../../harness/generated-clusters/scenarios.js";
+import { closeZones } from "../../../harness/generated-clusters/variants.js";
 import { sampled } from "../../../harness/sampling.js";
 
 const TIMEOUT_MS = 120_000;
@@ -21,6 +22,7 @@ async function playSeeds<T>(count: number, play: (seed: number) => Promise<T>): 
 describe("placement on generated clusters", () => {
   test.each<{ title: string; traits: Partial<Traits> }>([
     { title: "zones as datacenters", traits: { hasDatacenters: true } },
+    { title: "the close zones of one region", traits: closeZones(1) },
     {
       title: "near zones and a database that has moved",
       traits: { policy: "near-db", isFar: false, tariff: "none", hasDatabaseMoved: true },
