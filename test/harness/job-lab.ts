@@ -48,6 +48,8 @@ interface Layout {
   spareClients?: number;
   /** Each node has this zone in Consul's node meta, and as its Nomad datacenter. */
   zones?: readonly string[];
+  /** True if the zones are only Nomad datacenters. */
+  lacksZoneLabels?: boolean;
   /** This is added to the configuration of each Nomad agent. */
   nomadConfig?: Record<string, unknown>;
 }
@@ -123,7 +125,7 @@ export class JobLab {
       ...(runsProxies && { env: { ...localEnvironment(), PATH: this.env["PATH"] } }),
       consulConfig: (index) => ({
         ...(runsProxies && { ports: { grpc: 8502 } }),
-        ...(zones && { node_meta: { zone: zones[index] } }),
+        ...(zones && !this.layout.lacksZoneLabels && { node_meta: { zone: zones[index] } }),
         client_addr: "0.0.0.0",
         connect: { enabled: true },
       }),
