@@ -20,7 +20,7 @@ import { rankingRoutes } from "../../src/features/steering/api/ranking-routes.js
 import { storedRecordsInConsul } from "../../src/features/placement/stored-records.js";
 import { KvStore } from "./kv-store.js";
 import { pageRoutes } from "../../src/features/placement/api/page-routes.js";
-import type { NomadStatus } from "../../src/features/steering/nomad-status-fields.js";
+import type { NomadStatus } from "../../src/features/steering/eligibility/nomad-status-fields.js";
 import { LinkHistory, HISTORY_STEP_MS, STEPS_PER_DAY } from "../../src/sidecar/probe/links/link-history.js";
 import { PageStateCache } from "../../src/sidecar/view/live-state.js";
 import { fullView } from "./node-views.js";

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { LocalClusterOptions } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/runtime/project-root.js";
-import type { NomadStatus } from "../../src/features/steering/nomad-status-fields.js";
+import type { NomadStatus } from "../../src/features/steering/eligibility/nomad-status-fields.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, policyOf } from "../harness/cluster.js";
 import { Haproxy, registerWeb } from "../harness/haproxy.js";

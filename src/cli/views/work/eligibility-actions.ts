@@ -1,7 +1,7 @@
 /** Reads and formats what --nomad-eligibility does and has done, for `cluster faults` and `cluster list`. */
 import type { LedgerAction } from "../../../features/steering/ledger.js";
-import { type NomadReport, nomadReportOf } from "../../../features/steering/nomad-status.js";
-import type { NomadStatus } from "../../../features/steering/nomad-status-fields.js";
+import { type NomadReport, nomadReportOf } from "../../../features/steering/eligibility/nomad-status.js";
+import type { NomadStatus } from "../../../features/steering/eligibility/nomad-status-fields.js";
 import type { StoredRecords } from "../../../features/placement/stored-records.js";
 import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";

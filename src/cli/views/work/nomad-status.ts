@@ -1,6 +1,6 @@
 /** Puts what --nomad-eligibility does into words, for the commands and the web page. */
 import { formatSinceUtc } from "../../../beacon/text/time-text.js";
-import type { NomadStatus } from "../../../features/steering/nomad-status-fields.js";
+import type { NomadStatus } from "../../../features/steering/eligibility/nomad-status-fields.js";
 import { printable } from "../../terminal/printable.js";
 
 const ACTION_TEXTS: ReadonlyMap<string, readonly [done: string, dryRun?: string]> = new Map([

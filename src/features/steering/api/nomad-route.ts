@@ -1,7 +1,7 @@
 /** Serves the route with which the web UI shows what the placement leader does in Nomad. */
 import { READ_METHODS, type Routes } from "../../../api/server/http-route.js";
 import type { StoredRecords } from "../../placement/stored-records.js";
-import { nomadReportOf } from "../nomad-status.js";
+import { nomadReportOf } from "../eligibility/nomad-status.js";
 import { forPage } from "./ranking-routes.js";
 
 /** Serves what --nomad-eligibility does, and its actions with the newest first. */

@@ -1,9 +1,9 @@
 /** Says what --nomad-eligibility does at present, from the ledger and the leader lock. Neither is signed. */
-import type { StoredDocument } from "../placement/stored-records.js";
-import { isLeaderLockKey, parseLeaderLock } from "../placement/leader/leader-lock.js";
-import { actionsOf, parseLedger } from "./ledger.js";
+import type { StoredDocument } from "../../placement/stored-records.js";
+import { isLeaderLockKey, parseLeaderLock } from "../../placement/leader/leader-lock.js";
+import { actionsOf, parseLedger } from "../ledger.js";
 import type { NomadStatus } from "./nomad-status-fields.js";
-import { isLedgerKey } from "../placement/leader/ledger-key.js";
+import { isLedgerKey } from "../../placement/leader/ledger-key.js";
 
 export type NomadReport = ReturnType<typeof nomadReportOf>;
 
