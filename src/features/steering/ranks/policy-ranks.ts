@@ -13,6 +13,7 @@ import { RANK, type Rank, type RankedClient, type RankScope } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import { selectClients } from "./selected-clients.js";
 import type { Sites } from "./sites/site-latencies.js";
+import { findZoneAttribute } from "./sites/zone-attribute.js";
 import { decideForRanks, standingsOf } from "./standings.js";
 import type { TargetMoves, TargetState } from "./target-moves.js";
 
@@ -76,7 +77,8 @@ export class PolicyRanks {
     const { hash } = policies.spawn.identity;
     const { instances, targets, missing } = await this.#findTargets(policies, view, signal);
     const published = targets.filter(({ places }) => places.length <= MAX_PUBLISHED_PLACES);
-    const status = { policy, hash, ...(published.length > 0 && { targets: published }) };
+    const zoneAttribute = findZoneAttribute(clients, view) ?? "";
+    const status = { policy, hash, zoneAttribute, ...(published.length > 0 && { targets: published }) };
     this.#isTargetMissing = missing.length > 0;
     if (this.#isTargetMissing) {
       // The other terms alone would rank the nodes, and jobs would follow them away from the target.
