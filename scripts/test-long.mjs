@@ -75,6 +75,7 @@ const SUITES = [
   { name: "controller", command: long("controller") },
   // This suite breaks and pauses IBRL itself, with a webhook and Prometheus. It needs root and micromamba.
   { name: "own-failures", command: long("own-failures") },
+  { name: "notices", command: long("notices") },
   // This suite follows `hypercore install` and `uninstall`. It needs root, micromamba and Patroni.
   { name: "journey", command: long("journey", "install-again", "install-elsewhere") },
   { name: "failed-updates", command: long("failed-updates") },
