@@ -1,6 +1,5 @@
 /** Reads several datacenters for `policy rank`, and ranks their nodes together. */
-import { locateTargets } from "../../features/placement/targets/locate.js";
-import { lookUpInstances } from "../../features/placement/targets/look-up.js";
+import { readTargets, targetSourceOf } from "../../features/placement/targets/read-targets.js";
 import { selectorsOf, servicesOf } from "../../features/placement/targets/target.js";
 import { decideAcrossDatacenters } from "../../policy/across-datacenters.js";
 import type { Policies } from "../../policy/decide.js";
@@ -15,11 +14,9 @@ export async function rankDatacenters(
   job: string | undefined,
 ) {
   const wan = await readWan(consul, wanted, async (datacenter, signal) => {
-    const [nodes, instances] = await Promise.all([
-      readCluster(consul, { datacenter, trust, signal }),
-      lookUpInstances({ consul }, selectorsOf(policies), { datacenter, signal }),
-    ]);
-    return { nodes, services: servicesOf(locateTargets(instances, { nodes })) };
+    const nodes = await readCluster(consul, { datacenter, trust, signal });
+    const targets = await readTargets(targetSourceOf({ consul }), selectorsOf(policies), { nodes, datacenter, signal });
+    return { nodes, services: servicesOf(targets) };
   });
   return { wan, decision: await decideAcrossDatacenters({ ...wan, policies, request: { job }, nowMs: Date.now() }) };
 }

@@ -4,6 +4,7 @@ import type {
   GroupExplanation,
   JobExplanation,
 } from "../../../features/steering/explain/job-explanation.js";
+import { placeTexts } from "../../../features/placement/targets/place-text.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { rankText } from "./rank-text.js";
@@ -50,7 +51,7 @@ function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, optio
     (a, b) => (a.rank ?? 0) - (b.rank ?? 0) || nodeOf(a).localeCompare(nodeOf(b)),
   );
   return [
-    [`${title}: ${summaryText(group)}.`, ...notes, followingText(group), ...group.pauses],
+    [`${title}: ${summaryText(group)}.`, ...placeTexts(group.targets), ...notes, followingText(group), ...group.pauses],
     layOutTable(COLUMNS, allocations, options).lines,
     [
       ...new Set(allocations.flatMap(comparisonLines)),

@@ -6,7 +6,7 @@ import { status } from "@grpc/grpc-js";
 import { NAME_RULE } from "../../../beacon/records/record.js";
 import type { Caller } from "../../../api/guard/caller.js";
 import { NOMAD_NAMESPACE_RULE, SELECTOR_RULE } from "../../../policy/file/service-selector.js";
-import { selectedInstances, type ServiceNodes } from "../../../policy/evaluate/target-ends.js";
+import { selectedInstances } from "../../../policy/evaluate/target-ends.js";
 import { DECISION_ID_RULE } from "../../../policy/decision/decision-document.js";
 import { POLICY_HASH_RULE, POLICY_NAME_RULE } from "../../../policy/stored-policy.js";
 import { type ibrl, cluster } from "../../../proto/messages.js";
@@ -19,6 +19,7 @@ import { policyMessage } from "../../../beacon/records/codecs/state-codec.js";
 import type { PolicyQueries, PolicyQuery } from "../policies/policy-queries.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { JobName } from "../../../agents/nomad/eligibility.js";
+import type { Instance, Instances } from "../targets/instance.js";
 import { toPlacementError } from "../placement-error.js";
 
 export interface PolicyService {
@@ -29,7 +30,7 @@ export interface PolicyService {
   /** Resolves with true if the caller's Nomad token has the capability submit-job. Rejects with NomadError. */
   maySubmit: (nomadToken: string, signal: AbortSignal) => Promise<boolean>;
   /** Looks up the instances of each service. Rejects with ConsulError or NomadError. */
-  services: (names: readonly string[], options: { signal: AbortSignal }) => Promise<ServiceNodes>;
+  services: (names: readonly string[], options: { signal: AbortSignal }) => Promise<Instances>;
   /** Resolves with undefined if Nomad has no such job. Rejects with NomadError. */
   rankedJob: (name: JobName, signal: AbortSignal) => Promise<StoredDocument | undefined>;
   /** Rejects with PlacementError, ConsulError or NomadError. */
@@ -67,13 +68,16 @@ export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDef
       const services = [...found].map(([name, instances]) => ({
         name,
         nodes: [...new Set(selectedInstances(name, found).map(({ node }) => node))].sort(),
-        instances: instances
-          .filter(({ unusable }) => unusable === undefined)
-          .map(({ node, zone = "", tags = [] }) => ({ node, zone, tags: [...tags] })),
+        instances: instances.filter(({ unusable }) => unusable === undefined).map(instanceMessage),
+        unusable_instances: instances.filter(({ unusable }) => unusable !== undefined).map(instanceMessage),
       }));
       return { services };
     },
   };
+}
+
+function instanceMessage({ node, zone = "", tags = [], unusable, unknownAddress = "" }: Instance) {
+  return { node, zone, tags: [...tags], unusable: unusable ?? "", unknown_address: unknownAddress };
 }
 
 /** Policies decide where jobs run, so a Nomad token that can only read is not enough. */

@@ -2,7 +2,7 @@
  * Calls the gRPC service Policies for the command line, which verifies the responses. Each call rejects with ApiError.
  */
 import type { JobName } from "../../../agents/nomad/eligibility.js";
-import type { ServiceNodes, TargetInstance } from "../../../policy/evaluate/target-ends.js";
+import type { Instance, Instances } from "../targets/instance.js";
 import type { ibrl } from "../../../proto/messages.js";
 import type { StoredDocument, StoredRecords } from "../stored-records.js";
 import { ApiError } from "../../../api/messages/api-error.js";
@@ -28,15 +28,22 @@ export async function requestRemoval(name: string, options: CallOptions): Promis
   await callSidecar(PoliciesDefinition.RemovePolicy, { name }, { timeoutMs: REMOVAL_TIMEOUT_MS, ...options });
 }
 
-export async function findServices(names: readonly string[], options: CallOptions): Promise<ServiceNodes> {
+export async function findServices(names: readonly string[], options: CallOptions): Promise<Instances> {
   const { services } = await callSidecar(PoliciesDefinition.FindServices, { names: [...names] }, options);
   return new Map((services ?? []).map((place) => [place.name ?? "", instancesOf(place)]));
 }
 
 /** A sidecar of release 0.6 or earlier sends only the nodes. */
-function instancesOf({ nodes, instances }: ibrl.v1.ServicePlace.$Properties): TargetInstance[] {
-  if (!instances?.length) return (nodes ?? []).map((node) => ({ node }));
-  return instances.map(({ node, zone, tags }) => ({ node: node ?? "", zone: zone || undefined, tags: tags ?? [] }));
+function instancesOf(place: ibrl.v1.ServicePlace.$Properties): Instance[] {
+  const all = [...(place.instances ?? []), ...(place.unusable_instances ?? [])];
+  if (all.length === 0) return (place.nodes ?? []).map((node) => ({ node }));
+  return all.map(({ node, zone, tags, unusable, unknown_address: address }) => ({
+    node: node ?? "",
+    zone: zone || undefined,
+    tags: tags ?? [],
+    unusable: (unusable || undefined) as Instance["unusable"],
+    unknownAddress: address || undefined,
+  }));
 }
 
 /** Returns the policy from the sidecar's --cluster-policy, or undefined if it has none. */

@@ -3,7 +3,7 @@
  * leader may read the service. A reader locates the other targets itself.
  */
 import { AgentError } from "../../../agents/agent-error.js";
-import type { ConsulApi } from "../../../agents/consul/api.js";
+import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import * as json from "../../../beacon/json/json-fields.js";
 import { isDnsName } from "../../../policy/file/service-selector.js";
@@ -18,7 +18,7 @@ import { type Target, targetField } from "./target.js";
 export interface TargetSource {
   stored: Pick<StoredRecords, "eligibility">;
   /** Works like lookUpInstances(), or rejects with ApiError. */
-  services(selectors: readonly string[], options?: { signal?: AbortSignal | undefined }): Promise<Instances>;
+  services(selectors: readonly string[], options?: ReadOptions): Promise<Instances>;
 }
 
 const targetsInLock = json.property("ranks", json.validItems(json.property("targets", json.validItems(targetField))));
@@ -34,13 +34,14 @@ export function targetSourceOf(registries: Registries & { consul: Pick<ConsulApi
 export async function readTargets(
   source: TargetSource,
   selectors: readonly string[],
-  { signal, ...context }: LocateContext & { signal?: AbortSignal | undefined },
+  { nodes, sites, ...options }: LocateContext & Pick<ReadOptions, "signal" | "datacenter">,
 ): Promise<Target[]> {
   if (selectors.length === 0) return [];
-  const documents = await source.stored.eligibility({ signal }).catch(noneIfUnreadable);
+  const context = { nodes, ...(sites && { sites }) };
+  const documents = await source.stored.eligibility(options).catch(noneIfUnreadable);
   const lock = documents.find(({ name }) => isLeaderLockKey(name));
   const published = json.parse(lock?.value, targetsInLock)?.flat() ?? [];
-  const locate = async (selector: string) => locateTargets(await source.services([selector], { signal }), context);
+  const locate = async (selector: string) => locateTargets(await source.services([selector], options), context);
   const read = async (selector: string) => {
     const leaders = published.find((target) => target.selector === selector);
     if (isDnsName(selector)) return leaders ?? locateTargets(new Map([[selector, []]]), context);

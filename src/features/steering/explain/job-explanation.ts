@@ -4,6 +4,7 @@ import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { failuresOf } from "../../../policy/explain/no-match.js";
 import { EQUALLY_GOOD_TEXT, reasonsRankedLower } from "../../../policy/explain/why.js";
 import { amongOf, formatAmong } from "../../../policy/file/among.js";
+import type { Target } from "../../placement/targets/target.js";
 import { rankByBands } from "../ranks/bands.js";
 import { isClearlyWorse, RANK, type Rank } from "../ranks/rank.js";
 import {
@@ -30,6 +31,8 @@ export interface JobExplanation {
 export interface GroupExplanation extends GroupFollowing {
   group: string;
   policy: string | null;
+  /** The policy's targets as the leader has located them. */
+  targets: readonly Target[];
   /** This is false if no placement leader keeps the ranks up to date. */
   areRanksCurrent: boolean;
   /** This says why the best ranks do not mark the best nodes that the group may use. */
@@ -73,6 +76,8 @@ export interface ExplanationInputs extends FixContext, FollowingInputs {
   decisions: ReadonlyMap<string, RankDecision>;
   /** This reader cannot see the services of these policies, so its values would not explain the leader's ranks. */
   incomparable: readonly string[];
+  /** The leader's targets by policy. */
+  targets?: ReadonlyMap<string, readonly Target[]>;
   /** The map has the network fault of each node that has one. */
   warned: ReadonlyMap<string, string>;
   /** For each client that has rank 5 because of failed starts, the map has the job that failed there. */
@@ -132,6 +137,7 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
     notes: [...(fixable === undefined ? rankNotes(allowed, ranking) : []), ...jobFileNotes(group)],
     count: group.count ?? null,
     problems: group.problems,
+    targets: inputs.targets?.get(policy) ?? [],
     pauses: group.reasonNotToFollow === undefined ? inputs.pauses : [],
     copies: group.copies.map(({ id, clientId }) => explainAllocation(id, clientId, comparison, inputs)),
   };

@@ -25,6 +25,7 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
     stays: ledger?.following?.stays ?? [],
     pauses: pauseTexts(documents, ledger, nowMs),
     namespaces: isRanked ? parseLeaderReport(lock?.value).namespaces : undefined,
+    targets: new Map(policies.map((policy) => [policy, statusOf(policy)?.targets ?? []])),
     failedJobs: new Map(failingClients.map(({ id, jobId }) => [id, jobId])),
     currentPolicies: policies.filter((policy) => statusOf(policy) && !statusOf(policy)?.problem),
     rankedNames: lock === undefined ? [] : parseRankStatuses(lock.value).map(({ policy }) => policy),

@@ -24,6 +24,7 @@ import type { WorkloadStatus } from "../../../../src/features/pinned-workloads/w
 import { WasmPolicyError } from "../../../../src/policy/wasm/wasm-host.js";
 import { cluster } from "../../../../src/proto/messages.js";
 import { PolicyQueryError } from "../../../../src/features/placement/policies/policy-queries.js";
+import { findServices } from "../../../../src/features/placement/api/policy-client.js";
 import { PlacementError, type PlacementErrorCode } from "../../../../src/features/placement/placement-error.js";
 import type { WorkloadCallOptions, Workloads } from "../../../../src/features/pinned-workloads/workloads.js";
 import { AttestError } from "../../../../src/sidecar/view/attestor.js";
@@ -181,6 +182,22 @@ describe("GrpcApi: statuses and responses", () => {
       callSidecar(PoliciesDefinition.FindServices, { names: ["web"] }, options),
     ])
       expect(await statusOfCall(call)).toEqual([code, details]);
+  });
+
+  test("sends unusable instances apart from those that a command of release 0.9 reads", async () => {
+    const instances = [
+      { node: "db-1", tags: [], unknownAddress: "10.9.9.9" },
+      { node: "db-2", tags: [], unusable: "maintenance" as const },
+    ];
+    const service = {
+      ...policies(() => Promise.reject(new Error("asked"))),
+      services: async () => new Map([["pg", instances]]),
+    };
+    const options = await serve({ calls: [policyApi(service, {} as never)] });
+    expect((await findServices(["pg"], options)).get("pg")).toEqual(instances);
+    const { services } = await callSidecar(PoliciesDefinition.FindServices, { names: ["pg"] }, options);
+    expect(services).toMatchObject([{ nodes: ["db-1"], instances: [{ node: "db-1" }] }]);
+    await expect(findServices(["db.example.com[subnets=a=10.0.0.0/8]"], options)).rejects.toThrow("is not valid");
   });
 
   test("rejects an invalid Policies request before it reads any data", async () => {

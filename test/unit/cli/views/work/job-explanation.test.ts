@@ -106,6 +106,12 @@ describe("jobExplanationText", () => {
     expect(text.includes("Warning: The service api has no effective shutdown_delay")).toBe(hasOptedIn);
   });
 
+  test("says where the leader has located the target", async () => {
+    const places = [{ node: "db-1", zone: "b", how: "label" as const, standIns: [] }];
+    const targets = new Map([["near", [{ selector: "pg", places, warnings: [] }]]]);
+    expect(await explained([1], {}, true, { targets })).toContain("\npg is on db-1, in b by its label.\n");
+  });
+
   test("names a pause, and the job whose failed starts gave a node rank 5", async () => {
     const failedJobs = new Map([["client-1", "shop"]]);
     const text = await explained([1, 2, 2], {}, true, { ranks: [5, 1, 1, 6, 5], failedJobs, pauses: ["Paused."] });
