@@ -76,9 +76,8 @@ step("the next run needs no correction, and --sidecar-memory resizes the sidecar
   expect(await lab.run("nomad job inspect hypercore-ibrl")).toContain('"MemoryMB": 256');
 });
 
-step("a size that fits on no client is reverted", async () => {
-  expect(await expectReverted("--sidecar-memory 4000", 2)).toContain("lack of memory");
-  await expectNoChangeBy("hypercore");
+step("a size that does not fit is refused", async () => {
+  expect(await lab.refusal("install --sidecar-memory 2001")).toContain("does not fit on node-1, node-2 and node-3");
 });
 
 step("beside an old client without a sidecar, the plan warns and the command stops a bad update", async () => {

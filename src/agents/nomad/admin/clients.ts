@@ -25,6 +25,8 @@ export interface ClientDetails {
   hasCgroupV1: boolean;
   /** The kind of each host volume, by the volume's name. */
   volumes: ReadonlyMap<string, "static" | "dynamic">;
+  /** The memory that Nomad can give to allocations. */
+  memoryMb: number;
   reservedPorts: readonly { first: number; last: number }[];
 }
 
@@ -77,13 +79,16 @@ const client = json.object({
   jobAddresses: json.at("NodeResources.NodeNetworks", defaultAddresses),
   hasExecDriver: json.at("Drivers.exec.Healthy", json.equals(true)),
   volumes: json.at("HostVolumes", json.mapOf(volumeKind)),
+  totalMb: json.at("NodeResources.Memory.MemoryMB", json.withDefault(json.count, 0)),
+  reservedMb: json.at("ReservedResources.Memory.MemoryMB", json.withDefault(json.count, 0)),
   reservedPorts: json.at("ReservedResources.Networks.ReservedHostPorts", portRanges),
 });
 
 function decodeClient(value: unknown, index?: string): ClientDetails {
-  const { attributes, ...details } = client.read(value);
+  const { attributes, totalMb, reservedMb, ...details } = client.read(value);
   return {
     ...details,
+    memoryMb: totalMb - reservedMb,
     version: attributes.get("nomad.version") ?? "",
     architecture: attributes.get("cpu.arch") ?? "",
     consulNode: attributes.get("unique.consul.name"),

@@ -1,4 +1,4 @@
-/** Reads which ports the allocations of a Nomad region have, and which ports its jobs ask for. */
+/** Reads which ports and how much memory the allocations of a Nomad region have, and which ports its jobs ask for. */
 import * as json from "../../../beacon/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { forEachConcurrently } from "../../for-each-concurrently.js";
@@ -9,6 +9,7 @@ export interface PortUse {
   clientId: string;
   jobId: string;
   ports: readonly number[];
+  memoryMb: number;
 }
 
 export interface StaticPorts {
@@ -23,7 +24,7 @@ const MAX_CONCURRENT_READS = 8;
 
 export function portCalls(send: SendNomadCall) {
   return {
-    /** Lists the ports of the region's running and pending allocations. */
+    /** Lists the ports and the memory of the region's running and pending allocations. */
     portUses: () => {
       const filter = 'DesiredStatus == "run" and (ClientStatus == "pending" or ClientStatus == "running")';
       const query = { namespace: "*", resources: "true", task_states: "false", filter };
@@ -48,10 +49,16 @@ export function portCalls(send: SendNomadCall) {
   };
 }
 
+const tasksMemoryMb = json.mapped(
+  json.mapOf(json.property("Memory.MemoryMB", json.withDefault(json.count, 0))),
+  (tasks) => [...tasks.values()].reduce((sum, one) => sum + one, 0),
+);
+
 const portUse = json.object({
   clientId: json.at("NodeID", json.text),
   jobId: json.at("JobID", json.text),
   ports: json.at("AllocatedResources.Shared.Ports", json.arrayOrEmpty(json.property("Value", json.count))),
+  memoryMb: json.at("AllocatedResources.Tasks", tasksMemoryMb),
 });
 
 const networks = json.arrayOrEmpty(

@@ -31,6 +31,7 @@ export function refusalsOf(plan: Plan, request: InstallRequest): string[] {
     ...clusterRefusals(plan),
     ...clientRefusals(plan),
     ...portConflicts(plan).flatMap(({ text, existsAlready }) => (existsAlready ? [] : text)),
+    ...memoryRefusals(plan),
     ...sizeRefusals(plan),
     ...placementRefusals(plan),
     ...[...takeoverRefusals(plan, request)].map((text) => `Cannot take over the job ${SIDECAR_JOB}. ${text}`),
@@ -72,6 +73,20 @@ function* releaseRefusals({ survey, release, choices }: Plan, { mayDowngrade }: 
         `${download.url} is not a tarball of this version: it has ${download.release}, and this command is ${release}. ` +
         "Give the matching tarball with --url, or add --upload."
       );
+}
+
+/** Nomad stops a sidecar even if its larger successor does not fit, and then continues with the next client. */
+function* memoryRefusals({ survey, clients, choices: { sidecarMemoryMb } }: Plan): Generator<string> {
+  const full = clients.wanted.filter(({ id, memoryMb }) => {
+    const uses = survey.portUses.filter(({ clientId }) => clientId === id);
+    const growthMb = sidecarMemoryMb - (uses.find(({ jobId }) => jobId === SIDECAR_JOB)?.memoryMb ?? sidecarMemoryMb);
+    return growthMb > 0 && uses.reduce((sum, use) => sum + use.memoryMb, growthMb) > memoryMb;
+  });
+  if (survey.ownsSidecarJob && full.length > 0)
+    yield (
+      `A sidecar with ${sidecarMemoryMb} MB does not fit on ${someNames(full.map(({ name }) => name))}. ` +
+      "Free some memory there, or give a smaller --sidecar-memory."
+    );
 }
 
 function* sizeRefusals({ tasks }: Plan): Generator<string> {

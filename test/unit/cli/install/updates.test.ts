@@ -75,6 +75,18 @@ describe("planInstall: the sidecars' memory", () => {
     expect(jobs.sidecar.variables).toContain("memory = 192\n");
   });
 
+  test.each([
+    [192, /^$/],
+    [300, /fit on b\./],
+    [301, /fit on a and b\./],
+  ])("growing to %d MB is refused with %s", (sidecarMemoryMb, refusal) => {
+    const portUses = Object.entries({ a: 700, b: 900 }).flatMap(([name, memoryMb]) => [
+      { clientId: `id-of-${name}`, jobId: "api", ports: [], memoryMb },
+      { clientId: `id-of-${name}`, jobId: SIDECAR_JOB, ports: [], memoryMb: 192 },
+    ]);
+    expect(planned(installed({ portUses }), { sidecarMemoryMb }).refusals).toMatch(refusal);
+  });
+
   test("the flag is shown as a change, and a later run keeps its value", () => {
     expect(planned(installed(), { sidecarMemoryMb: 300 }).text).toContain("memory changes from 192 to 300 MB");
     const later = planned(installed(manyClients(600), { sidecarMemoryMb: 300 }));
