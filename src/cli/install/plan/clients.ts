@@ -25,3 +25,14 @@ export function selectClients(survey: Pick<Survey, "clients" | "datacenter" | "o
   }
   return selection;
 }
+
+/**
+ * Returns the clients because of which Nomad creates no deployment for the sidecars. Nomad looks at every eligible client
+ * in the job's pool and datacenters, whatever the job's constraints say.
+ */
+export function clientsWithoutDeployments({ clients }: Pick<Survey, "clients">, choices: Choices): ClientDetails[] {
+  const scope = { ...choices, excluded: [] };
+  return clients
+    .filter((client) => client.isReady && client.isEligible && reasonOutOfScope(client, scope) === undefined)
+    .filter(({ version }) => !nomadHas("systemDeployments", version));
+}
