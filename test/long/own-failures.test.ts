@@ -174,10 +174,12 @@ step("the alerts for workloads and ranks fire once each, although Prometheus scr
     "nomad job inspect ibrl- | jq '.Job.Meta.ibrl_placed |= (fromjson | .moves = 5 | tojson)' | nomad job run -detach -json -",
   );
   await eventually(async () => expect(await firing()).toEqual(alerts), { ...MINUTES, timeoutMs: 900_000 });
+  await lab.expectMessage(/^firing ranks-frozen:/);
 
   await lab.putDatabase("stock", "b");
   await lab.run("nomad job stop -purge $(nomad operator api '/v1/jobs?prefix=ibrl-' < /dev/null | jq -r '.[].ID')");
   await eventually(async () => expect(await firing()).toEqual([]), MINUTES);
+  await lab.expectMessage(/^resolved ranks-frozen:/);
 });
 
 step("an update, a drain, --exclude and the uninstall stay quiet", async () => {
