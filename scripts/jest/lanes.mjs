@@ -46,6 +46,7 @@ const WAITING_TESTS = [
   "integration/mended",
   "e2e/manual",
   "integration/lab-names",
+  "e2e/tour-failover",
   "integration/forged-records",
   "integration/lab-addresses",
   "integration/lab-changes",
