@@ -83,6 +83,7 @@ async function countAtRest(trials: readonly Trial[], flags: Flags, signal: Abort
   await stage("Counting", trials, async (trial) => trial.beginCount());
   await sleep(flags.seconds * 1_000, undefined, { signal });
   const rows = rowsOf(trials.map((trial) => trial.endCount(flags.seconds / 60)));
+  // The figures appear at once, because a failover can take another quarter of an hour.
   for (const { name, nomad } of trials[0]?.daemons ?? []) console.error(`Requests of the ${name}:`, nomad.tallies);
   for (const row of rows) console.error(Object.values(row).join("\t"));
   return rows;

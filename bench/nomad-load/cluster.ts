@@ -33,13 +33,15 @@ export class ImitatedCluster {
 
   async addClients(count: number): Promise<void> {
     const { consul, nomad } = this.servers;
-    const connections = Array.from({ length: RPC_CONNECTIONS }, () => connectRpc(nomad.host));
-    for (let number = 0; number < count; number += 1) {
-      const client = new ImitatedClient(number, connections[number % RPC_CONNECTIONS] as NomadRpc, consul);
-      this.#clients.set(client.id, client);
-    }
-    this.#inBackground(this.#followAllocations());
-    await forEachConcurrently([...this.#clients.values()], RPC_CONNECTIONS, (client) => client.join());
+    const first = this.#clients.size;
+    if (first === 0) this.#inBackground(this.#followAllocations());
+    const connections = Array.from({ length: Math.min(count, RPC_CONNECTIONS) }, () => connectRpc(nomad.host));
+    const added = Array.from(
+      { length: count },
+      (_, i) => new ImitatedClient(first + i, connections[i % RPC_CONNECTIONS] as NomadRpc, consul),
+    );
+    for (const client of added) this.#clients.set(client.id, client);
+    await forEachConcurrently(added, RPC_CONNECTIONS, (client) => client.join());
   }
 
   /** Publishes the records of all imitated sidecars, and then renews them in turns. */
@@ -83,8 +85,9 @@ export class ImitatedCluster {
       .flatMap(({ healthy, running }) => [...healthy].filter((id) => running.get(id)?.taskGroup === kind)).length;
   }
 
-  async until(what: string, isTrue: () => boolean): Promise<void> {
-    await waitFor(what, () => isTrue() || undefined, { timeoutMs: WAIT_TIMEOUT_MS, everyMs: 500, signal: this.signal });
+  async until(what: string, isTrue: () => boolean | Promise<boolean>): Promise<void> {
+    const attempt = async () => (await isTrue()) || undefined;
+    await waitFor(what, attempt, { timeoutMs: WAIT_TIMEOUT_MS, everyMs: 500, signal: this.signal });
   }
 
   repeat(intervalMs: number, action: () => Promise<void>): void {

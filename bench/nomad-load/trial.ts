@@ -2,7 +2,6 @@
 import { RUN_LOGS, SeriesDirectory } from "../../src/features/signed-series.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { runCli } from "../../test/harness/built-cli.js";
-import { eventually } from "../../test/harness/cluster.js";
 import type { ImitatedCluster } from "./cluster.js";
 import { Daemon } from "./daemon.js";
 import { batchJob, POLICY, SERVICE_COUNT, serviceJob, systemJob } from "./jobs.js";
@@ -41,9 +40,11 @@ export class Trial {
   async fillCluster(): Promise<void> {
     const { cluster } = this;
     const { nodes, finished } = this.scenario;
-    await cluster.addClients(nodes);
-    for (let i = 0; i < SYSTEM_JOBS; i += 1) await cluster.submit(systemJob(`system-${i}`));
+    // The real node is filled first, while the scheduler need not search for it.
+    await cluster.addClients(1);
     await cluster.addFinished(finished.own, true);
+    await cluster.addClients(nodes - 1);
+    for (let i = 0; i < SYSTEM_JOBS; i += 1) await cluster.submit(systemJob(`system-${i}`));
     await cluster.addFinished(finished.others * (nodes - 1), false);
     await cluster.startPublishing();
   }
@@ -116,7 +117,7 @@ export class Trial {
       if (code !== 0) console.error(stderr);
       return code === 0;
     };
-    await eventually(putPolicy, { timeoutMs: 900_000 });
+    await cluster.until("the ranks", putPolicy);
     await this.#start("standby", "controller", CONTROLLER_FLAGS);
     const kinds = ["service", "following"] as const;
     for (const kind of kinds)
