@@ -67,6 +67,8 @@ export function hostStateText(
   // If only this sidecar's probes go unanswered, the link is at fault and not the host.
   if (fault !== undefined && (fault.what !== "no-answer" || alive !== true))
     return [nodeFaultWords(fault).text, fault.what !== "removed"];
+  const watched = verdict.watchedHosts?.find(({ node }) => node === name);
+  if (watched !== undefined) return [watched.isMeasured ? "watched" : "not measured", false];
   if (trust === "no-sidecar") return ["no-sidecar", false];
   if (alive !== true) return [alive === false ? "down" : "unknown", false];
   return [latencyUs === undefined || verdict.measured === 0 ? "up, not measured" : "good", false];
