@@ -74,6 +74,7 @@ const SUITES = [
   // This suite runs controllers beside a placer of release 0.7, on a Consul with ACLs.
   { name: "controller", command: long("controller") },
   // This suite breaks and pauses IBRL itself, with a webhook and Prometheus. It needs root and micromamba.
+  { name: "database-hosts", command: long("database-hosts") },
   { name: "own-failures", command: long("own-failures") },
   { name: "notices", command: long("notices") },
   // This suite follows `hypercore install` and `uninstall`. It needs root, micromamba and Patroni.

@@ -78,7 +78,7 @@ describe("PolicyRanks", () => {
     { instance: { nodeZone: "b" }, ranks: "331133", problem: /^$/ },
     { instance: { nodeZone: "b", meta: { zone: "a" } }, ranks: "113333", problem: /^$/ },
     { instance: { nodeZone: "z" }, ranks: "555555", problem: /no sidecar runs on its nodes or in its zone \(z\)/ },
-    { instance: {}, ranks: "555555", problem: /Set "zone" in the meta/ },
+    { instance: {}, ranks: "555555", problem: /Cannot locate managed.*zone = "ZONE".*Valid zones: a, b, c/ },
     {
       instance: { nodeZone: "b", checks: [{ id: "_node_maintenance", status: "maintenance" as const }] },
       ranks: "555555",
