@@ -50,6 +50,8 @@ interface Layout {
   zones?: readonly string[];
   /** True if the zones are only Nomad datacenters. */
   lacksZoneLabels?: boolean;
+  /** True if a Journey gives its first clients no prices. */
+  lacksPrices?: boolean;
   /** This is added to the configuration of each Nomad agent. */
   nomadConfig?: Record<string, unknown>;
 }

@@ -15,7 +15,7 @@ export const fromJobPage = (text: string) => printedCommands("run-the-job-file.m
 export class Journey extends JobLab {
   /** Starts all agents, and sets $ID1, $ID2 and so on to the clients' IDs. */
   override async start(): Promise<void> {
-    for (const [index, price] of PRICES.entries())
+    for (const [index, price] of this.layout.lacksPrices ? [] : PRICES.entries())
       this.clients[index] = { ...this.clients[index], meta: { ibrl_price: price } };
     const [tarball] = await Promise.all([packTarball(builtProject()), super.start()]);
     this.publish(tarball);

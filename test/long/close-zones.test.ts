@@ -59,7 +59,11 @@ let histories: Promise<string[][]>;
 beforeAll(async () => {
   if (whyNot !== null) return;
   const layout = { nodes: ZONES.length, servers: 1, spareClients: 2, zones: ZONES, lacksZoneLabels: true } as const;
-  lab = new InstallLab(withLabResolver(await newerNomad(scratch)), true, { rules: SHIPPED_RULES, ...layout });
+  lab = new InstallLab(withLabResolver(await newerNomad(scratch)), true, {
+    rules: SHIPPED_RULES,
+    lacksPrices: true,
+    ...layout,
+  });
   await lab.start();
   for (const zone of ["a", "b"] as const) {
     const [one, ...others] = hostsIn(zone).map((index) => lab.space(index));
