@@ -17,7 +17,7 @@ type Words = Record<"text" | "proof" | "fix" | "resolvedText", string>;
 export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Words>> = {
   "replacement-failed": ({ names, count, oldest, since }) => ({
     text: `A replacement has failed in ${count === 1 ? "1 job" : `${count} jobs`}: ${names}.`,
-    proof: `IBRL stopped an allocation of ${oldest} to move it, which has had no healthy replacement ${since}.`,
+    proof: `IBRL stopped an allocation of ${oldest} to move it, and no replacement has become healthy ${since}.`,
     fix:
       "Find the allocation with `hypercore cluster explain`, and fix the cause that `nomad alloc status` shows. " +
       "If Nomad has stopped trying, run `nomad job eval -force-reschedule` for the job.",

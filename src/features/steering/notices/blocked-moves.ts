@@ -23,8 +23,8 @@ export interface BlockedMovesDeps {
 
 /** An instance lasts for one term as the leader. */
 export class BlockedMoves {
-  /** The monotonic time since which the leader has had no reason to move a job, by jobKey(). */
-  #contentSinceMs = new Map<string, number>();
+  /** The monotonic time since which the leader has found a job unblocked, by jobKey(). */
+  #unblockedSinceMs = new Map<string, number>();
 
   constructor(private readonly deps: BlockedMovesDeps) {}
 
@@ -33,37 +33,41 @@ export class BlockedMoves {
     const entries = new Map(before.map((entry) => [jobKey(entry), entry]));
     const staysByJob = groupByKey(stays, jobKey);
     for (const [key, ofJob] of staysByJob) {
-      const blocked = ofJob.find(({ reason }) => reason.code === "health-unknown" || reason.code === "call-failed");
+      const blocked = ofJob.find(isBlocked);
       if (blocked !== undefined) entries.set(key, entryFor(blocked, entries.get(key), clock.nowMs()));
-      else if (!ofJob.some(({ reason }) => isTransient(reason.code))) entries.delete(key);
     }
 
-    const contentSinceMs = new Map<string, number>();
+    const unblockedSinceMs = new Map<string, number>();
     for (const [key, entry] of entries) {
-      const state = staysByJob.has(key) ? "unknown" : await this.#stateWithoutStay(entry, ledger, signal);
+      if (staysByJob.get(key)?.some((stay) => isBlocked(stay) || isTransient(stay.reason.code))) continue;
+      const state = await this.#stateOf(entry, ledger, signal);
       if (state === "unknown") continue;
-      const sinceMs = this.#contentSinceMs.get(key) ?? clock.monoMs();
+      const sinceMs = this.#unblockedSinceMs.get(key) ?? clock.monoMs();
       if (state === "gone" || clock.monoMs() - sinceMs >= SETTLED_AFTER_MS) entries.delete(key);
-      else contentSinceMs.set(key, sinceMs);
+      else unblockedSinceMs.set(key, sinceMs);
     }
-    this.#contentSinceMs = contentSinceMs;
+    this.#unblockedSinceMs = unblockedSinceMs;
     return [...entries.values()].slice(0, MAX_ENTRIES);
   }
 
-  /** A job also lacks a stay if the leader has not been able to compare its nodes, or has not come to check it. */
-  async #stateWithoutStay(entry: BlockedMove, ledger: Ledger, signal: AbortSignal) {
+  /** A job also seems unblocked if the leader has not been able to compare its nodes, or has not come to check it. */
+  async #stateOf(entry: BlockedMove, ledger: Ledger, signal: AbortSignal) {
     const { nomad, isFrozen, clock } = this.deps;
     try {
       const allocations = await nomad.allocations(entry, { signal });
       if (!allocations.some(({ id, isLive }) => id === entry.allocationId && isLive)) return "gone";
       if (ledger.move !== undefined || !hasTurn(entry, ledger, clock.nowMs())) return "unknown";
       const { groups } = await nomad.job(entry, { signal });
-      return [...groups.values()].flatMap(policiesOf).some(isFrozen) ? "unknown" : "content";
+      return [...groups.values()].flatMap(policiesOf).some(isFrozen) ? "unknown" : "unblocked";
     } catch (error) {
       if (!(error instanceof NomadError)) throw error;
       return error.code === "not-found" ? "gone" : "unknown";
     }
   }
+}
+
+function isBlocked({ reason }: Stay): boolean {
+  return reason.code === "health-unknown" || reason.code === "call-failed";
 }
 
 function entryFor({ namespace, jobId, allocationId, reason }: Stay, known: BlockedMove | undefined, nowMs: number) {

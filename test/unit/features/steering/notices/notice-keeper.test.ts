@@ -101,6 +101,7 @@ describe("NoticeKeeper", () => {
   ])("ends a blocked move whose allocation %s", async (_, world) => {
     const { lead } = cluster();
     expect(await lead(31, { stay: REFUSED })).toEqual(["move-blocked api"]);
+    expect(await lead(4, world)).toEqual(["move-blocked api"]);
     expect(await lead(6, world)).toEqual([]);
   });
 
