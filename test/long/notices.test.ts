@@ -125,13 +125,14 @@ step("a Consul agent may restart for 35 s without a message, but not stay away",
     writer: string;
   };
   const { consul, name } = lab.node(writer === "node-3" ? 3 : 2);
-  const aboutAgent = () => lab.messages().filter((one) => one.startsWith("firing no-answer") && one.includes(name));
-  await consul.stop();
+  const aboutAgent = () => lab.messages().filter((one) => one.startsWith("firing agent-down") && one.includes(name));
+  // An agent that leaves is a planned departure. This one stops without leaving, as a server does by default.
+  consul.kill();
   await sleep(35_000);
   await consul.start();
   await sleep(90_000);
   expect(aboutAgent()).toEqual([]);
-  await consul.stop();
+  consul.kill();
   report("the agent has stopped");
   try {
     await eventually(() => expect(aboutAgent()).toHaveLength(1), MINUTES);
