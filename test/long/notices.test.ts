@@ -120,28 +120,6 @@ step("Prometheus has the staying allocations, although it scrapes no controller"
   await eventually(async () => expect(await lab.query(query)).toContain('"reason":"call-failed"'), MINUTES);
 });
 
-step("a Consul agent may restart for 35 s without a message, but not stay away", async () => {
-  const { writer } = JSON.parse(await lab.run(`curl -fsS http://${lab.space(1).address}:8001/incidents`)) as {
-    writer: string;
-  };
-  const { consul, name } = lab.node(writer === "node-3" ? 3 : 2);
-  const aboutAgent = () => lab.messages().filter((one) => one.startsWith("firing agent-down") && one.includes(name));
-  // An agent that leaves is a planned departure. This one stops without leaving, as a server does by default.
-  consul.kill();
-  await sleep(35_000);
-  await consul.start();
-  await sleep(90_000);
-  expect(aboutAgent()).toEqual([]);
-  consul.kill();
-  report("the agent has stopped");
-  try {
-    await eventually(() => expect(aboutAgent()).toHaveLength(1), MINUTES);
-    report(aboutAgent().join());
-  } finally {
-    await consul.start();
-  }
-});
-
 step("a refused move sends its message after half an hour, although the leader has changed meanwhile", async () => {
   await changeLeader();
   await expectNotice("move-blocked", "cannot move 1 job: prod/shop\\..*--follow-namespace prod");
@@ -164,4 +142,27 @@ step("each fix resolves its notice", async () => {
   report(lab.messages().join("\n"));
   expect(await lab.statusLine()).not.toMatch(/replacement|cannot move|frozen|no sidecar/);
   expect(await explain("shop --namespace prod")).toContain(`${FOLLOWS}.`);
+});
+
+// This test comes last, because a missing agent changes the ranks, and with them the reason of a blocked move.
+step("a Consul agent may restart for 35 s without a message, but not stay away", async () => {
+  const { writer } = JSON.parse(await lab.run(`curl -fsS http://${lab.space(1).address}:8001/incidents`)) as {
+    writer: string;
+  };
+  const { consul, name } = lab.node(writer === "node-3" ? 3 : 2);
+  const aboutAgent = () => lab.messages().filter((one) => one.startsWith("firing agent-down") && one.includes(name));
+  // An agent that leaves is a planned departure. This one stops without leaving, as a server does by default.
+  consul.kill();
+  await sleep(35_000);
+  await consul.start();
+  await sleep(90_000);
+  expect(aboutAgent()).toEqual([]);
+  consul.kill();
+  report("the agent has stopped");
+  try {
+    await eventually(() => expect(aboutAgent()).toHaveLength(1), MINUTES);
+    report(aboutAgent().join());
+  } finally {
+    await consul.start();
+  }
 });
