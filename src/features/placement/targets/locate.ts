@@ -6,31 +6,50 @@ import { dnsProblemText, dnsWarningTexts } from "./dns-wording.js";
 import type { Instance, Instances } from "./instance.js";
 import type { Place, Target } from "./target.js";
 import { atMeasuredSite, isBeingLocated, measuredWarnings, unlocatedText } from "./ways/measured.js";
-import { problemText, warningTexts } from "./wording.js";
+import { type Located, problemText, warningTexts } from "./wording.js";
 
 export type LocateContext = Omit<TargetContext, "services">;
 
 export function locateTargets(found: Instances, context: LocateContext): Target[] {
-  return [...found].map(([selector, instances]) => {
+  return [...found].map(([selector, all]) => {
     const selected = selectedInstances(selector, found);
-    const places = selected.map((instance) => placeOf(selector, instance, context));
-    const isLocated = places.some(({ host, standIns }) => host !== undefined || standIns.length > 0);
-    if (isDnsName(selector))
-      return isLocated
-        ? { selector, places, warnings: dnsWarningTexts(selector, selected, context) }
-        : { selector, places, warnings: [], problem: dnsProblemText(selector, selected, context) };
-    const target = { selector, places, warnings: warningTexts({ selector, places }, selected) };
-    const { service } = parseSelector(selector);
-    if (isLocated)
-      return {
-        ...target,
-        warnings: [...target.warnings, ...measuredWarnings(service, { all: instances, selected }, context)],
-      };
-    const unlabelled = selected.filter(({ zone }) => zone === undefined);
-    const problem =
-      unlabelled.length > 0 ? unlocatedText(service, unlabelled, context) : problemText(target, instances, context);
-    return { problem, ...target, ...(selected.some(isBeingLocated) && { isBeingLocated: true }) };
+    const target = { selector, places: selected.map((instance) => placeOf(selector, instance, context)) };
+    return isDnsName(selector)
+      ? dnsTarget(target, selected, context)
+      : serviceTarget(target, { all, selected }, context);
   });
+}
+
+function dnsTarget(target: Located, answer: readonly Instance[], context: LocateContext): Target {
+  return target.places.some(isUsable)
+    ? { ...target, warnings: dnsWarningTexts(target.selector, answer, context) }
+    : { ...target, warnings: [], problem: dnsProblemText(target.selector, answer, context) };
+}
+
+function serviceTarget(
+  target: Located,
+  instances: Record<"all" | "selected", readonly Instance[]>,
+  context: LocateContext,
+): Target {
+  const { all, selected } = instances;
+  const { service } = parseSelector(target.selector);
+  const warnings = warningTexts(target, selected);
+  if (target.places.some(isUsable))
+    return { ...target, warnings: [...warnings, ...measuredWarnings(service, instances, context)] };
+  const unlabelled = selected.filter(({ zone }) => zone === undefined);
+  const problem =
+    unlabelled.length > 0 ? unlocatedText(service, unlabelled, context) : problemText(target, all, context);
+  // An unknown address can be the cause, and the status of frozen ranks shows only the problem.
+  return {
+    ...target,
+    warnings: [],
+    problem: [...warnings, problem].join(" "),
+    ...(selected.some(isBeingLocated) && { isBeingLocated: true }),
+  };
+}
+
+function isUsable({ host, standIns }: Place): boolean {
+  return host !== undefined || standIns.length > 0;
 }
 
 function placeOf(selector: string, instance: Instance, context: LocateContext): Place {

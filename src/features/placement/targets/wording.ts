@@ -8,7 +8,7 @@ import type { Target } from "./target.js";
 const MAX_LISTED = 8;
 const MAX_LABEL_LENGTH = 40;
 
-type Located = Pick<Target, "selector" | "places">;
+export type Located = Pick<Target, "selector" | "places">;
 
 /** Takes a target that has no place with a sidecar or a stand-in, and all instances of its service. */
 export function problemText({ selector, places }: Located, all: readonly Instance[], context: TargetContext): string {

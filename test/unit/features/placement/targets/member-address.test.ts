@@ -24,7 +24,10 @@ async function locate(fields: Partial<ServiceInstance>) {
     nodeEntry: async (node: string) => (node === "db" ? entry : null),
   };
   const [target] = locateTargets(await lookUpInstances(partialDeps({ consul }), ["pg"]), { nodes: [] });
-  return { places: target?.places.map(({ node, zone = "" }) => `${node}/${zone}`), warnings: target?.warnings };
+  return {
+    places: target?.places.map(({ node, zone = "" }) => `${node}/${zone}`),
+    warnings: target?.problem?.match(/has the address \S+/g) ?? [],
+  };
 }
 
 describe("an instance's address", () => {

@@ -37,6 +37,12 @@ describe("readTargets", () => {
     expect(started).toMatchObject([{ places: [{ host: node, how: "sidecar" }] }]);
   });
 
+  test("warns of an unknown address at a node that is located", async () => {
+    const { read, names } = await readerOf([]);
+    const [target] = await read("pg", async () => new Map([["pg", [{ node: names[0]!, unknownAddress: "10.9.9.9" }]]]));
+    expect(target?.warnings).toEqual([expect.stringContaining("10.9.9.9")]);
+  });
+
   test("leaves a DNS name to the leader", async () => {
     const { read } = await readerOf([]);
     const [target] = await read("db.example.com[subnets=a=10.0.0.0/8]");
