@@ -11,6 +11,7 @@ import { childController } from "../src/runtime/child-signal.js";
 import { builtProject } from "../test/harness/built-cli.js";
 import { quiet, testRunFolder } from "../test/harness/cluster.js";
 import { removeGroups } from "../test/harness/control-groups.js";
+import { pathOfTool } from "../test/harness/needs.js";
 import { builtRelease, LAST_RELEASE } from "../test/harness/released.js";
 import { ImitatedCluster } from "./nomad-load/cluster.js";
 import { MIN_NODES } from "./nomad-load/records.js";
@@ -73,7 +74,7 @@ async function measure(flags: Flags, signal: AbortSignal): Promise<Report> {
 /** The servers take the default ports, and the traffic meter adds rules to the firewall. */
 function prepareNamespace(): void {
   if (Object.keys(networkInterfaces()).length > 0) throw new Error("Run this benchmark as root with `unshare -n`.");
-  execFileSync("ip", ["link", "set", "lo", "up"]);
+  execFileSync(pathOfTool("ip"), ["link", "set", "lo", "up"]);
 }
 
 async function countAtRest(trials: readonly Trial[], flags: Flags, signal: AbortSignal) {
