@@ -1,0 +1,162 @@
+/**
+ * Runs the jobs of shapes.ts side by side through one failover, after `hypercore install`. All allocations begin on node-1,
+ * which is zone a. The database then moves to zone b, which has the other two nodes.
+ */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { Program } from "../../../src/dev/binaries/program.js";
+import { parseLedger } from "../../../src/features/steering/ledger.js";
+import { eventually, failureDiagnostics, SHIPPED_RULES } from "../cluster.js";
+import { InstallLab } from "../install-lab.js";
+import type { Allocation } from "../job-lab.js";
+import { type Caller, startCaller } from "../service-caller.js";
+import { FOLLOW_ANYWHERE, type LabAllocation, taskBlock } from "../zoned-lab.js";
+import type { Shape } from "./shapes.js";
+
+export const PATIENTLY = { timeoutMs: 900_000, everyMs: 3_000 };
+const POLICY = "near-orders";
+const ZONES = ["a", "b", "b"];
+/** With these settings, dozens of tasks cost little CPU time, and a stalled client does not lose them. */
+const NOMAD_CONFIG = { telemetry: { collection_interval: "60s" }, server: { heartbeat_grace: "2m" } };
+
+interface ListedAllocation extends LabAllocation {
+  TaskStates: Record<string, { Restarts: number }> | null;
+}
+
+export class ShapeLab extends InstallLab {
+  #caller: Caller | undefined;
+
+  constructor(
+    nomad: Program,
+    secured: boolean,
+    private readonly shapes: readonly Shape[],
+  ) {
+    const layout = { nodes: ZONES.length, servers: 1, rules: SHIPPED_RULES, zones: ZONES } as const;
+    super(nomad, secured, { ...layout, nomadConfig: NOMAD_CONFIG, runsProxies: !secured });
+    this.clients.fill({ network_interface: "eth0", cni_path: "/usr/lib/cni", gc_max_allocs: 200 });
+  }
+
+  /** Installs IBRL, deploys the jobs, and breaks some allocations. */
+  async prepare(installFlags: string): Promise<void> {
+    await this.start();
+    await this.install(`--beacon-price-to same-zone=0,other-zone=0.02 ${installFlags}`);
+    failureDiagnostics.add(this.#ledgerText);
+    await this.#moveDatabaseTo("a");
+    await this.run(`hypercore policy put ${POLICY} --near orders`);
+    await this.run("for id in $ID2 $ID3; do nomad node eligibility -disable $id; done");
+    const affinities = await this.run(`hypercore policy render ${POLICY}`);
+    for (const shape of this.shapes) await this.#submit(shape, affinities, 0);
+    for (const shape of this.shapes) {
+      await this.expectDeployment(shape.name, "successful");
+      if (shape.isDeploying) await this.#submit(shape, affinities, 1);
+    }
+    await this.run("for id in $ID2 $ID3; do nomad node eligibility -enable $id; done");
+    await Promise.all(this.shapes.map((shape) => this.#breakSibling(shape)));
+    await this.expectRanks(POLICY, "122");
+  }
+
+  async failOver(): Promise<void> {
+    this.#caller = await startCaller(
+      this,
+      this.shapes.filter(({ hasNoCallers }) => !hasNoCallers),
+      1,
+    );
+    await this.#moveDatabaseTo("b");
+  }
+
+  async stopCallers(): Promise<void> {
+    await this.#caller?.stop();
+  }
+
+  override async end(): Promise<void> {
+    failureDiagnostics.delete(this.#ledgerText);
+    await this.stopCallers();
+    await super.end();
+  }
+
+  async #moveDatabaseTo(zone: string): Promise<void> {
+    const entry = { Node: "managed", Address: "127.0.0.1", Service: { Service: "orders", Meta: { zone } } };
+    await this.putInConsul("/v1/catalog/register", entry);
+  }
+
+  async putInConsul(path: string, body: object): Promise<void> {
+    const response = await this.node(0).consul.request(path, { method: "PUT", body: JSON.stringify(body) });
+    expect(response.status).toBe(200);
+  }
+
+  async ledger() {
+    const key = "ibrl/v1/placement/dc1/eligibility";
+    return parseLedger(key, Buffer.from(await this.node(0).consul.getText(`/v1/kv/${key}?raw`)));
+  }
+
+  /** Returns the allocations of the group `app` that should run, in Nomad's order. */
+  async live(job: string): Promise<ListedAllocation[]> {
+    const all = await this.readNomad<ListedAllocation[]>(`/v1/job/${job}/allocations`);
+    return all.filter(({ TaskGroup, DesiredStatus }) => TaskGroup === "app" && DesiredStatus === "run");
+  }
+
+  /** Returns the path of a file that server.py reads, in an allocation on node-1. */
+  fileOf({ ID }: Pick<Allocation, "ID">, name: string): string {
+    return join(this.node(0).nomad!.dataFolder, "alloc", ID, "alloc", name);
+  }
+
+  expectDeployment(job: string, Status: string): Promise<void> {
+    return eventually(
+      async () => expect(await this.readNomad(`/v1/job/${job}/deployment`)).toMatchObject({ JobID: job, Status }),
+      PATIENTLY,
+    );
+  }
+
+  /** Waits until each allocation is healthy in zone b or stays for its reason, and expects that no request has failed. */
+  async expectOutcome({ name, count = 2, stays = [], hasNoCallers }: Shape): Promise<void> {
+    const expected = [...stays, ...Array<string>(count - stays.length).fill("followed")].sort();
+    await eventually(async () => {
+      const { following } = await this.ledger();
+      const outcomes = (await this.live(name)).map(({ ID, NodeName, DeploymentStatus }) => {
+        if (NodeName !== "node-1") return DeploymentStatus?.Healthy ? "followed" : "starting";
+        return following?.stays.find(({ allocationId }) => allocationId === ID)?.code ?? "no reason";
+      });
+      expect(outcomes.sort()).toEqual(expected);
+    }, PATIENTLY);
+    if (hasNoCallers) return;
+    const requests = this.requests().filter((line) => line.startsWith(`${name} `));
+    expect(requests.filter((line) => line.endsWith(" ok")).length).toBeGreaterThan(10);
+    // A stopped allocation refuses a request at once, so a timeout shows only that the machine is busy.
+    expect(requests.filter((line) => !line.endsWith(" ok") && !line.includes("timed out"))).toEqual([]);
+  }
+
+  requests(): string[] {
+    return this.#caller?.outcomes() ?? [];
+  }
+
+  async #submit({ name, group, count = 2, isDeploying }: Shape, affinities: string, release: number): Promise<void> {
+    const task = taskBlock(["/bin/sleep", String(86_400 + release)]);
+    const job = `job "${name}" {
+      ${affinities}
+      ${FOLLOW_ANYWHERE}
+      group "app" {
+        count = ${count}
+        meta { ibrl_min_healthy = "${count - 1}" }
+        ${group}
+      }
+      ${isDeploying ? `group "other" {\nupdate { canary = 1 }\n${task}\n}` : ""}
+    }`;
+    writeFileSync(join(this.folder.path, "job.nomad.hcl"), job);
+    await this.run("nomad job run -detach job.nomad.hcl");
+  }
+
+  /** Breaks the allocation that Nomad lists second, because the leader considers the first one first. */
+  async #breakSibling({ name, brokenBy }: Shape): Promise<void> {
+    if (brokenBy === undefined) return;
+    const second = (await this.live(name))[1] as ListedAllocation;
+    writeFileSync(this.fileOf(second, brokenBy), "");
+    await eventually(async () => {
+      if (name.endsWith("-nomad"))
+        return JSON.stringify(await this.readNomad(`/v1/client/allocation/${second.ID}/checks`)).includes("failure");
+      const path = `/v1/health/${name.endsWith("-mesh") ? "connect" : "service"}/${name}?passing`;
+      return (await this.node(0).consul.getJson<unknown[]>(path)).length === 1;
+    }, PATIENTLY);
+  }
+
+  readonly #ledgerText = async () => JSON.stringify(await this.ledger().catch(String));
+}

@@ -1,0 +1,114 @@
+/** Lists shapes of job files, and what each must do after a failover. Each has a pair, unless it says otherwise. */
+import { join } from "node:path";
+import type { StayReason } from "../../../src/features/steering/moves/stay-reason.js";
+import { projectRoot } from "../../../src/runtime/project-root.js";
+import { ANY_CNI_VERSION, taskBlock } from "../zoned-lab.js";
+
+export interface Shape {
+  /** The name of the job and of its service. Its ending tells service-caller.py where to look the service up. */
+  name: string;
+  /** The contents of the group `app`. */
+  group: string;
+  count?: number;
+  /** The file by which server.py breaks in one allocation before the failover. */
+  brokenBy?: string;
+  /** True if a second group has a canary that awaits its promotion. */
+  isDeploying?: boolean;
+  /** True if no service of the job's name could stay up through a move. */
+  hasNoCallers?: boolean;
+  /** The reason of each allocation that must not move. */
+  stays?: StayReason["code"][];
+}
+
+const SERVE = `exec /usr/bin/python3 -IS ${join(projectRoot(), "test/harness/shape-table/server.py")}`;
+const SLEEP = ["/bin/sleep", "86400"];
+const PORTS = 'network {\nport "http" {}\n}';
+const DELAY = 'shutdown_delay = "10s"';
+const IN_NOMAD = 'provider = "nomad"';
+/** The timeout is long, so that a busy machine fails no check. */
+const TIMES = 'interval = "5s"\ntimeout = "30s"';
+
+const check = (path: string, more = "") => `check {\ntype = "http"\npath = "/${path}"\n${TIMES}\n${more}\n}`;
+const READINESS = check("ready", 'on_update = "ignore"');
+const TCP_CHECK = `check {\nname = "alive"\ntype = "tcp"\n${TIMES}\n}`;
+
+const service = (body: string, name = "${NOMAD_JOB_NAME}") => `service {\nname = "${name}"\nport = "http"\n${body}\n}`;
+const server = ({ before = "true", more = "" } = {}) =>
+  taskBlock(["/bin/sh", "-c", `cd $NOMAD_ALLOC_DIR; ${before}; ${SERVE} $NOMAD_PORT_http`], { memory: 64, more });
+const web = (services: string, before = "true") => [PORTS, DELAY, services, server({ before })].join("\n");
+const named = (name: string, task: string) => task.replace('"main"', `"${name}"`);
+
+/** Neither Debian nor conda-forge has Envoy, so a second server listens in its place. Its service and checks are real. */
+function mesh(name: string, checks = ""): Shape {
+  const command = `${SERVE} $NOMAD_PORT_connect_proxy_${name.replaceAll("-", "_")}`;
+  const proxy = taskBlock(["/bin/sh", "-c", command], { memory: 64 }).replace('task "main"', "sidecar_task");
+  const connected = service(`${checks}\nconnect {\nsidecar_service {}\n${proxy}\n}`, name);
+  const network = 'network {\nmode = "bridge"\nport "http" {}\n}';
+  return { name, group: [...ANY_CNI_VERSION, network, DELAY, connected, server()].join("\n") };
+}
+
+const POSTSTART = 'lifecycle { hook = "poststart" }';
+const POSTSTART_SERVER = [
+  PORTS,
+  'restart {\nmode = "delay"\n}',
+  taskBlock(SLEEP),
+  named("server", server({ more: [POSTSTART, DELAY, service(check("ready"))].join("\n") })),
+].join("\n");
+
+/** A replacement writes the key that its own template reads. */
+const RESTARTED_BY_TEMPLATE = server({
+  before: "[ $NOMAD_DC = a ] || curl -s --noproxy '*' -X PUT -d new http://127.0.0.1:8500/v1/kv/$NOMAD_ALLOC_ID",
+  more: `template {
+    data        = "{{ keyOrDefault (env \\"NOMAD_ALLOC_ID\\") \\"old\\" }}"
+    destination = "local/config"
+    splay       = "1s"
+  }`,
+});
+
+const PLAIN = web(service(check("ready")));
+const STANDBYS = "[ $NOMAD_ALLOC_INDEX = 0 ] || touch not-ready";
+
+export const SHAPES: readonly Shape[] = [
+  { name: "plain", group: `${PLAIN}\n${named("script", taskBlock(["/bin/true"], { more: POSTSTART }))}` },
+  { name: "broken-plain", group: PLAIN, brokenBy: "not-ready" },
+  { name: "in-task", group: `${PORTS}\n${server({ more: `${DELAY}\n${service(check("ready"))}` })}` },
+  // Without a check, Consul returns a new instance before it listens.
+  { name: "unchecked", group: web(service("")), hasNoCallers: true },
+  { name: "readiness", group: web(service(READINESS)) },
+  { name: "broken-readiness", group: web(service(READINESS)), brokenBy: "not-ready" },
+  { name: "poststart", group: POSTSTART_SERVER },
+  { name: "broken-poststart", group: POSTSTART_SERVER, brokenBy: "crash" },
+  mesh("bare-mesh"),
+  { ...mesh("broken-bare-mesh"), brokenBy: "deaf-proxy" },
+  { ...mesh("broken-checked-mesh", check("ready")), brokenBy: "deaf-proxy" },
+  {
+    name: "twin-checks-nomad",
+    group: web(`${service(`${IN_NOMAD}\n${TCP_CHECK}`)}\n${service(`${IN_NOMAD}\n${TCP_CHECK}`, "twin")}`),
+  },
+  { name: "broken-readiness-nomad", group: web(service(`${IN_NOMAD}\n${READINESS}`)), brokenBy: "not-ready" },
+  { name: "worker", group: taskBlock(SLEEP), hasNoCallers: true },
+  { name: "by-index", group: web(service(check("ready"), "shard-${NOMAD_ALLOC_INDEX}")), hasNoCallers: true },
+  { name: "single", group: PLAIN, count: 1, hasNoCallers: true },
+  { name: "templated", group: `${PORTS}\n${RESTARTED_BY_TEMPLATE}`, hasNoCallers: true },
+  { name: "standby", group: web(service(READINESS), STANDBYS), stays: ["serves-alone"] },
+  {
+    name: "unready",
+    // If a test lets this job move after all, `check_restart` ends its replacement.
+    group: web(
+      service(`${READINESS}\n${check("alive", 'name = "alive"\ncheck_restart {\nlimit = 2\ngrace = "60s"\n}')}`),
+      "touch not-ready; [ $NOMAD_DC = a ] || touch not-alive",
+    ),
+    hasNoCallers: true,
+    stays: ["none-serving", "none-serving"],
+  },
+  {
+    name: "never-rescheduled",
+    group: `${PLAIN}\nreschedule {\nattempts = 0\nunlimited = false\n}`,
+    stays: ["not-rescheduled", "not-rescheduled"],
+  },
+  { name: "deploying", group: PLAIN, isDeploying: true, stays: ["deploying", "deploying"] },
+];
+
+export function shapesNamed(...names: string[]): Shape[] {
+  return names.map((name) => SHAPES.find((shape) => shape.name === name) as Shape);
+}

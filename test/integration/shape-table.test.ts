@@ -1,0 +1,32 @@
+/** Runs the short form of test/long/shape-table.test.ts: six shapes of jobs, and a wait of 10 s before a move. */
+import { findBinary } from "../../src/dev/binaries/binaries.js";
+import { quiet } from "../harness/cluster.js";
+import { whyNoLab } from "../harness/lab.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { ShapeLab } from "../harness/shape-table/shape-lab.js";
+import { shapesNamed } from "../harness/shape-table/shapes.js";
+
+const TIMEOUT_MS = 900_000;
+const SHAPES = shapesNamed(
+  "broken-readiness",
+  "broken-poststart",
+  "broken-readiness-nomad",
+  "twin-checks-nomad",
+  "standby",
+  "deploying",
+);
+let lab: ShapeLab;
+
+afterAll(() => lab?.end(), TIMEOUT_MS);
+
+testUnless(whyNoLab ?? missing("/usr/bin/python3", "jq", "curl"))(
+  "after a failover, each job follows without a failed request, or stays with its reason",
+  async () => {
+    lab = new ShapeLab(await findBinary("nomad", { env: process.env, progress: quiet }), false, SHAPES);
+    await lab.prepare("--url $URL --set nomad-follow-after=10s");
+    await lab.failOver();
+    for (const shape of SHAPES) await lab.expectOutcome(shape);
+    expect((await lab.ledger()).lastFailure).toBeUndefined();
+  },
+  TIMEOUT_MS,
+);
