@@ -6,8 +6,8 @@ import { ConsulError } from "../../../src/agents/consul/api.js";
 import { connectConsul, type ConsulConnection } from "../../../src/agents/consul/connect.js";
 import { consulSettingsFrom } from "../../../src/agents/consul/settings.js";
 import type { HttpCall } from "../../../src/agents/http.js";
-import { CHECK_NAME } from "./nomad-json.js";
 import type { Process } from "./process.js";
+import { registrationsOf } from "./registry.js";
 import type { World } from "./world.js";
 
 const WRITE_TIMEOUT_MS = 10_000;
@@ -78,8 +78,8 @@ export function connectModelConsul(process: Process, onPut: (key: string) => voi
 function respond(world: World, { path }: HttpCall): unknown {
   const name = path.slice(path.lastIndexOf("/") + 1);
   if (path === `/v1/catalog/node/${name}`) {
-    const ids = nodeChecksJson(world, name).flatMap(({ ServiceID }) => ServiceID || []);
-    return { Node: nodeJson(name), Services: Object.fromEntries(ids.map((ID) => [ID, { ID, Service: "web" }])) };
+    const services = servicesOn(world, name).map((one) => [one.id, { ID: one.id, Service: one.name }]);
+    return { Node: nodeJson(name), Services: Object.fromEntries(services) };
   }
   if (path === `/v1/health/node/${name}`) return nodeChecksJson(world, name);
   if (path !== `/v1/health/service/${name}`) throw new Error(`The model of Consul lacks ${path}`);
@@ -91,19 +91,24 @@ function nodeJson(name: string) {
   return { ID: "", Node: name, Datacenter: "dc1", Address: `${name}.invalid`, Meta: null, ModifyIndex: 1 };
 }
 
-/** Nomad removes a task's checks while the task is down. Consul omits the checks that a token may not read. */
-function nodeChecksJson({ consul, nomad, faults, timeline }: World, name: string) {
-  const node = consul.agents.findIndex((agent) => agent.name === name);
-  if (node < 0) return [];
-  const checks = nomad.allocations
-    .filter(({ placed }) => placed.client === node && placed.job.checks === "consul")
-    .filter(({ isLive, mainTask }) => isLive && mainTask.isRunning && !faults.has("hidden checks"))
-    .map((one) => ({
-      CheckID: `_nomad-check-${one.placed.id.slice(0, 8)}`,
-      Name: CHECK_NAME,
-      Status: one.passesCheck(timeline.nowMs) ? "passing" : "critical",
-      ServiceID: `_nomad-task-${one.placed.id}-main-${one.placed.job.id}-http`,
-      ServiceName: one.placed.job.id,
-    }));
+/** Consul omits the services and checks that a token may not read. */
+function servicesOn({ consul, nomad, faults, timeline }: World, name: string) {
+  if (faults.has("hidden checks")) return [];
+  return nomad.allocations
+    .filter(({ placed }) => consul.agents[placed.client]?.name === name && placed.group.checks !== "nomad")
+    .flatMap((one) => registrationsOf(one, timeline.nowMs));
+}
+
+function nodeChecksJson(world: World, name: string) {
+  if (!world.consul.agents.some((agent) => agent.name === name)) return [];
+  const checks = servicesOn(world, name).flatMap((service) =>
+    service.checks.map((check) => ({
+      CheckID: check.id,
+      Name: check.name,
+      Status: check.passes ? "passing" : "critical",
+      ServiceID: service.id,
+      ServiceName: service.name,
+    })),
+  );
   return [SERF_CHECK, ...checks].map((check) => ({ Node: name, ...check }));
 }

@@ -84,6 +84,7 @@ function runtimeOf({ world, node, name, clock, signal }: Process): Runtime {
     if (err instanceof TypeError || err instanceof RangeError) world.errors.push(err);
     // The timeline shows all ranks in one line.
     if (level === "debug" || "meta" in fields || signal.aborted) return;
+    if (message?.startsWith("a replacement has failed")) world.onFailedReplacement(String(fields["job"]));
     world.timeline.add(name, `${message} ${JSON.stringify({ error: (err as Error | undefined)?.message, ...fields })}`);
   });
   return { logger, clock, random, backoff: () => new Backoff(random), metrics: createMetrics({ defaults: false }) };

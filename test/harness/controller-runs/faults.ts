@@ -6,7 +6,7 @@ import { pick, type Random, seededRandom, shuffled } from "../seeded-random.js";
 import type { Victim } from "./active-faults.js";
 import type { Controller } from "./controller.js";
 import { type Fault, MAX_COUNT } from "./generate.js";
-import type { ModelJob } from "./model-nomad.js";
+import type { ModelGroup } from "./model-nomad.js";
 import type { World } from "./world.js";
 
 interface Effect {
@@ -33,18 +33,26 @@ export function beginFault(fault: Fault, world: World, controllers: readonly Con
 function apply({ kind, seed, atMs, forMs = 0 }: Fault, world: World, controllers: readonly Controller[]): Effect {
   const { nomad } = world;
   const random = seededRandom(seed);
-  const job = pick(nomad.jobs, random);
+  const group = pick(nomad.groups, random);
   const client = pick(nomad.clients, random);
   const leader = controllers.find(({ node }) => node === world.leader) ?? pick(controllers, random);
+  const deploy = () => nomad.deploy(group.spec.job, group);
   switch (kind) {
     case "failing checks":
       return someAllocations(
-        nomad.jobs.filter(({ spec }) => spec.checks !== "none"),
+        nomad.groups.filter(({ spec }) => spec.checks !== "none"),
         world,
         random,
       );
+    case "broken proxies":
+      return someAllocations(
+        nomad.groups.filter(({ spec }) => spec.hasProxy),
+        world,
+        random,
+      );
+    case "ordered restarts":
     case "crashing tasks":
-      return someAllocations(nomad.jobs, world, random);
+      return someAllocations(nomad.groups, world, random);
     case "nothing starts on a node":
       return onNode(random() < 0.5 ? world.database : client.index);
     case "lossy node":
@@ -60,18 +68,26 @@ function apply({ kind, seed, atMs, forMs = 0 }: Fault, world: World, controllers
     case "killed leader":
       leader.process?.kill();
       return { undo: () => leader.start(), ...onNode(leader.node) };
+    case "operator's pause":
+      world.pauseMoves(forMs);
+      return {};
     case "deployment":
-      job.version += 1;
-      return { text: job.spec.id };
+      deploy();
+      return { text: group.spec.name };
+    case "paused deployment": {
+      const deployment = deploy();
+      deployment.status = "paused";
+      return { text: group.spec.name, undo: () => (deployment.status = "running") };
+    }
     case "broken deployment":
-      job.version += 1;
-      job.brokenVersions.add(job.version);
-      return { text: job.spec.id, undo: () => (job.version += 1) };
+      deploy();
+      group.brokenVersions.add(group.version);
+      return { text: group.spec.name, undo: deploy };
     case "scaling": {
       // With `distinct_hosts`, the group must still fit beside a dead client.
-      const maxCount = job.spec.hasDistinctHosts ? nomad.clients.length - 1 : MAX_COUNT;
-      nomad.scale(job, 1 + Math.floor(maxCount * random()));
-      return { text: `${job.spec.id} to ${job.count}` };
+      const maxCount = group.spec.hasDistinctHosts ? nomad.clients.length - 1 : MAX_COUNT;
+      nomad.scale(group, 1 + Math.floor(maxCount * random()));
+      return { text: `${group.spec.name} to ${group.count}` };
     }
     case "drain":
       nomad.changeClient(client, { isDraining: true, isEligible: false, lastDrainAtMs: atMs });
@@ -88,7 +104,7 @@ function onNode(node: number): Effect {
   return { victims: [node], text: `node-${node + 1}` };
 }
 
-function someAllocations(jobs: readonly ModelJob[], { nomad }: World, random: Random): Effect {
-  const victims = jobs.flatMap((job) => shuffled(nomad.live(job), random).slice(0, pick([0, 1, 1, 2], random)));
+function someAllocations(groups: readonly ModelGroup[], { nomad }: World, random: Random): Effect {
+  const victims = groups.flatMap((group) => shuffled(nomad.live(group), random).slice(0, pick([0, 1, 1, 2], random)));
   return { victims, text: victims.map(({ label }) => label).join(", ") || "none" };
 }

@@ -14,14 +14,29 @@ const FIRST_FAILOVER_AT_MS = 4 * MINUTE_MS;
 export interface JobSpec {
   id: string;
   namespace: string;
+  followsRanks: boolean;
+  leavesBadHosts: boolean;
+}
+
+export interface GroupSpec {
+  job: JobSpec;
+  /** A name that no other job's group has. */
+  name: string;
   count: number;
   /** The value of ibrl_min_healthy. */
   minHealthy: number | undefined;
-  followsRanks: boolean;
-  leavesBadHosts: boolean;
   hasDistinctHosts: boolean;
   checks: "consul" | "nomad" | "none";
-  /** The group also has a sidecar task, a prestart task and a poststop task. */
+  /** The block that declares the service. With `poststart`, the main task has that hook, and no `sidecar`. */
+  serviceIn: "group" | "task" | "poststart";
+  onUpdate: "require_healthy" | "ignore";
+  /** True if the service uses Connect. Such a service is in Consul even if it has no check. */
+  hasProxy: boolean;
+  /** True if only the first allocation ever passes its check. */
+  hasStandbys: boolean;
+  /** True if a broken task hangs until `check_restart` ends it. */
+  hasCheckRestart: boolean;
+  /** The group also has a sidecar task, and a short task with each hook. */
   hasOtherTasks: boolean;
   /** The main task serves this long after its start. */
   startupMs: number;
@@ -33,6 +48,8 @@ export interface JobSpec {
 const ALLOCATION_FAULTS = [
   "failing checks",
   "crashing tasks",
+  "broken proxies",
+  "ordered restarts",
   "nothing starts on a node",
   "nothing starts anywhere",
 ] as const;
@@ -53,6 +70,8 @@ const FAULT_KINDS = [
   "killed leader",
   "deployment",
   "broken deployment",
+  "paused deployment",
+  "operator's pause",
   "scaling",
   "drain",
 ] as const;
@@ -72,7 +91,7 @@ export interface Scenario extends SchedulerConfig {
   /** The nodes take turns in two zones. The database begins on the first node. */
   nodes: number;
   eligibility: "on" | "off";
-  jobs: readonly JobSpec[];
+  groups: readonly GroupSpec[];
   failovers: readonly { atMs: number; node: number }[];
   faults: readonly Fault[];
   /** Nothing begins or ends after this time. */
@@ -84,7 +103,7 @@ export const zoneOf = (node: number): number => node % 2;
 export function generateScenario(seed: number): Scenario {
   const random = seededRandom(seed);
   const nodes = pick([4, 5, 6, 6], random);
-  const jobs = Array.from({ length: pick([2, 3, 4, 5, 7], random) }, (_, i) => drawJob(`job-${i + 1}`, random));
+  const groups = drawGroups(pick([2, 3, 4, 5, 7], random), random);
   const times = [FIRST_FAILOVER_AT_MS + between(0, 30_000, random)];
   for (let more = pick([0, 0, 1, 1, 2, 3], random); more > 0; more--)
     times.push(Math.max(...times) + between(30_000, 9 * MINUTE_MS, random));
@@ -99,26 +118,45 @@ export function generateScenario(seed: number): Scenario {
     algorithm: random() < 0.7 ? "binpack" : "spread",
     countsZeroAffinity: random() < 0.5,
     eligibility: random() < 0.5 ? "on" : "off",
-    jobs,
+    groups,
     failovers: times.map((atMs, i) => ({ atMs, node: pick(nodesIn((i + 1) % 2), random) })),
     faults,
     quietAtMs,
   };
 }
 
-function drawJob(id: string, random: Random): JobSpec {
+function drawGroups(length: number, random: Random): GroupSpec[] {
+  let job: JobSpec | undefined;
+  return Array.from({ length }, (_, i) => {
+    if (job === undefined || random() < 0.65)
+      job = {
+        id: `job-${i + 1}`,
+        namespace: pick(["default", "shop"], random),
+        followsRanks: random() < 0.9,
+        leavesBadHosts: random() < 0.5,
+      };
+    return drawGroup(job, `group-${i + 1}`, random);
+  });
+}
+
+function drawGroup(job: JobSpec, name: string, random: Random): GroupSpec {
   const count = pick([1, 1, 2, 2, 3, 3, 3, 4], random);
   const checks = pick(["consul", "consul", "nomad", "nomad", "none"] as const, random);
   const startupMs = random() < 0.08 ? SLOWEST_START_MS : between(2_000, 40_000, random);
+  const hasProxy = checks !== "nomad" && random() < 0.35;
+  const onUpdate = checks !== "none" && random() < 0.4 ? "ignore" : "require_healthy";
   return {
-    id,
-    namespace: pick(["default", "shop"], random),
+    job,
+    name,
     count,
     minHealthy: random() < (count < 3 ? 0.9 : 0.3) ? count - 1 : undefined,
-    followsRanks: random() < 0.9,
-    leavesBadHosts: random() < 0.5,
     hasDistinctHosts: count < 4 && random() < 0.25,
     checks,
+    serviceIn: hasProxy || checks === "none" ? "group" : pick(["group", "task", "poststart"] as const, random),
+    onUpdate,
+    hasProxy,
+    hasStandbys: onUpdate === "ignore" && random() < 0.25,
+    hasCheckRestart: checks !== "none" && onUpdate !== "ignore" && random() < 0.3,
     hasOtherTasks: random() < 0.5,
     // Without a check, nobody can know that a running task does not serve.
     startupMs: checks === "none" ? 0 : startupMs,

@@ -1,6 +1,6 @@
 /**
- * Models what Nomad's servers do with service jobs of one group: they place, reschedule, update and drain allocations.
- * The model has no canaries and no garbage collection. A failed deployment goes on once its allocations serve, as if
+ * Models what Nomad's servers do with service jobs: they place, reschedule, update and drain allocations.
+ * The model has no canaries and no garbage collection. A failed deployment goes on once its allocations work, as if
  * the user had run the job again.
  */
 import { ranksInMeta } from "../../../src/features/steering/ranks/rank.js";
@@ -8,7 +8,8 @@ import { type Job, Scheduler } from "../generated-clusters/scheduler.js";
 import { seededRandom } from "../seeded-random.js";
 import type { ActiveFaults } from "./active-faults.js";
 import { Allocation, MIGRATE } from "./allocation.js";
-import { type JobSpec, MAX_COUNT, MINUTE_MS, type Scenario } from "./generate.js";
+import { Deployment } from "./deployment.js";
+import { type GroupSpec, type JobSpec, MAX_COUNT, MINUTE_MS, type Scenario } from "./generate.js";
 import type { Timeline } from "./timeline.js";
 
 export const POLICY = "near-db";
@@ -31,9 +32,10 @@ export interface ModelClient {
   eligibilityEvents: { isEligible: boolean; index: number; atMs: number }[];
 }
 
-export interface ModelJob {
-  spec: JobSpec;
+export interface ModelGroup {
+  spec: GroupSpec;
   count: number;
+  /** The job's version, which is the same in all of its groups. */
   version: number;
   /** No allocation of these versions starts. */
   brokenVersions: Set<number>;
@@ -43,8 +45,10 @@ export interface ModelJob {
 
 export class ModelNomad {
   readonly clients: readonly ModelClient[];
-  readonly jobs: ModelJob[] = [];
+  readonly groups: ModelGroup[] = [];
   readonly allocations: Allocation[] = [];
+  /** The latest deployment of each job. */
+  readonly deployments = new Map<JobSpec, Deployment>();
   readonly #scheduler: Scheduler;
 
   constructor(
@@ -66,18 +70,39 @@ export class ModelNomad {
     this.#scheduler = new Scheduler(scenario, this.#schedulerClients(), seededRandom(-scenario.seed));
   }
 
-  register(spec: JobSpec): void {
-    const job = { spec, count: spec.count, version: 0, brokenVersions: new Set<number>(), newest: [] };
-    this.jobs.push(job);
-    // The scheduler sizes its list at the first assignment, and the job can grow later.
-    this.#scheduler.assign({ ...this.#request(job), count: MAX_COUNT }, 0, undefined);
+  register(spec: GroupSpec): void {
+    const group = { spec, count: spec.count, version: 0, brokenVersions: new Set<number>(), newest: [] };
+    this.groups.push(group);
+    this.deployments.set(spec.job, new Deployment(this.timeline.nowMs));
+    // The scheduler sizes its list at the first assignment, and the group can grow later.
+    this.#scheduler.assign({ ...this.#request(group), count: MAX_COUNT }, 0, undefined);
   }
 
-  scale(job: ModelJob, count: number): void {
-    for (const one of job.newest.splice(count)) if (one !== undefined) this.stop(one);
-    for (const one of this.live(job)) if (one.version === job.version) one.version += 1;
-    if (job.brokenVersions.has(job.version)) job.brokenVersions.add(job.version + 1);
-    Object.assign(job, { count, version: job.version + 1 });
+  scale(group: ModelGroup, count: number): void {
+    for (const one of group.newest.splice(count)) if (one !== undefined) this.stop(one);
+    group.count = count;
+    this.deploy(group.spec.job);
+  }
+
+  /** Begins a new version. It replaces the allocations of the `changed` group, and updates the others in place. */
+  deploy(job: JobSpec, changed?: ModelGroup): Deployment {
+    for (const group of this.groupsOf(job)) {
+      const previous = group.version++;
+      if (group === changed) continue;
+      for (const one of this.live(group)) if (one.version === previous) one.version = group.version;
+      if (group.brokenVersions.has(previous)) group.brokenVersions.add(group.version);
+    }
+    const deployment = new Deployment(this.timeline.nowMs);
+    this.deployments.set(job, deployment);
+    return deployment;
+  }
+
+  get jobs(): JobSpec[] {
+    return [...this.deployments.keys()];
+  }
+
+  groupsOf(job: JobSpec): ModelGroup[] {
+    return this.groups.filter(({ spec }) => spec.job === job);
   }
 
   stop(allocation: Allocation, status?: "lost"): void {
@@ -90,12 +115,12 @@ export class ModelNomad {
     this.#scheduler.clients = this.#schedulerClients();
   }
 
-  live({ newest }: ModelJob): Allocation[] {
+  live({ newest }: ModelGroup): Allocation[] {
     return newest.filter((one): one is Allocation => one?.isLive === true);
   }
 
-  jobOf({ placed }: Allocation): ModelJob {
-    return this.jobs.find(({ spec }) => spec === placed.job) as ModelJob;
+  groupOf({ placed }: Allocation): ModelGroup {
+    return this.groups.find(({ spec }) => spec === placed.group) as ModelGroup;
   }
 
   rankOf(client: number): number | undefined {
@@ -103,14 +128,14 @@ export class ModelNomad {
   }
 
   /** Returns the clients that could take one more allocation. `distinct_hosts` does not count for another group. */
-  feasible(job: ModelJob, { isSameGroup = true } = {}): number[] {
-    return this.#scheduler.feasible(this.#request(isSameGroup ? job : { ...job, newest: [] }));
+  feasible(group: ModelGroup, { isSameGroup = true } = {}): number[] {
+    return this.#scheduler.feasible(this.#request(isSameGroup ? group : { ...group, newest: [] }));
   }
 
   /** Returns the clients that would have the highest score for the replacement of a live allocation. */
   likelyReplacements(allocation: Allocation): number[] {
-    const job = this.jobOf(allocation);
-    const request = this.#request({ ...job, newest: job.newest.filter((one) => one !== allocation) });
+    const group = this.groupOf(allocation);
+    const request = this.#request({ ...group, newest: group.newest.filter((one) => one !== allocation) });
     this.#free(allocation);
     const scores = new Map(this.#scheduler.feasible(request).map((one) => [one, this.#scheduler.score(request, one)]));
     this.#scheduler.assign(request, allocation.placed.index, allocation.placed.client);
@@ -119,42 +144,56 @@ export class ModelNomad {
 
   /** Call this once a second. */
   advance(): void {
-    for (const job of this.jobs) for (const one of this.live(job)) this.#run(one, job);
+    for (const group of this.groups) for (const one of this.live(group)) this.#run(one, group);
     if (this.faults.has("no Nomad leader")) return;
     for (const client of this.clients) this.#checkHeartbeat(client);
-    for (const job of this.jobs) this.reconcile(job);
+    for (const group of this.groups) this.reconcile(group);
+    for (const [job, deployment] of this.deployments) if (deployment.status === "running") this.#watch(job, deployment);
   }
 
-  reconcile(job: ModelJob): void {
+  reconcile(group: ModelGroup): void {
     const clientOf = ({ placed }: Allocation) => this.clients[placed.client] as ModelClient;
-    for (const one of this.live(job)) if (clientOf(one).isDown) this.stop(one, "lost");
+    for (const one of this.live(group)) if (clientOf(one).isDown) this.stop(one, "lost");
     // Drains and deployments replace one allocation at a time.
-    const live = this.live(job);
-    if (live.length === job.count && live.every(({ isMarkedHealthy }) => isMarkedHealthy !== undefined)) {
-      const mayUpdate = live.every(({ version, serves }) => version !== job.version || serves);
-      const leaving = live.find((one) => clientOf(one).isDraining || (mayUpdate && one.version !== job.version));
+    const live = this.live(group);
+    if (live.length === group.count && live.every(({ isMarkedHealthy }) => isMarkedHealthy !== undefined)) {
+      const isPaused = this.deployments.get(group.spec.job)?.status === "paused";
+      const mayUpdate = !isPaused && live.every(({ version, isHealthy }) => version !== group.version || isHealthy);
+      const leaving = live.find((one) => clientOf(one).isDraining || (mayUpdate && one.version !== group.version));
       if (leaving !== undefined) this.stop(leaving);
     }
-    for (let index = 0; index < job.count; index++) if (this.#needsPlacement(job, index)) this.#place(job, index);
+    for (let index = 0; index < group.count; index++) if (this.#needsPlacement(group, index)) this.#place(group, index);
   }
 
-  #run(allocation: Allocation, job: ModelJob): void {
+  #watch(job: JobSpec, deployment: Deployment): void {
+    const groups = this.groupsOf(job).map((group) => ({
+      name: group.spec.name,
+      count: group.count,
+      healthy: this.live(group).filter((one) => one.version === group.version && one.isMarkedHealthy).length,
+    }));
+    deployment.advance(groups, this.timeline.nowMs);
+    if (!deployment.isActive) this.timeline.add("nomad", `the deployment of ${job.id} ends as ${deployment.status}`);
+  }
+
+  #run(allocation: Allocation, group: ModelGroup): void {
     const { faults, timeline } = this;
-    const served = allocation.serves;
+    const wasHealthy = allocation.isHealthy;
     allocation.advance(timeline.nowMs, {
       cannotStart:
         faults.has("nothing starts anywhere") ||
         faults.has("nothing starts on a node", allocation.placed.client) ||
-        job.brokenVersions.has(allocation.version),
+        group.brokenVersions.has(allocation.version),
       crashes: faults.has("crashing tasks", allocation) || faults.has("new allocations crash", allocation),
+      hasBrokenProxy: faults.has("broken proxies", allocation),
+      isToldToRestart: faults.has("ordered restarts", allocation),
       failsChecks:
         faults.has("failing checks", allocation) || faults.has("new allocations fail their checks", allocation),
     });
     if (allocation.status === "failed") {
       this.#free(allocation);
       timeline.add("nomad", `${allocation.label} has failed`);
-    } else if (served !== allocation.serves)
-      timeline.add("nomad", `${allocation.label} ${served ? "no longer serves" : "serves"}`);
+    } else if (wasHealthy !== allocation.isHealthy)
+      timeline.add("nomad", `${allocation.label} ${wasHealthy ? "is no longer healthy" : "is healthy"}`);
   }
 
   #checkHeartbeat(client: ModelClient): void {
@@ -164,18 +203,18 @@ export class ModelNomad {
     if (isDown !== client.isDown) this.changeClient(client, { isDown });
   }
 
-  #needsPlacement(job: ModelJob, index: number): boolean {
-    const last = job.newest[index];
+  #needsPlacement(group: ModelGroup, index: number): boolean {
+    const last = group.newest[index];
     if (last?.failedAtMs === undefined) return last?.isLive !== true;
     const delayMs = Math.min(RESCHEDULE.delayMs * 2 ** (last.failedOn.length - 1), RESCHEDULE.maxDelayMs);
-    return last.version !== job.version || this.timeline.nowMs - last.failedAtMs >= delayMs;
+    return last.version !== group.version || this.timeline.nowMs - last.failedAtMs >= delayMs;
   }
 
-  #place(job: ModelJob, index: number): void {
-    const { spec, version } = job;
-    const previous = job.newest[index];
+  #place(group: ModelGroup, index: number): void {
+    const { spec, version } = group;
+    const previous = group.newest[index];
     const request = {
-      ...this.#request(job),
+      ...this.#request(group),
       failedOn: previous?.failedOn.slice(0, RESCHEDULE.rememberedClients) ?? [],
     };
     this.#scheduler.replace(request, index);
@@ -184,7 +223,7 @@ export class ModelNomad {
     const update = { minHealthyTimeMs: spec.minHealthyTimeMs, healthyDeadlineMs: UPDATE_DEADLINE_MS };
     const allocation = new Allocation({
       id: uuid("a", this.allocations.length + 1),
-      job: spec,
+      group: spec,
       index,
       client,
       version,
@@ -196,21 +235,22 @@ export class ModelNomad {
       previous.next = allocation;
       this.stop(previous);
     }
-    job.newest[index] = allocation;
+    group.newest[index] = allocation;
     this.allocations.push(allocation);
+    this.faults.addVictim("ordered restarts", allocation);
     this.faults.addVictim("new allocations crash", allocation);
     if (spec.checks !== "none") this.faults.addVictim("new allocations fail their checks", allocation);
     this.timeline.add("nomad", `${allocation.label} is placed, in version ${version}`);
   }
 
   #free(allocation: Allocation): void {
-    this.#scheduler.assign(this.#request(this.jobOf(allocation)), allocation.placed.index, undefined);
+    this.#scheduler.assign(this.#request(this.groupOf(allocation)), allocation.placed.index, undefined);
   }
 
-  #request(job: ModelJob): Job {
-    const taken = job.spec.hasDistinctHosts ? this.live(job).map(({ placed }) => placed.client) : [];
+  #request(group: ModelGroup): Job {
+    const taken = group.spec.hasDistinctHosts ? this.live(group).map(({ placed }) => placed.client) : [];
     const nodes = new Set([...this.clients.keys()].filter((client) => !taken.includes(client)));
-    return { id: job.spec.id, count: job.count, size: ALLOCATION_SIZE, isRanked: true, datacenter: "*", nodes };
+    return { id: group.spec.name, count: group.count, size: ALLOCATION_SIZE, isRanked: true, datacenter: "*", nodes };
   }
 
   #schedulerClients() {

@@ -4,16 +4,9 @@ import { type NodeMeta, NomadError } from "../../../src/agents/nomad/api.js";
 import { connectNomad, type NomadConnection } from "../../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../../src/agents/nomad/settings.js";
 import type { Allocation } from "./allocation.js";
-import type { ModelClient, ModelJob } from "./model-nomad.js";
-import {
-  allocationJson,
-  clientJson,
-  GROUP,
-  jobJson,
-  listedClientJson,
-  listedJobJson,
-  nomadChecksJson,
-} from "./nomad-json.js";
+import type { JobSpec } from "./generate.js";
+import type { ModelClient, ModelGroup } from "./model-nomad.js";
+import { allocationJson, clientJson, jobJson, listedClientJson, listedJobJson, nomadChecksJson } from "./nomad-json.js";
 import type { Process } from "./process.js";
 import type { World } from "./world.js";
 
@@ -75,19 +68,19 @@ class NomadRequest {
       case "POST /v1/client/metadata":
         return this.#setMetadata();
       case "GET /v1/jobs":
-        return this.#selected(nomad.jobs.map(listedJobJson));
+        return this.#selected(nomad.jobs.map((job) => listedJobJson(job, nomad)));
       case "PUT /v1/jobs":
         return this.#refuse("conflict", "Enforcing job modify index: job does not exist");
       case "GET /v1/job/ID":
-        return jobJson(this.#job(id));
+        return jobJson(this.#job(id), nomad);
       case "GET /v1/job/ID/deployment":
-        return null;
+        return { Status: nomad.deployments.get(this.#job(id))?.status };
       case "PUT /v1/job/ID/plan":
         return this.#plan(id);
       case "GET /v1/job/ID/allocations": {
-        const { spec } = this.#job(id);
+        const job = this.#job(id);
         return nomad.allocations
-          .filter(({ placed }) => placed.job === spec)
+          .filter(({ placed }) => placed.group.job === job)
           .map((one) => allocationJson(one, nomad, true));
       }
       case "GET /v1/allocations":
@@ -109,22 +102,22 @@ class NomadRequest {
     timeline.add(this.caller, `STOPS ${allocation.label}`);
     if (allocation.isLive) onStop(allocation);
     nomad.stop(allocation);
-    nomad.reconcile(nomad.jobOf(allocation));
+    nomad.reconcile(nomad.groupOf(allocation));
     return {};
   }
 
   #plan(id: string) {
     const { nomad } = this.world;
-    const job = nomad.jobs.find(({ spec }) => spec.id === id);
     // The test of the token's permissions plans a job that does not exist.
-    if (job === undefined) return { FailedTGAllocs: null };
-    const failed = this.#body<{ Job: { TaskGroups: PlannedGroup[] } }>().Job.TaskGroups.filter((group) => {
-      const isSameGroup = group.Name === GROUP;
-      const allowedIds = group.Constraints?.find(({ LTarget }) => LTarget === "${node.unique.id}")?.RTarget;
+    if (!nomad.jobs.some((job) => job.id === id)) return { FailedTGAllocs: null };
+    const failed = this.#body<{ Job: { TaskGroups: PlannedGroup[] } }>().Job.TaskGroups.filter((planned) => {
+      const group = nomad.groups.find(({ spec }) => planned.Name.startsWith(spec.name)) as ModelGroup;
+      const isSameGroup = planned.Name === group.spec.name;
+      const allowedIds = planned.Constraints?.find(({ LTarget }) => LTarget === "${node.unique.id}")?.RTarget;
       const clients = nomad
-        .feasible(job, { isSameGroup })
+        .feasible(group, { isSameGroup })
         .filter((client) => allowedIds?.includes(nomad.clients[client]?.id ?? "") ?? true);
-      return clients.length < group.Count - (isSameGroup ? nomad.live(job).length : 0);
+      return clients.length < planned.Count - (isSameGroup ? nomad.live(group).length : 0);
     });
     return { FailedTGAllocs: Object.fromEntries(failed.map(({ Name }) => [Name, {}])) };
   }
@@ -165,9 +158,9 @@ class NomadRequest {
       .filter((entry) => tests.every((test) => test(entry)));
   }
 
-  #job(id: string): ModelJob {
+  #job(id: string): JobSpec {
     const { namespace = "default" } = this.call.query ?? {};
-    const job = this.world.nomad.jobs.find(({ spec }) => spec.id === id && spec.namespace === namespace);
+    const job = this.world.nomad.jobs.find((one) => one.id === id && one.namespace === namespace);
     return job ?? this.#refuse("not-found", "job not found");
   }
 

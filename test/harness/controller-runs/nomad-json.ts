@@ -2,10 +2,10 @@
 import { rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
 import { NOW_MS } from "../records.js";
 import { type Allocation, MIGRATE } from "./allocation.js";
-import { type ModelClient, type ModelJob, type ModelNomad, POLICY, UPDATE_DEADLINE_MS } from "./model-nomad.js";
+import type { GroupSpec, JobSpec } from "./generate.js";
+import { type ModelClient, type ModelGroup, type ModelNomad, POLICY, UPDATE_DEADLINE_MS } from "./model-nomad.js";
+import { CHECK_NAME } from "./registry.js";
 
-export const GROUP = "web";
-export const CHECK_NAME = "ready";
 const NS_PER_MS = 1e6;
 
 const timestamp = (atMs = -Infinity) => (atMs === -Infinity ? null : new Date(NOW_MS + atMs).toISOString());
@@ -45,9 +45,9 @@ export function clientJson(client: ModelClient) {
   };
 }
 
-export function listedJobJson({ spec, version }: ModelJob) {
+export function listedJobJson(spec: JobSpec, nomad: ModelNomad) {
   return {
-    JobModifyIndex: version + 1,
+    JobModifyIndex: versionOf(spec, nomad) + 1,
     ID: spec.id,
     Name: spec.id,
     Namespace: spec.namespace,
@@ -61,12 +61,45 @@ export function listedJobJson({ spec, version }: ModelJob) {
   };
 }
 
-/** A Consul service belongs to the main task, and a Nomad service to the group. */
-export function jobJson(job: ModelJob) {
-  const { spec, count, version } = job;
-  const check = { Name: CHECK_NAME, Type: "http", OnUpdate: "require_healthy" };
-  const servicesIn = (Provider: string) =>
-    spec.checks === Provider ? [{ Name: spec.id, Provider, OnUpdate: "require_healthy", Checks: [check] }] : null;
+function versionOf(job: JobSpec, nomad: ModelNomad): number {
+  return nomad.groupsOf(job)[0]?.version ?? 0;
+}
+
+export function jobJson(job: JobSpec, nomad: ModelNomad) {
+  const TaskGroups = nomad.groupsOf(job).map(groupJson);
+  return {
+    Version: versionOf(job, nomad),
+    Datacenters: ["*"],
+    NodePool: "default",
+    TaskGroups,
+    ...listedJobJson(job, nomad),
+  };
+}
+
+function servicesJson({ name, checks, onUpdate, hasProxy }: GroupSpec) {
+  if (checks === "none" && !hasProxy) return null;
+  const service = {
+    Name: name,
+    Provider: checks === "nomad" ? "nomad" : "consul",
+    OnUpdate: "require_healthy",
+    Connect: hasProxy ? { SidecarService: {} } : null,
+    Checks: checks === "none" ? null : [{ Name: CHECK_NAME, Type: "http", OnUpdate: onUpdate }],
+  };
+  return [service];
+}
+
+/** Returns the tasks besides the main one, each with its state in a live allocation. */
+function otherTasksOf({ hasOtherTasks, hasProxy, serviceIn }: GroupSpec) {
+  const short = (Hook: string, state: string) => ({ name: Hook, lifecycle: { Hook, Sidecar: false }, state });
+  const proxy = { name: "proxy", lifecycle: { Hook: "prestart", Sidecar: true }, state: "running" };
+  return [
+    ...(serviceIn === "poststart" ? [{ name: "first", lifecycle: null, state: "running" }] : []),
+    ...(hasOtherTasks || hasProxy ? [proxy] : []),
+    ...(hasOtherTasks ? [short("prestart", "dead"), short("poststart", "dead"), short("poststop", "pending")] : []),
+  ];
+}
+
+function groupJson({ spec, count }: ModelGroup) {
   const task = (Name: string, Lifecycle: object | null, Services: object | null = null) => ({
     Name,
     Driver: "exec",
@@ -74,29 +107,27 @@ export function jobJson(job: ModelJob) {
     Lifecycle,
     Services,
   });
-  const otherTasks = [
-    task("proxy", { Hook: "prestart", Sidecar: true }),
-    task("prepare", { Hook: "prestart", Sidecar: false }),
-    task("clean", { Hook: "poststop", Sidecar: false }),
-  ];
+  const hook = spec.serviceIn === "poststart" ? { Hook: "poststart", Sidecar: false } : null;
   const strategy = (minHealthyTimeMs: number, deadlineMs: number) => ({
     MaxParallel: 1,
     HealthCheck: "checks",
     MinHealthyTime: minHealthyTimeMs * NS_PER_MS,
     HealthyDeadline: deadlineMs * NS_PER_MS,
   });
-  const group = {
-    Name: GROUP,
+  return {
+    Name: spec.name,
     Count: count,
     Meta: spec.minHealthy === undefined ? null : { ibrl_min_healthy: String(spec.minHealthy) },
     Affinities: rankAffinities(POLICY),
     Constraints: spec.hasDistinctHosts ? [{ LTarget: "", Operand: "distinct_hosts", RTarget: "true" }] : null,
     Update: strategy(spec.minHealthyTimeMs, UPDATE_DEADLINE_MS),
     Migrate: strategy(MIGRATE.minHealthyTimeMs, MIGRATE.healthyDeadlineMs),
-    Services: servicesIn("nomad"),
-    Tasks: [task("main", null, servicesIn("consul")), ...(spec.hasOtherTasks ? otherTasks : [])],
+    Services: spec.serviceIn === "group" ? servicesJson(spec) : null,
+    Tasks: [
+      task("main", hook, spec.serviceIn === "group" ? null : servicesJson(spec)),
+      ...otherTasksOf(spec).map(({ name, lifecycle }) => task(name, lifecycle)),
+    ],
   };
-  return { Version: version, Datacenters: ["*"], NodePool: "default", TaskGroups: [group], ...listedJobJson(job) };
 }
 
 /** Returns an entry of a list of allocations. */
@@ -104,12 +135,12 @@ export function allocationJson(allocation: Allocation, nomad: ModelNomad, hasTas
   const { placed, isMarkedHealthy } = allocation;
   return {
     ID: placed.id,
-    Name: `${placed.job.id}.${GROUP}[${placed.index}]`,
-    Namespace: placed.job.namespace,
-    JobID: placed.job.id,
+    Name: `${placed.group.job.id}.${placed.group.name}[${placed.index}]`,
+    Namespace: placed.group.job.namespace,
+    JobID: placed.group.job.id,
     JobType: "service",
     JobVersion: allocation.version,
-    TaskGroup: GROUP,
+    TaskGroup: placed.group.name,
     NodeID: nomad.clients[placed.client]?.id,
     NodeName: clientName(placed.client),
     DesiredStatus: allocation.isStopped ? "stop" : "run",
@@ -124,7 +155,7 @@ export function allocationJson(allocation: Allocation, nomad: ModelNomad, hasTas
   };
 }
 
-function taskStatesJson({ placed, mainTask, isLive, status, failedAtMs, modifiedAtMs }: Allocation) {
+function taskStatesJson({ placed, mainTask, events, isLive, status, failedAtMs, modifiedAtMs }: Allocation) {
   const hasStarted = mainTask.startedAtMs > -Infinity;
   if (isLive && !hasStarted) return null;
   const state = (whileLive: string, startedAtMs?: number) => ({
@@ -141,15 +172,20 @@ function taskStatesJson({ placed, mainTask, isLive, status, failedAtMs, modified
     Failed: status === "failed",
     Restarts: mainTask.restarts,
     LastRestart: timestamp(mainTask.exitedAtMs),
+    Events: events.map(({ type, message, atMs }) => ({
+      Type: type,
+      DisplayMessage: message,
+      Time: (NOW_MS + atMs) * NS_PER_MS,
+    })),
   };
-  if (!placed.job.hasOtherTasks) return { main };
-  const { createdAtMs } = placed;
-  return { main, proxy: state("running", createdAtMs), prepare: state("dead", createdAtMs), clean: state("pending") };
+  const others = otherTasksOf(placed.group).map((task) => [task.name, state(task.state, placed.createdAtMs)] as const);
+  return { main, ...Object.fromEntries(others) };
 }
 
 export function nomadChecksJson(allocation: Allocation, nowMs: number) {
-  const { id, job } = allocation.placed;
-  if (job.checks !== "nomad" || !allocation.isLive) return {};
+  const { id, group } = allocation.placed;
+  if (group.checks !== "nomad" || !allocation.isLive) return {};
   const Status = allocation.passesCheck(nowMs) ? "success" : "failure";
-  return { [id]: { ID: id, Check: CHECK_NAME, Service: job.id, Mode: "healthiness", Status } };
+  const Mode = group.onUpdate === "ignore" ? "readiness" : "healthiness";
+  return { [id]: { ID: id, Check: CHECK_NAME, Service: group.name, Mode, Status } };
 }

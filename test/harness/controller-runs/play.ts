@@ -23,6 +23,7 @@ export async function playScenario(scenario: Scenario) {
   const world = new World(scenario);
   const judge = new Judge(world);
   world.onStop = (allocation) => judge.judgeStop(allocation);
+  world.onFailedReplacement = (jobId) => judge.judgeFailure(jobId);
   const directory = mkdtempSync(join(tmpdir(), "controller-run-"));
   const controllers = [0, 1].map((node) => new Controller(world, node, join(directory, String(node))));
   try {
@@ -49,9 +50,9 @@ export async function playScenario(scenario: Scenario) {
 
 function schedule(world: World, controllers: readonly Controller[]): void {
   const { scenario, time, timeline, nomad } = world;
-  const { jobs, faults, failovers, ...cluster } = scenario;
-  for (const part of [cluster, ...jobs]) timeline.add("scenario", JSON.stringify(part));
-  for (const job of jobs) time.after(JOBS_START_AT_MS, () => nomad.register(job));
+  const { groups, faults, failovers, ...cluster } = scenario;
+  for (const part of [cluster, ...groups]) timeline.add("scenario", JSON.stringify(part));
+  for (const group of groups) time.after(JOBS_START_AT_MS, () => nomad.register(group));
   for (const fault of faults) time.after(fault.atMs, () => beginFault(fault, world, controllers));
   for (const { atMs, node } of failovers)
     time.after(atMs, () => {

@@ -3,6 +3,7 @@ import { ClusterCache } from "../../../src/beacon/quality/cluster-cache.js";
 import { measuredLinks } from "../../../src/beacon/quality/links.js";
 import type { NodeView } from "../../../src/beacon/trust/node-view.js";
 import { leaderLockKey } from "../../../src/features/placement/leader/leader-lock.js";
+import { storePause } from "../../../src/features/placement/leader/pause.js";
 import { ModelConsul } from "../model-consul.js";
 import { RankedCluster } from "../ranked-cluster.js";
 import { NOW_MS } from "../records.js";
@@ -28,6 +29,9 @@ export class World {
   database = 0;
   /** This callback runs just before a controller's stop takes effect. */
   onStop: (allocation: Allocation) => void = () => {};
+  /** The callback for each replacement that a controller calls failed. */
+  onFailedReplacement: (jobId: string) => void = () => {};
+  pause = { sinceMs: 0, untilMs: 0 };
   readonly #network: RankedCluster;
   #views: NodeView[] | undefined;
 
@@ -51,6 +55,13 @@ export class World {
   /** Returns the nodes with the records that their sidecars would have signed. */
   views(): NodeView[] {
     return (this.#views ??= this.#measure());
+  }
+
+  /** Does what `hypercore cluster pause` does. */
+  pauseMoves(forMs: number): void {
+    const { consul, timeline, time } = this;
+    this.pause = { sinceMs: timeline.nowMs, untilMs: timeline.nowMs + forMs };
+    storePause(consul.api(consul.agents[0]!), "dc1", time.nowMs() + forMs).catch((error) => this.errors.push(error));
   }
 
   /** Call this once a second. */

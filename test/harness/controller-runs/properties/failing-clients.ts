@@ -29,7 +29,7 @@ export class FailingClients {
     const { nomad, timeline } = this.world;
     const failed = nomad.allocations
       .filter(({ placed, status }) => placed.client === client && status === "failed")
-      .filter((one) => !nomad.jobOf(one).brokenVersions.has(one.version));
+      .filter((one) => !nomad.groupOf(one).brokenVersions.has(one.version));
     if (nomad.rankOf(client) === MARKED_RANK && failed.length < EVIDENCE.failures)
       return `node-${client + 1} has rank ${MARKED_RANK} after ${failed.length} failures of working jobs`;
     const isDue = failed.filter((one) => this.#isEvidence(one)).length >= EVIDENCE.failures && this.#canMark();
@@ -40,14 +40,14 @@ export class FailingClients {
   }
 
   /** A failed start blames its client if the same version works on another client, and fails on no other. */
-  #isEvidence({ placed: { job, client }, version, failedAtMs, firstServedAtMs }: Allocation): boolean {
+  #isEvidence({ placed: { group, client }, version, failedAtMs, firstHealthyAtMs }: Allocation): boolean {
     const { nomad, timeline } = this.world;
-    if (firstServedAtMs !== undefined || timeline.nowMs - (failedAtMs ?? 0) >= EVIDENCE.withinMs) return false;
+    if (firstHealthyAtMs !== undefined || timeline.nowMs - (failedAtMs ?? 0) >= EVIDENCE.withinMs) return false;
     const elsewhere = nomad.allocations.filter(
-      (one) => one.placed.job === job && one.version === version && one.placed.client !== client,
+      (one) => one.placed.group === group && one.version === version && one.placed.client !== client,
     );
     return (
-      elsewhere.some(({ serves, isMarkedHealthy }) => serves && isMarkedHealthy === true) &&
+      elsewhere.some(({ isHealthy, isMarkedHealthy }) => isHealthy && isMarkedHealthy === true) &&
       elsewhere.every(({ firstExitAtMs }) => firstExitAtMs === undefined)
     );
   }

@@ -13,22 +13,32 @@ const MOVE_OPEN_FOR_MS = 60 * MINUTE_MS;
 /** The leader looks for failed allocations every 30 s, in rounds of up to 10 s. */
 const FAILURE_NOTICED_AFTER_MS = 40_000;
 const PAUSE_MS = 5 * MINUTE_MS;
+const SHORTEST_DEADLINE_MS = 5 * MINUTE_MS;
 
 /** Returns when the stop's replacement failed, unless it had served before. */
 export function failureTimeOf({ allocation }: Stop): number | undefined {
-  const { firstExitAtMs, firstServedAtMs = Infinity } = allocation.next ?? {};
-  return firstExitAtMs !== undefined && firstExitAtMs < firstServedAtMs ? firstExitAtMs : undefined;
+  const { firstExitAtMs, firstHealthyAtMs = Infinity } = allocation.next ?? {};
+  return firstExitAtMs !== undefined && firstExitAtMs < firstHealthyAtMs ? firstExitAtMs : undefined;
 }
 
 /** Returns the stops of the last hour for which no replacement has served, and whose group still needs one. */
 export function openMoves(stops: readonly Stop[], { nomad, timeline }: World): Stop[] {
   const lacksReplacement = (one: Allocation): boolean => {
-    if (one.next === undefined) return nomad.jobOf(one).newest.includes(one);
-    return one.next.firstServedAtMs === undefined && lacksReplacement(one.next);
+    if (one.next === undefined) return nomad.groupOf(one).newest.includes(one);
+    return one.next.firstHealthyAtMs === undefined && lacksReplacement(one.next);
   };
   return stops.filter(
     ({ allocation, atMs }) => timeline.nowMs - atMs < MOVE_OPEN_FOR_MS && lacksReplacement(allocation),
   );
+}
+
+/** A failure pauses all jobs, so it needs a crash or a missed deadline. A standby or an ordered restart is neither. */
+export function falseFailure(jobId: string, stops: readonly Stop[], { nomad, timeline }: World): string | undefined {
+  const isInJob = ({ placed }: Allocation) => placed.group.job.id === jobId;
+  const first = stops.find(({ allocation }) => isInJob(allocation));
+  if (first === undefined || timeline.nowMs - first.atMs >= SHORTEST_DEADLINE_MS) return undefined;
+  const hasCrashed = nomad.allocations.some((one) => isInJob(one) && one.firstExitAtMs !== undefined);
+  return hasCrashed ? undefined : `a replacement in ${jobId} is called failed without a cause`;
 }
 
 export function harmViolation(
@@ -42,7 +52,7 @@ export function harmViolation(
   const stopped = `${allocation.label} is stopped`;
 
   const unreplaced = failed.find((stop) => open.includes(stop));
-  if (unreplaced !== undefined && world.nomad.jobOf(allocation).count === 1)
+  if (unreplaced !== undefined && world.nomad.groupOf(allocation).count === 1)
     return `the single allocation ${stopped} while the replacements of ${unreplaced.allocation.label} fail`;
   // Larger groups still leave a bad node.
   if (!isForRank) return undefined;
@@ -50,8 +60,8 @@ export function harmViolation(
   if (recent !== undefined)
     return `${stopped} ${failedForMs(recent) / 1_000} s after ${recent.allocation.next?.label} failed`;
   // The failing replacement itself may move, which costs its group no second allocation.
-  const { job, index } = allocation.placed;
-  const sibling = open.find(({ allocation: { placed } }) => placed.job === job && placed.index !== index);
+  const { group, index } = allocation.placed;
+  const sibling = open.find(({ allocation: { placed } }) => placed.group === group && placed.index !== index);
   if (sibling !== undefined) return `${stopped} before a replacement of ${sibling.allocation.label} has served`;
   return open.length < MAX_OPEN_MOVES ? undefined : `${stopped} while ${open.length} moves lack a replacement`;
 }

@@ -6,8 +6,8 @@ import type { Allocation } from "../allocation.js";
 import { timeText } from "../timeline.js";
 import type { World } from "../world.js";
 import { FailingClients } from "./failing-clients.js";
-import { harmViolation, openMoves } from "./harm.js";
-import { safetyViolation, type Stop, UNNOTICED_MS } from "./safety.js";
+import { falseFailure, harmViolation, openMoves } from "./harm.js";
+import { Safety, type Stop, UNNOTICED_MS } from "./safety.js";
 
 export const PROPERTIES = ["safety", "bounded harm", "recovery"] as const;
 
@@ -24,14 +24,17 @@ export class Judge {
   maxOpenMoves = 0;
   readonly #lossyAtMs = new Map<number, number>();
   readonly #failingClients: FailingClients;
+  readonly #safety: Safety;
 
   constructor(private readonly world: World) {
     this.#failingClients = new FailingClients(world);
+    this.#safety = new Safety(world);
   }
 
   /** Call this once a second. */
   observe(): void {
     const { nomad, faults, timeline } = this.world;
+    this.#safety.observe();
     for (const { index } of nomad.clients) {
       if (faults.has("lossy node", index)) this.#lossyAtMs.set(index, timeline.nowMs);
       if (timeline.nowMs % 10_000 === 0) this.report("bounded harm", this.#failingClients.violation(index));
@@ -43,10 +46,14 @@ export class Judge {
     const atMs = world.timeline.nowMs;
     const isForRank = atMs - (this.#lossyAtMs.get(allocation.placed.client) ?? -Infinity) > UNNOTICED_MS;
     const stop = { allocation, atMs, isForRank };
-    this.report("safety", safetyViolation(stop, stops, world));
+    this.report("safety", this.#safety.violation(stop, stops));
     this.report("bounded harm", harmViolation(stop, stops, world));
     stops.push(stop);
     this.maxOpenMoves = Math.max(this.maxOpenMoves, openMoves(stops, world).length);
+  }
+
+  judgeFailure(jobId: string): void {
+    this.report("bounded harm", falseFailure(jobId, this.stops, this.world));
   }
 
   report(property: Violation["property"], text: string | undefined): void {

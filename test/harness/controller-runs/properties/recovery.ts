@@ -1,7 +1,7 @@
 /** Recovery: within a stated time after the last fault, the ranks are right and every job that can follow has followed. */
 import type { Allocation } from "../allocation.js";
 import { LONGEST_MIN_HEALTHY_TIME_MS, MAX_COUNT, MINUTE_MS, SLOWEST_START_MS, zoneOf } from "../generate.js";
-import type { ModelJob } from "../model-nomad.js";
+import type { ModelGroup } from "../model-nomad.js";
 import type { World } from "../world.js";
 import { DEFAULT_MIN_HEALTHY } from "./safety.js";
 
@@ -31,7 +31,7 @@ export class Recovery {
 
   /** Returns what has not recovered yet. */
   unrecovered(): string[] {
-    return [...this.#wrongClients(), ...this.world.nomad.jobs.flatMap((job) => this.#unrecoveredIn(job))];
+    return [...this.#wrongClients(), ...this.world.nomad.groups.flatMap((group) => this.#unrecoveredIn(group))];
   }
 
   #isNear(node: number): boolean {
@@ -49,19 +49,20 @@ export class Recovery {
     });
   }
 
-  #unrecoveredIn(job: ModelJob): string[] {
-    const { spec, count, version } = job;
-    const serving = this.world.nomad.live(job).filter((one) => one.serves && one.version === version);
-    if (serving.length < count) return [`${serving.length} of ${count} allocations of ${spec.id} serve`];
-    if (!spec.followsRanks || count <= (spec.minHealthy ?? DEFAULT_MIN_HEALTHY)) return [];
-    return serving.filter((one) => this.#canFollow(one, serving)).map(({ label }) => `${label} has not followed`);
+  #unrecoveredIn(group: ModelGroup): string[] {
+    const { spec, count, version } = group;
+    const healthy = this.world.nomad.live(group).filter((one) => one.isHealthy && one.version === version);
+    if (healthy.length < count) return [`${healthy.length} of ${count} allocations of ${spec.name} are healthy`];
+    if (!spec.job.followsRanks || count <= (spec.minHealthy ?? DEFAULT_MIN_HEALTHY)) return [];
+    return healthy.filter((one) => this.#canFollow(one, healthy)).map(({ label }) => `${label} has not followed`);
   }
 
   /** A far allocation can follow if Nomad would place its replacement near. From rank 2, it needs a node for itself. */
   #canFollow(allocation: Allocation, group: readonly Allocation[]): boolean {
     const { nomad } = this.world;
-    const { client } = allocation.placed;
-    if (this.#isNear(client)) return false;
+    const { client, index } = allocation.placed;
+    const servesAlone = allocation.placed.group.hasStandbys && index === 0 && group.length > 1;
+    if (this.#isNear(client) || servesAlone) return false;
     const taken = nomad.rankOf(client) === 2 ? group.map(({ placed }) => placed.client) : [];
     return nomad.likelyReplacements(allocation).every((node) => this.#isNear(node) && !taken.includes(node));
   }

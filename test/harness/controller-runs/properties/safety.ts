@@ -1,5 +1,9 @@
-/** Safety: no stop leaves fewer serving allocations than ibrl_min_healthy. */
+/**
+ * Safety: no stop leaves fewer allocations than ibrl_min_healthy, be they healthy ones or those that the registry hands
+ * to a caller. No stop falls into a deployment or a pause.
+ */
 import { type Allocation, CHECK_INTERVAL_MS } from "../allocation.js";
+import { isWorker, servesCallers } from "../registry.js";
 import type { World } from "../world.js";
 
 export const DEFAULT_MIN_HEALTHY = 2;
@@ -13,20 +17,53 @@ export interface Stop {
   isForRank: boolean;
 }
 
-export function safetyViolation(
-  { allocation, atMs, isForRank }: Stop,
-  earlier: readonly Stop[],
-  { nomad }: World,
-): string | undefined {
-  const { job } = allocation.placed;
-  if (!job.followsRanks && !job.leavesBadHosts)
-    return `${allocation.label} is stopped, although its job has not opted in`;
-  // Allocations that fail on a bad node need not wait for each other, because such a stop takes nothing away.
-  if (!isForRank && !allocation.serves) return undefined;
-  const serving = nomad.allocations
-    .filter(({ placed, lastServedAtMs }) => placed.job === job && atMs - lastServedAtMs <= UNNOTICED_MS)
-    .filter((one) => one !== allocation && !earlier.some((stop) => stop.allocation === one));
-  const needed = job.minHealthy ?? DEFAULT_MIN_HEALTHY;
-  if (serving.length >= needed) return undefined;
-  return `the stop of ${allocation.label} leaves ${serving.length} serving, instead of ${needed}`;
+export class Safety {
+  readonly #lastServedAtMs = new Map<Allocation, number>();
+  readonly #lastWithheldAtMs = new Map<Allocation, number>();
+
+  constructor(private readonly world: World) {}
+
+  /** Asks the registry as a caller would. Call this once a second. */
+  observe(): void {
+    const {
+      nomad,
+      timeline: { nowMs },
+    } = this.world;
+    for (const one of nomad.allocations)
+      if (one.isLive) (servesCallers(one, nowMs) ? this.#lastServedAtMs : this.#lastWithheldAtMs).set(one, nowMs);
+  }
+
+  violation(stop: Stop, earlier: readonly Stop[]): string | undefined {
+    const harm = this.#wrongTime(stop) ?? this.#shortage(stop, earlier);
+    return harm && `the stop of ${stop.allocation.label} ${harm}`;
+  }
+
+  #wrongTime({ allocation, atMs }: Stop): string | undefined {
+    const { nomad, pause } = this.world;
+    const { job, name } = allocation.placed.group;
+    if (!job.followsRanks && !job.leavesBadHosts) return "hits a job that has not opted in";
+    if (atMs - pause.sinceMs > UNNOTICED_MS && atMs < pause.untilMs) return "ignores the operator's pause";
+    const deployment = nomad.deployments.get(job);
+    if (!deployment?.isActive || atMs - deployment.beganAtMs <= UNNOTICED_MS) return undefined;
+    return deployment.isPastDeadline(name, atMs) ? "fails a deployment" : "falls into a deployment";
+  }
+
+  #shortage({ allocation, atMs, isForRank }: Stop, earlier: readonly Stop[]): string | undefined {
+    // Allocations that fail on a bad node need not wait for each other, because such a stop takes nothing away.
+    if (!isForRank && !allocation.isHealthy) return undefined;
+    const { group } = allocation.placed;
+    const isRecent = (timeMs = -Infinity) => atMs - timeMs <= UNNOTICED_MS;
+    const serves = (one: Allocation) => isRecent(this.#lastServedAtMs.get(one));
+    const others = this.world.nomad.allocations
+      .filter((one) => one.placed.group === group && one !== allocation)
+      .filter((one) => !earlier.some((stop) => stop.allocation === one));
+    const needed = group.minHealthy ?? DEFAULT_MIN_HEALTHY;
+    const healthy = others.filter(({ lastHealthyAtMs }) => isRecent(lastHealthyAtMs)).length;
+    if (healthy < needed) return `leaves ${healthy} healthy, instead of ${needed}`;
+    if (isWorker(allocation)) return undefined;
+    const serving = others.filter(serves).length;
+    if (isForRank && serving === 0 && !serves(allocation)) return "hits a group in which nothing serves";
+    const isLoss = serves(allocation) && !isRecent(this.#lastWithheldAtMs.get(allocation));
+    return isLoss && serving < needed ? `leaves ${serving} for callers, instead of ${needed}` : undefined;
+  }
 }
