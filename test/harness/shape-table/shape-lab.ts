@@ -45,7 +45,11 @@ export class ShapeLab extends InstallLab {
     await this.run(`hypercore policy put ${POLICY} --near orders`);
     await this.run("for id in $ID2 $ID3; do nomad node eligibility -disable $id; done");
     const affinities = await this.run(`hypercore policy render ${POLICY}`);
-    for (const shape of this.shapes) await this.#submit(shape, affinities, 0);
+    for (const shape of this.shapes) {
+      await this.#submit(shape, affinities, 0);
+      // A client that starts dozens of tasks at once can miss its heartbeats.
+      await eventually(async () => (await this.running("app")).some(({ JobID }) => JobID === shape.name), { ...PATIENTLY, everyMs: 500 });
+    }
     for (const shape of this.shapes) {
       await this.expectDeployment(shape.name, "successful");
       if (shape.isDeploying) await this.#submit(shape, affinities, 1);

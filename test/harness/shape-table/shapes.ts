@@ -34,14 +34,14 @@ const TCP_CHECK = `check {\nname = "alive"\ntype = "tcp"\n${TIMES}\n}`;
 
 const service = (body: string, name = "${NOMAD_JOB_NAME}") => `service {\nname = "${name}"\nport = "http"\n${body}\n}`;
 const server = ({ before = "true", more = "" } = {}) =>
-  taskBlock(["/bin/sh", "-c", `cd $NOMAD_ALLOC_DIR; ${before}; ${SERVE} $NOMAD_PORT_http`], { memory: 64, more });
+  taskBlock(["/bin/sh", "-c", `cd $NOMAD_ALLOC_DIR; ${before}; ${SERVE} $NOMAD_PORT_http`], { cpu: 50, memory: 64, more });
 const web = (services: string, before = "true") => [PORTS, DELAY, services, server({ before })].join("\n");
 const named = (name: string, task: string) => task.replace('"main"', `"${name}"`);
 
 /** Neither Debian nor conda-forge has Envoy, so a second server listens in its place. Its service and checks are real. */
 function mesh(name: string, checks = ""): Shape {
   const command = `${SERVE} $NOMAD_PORT_connect_proxy_${name.replaceAll("-", "_")}`;
-  const proxy = taskBlock(["/bin/sh", "-c", command], { memory: 64 }).replace('task "main"', "sidecar_task");
+  const proxy = taskBlock(["/bin/sh", "-c", command], { cpu: 50, memory: 64 }).replace('task "main"', "sidecar_task");
   const connected = service(`${checks}\nconnect {\nsidecar_service {}\n${proxy}\n}`, name);
   const network = 'network {\nmode = "bridge"\nport "http" {}\n}';
   return { name, group: [...ANY_CNI_VERSION, network, DELAY, connected, server()].join("\n") };
