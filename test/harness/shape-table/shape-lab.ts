@@ -48,7 +48,10 @@ export class ShapeLab extends InstallLab {
     for (const shape of this.shapes) {
       await this.#submit(shape, affinities, 0);
       // A client that starts dozens of tasks at once can miss its heartbeats.
-      await eventually(async () => (await this.running("app")).some(({ JobID }) => JobID === shape.name), { ...PATIENTLY, everyMs: 500 });
+      await eventually(async () => (await this.running("app")).some(({ JobID }) => JobID === shape.name), {
+        ...PATIENTLY,
+        everyMs: 500,
+      });
     }
     for (const shape of this.shapes) {
       await this.expectDeployment(shape.name, "successful");
@@ -60,11 +63,10 @@ export class ShapeLab extends InstallLab {
   }
 
   async failOver(): Promise<void> {
-    this.#caller = await startCaller(
-      this,
-      this.shapes.filter(({ hasNoCallers }) => !hasNoCallers),
-      1,
-    );
+    const called = this.shapes.filter(({ hasNoCallers }) => !hasNoCallers);
+    this.#caller = await startCaller(this, called, 1);
+    await eventually(() => called.every(({ name }) => this.requests().includes(`${name} ok`)), PATIENTLY);
+    expect((await this.running("app")).filter(({ NodeName }) => NodeName !== "node-1")).toEqual([]);
     await this.#moveDatabaseTo("b");
   }
 
@@ -124,9 +126,9 @@ export class ShapeLab extends InstallLab {
     }, PATIENTLY);
     if (hasNoCallers) return;
     const requests = this.requests().filter((line) => line.startsWith(`${name} `));
-    expect(requests.filter((line) => line.endsWith(" ok")).length).toBeGreaterThan(10);
     // A stopped allocation refuses a request at once, so a timeout shows only that the machine is busy.
     expect(requests.filter((line) => !line.endsWith(" ok") && !line.includes("timed out"))).toEqual([]);
+    expect(requests.filter((line) => line.endsWith(" ok")).length).toBeGreaterThan(10);
   }
 
   requests(): string[] {

@@ -3,21 +3,23 @@ import { playScenario } from "../../../harness/controller-runs/play.js";
 
 /** Each run fails without the safeguard for its fault. After a change of the generator, choose such seeds again. */
 const RUNS = [
-  { seed: 11, fault: "checks fail after a deployment" },
-  { seed: 5, fault: "a replacement fails to start" },
-  { seed: 35, fault: "the leader's Nomad agent stays dead" },
-  { seed: 34, fault: "Consul refuses writes for minutes" },
+  { seed: 94_494, fault: "readiness checks fail, and templates restart tasks" },
+  { seed: 76, fault: "another group's deployment is paused" },
+  { seed: 3, fault: "a replacement crashes" },
+  { seed: 5_203, fault: "the leader's Nomad agent stays dead" },
+  { seed: 2, fault: "Consul refuses writes, and an operator pauses the moves" },
 ];
 
 describe("two controllers in generated runs", () => {
   test.each(RUNS)("all properties hold in run $seed, in which $fault", async ({ seed }) => {
-    const { violations } = await playScenario(generateScenario(seed));
+    const { violations, stops } = await playScenario(generateScenario(seed));
     expect(violations).toEqual([]);
+    expect(stops).toBeGreaterThan(1);
   });
 
   test("a seed gives the same run again", async () => {
-    const first = await playScenario(generateScenario(5));
+    const first = await playScenario(generateScenario(5_203));
     expect(first.stops).toBeGreaterThan(0);
-    expect(await playScenario(generateScenario(5))).toEqual(first);
+    expect(await playScenario(generateScenario(5_203))).toEqual(first);
   });
 });
