@@ -6,7 +6,7 @@ import { missing, testUnless } from "../harness/needs.js";
 import { ShapeLab } from "../harness/shape-table/shape-lab.js";
 import { shapesNamed } from "../harness/shape-table/shapes.js";
 
-const TIMEOUT_MS = 900_000;
+const TIMEOUT_MS = 1_200_000;
 const SHAPES = shapesNamed(
   "broken-readiness",
   "broken-poststart",

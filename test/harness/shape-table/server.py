@@ -6,7 +6,17 @@ With "deaf-proxy", the stand-in for a Connect proxy keeps running, but stops lis
 import os
 import socket
 import sys
+import threading
 import time
+
+
+def answer(connection):
+    with connection:
+        request = connection.recv(4096).decode().split()
+        if request:
+            status = "503 Unavailable" if os.path.exists(f"not-{request[1][1:]}") else "200 OK"
+            connection.sendall(f"HTTP/1.0 {status}\r\nContent-Length: 0\r\n\r\n".encode())
+
 
 os.chdir(os.environ["NOMAD_ALLOC_DIR"])
 is_proxy = os.environ["NOMAD_TASK_NAME"].startswith("connect-proxy")
@@ -17,10 +27,8 @@ while not os.path.exists("crash"):
         listener.close()
         time.sleep(86400)
     try:
-        with listener.accept()[0] as connection:
-            path = connection.recv(4096).split()[1].decode()
-            status = "503 Unavailable" if os.path.exists(f"not-{path[1:]}") else "200 OK"
-            connection.sendall(f"HTTP/1.0 {status}\r\nContent-Length: 0\r\n\r\n".encode())
-    except (OSError, IndexError):
-        pass  # No request came in time, or a TCP check sent nothing.
+        # A TCP check of Nomad sends nothing, and can leave its connection open.
+        threading.Thread(target=answer, args=[listener.accept()[0]], daemon=True).start()
+    except socket.timeout:
+        pass
 sys.exit(1)
