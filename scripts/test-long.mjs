@@ -61,6 +61,7 @@ const SUITES = [
   // This suite measures how groups of three, two and one follow Patroni. It needs root, micromamba and Patroni.
   { name: "switchovers", command: long("switchovers") },
   { name: "close-zones", command: long("close-zones") },
+  { name: "shape-table", command: long("shape-table") },
   { name: "safe-moves", command: long("safe-moves") },
   // This suite places 200 workloads beside a lossy node.
   { name: "spread", command: long("placement-spread"), env: { HYPERCORE_TEST_WAVES: "10" } },

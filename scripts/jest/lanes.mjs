@@ -45,6 +45,7 @@ const SLOW_TESTS = [
 const WAITING_TESTS = [
   "integration/mended",
   "e2e/manual",
+  "integration/shape-table",
   "integration/lab-names",
   "e2e/tour-failover",
   "integration/forged-records",
