@@ -4,6 +4,7 @@ import { isCurrent, type NodeView } from "../../../../beacon/trust/node-view.js"
 import type { Decision } from "../../../../policy/decide.js";
 import { mainValueText } from "../../../../policy/explain/why.js";
 import { parseSelector } from "../../../../policy/file/service-selector.js";
+import { selectorsOf } from "../../../placement/targets/target.js";
 import { groupLabel, obstacleLines } from "../../explain/group-summary.js";
 import { explainJob } from "../../explain/job-explanation.js";
 import type { LeaderState } from "../../explain/leader-state.js";
@@ -117,6 +118,8 @@ function rankedNodes(groups: readonly ShownGroup[], { nodes, clients, decision, 
   const viewsById = new Map(
     nodes.flatMap((view) => (view.state?.record.nomadNodeId ? [[view.state.record.nomadNodeId, view]] : [])),
   );
+  // Even a price depends on where the target is, which the decision does not know.
+  const hasTarget = selectorsOf({ spawn: decision?.applied.at(-1)?.evaluator }).length > 0;
   const hasLabels = nodes.some(({ state }) => state?.record.zone !== undefined);
   return [...new Set([...viewsById.keys(), ...clientsById.keys()])].map((id) => {
     const [view, client] = [viewsById.get(id), clientsById.get(id)];
@@ -127,7 +130,7 @@ function rankedNodes(groups: readonly ShownGroup[], { nodes, clients, decision, 
       name,
       zone: view?.state?.record.zone ?? datacenter ?? "",
       rank: client?.rank,
-      value: decision && mainValueText(decision, name),
+      value: decision === undefined || hasTarget ? undefined : mainValueText(decision, name),
       fault: view === undefined || isCurrent(view) ? warned.get(name) : "does not answer",
       allocations: allocations.get(name) ?? [],
     };

@@ -42,7 +42,7 @@ const TTL_PER_NODE_MS = 10;
 
 export function placementRoute(deps: PlacementRouteDeps): Routes {
   const reader = new PlacementReader(deps);
-  const read = forPage((_, { query }) => reader.read(query.get("policy") ?? ""));
+  const read = forPage((_, { query, signal }) => reader.read(query.get("policy") ?? "", signal));
   return { "/page/placement": { methods: READ_METHODS, read } };
 }
 
@@ -58,8 +58,10 @@ export class PlacementReader {
   }
 
   /** An unknown name gets the first policy, so that invented names cause no reads. Rejects with ConsulError or LedgerError. */
-  read(wanted: string): Promise<PagePlacement> {
+  read(wanted: string, signal?: AbortSignal): Promise<PagePlacement> {
     return this.#mutex.run(async () => {
+      // While Consul hangs, the requests that visitors have given up must not pile up.
+      signal?.throwIfAborted();
       if (this.#snapshot === undefined || this.deps.clock.monoMs() >= this.#snapshot.expiresAtMs)
         this.#snapshot = await this.#readSnapshot();
       const { policies, known, drawn } = this.#snapshot;
