@@ -122,7 +122,7 @@ step("Prometheus has the staying allocations, although it scrapes no controller"
 
 step("a refused move sends its message after half an hour, although the leader has changed meanwhile", async () => {
   await changeLeader();
-  await expectNotice("move-blocked", "cannot move 1 job: prod/shop\\..*--follow-namespace prod");
+  await expectNotice("move-blocked", "cannot move 1 job: `?prod/shop`?\\..*--follow-namespace prod");
 });
 
 step("a pause and a new leader resolve nothing", async () => {
