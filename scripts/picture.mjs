@@ -19,8 +19,8 @@ const CLIP = { x: 0, y: 0, width: VIEWPORT.width, height: 524 };
 /** The first scan after the fault can be two minutes away, and a busy machine also delays the moves. */
 const STATUS_TIMEOUT_MS = 600_000;
 /** About the width of README's column, so that the text keeps its size there. */
-const PLACEMENT_VIEWPORT = { width: 1_040, height: 800 };
-const MARGIN_PX = 24;
+const PLACEMENT_VIEWPORT = { width: 1_140, height: 800 };
+const MARGIN_PX = 14;
 
 const names = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(SCENES);
 if (!names.every((name) => Object.hasOwn(SCENES, name))) {
