@@ -17,7 +17,7 @@ export interface SenderRun {
    */
   kernelUs: number[];
   readUs: number[];
-  /** This is the CPU time of the whole sender process. */
+  /** The CPU time of the whole sender process. */
   cpuUs: number;
 }
 

@@ -23,7 +23,7 @@ interface Sample {
   event: "refutation" | "leave";
   withDoctor: boolean;
   ms: number;
-  /** This is true if an agent has missed the leave, and has listed the node as failed until it learned of it. */
+  /** True if an agent has missed the leave, and has listed the node as failed until it learned of it. */
   isMissed?: boolean;
 }
 

@@ -24,7 +24,7 @@ interface Group {
 
 interface Usage {
   rssMb: number;
-  /** The value is undefined if /proc has no smaps_rollup. */
+  /** Undefined if /proc has no smaps_rollup. */
   pssMb: number | undefined;
   cpuPercent: number;
 }

@@ -67,7 +67,7 @@ interface Start {
   /** Both times count from the start of the process. */
   listingMs: number;
   endMs: number;
-  /** The flag is true if the start had to install or compile something. */
+  /** True if the start had to install or compile something. */
   built: boolean;
 }
 

@@ -14,7 +14,7 @@ const OPEN_SOURCE = [
   /Permission to use, copy, modify, and( or)? distribute this software for any purpose with or without fee is hereby granted/i, // ISC
   /This is free and unencumbered software released into the public domain/i,
 ];
-/** These are checked first, because their texts can mention an open-source licence. */
+/** Checked first, because their texts can mention an open-source licence. */
 const RESTRICTED =
   /Business Source License|Server Side Public License|Elastic License|Functional Source License|Commons Clause/i;
 /** Matches the SPDX identifiers of the restricted licences. */

@@ -19,7 +19,7 @@ export interface Core extends SidecarContext {
   view: ClusterView;
   diagnosis: Pick<OwnDiagnosis, "current">;
   attestor: Attestor;
-  /** The field is undefined if the sidecar has no certificate. */
+  /** Undefined if the sidecar has no certificate. */
   tls: TlsFiles | undefined;
 }
 

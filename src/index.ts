@@ -1,6 +1,6 @@
 /**
- * This is the package's public API: `import { readCluster } from "hypercore-ibrl"`. The types are spelled out here
- * because only this file's declarations are published.
+ * The package's public API: `import { readCluster } from "hypercore-ibrl"`. The types are spelled out here because only
+ * this file's declarations are published.
  */
 import { connectConsul } from "./agents/consul/connect.js";
 import { consulSettingsFrom } from "./agents/consul/settings.js";
@@ -45,7 +45,7 @@ export interface ClusterNode {
     | "federated";
   /** Explains in words why the node is not trusted. */
   detail?: string;
-  /** The field is false if the node or its sidecar is down, so that the values are only the last known ones. */
+  /** False if the node or its sidecar is down, so that the values are only the last known ones. */
   current: boolean;
   /** Holds the Ed25519 key that signed the values, in lower-case hex. */
   publicKey?: string;
@@ -61,7 +61,7 @@ export interface ClusterNode {
   queueDepth?: number;
   /** The price is in US dollars per 10^9 bytes. */
   pricePerGbUsd?: number;
-  /** The field is set if no price was configured for the node. */
+  /** Set if no price was configured for the node. */
   priceIsDefault?: true;
   /** The score ranges from 0 to 1 and is computed from other nodes' observations. */
   reputation?: number;

@@ -12,7 +12,7 @@ import * as faults from "../../test/harness/lab-faults.js";
 /** Describes the part of a lab where a fault is injected. */
 export interface Site {
   hosts: readonly Host[];
-  /** This is the faulty host, or one end of the faulty link. */
+  /** The faulty host, or one end of the faulty link. */
   host: Host;
   /**
    * The fault lies between these two groups of hosts. For a host or link fault, the second group has the peers of
@@ -29,7 +29,7 @@ export interface Row {
   /** The ID is the row's number in the result table, with a letter if the row has several cases. */
   id: string;
   name: string;
-  /** The field is absent if there must be no finding. */
+  /** Absent if there must be no finding. */
   expected?: ExpectedFinding;
   /** The fault is injected before the agents start, or before the sidecars do. By default it follows the warm-up. */
   before?: "agents" | "sidecars";

@@ -18,9 +18,9 @@ export interface RunOptions {
   warmUpS: number;
   /** A case that must have no finding is watched for this time. */
   quietS: number;
-  /** This is the path of the smokeping_prober executable. */
+  /** The path of the smokeping_prober executable. */
   smokeping: string;
-  /** This callback gets a line for each change of a verdict. */
+  /** Gets a line for each change of a verdict. */
   trace: (line: string) => void;
 }
 
@@ -33,7 +33,7 @@ export interface Outcome {
   isRight: boolean;
   /** After this time, the expected finding was the only one on both watched sidecars, and it stayed so. */
   seconds?: number;
-  /** These are the unexpected findings. A link finding of the right kind inside the faulty place does not count. */
+  /** The unexpected findings. A link finding of the right kind inside the faulty place does not count. */
   wrong: string[];
   /** This text says what smokeping's counters show. It is undefined if they show no fault. */
   pings: string | undefined;

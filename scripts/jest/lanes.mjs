@@ -72,7 +72,7 @@ const WAITING_TESTS = [
   "e2e/readme-sentences",
   "integration/shared-probe-key",
 ].map(pathOf);
-/** These are the other test files that take more than a minute. */
+/** The other test files that take more than a minute. */
 const LONG_BUSY_TESTS = [
   "integration/workloads",
   "integration/usage",

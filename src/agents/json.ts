@@ -40,7 +40,7 @@ export function excerpt(text: string): string {
 
 /** Describes a list entry that was skipped because it is malformed. */
 export interface SkippedEntry {
-  /** This is the entry's ID or name, if it has one. */
+  /** The entry's ID or name, if it has one. */
   item: string;
   reason: string;
 }

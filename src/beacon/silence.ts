@@ -20,7 +20,7 @@ export interface Silence {
    */
   mode: "silenced" | "accepted" | "known";
   target: SilenceTarget;
-  /** This is a kind of finding. Only a `known` key has none, and it covers all kinds. */
+  /** A kind of finding. Only a `known` key has none, and it covers all kinds. */
   kind?: string;
   /** A fault that is worse than this figure is not covered. diagnosis/silences/figures.ts has each kind's unit. */
   upTo?: number;

@@ -43,9 +43,9 @@ export type RunLog = ReturnType<typeof runLog.read>;
 const runLog = json.object({
   /** Each segment is one signed run record in its wire encoding. The oldest comes first. */
   segments: json.array(json.bytes),
-  /** These are the signed beacons that the run records reference, in order of first use. */
+  /** The signed beacons that the run records reference, in order of first use. */
   beacons: json.array(json.bytes),
-  /** This signed decision placed the job. The field is absent if there is none, or if it could not be read yet. */
+  /** This signed decision placed the job. Absent if there is none, or if it could not be read yet. */
   decision: json.lenient(json.bytes),
   /** For each task name, this gives the Unix time of the newest Nomad event in the log. */
   eventsUntilNs: json.anyObject as Field<Readonly<Record<string, number>>>,
@@ -144,7 +144,7 @@ export class SeriesDirectory<F> {
   }
 }
 
-/** This is the identity under which the node signs while it is allowed to publish. */
+/** The identity under which the node signs while it is allowed to publish. */
 export interface Signer {
   node: string;
   datacenter: string;
@@ -175,7 +175,7 @@ export function verifyOwnRecord<R>(
   throw new Error(`signed by key ${one.signed.key.hex}, which is not this node's`);
 }
 
-/** This is the last published Merkle root over the newest run records, as stored on disk. */
+/** The last published Merkle root over the newest run records, as stored on disk. */
 export type StoredRoot = ReturnType<typeof storedRoot.read>;
 const storedRoot = json.object({
   sealed: json.bytes,

@@ -326,7 +326,7 @@ interface LinkChartData extends HostPair {
   zoom?: TimeRange | undefined;
 }
 
-/** These are the tops of the charts' scales. A field is undefined if no chart has that scale. */
+/** The tops of the charts' scales. A field is undefined if no chart has that scale. */
 interface ChartScale {
   us: number | undefined;
   lossRatio: number | undefined;

@@ -23,7 +23,7 @@ export const faults = computed(() => {
 /** With `fault`, the charts follow the worst fault, and show the day while there is none. */
 export const chartPeriod = signal<"fault" | "day" | "hour">("fault");
 
-/** This is the worst fault of the network that lasts or has just ended, unless it is silenced. */
+/** The worst fault of the network that lasts or has just ended, unless it is silenced. */
 export const leadingFault = computed(() => {
   const { atMs = 0 } = cluster.value ?? {};
   return faults.value.find(

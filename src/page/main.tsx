@@ -1,6 +1,4 @@
-/**
- * This is the web page's entry point. It shows whether the network is at fault, then which host or link, then the rest.
- */
+/** The web page's entry point. It shows whether the network is at fault, then which host or link, then the rest. */
 import { render } from "preact";
 import { HistoryCharts } from "./days.js";
 import { Details } from "./details.js";

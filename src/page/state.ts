@@ -9,7 +9,7 @@ export const cluster = signal<PageState | undefined>(undefined);
 /** These two times are by the browser's clock: when the last state arrived, and the latest one-second tick. */
 const stateReceivedAtMs = signal(Date.now());
 const tickMs = signal(Date.now());
-/** This is the time since the last state arrived. */
+/** The time since the last state arrived. */
 export const stateAgeMs = computed(() => Math.max(0, tickMs.value - stateReceivedAtMs.value));
 /** The current time follows the sidecar's clock, because the browser's may be wrong. */
 export const nowMs = computed(() => (cluster.value?.atMs ?? tickMs.value) + stateAgeMs.value);
@@ -76,7 +76,7 @@ export function observerOf(host: string): string {
 
 const NO_REPLY_ISSUE = { kind: "no-answer", level: "bad", what: "no-answer", lossRatio: 1, signers: [] } as const;
 
-/** The map has an issue for each unresponsive host, keyed by name. A host whose Consul agent alone is down has none. */
+/** An issue for each unresponsive host, keyed by name. A host whose Consul agent alone is down has none. */
 export const unresponsiveHosts = computed(() => {
   const { verdict } = cluster.value ?? {};
   return new Map(
@@ -131,7 +131,7 @@ export const shortName = (name: string): string => name.slice(commonNamePrefix.v
 
 export interface FaultPeriod extends Pick<EndedFault, "sinceMs" | "untilMs"> {
   level: LinkIssue["level"] | "silenced";
-  /** The field is false if the link only lies within the fault's scope, and might not have existed at that time. */
+  /** False if the link only lies within the fault's scope, and might not have existed at that time. */
   isCertain: boolean;
 }
 

@@ -36,28 +36,20 @@ export type PolicyRole = (typeof POLICY_ROLES)[number];
 export interface RecordedScoreRanges {
   /** Each policy has a map from the name of a score term, such as `latency`, to the values that score 1 and 0. */
   scales: Partial<Record<PolicyRole, ReadonlyMap<string, ScoreRange> | undefined>>;
-  /**
-   * The list has the best score among the candidates, followed by the best value of each of the policy's `prefer`
-   * tie-breakers.
-   */
+  /** The best score among the candidates, followed by the best value of each of the policy's `prefer` tie-breakers. */
   bestValues: readonly number[];
 }
 /** If the cluster and the spawn request each have a policy, both apply. If neither has, decide() uses the default. */
 export type Policies = Partial<Record<PolicyRole, Evaluator | undefined>>;
 
 export interface PlacementRequest {
-  /**
-   * This is the workload's Nomad job ID. The rules anti_affinity and spread count its copies, unless they name other
-   * jobs.
-   */
+  /** The workload's Nomad job ID. The rules anti_affinity and spread count its copies, unless they name other jobs. */
   job?: string | undefined;
   /** The default is `hard`. Failover sets `rank`, so that most limits only order the nodes and do not exclude them. */
   limits?: LimitMode | undefined;
-  /**
-   * This is the measured split of the workload's traffic by destination, if any. It overrides the policies' `traffic`.
-   */
+  /** The measured split of the workload's traffic by destination, if any. It overrides the policies' `traffic`. */
   traffic?: readonly TrafficPart[] | undefined;
-  /** This says why the workload must leave its node. It is recorded, but does not affect the decision. */
+  /** Why the workload must leave its node. It is recorded, but does not affect the decision. */
   move?: MoveReason | undefined;
   /** These nodes were ruled out before the policies were applied. The list is only recorded. */
   leftOut?: readonly LeftOutNode[] | undefined;
@@ -72,9 +64,9 @@ export interface MoveReason {
   from: string;
   /** The cause is one of the sidecar's MOVE_CAUSES. A record from a later release can have another value. */
   cause: string;
-  /** The list has one text for each rule that the node broke. */
+  /** One text for each rule that the node broke. */
   broken: readonly string[];
-  /** The node had been breaking rules for this time. The field is absent if no rule was broken. */
+  /** The node had been breaking rules for this time. Absent if no rule was broken. */
   brokenForMs?: number;
 }
 

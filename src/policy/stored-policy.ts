@@ -25,7 +25,7 @@ import { reject, type Rejection } from "../beacon/records/rejection.js";
 import { HASH_BYTES } from "../beacon/merkle.js";
 import { ibrl } from "../proto/messages.js";
 
-/** This is Consul's limit for a KV value. */
+/** Consul's limit for a KV value. */
 export const MAX_STORED_POLICY_BYTES = 512 * 1024;
 export const POLICY_NAME_RULE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 export const POLICY_HASH_RULE = /^[0-9a-f]{64}$/;

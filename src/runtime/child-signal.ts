@@ -5,7 +5,7 @@
 
 import { setMaxListeners } from "node:events";
 
-/** This is the longest delay that setTimeout accepts. A timer with a longer delay would fire at once. */
+/** The longest delay that setTimeout accepts. A timer with a longer delay would fire at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /**

@@ -12,7 +12,7 @@ export interface Runtime {
   random: () => number;
   backoff: () => Backoff;
   metrics: Metrics;
-  /** The field is this program's package version. */
+  /** This program's package version. */
   version?: string | undefined;
 }
 

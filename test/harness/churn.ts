@@ -51,7 +51,7 @@ export interface ChurnedNode {
   namespace: Namespace;
   /** This node runs the Nomad server. */
   servers: LocalNode;
-  /** This is the cluster's run directory. */
+  /** The cluster's run directory. */
   folder: string;
 }
 

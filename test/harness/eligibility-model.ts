@@ -28,7 +28,7 @@ export interface ModelAllocation {
   isHealthy: boolean;
   /** These fields replace the allocation's own, in the format of Nomad's JSON API. */
   fields?: object;
-  /** The map has each check's status in Consul's terms. By default, there is one passing check named "http". */
+  /** Each check's status in Consul's terms. By default, there is one passing check named "http". */
   checks?: Record<string, NodeCheck["status"]>;
   /** The checks of each registered service. By default, there is one service named "web", which has `checks`. */
   services?: Record<string, Record<string, NodeCheck["status"]>>;
@@ -46,9 +46,9 @@ interface ModelJob {
   version: number;
   /** The status of the latest deployment. */
   deployment?: string;
-  /** These fields are added to the task group, in the format of Nomad's JSON API. */
+  /** Added to the task group, in the format of Nomad's JSON API. */
   group?: object;
-  /** These fields are added to the job, or replace its own. */
+  /** Fields that are added to the job, or replace its own. */
   fields?: object;
   allocations: ModelAllocation[];
 }

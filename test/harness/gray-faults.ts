@@ -161,12 +161,9 @@ export const OTHER_FAULTS: readonly GrayFault[] = [
 ];
 
 export interface Outcome {
-  /**
-   * The expected finding became the only finding after this many seconds. The field is absent if the deadline passed
-   * first.
-   */
+  /** The expected finding became the only finding after this many seconds. Absent if the deadline passed first. */
   seconds?: number;
-  /** This is true if it remained the only finding during the next minute, and its start time never moved later. */
+  /** True if it remained the only finding during the next minute, and its start time never moved later. */
   isSteady: boolean;
   /** These unexpected findings appeared in the meantime. A link finding of the expected kind does not count. */
   wrong: string[];

@@ -52,7 +52,7 @@ interface Layout {
   lacksZoneLabels?: boolean;
   /** True if a Journey gives its first clients no prices. */
   lacksPrices?: boolean;
-  /** This is added to the configuration of each Nomad agent. */
+  /** Added to the configuration of each Nomad agent. */
   nomadConfig?: Record<string, unknown>;
 }
 

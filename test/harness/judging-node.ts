@@ -6,7 +6,7 @@ import type { LinkFault } from "../../src/beacon/records/record.js";
 
 export const MS = 1_000;
 export const START_MS = 1_795_464_000_000;
-/** The value is a round-trip time in milliseconds, or undefined for a lost probe. */
+/** A round-trip time in milliseconds, or undefined for a lost probe. */
 type RttMs = number | undefined;
 export type Behaviour = (second: number) => RttMs;
 export const good: Behaviour = () => 1;

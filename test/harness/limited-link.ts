@@ -11,7 +11,7 @@ const PORT = "8862";
 
 export interface Limit {
   mbit: number;
-  /** This is the token bucket's burst size in tc's notation. Clouds and traffic shapers allow such bursts too. */
+  /** The token bucket's burst size in tc's notation. Clouds and traffic shapers allow such bursts too. */
   burst?: string;
   /** A packet waits in the shaper's queue for at most this long. */
   bufferMs?: number;

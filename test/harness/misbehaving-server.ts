@@ -9,7 +9,7 @@ export type Behaviour = (request: IncomingMessage, response: ServerResponse, soc
 export class MisbehavingServer {
   behave: Behaviour = (_request, response) => response.end();
   requests: { method: string; url: string; headers: IncomingMessage["headers"] }[] = [];
-  /** This counts the bytes that were written to connections that have since closed. */
+  /** The number of bytes that were written to connections that have since closed. */
   sentBytes = 0;
   readonly #connections: ConsulConnection[] = [];
   readonly #sockets = new Set<Socket>();

@@ -21,8 +21,8 @@ import { childController } from "../../src/runtime/child-signal.js";
 import type { VirtualTime } from "./virtual-time.js";
 
 /**
- * These are the overheads of the response to a read and to a write: RPC and query headers, TCP/IP headers, and the ACK
- * of the request.
+ * The overheads of the response to a read and to a write: RPC and query headers, TCP/IP headers, and the ACK of the
+ * request.
  */
 const READ_OVERHEAD_BYTES = 324;
 const WRITE_OVERHEAD_BYTES = 210;
@@ -55,7 +55,7 @@ interface Session extends SessionSpec {
 
 interface Instance extends ServiceInstance {
   serviceName: string;
-  /** This is the size of the instance's tags and metadata. */
+  /** The size of the instance's tags and metadata. */
   bytes: number;
 }
 
@@ -84,13 +84,13 @@ export class ModelConsul {
    * the full key.
    */
   readonly #kv = new Map<string, Map<string, Entry>>();
-  /** The map holds the instances of the sidecars' service, keyed by node name. */
+  /** The instances of the sidecars' service, keyed by node name. */
   readonly #instances = new Map<string, Instance>();
-  /** The map holds the waiting blocking queries, keyed by KV key or prefix. Queries for the service use the key "". */
+  /** The waiting blocking queries, keyed by KV key or prefix. Queries for the service use the key "". */
   readonly #waiting = new Map<string, Set<() => void>>();
   readonly #events: UserEvent[] = [];
   readonly #sessions = new Map<string, Session>();
-  /** The map has the keys that were deleted with their session, and the end of each lock delay. */
+  /** The keys that were deleted with their session, and the end of each lock delay. */
   readonly #endedLocks = new Map<string, { index: number; freeAtMs: number }>();
 
   /** The first node is the only server. */

@@ -47,7 +47,7 @@ export class Namespace {
 
   constructor(
     readonly address: string,
-    /** This is the name of the namespace's bridge port in the hub. */
+    /** The name of the namespace's bridge port in the hub. */
     private readonly port: string,
     private readonly hub: readonly string[],
     /** This command prefix runs a program inside the namespace. */

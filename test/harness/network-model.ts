@@ -10,7 +10,7 @@ export interface DirectionModel {
   jitterSigmaMs?: number;
   /** With probability `chance`, the next `packets` packets are delayed by an extra `extraMs`. */
   burst?: { chance: number; packets: number; extraMs: number };
-  /** These are the per-packet probabilities of a state change, and of loss in each state. */
+  /** The per-packet probabilities of a state change, and of loss in each state. */
   loss?: { goodToBad: number; badToGood: number; lossInGood: number; lossInBad: number };
   /** With probability `chance`, a packet is delayed by an extra `extraMs`, and later packets can overtake it. */
   reorder?: { chance: number; extraMs: number };
@@ -20,7 +20,7 @@ export interface DirectionModel {
 
 export interface PacketFate {
   lost: boolean;
-  /** The array holds the delay of each delivered copy: none for a lost packet, and two for a duplicated one. */
+  /** The delay of each delivered copy: none for a lost packet, and two for a duplicated one. */
   holdMs: number[];
   /** If true, later packets can overtake this one. */
   reordered: boolean;

@@ -28,7 +28,7 @@ export interface ViewSpec {
   /** The node's key is derived from this seed. */
   key?: number;
   beacon?: Partial<Beacon>;
-  /** These fields are removed from the sample beacon. */
+  /** Removed from the sample beacon. */
   without?: readonly OptionalBeaconField[];
   /** The node has this many workloads. Null means that it does not run Nomad. */
   workloads?: number | null;

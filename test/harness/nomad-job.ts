@@ -3,7 +3,7 @@
 interface JobParts {
   /** The job runs only on the Nomad client with this name. */
   node?: string;
-  /** These fields are added to the job, its group and its task, or replace theirs. */
+  /** Fields that are added to the job, its group and its task, or replace theirs. */
   job?: object;
   group?: object;
   task?: object;

@@ -7,7 +7,7 @@ import type { SecuredFetch } from "../../src/dev/agents/security.js";
 import { fetchOverTls } from "./https-access.js";
 
 export interface NomadTls {
-  /** This is the `tls` block for each agent. It enables mTLS for both HTTP and RPC. */
+  /** The `tls` block for each agent. It enables mTLS for both HTTP and RPC. */
   config: Readonly<Record<string, unknown>>;
   /** An API client needs these NOMAD_* variables in addition to NOMAD_ADDR. */
   env: Readonly<Record<string, string>>;

@@ -44,7 +44,7 @@ export interface HostSpec {
   /** The Nomad client claims to run beside this Consul node. */
   claims?: string;
   runsDatabase?: boolean;
-  /** These are the tags of its database. */
+  /** The tags of its database. */
   tags?: string[];
   isLossy?: boolean;
   lacksSidecar?: boolean;
@@ -69,7 +69,7 @@ export class RankedCluster {
   dnsAnswer: string[] | string = "ENOTFOUND";
   catalogError: ConsulError | undefined;
   failedUpdates: FailedUpdate[] = [];
-  /** The list has the allocations of users' jobs, in the format of Nomad's JSON API. */
+  /** The allocations of users' jobs, in the format of Nomad's JSON API. */
   allocations: { JobID: string; ClientStatus: string }[] = [];
   /** A replacement for the round trips of zones that are 10 ms apart. */
   rttOf: ((a: HostSpec, b: HostSpec) => { minUs: number; p50Us: number }) | undefined;

@@ -7,7 +7,7 @@ import type { JobLab } from "./job-lab.js";
 import { FOLLOW_ANYWHERE, taskBlock } from "./zoned-lab.js";
 
 export interface WebJob {
-  /** This is the name of the job, of its group and of its service. */
+  /** The name of the job, of its group and of its service. */
   name: string;
   count: number;
   provider: string;

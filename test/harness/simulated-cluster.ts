@@ -39,7 +39,7 @@ interface SlowLink {
   sinceMs: number;
   untilMs: number;
   isListed: boolean;
-  /** This is the key of the peer at the other end of the slow link. */
+  /** The key of the peer at the other end of the slow link. */
   peerKey: string | undefined;
 }
 
@@ -50,7 +50,7 @@ interface AddressChange {
   atMs: number;
   /** The node's agent is running again at this time. */
   backMs: number;
-  /** These are the ends of the node's links before the change. */
+  /** The ends of the node's links before the change. */
   ends: readonly { node: string; peer: string }[];
 }
 
@@ -84,19 +84,19 @@ export class SimulatedCluster {
   #listIntervalMs: number | undefined;
   #price = 10_000;
   #next = 0;
-  /** The map holds each node's new price and the time it was signed, until the price appears in the listing. */
+  /** Each node's new price and the time it was signed, until the price appears in the listing. */
   readonly #pendingPrices = new Map<string, { price: number; signedMs?: number }>();
-  /** The map holds the slow link of each disturbed node, keyed by node name. */
+  /** The slow link of each disturbed node, keyed by node name. */
   readonly #slowLinks = new Map<string, SlowLink>();
-  /** These are the seconds until the listing showed that a link turned bad (`namedS`) or recovered (`calmS`). */
+  /** The seconds until the listing showed that a link turned bad (`namedS`) or recovered (`calmS`). */
   readonly namedS: number[] = [];
   readonly calmS: number[] = [];
   /** This counts the Raft writes that the slow links caused. */
   faultWrites = 0;
   #move: AddressChange | undefined;
-  /** The map holds node names, keyed by public key. */
+  /** Node names, keyed by public key. */
   readonly #names = new Map<string, string>();
-  /** The map has an entry for each node that reads, keyed by node name. */
+  /** An entry for each node that reads, keyed by node name. */
   readonly #probing = new Map<string, Probing>();
   /** Nodes that only write publish these link reports, which are copied from a node that reads. */
   #links: readonly SignedLinkReport[] = [];
@@ -334,7 +334,7 @@ function fakeProber(clock: Clock, fateOf: (key: string, reachedMs: number) => Fa
   };
   let [probed, known]: [string[], string[]] = [[], []];
   let boundMs = 0;
-  /** The map holds the address at which each peer is probed and since when, keyed by public key. */
+  /** The address at which each peer is probed and since when, keyed by public key. */
   const probedAt = new Map<string, { address: string; sinceMs: number }>();
   const fate = (key: string) => fateOf(key, Math.max(boundMs, probedAt.get(key)?.sinceMs ?? 0));
   const report = {

@@ -19,7 +19,7 @@ export interface FirewallRules {
   ban?: Limit & { forMs: number };
 }
 
-/** These are ordinary flood rules. The ban is that of MikroTik's manual. */
+/** Ordinary flood rules. The ban is that of MikroTik's manual. */
 export const COMMON_RULES: FirewallRules = {
   udp: { perS: 100, burst: 20 },
   newFlows: { perS: 10, burst: 5 },
@@ -37,7 +37,7 @@ export class SimulatedFirewall {
   #gossipAtMs: number;
   readonly #buckets = new Map<string, TokenBucket>();
   readonly #bannedUntilMs = new Map<number, number>();
-  /** The map has the time of the last packet of each flow that has had a reply. */
+  /** The time of the last packet of each flow that has had a reply. */
   readonly #flows = new Map<string, number>();
 
   /** Puts the firewall in front of a host. It applies on top of the network's `impairment`, also a later one. */

@@ -43,7 +43,7 @@ export class SimulatedSidecar {
   readonly #clockClaims: ClockClaims;
   readonly #exit = new AbortController();
   #signed: Verified<NodeState> | undefined;
-  /** The map has the other nodes' records as they were when this sidecar last listed the nodes. */
+  /** The other nodes' records as they were when this sidecar last listed the nodes. */
   #listed = new Map<string, Verified<NodeState>>();
   #signedFingerprint = "";
   #failed = new Set<string>();

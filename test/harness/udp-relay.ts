@@ -18,11 +18,11 @@ export interface RelaySettings {
 
 export interface RelayedPacket {
   direction: "forward" | "backward";
-  /** This is the sender's sequence number, for both probes and replies. */
+  /** The sender's sequence number, for both probes and replies. */
   sequence: number;
   lost: boolean;
   reordered: boolean;
-  /** These are the monotonic times at which the packet arrived and at which each copy left. */
+  /** The monotonic times at which the packet arrived and at which each copy left. */
   arrivedUs: number;
   leftUs: number[];
   /** In a reply, this is the processing time that the reflector reported. In a probe, it is 0. */

@@ -18,7 +18,7 @@ import { tempDir } from "../harness/temp-dir.js";
 
 const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
 const TEST_TIMEOUT_MS = 180_000;
-/** These are the prices of node-1 and node-2, and node-3 is cheaper. node-1 runs the servers and does not place. */
+/** The prices of node-1 and node-2, which are above that of node-3. node-1 runs the servers and does not place. */
 const PRICES = ["0.003", "0.002"];
 const folder = tempDir("ibrl-failover-");
 /** Writes node-3's price script. A sidecar runs the script at its start and once a minute. */

@@ -16,7 +16,7 @@ const TICKS = 5;
 const HEARTBEAT_MS = 10_000;
 /** One write ends an outage. A link that has come back can add one, and so can a young link's first measurement. */
 const MAX_WRITES_AFTER_OUTAGE = 3;
-/** This is longer than the 15 s after which sidecars update whom they probe and reply to. */
+/** Longer than the 15 s after which sidecars update whom they probe and reply to. */
 const PROBE_WATCH_S = 20;
 let cluster: LocalCluster;
 

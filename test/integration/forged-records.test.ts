@@ -311,7 +311,7 @@ describe("forged user event", () => {
 });
 
 describe("forged node record in KV", () => {
-  /** This is the victim's newest record. It can change while the forgery is in place. */
+  /** The victim's newest record. It can change while the forgery is in place. */
   let honest: string;
   let forged: string;
   beforeEach(async () => {

@@ -13,7 +13,6 @@ import { sidecarCheck } from "../harness/observe.js";
 const test = testUnless(whyNoLab);
 const WITHIN = { timeoutMs: 150_000, everyMs: 1_000 };
 const TEST_TIMEOUT_MS = 300_000;
-/** This is Consul's management token. */
 const MANAGEMENT_TOKEN = "5d4a0a7e-93b1-4c1f-8a2b-0c6f3f1d2e7a";
 const METRICS = ["cluster", "metrics"];
 const ACL_TOKEN_URL = "http://127.0.0.1:8500/v1/acl/token";

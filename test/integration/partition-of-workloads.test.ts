@@ -26,7 +26,7 @@ const policy = Buffer.from(
 
 interface Workload {
   id: string;
-  /** This is the ID of the workload's first allocation. */
+  /** The ID of the workload's first allocation. */
   first: string;
   node: string;
 }

@@ -19,7 +19,7 @@ jest.setTimeout(60_000);
  */
 interface Peer {
   run: (args: readonly string[]) => readonly [command: string, args: readonly string[]];
-  /** This is the reason why the peer cannot run on this machine, or null. */
+  /** The reason why the peer cannot run on this machine, or null. */
   absent: string | null;
   modes: [name: string, address: string, authenticated: boolean][];
   /** The value 0 selects the shortest packet that the mode allows. */

@@ -31,7 +31,7 @@ const MB = 1_000_000;
 const PRICES = [10_000, 20_000, 30_000];
 const PUBLIC_ADDRESS = "203.0.113.4";
 const ZONES = ["a", "a", "b"];
-/** These are node-1's prices by destination. A client with a public address counts as the internet. */
+/** The prices of node-1, by destination. A client with a public address counts as the internet. */
 const PRICES_TO = { "node-2": 1_000, "node-3": 20_000, others: 90_000 };
 const policy = Buffer.from(
   JSON.stringify({ version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } }),

@@ -1041,7 +1041,7 @@ test(
   TEST_TIMEOUT_MS,
 );
 
-/** This is the output of `proof verify --json`. */
+/** The output of `proof verify --json`. */
 interface VerifyOutput {
   verified: boolean;
   broken: { step: string; chain: number; entry: number } | null;

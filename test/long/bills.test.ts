@@ -22,7 +22,7 @@ const TIMEOUT_MS = 240_000;
 const BYTES = 30_000_000;
 const PUBLIC_ADDRESS = "203.0.113.4";
 const PORTS = { bridged: 28_090, hosted: 28_091 };
-/** These are node-1's prices in dollars per GB. */
+/** The prices of node-1, in dollars per GB. */
 const PRICES = { "same-node": 0, "same-zone": 0.002, "other-zone": 0.017, internet: 0.12, unknown: 0.03 };
 /** `GET /` responds with BYTES, and `GET /HOST` posts them to that host. */
 const SERVER = `import http.server as h, urllib.request as u, sys

@@ -18,7 +18,7 @@ const FOLLOW = 'meta { ibrl_follow_ranks = "true" }';
 const PREFER_A = 'affinity {\nattribute = "${node.datacenter}"\noperator = "regexp"\nvalue = "^a"\nweight = 100\n}\n';
 let zoned: ZonedLab;
 let blocks: string;
-/** This is the constraint from the comment of `policy render`, which allows two copies in a zone. */
+/** The constraint from the comment of `policy render`, which allows two copies in a zone. */
 let zoneLimit: string;
 
 async function run(name: string, count: number, inJob: string, inGroup = "", version = 0): Promise<void> {

@@ -20,7 +20,7 @@ const TIMEOUT_MS = 840_000;
 const QUIET_MS = 30_000;
 /** A node that has not published for this long counts as cut off from the servers. */
 const OVERDUE_MS = 160_000;
-/** These are Consul's defaults, which the lab shortens. */
+/** Consul's defaults, which the lab shortens. */
 const DEFAULT_TIMINGS = { performance: { raft_multiplier: 5, leave_drain_time: "5s" } };
 const AGENTS = {
   "1.7.3": { IBRL_AGENTS: "conda", IBRL_AGENTS_PINNED: "", CONSUL_BIN: "" },

@@ -44,7 +44,7 @@ const scratch = testRunFolder();
 let lab: SoakCluster;
 let caller: Caller | undefined;
 const requests = { sent: 0, failed: 0 };
-/** These are the node that is faulty now, or the two ends of the faulty link. */
+/** The node that is faulty now, or the two ends of the faulty link. */
 let faulty: string[] = [];
 const failures: string[] = [];
 

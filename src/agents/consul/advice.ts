@@ -6,7 +6,7 @@ import type { ConsulError } from "./api.js";
 
 export interface ConnectionAdvice {
   text: string;
-  /** This is true if the agent is running and a TLS setting is wrong, and false if the agent might simply be down. */
+  /** True if the agent is running and a TLS setting is wrong, and false if the agent might simply be down. */
   isMisconfigured: boolean;
 }
 

@@ -29,14 +29,14 @@ export interface BlockingOptions extends ReadOptions {
 export interface ReadResult<T> {
   value: T;
   index: string;
-  /** This is the time since the responding server last heard from the leader, or null if Consul does not report it. */
+  /** The time since the responding server last heard from the leader, or null if Consul does not report it. */
   lastContactMs: number | null;
   /**
-   * This is true if the responding server knows a leader. It is always true for user events, which the local agent
-   * serves itself.
+   * True if the responding server knows a leader. It is always true for user events, which the local agent serves
+   * itself.
    */
   knownLeader: boolean;
-  /** The field is set if Consul omitted entries that the token may not read. Consul still responds with 200. */
+  /** Set if Consul omitted entries that the token may not read. Consul still responds with 200. */
   filteredByAcl?: true;
 }
 
@@ -45,7 +45,7 @@ export interface AgentSelf {
   /** The node ID is a UUID. */
   nodeId: string;
   datacenter: string;
-  /** This is the agent's IP address in the LAN gossip pool, without port or brackets. */
+  /** The agent's IP address in the LAN gossip pool, without port or brackets. */
   address: string;
   gossipPort?: number;
   /** The agent calls its servers from this address. It is absent if the agent binds all addresses. */
@@ -61,7 +61,7 @@ export interface AgentSelf {
   zone?: string;
   /** The rack comes from the key `rack` in the node's metadata. */
   rack?: string;
-  /** These are the lengths of the agent's three Serf LAN broadcast queues. */
+  /** The lengths of the agent's three Serf LAN broadcast queues. */
   serfQueues: { intent: number; event: number; query: number };
   /** The size of the LAN gossip pool comes from the agent's statistics, so the member list need not be read. */
   lanMembers: number;
@@ -74,7 +74,7 @@ export interface Member {
   /** The agent uses this port for gossip, over UDP and TCP. */
   port?: number;
   status: MemberStatus;
-  /** This is the member's node ID. Only Consul servers have the field. */
+  /** The member's node ID. Only Consul servers have the field. */
   serverId?: string;
   /** Clients call a server on this TCP port. Only Consul servers have the field. */
   rpcPort?: number;
@@ -155,13 +155,13 @@ export interface ServiceInstance {
   port: number;
   tags: string[];
   meta: Record<string, string>;
-  /** The list has the checks of this service and all node checks, including serfHealth. */
+  /** The checks of this service and all node checks, including serfHealth. */
   checks: { id: string; status: CheckStatus }[];
-  /** The field is true if a check of the service, rather than of its node, has the status `warning`. */
+  /** True if a check of the service, rather than of its node, has the status `warning`. */
   hasOwnWarning?: true;
   /**
-   * The field is true if the node's services and checks exceed the response size limit. The instance is then a
-   * placeholder with empty service fields (complete-read.ts).
+   * True if the node's services and checks exceed the response size limit. The instance is then a placeholder with
+   * empty service fields (complete-read.ts).
    */
   excessive?: true;
 }
@@ -171,7 +171,7 @@ export interface CatalogNode {
   nodeId: string;
   datacenter: string;
   address: string;
-  /** This is the metadata that an operator has given the node. It is absent if there is none. */
+  /** The metadata that an operator has given the node. It is absent if there is none. */
   nodeMeta?: Readonly<Record<string, string>>;
 }
 
@@ -180,7 +180,7 @@ export interface KvEntry {
   value: Uint8Array;
   /** The index is a decimal string, which can be passed as `cas` to kvPut(). */
   modifyIndex: string;
-  /** This is the ID of the session that holds a lock on the key, if any. */
+  /** The ID of the session that holds a lock on the key, if any. */
   session?: string;
 }
 

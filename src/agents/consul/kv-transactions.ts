@@ -6,9 +6,9 @@ import type { CallOptions, ConsulApi, KvOperation } from "./api.js";
 
 /** Consul accepts 128 operations in one transaction (agent/txn_endpoint.go), but only 64 before version 1.14. */
 const MAX_OPERATIONS_PER_TXN = 64;
-/** This is Consul's default for `txn_max_req_len` and for `kv_max_value_size`. */
+/** Consul's default for `txn_max_req_len` and for `kv_max_value_size`. */
 const MAX_REQUEST_BYTES = 512 * 1024;
-/** This is an upper bound for the JSON syntax around one operation's key and value. A set operation needs 40 bytes. */
+/** An upper bound for the JSON syntax around one operation's key and value. A set operation needs 40 bytes. */
 const OPERATION_OVERHEAD_BYTES = 48;
 
 /**

@@ -5,7 +5,7 @@ import type { Transport } from "./transport.js";
 
 export interface WriteTarget {
   resource: "key" | "session" | "node" | "acl";
-  /** This is the key, the node, or the node of the session. It is empty for `acl`. */
+  /** The key, the node, or the node of the session. It is empty for `acl`. */
   name: string;
 }
 

@@ -96,7 +96,7 @@ const nomadNode = json.object({
   /** The node's operator sets this metadata. */
   meta: json.at("Meta", stringMap),
   eligible: json.at("", isSchedulable),
-  /** The field is absent if the node was never drained. Its status is `draining`, `complete` or `canceled`. */
+  /** Absent if the node was never drained. Its status is `draining`, `complete` or `canceled`. */
   lastDrain: json.at(
     "LastDrain",
     json.lenient(json.object({ status: json.at("Status", json.text), startedAt: json.at("StartedAt", json.text) })),
@@ -196,11 +196,11 @@ export function decodeStopOnDisconnectDelays(value: unknown) {
     });
   return omitUndefined({
     /**
-     * This is the creation time, by the Nomad servers' clock, of the newest allocation that stops on a disconnect. The
-     * field is absent if there is none.
+     * The creation time, by the Nomad servers' clock, of the newest allocation that stops on a disconnect. Absent if
+     * there is none.
      */
     newestAtMs: stops.length === 0 ? undefined : Math.max(...stops.map(({ atMs }) => atMs)),
-    /** The list has, for each allocation, the delay between the client's disconnect and the allocation's stop. */
+    /** For each allocation, the delay between the client's disconnect and the allocation's stop. */
     timesMs: stops.map(({ stopMs }) => stopMs),
   });
 }
@@ -228,7 +228,7 @@ export const constraintFields = {
 const listedJobFields = {
   id: json.at("ID", json.text),
   name: json.at("Name", json.string),
-  /** This is true if the job was stopped, and false if it runs or ended by itself. */
+  /** True if the job was stopped, and false if it runs or ended by itself. */
   stopped: json.at("Stop", flag),
   /** The job's modify index must be passed to register(), which uses it for a check-and-set. */
   modifyIndex: json.at("JobModifyIndex", json.count),
@@ -256,7 +256,7 @@ export function decodeJob(value: unknown) {
       /** A constraint allows only the client with this ID. */
       pinnedNodeId: pin?.value,
     }),
-    /** The list has the task names in the order of the job specification. */
+    /** The task names in the order of the job specification. */
     tasks: groups.flatMap(({ Tasks }) => Tasks),
   };
 }
@@ -323,9 +323,9 @@ export const taskState = json.object({
     "Restarts",
     json.mapped(json.count, (restarts) => Math.min(MAX_U32, restarts)),
   ),
-  /** This is the time of the task's last start. The field is absent if the task never started. */
+  /** The time of the task's last start. Absent if the task never started. */
   startedAtMs: json.at("StartedAt", dateAsMs),
-  /** The field is absent while the task runs. */
+  /** Absent while the task runs. */
   finishedAtMs: json.at("FinishedAt", dateAsMs),
   /** Nomad keeps the task's last ten events, oldest first. */
   events: json.at("Events", json.arrayOrEmpty(taskEvent)),
@@ -345,7 +345,7 @@ const allocationFields = {
   createdAtMs: json.at("CreateTime", nanosAsMs),
   /** The allocation was last changed at this time, by its Nomad client or by a server. */
   modifiedAtMs: json.at("ModifyTime", nanosAsMs),
-  /** The map is keyed by task name. It is empty until the client has reported the tasks' states. */
+  /** Keyed by task name. It is empty until the client has reported the tasks' states. */
   tasks: json.at("TaskStates", json.mapOf(taskState)),
 };
 const jobAllocation = json.object(allocationFields);
@@ -399,7 +399,7 @@ export function decodeNodeAllocation(entry: unknown) {
     .read(findTaskGroup(job, given.taskGroup))
     .map((name) => sanitizeText(name, MAX_DRIVER_NAME_LENGTH));
   return {
-    /** The list has the drivers of the allocation's tasks, sorted and without duplicates. */
+    /** The drivers of the allocation's tasks, sorted and without duplicates. */
     drivers: [...new Set(drivers)].sort().slice(0, MAX_DRIVERS),
     /** The endpoints are the allocation's host ports. */
     endpoints: decodePorts(entry).map(({ address, port }) => ({ address, port })),
@@ -429,7 +429,7 @@ const groupNetwork = json.object({
 function decodeJobNetwork(job: json.JsonObject, taskGroup: string) {
   const { modes, tasks } = groupNetwork.read(findTaskGroup(job, taskGroup));
   return {
-    /** The job is a run of this periodic or parameterized job. */
+    /** The periodic or parameterized job of which the job is a run. */
     parentJob: sanitizeText(json.stringOrEmpty.read(job["ParentID"])) || undefined,
     /** The mode is `host`, `bridge`, `none` or `cni/NAME`. */
     mode: modes[0] ?? "host",

@@ -216,9 +216,9 @@ const client = json.object({
   isDraining: json.at("", isDraining),
   /** The start time of the client's last drain, which serves as that drain's ID. It is empty if there was none. */
   lastDrain: json.at("LastDrain.StartedAt", json.stringOrEmpty),
-  /** This is the Raft index of the client's last change. */
+  /** The Raft index of the client's last change. */
   index: json.at("ModifyIndex", json.count),
-  /** The list has the changes of eligibility among the client's last ten events, oldest first. */
+  /** The changes of eligibility among the client's last ten events, oldest first. */
   changes: json.at("Events", eligibilityChanges),
 });
 
@@ -255,7 +255,7 @@ function decodeMovableJob(value: unknown) {
     ...movableJob.read(document),
     /** A periodic or parameterized job has no allocations of its own, but launches other jobs. */
     isParent: Boolean(document["Periodic"] ?? document["ParameterizedJob"]) && !document["ParentID"],
-    /** The map has the task groups by name. */
+    /** The task groups by name. */
     groups: new Map(taskGroups.read(document).map((group) => [groupName.read(group), decodeGroup(group, document)])),
   };
 }
@@ -321,7 +321,7 @@ const groupAllocation = json.object({
 function decodeGroupAllocation(entry: unknown) {
   const { shouldRun, shouldMigrate, ...allocation } = groupAllocation.read(entry);
   return {
-    /** This is true if the allocation is running or pending, and is not marked to stop or migrate. */
+    /** True if the allocation is running or pending, and is not marked to stop or migrate. */
     isLive: shouldRun && !shouldMigrate && ["running", "pending"].includes(allocation.status),
     ...allocation,
   };

@@ -37,7 +37,7 @@ export const JOB_PREFIX = "ibrl-";
 /** All of the sidecar's keys in a job's `meta` start with this prefix. */
 const META_PREFIX = "ibrl_";
 
-/** This is the default `kill_timeout` of Nomad and of the job templates. */
+/** The default `kill_timeout` of Nomad and of the job templates. */
 export const DEFAULT_KILL_TIMEOUT_MS = 5_000;
 
 /** This key in a job's `meta` holds, in base64, the placement policy file that came with the Spawn request. */
@@ -82,13 +82,13 @@ const shortReason = mapped(string, (reason) => reason.slice(0, MAX_PASSED_OVER_R
 const passedOverNodes = lenient(validItems(object({ node: name, reason: shortReason })));
 
 const PLACEMENT_META_FIELDS = {
-  /** This is the node's name in Consul. */
+  /** The node's name in Consul. */
   node: name,
   /** The job was placed at this time, in Unix milliseconds by the clock of the placing sidecar. */
   atMs: count,
   /**
-   * This is 0 for the first placement and at least 1 after a move to another node. It grows with each consecutive move
-   * that the job's own failure caused.
+   * 0 for the first placement and at least 1 after a move to another node. It grows with each consecutive move that the
+   * job's own failure caused.
    */
   moves: uint32Field,
   /** The job failed on these nodes in its current series of failures. */
@@ -101,13 +101,11 @@ const PLACEMENT_META_FIELDS = {
   /** When a disconnected Nomad client stops the job, its tasks have this time to exit before they are killed. */
   killMs: uint32Field,
   /**
-   * The field is set if the job was restarted on the same node. It has the job version of that restart, and the delay
-   * after which a disconnected client stops that version.
+   * Set if the job was restarted on the same node. It has the job version of that restart, and the delay after which a
+   * disconnected client stops that version.
    */
   again: lenient(object({ version: uint32Field, stopAfterMs: uint32Field })),
-  /**
-   * These nodes ranked higher than the chosen node but could not run the job. The field is absent if there were none.
-   */
+  /** These nodes ranked higher than the chosen node but could not run the job. Absent if there were none. */
   passedOver: {
     read: (value: unknown) => parsePassedOver(value).passedOver,
     write: (value: readonly PassedOverNode[]) => value,
@@ -148,22 +146,22 @@ const JOB_META_FIELDS = {
   orderHash: matching(/^\w+$/),
   /** The job reserves this much CPU. If the field is absent, the job reserves 1,000 MHz per core. */
   cpuMhz: lenient(jsonString(uint32Field)),
-  /** The field is absent or 0 if the job reserves no bandwidth. */
+  /** Absent or 0 if the job reserves no bandwidth. */
   bandwidthMbit: {
     read: (text) => parseMbitAsKbit(text as string | undefined) / 1_000 || undefined,
     write: (mbit) => (mbit === 0 ? undefined : String(mbit)),
   } as Field<number | undefined>,
-  /** This is true for a batch job, which runs once. It is absent or false for a service. */
+  /** True for a batch job, which runs once. It is absent or false for a service. */
   batch: {
     read: (text) => text === "true" || undefined,
     write: (isBatch) => (isBatch ? "true" : undefined),
   } as Field<boolean | undefined>,
-  /** These are the bytes of the placement policy file that came with the Spawn request, if any. */
+  /** The bytes of the placement policy file that came with the Spawn request, if any. */
   policy: optional<Uint8Array>({
     read: (text) => Buffer.from(text as string, "base64"),
     write: (bytes) => Buffer.from(bytes).toString("base64"),
   }),
-  /** The field is absent in jobs that other programs wrote. The sidecar does not move those jobs. */
+  /** Absent in jobs that other programs wrote. The sidecar does not move those jobs. */
   placed: lenient(jsonString(object(PLACEMENT_META_FIELDS))),
 };
 export interface JobMeta extends RecordOf<typeof JOB_META_FIELDS> {}

@@ -11,7 +11,7 @@ export interface NodeRequirement {
   name: string;
   /** This filter matches the clients that meet the requirement. It is absent if no filter can say that. */
   filter?: string | undefined;
-  /** This is absent for a requirement that is not about an attribute, such as a volume. */
+  /** Absent for a requirement that is not about an attribute, such as a volume. */
   constraint?: Constraint;
 }
 

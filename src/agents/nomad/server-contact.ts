@@ -3,9 +3,9 @@ import { isIP } from "node:net";
 import * as json from "../../beacon/json/json-fields.js";
 
 export interface ServerContact {
-  /** These are the RPC addresses of the client's servers. Those given by name are left out. */
+  /** The RPC addresses of the client's servers. Those given by name are left out. */
   servers?: { address: string; port: number }[];
-  /** The field is present if the last heartbeat has expired. It is 0 if the client has never reached a server. */
+  /** Present if the last heartbeat has expired. It is 0 if the client has never reached a server. */
   heartbeatOverdueMs?: number;
 }
 

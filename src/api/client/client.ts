@@ -37,11 +37,9 @@ export interface Listing {
    * verified.
    */
   silent: DependencyOutage[];
-  /** These unsigned sentences say what else the list may lack. The field is absent if there are none. */
+  /** These unsigned sentences say what else the list may lack. Absent if there are none. */
   warnings?: string[];
-  /**
-   * This is the hex SHA-256 of the reputation scores that the server computed. The field is absent if it sends none.
-   */
+  /** The hex SHA-256 of the reputation scores that the server computed. Absent if it sends none. */
   servedReputationSha256?: string;
 }
 

@@ -7,7 +7,7 @@ import { silenceGrpcLog } from "./grpc-log.js";
 import { diagnoseWrongPort } from "./wrong-port.js";
 
 export interface CallOptions {
-  /** This is the HOST:PORT of a sidecar's gRPC server. */
+  /** The HOST:PORT of a sidecar's gRPC server. */
   address: string;
   /** The timeout covers only the gRPC call, and not the verification of the response's signatures afterwards. */
   timeoutMs?: number;
@@ -16,7 +16,7 @@ export interface CallOptions {
   /** These headers carry the caller's tokens (caller.ts). Without TLS, they must be sent only to a loopback address. */
   headers?: Readonly<Record<string, string>>;
   signal?: AbortSignal;
-  /** This callback runs for each response from a sidecar of `hypercore dev`. */
+  /** Runs for each response from a sidecar of `hypercore dev`. */
   onDevCluster?: (() => void) | undefined;
   /**
    * If this is true, the log of grpc-js is turned off. CLI commands set it because they print every failure themselves.

@@ -79,7 +79,7 @@ export class CallGuard {
     const peer = call.getPeer();
     const messageRate = new TokenBucket(perS, burst);
     let hasEnded = false;
-    /** This counts the responses that were sent but are not yet written to the client. */
+    /** The number of responses that were sent but are not yet written to the client. */
     let unwrittenResponses = 0;
     /** A received request waits here until all earlier responses are written. */
     let pendingRequest: (() => void) | undefined;

@@ -20,11 +20,11 @@ export interface Caller {
 }
 
 export interface Credentials {
-  /** The list has the names in the verified client certificate, and is empty if there is no certificate. */
+  /** The names in the verified client certificate. Empty without a certificate. */
   identities: readonly string[];
-  /** The field is the Authorization header, which should be `Bearer TOKEN`. */
+  /** The Authorization header, which should be `Bearer TOKEN`. */
   authorization?: string | undefined;
-  /** The field is the X-Nomad-Token header. */
+  /** The X-Nomad-Token header. */
   nomadToken?: string | undefined;
 }
 

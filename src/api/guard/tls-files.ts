@@ -27,7 +27,7 @@ export class TlsFiles {
   readonly #servers = new Set<Server>();
   #pem: PemFiles;
   #loadedFingerprint: string;
-  /** The field is set while the files on disk are invalid. */
+  /** Set while the files on disk are invalid. */
   #reloadFailure: { stamp: string; isLogged: boolean } | undefined;
 
   /** Throws a SettingsError that names the invalid file. */

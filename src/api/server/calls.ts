@@ -16,8 +16,8 @@ export interface CallContext extends Partial<Caller> {
 }
 
 /**
- * This is the handler type of the gRPC method M. A server-streaming handler also gets `send`, which writes one response
- * and waits while the client does not read.
+ * The handler type of the gRPC method M. A server-streaming handler also gets `send`, which writes one response and
+ * waits while the client does not read.
  */
 type Handler<M> =
   M extends Method<infer Request, infer Response, infer IsRequestStream, infer IsResponseStream>

@@ -21,21 +21,21 @@ export interface ClusterReader {
 
 /** /readyz responds with this object as JSON. */
 export interface ReadyStatus {
-  /** This is true once the sidecar has read the cluster, and stays true during an outage of Consul. */
+  /** True once the sidecar has read the cluster, also during a later outage of Consul. */
   ready: boolean;
   consul: "connecting" | "connected" | "unreachable";
-  /** This is true while the sidecar has not found a Consul agent yet, and so knows only its own node. */
+  /** True while the sidecar has not found a Consul agent yet, and so knows only its own node. */
   standalone: boolean;
-  /** The field lists the dependencies that do not respond, and is absent if all of them do. */
+  /** The dependencies that do not respond. Absent if all of them do. */
   silent?: readonly DependencyOutage[];
   /**
-   * The field lists the items, such as malformed entries from Consul or Nomad, that the sidecar skips because of an
-   * error. It does not affect `ready`.
+   * The items that the sidecar skips because of an error, such as malformed entries from Consul or Nomad. It does not
+   * affect `ready`.
    */
   leftOut?: readonly LeftOutItem[];
-  /** The field is the state of the connection to the federation, if one is configured. It does not affect `ready`. */
+  /** The state of the connection to the federation, if one is configured. It does not affect `ready`. */
   beaconNetwork?: "connecting" | "connected" | "unreachable";
-  /** The field lists the interfaces whose traffic is billed, and is absent while traffic is not counted. */
+  /** The interfaces whose traffic is billed. Absent while traffic is not counted. */
   trafficUplinks?: readonly string[];
 }
 

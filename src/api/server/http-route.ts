@@ -16,7 +16,7 @@ export interface RouteContext {
   reader: ClusterReader;
   readiness: Readiness;
   registry: Registry;
-  /** The field is absent in a server without the web UI. */
+  /** Absent in a server without the web UI. */
   page?: PageSource;
   /**
    * Returns this sidecar's gRPC port, or undefined if that port uses mTLS. With undefined, the HTTP server refuses gRPC
@@ -65,7 +65,7 @@ export interface HttpResponse {
    * does not read. `sleep` resolves with false once the client has disconnected.
    */
   stream?: (send: (text: string) => Promise<void>, sleep: (ms: number) => Promise<boolean>) => Promise<void>;
-  /** The field is the internal error that caused this response. It is only for the log. */
+  /** The internal error that caused this response. It is only for the log. */
   failure?: unknown;
 }
 

@@ -17,7 +17,7 @@ export interface BoundarySide {
 export interface Boundary {
   /** The smaller group comes first. */
   sides: readonly [BoundarySide, BoundarySide];
-  /** These are the faulty links between the groups. */
+  /** The faulty links between the groups. */
   links: ReadonlyMap<ReportedLink, LinkIssue>;
 }
 

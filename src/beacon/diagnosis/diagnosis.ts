@@ -38,13 +38,13 @@ export interface Diagnosis extends Members {
   findings: readonly Finding[];
   /** These nodes are responsive, but a bad finding names them. The worst is first. */
   suspects: readonly SuspectHost[];
-  /** The list has all bad links, worst first, except those of unresponsive nodes. */
+  /** All bad links, worst first, except those of unresponsive nodes. */
   bad: readonly LinkIssue[];
-  /** The list has all degraded links, worst first, except those of unresponsive nodes. */
+  /** All degraded links, worst first, except those of unresponsive nodes. */
   degraded: readonly LinkIssue[];
-  /** The map has all faults of each faulty link between present nodes. */
+  /** All faults of each faulty link between present nodes. */
   faults: FaultsByLink;
-  /** These are the links between present nodes. */
+  /** The links between present nodes. */
   links: readonly LinkView[];
   /** These of the links are known to be good or faulty. */
   judged: readonly LinkView[];

@@ -18,15 +18,15 @@ import { isOutage } from "./link-issue.js";
 interface Suspect {
   node: string;
   links: readonly WeighedLink[];
-  /** These are the faulty links to sound nodes, which are no suspects and have mostly good links. */
+  /** The faulty links to sound nodes, which are no suspects and have mostly good links. */
   shown: readonly WeighedLink[];
   /** All of them have got the fault so recently that other links may be about to sign it. */
   isEarly: boolean;
 }
 
-/** This is a round with its suspects. */
+/** A round with its suspects. */
 interface Inquiry extends Round {
-  /** The field is true if so many nodes look faulty that a shared fault is likelier. */
+  /** True if so many nodes look faulty that a shared fault is likelier. */
   isCrowded: boolean;
   /** Leaves out the links to suspects, which say nothing about the node at their other end. */
   otherLinksOf(node: string): WeighedLink[];

@@ -34,13 +34,13 @@ export interface Finding extends Place {
    */
   links: number;
   worst?: LinkIssue;
-  /** This is the median, over the finding's links, of the share of flows that fail or of replies that are late. */
+  /** The median, over the finding's links, of the share of flows that fail or of replies that are late. */
   shareRatio?: number;
   /** A dead link, or one with dead paths, can have a trace from each side. */
   traces?: readonly NodeTrace[];
   /** The hint comes from what the nodes report about themselves. It refines the advice, but never the level. */
   hint?: CauseHint;
-  /** The list has the counters of the finding's nodes. Those of a node without an entry are unknown. */
+  /** The counters of the finding's nodes. Those of a node without an entry are unknown. */
   counters?: readonly NodeCounters[];
 }
 
@@ -75,7 +75,7 @@ export type CauseHint =
 
 export interface SignedLinks {
   links: readonly LinkView[];
-  /** The map has the nodes whose records were read. */
+  /** The nodes whose records were read. */
   nodes: ReadonlyMap<string, NodeView>;
   nowMs: number;
   /** A fault that ended after this time still counts as active. By default no ended fault does. */
@@ -85,7 +85,7 @@ export interface SignedLinks {
   closedGroup?: ReadonlySet<string>;
 }
 
-/** The map has the faults of each faulty link, worst first. */
+/** The faults of each faulty link, worst first. */
 export type FaultsByLink = ReadonlyMap<LinkView, readonly [LinkIssue, ...LinkIssue[]]>;
 
 /**

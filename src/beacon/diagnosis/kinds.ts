@@ -38,7 +38,7 @@ export type FaultFigures = Omit<LinkFault, "what" | "sinceMs" | "lossRatio"> & {
 interface AdviceContext {
   /** This phrase names the finding's place, as in `of node-3` or `between them`. */
   where: string;
-  /** This is the one node to look at. It is absent if the finding concerns many nodes. */
+  /** The one node to look at. It is absent if the finding concerns many nodes. */
   node: string | undefined;
   scope: "link" | "host" | "boundary" | "cluster";
   worst: FaultFigures | undefined;

@@ -22,25 +22,25 @@ export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   /** `from` and `to` give the direction with more loss. If that is unknown, `from` is a node that probes the link. */
   from: LinkNode;
   to: LinkNode;
-  /** This is the round-trip loss, between 0 and 1. */
+  /** The round-trip loss, between 0 and 1. */
   lossRatio: number;
-  /** This is the loss from `from` to `to`. The field is present only if the way back clearly loses next to nothing. */
+  /** The loss from `from` to `to`. The field is present only if the way back clearly loses next to nothing. */
   oneWayLossRatio?: number;
   /** A lossy link has these losses from `from` to `to` and back, if they are known. */
   forwardLossRatio?: number;
   backwardLossRatio?: number;
-  /** The fault began at this time, in Unix milliseconds. The field is absent if neither end signed a start. */
+  /** The fault began at this time, in Unix milliseconds. Absent if neither end signed a start. */
   sinceMs?: number;
   /**
-   * The field is true while an incident's loss has been watched too briefly, so that its next figure replaces it. It is
-   * absent if the figure is the highest single estimate, as in signed faults and in incidents of release 0.4.0.
+   * True while an incident's loss has been watched too briefly, so that its next figure replaces it. It is absent if
+   * the figure is the highest single estimate, as in signed faults and in incidents of release 0.4.0.
    */
   isEarly?: boolean;
   /** The list names the ends that signed this fault or one that it explains, each with the level that it signed. */
   signers: readonly { node: string; level: FaultLevel }[];
 }
 
-/** This is a link's fault as one of its two nodes reports it. */
+/** A link's fault as one of its two nodes reports it. */
 type ReportedFault = Partial<Omit<LinkFault, "what">> & Pick<LinkIssue, "kind" | "level">;
 
 export interface LinkIssueOptions {

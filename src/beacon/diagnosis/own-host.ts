@@ -24,11 +24,11 @@ export interface HostDiagnosis {
   /** The state is absent while none of the node's links has enough probes. */
   state?: NetworkState;
   /**
-   * The list has the findings that name the node, and the cluster-wide ones that affect it. The worst is first. Like
-   * `state` and `troubles`, it leaves out what an operator has accepted.
+   * The findings that name the node, and the cluster-wide ones that affect it. The worst is first. Like `state` and
+   * `troubles`, it leaves out what an operator has accepted.
    */
   findings: readonly Finding[];
-  /** The list has the node's faulty links, worst first. */
+  /** The node's faulty links, worst first. */
   troubles: readonly LinkIssue[];
   /** A silence of any mode or the node's `known` key covers these findings of the node. */
   silenced: readonly SilencedFinding[];
@@ -38,13 +38,13 @@ export interface HostDiagnosis {
 
 export interface OwnHostDiagnosisInput extends Pick<Network, "labelsOf"> {
   own: NodeView;
-  /** The list has only the peers whose current state is known. */
+  /** Only the peers whose current state is known. */
   peers: readonly NodeView[];
   /** Returns whether a node of this name runs a sidecar. Links to other names are not evidence. */
   isMember: (node: string) => boolean;
-  /** The field is true if this sidecar has just started or stalled, so that its peers still sign its own downtime. */
+  /** True if this sidecar has just started or stalled, so that its peers still sign its own downtime. */
   hasJustResumed: boolean;
-  /** The list has the silences of the node and its peers. */
+  /** The silences of the node and its peers. */
   silences?: readonly NodeSilences[];
   nowMs: number;
 }

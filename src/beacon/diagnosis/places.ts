@@ -27,10 +27,7 @@ export type Scope = (typeof FAULT_SCOPES)[number];
 
 export interface Place {
   scope: Scope;
-  /**
-   * The list has the faulty node, the link's two ends, or all ends of a boundary's faulty links. It is empty for the
-   * cluster.
-   */
+  /** The faulty node, the link's two ends, or all ends of a boundary's faulty links. It is empty for the cluster. */
   nodes: readonly string[];
   /** A boundary fault lies between two groups of nodes. The smaller group comes first. */
   sides?: readonly [BoundarySide, BoundarySide];
@@ -41,7 +38,7 @@ export interface PlacedFault {
   level: FaultLevel;
   /** These faults show the place, one for each link. */
   issues: readonly LinkIssue[];
-  /** The map has the links whose faults the place explains. For a node, these can be faults of other kinds too. */
+  /** The links whose faults the place explains. For a node, these can be faults of other kinds too. */
   explained: ReadonlyMap<ReportedLink, readonly LinkIssue[]>;
   /** The faults lie between these nodes, and the rest of the cluster does not have them. */
   group?: ReadonlySet<string>;

@@ -54,18 +54,18 @@ export const CLUSTER_STATES = [
 export interface ClusterHealth
   extends Omit<Diagnosis, "present" | "links" | "faults" | "judged">, Silenced, WatchdogReports {
   state: (typeof CLUSTER_STATES)[number];
-  /** The field is true if an operator should investigate. */
+  /** True if an operator should investigate. */
   isBad: boolean;
   /** `degraded` lies between good and bad. `unknown` means that too little has been measured. */
   level: FaultLevel | "good" | "unknown";
   /** This counts the trusted nodes with a sidecar, including unresponsive ones. */
   hosts: number;
-  /** This counts the nodes that are up according to Consul or to this sidecar's own probes. */
+  /** The number of nodes that are up according to Consul or to this sidecar's own probes. */
   reached: number;
   silent: readonly DependencyOutage[];
   /** The cluster is seen from this node, which has no good link to any other, so the fault is probably its own. */
   isolated?: string;
-  /** The list has each ongoing fault once. Outputs read it, and do not join `missed`, `findings` and `silenced`. */
+  /** Each ongoing fault once. Outputs read it, and do not join `missed`, `findings` and `silenced`. */
   faults: readonly PresentFault[];
   /**
    * This summarizes which tests (loss, packet size, paths, TCP) the measured links had. It is absent if no link is
@@ -83,11 +83,11 @@ export interface ClusterHealth
   /** This counts all links between responsive nodes, also those on which no end has a valid record. */
   allLinks: number;
   /**
-   * The links that are not measured yet need about this much more time. The field is absent unless all of them are
-   * already being probed.
+   * The links that are not measured yet need about this much more time. Absent unless all of them are already being
+   * probed.
    */
   readyInMs?: number;
-  /** These ports are slower than they should be. They affect no level. The field is absent if there is none. */
+  /** These ports are slower than they should be. They affect no level. Absent if there is none. */
   slowPorts?: readonly (SlowPort & { node: string })[];
   /** This node cannot deliver the notifications. That affects no level. */
   stuckSender?: string;
@@ -99,7 +99,7 @@ export interface ClusterHealth
   areLinksDenied?: true;
   /** The sidecar of Consul's leader would report a server that Raft does not reach. */
   isRaftWatched?: true;
-  /** These ends of bad links have just started their sidecar. The field is absent if there is none. */
+  /** These ends of bad links have just started their sidecar. Absent if there is none. */
   justStarted?: readonly string[];
   /** The hosts without a sidecar that are up, and are tested by handshakes. Absent if there is none. */
   watchedHosts?: readonly WatchedHost[];
@@ -121,7 +121,7 @@ const SHOW_ENDED_FAULT_FOR_MS = 300_000;
 /** Each node has links to this many peers, or to all peers in a smaller cluster. */
 export const LINKS_PER_NODE = 8;
 
-/** This is the part of the cluster's health that does not depend on the faults that have ended. */
+/** The part of the cluster's health that does not depend on the faults that have ended. */
 export type CurrentHealth = Omit<ClusterHealth, "state" | "ended">;
 
 /** Returns the diagnosis, the history and their summary. A caller that shows no history calls currentHealthOf(). */

@@ -19,12 +19,12 @@ export interface Incident extends Fault {
   id: string;
   /** The finding has the worst level and values that the fault has had. Long lists of nodes are cut short. */
   finding: Finding;
-  /** This is the fault's present level, or its last one. */
+  /** The fault's present level, or its last one. */
   level: FaultLevel;
   sinceMs: number;
-  /** The field is absent while the fault lasts. */
+  /** Absent while the fault lasts. */
   untilMs?: number;
-  /** The field is true if the fault still lasted at `untilMs`, when its links were last probed. */
+  /** True if the fault still lasted at `untilMs`, when its links were last probed. */
   isCutShort?: true;
   /** The fault has begun this many times, most recently at `lastSinceMs`. */
   occurrences: number;
@@ -33,13 +33,13 @@ export interface Incident extends Fault {
   narrowedAtMs?: number;
   /** The fault turned out to be a part of the incident with this ID. Lists leave it out. */
   partOf?: string;
-  /** The list has the newest actions in Nomad, oldest first. */
+  /** The newest actions in Nomad, oldest first. */
   actions: readonly IncidentAction[];
   /** The outbox is absent until a notification is due. The field has the name under which it is stored. */
   told?: Outbox;
 }
 
-/** This is an entry of the ledger of --nomad-eligibility (features/steering/ledger.ts). */
+/** An entry of the ledger of --nomad-eligibility (features/steering/ledger.ts). */
 export interface IncidentAction {
   atMs: number;
   node: string;

@@ -18,7 +18,7 @@ const outboxFields = {
   sent: json.count,
   /** These messages follow, the oldest first. */
   due: json.field((due): readonly MessageStatus[] => json.array(messageStatus).read(due).slice(0, MAX_DUE_MESSAGES)),
-  /** Messages have been due since this time. The field is absent if none is. Release 0.4 does not keep it. */
+  /** Messages have been due since this time. Absent if none is. Release 0.4 does not keep it. */
   dueSinceMs: json.lenient(json.count),
   /** Since this time, the fault of the last `firing` has been only degraded. */
   degradedAtMs: json.lenient(json.count),
@@ -32,10 +32,10 @@ const outboxFields = {
   unsilencedAtMs: json.lenient(json.count),
 };
 
-/** These are the fields of an incident that the rules need. */
+/** The fields of an incident that the rules need. */
 interface IncidentState {
   told?: Outbox | undefined;
-  /** This is the present level. The finding has the worst one. */
+  /** The present level. The finding has the worst one. */
   level: string;
   finding: { level: string; scope: string };
   silence?: { mode: string };

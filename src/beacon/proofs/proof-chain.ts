@@ -12,7 +12,7 @@ import {
 } from "./proof-record.js";
 import type { ProofTotals } from "../records/record.js";
 
-/** This is the content of a run record (segment) before the allocation's identity and the chain position are added. */
+/** The content of a run record (segment) before the allocation's identity and the chain position are added. */
 export type SegmentContent = Pick<
   ProofSegment,
   "epoch" | "issuedAtMs" | "beaconHash" | "spans" | "events" | "ended" | "portsOnly" | "partial"

@@ -22,7 +22,7 @@ export const sha256HexField = matching(/^[0-9a-f]{64}$/);
 export const formatVersionField = int(1, 1);
 
 const rootProofFields = {
-  /** This is a signed ProofAggregate, which contains the root. */
+  /** A signed ProofAggregate, which contains the root. */
   sealed: base64Field,
   index: int(),
   /** The path has the sibling hashes from the leaf to the root. */
@@ -33,11 +33,11 @@ export interface RootProof extends RecordOf<typeof rootProofFields> {}
 const chainFields = {
   segments: list(base64Field),
   /**
-   * The list has all signed beacons that the chain's run records refer to, in the order of first reference. It is
-   * absent if the node did not have all of them at the export.
+   * All signed beacons that the chain's run records refer to, in the order of first reference. It is absent if the node
+   * did not have all of them at the export.
    */
   beacons: optional(list(base64Field)),
-  /** This is the signed decision that placed the job. */
+  /** The signed decision that placed the job. */
   decision: optional(base64Field),
   root: optional(message(rootProofFields)),
 };
@@ -65,13 +65,11 @@ export type VerifiedChain = ReturnType<typeof verifyChain>;
 /** This summarizes the signed decision that placed the job on the node. */
 export interface VerifiedPlacementDecision {
   id: string;
-  /**
-   * This is the signer's public key in hex. It can belong to another node, and the caller decides whether to trust it.
-   */
+  /** The signer's public key in hex. It can belong to another node, and the caller decides whether to trust it. */
   deciderKey: string;
   decider: { node: string; datacenter: string };
   decidedAtMs: number;
-  /** This is the node's rank among the `candidates`, from 1. It is above 1 if better nodes refused the job. */
+  /** The node's rank among the `candidates`, from 1. It is above 1 if better nodes refused the job. */
   place: number;
   candidates: number;
   policies: readonly { role: string; name: string; sha256: string }[];
@@ -252,17 +250,17 @@ function verifyChain(
   return omitUndefined({
     last,
     segments: verifiedRecords.length,
-    /** The list has the keys (in hex) that signed the chain's run records, in the order of first use. */
+    /** The keys (in hex) that signed the chain's run records, in the order of first use. */
     signers: [...new Set(verifiedRecords.map(({ key }) => key.hex))],
     verdict,
     events: verifiedRecords.flatMap(({ record }) => record.events),
     spans: verifiedRecords.flatMap(({ record }) => record.spans),
-    /** The node published these beacons while the workload ran. The field is absent if the file has none. */
+    /** The node published these beacons while the workload ran. Absent if the file has none. */
     beacons: beacons && verifyBeacons(beacons, verifiedRecords, trust),
     decision: decision === undefined ? undefined : verifyPlacementDecision(decision, last.record, trust),
     /**
-     * `position` says which of the chain's run records the node's published Merkle root covers, counted from 1. The
-     * field is absent if no root covered the chain yet.
+     * `position` says which of the chain's run records the node's published Merkle root covers, counted from 1. Absent
+     * if no root covered the chain yet.
      */
     root: root && verifyRoot(root, verifiedRecords, trust),
   });

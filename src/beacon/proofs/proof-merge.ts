@@ -74,7 +74,7 @@ export function looksLikeMergedProofs(content: unknown): boolean {
 export interface ProofFileToMerge {
   /** Error messages use this name for the file. */
   name: string;
-  /** This is the parsed JSON of a proof file. */
+  /** The parsed JSON of a proof file. */
   content: unknown;
 }
 

@@ -43,14 +43,14 @@ const spanFields = {
    */
   gap: nonEmpty(text),
   /**
-   * This is the CPU use of all the allocation's tasks at `endMs`, in millionths of a core. It is absent if Nomad does
-   * not report it.
+   * The CPU use of all the allocation's tasks at `endMs`, in millionths of a core. It is absent if Nomad does not
+   * report it.
    */
   cpuPpm: optional(int()),
   memoryBytes: optional(int()),
   /**
-   * This is the allocation's traffic during the time span, and is absent if it was not metered. A span without a
-   * resource sample (a gap) can still have traffic, because the kernel keeps counting.
+   * The allocation's traffic during the time span. Absent if it was not metered. A span without a resource sample (a
+   * gap) can still have traffic, because the kernel keeps counting.
    */
   traffic: trafficField,
 };
@@ -64,7 +64,7 @@ const taskEventFields = {
   exitCode: optional(int(2 ** 31 - 1, -(2 ** 31))),
   signal: optional(int(MAX_U32)),
 };
-/** This is a task event as Nomad reports it. */
+/** A task event as Nomad reports it. */
 export interface ProofEvent extends RecordOf<typeof taskEventFields> {}
 
 const subjectFields = {
@@ -75,12 +75,10 @@ const subjectFields = {
   namespace: text,
   taskGroup: text,
   jobVersion: int(),
-  /**
-   * This is the job's SHA-256 in lower-case hex. src/features/run-records/allocation-run.ts says which parts it covers.
-   */
+  /** The job's SHA-256 in lower-case hex. src/features/run-records/allocation-run.ts says which parts it covers. */
   jobHash: sha256Field,
   driver: text,
-  /** This is the ID of the placement decision that started the job. It is absent if no sidecar placed the job. */
+  /** The ID of the placement decision that started the job. It is absent if no sidecar placed the job. */
   decisionId: { ...nonEmpty(text), wire: "decision" },
 };
 /**
@@ -99,10 +97,10 @@ const segmentFields = {
   ...trafficMarkFields,
   epoch: int(),
   issuedAtMs: time,
-  /** This is the hash of the node's current signed beacon at the time of signing. */
+  /** The hash of the node's current signed beacon at the time of signing. */
   beaconHash: { ...sha256Field, wire: "beacon" },
   index: int(MAX_U32),
-  /** This is the hash of the allocation's previous signed run record. It is absent at index 0. */
+  /** The hash of the allocation's previous signed run record. It is absent at index 0. */
   previousHash: { ...nonEmpty(sha256Field), wire: "previous" },
   fromMs: time,
   spans: list(
@@ -114,9 +112,9 @@ const segmentFields = {
   ),
   events: list(message(taskEventFields), MAX_EVENTS_PER_SEGMENT),
   totals: proofTotalsField,
-  /** This is Nomad's final status of the allocation. It is empty while the allocation runs. */
+  /** Nomad's final status of the allocation. It is empty while the allocation runs. */
   ended: text,
-  /** This is the index of the allocation's oldest run record that the node still stored when it signed this one. */
+  /** The index of the allocation's oldest run record that the node still stored when it signed this one. */
   keptFrom: int(MAX_U32),
 };
 export interface ProofSegment extends RecordOf<typeof segmentFields> {}
@@ -146,7 +144,7 @@ const aggregateFields = {
   epoch: int(),
   issuedAtMs: time,
   count: int(MAX_U32),
-  /** This is the Merkle root over the hashes of each allocation's newest run record, in lower-case hex. */
+  /** The Merkle root over the hashes of each allocation's newest run record, in lower-case hex. */
   root: sha256Field,
 };
 export interface ProofAggregate extends RecordOf<typeof aggregateFields> {}

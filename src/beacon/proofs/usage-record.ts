@@ -59,10 +59,10 @@ const trafficEndFields = {
   to: converted(text, (to) => TRAFFIC_ENDS.find((known) => known === to) ?? "unknown", String),
   node: nonEmpty(text),
   zone: nonEmpty(text),
-  /** This is the name of the address range if `to` is `range`. */
+  /** The name of the address range if `to` is `range`. */
   range: nonEmpty(text),
 };
-/** This is the other end of some traffic, whichever end opened the connection. */
+/** The other end of some traffic, whichever end opened the connection. */
 export interface TrafficEnd extends RecordOf<typeof trafficEndFields> {}
 
 const destinationFields = {
@@ -85,15 +85,15 @@ const allocationRowFields = {
   ...byteCountFields,
   /** The price holds for both directions, so bytes with another price get another row. It is absent if unknown. */
   priceMicroUsdPerGb: priceField,
-  /** The list has the bytes that each peer exchanged with the allocation's ports, sorted by public key. */
+  /** The bytes that each peer exchanged with the allocation's ports, sorted by public key. */
   peers: list(message(pricedPeerTrafficFields), MAX_ENTRIES, (a, b) => comparePeers(a, b) < 0),
   destinations: nonEmpty(list(message(destinationFields), MAX_ENTRIES)),
   name: nonEmpty(text),
-  /** The allocation existed for this long within the period while nothing was counted. */
+  /** How long the allocation existed within the period while nothing was counted. */
   unmeteredMs: optional(int()),
   /** The allocation has no known address of its own, so the connections that it opened were not counted. */
   portsOnly: trueOrAbsent,
-  /** The job is a run of this periodic or parameterized job. */
+  /** The periodic or parameterized job of which the job is a run. */
   parentJob: nonEmpty(text),
   /** Some of the allocation's traffic could not be attributed to it. */
   partial: trueOrAbsent,
@@ -104,12 +104,12 @@ const peerWorkloadTrafficFields = {
   ...peerTrafficFields,
   allocation: text,
   /**
-   * This is how long the signer counted its traffic with the peer's workload. A workload without traffic is still
-   * listed, with 0 bytes, which contradicts the peer if it claims traffic.
+   * How long the signer counted its traffic with the peer's workload. A workload without traffic is still listed, with
+   * 0 bytes, which contradicts the peer if it claims traffic.
    */
   meteredMs: int(),
 };
-/** This is the traffic that the signer exchanged with a workload on a peer. `key` and `node` identify that peer. */
+/** The traffic that the signer exchanged with a workload on a peer. `key` and `node` identify that peer. */
 export interface PeerWorkloadTraffic extends RecordOf<typeof peerWorkloadTrafficFields> {}
 
 const ENTRY_CODECS = { rows: message(allocationRowFields), seen: message(peerWorkloadTrafficFields) };
@@ -133,15 +133,15 @@ const usageStatementFields = {
    * report.
    */
   untilMs: int(),
-  /** This is the SHA-256 of the node's previous signed report in lower-case hex. It is absent in the first one. */
+  /** The SHA-256 of the node's previous signed report in lower-case hex. It is absent in the first one. */
   previousHash: { ...nonEmpty(hex(HASH_BYTES)), wire: "previous" },
   rows: list(message(allocationRowFields), MAX_ENTRIES, (a, b) => compareRows(a, b) < 0),
-  /** The field is true if the operator set no price, so that the report uses the default price. */
+  /** True if the operator set no price, so that the report uses the default price. */
   isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
   seen: list(message(peerWorkloadTrafficFields), MAX_ENTRIES, (a, b) => comparePeerWorkloadTraffic(a, b) < 0),
-  /** The list has the traffic on the node's uplinks that is in no row, by destination and price. */
+  /** The traffic on the node's uplinks that is in no row, by destination and price. */
   remainder: nonEmpty(list(message(pricedTrafficFields), MAX_ENTRIES)),
-  /** The uplinks were counted for this long in this part of the report. Releases up to 0.5 do not count them. */
+  /** How long the uplinks were counted in this part of the report. Releases up to 0.5 do not count them. */
   uplinkMeteredMs: optional(int()),
   /** The uplinks were first counted at this time in this part of the report. */
   uplinkSinceMs: optional(int()),

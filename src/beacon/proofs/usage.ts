@@ -27,9 +27,9 @@ const TOLERANCE_BYTES = 64 * 1024;
 export const REPORT_DUE_MS = 60_000;
 
 /**
- * This is the result of comparing a node's byte counts with its peer's. `agreed` means that both counted the same.
- * `differs` means that packets were lost or one of them reports false counts. `unconfirmed` means that one of them
- * counted for a shorter time or not at all. `open` means that one of them has not finished the period yet.
+ * The result of comparing a node's byte counts with its peer's. `agreed` means that both counted the same. `differs`
+ * means that packets were lost or one of them reports false counts. `unconfirmed` means that one of them counted for a
+ * shorter time or not at all. `open` means that one of them has not finished the period yet.
  */
 export type PeerCrossCheckResult = "agreed" | "differs" | "unconfirmed" | "open";
 
@@ -105,7 +105,7 @@ export function summarizeUsage(statements: readonly Signed<UsageStatement>[], no
   );
 }
 
-/** This is one allocation's traffic at one price, together with the signed traffic report that contains it. */
+/** One allocation's traffic at one price, together with the signed traffic report that contains it. */
 interface ReportRow {
   record: UsageStatement;
   key: string;
@@ -125,7 +125,7 @@ function sumAllocationRows(parts: readonly [ReportRow, ...ReportRow[]]) {
     untilMs: Math.max(...parts.map((part) => part.record.untilMs)),
     node,
     datacenter,
-    /** This is the signer's public key in lower-case hex. */
+    /** The signer's public key in lower-case hex. */
     key,
     job,
     namespace,
@@ -141,9 +141,9 @@ function sumAllocationRows(parts: readonly [ReportRow, ...ReportRow[]]) {
     meteredMs: rows.reduce((ms, { meteredMs }) => ms + meteredMs, 0),
     bytesIn: rows.reduce((bytes, { bytesIn }) => bytes + bytesIn, 0),
     bytesOut: rows.reduce((bytes, { bytesOut }) => bytes + bytesOut, 0),
-    /** The list has the hashes of the reports that were summed. */
+    /** The hashes of the reports that were summed. */
     statements: [...new Set(parts.map(({ hash }) => hash))],
-    /** The field is true if the operator set no price. */
+    /** True if the operator set no price. */
     ...(parts.some((part) => part.record.isDefaultPrice) && { isDefaultPrice: true as const }),
   };
 }

@@ -17,11 +17,11 @@ const RATE_TOLERANCE = 0.05;
 
 export const TEST_STATES = ["agreed", "disputed", "unconfirmed", "refused"] as const;
 
-/** This is the result of the last bandwidth test in one direction of a link. */
+/** The result of the last bandwidth test in one direction of a link. */
 export interface LinkBandwidthResult {
   /** `disputed` means that the two ends signed different rates, and `unconfirmed` that the tested node signed none. */
   state: (typeof TEST_STATES)[number];
-  /** This is the lower of the two ends' rates. It is absent if the test was refused. */
+  /** The lower of the two ends' rates. It is absent if the test was refused. */
   kbit?: number;
   isSteady: boolean;
   endedAtMs: number;

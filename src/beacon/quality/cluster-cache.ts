@@ -15,10 +15,7 @@ interface CachedReputations {
 }
 
 export class ClusterCache {
-  /**
-   * The map is keyed by the first element of each array of node views, so that an entry is garbage-collected with its
-   * array.
-   */
+  /** Keyed by the first element of each array of node views, so that an entry is garbage-collected with its array. */
   readonly #links = new WeakMap<NodeView, { views: readonly NodeView[]; links: readonly LinkView[] }>();
   #reputations: CachedReputations | undefined;
 

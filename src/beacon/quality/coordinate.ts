@@ -10,7 +10,7 @@ export interface Vivaldi {
   vector: readonly number[];
   height: number;
   adjustment: number;
-  /** This is Serf's relative error, which has no unit. */
+  /** Serf's relative error, which has no unit. */
   error: number;
 }
 

@@ -22,7 +22,7 @@ export interface LossDirection {
 export interface DirectionEvidence {
   sequence: number;
   lost: boolean;
-  /** The field is absent if the probe got no reply. */
+  /** Absent if the probe got no reply. */
   reflectorSequence?: number | undefined;
 }
 

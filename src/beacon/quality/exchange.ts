@@ -31,7 +31,7 @@ const DEFAULT_MAX_CLOSED_CHUNKS = 32;
  * not change any more.
  */
 export interface ExchangeRecord {
-  /** This is the STAMP session identifier. */
+  /** The STAMP session identifier. */
   session: number;
   firstChunk: number;
   lastChunk: number;
@@ -42,10 +42,7 @@ export interface ExchangeRecord {
   chunks: Uint8Array;
 }
 
-/**
- * This is the loss of one end's probes, counted over the probes that both the sender's and the reflector's record
- * cover.
- */
+/** The loss of one end's probes, counted over the probes that both the sender's and the reflector's record cover. */
 export interface LossFromBothEnds {
   sent: number;
   /** These probes were lost on the way to the reflector. */

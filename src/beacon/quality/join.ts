@@ -33,7 +33,7 @@ export function provesFalseReport(reason: DisputeReason | undefined): boolean {
 
 export interface JoinedLink {
   state: "agreed" | "disputed" | "unconfirmed";
-  /** The field is present only if the link is disputed. */
+  /** Present only if the link is disputed. */
   reason?: DisputeReason;
   /**
    * `fromA` is the loss of the probes that node a sent, and `fromB` of those that node b sent. Each is absent if the

@@ -25,22 +25,20 @@ export type LinkState = (typeof LINK_STATES)[number];
 
 export interface LinkNode {
   name: string;
-  /** This is the whole public key in lower-case hex. */
+  /** The whole public key in lower-case hex. */
   publicKey: string;
 }
 
 /**
- * This holds the report that one of a link's two nodes signed. A node that only replies to probes has `sent` 0 and no
- * `loss`, but still records which probes it saw.
+ * The report that one of a link's two nodes signed. A node that only replies to probes has `sent` 0 and no `loss`, but
+ * still records which probes it saw.
  */
 export interface LinkEnd {
   report: SignedLinkReport;
-  /**
-   * This is the time since the report's window ended. It is negative if the signer's clock is ahead of the reader's.
-   */
+  /** The time since the report's window ended. It is negative if the signer's clock is ahead of the reader's. */
   ageMs: number;
   loss?: ProbeLoss;
-  /** This is the loss of this node's probes, found by comparing which probes the sender and the reflector recorded. */
+  /** The loss of this node's probes, found by comparing which probes the sender and the reflector recorded. */
   joined?: LossFromBothEnds;
 }
 
@@ -51,7 +49,7 @@ export interface LinkValues {
   jitterUs?: number;
   /** The round-trip loss ratio is 1 if no probe got a reply. */
   lossRatio?: number;
-  /** These are the one-way loss ratios. They are absent if the direction of the loss is unknown. */
+  /** The one-way loss ratios. They are absent if the direction of the loss is unknown. */
   aToBLossRatio?: number;
   bToALossRatio?: number;
 }
@@ -63,25 +61,25 @@ export interface LinkView extends LinkValues {
   a: LinkNode;
   b: LinkNode;
   state: LinkState;
-  /** The field is present only if the link is disputed. */
+  /** Present only if the link is disputed. */
   reason?: DisputeReason;
-  /** The field says which ends send probes. It is absent if neither does. */
+  /** Which ends send probes. It is absent if neither does. */
   probedBy?: "both" | "a" | "b";
   fromA?: LinkEnd;
   fromB?: LinkEnd;
   /** These values cover the whole windows of the two reports. They are absent if neither end probes. */
   fiveMinutes?: LinkValues;
-  /** The field is true if one of the link's nodes is unresponsive (diagnosis/summary/unanswered.ts). */
+  /** True if one of the link's nodes is unresponsive (diagnosis/summary/unanswered.ts). */
   isUnanswered?: true;
   /**
    * This round-trip time is estimated from the two signed coordinates. It never replaces a measurement that got no
    * reply.
    */
   estimateUs?: number;
-  /** These are the last bandwidth tests from a to b and from b to a. */
+  /** The last bandwidth tests from a to b and from b to a. */
   aToBTest?: LinkBandwidthResult;
   bToATest?: LinkBandwidthResult;
-  /** This is the age of the older report, or of the older state if the link is only estimated. */
+  /** The age of the older report, or of the older state if the link is only estimated. */
   ageMs?: number;
 }
 
@@ -160,16 +158,13 @@ export function disputedLinks(views: readonly NodeView[], nowMs: number): Map<st
 interface ReportingNode {
   view: NodeView;
   node: LinkNode;
-  /** The map is keyed by the peer's public key. */
+  /** Keyed by the peer's public key. */
   reports: ReadonlyMap<string, LinkEnd>;
   coordinate?: Coordinate | undefined;
   /** The age is infinite if the node has no valid state. */
   stateAgeMs: number;
   tests: Parameters<typeof lastTestOf>[0];
-  /**
-   * The field is true if another node with the same key signed more recently. Reports about the key then belong to that
-   * node.
-   */
+  /** True if another node with the same key signed more recently. Reports about the key then belong to that node. */
   isSupersededClone: boolean;
 }
 
@@ -369,7 +364,7 @@ function maxDefined(x: number | undefined, y: number | undefined): number | unde
  * Otherwise the source covers another period, and no direction is given.
  */
 export interface ProbeLoss {
-  /** This is the share of probes that got no reply in time. */
+  /** The share of probes that got no reply in time. */
   ratio: number;
   /**
    * `out` is the loss of probes towards the reflector, and `back` the loss of its replies. Both are absent if unknown.

@@ -16,11 +16,11 @@ import { median, type LinkSummary } from "./statistics.js";
 export interface NodeSummary {
   peersProbed: number;
   peersAnswering: number;
-  /** This is the median of the links' median round-trip times. */
+  /** The median of the links' median round-trip times. */
   latencyUs?: number;
-  /** This is the median of the links' RFC 3550 jitter. */
+  /** The median of the links' RFC 3550 jitter. */
   jitterUs?: number;
-  /** This is the share of lost probes over all links, except those that lose far more than the others. */
+  /** The share of lost probes over all links, except those that lose far more than the others. */
   lossRatio?: number;
 }
 

@@ -39,7 +39,7 @@ const exportFields = {
    * directly from Consul.
    */
   servedSha256: json.field((value) => (value === null ? null : matching(/^[0-9a-f]{64}$/).read(value))),
-  /** This is the version of the scoring rules. Release 0.1 does not write it, and used version 1. */
+  /** The version of the scoring rules. Release 0.1 does not write it, and used version 1. */
   rules: json.optional(integer),
   records: json.array(json.object({ node: json.string, sealedState: json.string })),
   rotations: json.array(json.object({ node: json.string, byOld: json.string, byNew: json.string })),

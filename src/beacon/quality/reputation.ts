@@ -49,11 +49,11 @@ export interface ReputationOptions {
   identityOf?: (key: string) => string;
   /** Observers can still name a node by one of these keys, which it has rotated away from. */
   formerKeys?: readonly string[];
-  /** This is the version of the scoring rules. The default is the current one. */
+  /** The version of the scoring rules. The default is the current one. */
   rules?: number;
 }
 
-/** This is the version of the current scoring rules. */
+/** The version of the current scoring rules. */
 export const SCORING_RULES_VERSION = 2;
 /** Only version 1 of the rules counts differing round-trip times as a dispute. */
 const RTT_DISPUTE_BY_RULES_VERSION: Partial<Record<number, typeof rttsDisagree>> = {
@@ -62,12 +62,12 @@ const RTT_DISPUTE_BY_RULES_VERSION: Partial<Record<number, typeof rttsDisagree>>
 
 export interface ScoredNode {
   identity: string;
-  /** This is the public key that signed the node's state, in lower-case hex. */
+  /** The public key that signed the node's state, in lower-case hex. */
   key: string;
   node: string;
   /** The score is absent while too few nodes observe this one. */
   scorePpm?: number;
-  /** This is the number of votes that were counted. It is also set if they are too few for a score. */
+  /** The number of votes that were counted. It is also set if they are too few for a score. */
   observers: number;
   /**
    * This stands in for the score while one of four nodes is missing. Like `uptime`, it is not part of the hashed
@@ -79,9 +79,9 @@ export interface ScoredNode {
 }
 
 export interface Reputations {
-  /** The list has the SHA-256 of each input state in lower-case hex, sorted. */
+  /** The SHA-256 of each input state in lower-case hex, sorted. */
   records: readonly string[];
-  /** This is the number of nodes that cast at least one vote. */
+  /** The number of nodes that cast at least one vote. */
   observing: number;
   /** A node needs this many votes to get a score. */
   quorum: number;
@@ -92,7 +92,7 @@ export interface Reputations {
 interface ReportingNode {
   identity: string;
   state: Verified<NodeState>;
-  /** The map is keyed by the peer's identity. */
+  /** Keyed by the peer's identity. */
   reports: ReadonlyMap<string, SignedLinkReport>;
   /** The map gives, for each peer's identity, the share (in ppm) of the workloads placed there that ran. */
   workSuccessPpm: ReadonlyMap<string, number>;
@@ -309,7 +309,7 @@ function sharePpm(part: number, whole: number): number {
 export interface TrustedRecords {
   states: readonly Verified<NodeState>[];
   rotations: readonly Rotation[];
-  /** This is the version of the scoring rules. The default is the current one. */
+  /** The version of the scoring rules. The default is the current one. */
   rules?: number;
 }
 

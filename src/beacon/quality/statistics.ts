@@ -20,7 +20,7 @@ export interface ReceivedProbe extends ProbeBase {
   rttUs: number;
   /** The reflector gave its reply this sequence number. */
   reflectorSequence: number;
-  /** The field is true if the reply to a later probe arrived first (RFC 4737). */
+  /** True if the reply to a later probe arrived first (RFC 4737). */
   reordered: boolean;
 }
 
@@ -37,8 +37,8 @@ export interface LostProbe extends ProbeBase {
 }
 
 /**
- * This is an extra reply to a probe that was already counted: a `duplicate`, or a `late` reply after the timeout. A
- * probe with a late reply still counts as lost.
+ * An extra reply to a probe that was already counted: a `duplicate`, or a `late` reply after the timeout. A probe with
+ * a late reply still counts as lost.
  */
 export interface LateOrDuplicateReply extends Omit<DiscardedProbe, "outcome"> {
   outcome: "duplicate" | "late";
@@ -51,7 +51,7 @@ export interface LossBursts {
   longest: number;
   /** This counts the probes lost since the last reply, which form a burst that has not ended yet. */
   open: number;
-  /** The field is absent if there is no burst. */
+  /** Absent if there is no burst. */
   meanLength?: number;
 }
 
@@ -65,9 +65,9 @@ export interface RttSummary {
 export interface LinkSummary {
   startMs: number;
   endMs: number;
-  /** This is the sum of `received` and `lost`. */
+  /** The sum of `received` and `lost`. */
   sent: number;
-  /** This counts the probes that got a reply in time. */
+  /** The number of probes that got a reply in time. */
   received: number;
   lost: number;
   /** This counts the received probes that have no round-trip time because the sender stalled. */
@@ -78,10 +78,10 @@ export interface LinkSummary {
   /** The ratio is absent if nothing was sent, and 1 if no reply arrived. */
   lossRatio?: number;
   bursts: LossBursts;
-  /** The field is absent if the reflector does not number its replies itself. */
+  /** Absent if the reflector does not number its replies itself. */
   direction?: LossDirection;
   rtt?: RttSummary;
-  /** This is the smoothed jitter of RFC 3550 at the end of the window. It is absent with fewer than two replies. */
+  /** The smoothed jitter of RFC 3550 at the end of the window. It is absent with fewer than two replies. */
   jitterUs?: number;
   pdv?: { p95Us: number; p99Us: number };
 }
@@ -89,7 +89,7 @@ export interface LinkSummary {
 /** This state is carried over from the samples before the window, so that jitter and loss direction have no gap. */
 export interface StateBeforeWindow {
   jitter?: JitterState | undefined;
-  /** This is from the last reply before the window. The first lost probes in the window are counted from it. */
+  /** From the last reply before the window. The first lost probes in the window are counted from it. */
   reflectorSequence?: number;
 }
 
@@ -187,9 +187,9 @@ function lossBursts(samples: readonly ProbeSample[], lost: number): LossBursts {
 }
 
 /**
- * This is the state of RFC 3550's interarrival jitter (6.4.1 and A.8), applied to round-trip times. D is the difference
- * between two consecutive replies' round-trip times, and J += (|D| − J) / 16, beginning at J = 0. Both directions add
- * to it, so it is not comparable with an RTP receiver's one-way jitter. A lost probe does not change the state.
+ * The state of RFC 3550's interarrival jitter (6.4.1 and A.8), applied to round-trip times. D is the difference between
+ * two consecutive replies' round-trip times, and J += (|D| − J) / 16, beginning at J = 0. Both directions add to it, so
+ * it is not comparable with an RTP receiver's one-way jitter. A lost probe does not change the state.
  */
 
 export interface JitterState {

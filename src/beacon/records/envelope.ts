@@ -59,9 +59,9 @@ export interface Signed<S> {
   readonly key: { bytes: Uint8Array; hex: string };
   readonly beaconId: string;
   readonly signature: Uint8Array;
-  /** These are the envelope's bytes as they are stored and forwarded. They are a copy, so they are safe to keep. */
+  /** The envelope's bytes as they are stored and forwarded. They are a copy, so they are safe to keep. */
   readonly sealed: Uint8Array;
-  /** This is the SHA-256 of `sealed` in lower-case hex. */
+  /** The SHA-256 of `sealed` in lower-case hex. */
   readonly hash: string;
 }
 
@@ -81,7 +81,7 @@ export interface VerifyContext {
   skewMs?: number;
   /** The record must name this datacenter. If it is undefined, any datacenter is accepted. */
   datacenter: string | undefined;
-  /** The record must name this node. The field is absent if the source belongs to no node, as with a user event. */
+  /** The record must name this node. Absent if the source belongs to no node, as with a user event. */
   node?: string;
 }
 

@@ -50,7 +50,7 @@ export interface Field<T> {
 
 export type Fields = Readonly<Record<string, Field<unknown>>>;
 type FieldValue<F extends Field<unknown>> = ReturnType<F["read"]>;
-/** This is the type of the record that a table of fields describes. */
+/** The type of the record that a table of fields describes. */
 export type RecordOf<F extends Fields> = {
   [K in keyof F as undefined extends FieldValue<F[K]> ? never : K]: FieldValue<F[K]>;
 } & { [K in keyof F as undefined extends FieldValue<F[K]> ? K : never]?: Exclude<FieldValue<F[K]>, undefined> };

@@ -32,11 +32,9 @@ export function publicKeyPem(publicKey: Uint8Array): string {
   return createPublicKey({ key: der, format: "der", type: "spki" }).export({ format: "pem", type: "spki" }).toString();
 }
 
-/**
- * This is the field prime 2^255 - 19. A point is encoded as its y coordinate, with the sign of x in the highest bit.
- */
+/** The field prime 2^255 - 19. A point is encoded as its y coordinate, with the sign of x in the highest bit. */
 const PRIME = "7fffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffed";
-/** The set has the y coordinate of every point of small order, including the non-canonical encodings. */
+/** The y coordinate of every point of small order, including the non-canonical encodings. */
 const SMALL_ORDER_Y_COORDINATES: ReadonlySet<string> = new Set([
   "0".repeat(64),
   "1".padStart(64, "0"),

@@ -4,5 +4,5 @@
 export const MAX_WORK_OUTCOMES = 512;
 /** Readers reject a node's state that has more link reports than this, or more reputation scores of former peers. */
 export const MAX_LINKS = 512;
-/** This is about five times the number of tests that a node takes part in during a week. */
+/** About five times the number of tests that a node takes part in during a week. */
 export const MAX_BANDWIDTH_TESTS = 256;

@@ -45,7 +45,6 @@ interface PricedEnd {
 
 export interface Location {
   datacenter: string;
-  /** The field is absent if the zone is unknown. */
   zone?: string;
 }
 

@@ -25,10 +25,7 @@ export interface RecordDigest {
   ports: string;
   /** The node publishes these random seeds, which select the peers that rate its reputation (quality/draw.ts). */
   draws: readonly string[];
-  /**
-   * The list has the hashed name of each peer with which the node reports an active fault. It is absent if there is
-   * none.
-   */
+  /** The hashed name of each peer with which the node reports an active fault. It is absent if there is none. */
   faults?: readonly string[];
 }
 

@@ -17,7 +17,7 @@ const keyRotationFields = {
   /** Both keys are whole public keys in lower-case hex. */
   oldKey: hex(KEY_BYTES),
   newKey: hex(KEY_BYTES),
-  /** This is the first epoch of the new key. It is at least 2, because the old key signed in an earlier epoch. */
+  /** The first epoch of the new key. It is at least 2, because the old key signed in an earlier epoch. */
   epoch: int(Number.MAX_SAFE_INTEGER, 2),
   issuedAtMs: time,
 };

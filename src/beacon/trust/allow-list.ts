@@ -25,7 +25,7 @@ import { omitUndefined } from "../omit-undefined.js";
 
 const allowedNodeFields = {
   node: name,
-  /** This is the whole public key in lower-case hex. */
+  /** The whole public key in lower-case hex. */
   publicKey: hex(KEY_BYTES),
 };
 export interface AllowedNode extends RecordOf<typeof allowedNodeFields> {}
@@ -36,7 +36,7 @@ const allowListFields = {
   serial: int(Number.MAX_SAFE_INTEGER, 1),
   /** The time is in Unix milliseconds on the operator's clock. It is informative only: the serial orders the lists. */
   issuedAtMs: time,
-  /** The field is absent if the list does not expire. */
+  /** Absent if the list does not expire. */
   expiresAtMs: optional(time),
   nodes: list(message(allowedNodeFields), Infinity, (a, b) => a.node < b.node),
 };
@@ -89,7 +89,7 @@ export class AllowListStore {
   #keyByNode: ReadonlyMap<string, string> = new Map();
 
   constructor(
-    /** The set has the operators' whole public keys in lower-case hex. */
+    /** The operators' whole public keys in lower-case hex. */
     private readonly operators: ReadonlySet<string>,
   ) {}
 
@@ -172,7 +172,7 @@ export interface AllowListChange {
 export interface EditedAllowList {
   list: AllowList;
   changes: AllowListChange[];
-  /** The field is true if the edit changed more than the serial and the time of issue. */
+  /** True if the edit changed more than the serial and the time of issue. */
   differs: boolean;
 }
 

@@ -29,7 +29,7 @@ const attestedWorkloadFields = {
   allocation: text,
   job: text,
   namespace: text,
-  /** This is Nomad's client status of the allocation in the attested state. */
+  /** Nomad's client status of the allocation in the attested state. */
   status: text,
 };
 export interface AttestedWorkload extends RecordOf<typeof attestedWorkloadFields> {}
@@ -39,13 +39,13 @@ const attestationFields = {
   type: numericEnum(ATTESTATION_TYPES),
   /** The caller chooses the nonce. It is in lower-case hex. */
   nonce: hex(NONCE_BYTES.min, NONCE_BYTES.max),
-  /** This is the Consul node ID (a UUID). */
+  /** The Consul node ID (a UUID). */
   nodeId: text,
-  /** This is the SHA-256 of the signed state in lower-case hex. */
+  /** The SHA-256 of the signed state in lower-case hex. */
   stateHash: hex(HASH_BYTES),
-  /** This is the SHA-256 of the client certificate that the node saw, in hex. It is absent if the caller had none. */
+  /** The SHA-256 of the client certificate that the node saw, in hex. It is absent if the caller had none. */
   audience: nonEmpty(hex(HASH_BYTES)),
-  /** The field is present only in an attestation of type WORKLOAD. */
+  /** Present only in an attestation of type WORKLOAD. */
   workload: {
     wire: "",
     ...converted(
@@ -83,7 +83,7 @@ export interface ExpectedAttestation {
   nonce: string;
   /** A request of type WORKLOAD names an allocation ID or a job ID here. */
   workload?: string;
-  /** This is the hash of the caller's certificate. If the response has another hash, somebody relayed the request. */
+  /** The hash of the caller's certificate. If the response has another hash, somebody relayed the request. */
   audience?: string;
 }
 

@@ -26,7 +26,7 @@ export interface EvidenceRecord {
 
 export interface Contradiction {
   kind: ContradictionKind;
-  /** This is the node that the later of the contradicting records names. */
+  /** The node that the later of the contradicting records names. */
   node: string;
   datacenter: string;
   /**

@@ -23,10 +23,10 @@ export interface Uptime {
   observers: number;
 }
 
-/** This is a node's outgoing bandwidth as other nodes measured it (quality/capacity.ts). */
+/** A node's outgoing bandwidth as other nodes measured it (quality/capacity.ts). */
 export interface Capacity {
   kbit: number;
-  /** The field is true if the tests did not reach the node's limit, so that `kbit` is only a lower bound. */
+  /** True if the tests did not reach the node's limit, so that `kbit` is only a lower bound. */
   isAtLeast: boolean;
   testers: number;
 }
@@ -48,7 +48,7 @@ export type OutageReason = (typeof OUTAGE_REASONS)[number];
 export interface DependencyOutage {
   source: DependencyName;
   reason: OutageReason;
-  /** This is the message of the last failure. */
+  /** The message of the last failure. */
   detail?: string;
   /** The last good response came at `sinceMs` (Unix milliseconds), which was `forMs` ago. */
   sinceMs: number;
@@ -79,17 +79,17 @@ export interface NodeFault {
    * start.
    */
   sinceMs?: number;
-  /** The field is true if the fault is planned: the node or its sidecar is in Consul's maintenance mode, or drained. */
+  /** True if the fault is planned: the node or its sidecar is in Consul's maintenance mode, or drained. */
   isMaintenance?: true;
   /** The node's last state says that its Nomad client was drained. */
   isDrained?: true;
-  /** The field is true if the node also does not reply to this reader's probes. */
+  /** True if the node also does not reply to this reader's probes. */
   isSilent?: true;
-  /** The field is true if the fault is `agent-down`, but the agent answers this reader on its gossip port. */
+  /** True if the fault is `agent-down`, but the agent answers this reader on its gossip port. */
   agentAnswers?: true;
   /** The test of the gossip port has found this cause. */
   agentCause?: "frozen" | "local-address";
-  /** The field is present if the node is a Consul server. Consul survives the failure of this many more. */
+  /** Present if the node is a Consul server. Consul survives the failure of this many more. */
   failureTolerance?: number;
   /** The node ran before an outage of the whole cluster, and Consul has forgotten it since. */
   hasNotReturned?: true;
@@ -113,9 +113,9 @@ export interface NodeView {
   address: string;
   datacenter: string;
   trust: TrustState;
-  /** This message says why the node is not trusted, or what is wrong with a trusted node's records. */
+  /** Why the node is not trusted, or what is wrong with a trusted node's records. */
   detail?: string;
-  /** Consul or this reader's probes tell whether the node is up. The field is absent if neither does. */
+  /** Consul or this reader's probes tell whether the node is up. Absent if neither does. */
   alive?: boolean;
   fault?: NodeFault;
   /**
@@ -139,13 +139,12 @@ export interface NodeView {
   reputation?: Reputation;
   uptime?: Uptime;
   /**
-   * This is the node's latency, jitter and loss as computed from its links. It is absent until a peer has measured the
-   * node.
+   * The node's latency, jitter and loss as computed from its links. It is absent until a peer has measured the node.
    */
   network?: NetworkValues;
-  /** The field is absent if too few nodes have tested the node's bandwidth. */
+  /** Absent if too few nodes have tested the node's bandwidth. */
   capacity?: Capacity;
-  /** The rotations lead from the node's first key to its current one. The field is absent if it never rotated. */
+  /** The rotations lead from the node's first key to its current one. Absent if it never rotated. */
   rotations?: readonly Rotation[];
   /**
    * These states of other nodes have expired or were deleted, and are kept only to list their past faults. Only the

@@ -23,7 +23,7 @@ export type PinOrigin = "cluster" | "first-use";
 export interface Pin {
   node: string;
   datacenter: string;
-  /** This is the whole public key in lower-case hex. */
+  /** The whole public key in lower-case hex. */
   publicKey: string;
   origin: PinOrigin;
   /** The node used these keys before its rotations. The oldest is first. */
@@ -37,15 +37,15 @@ export interface RotationResult {
   forks: (readonly [Rotation, Rotation])[];
 }
 
-/** This is a reader's decision on whether to trust a key for a node. */
+/** A reader's decision on whether to trust a key for a node. */
 export interface KeyTrustDecision extends TrustDecision {
-  /** New records by this key are rejected for this reason. The field is absent if they are accepted. */
+  /** New records by this key are rejected for this reason. Absent if they are accepted. */
   refused?: RejectReason;
   /** This source confirms that the key belongs to the node: a pin, or an operator's allow-list. */
   by?: PinOrigin | "operator";
   /** In a pin conflict this is the node's expected key. In an ID collision it is the key that had the ID first. */
   expected?: string;
-  /** The node replaced this key at this time, on its own clock. The field is absent if that rotation was not read. */
+  /** The node replaced this key at this time, on its own clock. Absent if that rotation was not read. */
   rotatedAtMs?: number | undefined;
 }
 
@@ -73,7 +73,7 @@ interface PinEntry {
   conflictingKey?: string | null | undefined;
   /** The pinned key was rotated to two different keys, so none of the three keys is trusted. */
   fork?: readonly [Rotation, Rotation] | undefined;
-  /** These are the node's key rotations that were last applied to the pin. They prove to others why its key changed. */
+  /** The node's key rotations that were last applied to the pin. They prove to others why its key changed. */
   rotations: readonly Rotation[];
   /**
    * This was the pin after the last call of `applyRotations`. The next call skips the node if neither its pin nor its
@@ -83,7 +83,7 @@ interface PinEntry {
 }
 
 export class PinStore {
-  /** The map is keyed by `DATACENTER/NODE`. */
+  /** Keyed by `DATACENTER/NODE`. */
   readonly #entryByNode = new Map<string, PinEntry>();
   /**
    * The map gives, for each 8-byte key ID, the first key that signed an accepted record. A pin alone does not claim an
@@ -92,7 +92,7 @@ export class PinStore {
   readonly #ownerByKeyId = new Map<string, { node: string; publicKey: string }>();
   /** These keys were trusted on first use since this process started. */
   readonly #keysTrustedOnFirstUse = new Set<string>();
-  /** The map has each datacenter whose pins were read, and says whether the token may read all of its pins. */
+  /** For each datacenter whose pins were read, whether the token may read all of them. */
   readonly #canReadAllPins = new Map<string, boolean>();
   #version = 0;
 

@@ -28,15 +28,13 @@ export interface RegistryEntry {
   expiresMs: number;
   carrier: Carrier;
   /**
-   * The field is set if the node equivocated: it signed this second, different record with the same sequence number.
-   * Only a restart of the node, which begins a new epoch, clears it.
+   * Set if the node equivocated: it signed this second, different record with the same sequence number. Only a restart
+   * of the node, which begins a new epoch, clears it.
    */
   evidence: Signed<Beacon | NodeState> | undefined;
 }
 
-/**
- * The map has each node that runs a sidecar, with the fault that Consul reports for it, or undefined if it is healthy.
- */
+/** Each node that runs a sidecar, with the fault that Consul reports for it, or undefined if it is healthy. */
 export type SidecarNodes = ReadonlyMap<string, NodeFault | undefined>;
 
 export type AdmissionResult = { ok: true; change: "new" | "newer" | "duplicate"; entry: RegistryEntry } | Rejection;
@@ -54,14 +52,14 @@ export interface KeyTrustSource {
 }
 
 export class Registry {
-  /** The map is keyed by node name. */
+  /** Keyed by node name. */
   readonly #entries = new Map<string, RegistryEntry>();
   #sidecars: SidecarNodes | undefined;
-  /** This is the name of the reader's own node, if it has one. */
+  /** The name of the reader's own node, if it has one. */
   #ownNode: string | undefined;
   /** The map says for each node name why its beacon in Consul's catalog was rejected. */
   readonly #catalogRejections = new Map<string, Rejection>();
-  /** This counts the calls of `dropRemoteEntries`, so that each call changes `trustVersion`. */
+  /** The number of calls of `dropRemoteEntries`, so that each call changes `trustVersion`. */
   #dropCount = 0;
   /** `sweep` last ran at this time on the monotonic clock. */
   #lastSweepMs = Number.NEGATIVE_INFINITY;
@@ -70,7 +68,7 @@ export class Registry {
 
   constructor(
     private readonly trust: KeyTrustSource,
-    /** This callback receives contradicting records, so that the caller can store them as evidence. */
+    /** Receives contradicting records, so that the caller can store them as evidence. */
     private readonly onContradiction: (found: Contradiction) => void = () => {},
   ) {}
 

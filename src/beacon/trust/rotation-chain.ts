@@ -12,7 +12,7 @@ import { groupByKey } from "../group-by.js";
 export interface RotationChain {
   /** The rotations are in order, beginning at the trusted key. */
   steps: readonly Rotation[];
-  /** The field is present if the chain's last key was rotated to two different keys. */
+  /** Present if the chain's last key was rotated to two different keys. */
   fork?: readonly [Rotation, Rotation];
 }
 

@@ -25,6 +25,6 @@ export function trustStateForRejection(reason: RejectReason): TrustState {
 
 export interface TrustDecision {
   trust: TrustState;
-  /** This message says why the node is not trusted, or what is wrong with a trusted node's records. */
+  /** Why the node is not trusted, or what is wrong with a trusted node's records. */
   detail?: string;
 }

@@ -51,7 +51,7 @@ export interface OutputRenderers<D> {
 /** Holds the result of reading the cluster once. */
 export interface ClusterReadResult {
   all: readonly NodeView[];
-  /** These are the nodes that pass --node and --filter, sorted. */
+  /** The nodes that pass --node and --filter, sorted. */
   nodes: readonly NodeView[];
   /** These dependencies do not respond to the sidecar. */
   silent: readonly DependencyOutage[];

@@ -35,14 +35,14 @@ export interface Examination extends Surroundings {
   agent: AgentSelf;
   key: KeyState;
   choice: Omit<Choice, "members">;
-  /** This counts the members that the token may not read. */
+  /** The number of members that the token may not read. */
   hiddenMembers: number;
   /** These failed members were left out, because a live member has their address and would answer for them. */
   replaced: string[];
   members: TestedMember[];
-  /** This is true if no peer that was asked could ping this node's agent, and undefined if that was not tested. */
+  /** True if no peer that was asked could ping this node's agent, and undefined if that was not tested. */
   isInboundBlocked: boolean | undefined;
-  /** This is true if the agent advertises another address than the one that its packets leave from. */
+  /** True if the agent advertises another address than the one that its packets leave from. */
   sendsFromOtherAddress: boolean;
   /** The agent's warnings show these faults. The field is undefined if they were not read for long enough. */
   warned: readonly { cause: AgentCauseName; node: string; address: string }[] | undefined;

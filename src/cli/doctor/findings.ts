@@ -13,16 +13,16 @@ export interface TestedMember extends MemberFigures {
   address: string;
   port: number;
   isServer: boolean;
-  /** This is true if Consul's gossip reports the member as failed. */
+  /** True if Consul's gossip reports the member as failed. */
   isFailed: boolean;
-  /** This is true if packets to the member's address do not leave this host. */
+  /** True if packets to the member's address do not leave this host. */
   isOnThisHost: boolean;
 }
 
 export interface DoctorFinding {
-  /** These are the figures of the worst peer, or of all peers together. */
+  /** The figures of the worst peer, or of all peers together. */
   fault: MemberFault;
-  /** This is true if the fault is this node's own. */
+  /** True if the fault is this node's own. */
   isOwn: boolean;
   /** These peers show the fault, the worst first. */
   peers: [TestedMember, ...TestedMember[]];

@@ -26,7 +26,7 @@ export interface MemberTestDeps {
 }
 
 export interface MemberFault extends KindAndLevel, FaultFigures {
-  /** This is the duration of the longest interruption. */
+  /** The duration of the longest interruption. */
   silentMs?: number;
 }
 
@@ -35,16 +35,16 @@ export interface MemberFigures extends LossCounts {
   rttUs: number | undefined;
   /** This many source ports got a reply. */
   paths: number;
-  /** This is the size of the largest IP packet that passed. */
+  /** The size of the largest IP packet that passed. */
   packetBytes: number | undefined;
   tcp: TcpResult;
   /** The test would have named this loss in at least half of all cases. It is undefined if too few packets were sent. */
   visibleLossRatio: number | undefined;
   /** The worst fault comes first. */
   faults: MemberFault[];
-  /** This is true if the test has seen signs of a fault that it could neither name nor dismiss. */
+  /** True if the test has seen signs of a fault that it could neither name nor dismiss. */
   isInDoubt: boolean;
-  /** This is true if the member replies with a gossip key that the command lacks. */
+  /** True if the member replies with a gossip key that the command lacks. */
   hasOtherKey: boolean;
 }
 
@@ -82,7 +82,7 @@ export class MemberTest {
   readonly #flowNumbers = new WeakMap<ScanFlow, number>();
   readonly #flows = { opened: 0, regular: 0 };
   readonly #pausedUntilMs = { gossip: 0, unanswered: 0 };
-  /** This counts the pings since the last reply, also those that are under way. */
+  /** The number of pings since the last reply, also those that are under way. */
   #unanswered = 0;
   #steps = 0;
   #pauses = 0;

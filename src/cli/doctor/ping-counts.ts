@@ -4,7 +4,7 @@
  */
 import type { LossCounts } from "../../beacon/diagnosis/detect/loss-window.js";
 
-/** This is a run of lost pings. Retries repeat a flow on a dead path, so only different flows show a silence. */
+/** A run of lost pings. Retries repeat a flow on a dead path, so only different flows show a silence. */
 interface Run {
   lost: number;
   flows: Set<number>;

@@ -31,7 +31,7 @@ import {
 
 export interface ServerPort extends ProbeEndpoint {
   of: "Consul" | "Nomad";
-  /** This is the name of the member with this address, or else the address. */
+  /** The name of the member with this address, or else the address. */
   name: string;
   result: TcpResult;
   advertiser?: string | undefined;
@@ -60,7 +60,7 @@ export interface SurroundingsDeps {
   consul: LocalAgent;
   nomad: Pick<NomadConnection, "self">;
   clock: Clock;
-  /** The list has all members, and `agent` is the one that was asked. */
+  /** All members. `agent` is the one that was asked. */
   members: readonly Member[];
   agent: AgentSelf;
 }

@@ -12,7 +12,7 @@ import { CommandError } from "../command/command-error.js";
 export type NodeArchitecture = keyof typeof NODE_JS.integrity;
 type CacheMode = "--prefer-offline" | "--offline";
 
-/** This is the newest LTS release that needs only libraries which every host has. Node.js 26 needs libatomic. */
+/** The newest LTS release that needs only libraries which every host has. Node.js 26 needs libatomic. */
 export const NODE_JS = {
   version: "24.24.0",
   integrity: {

@@ -18,7 +18,7 @@ const strings = json.mapped(json.mapOf(json.string), (all): Readonly<Record<stri
 
 export type Download = RecordOf<typeof downloadFields>;
 const downloadFields = {
-  /** This is Nomad's name of the CPU architecture. */
+  /** Nomad's name of the CPU architecture. */
   architecture: json.text,
   url: json.text,
   sha256: json.text,
@@ -75,7 +75,7 @@ const storedRecord = json.versioned(
 );
 
 export interface InstallRecord extends ReturnType<typeof storedRecord.read> {
-  /** This is the variable's modify index, or 0 before the first write. */
+  /** The variable's modify index, or 0 before the first write. */
   index: number;
 }
 

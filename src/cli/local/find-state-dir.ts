@@ -20,7 +20,7 @@ const STATE_DIR_SETTING = CORE_SETTINGS.find(({ name }) => name === "state-dir")
 
 export interface HostStateDir {
   path: string;
-  /** The field is true if the directory contains a sidecar's state. */
+  /** True if the directory contains a sidecar's state. */
   hasState: boolean;
   /** Tells the user which directory was chosen, if there were several candidates. */
   note?: string;

@@ -23,7 +23,7 @@ export interface SilenceRequest extends Pick<Silence, "mode" | "reason"> {
   nodes: readonly string[];
   meta: Record<string, string> | undefined;
   kind: FindingKind | undefined;
-  /** This is the text of the flag, because its unit depends on the kind. */
+  /** The text of the flag, because its unit depends on the kind. */
   upTo: string | undefined;
   forMs: number | undefined;
 }

@@ -15,11 +15,11 @@ import type { ClusterSource } from "./source.js";
 import { errorMessage } from "../../runtime/error-message.js";
 
 export interface ReadIncidents extends IncidentListing {
-  /** The map has the signed record of each incident, by ID. */
+  /** The signed record of each incident, by ID. */
   records: ReadonlyMap<string, Signed<IncidentRecord>>;
   /** These keys have a value that is not a signed incident. */
   invalidKeys: readonly string[];
-  /** The field says why the incidents could not be read, or may be out of date. */
+  /** Why the incidents could not be read, or may be out of date. */
   problem?: string;
 }
 

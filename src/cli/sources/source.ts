@@ -39,7 +39,7 @@ export interface ClusterSource {
    * calls.
    */
   readonly endpoint: { kind: "sidecar"; options: CallOptions } | { kind: "consul"; consul: ConsulConnection };
-  /** The field is set if --datacenter names several datacenters. `read` then covers only the agent's own. */
+  /** Set if --datacenter names several datacenters. `read` then covers only the agent's own. */
   readonly wan?: WanSource;
   close(): void;
 }
@@ -47,7 +47,7 @@ export interface ClusterSource {
 export interface WanSource {
   consul: ConsulConnection;
   trust: ReaderTrust;
-  /** This is `all`, or names with commas between them. */
+  /** `all`, or names with commas between them. */
   wanted: string;
 }
 

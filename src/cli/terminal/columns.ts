@@ -118,7 +118,7 @@ export function layOutTable<R>(
   };
 }
 
-/** This is the ANSI colour of a silenced fault. */
+/** The ANSI colour of a silenced fault. */
 export const GREY = 90;
 
 /** Returns red for a cell that contains the warning mark "!", or grey if its fault is silenced. */

@@ -38,7 +38,7 @@ export function nodeDisplayValues(view: NodeView) {
     queueDepth: record?.queueDepth,
     /** The price is in US dollars per 10^9 bytes. */
     pricePerGb: divideIfKnown(record?.priceMicroUsdPerGb, 1_000_000),
-    /** This is the price if an operator configured it, and undefined if it is the default. */
+    /** The price if an operator configured it, and undefined if it is the default. */
     setPricePerGb: divideIfKnown(knownPrice(record), 1_000_000),
     internetPricePerGb: divideIfKnown(internetPriceByTariff(seen), 1_000_000),
     /** The score ranges from 0 to 1 and is computed from other nodes' observations. */
@@ -52,7 +52,7 @@ export function nodeDisplayValues(view: NodeView) {
       /** Says whether other nodes measured the limit or the node's operator declared it. */
       limitSource: limitKbit === undefined ? undefined : limitSource,
       testers: capacity?.testers ?? 0,
-      /** The field is true if the tests did not saturate the link, so the limit is a lower bound. */
+      /** True if the tests did not saturate the link, so the limit is a lower bound. */
       atLeast: capacity?.isAtLeast === true && capacity.kbit === limitKbit,
       usedMbit: divideIfKnown(bandwidth.bandwidthUsedKbit, 1_000),
       promisedMbit: divideIfKnown(bandwidth.bandwidthPromisedKbit, 1_000),

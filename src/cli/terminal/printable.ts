@@ -94,7 +94,7 @@ export function labelledLines(width: number, all: Readonly<Record<string, Line |
   });
 }
 
-/** This is the type `T` with every undefined replaced by null. */
+/** The type `T` with every undefined replaced by null. */
 export type WithNulls<T> = T extends undefined ? null : T extends object ? { [K in keyof T]: WithNulls<T[K]> } : T;
 
 /** Replaces undefined by null at any depth, so that JSON keeps unknown fields. Unchanged objects are not copied. */

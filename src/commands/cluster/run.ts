@@ -79,7 +79,7 @@ export default class ClusterRun extends WorkloadCommand {
     timeoutMs: number,
     signal: AbortSignal,
   ): Promise<WorkloadStatus | undefined> {
-    /** The map is keyed by allocation ID, because after a node failure the replacement's output is printed too. */
+    /** Keyed by allocation ID, because after a node failure the replacement's output is printed too. */
     const printed = new Map<string, ResumableLogPrinter>();
     /** Holds the start time of the current series of failed calls. */
     let errorsSinceMs: number | undefined;

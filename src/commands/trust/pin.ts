@@ -37,7 +37,7 @@ export default class TrustPin extends TrustCommand {
     });
   }
 
-  /** This is only a warning, because an operator can pin a key before the node begins to use it. */
+  /** Only a warning, because an operator can pin a key before the node begins to use it. */
   async #warnOfUnusedKey(consul: ConsulApi, { node, datacenter, publicKey }: Pin): Promise<void> {
     try {
       const current = (await readCurrentKeys(consul, datacenter, [node])).get(node);

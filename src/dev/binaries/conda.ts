@@ -8,7 +8,7 @@ import { addToCache } from "./cache.js";
 import { execute, findOnPath, type Program, DISPLAY_NAMES, type BinaryRequest } from "./program.js";
 
 const CONDA_TOOLS = ["micromamba", "mamba", "conda", "pixi"];
-/** This is the only platform for which conda-forge has the open-source versions of both programs. */
+/** The only platform for which conda-forge has the open-source versions of both programs. */
 const CONDA_PLATFORM = "linux-x64";
 
 export async function fromConda(wanted: BinaryRequest): Promise<Program | null> {

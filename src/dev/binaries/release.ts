@@ -22,7 +22,7 @@ export interface Releases {
   archives: Readonly<Record<BinaryName, { version: string; sha256: Readonly<Record<string, string>> }>>;
 }
 
-/** These are the last versions whose checksums HashiCorp's Homebrew tap listed while they were open-source. */
+/** The last versions whose checksums HashiCorp's Homebrew tap listed while they were open-source. */
 export const RELEASES: Releases = {
   url: "https://releases.hashicorp.com",
   archives: {

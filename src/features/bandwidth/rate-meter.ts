@@ -10,7 +10,7 @@ export interface MeasuredRate {
   to: number;
   /** The rate is in kbit/s and includes IP and TCP headers, assuming packets of 1,500 octets. */
   kbit: number;
-  /** The field is false if the test ended before the rate settled. The true rate can then be higher. */
+  /** False if the test ended before the rate settled. The true rate can then be higher. */
   isSteady: boolean;
 }
 

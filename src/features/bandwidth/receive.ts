@@ -13,7 +13,7 @@ import {
 export interface TestRequest {
   address: string;
   port: number;
-  /** This is the tester's own public key, in hex. */
+  /** The tester's own public key, in hex. */
   publicKey: string;
   /** The two nodes share this secret key. It authenticates the tester's request. */
   key: Uint8Array;

@@ -14,10 +14,10 @@ const FIRST_TEST_WINDOW_MS = 120_000;
 const MIN_RETRY_DELAY_MS = 20_000;
 const MAX_RETRY_DELAY_MS = 3_600_000;
 
-/** This is the schedule entry of one peer. It is stored on disk, with times in Unix milliseconds. */
+/** The schedule entry of one peer. It is stored on disk, with times in Unix milliseconds. */
 export interface ScheduledTest {
   dueMs: number;
-  /** The first failed attempt was at this time. The field is absent unless the test is being retried. */
+  /** The first failed attempt was at this time. Absent unless the test is being retried. */
   triedSinceMs?: number;
 }
 
@@ -94,7 +94,7 @@ const EWMA_WEIGHT = 1 / 4;
 
 /** Learns which hours of the day have the least traffic on this node. Nothing is stored, so a restart starts over. */
 export class QuietHours {
-  /** The map holds the average rate in kbit/s, keyed by hour of the day (UTC). */
+  /** The average rate in kbit/s, keyed by hour of the day (UTC). */
   readonly #averageKbitByHour = new Map<number, number>();
   #currentHour = 0;
   #currentHourRates: number[] = [];

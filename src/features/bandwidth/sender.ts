@@ -20,7 +20,7 @@ import {
 } from "./wire.js";
 
 export interface SenderTestResult {
-  /** This is the tester's public key, in hex. */
+  /** The tester's public key, in hex. */
   tester: string;
   id: number;
   kbit: number;

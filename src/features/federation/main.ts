@@ -1,6 +1,6 @@
 /**
- * This is the composition root of `hypercore beacon serve`, a federation server that stores its members in Consul KV.
- * It is not a sidecar: it measures nothing, places nothing, and signs for no node.
+ * The composition root of `hypercore beacon serve`, a federation server that stores its members in Consul KV. It is not
+ * a sidecar: it measures nothing, places nothing, and signs for no node.
  */
 import { status } from "@grpc/grpc-js";
 import type { Logger } from "pino";
@@ -49,7 +49,7 @@ const MAX_REQUEST_BYTES = 1024 * 1024;
 const DRAIN_TIMEOUT_MS = 2_000;
 
 export type FederationServerSettings = CoreSettings & {
-  /** These are the paths of the signed allow-lists, one per member cluster. */
+  /** The paths of the signed allow-lists, one per member cluster. */
   admit: readonly string[];
 };
 

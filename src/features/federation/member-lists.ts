@@ -20,7 +20,7 @@ export interface MemberListsDeps {
 export class MemberLists {
   /** The lists are in the same order as the paths. */
   #lists: AllowList[];
-  /** The map holds the last logged error, keyed by path. */
+  /** The last logged error, keyed by path. */
   readonly #loggedErrors = new Map<string, string>();
 
   /** Throws a SettingsError that names the file if a list is unusable. */

@@ -25,14 +25,14 @@ export interface LeaseDeps {
   sidecars: () => number;
   /** Returns true if this sidecar has found a failure of IBRL, such as the eviction of all other sidecars. */
   hasFailureToTell?: () => boolean;
-  /** This callback gets the error of each failed request, and undefined for a successful one. */
+  /** Gets the error of each failed request, and undefined for a successful one. */
   onResult: (error: unknown) => void;
 }
 
 interface StoredLease {
-  /** This is the value's index in Consul, which changes with each renewal. */
+  /** The value's index in Consul, which changes with each renewal. */
   index: string;
-  /** The field is undefined if the value is not a validly signed lease. */
+  /** Undefined if the value is not a validly signed lease. */
   holder: LeaseRecord | undefined;
   /** This sidecar has seen the same index for a whole TTL. */
   hasExpired: boolean;

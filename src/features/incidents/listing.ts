@@ -12,7 +12,7 @@ export interface IncidentQuery {
 export interface IncidentListing {
   /** The ongoing incidents come first, and then the others from newest to oldest. */
   incidents: Incident[];
-  /** The field is false if no sidecar records incidents at present. */
+  /** False if no sidecar records incidents at present. */
   isStored: boolean;
   /** This node holds the lease, or held it last. */
   writer?: string;

@@ -21,7 +21,7 @@ const RECOVERED_LINKS_RATIO = 0.25;
 
 export interface LinkEvidence {
   links: readonly Pick<LinkView, "a" | "b" | "lossRatio" | "fiveMinutes">[];
-  /** These are the present findings of single links. */
+  /** The present findings of single links. */
   findings: readonly Finding[];
   /** The ends of this many links are confirming a fault. */
   undecided: number;

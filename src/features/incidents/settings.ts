@@ -46,7 +46,7 @@ export interface Webhook {
   url: () => URL;
   format: (typeof NOTIFY_FORMATS)[number];
   proxy: Proxy | undefined;
-  /** The field says why the proxy of the environment is not used. */
+  /** Why the proxy of the environment is not used. */
   proxyProblem?: string | undefined;
 }
 

@@ -37,7 +37,7 @@ export interface Observation {
   isBeingLocated: (fault: Fault) => boolean;
   /** Returns whether the links at the incident's place still have its fault. */
   statusOf?: (incident: Incident) => FaultStatus;
-  /** This callback gets each fault for which the limits leave no room. */
+  /** Gets each fault for which the limits leave no room. */
   onLeftOut?: (fault: Fault | EndedFault) => void;
   actions: readonly IncidentAction[];
 }

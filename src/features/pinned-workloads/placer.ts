@@ -37,11 +37,11 @@ const LOG_TAIL_MAX_LENGTH = 2_000;
 
 /** Describes what an earlier request with the same ID has left in Nomad. */
 interface EarlierAttempt {
-  /** This is the job's modify index in Nomad, or 0 if there is no job. */
+  /** The job's modify index in Nomad, or 0 if there is no job. */
   index: number;
   /** The next registration of the job gets this generation number. */
   generation: number;
-  /** The field is present if the workload is running or might still start. */
+  /** Present if the workload is running or might still start. */
   started?: Pick<SpawnResult, "url" | "node" | "status" | "allocationId" | "decisionId">;
   /** The list names the node on which the earlier attempt failed, if it did. */
   rejected: PassedOverNode[];

@@ -20,17 +20,17 @@ export const WORKLOAD_STATES = ["running", "starting", "waiting", "failed", "los
 
 export interface WorkloadStatus {
   id: string;
-  /** This is the workload's display name. A sidecar of release 0.1 does not send it. */
+  /** The workload's display name. A sidecar of release 0.1 does not send it. */
   name?: string;
-  /** This is the ID of the newest allocation, or undefined if Nomad has created none. */
+  /** The ID of the newest allocation, or undefined if Nomad has created none. */
   allocationId: string | undefined;
   /** The workload was placed on the node with this name in Consul. */
   node: string;
   /** `waiting`: the workload waits for a node or for Nomad. `ended`: its program exited by itself with code 0. */
   status: (typeof WORKLOAD_STATES)[number];
-  /** The text says why the workload does not run, or why it last exited. It is empty if nothing is wrong. */
+  /** Why the workload does not run, or why it last exited. It is empty if nothing is wrong. */
   reason: string;
-  /** The text says why a running workload that should move has not moved yet. */
+  /** Why a running workload that should move has not moved yet. */
   moveWaits?: string;
   sinceMs: number;
   /**

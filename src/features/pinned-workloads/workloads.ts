@@ -30,11 +30,9 @@ export interface SpawnResult {
    */
   status: "running" | "pending" | "ended" | "planned";
   decisionId: string;
-  /** The field has the placement decision as a JSON value. It is absent if an earlier call placed the workload. */
+  /** The placement decision as a JSON value. It is absent if an earlier call placed the workload. */
   decision?: unknown;
-  /**
-   * If its node fails, the workload runs elsewhere within this time. The field is absent if an earlier call placed it.
-   */
+  /** If its node fails, the workload runs elsewhere within this time. Absent if an earlier call placed it. */
   failoverMs?: number;
   /** A dry run returns Nomad's plan here. */
   plan?: unknown;
@@ -42,7 +40,7 @@ export interface SpawnResult {
   passedOver: readonly PassedOverNode[];
   /** Each sentence names a part of the request's policy that has no effect. */
   policyWarnings: readonly string[];
-  /** These warnings are about the job template and the failover. */
+  /** Warnings about the job template and the failover. */
   warnings?: readonly string[];
 }
 

@@ -83,7 +83,7 @@ export type PlacementSettings = ReturnType<typeof placementSettings>;
 export function placementSettings(values: SettingValues<(typeof PLACEMENT_SETTINGS)[number]["name"]>) {
   const followAfterMs = values.number("nomad-follow-after");
   return {
-    /** The flag is true if this sidecar starts, stops and moves workloads. */
+    /** True if this sidecar starts, stops and moves workloads. */
     placer: values.isOn("enable-placement"),
     eligibility: values.text("nomad-eligibility") as "off" | "dry-run" | "on",
     rankedPolicies: [...new Set(values.list("nomad-policies"))],

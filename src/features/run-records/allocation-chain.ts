@@ -41,14 +41,14 @@ const GAP_NO_ANSWER = "no-answer";
 const TERMINAL_STATUSES: ReadonlySet<string> = new Set(["complete", "failed"]);
 
 export interface SignerWithBeacon extends Signer {
-  /** This is the node's current beacon, which each new run record references by its hash. */
+  /** The node's current beacon, which each new run record references by its hash. */
   beacon: { hash: string; sealed: Uint8Array };
 }
 
 export class AllocationChain {
   #log: RunLog = { segments: [], beacons: [], eventsUntilNs: {} };
   #lastSegment: Signed<ProofSegment> | undefined;
-  /** The list has, for each stored run record, the hash of the beacon that it references. */
+  /** For each stored run record, the hash of the beacon that it references. */
   #beaconHashes: readonly string[] = [];
   #unsignedUsageSpans: ProofSpan[] = [];
   #run: AllocationRun | undefined;

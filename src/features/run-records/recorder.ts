@@ -44,9 +44,9 @@ export class RunRecorder {
   readonly #chains = new Map<string, AllocationChain>();
   /** The last record of each ended allocation, which takes far less memory than its chain. */
   readonly #lastRecords = new Map<string, ProofReference>();
-  /** This is the last logged error that affected all allocations. The same error is not logged twice in a row. */
+  /** The last logged error that affected all allocations. The same error is not logged twice in a row. */
   #lastLoggedError: string | undefined;
-  /** The map holds each allocation's traffic total at its previous sample, keyed by allocation ID. */
+  /** Each allocation's traffic total at its previous sample, keyed by allocation ID. */
   readonly #sampledTraffic = new Map<string, Traffic>();
   /** The loop has sampled without a break since this Unix time. A later gap is therefore not the sidecar's. */
   #watchedSinceMs: number | undefined;

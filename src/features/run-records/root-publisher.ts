@@ -23,7 +23,7 @@ export interface RootPublisherDeps {
 }
 
 export class RootPublisher {
-  /** The map holds the hash of each allocation's newest run record on disk, keyed by allocation ID. */
+  /** The hash of each allocation's newest run record on disk, keyed by allocation ID. */
   readonly #newestHashes: Map<string, string>;
   #hasRootChanged = false;
   #writtenAtMs = Number.NEGATIVE_INFINITY;

@@ -5,7 +5,7 @@
 import { isTrusted, type NodeView, registryHash } from "../../beacon/trust/node-view.js";
 
 export interface RunRecordCheck {
-  /** The field is true if a trusted node's signed state has this hash for the workload. */
+  /** True if a trusted node's signed state has this hash for the workload. */
   newest: boolean;
   registryHash: string;
 }

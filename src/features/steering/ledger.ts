@@ -43,7 +43,7 @@ const moveFields = {
   group: text,
   allocationId: text,
   atMs: count,
-  /** The flag is true once Nomad shows the allocation as stopped. */
+  /** True once Nomad shows the allocation as stopped. */
   isStopped: flag,
   /** If the allocation leaves because of its node's rank, this sentence says so. */
   rankReason: optional(string),
@@ -64,16 +64,16 @@ const attemptFields = {
   group: text,
   allocationId: text,
   allocationName: text,
-  /** This is the rank of the node that the allocation left. */
+  /** The rank of the node that the allocation left. */
   rank: count,
   /** A leader of release 0.6 drops this part. */
   streak: optional(
     object({
       atMs: count,
       rulesHash: text,
-      /** This is the ID of one of the better clients. */
+      /** The ID of one of the better clients. */
       target: text,
-      /** This is the ID that the policy's service had (ranks/target-moves.ts). A leader of release 0.7 drops it. */
+      /** The ID that the policy's service had (ranks/target-moves.ts). A leader of release 0.7 drops it. */
       serviceId: optional(text),
       /** Before the move, this many allocations of the group had `rank` or a worse one. */
       worseCopies: count,
@@ -108,7 +108,7 @@ const actionFields = {
 
 /** The leader declines to make a bad node ineligible (`stays-eligible`), or to move an allocation off it (`stays`). */
 export interface Refusal extends LedgerAction {
-  /** The field is absent while the reason holds. */
+  /** Absent while the reason holds. */
   untilMs?: number;
 }
 

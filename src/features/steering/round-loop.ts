@@ -33,7 +33,7 @@ export interface RoundLoopDeps extends Omit<MoverDeps, "onStay"> {
   conditions: () => Promise<ReadonlyMap<string, NodeCondition> | undefined>;
 }
 
-/** This is the ledger as it was read from KV, with the index for a check-and-set. */
+/** The ledger as it was read from KV, with the index for a check-and-set. */
 interface StoredLedger {
   datacenter: string;
   ledger: Ledger;

@@ -6,7 +6,7 @@ import type { Ledger, LedgerAction } from "./ledger.js";
 export interface Round {
   mode: EligibilityMode;
   datacenter: string;
-  /** This is the ledger as the round read it. A round writes the ledger once at most. */
+  /** The ledger as the round read it. A round writes the ledger once at most. */
   ledger: Ledger;
   conditions: ObservedConditions;
   signal: AbortSignal;

@@ -14,7 +14,7 @@ const QUERY_INTERVAL_MS = 60_000;
 
 export interface EvictedSidecar {
   node: string;
-  /** The field is empty if the evicting job is unknown. */
+  /** Empty if the evicting job is unknown. */
   job: string;
 }
 
@@ -29,7 +29,7 @@ export interface EvictionsDeps {
 export class Evictions {
   /** These nodes have lacked a sidecar since before the last query, so they need no further one. */
   #explained = new Set<string>();
-  /** The map is keyed by client ID. It outlasts the evicted allocations, which Nomad collects. */
+  /** Keyed by client ID. It outlasts the evicted allocations, which Nomad collects. */
   readonly #evicted = new Map<string, EvictedSidecar>();
   #queriedAtMs = Number.NEGATIVE_INFINITY;
 

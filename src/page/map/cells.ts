@@ -24,16 +24,16 @@ import { isOneWay, compactValueText, linkValue, valueText } from "../words.js";
 
 export interface Cell {
   /**
-   * This is the cell's CSS class. `wait` means too few probes so far, and `was` means bad until a moment ago. `tint`
-   * marks a fault-free cell in the row or column of a suspected host, such as the return path of a lossy link.
+   * The cell's CSS class. `wait` means too few probes so far, and `was` means bad until a moment ago. `tint` marks a
+   * fault-free cell in the row or column of a suspected host, such as the return path of a lossy link.
    */
   look: "self" | "none" | "wait" | "good-1" | "good-2" | "good-3" | FaultLevel | "silenced" | "tint" | "was";
-  /** The field is true if a link's values date from before the current Consul outage. */
+  /** True if a link's values date from before the current Consul outage. */
   isOld: boolean;
   text: string;
   /** This sentence describes the cell below the matrix and for screen readers. */
   description: string;
-  /** The field is true if the cell has a figure for the way from its row to its column, and not for a round trip. */
+  /** True if the cell has a figure for the way from its row to its column, and not for a round trip. */
   isOneWay?: boolean;
 }
 
@@ -51,7 +51,7 @@ interface CellLinks {
   values: number[];
   /** Each faulty link is listed with the value that makes it faulty. */
   bad: (Pick<Cell, "text" | "description"> & { level: FaultLevel | "silenced"; isOneWay: boolean })[];
-  /** The field is true if one of the values is that of a round trip. */
+  /** True if one of the values is that of a round trip. */
   hasRoundTrip: boolean;
   /** This many links were bad until a moment ago. */
   recentlyBad: number;

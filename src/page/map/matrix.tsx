@@ -255,10 +255,10 @@ const SMALL_TEXT_SCALE = 0.82;
 
 interface MatrixLayout {
   nameRem: number;
-  /** These are the width of a full column and the height of a full row. */
+  /** The width of a full column and the height of a full row. */
   widthRem: number;
   heightRem: number;
-  /** If the names do not fit above the columns, these letters stand for them. The field is absent otherwise. */
+  /** If the names do not fit above the columns, these letters stand for them. Absent otherwise. */
   letters?: readonly (string | undefined)[];
   /**
    * If the columns are headed by letters, these columns show their full name too: centred, or right-aligned at the

@@ -47,7 +47,7 @@ export interface BriefCandidate {
   /** The ID is the first 8 bytes of the node's public key in hex, or zeros for a node without a key. */
   beaconId: string;
   status: CandidateStatus;
-  /** This is the name of the first rule that the candidate broke, if any. */
+  /** The name of the first rule that the candidate broke, if any. */
   broken?: string | undefined;
 }
 
@@ -110,7 +110,7 @@ const policyCodec = message({
   name: text,
   mode: booleanChoice("enforce", "permissive", "permissive"),
   hash: hex(HASH_BYTES),
-  /** These are the policy file's bytes. They are absent for a WebAssembly module, which is too large to record. */
+  /** The policy file's bytes. They are absent for a WebAssembly module, which is too large to record. */
   file: nonEmpty(bytes(0, MAX_DECISION_BYTES)),
   rules: list(ruleCodec),
   terms: list(scoreTermCodec),
@@ -137,19 +137,19 @@ export const RECORDED_CANDIDATE_CODEC = message({
   facts: { ...CANDIDATE_CODEC, wire: "" },
   status: numericEnum(STATUS_NAMES, 0),
   scorePpm: int(MAX_RECORDED_SCORE_PPM),
-  /** The list has one outcome for each rule of each policy. On the wire, each takes one byte. */
+  /** One outcome for each rule of each policy. On the wire, each takes one byte. */
   verdicts: {
     read: (codes) => ruleOutcomesCodec.read([...((codes ?? []) as Uint8Array)]),
     write: (all) => Uint8Array.from(ruleOutcomesCodec.write(all) as number[]),
   } as typeof ruleOutcomesCodec,
-  /** The list has one unweighted score for each score term, such as latency or price, of each policy. */
+  /** One unweighted score for each score term, such as latency or price, of each policy. */
   termScoresPpm: list(int(PPM)),
   said: textListCodec,
 });
 
 const candidateCountCodec = int(MAX_CANDIDATES);
 export const DECISION_FIELDS = {
-  /** This is the version of the decision algorithm. */
+  /** The version of the decision algorithm. */
   rules: RULES_VERSION_CODEC,
   node: name,
   datacenter: name,
@@ -165,16 +165,13 @@ export const DECISION_FIELDS = {
     ...message({ eligible: candidateCountCodec, violating: candidateCountCodec, excluded: candidateCountCodec }),
     wire: "",
   },
-  /**
-   * The list has the best score among the candidates, followed by the best value of each of the policy's `prefer`
-   * tie-breakers.
-   */
+  /** The best score among the candidates, followed by the best value of each of the policy's `prefer` tie-breakers. */
   bestValues: list(int()),
 };
 export interface DecisionRecord extends RecordOf<typeof DECISION_FIELDS> {
   /**
-   * The field is present only if the record was shortened to fit into KV. It summarizes and hashes the dropped
-   * candidates (decision-codec.ts).
+   * Present only if the record was shortened to fit into KV. It summarizes and hashes the dropped candidates
+   * (decision-codec.ts).
    */
   rest?: { brief: readonly BriefCandidate[]; hash: string };
 }

@@ -37,9 +37,9 @@ const optionalHashCodec = nonEmpty(hex(HASH_BYTES));
 /** These fields describe the link from the candidate to the target of a link rule. */
 const linkFields = {
   state: numericEnum(CANDIDATE_LINK_STATES, 0),
-  /** This is the median round-trip time. It is 0 if the target is the node itself. */
+  /** The median round-trip time. It is 0 if the target is the node itself. */
   latencyUs: optionalInt,
-  /** This is the share of round trips that were lost. */
+  /** The share of round trips that were lost. */
   lossPpm: optionalInt,
 };
 export interface CandidateLink extends DecodedFields<typeof linkFields> {}
@@ -49,7 +49,7 @@ const candidateFields = {
   /** On the wire, an empty string stands for the datacenter of the decision. */
   datacenter: nonEmpty(name) as Field<string>,
   trust: numericEnum(TRUST_STATES),
-  /** The value is undefined for a node without a sidecar. */
+  /** Undefined for a node without a sidecar. */
   alive: optional(flag),
   /**
    * The public key and the SHA-256 hashes of the two signed records are in lower-case hex. They are undefined without a
@@ -58,7 +58,7 @@ const candidateFields = {
   publicKey: optionalHashCodec,
   beaconHash: optionalHashCodec,
   stateHash: optionalHashCodec,
-  /** This is true if the latency is estimated from Consul's network coordinates and not measured. */
+  /** True if the latency is estimated from Consul's network coordinates and not measured. */
   latencyEstimated: flag,
   latencyUs: optionalInt,
   jitterUs: optionalInt,
@@ -72,7 +72,7 @@ const candidateFields = {
   declaredReputationPpm: optionalInt,
   /** This rates the node's uptime and how long it was observed. It is known only if a policy asks for it. */
   dependabilityPpm: optionalInt,
-  /** This is the number of Nomad allocations in the node's signed record. It is undefined if the node has no Nomad. */
+  /** The number of Nomad allocations in the node's signed record. It is undefined if the node has no Nomad. */
   workloads: optionalInt,
   /**
    * This workload count and the free CPU and memory are known only when a job is being placed. They break ties between
@@ -90,8 +90,8 @@ const candidateFields = {
    */
   disputedLinks: optionalInt,
   /**
-   * This is set if the operator configured no price. Rules and linear scores use the default price, but explanations do
-   * not quote it.
+   * Set if the operator configured no price. Rules and linear scores use the default price, but explanations do not
+   * quote it.
    */
   isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
   capabilities: {
@@ -106,7 +106,7 @@ const candidateFields = {
       },
     ),
   },
-  /** The list has one link for each entry of PolicyInputs.targets, in the same order. */
+  /** One link for each entry of PolicyInputs.targets, in the same order. */
   links: list(message(linkFields) as Field<CandidateLink>),
   /**
    * For each entry of PolicyInputs.copies, this counts the job's allocations on or near the candidate. A count is

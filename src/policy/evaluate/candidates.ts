@@ -26,15 +26,15 @@ import { type TargetContext, type TargetEnds, targetEnds } from "./target-ends.j
 export interface NodeLoad extends Partial<
   Pick<Candidate, "freeCpuPpm" | "freeMemoryPpm" | "freeBandwidthKbit" | "freeBandwidthPpm">
 > {
-  /** The list has the Nomad job ID of each workload that is running, starting or was just placed on the node. */
+  /** The Nomad job ID of each workload that is running, starting or was just placed on the node. */
   jobs: readonly string[];
 }
-/** The map is keyed by Consul node name. */
+/** Keyed by Consul node name. */
 export type NodeLoads = ReadonlyMap<string, NodeLoad>;
 
 export interface NodeAvailability {
   node: string;
-  /** This says why the node cannot run any workload at present. It is undefined if the node is usable. */
+  /** Why the node cannot run any workload at present. It is undefined if the node is usable. */
   problem: string | undefined;
   load: NodeLoad;
 }

@@ -25,7 +25,7 @@ export type RuleOutcome = (typeof RULE_OUTCOMES)[number];
 
 /** Describes a rule as it was applied. The description is the same for every candidate. */
 export interface RuleDescription {
-  /** This is the rule's name in the policy file, such as `max_latency_ms` or `links[0].max_latency_ms`. */
+  /** The rule's name in the policy file, such as `max_latency_ms` or `links[0].max_latency_ms`. */
   name: string;
   unit: Unit;
   /** With `max`, the value must be at most the limit. With `min`, it must be at least the limit. */
@@ -85,9 +85,9 @@ export interface SortCriterion {
 }
 
 export interface AppliedRules {
-  /** The array has each candidate's code from STATUS_CODES, in the order of the candidate table. */
+  /** Each candidate's code from STATUS_CODES, in the order of the candidate table. */
   statuses: Uint8Array;
-  /** The array has the number of rules that each candidate broke. */
+  /** The number of rules that each candidate broke. */
   broken: Uint8Array;
   /** The map gives, for each rule name, the number of candidates that broke the rule. */
   violations: ReadonlyMap<string, number>;
@@ -114,7 +114,7 @@ export interface Evaluation extends AppliedRules {
 export interface PolicyIdentity {
   name: string;
   mode: PolicyMode;
-  /** This is the SHA-256 hash of the policy file or module, in lower-case hex. */
+  /** The SHA-256 hash of the policy file or module, in lower-case hex. */
   hash: string;
 }
 
@@ -122,13 +122,13 @@ export type LimitMode = "hard" | "rank";
 
 export interface EvaluationInput {
   table: CandidateTable;
-  /** This is the workload's Nomad job ID, or undefined if it has no job yet. */
+  /** The workload's Nomad job ID, or undefined if it has no job yet. */
   job: string | undefined;
   /** The default is `hard`. With `rank`, most rules of a policy file only order the nodes, as in permissive mode. */
   limits?: LimitMode | undefined;
   /**
-   * These are the candidates' statuses under the policy that was applied first. The candidates that it ruled out do not
-   * affect the score ranges.
+   * The candidates' statuses under the policy that was applied first. The candidates that it ruled out do not affect
+   * the score ranges.
    */
   prior: Uint8Array;
   /**

@@ -10,17 +10,17 @@ export interface PolicyInputs {
   targets: readonly LinkTarget[];
   copies: readonly CopyGroup[];
   disputedLinks: boolean;
-  /** This is set if a policy scores the nodes' uptime. */
+  /** Set if a policy scores the nodes' uptime. */
   uptime?: true;
-  /** This is true if the score compares the nodes' prices for the internet. */
+  /** True if the score compares the nodes' prices for the internet. */
   internetPrice?: boolean;
   /** Some node lists a price for the internet. Only a warning depends on this. */
   hasInternetPrices?: boolean;
   /** A node's price is computed for this traffic mix. If it is undefined, the node's general price is used. */
   traffic?: readonly TrafficPart[] | undefined;
   /**
-   * This is set if the cluster is too small (under four nodes) or too young for every node to have a reputation. An
-   * unknown reputation then breaks no rule, and a known one does not improve the rank.
+   * Set if the cluster is too small (under four nodes) or too young for every node to have a reputation. An unknown
+   * reputation then breaks no rule, and a known one does not improve the rank.
    */
   unrated?: true | undefined;
   /** If this is true, no policy compares prices by ratio: no candidate has a price, or an older decision is replayed. */

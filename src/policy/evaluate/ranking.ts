@@ -24,9 +24,9 @@ interface SortLevel {
 
 export interface RankingInput {
   table: CandidateTable;
-  /** The array has each candidate's worst status under any of the policies. */
+  /** Each candidate's worst status under any of the policies. */
   statuses: Uint8Array;
-  /** The array has the number of rules that each candidate broke. */
+  /** The number of rules that each candidate broke. */
   broken: Uint8Array;
   /** The scores and the `prefer` tie-breakers come from this policy's evaluation. */
   scored: Evaluation;
@@ -41,8 +41,8 @@ export interface RankingInput {
 export class Ranking {
   readonly statuses: Uint8Array;
   /**
-   * The list has the best score among the candidates, followed by the best value of each of the policy's `prefer`
-   * tie-breakers. An entry is 0 if all values are unknown.
+   * The best score among the candidates, followed by the best value of each of the policy's `prefer` tie-breakers. An
+   * entry is 0 if all values are unknown.
    */
   readonly bestValues: readonly number[];
   readonly #candidates: readonly Candidate[];

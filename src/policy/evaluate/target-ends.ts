@@ -7,7 +7,7 @@ import { isDnsName, parseSelector } from "../file/service-selector.js";
 const MAX_STAND_INS = 3;
 
 export interface TargetInstance {
-  /** This is the name of a Consul node or, in Nomad's registry, the ID of a client. */
+  /** The name of a Consul node or, in Nomad's registry, the ID of a client. */
   node: string;
   /** This unsigned label counts only if the node has no running sidecar. */
   zone?: string | undefined;

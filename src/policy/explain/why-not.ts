@@ -17,19 +17,19 @@ export interface WinningChange {
   fact: string;
   unit: Unit;
   from: number | undefined;
-  /** This is the value closest to `from` at which the node would rank first. */
+  /** The value closest to `from` at which the node would rank first. */
   to: number;
   higherIsBetter: boolean;
   /**
-   * This is true if any value better than `to` works too. That holds for policy files, but is not certain for
-   * WebAssembly modules.
+   * True if any value better than `to` works too. That holds for policy files, but is not certain for WebAssembly
+   * modules.
    */
   orBetter: boolean;
 }
 
 export interface WhyNotResult {
   standing: RankedNode;
-  /** This is the best node, or undefined if all nodes are excluded. */
+  /** The best node, or undefined if all nodes are excluded. */
   first: RankedNode | undefined;
   failures: RuleFailure[];
   /**

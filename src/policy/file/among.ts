@@ -9,7 +9,7 @@ const MAX_SELECTOR_LENGTH = 64 - AMONG_TAG_PREFIX.length;
 
 const NODE_ATTRIBUTES = ["node.class", "node.datacenter", "node.pool", "node.unique.id", "node.unique.name"];
 const POOL_ATTRIBUTE = "${node.pool}";
-/** This is Nomad's built-in pool, which contains every client. */
+/** Nomad's built-in pool, which contains every client. */
 export const ALL_POOLS = "all";
 
 export interface NodeSelector {

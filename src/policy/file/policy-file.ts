@@ -15,7 +15,7 @@ export const MAX_POLICY_BYTES = 64 * 1024;
 
 export interface PolicyFile {
   policy: Policy;
-  /** These are the file's original bytes, which are hashed, stored and copied into decision records. */
+  /** The file's original bytes, which are hashed, stored and copied into decision records. */
   bytes: Uint8Array;
   hash: string;
   warnings: readonly PolicyProblem[];

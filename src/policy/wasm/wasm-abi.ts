@@ -31,10 +31,10 @@ export const NUMERIC_FIELDS = [
 export interface WasmCandidate extends Partial<Pick<Candidate, (typeof NUMERIC_FIELDS)[number] | "alive">> {
   node: string;
   datacenter: string;
-  /** This is true if the node has a record that is signed with a trusted key. */
+  /** True if the node has a record that is signed with a trusted key. */
   verified: boolean;
   latencySource?: LatencySource | undefined;
-  /** This is true if the operator has set no price. `priceMicroUsdPerGb` then has the default. */
+  /** True if the operator has set no price. `priceMicroUsdPerGb` then has the default. */
   priceIsDefault?: true | undefined;
   capabilities: readonly string[];
 }
@@ -96,7 +96,7 @@ function numericValuesOf(candidate: WasmCandidate): bigint[] {
 /** Reports that a module violated the ABI of its profile, or aborted. */
 export class AbiError extends Error {
   override readonly name = "AbiError";
-  /** This is the index of the candidate whose verdict is wrong, if that is known. */
+  /** The index of the candidate whose verdict is wrong, if that is known. */
   candidate?: number;
 }
 

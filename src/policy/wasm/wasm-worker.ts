@@ -1,4 +1,4 @@
-/** This is the worker thread of wasm-host.ts. It compiles one module and then evaluates batches of candidates. */
+/** The worker thread of wasm-host.ts. It compiles one module and then evaluates batches of candidates. */
 import { parentPort, workerData } from "node:worker_threads";
 import {
   AbiError,

@@ -21,7 +21,7 @@ interface Connection {
 }
 
 export class Connections {
-  /** The map is keyed by the remote `address:port`. The connection that has been idle longest comes first. */
+  /** Keyed by the remote `address:port`. The connection that has been idle longest comes first. */
   readonly #openByPeer = new Map<string, Connection>();
   readonly #countByClient = new Map<string, number>();
 

@@ -88,12 +88,11 @@ const GROUP_AND_OTHER_MODE_BITS = 0o077;
 
 export interface ProbeSecretFile {
   key: Uint8Array;
-  /** The field is true if other users of the host have any access to the file. */
+  /** True if other users of the host have any access to the file. */
   exposed: boolean;
   /**
-   * The field is true if the file looks like a hex key but does not begin exactly with `hex:`, for example after an
-   * invisible character. The raw bytes are still used as the key, because other nodes with the same file already use
-   * them.
+   * True if the file looks like a hex key but does not begin exactly with `hex:`, for example after an invisible
+   * character. The raw bytes are still used as the key, because other nodes with the same file already use them.
    */
   isNearlyHex: boolean;
 }

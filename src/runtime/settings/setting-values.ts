@@ -30,8 +30,8 @@ export interface SettingSpec {
   group: string;
   default?: string;
   /**
-   * The field is set if one item of the list can contain a comma, so the value of a repeated flag is not split. Only a
-   * single string, such as an environment variable, is split at commas. key-files.ts parses `keys` later.
+   * Set if one item of the list can contain a comma, so the value of a repeated flag is not split. Only a single
+   * string, such as an environment variable, is split at commas. key-files.ts parses `keys` later.
    */
   items?: "keys" | "names";
   /** A setting of the kind `choice` must have one of these values. */
@@ -68,13 +68,13 @@ export interface SettingSources {
   isRoot: boolean;
 }
 
-/** This is a setting's unparsed value, together with its source. */
+/** A setting's unparsed value, together with its source. */
 export interface RawSetting {
   spec: SettingSpec;
   /** Error messages name the source with this text: a flag, a variable, or a key in the config file. */
   where: string;
   value: string | readonly string[];
-  /** The field is present if no source sets the value. */
+  /** Present if no source sets the value. */
   isDefault?: true;
 }
 

@@ -435,7 +435,7 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     /** This adds the field `tls`, which is absent if no port uses mTLS. */
     ...parseTlsSettings(get),
     tlsAllow: list("tls-allow"),
-    /** The value is null if probing is off, and undefined to use the Consul agent's address with the default port. */
+    /** Null if probing is off, and undefined to use the Consul agent's address with the default port. */
     probeBind: parseProbeBind(get("probe-bind-addr")),
     probeIntervalMs: number("probe-interval"),
     probeWindowMs: number("probe-window"),

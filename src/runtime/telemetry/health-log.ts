@@ -14,7 +14,7 @@ import { errorMessage } from "../error-message.js";
  */
 export type HealthState = "unknown" | "up" | "down" | "refused";
 
-/** This is the part of pino's logger that HealthLog needs. */
+/** The part of pino's logger that HealthLog needs. */
 export interface HealthLogger {
   info(fields: object, message: string): void;
   warn(fields: object, message: string): void;

@@ -13,7 +13,7 @@ export interface Identity {
   publicKey: Uint8Array;
   /** This short ID, which the CLI shows for a node, is the first 8 bytes of the public key in hex. */
   beaconId: string;
-  /** The field is true if the key was just generated rather than read from disk. */
+  /** True if the key was just generated rather than read from disk. */
   created: boolean;
 }
 

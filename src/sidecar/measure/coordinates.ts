@@ -17,7 +17,7 @@ const SAMPLE_SIZE = 8;
 const MAX_COMPONENT_S = 100;
 
 export interface LatencyEstimate {
-  /** This is the median of the estimated round-trip times to the peers, in whole microseconds. */
+  /** The median of the estimated round-trip times to the peers, in whole microseconds. */
   rttUs: number;
   /** The median is taken over this many peers, at least 1. */
   peers: number;

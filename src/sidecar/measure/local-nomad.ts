@@ -18,7 +18,7 @@ import { measured, type Reading, awaitReading, unmeasured } from "./reading.js";
 export type LocalNomadApi = Pick<NomadApi, "self" | "node" | "allocations">;
 
 export interface LocalNodeNames {
-  /** The field is absent while no Consul agent responds. */
+  /** Absent while no Consul agent responds. */
   consulNode?: string;
   hostname: string;
 }

@@ -15,7 +15,7 @@ export interface NomadClientDeps {
 }
 
 export class NomadClientMemory {
-  /** This is the client's last description. It is undefined if the client has never answered. */
+  /** The client's last description. It is undefined if the client has never answered. */
   node: ClientNode | undefined;
   /** This sidecar has seen a drain complete, and the client has not been eligible since. */
   isDrained = false;

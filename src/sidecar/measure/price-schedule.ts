@@ -27,8 +27,8 @@ export interface PriceSchedule {
   /** The schedule does not cover these ranges, such as `06:00-18:00`, so --beacon-price applies in them. */
   gaps: readonly string[];
   /**
-   * This is the first time at which a single minute has no price. Such a gap is most likely a mistake, such as a range
-   * that ends at 23:59.
+   * The first time at which a single minute has no price. Such a gap is most likely a mistake, such as a range that
+   * ends at 23:59.
    */
   oneMinuteGap?: string | undefined;
 }

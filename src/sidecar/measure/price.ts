@@ -5,7 +5,7 @@ import { MAX_PRICE_MICRO_USD_PER_GB } from "../../beacon/records/codecs/beacon-c
 
 /** A price source is a constant, a schedule or a script. */
 export interface PriceSource {
-  /** The field is true if the operator has not set a price. */
+  /** True if the operator has not set a price. */
   isDefault?: boolean;
   /** Returns the current price in micro-dollars per GB. */
   read(): Reading<number>;

@@ -47,8 +47,7 @@ export interface Readings
     Omit<Beacon, keyof RecordHeader | "declaredReputation">,
     Pick<NodeState, "nomadNodeId" | "nomadDownSinceMs" | "isDrained" | "workloads" | "zone" | "rack" | "coordinate"> {
   /**
-   * The field counts the messages in Serf's queues, which are part of `queueDepth`. It goes into a metric, and is not
-   * signed.
+   * The number of messages in Serf's queues, which is part of `queueDepth`. It goes into a metric, and is not signed.
    */
   serfQueueDepth?: number;
 }

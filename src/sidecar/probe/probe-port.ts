@@ -32,8 +32,8 @@ export class ProbePort {
   /** The address on which the reflector listens, or undefined while it is not bound. */
   listening: HostPort | undefined;
   /**
-   * This is the MTU of the reflector's network interface. The node publishes it to announce that it accepts scans. It
-   * is undefined if scans are off.
+   * The MTU of the reflector's network interface. The node publishes it to announce that it accepts scans. It is
+   * undefined if scans are off.
    */
   scanMtu: number | undefined;
   /** The address at which peers reach the reflector. */
@@ -61,8 +61,8 @@ export class ProbePort {
   }
 
   /**
-   * The value is true once the reflector's address and key are in this node's record in Consul. Probing waits for that,
-   * because peers read the record when the first probe arrives.
+   * True once the reflector's address and key are in this node's record in Consul. Probing waits for that, because
+   * peers read the record when the first probe arrives.
    */
   get isPublished(): boolean {
     return this.contact !== undefined && this.deps.self.published?.probe?.publicKey === this.deps.publicKey;

@@ -75,8 +75,8 @@ export interface ProbeSettings {
   /** The length of the sliding window for the node's summary. It is short, so that a broken link shows soon. */
   windowMs: number;
   /**
-   * This is the length of the sliding window for link reports. The two nodes of a link publish up to one publish
-   * interval apart, and their windows must overlap by half to be compared, so the window spans three intervals.
+   * The length of the sliding window for link reports. The two nodes of a link publish up to one publish interval
+   * apart, and their windows must overlap by half to be compared, so the window spans three intervals.
    */
   linkWindowMs: number;
   /** The time between two reports of the prober. They come more often just after the start. */

@@ -23,7 +23,7 @@ export interface NetworkCheck extends TtlUpdate {
   state: NetworkState | undefined;
   /** The subject identifies the finding without its figures and times, so that two outputs can be compared. */
   subject: string;
-  /** The field is absent unless the output shows the node's latency and loss. */
+  /** Absent unless the output shows the node's latency and loss. */
   figures?: { latencyUs: number; lossRatio: number };
 }
 

@@ -19,10 +19,7 @@ import { digestKey, digestPrefix, faultyPeersKey } from "../../beacon/records/re
 import { undefinedOnError } from "../../agents/agent-error.js";
 
 export class StateWriter {
-  /**
-   * The field names a node that is known to have no batches of workloads in KV, which saves listing them before each
-   * write.
-   */
+  /** A node that is known to have no batches of workloads in KV, which saves listing them before each write. */
   #nodeWithoutBatches: string | undefined;
 
   constructor(private readonly consul: Pick<ConsulApi, "kvPut" | "kvDelete" | "kvList" | "kvTxn">) {}

@@ -62,9 +62,9 @@ export interface ConsulHealthDeps {
   logger: HealthLogger;
   measureIntervalMs: number;
   problems?: Pick<OwnProblems, "list">;
-  /** This callback runs after each poll. `staleMs` is the age of the newest data from Consul's servers. */
+  /** Runs after each poll. `staleMs` is the age of the newest data from Consul's servers. */
   onPoll: (isUp: boolean, staleMs: number) => void;
-  /** This callback gets the error of each failed request, and undefined for a successful read. */
+  /** Gets the error of each failed request, and undefined for a successful read. */
   onError: (error: unknown) => void;
   /** Returns a server whose RPC port is closed to this node, if that explains the outage. */
   unreachedServer?: () => UnreachedServer | undefined;

@@ -48,16 +48,16 @@ export type Membership =
 
 export class Self {
   membership: Membership = { state: "starting" };
-  /** The field is true while the sidecar waits for `identity adopt` to hand over this host's former key. */
+  /** True while the sidecar waits for `identity adopt` to hand over this host's former key. */
   awaitsKey = false;
   /**
-   * The field has the records that were signed last, even if they must not be published. Use `records` for anything
-   * that leaves this process.
+   * The records that were signed last, even if they must not be published. Use `records` for anything that leaves this
+   * process.
    */
   newest: SignedRecords | undefined;
-  /** The field has the state that this process last wrote to KV, which is the one that peers read. */
+  /** The state that this process last wrote to KV, which is the one that peers read. */
   published: NodeState | undefined;
-  /** The field is true once this process has written its state to KV, and stays true during an outage. */
+  /** True once this process has written its state to KV, also during a later outage. */
   hasPublished = false;
   /** This token bucket limits the Raft writes that the node causes in Consul. */
   readonly writeBudget: TokenBucket;

@@ -29,7 +29,7 @@ const RESULT_BY_CONNECT_ERROR: Readonly<Record<string, TcpResult>> = {
   ENETUNREACH: "rejected",
   ETIMEDOUT: "blocked",
 };
-/** These are the kernel's numbers for FIN_WAIT1, in which the FIN is unacknowledged, and for FIN_WAIT2. */
+/** The kernel's numbers for FIN_WAIT1, in which the FIN is unacknowledged, and for FIN_WAIT2. */
 const RESULT_BY_SOCKET_STATE: Readonly<Record<string, TcpResult>> = { "04": "stalled", "05": "hung" };
 
 /** Never rejects. If the signal aborts, the result is `unknown`. */

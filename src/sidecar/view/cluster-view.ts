@@ -40,10 +40,10 @@ import { attachSilences, type SilenceReader } from "./silence-reader.js";
 
 interface Snapshot {
   nodes: readonly CatalogNode[];
-  /** The map has each entry of `nodes` that has left Consul's catalog, by name, with the reason. */
+  /** Each entry of `nodes` that has left Consul's catalog, by name, with the reason. */
   removed: ReadonlyMap<string, NodeFault>;
   missing: readonly MissingNode[];
-  /** The map has the health of each sidecar at the time of the snapshot. */
+  /** The health of each sidecar at the time of the snapshot. */
   sidecars: SidecarNodes;
   atMs: number;
 }
@@ -90,9 +90,9 @@ export interface ClusterViewDeps {
   reach: () => ReadonlyMap<string, PeerReach>;
   /** The signal aborts when the sidecar stops. */
   signal: AbortSignal;
-  /** This callback gets the error of each failed read, and undefined for each successful one. */
+  /** Gets the error of each failed read, and undefined for each successful one. */
   onRead: (error: unknown) => void;
-  /** This callback gets the nodes that have left Consul's catalog since the previous read. */
+  /** Gets the nodes that have left Consul's catalog since the previous read. */
   onRemoved: (nodes: readonly string[]) => void;
   /** Returns the nodes of other clusters, which are listed after the local ones. */
   federated?: (local: readonly NodeView[]) => NodeView[];
@@ -277,7 +277,7 @@ export class ClusterView {
  */
 export interface NodeViewSources extends Omit<ConsulReports, "sidecars"> {
   nodes: readonly CatalogNode[];
-  /** The map has the results of the local node's probes, keyed by the peer's public key. */
+  /** The results of the local node's probes, keyed by the peer's public key. */
   reach?: ReadonlyMap<string, PeerReach>;
   registry: Registry;
   pins: Pick<PinStore, "rotationsOf">;

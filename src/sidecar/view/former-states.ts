@@ -15,7 +15,7 @@ import { omitUndefined } from "../../beacon/omit-undefined.js";
 const MAX_FORMER_STATES = 32;
 
 export class FormerStates {
-  /** The map is keyed by node name, and has only nodes that report a fault. */
+  /** The nodes that report a fault, by name. */
   readonly #lastStateByNode = new Map<string, NodeState>();
 
   /** Remembers the current states, and returns the last remembered state of each node that has none any more. */

@@ -38,9 +38,9 @@ export interface PageLink extends Omit<LinkView, "a" | "b" | "fromA" | "fromB" |
 
 export interface PageState {
   atMs: number;
-  /** This is the name of the node that serves the page. */
+  /** The name of the node that serves the page. */
   self: string;
-  /** The field is set if `hypercore ui` serves the page. The history of links begins at this Unix time. */
+  /** Set if `hypercore ui` serves the page. The history of links begins at this Unix time. */
   viewerSinceMs?: number | undefined;
   verdict: ClusterHealth;
   silent: DependencyOutage[];
@@ -155,7 +155,7 @@ function toPageNode(view: NodeView, evidence: readonly Evidence[]) {
     fault,
     /** An operator has marked the node's fault as known, but the KV value of that mark is not a valid end date. */
     hasUndatedKey: view.knownUntilMs === INVALID_ACKNOWLEDGEMENT_DATE || undefined,
-    /** The field is set while the node's sidecar stalls so much that it publishes no latency or loss. */
+    /** Set while the node's sidecar stalls so much that it publishes no latency or loss. */
     isTooBusy: (isCurrent(view) && state?.isTooBusy) || undefined,
     zone: state?.zone,
     /** If this is false, the other fields hold the node's last known values. */

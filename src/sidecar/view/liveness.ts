@@ -10,13 +10,13 @@ import type { MissingNode } from "./missing-nodes.js";
 type Liveness = Pick<NodeView, "alive" | "fault">;
 
 export interface ConsulReports {
-  /** This is the name of the local node. It is absent in the CLI. */
+  /** The name of the local node. It is absent in the CLI. */
   own?: string;
   sidecars: SidecarNodes | undefined;
-  /** The map has each node that has left Consul's catalog, by name, with the reason. */
+  /** Each node that has left Consul's catalog, by name, with the reason. */
   removed?: ReadonlyMap<string, NodeFault>;
   missing?: readonly MissingNode[];
-  /** The field is true if Consul's health data on the nodes is current. */
+  /** True if Consul's health data on the nodes is current. */
   isCatalogCurrent: boolean;
 }
 

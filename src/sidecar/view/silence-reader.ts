@@ -13,7 +13,7 @@ import type { Clock } from "../../runtime/clock.js";
 /** `silence add` stores at most this many, which keeps each read small. */
 export const MAX_SILENCES = 200;
 const MAX_LIST_BYTES = 1024 * 1024;
-/** This is just under the tick of 5 s. */
+/** Just under the tick of 5 s. */
 const READ_INTERVAL_MS = 4_500;
 /** Consul logs each request that it refuses. */
 const REFUSED_READ_INTERVAL_MS = 60_000;
@@ -66,7 +66,7 @@ export interface SilenceReaderDeps {
   consul: Pick<ConsulApi, "kvList" | "nodeEntry">;
   clock: Pick<Clock, "monoMs">;
   logger: { warn(fields: object, message: string): void };
-  /** This callback gets undefined for each successful read, and each error except a missing permission. */
+  /** Gets undefined for each successful read, and each error except a missing permission. */
   onRead: (error: unknown) => void;
 }
 

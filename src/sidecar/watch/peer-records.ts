@@ -28,9 +28,7 @@ import { signedStateOf, type StateStore } from "./records/state-store.js";
 interface PeerEntry {
   /** The node had this digest when its record was read. */
   digest: RecordDigest;
-  /**
-   * The field is undefined if the read found a valid record. Otherwise it is the trust state that the failure implies.
-   */
+  /** Undefined if the read found a valid record. Otherwise it is the trust state that the failure implies. */
   refused: TrustState | undefined;
   /**
    * An unusable record or an unresponsive peer is reread at this monotonic time. `backoffMs` doubles with each read.
@@ -47,9 +45,9 @@ export interface PeerRecordsDeps {
   trust: Pick<TrustPolicy, "trustOf" | "pinOnFirstUse">;
   /** Updates the node's local pin from KV. Rejects with ConsulError. */
   syncPin: (node: NodeRef, signal: AbortSignal) => Promise<void>;
-  /** This callback runs if KV has too many records of departed nodes to list them. */
+  /** Runs if KV has too many records of departed nodes to list them. */
   onCrowded?: () => void;
-  /** This callback gets each state that was read, also one that was rejected for its time. */
+  /** Gets each state that was read, also one that was rejected for its time. */
   onState?: (state: Signed<NodeState>) => void;
 }
 
@@ -68,7 +66,7 @@ const RESET_BACKOFF = { retryAtMs: 0, backoffMs: MIN_BACKOFF_MS };
 
 export class PeerRecords {
   #digests: ReadonlyMap<string, RecordDigest> | undefined;
-  /** The map is keyed by node name. It is undefined if the token may not read the members. */
+  /** Keyed by node name. It is undefined if the token may not read the members. */
   #members: ReadonlyMap<string, Member> | undefined;
   #membersReadAtMs = Number.NEGATIVE_INFINITY;
   readonly #entries = new Map<string, PeerEntry>();

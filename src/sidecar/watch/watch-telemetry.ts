@@ -21,7 +21,7 @@ const ALARMING_REASONS: ReadonlySet<RejectReason> = new Set([
 ]);
 
 export class WatchTelemetry {
-  /** The set holds the conflicting key rotations that have been logged, so that each is logged once. */
+  /** The conflicting key rotations that have been logged, so that each is logged once. */
   readonly #loggedRotationConflicts = new Set<string>();
   readonly #refusals: RateLimitedWarnings;
 

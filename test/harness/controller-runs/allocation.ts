@@ -7,7 +7,7 @@ const CRASH_AFTER_MS = 20_000;
 /** A template restarts a task after this uptime. The task takes a while to exit, and then starts without a delay. */
 const ORDERED_RESTART = { afterMs: 8_000, exitsAfterMs: 5_000 };
 const KEPT_EVENTS = 10;
-/** These are Nomad's defaults for a service job. */
+/** Nomad's defaults for a service job. */
 const RESTART = { attempts: 2, delayMs: 15_000 };
 export const MIGRATE = { minHealthyTimeMs: 10_000, healthyDeadlineMs: 5 * MINUTE_MS };
 /** A check shows a failure this much later. */

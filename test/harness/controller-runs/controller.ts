@@ -24,7 +24,7 @@ import type { World } from "./world.js";
 
 export class Controller {
   process: Process | undefined;
-  /** This callback runs after each write to the ledger, which is the last step before a stop. */
+  /** Runs after each write to the ledger, which is the last step before a stop. */
   onLedgerWrite: (() => void) | undefined;
 
   constructor(

@@ -16,7 +16,7 @@ export const POLICY = "near-db";
 export const UPDATE_DEADLINE_MS = 9 * MINUTE_MS;
 const ALLOCATION_SIZE = 4;
 const CLIENT_DOWN_AFTER_MS = 20_000;
-/** These are Nomad's defaults. The delay doubles with each failure, and the scheduler avoids the last clients. */
+/** Nomad's defaults. The delay doubles with each failure, and the scheduler avoids the last clients. */
 const RESCHEDULE = { delayMs: 30_000, maxDelayMs: 60 * MINUTE_MS, rememberedClients: 5 };
 
 export interface ModelClient {
@@ -39,7 +39,7 @@ export interface ModelGroup {
   version: number;
   /** No allocation of these versions starts. */
   brokenVersions: Set<number>;
-  /** The list has the newest allocation with each index. */
+  /** The newest allocation with each index. */
   newest: (Allocation | undefined)[];
 }
 

@@ -24,10 +24,10 @@ export class World {
   readonly cache = new ClusterCache();
   readonly consul: ModelConsul;
   readonly nomad: ModelNomad;
-  /** The list has the errors that a controller must not swallow, such as a call that the models lack. */
+  /** The errors that a controller must not swallow, such as a call that the models lack. */
   readonly errors: unknown[] = [];
   database = 0;
-  /** This callback runs just before a controller's stop takes effect. */
+  /** Runs just before a controller's stop takes effect. */
   onStop: (allocation: Allocation) => void = () => {};
   /** The callback for each replacement that a controller calls failed. */
   onFailedReplacement: (jobId: string) => void = () => {};

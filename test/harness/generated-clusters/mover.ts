@@ -7,7 +7,7 @@ import { rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
 import type { RunningCluster } from "./running-cluster.js";
 import type { Job, Scheduler } from "./scheduler.js";
 
-/** These are the waits without --nomad-follow-after. */
+/** The waits without --nomad-follow-after. */
 const DELAYS = { usualMs: 300_000, afterFailoverMs: 60_000, awaitsRest: true };
 
 export interface Stop {

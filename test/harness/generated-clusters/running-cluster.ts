@@ -33,7 +33,7 @@ const LOSSY_LINK = linkReportAbout(1, {
 export class RunningCluster extends RankedCluster {
   #keeper: RankKeeper | undefined;
   #epoch = 0;
-  /** The map has the name of the stored policy with each selector. */
+  /** The name of the stored policy with each selector. */
   readonly #policiesAmong = new Map<string, string>();
   #measured: NodeView[] | undefined;
 

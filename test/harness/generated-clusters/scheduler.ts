@@ -39,7 +39,7 @@ export interface Client {
   datacenter: string;
   isDown: boolean;
   rank: number | undefined;
-  /** The map has the client's rank by the policy with each selector. */
+  /** The client's rank by the policy with each selector. */
   ranksAmong?: ReadonlyMap<string, number | undefined>;
 }
 

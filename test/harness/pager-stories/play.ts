@@ -21,7 +21,7 @@ import { asExpired, msOf, viewsAt } from "./records.js";
 /** The receiver has accepted this word on one incident, by itself or in a summary, which may have been shortened. */
 export interface Heard {
   minute: number;
-  /** This is the number of the POST. */
+  /** The number of the POST. */
   post: number;
   id: string;
   status: string;
@@ -31,10 +31,10 @@ export interface Heard {
 export interface Night {
   /** The story also has the death of the node that turned out to be the writer. */
   story: Story;
-  /** The list has the bad findings of each minute. */
+  /** The bad findings of each minute. */
   named: Finding[][];
   heard: Heard[];
-  /** These are the deleted keys, and the errors that no trouble of the story explains. */
+  /** The deleted keys, and the errors that no trouble of the story explains. */
   damage: string[];
 }
 
@@ -47,7 +47,7 @@ class Stage {
   readonly #kv = new KvStore();
   readonly #heard: Heard[] = [];
   readonly #damage: string[] = [];
-  /** The map has the node that was the writer when each trouble began. */
+  /** The node that was the writer when each trouble began. */
   readonly #victims = new Map<string, number>();
   #minute = 0;
   #posts = 0;

@@ -19,7 +19,7 @@ type Property = (story: Story, looks: readonly Look[]) => Violation[] | undefine
 const FAR_WORSE_FACTOR = 10;
 const LEVELS = ["good", "degraded", "bad"] as const;
 
-/** This holds at every look. A node is healthy until a fault of its own begins, or until it lies. */
+/** Called at every look. A node is healthy until a fault of its own begins, or until it lies. */
 const noHealthyNodeIsBad: Property = ({ faults, liar }, looks) =>
   looks.flatMap((look) => {
     const faulty = [

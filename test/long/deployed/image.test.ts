@@ -23,7 +23,7 @@ const IMAGE = "hypercore-ibrl:0.9.0";
 const JOB = "hypercore-ibrl";
 const NODES = ["node-1", "node-2"];
 const ALL_PINNED = ["node-1 pinned", "node-1 pinned", "node-2 pinned", "node-2 pinned"];
-/** This is the ID of the image's user, `node`. */
+/** The ID of the image's user, `node`. */
 const UID = 1000;
 const TOKEN = randomUUID();
 const WITHIN = { timeoutMs: 120_000, everyMs: 500 };

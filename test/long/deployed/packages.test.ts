@@ -21,7 +21,7 @@ const run = promisify(execFile);
 const NAME = "hypercore-ibrl";
 const TOKEN = randomUUID();
 const WITHIN = { timeoutMs: 60_000, everyMs: 250 };
-/** These are the values of e_machine in an ELF header. */
+/** The values of e_machine in an ELF header. */
 const ELF_MACHINE = { x64: 62, arm64: 183 };
 const packages = join(builtProject(), "packages");
 let folder: RunFolder;

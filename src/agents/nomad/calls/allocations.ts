@@ -13,7 +13,7 @@ import {
 import { BANDWIDTH_META_KEY } from "../job-meta.js";
 import { type NomadSender, withBlockingIndex } from "./sender.js";
 
-/** This is the longest delay that a Node.js timer supports, about 24 days. */
+/** The longest delay that a Node.js timer supports, about 24 days. */
 const MAX_TIMER_MS = 0x7fff_ffff;
 
 export interface LogRequest {
@@ -51,7 +51,7 @@ export function allocationCalls(sender: NomadSender) {
       );
       return work.map((one) => ({
         ...one,
-        /** This is the outgoing bandwidth that the allocation's job reserves, in kbit/s. */
+        /** The outgoing bandwidth that the allocation's job reserves, in kbit/s. */
         promisedKbit:
           reservations.find(({ namespace, jobId }) => namespace === one.namespace && jobId === one.jobId)?.kbit ?? 0,
       }));

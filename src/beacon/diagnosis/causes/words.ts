@@ -4,7 +4,7 @@ import { withCommas } from "../../text/figure-text.js";
 import { formatSinceUtc } from "../../text/time-text.js";
 import { COUNTER_SOURCES } from "./sources.js";
 
-/** This is one node's report, with the causes that belong to a finding. */
+/** One node's report, with the causes that belong to a finding. */
 export interface NodeCounters extends CounterReport {
   node: string;
 }

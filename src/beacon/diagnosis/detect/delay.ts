@@ -8,7 +8,7 @@ import type { LinkFault } from "../../records/record.js";
 import { type CountedProbe, findChangePoint, hasRtt, isLost, MIN_PROBES, recentReplies } from "./probes.js";
 
 export interface Baseline {
-  /** This is the link's usual median round-trip time. */
+  /** The link's usual median round-trip time. */
   usualUs: number;
   /** The link's 95th percentile usually exceeds its median by this much. */
   spreadUs: number;
@@ -18,7 +18,7 @@ export interface Baseline {
 interface DelayRule {
   limitUs: number;
   share: number;
-  /** This is the threshold of the rule's CUSUM: the number of replies that it takes if all of them are delayed. */
+  /** The threshold of the rule's CUSUM: the number of replies that it takes if all of them are delayed. */
   evidence: number;
 }
 

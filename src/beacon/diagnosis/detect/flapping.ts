@@ -17,7 +17,7 @@ export interface InterruptionSeries {
   untilMs: number;
   /** The last interruption began this long after the start of the one before it. */
   lastPeriodMs: number;
-  /** This is the total length of the interruptions. */
+  /** The total length of the interruptions. */
   downMs: number;
 }
 

@@ -23,16 +23,16 @@ export interface StoredBaseline extends Baseline {
 
 /** The fields of its StoredBaseline are absent while the link has too little history. */
 export interface ProbedLink {
-  /** This is the other node's name. */
+  /** The other node's name. */
   peer: string;
-  /** These are the link's newest regular probes, oldest first. */
+  /** The link's newest regular probes, oldest first. */
   probes: readonly CountedProbe[];
   usualUs?: number | undefined;
   spreadUs?: number;
   measuredSinceMs?: number;
-  /** The field is absent if the link is not scanned. */
+  /** Absent if the link is not scanned. */
   scan?: ScanResult | undefined;
-  /** The field is true if Consul reports the peer as failed, and it does not reply. */
+  /** True if Consul reports the peer as failed, and it does not reply. */
   isDead?: boolean;
 }
 
@@ -49,7 +49,7 @@ export interface LinkMemory {
 export interface Judgement {
   memory: LinkMemory;
   baseline: Baseline | undefined;
-  /** The list has the faults that hold now, and those whose exact end is known. Any other fault ends now. */
+  /** The faults that hold now, and those whose exact end is known. Any other fault ends now. */
   faults: LinkFault[];
   /** These interruptions have ended since the last judgement. */
   interruptions: Interruption[];

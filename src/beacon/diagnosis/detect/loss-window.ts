@@ -44,7 +44,7 @@ export class LossWindow implements LossCounts {
     return this.sent >= this.maxProbes;
   }
 
-  /** This is when the oldest lost probe of the window was sent. */
+  /** When the oldest lost probe of the window was sent. */
   get sinceMs(): number | undefined {
     return this.#losses[0]?.atMs;
   }

@@ -15,22 +15,22 @@ import { type CountedProbe, isLost, MIN_PROBES } from "./probes.js";
  * scan shows now.
  */
 export interface ScanResult {
-  /** The field is present while the link or some of its paths are dead. */
+  /** Present while the link or some of its paths are dead. */
   ports?: FlowPorts;
   faults: readonly LinkFault[];
-  /** The field is absent until a scan has succeeded. */
+  /** Absent until a scan has succeeded. */
   coverage?: ScanCoverage;
-  /** These are the small probes, both regular and of the scan, since the link's loss rate last changed. */
+  /** The small probes, both regular and of the scan, since the link's loss rate last changed. */
   counts?: LossCounts;
-  /** This counts the tests that have passed since the scan began at `sinceMs`. */
+  /** The number of tests that have passed since the scan began at `sinceMs`. */
   passed?: { sinceMs: number; probes: number; flows: number; largeProbes: number; handshakes: number };
   /** The scan has found these faults since it began, including those that have ended. */
   found?: readonly FaultCode[];
-  /** The field is true if a TCP handshake succeeded although no probe got a reply. */
+  /** True if a TCP handshake succeeded although no probe got a reply. */
   tcpPasses: boolean;
-  /** The field is true while the scan has seen signs of a fault that it can neither name nor dismiss yet. */
+  /** True while the scan has seen signs of a fault that it can neither name nor dismiss yet. */
   isInDoubt?: boolean;
-  /** The field is true while this link awaits its verdict, and another link of this node has a fault. */
+  /** True while this link awaits its verdict, and another link of this node has a fault. */
   isUndecided?: true;
 }
 
@@ -41,7 +41,7 @@ export interface EarlierLoss extends LossCounts {
   fault?: LinkFault;
 }
 
-/** These are the source ports of recent flows on which all probes or none got a reply, oldest first. */
+/** The source ports of recent flows on which all probes or none got a reply, oldest first. */
 export type FlowPorts = readonly { port: number; passes: boolean; atMs: number }[];
 
 /** A link with this loss is bad. TCP's throughput suffers at 1 %, while 0.3 % is common on the internet. */

@@ -21,7 +21,7 @@ export interface Interruption {
    * probes arrived but the peer was stalled, so that their replies came late.
    */
   cause: "own" | "link" | "stall";
-  /** The field is true if the interruption was as long as an outage. */
+  /** True if the interruption was as long as an outage. */
   isOutage: boolean;
 }
 

@@ -38,7 +38,7 @@ const LOSS_RECOVERY_MS = 10_000;
  */
 const MILDER_FACTOR = { ofWindow: 3, ofEstimate: 10 };
 
-/** This is the fault that the `faulty` links have at `atMs`. Without a kind, it is any bad fault. */
+/** The fault that the `faulty` links have at `atMs`. Without a kind, it is any bad fault. */
 export class SoughtFault {
   readonly #kinds: ReadonlySet<FindingKind>;
   readonly #size: number;

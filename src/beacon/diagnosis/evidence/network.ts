@@ -21,7 +21,7 @@ export interface Network {
 }
 
 export interface Evidence extends Network {
-  /** The map has the faults of each faulty link at `atMs`, one for each kind. */
+  /** The faults of each faulty link at `atMs`, one for each kind. */
   faults: ReadonlyMap<ReportedLink, readonly LinkIssue[]>;
   atMs: number;
   /** These nodes do not reach each other (causes/closed-group.ts). */

@@ -7,11 +7,11 @@ import type { Evidence, Network, ReportedLink } from "./network.js";
 
 /** One round tries to place faults of about the same kind and size. */
 export interface Round extends Network, Pick<Evidence, "closedGroup"> {
-  /** The map has the links with such a fault that no place explains yet. */
+  /** The links with such a fault that no place explains yet. */
   faulty: ReadonlyMap<ReportedLink, LinkIssue>;
   /** The faults are at least this large. */
   minSize: number;
-  /** The map has the number of these links at each node that has any. */
+  /** The number of these links at each node that has any. */
   faultyLinksByNode: ReadonlyMap<string, number>;
   /** The round looks for faults of this kind, or else for bad faults of any kinds. */
   kind: FindingKind | undefined;
@@ -22,7 +22,7 @@ export interface Round extends Network, Pick<Evidence, "closedGroup"> {
   hiddenPeersOf(node: string): readonly string[];
 }
 
-/** This is a link as seen from one of its nodes. */
+/** A link as seen from one of its nodes. */
 export interface WeighedLink extends Weight {
   link: ReportedLink;
   peer: string;

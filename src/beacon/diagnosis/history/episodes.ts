@@ -30,7 +30,7 @@ export interface Episode extends TimeSpan, KindAndLevel {
    * rest are left out.
    */
   faults: readonly SignedFault[];
-  /** The set has all links that the episode explains, including those whose faults are not in `faults`. */
+  /** All links that the episode explains, including those whose faults are not in `faults`. */
   links: ReadonlySet<ReportedLink>;
 }
 

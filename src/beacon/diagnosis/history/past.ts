@@ -15,7 +15,7 @@ const MAX_PAST_FAULTS = 100;
 export interface History {
   /** These faults ended in the last day. The newest is first. */
   ended: readonly EndedFault[];
-  /** The map has, for each unresponsive node, since when its peers have had no reply, if they have signed that. */
+  /** For each unresponsive node, since when its peers have had no reply, if they have signed that. */
   outageStartsMs: ReadonlyMap<string, number>;
 }
 

@@ -14,7 +14,7 @@ import { type Diagnosis, suspectsOf } from "../diagnosis.js";
 
 export interface SilencedFinding extends Finding {
   silence: Silence;
-  /** The field is present if the finding stands for a node that is unresponsive. */
+  /** Present if the finding stands for a node that is unresponsive. */
   lost?: UnresponsiveHost;
 }
 
@@ -146,7 +146,7 @@ export interface Silenced {
    * state.
    */
   silenced: readonly SilencedFinding[];
-  /** The list has the worst fault of each link whose faults are all silenced. Such a link is not bad or degraded. */
+  /** The worst fault of each link whose faults are all silenced. Such a link is not bad or degraded. */
   silencedLinks: readonly LinkIssue[];
 }
 

@@ -11,7 +11,7 @@ interface DatedHint {
   sinceMs?: number;
 }
 
-/** The map has the first of AGENT_CAUSE_NAMES that applies to each node. */
+/** The first of AGENT_CAUSE_NAMES that applies to each node. */
 export type AgentHints = ReadonlyMap<string, DatedHint>;
 
 /** These faults drop an agent's own packets too, so it warns although its settings are right. */

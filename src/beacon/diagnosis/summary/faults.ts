@@ -10,15 +10,15 @@ import type { SilencedFinding } from "../silences/matching.js";
 import { stalledEndOf } from "../wording.js";
 import { outageFinding, type UnresponsiveHost } from "./members.js";
 
-/** These are the ways in which a whole node can be unresponsive, the worst first. */
+/** The ways in which a whole node can be unresponsive, the worst first. */
 export const NODE_CONDITIONS = ["down", "cut-off", "silent", "agent-down", "gossip-lost", "sidecar-down"] as const;
 export type NodeCondition = (typeof NODE_CONDITIONS)[number];
 
 export interface Fault {
   finding: Finding;
-  /** The field is present if the finding is about an unresponsive node, and no fault of the network explains that. */
+  /** Present if the finding is about an unresponsive node, and no fault of the network explains that. */
   condition?: NodeCondition;
-  /** The field is present while a silence covers the fault. An incident keeps it if the fault ends under it. */
+  /** Present while a silence covers the fault. An incident keeps it if the fault ends under it. */
   silence?: Pick<Silence, "id" | "mode" | "reason" | "untilMs">;
 }
 
@@ -35,7 +35,7 @@ export interface EndedFault extends Fault {
   finding: Finding & { worst: LinkIssue };
   sinceMs: number;
   untilMs: number;
-  /** The field is true if the fault still lasted at `untilMs`, when its links were last probed. */
+  /** True if the fault still lasted at `untilMs`, when its links were last probed. */
   isCutShort?: true;
 }
 

@@ -25,14 +25,14 @@ export interface Members {
 /** These details come from the node's last signed state. */
 export interface HostDetails {
   zone?: string;
-  /** The list has the display names of the node's running and pending workloads. */
+  /** The display names of the node's running and pending workloads. */
   workloads: readonly string[];
 }
 
 export interface UnresponsiveHost extends HostDetails, Pick<NodeFault, "failureTolerance" | "hasNotReturned"> {
   node: string;
   what: NodeFault["what"];
-  /** The field is true if Consul reports the node as down. Otherwise the node is only unresponsive. */
+  /** True if Consul reports the node as down. Otherwise the node is only unresponsive. */
   isDown: boolean;
   sinceMs?: number;
   /**
@@ -43,13 +43,11 @@ export interface UnresponsiveHost extends HostDetails, Pick<NodeFault, "failureT
   /** `observers` counts the nodes that probe this one, and `witnesses` those of them that get no reply. */
   witnesses: number;
   observers: number;
-  /**
-   * The field is present if the node is running, and Consul reports it as failed only because of this network fault.
-   */
+  /** Present if the node is running, and Consul reports it as failed only because of this network fault. */
   cause?: Finding;
-  /** The field is true if the node vanished together with another one, as nodes do in a partition. */
+  /** True if the node vanished together with another one, as nodes do in a partition. */
   isCutOff?: true;
-  /** The field is true if Consul reports the node as failed, but its agent answers on the gossip port. */
+  /** True if Consul reports the node as failed, but its agent answers on the gossip port. */
   agentAnswers?: true;
 }
 

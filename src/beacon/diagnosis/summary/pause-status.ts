@@ -3,7 +3,7 @@ import { formatTimeSpan } from "../../text/time-text.js";
 
 export interface PauseStatus {
   untilMs: number;
-  /** The flag is true if the present placement leader has said that it obeys this pause. */
+  /** True if the present placement leader has said that it obeys this pause. */
   isConfirmed: boolean;
 }
 

@@ -12,7 +12,7 @@ export interface LinkTestSummary {
   /** Every scanned link passed packets of `packetBytes` bytes, and was tried with at least `paths` flows. */
   packetBytes?: number;
   paths?: number;
-  /** The field is true if a TCP handshake succeeded in every direction that was scanned. */
+  /** True if a TCP handshake succeeded in every direction that was scanned. */
   tcp: boolean;
   slowest?: { from: string; to: string; rttUs: number };
   /** This node is far from all its peers, at least `rttUs`, while the other nodes are near each other. */

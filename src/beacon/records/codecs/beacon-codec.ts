@@ -79,8 +79,8 @@ export const beaconFields = {
     copy: "ibrl-price-microusd",
   },
   /**
-   * The field is true if the operator set no price. Policies and JSON use the default price, but tables do not show it.
-   * Release 0.1 never sets the field.
+   * True if the operator set no price. Policies and JSON use the default price, but tables do not show it. Release 0.1
+   * never sets the field.
    */
   isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
   /** The node reports this reputation itself. It is between 0 and 1. */
@@ -90,8 +90,8 @@ export const beaconFields = {
   bandwidthUsedKbit: optionalKbitField,
   bandwidthPromisedKbit: optionalKbitField,
   /**
-   * This is the node's outgoing bandwidth as its peers measured it, but as the node itself reports it. Readers replace
-   * it with their own result from the peers' tests (quality/capacity.ts).
+   * The node's outgoing bandwidth as its peers measured it, but as the node itself reports it. Readers replace it with
+   * their own result from the peers' tests (quality/capacity.ts).
    */
   bandwidthMeasuredKbit: optionalKbitField,
 };

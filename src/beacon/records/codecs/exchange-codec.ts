@@ -11,7 +11,7 @@ import { type Field, int, MAX_U32, message, RecordError } from "../fields.js";
 
 const MAX_CHUNKS = 64;
 const BITMAP_BYTES = 2;
-/** This is a local copy of CHUNK_BYTES, because reading an imported constant is slow in the decoder's inner loop. */
+/** A local copy of CHUNK_BYTES, because reading an imported constant is slow in the decoder's inner loop. */
 const CHUNK_SIZE = CHUNK_BYTES;
 const FULL_BITMAP = 2 ** PROBES_PER_CHUNK - 1;
 const HASH_BYTES = CHUNK_SIZE - BITMAP_BYTES;
@@ -27,9 +27,7 @@ export const probeExchangesField = message(
   },
 );
 
-/**
- * This is the protobuf message `Exchanges`, but its chunks (one per block of 16 probes) are packed into one byte array.
- */
+/** The protobuf message `Exchanges`, but its chunks (one per block of 16 probes) are packed into one byte array. */
 type PackedExchangesMessage = Record<"session" | "first_chunk" | "last_chunk", number> & Pick<ExchangeRecord, "chunks">;
 const { encode } = ibrl.v1.Exchanges;
 Object.assign(ibrl.v1.Exchanges, { decode: readExchanges, encode: writeExchanges });

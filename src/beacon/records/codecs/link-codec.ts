@@ -46,7 +46,7 @@ export const packetSizeField = int(65_535);
 const probeContactFields = {
   address: text,
   port: int(65_535, 1),
-  /** This is the node's X25519 key for probes, in lower-case hex. */
+  /** The node's X25519 key for probes, in lower-case hex. */
   publicKey: { ...hex(KEY_BYTES), wire: "probe_key" },
 };
 export interface ProbeContact extends RecordOf<typeof probeContactFields> {}
@@ -58,10 +58,10 @@ const coordinateFields = {
   vectorNs: list(int(MAX_COORDINATE_NS, -MAX_COORDINATE_NS), MAX_COORDINATE_DIMENSIONS),
   adjustmentNs: int(MAX_COORDINATE_NS, -MAX_COORDINATE_NS),
   heightNs: int(MAX_COORDINATE_NS),
-  /** This is Serf's error estimate, between 0 and 2. */
+  /** Serf's error estimate, between 0 and 2. */
   errorRatio: ratio("error_ppm", MAX_U32),
 };
-/** This is a Consul network coordinate (Vivaldi, as Serf computes it) in integer nanoseconds. */
+/** A Consul network coordinate (Vivaldi, as Serf computes it) in integer nanoseconds. */
 export interface Coordinate extends RecordOf<typeof coordinateFields> {}
 export const coordinateField = message(coordinateFields);
 
@@ -73,33 +73,33 @@ const faultFields = {
     (what) => FAULT_CODES.indexOf(what) + 1,
   ),
   sinceMs: time,
-  /** The field is absent while the fault is active. */
+  /** Absent while the fault is active. */
   untilMs: optional(time),
-  /** This is the highest loss during the fault. */
+  /** The highest loss during the fault. */
   lossRatio: optional(ratio("loss_ppm")),
   rttUs: optional(microsecondsField),
-  /** This is the usual round-trip time of a link that has become slow. */
+  /** The usual round-trip time of a link that has become slow. */
   usualUs: optional(microsecondsField),
   /** If the link drops large packets, this is the size of the largest IP packet that passes. */
   packetBytes: optional(packetSizeField),
-  /** This is the share of the flows that are affected, or of the replies that are late. */
+  /** The share of the flows that are affected, or of the replies that are late. */
   shareRatio: optional(ratio("share_ppm")),
-  /** This is the number of interruptions of a flapping link. */
+  /** The number of interruptions of a flapping link. */
   interruptions: optional(uint32Field),
-  /** The field is true if a TCP handshake succeeds although no probe gets a reply. */
+  /** True if a TCP handshake succeeds although no probe gets a reply. */
   tcpPasses: trueOrAbsent,
   /**
-   * The field is true if the link never got faster again: after a day, its higher round-trip time was accepted as
-   * normal and the fault was closed.
+   * True if the link never got faster again: after a day, its higher round-trip time was accepted as normal and the
+   * fault was closed.
    */
   becameUsual: trueOrAbsent,
-  /** The field is true if the fault was still active when probing stopped, so its end is not a recovery. */
+  /** True if the fault was still active when probing stopped, so its end is not a recovery. */
   isCutShort: { ...trueOrAbsent, wire: "cut_short" },
-  /** The field is true if a firewall answers TCP connections with an error. */
+  /** True if a firewall answers TCP connections with an error. */
   isRejected: { ...trueOrAbsent, wire: "rejected" },
-  /** The field is true if a TCP handshake succeeds, and no later packet passes. */
+  /** True if a TCP handshake succeeds, and no later packet passes. */
   isStalled: { ...trueOrAbsent, wire: "stalled" },
-  /** The field is true if new TCP connections pass while new flows of probes do not. */
+  /** True if new TCP connections pass while new flows of probes do not. */
   newTcpPasses: trueOrAbsent,
 };
 /** One of a link's two nodes signs this fault. Its times are Unix milliseconds on that node's clock. */
@@ -113,7 +113,7 @@ const faultListField = converted(
   (faults) => ({ isJudged: true as const, faults }),
 );
 
-/** This is a fault of the link to the node named `peer`. */
+/** A fault of the link to the node named `peer`. */
 export interface PeerFault {
   peer: string;
   fault: LinkFault;
@@ -142,7 +142,7 @@ const unreachedServerFields = {
   port: portField,
   failure: stringEnum(TCP_FAILURES),
   sinceMs: time,
-  /** The server on this node answers at the node's address, but advertises another one. */
+  /** The node whose server answers at the node's address, but advertises another one. */
   advertiser: quotable(NAME_RULE),
 };
 /** A node's agent has lacked its servers since `sinceMs`, and the test of this server's RPC port has failed. */
@@ -159,9 +159,9 @@ export const MAX_TRACED_PORTS = 8;
 export const MAX_TRACES = 4;
 const flowTraceFields = {
   sourcePort: portField,
-  /** These are the routers' addresses up to the last one that answered, and `*` for those that did not. */
+  /** The routers' addresses up to the last one that answered, and `*` for those that did not. */
   hops: list(matching(/^(\*|[0-9a-f.:]{2,45})$/), MAX_HOPS),
-  /** The field is true if the last hop answered "administratively prohibited". */
+  /** True if the last hop answered "administratively prohibited". */
   isRejected: { ...trueOrAbsent, wire: "rejected" },
 };
 export interface FlowTrace extends RecordOf<typeof flowTraceFields> {}
@@ -174,7 +174,7 @@ const pathTraceFields = {
   /** The traces are absent if traceroute is not installed. A dead link has no passing flow. */
   failing: optional(message(flowTraceFields)),
   passing: optional(message(flowTraceFields)),
-  /** The node routes the peer's address to this bridge of its own. */
+  /** The node's own bridge to which it routes the peer's address. */
   bridge: quotable(DEVICE_RULE),
 };
 /** One end of a link says where its flows fail. */
@@ -184,12 +184,12 @@ export const pathTraceField = message(pathTraceFields);
 const scanCoverageFields = {
   /** The scan of the link tried this many source ports, each of which can take another network path. */
   paths: uint32Field,
-  /** This is the size of the largest IP packet that passed. */
+  /** The size of the largest IP packet that passed. */
   packetBytes: optional(packetSizeField),
-  /** The field is true if the TCP test of the peer's gossip port passed. */
+  /** True if the TCP test of the peer's gossip port passed. */
   tcp: trueOrAbsent,
 };
-/** This says what the last scan (a test of many source ports and packet sizes) found to work on a link. */
+/** What the last scan (a test of many source ports and packet sizes) found to work on a link. */
 export interface ScanCoverage extends RecordOf<typeof scanCoverageFields> {}
 
 const currentValuesFields = {
@@ -214,7 +214,7 @@ const reportFields = {
   received: uint32Field,
   duplicates: uint32Field,
   reordered: uint32Field,
-  /** This is the length of the longest run of lost probes. */
+  /** The length of the longest run of lost probes. */
   longestBurst: uint32Field,
   /**
    * This splits the lost probes by direction. It is absent if the peer's STAMP reflector is stateless, and so does not
@@ -235,18 +235,18 @@ const reportFields = {
   outgoing: optional(probeExchangesField),
   incoming: optional(probeExchangesField),
   /**
-   * The list has the link's faults of the last day, newest first. It is absent if the signer does not probe the peer or
-   * runs release 0.1.
+   * The link's faults of the last day, newest first. It is absent if the signer does not probe the peer or runs release
+   * 0.1.
    */
   faults: { ...faultListField, wire: "" },
-  /** The field is true if the signer suspects a fault but has not confirmed it, so the link is neither good nor bad. */
+  /** True if the signer suspects a fault but has not confirmed it, so the link is neither good nor bad. */
   isUndecided: { ...trueOrAbsent, wire: "undecided" },
   /**
    * The signer has measured the link since this time. It cannot detect a slowdown that began earlier, because it takes
    * that round-trip time as normal.
    */
   watchedSinceMs: optional(time),
-  /** The field is true if the peer's probes reach the signer. */
+  /** True if the peer's probes reach the signer. */
   isReceiving: { ...trueOrAbsent, wire: "receiving" },
   scanned: optional(message(scanCoverageFields)),
   /** The current values are absent if the signer does not probe the peer, or runs release 0.2 or older. */

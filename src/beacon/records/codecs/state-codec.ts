@@ -73,12 +73,12 @@ export interface PolicyContext extends RecordOf<typeof policyFields> {}
 const policyField = message(policyFields);
 
 const workOutcomeFields = {
-  /** This is the public key of the node that was given the work, in lower-case hex. */
+  /** The public key of the node that was given the work, in lower-case hex. */
   peerKey: hex(KEY_BYTES),
   ran: uint32Field,
   /**
-   * This counts the workloads that failed on the peer but then ran elsewhere. A workload that fails everywhere is not
-   * the peer's fault.
+   * The number of workloads that failed on the peer but then ran elsewhere. A workload that fails everywhere is not the
+   * peer's fault.
    */
   failed: uint32Field,
 };
@@ -98,10 +98,10 @@ export interface Observation extends RecordOf<typeof observationFields> {}
 
 /** The signer has observed this of another node in the last 30 days (quality/uptime.ts). */
 export interface UptimeReport {
-  /** These are the first 8 bytes of the observed node's public key, in lower-case hex. */
+  /** The first 8 bytes of the observed node's public key, in lower-case hex. */
   keyId: string;
   observedS: number;
-  /** The node was down for this share of the observed time. */
+  /** The share of the observed time for which the node was down. */
   downPpm: number;
 }
 const KEY_ID_DIGITS = 16;
@@ -132,14 +132,14 @@ const uptimesField = converted(
 export const bandwidthTestFields = {
   /** Both nodes record the test under the same ID. */
   id: uint32Field,
-  /** This is the other node's name. */
+  /** The other node's name. */
   peer: name,
   endedAtMs: time,
-  /** This is the rate that the receiver measured. It is absent if the peer could not be tested. */
+  /** The rate that the receiver measured. It is absent if the peer could not be tested. */
   kbit: optional(uint32Field),
-  /** The field is true if the rate had levelled off. Otherwise the sender may be faster than `kbit`. */
+  /** True if the rate had levelled off. Otherwise the sender may be faster than `kbit`. */
   isSteady: { ...flag, wire: "steady" },
-  /** The field is true if the signer was the sender, which is the node under test. */
+  /** True if the signer was the sender, which is the node under test. */
   hasSent: { ...flag, wire: "sent" },
 };
 /** In a bandwidth test, one node sends to another as fast as it can for about a second. Both sign the result. */
@@ -151,11 +151,11 @@ const counterField = matching(/^[a-z0-9-]{1,32}$/);
 export const MAX_CAUSES = 32;
 
 const causeFields = {
-  /** This is the name of an entry in diagnosis/causes/sources.ts. */
+  /** The name of an entry in diagnosis/causes/sources.ts. */
   counter: counterField,
   /** The network interface is absent for a counter of the whole node. */
   device: nonEmpty(matching(DEVICE_RULE)),
-  /** The counter rose by this much between the two times. */
+  /** The counter's rise between the two times. */
   count: int(),
   sinceMs: time,
   untilMs: time,
@@ -189,7 +189,7 @@ export interface ClockClaim extends RecordOf<typeof clockClaimFields> {}
 const slowPortFields = {
   device: matching(DEVICE_RULE),
   mbit: uint32Field,
-  /** The port had this higher speed before. The field is absent if only the duplex mode is wrong. */
+  /** The higher speed that the port had before. Absent if only the duplex mode is wrong. */
   formerMbit: optional(uint32Field),
   isHalfDuplex: { ...trueOrAbsent, wire: "half_duplex" },
 };
@@ -197,9 +197,9 @@ export interface SlowPort extends RecordOf<typeof slowPortFields> {}
 
 const busyPeriodFields = {
   sinceMs: time,
-  /** The field is absent while the traffic lasts. */
+  /** Absent while the traffic lasts. */
   untilMs: optional(time),
-  /** This is the mean rate in the direction that jumped. */
+  /** The mean rate in the direction that jumped. */
   kbit: rounded(MAX_U32),
   isSending: { ...flag, wire: "sending" },
 };
@@ -232,10 +232,10 @@ export interface DownWorkload extends RecordOf<typeof downWorkloadFields> {}
 
 const nodeStateFields = {
   ...recordHeaderFields,
-  /** This is the Consul node ID (a UUID). */
+  /** The Consul node ID (a UUID). */
   nodeId: text,
   address: text,
-  /** This is the UUID of the node's Nomad client. It is absent if no Nomad client responds. */
+  /** The UUID of the node's Nomad client. It is absent if no Nomad client responds. */
   nomadNodeId: nonEmpty(text),
   /**
    * The list is absent if Nomad does not respond. It is also absent if the workloads are stored in separate batches
@@ -251,12 +251,9 @@ const nodeStateFields = {
   probe: probeContactField,
   links: nonEmpty(list(linkReportField, MAX_LINKS)),
   coordinate: optional(coordinateField),
-  /** The node applies this cluster policy. The field is absent if it has none. */
+  /** The cluster policy that the node applies. Absent if it has none. */
   policy: optional(policyField),
-  /**
-   * The list has the results of the workloads that this node placed, sorted by peer key. It is absent rather than
-   * empty.
-   */
+  /** The results of the workloads that this node placed, sorted by peer key. It is absent rather than empty. */
   workOutcomes: nonEmpty(
     list(
       message(workOutcomeFields, ({ ran, failed }) => {
@@ -267,8 +264,8 @@ const nodeStateFields = {
     ),
   ),
   /**
-   * The list has the last reputation scores that this node gave to peers that are not in `links`, sorted by name. It is
-   * absent rather than empty.
+   * The last reputation scores that this node gave to peers that are not in `links`, sorted by name. It is absent
+   * rather than empty.
    */
   observations: nonEmpty(list(message(observationFields), MAX_LINKS, (a, b) => a.peer < b.peer)),
   /**
@@ -282,9 +279,9 @@ const nodeStateFields = {
   ),
   /** The zone comes from the node's metadata in Consul or Nomad. */
   zone: nonEmpty(text),
-  /** The field is absent if no destination has a price of its own. */
+  /** Absent if no destination has a price of its own. */
   prices: optional(pricesField),
-  /** This is the signing sidecar's version, such as 0.2.0. Release 0.1 does not set it. */
+  /** The signing sidecar's version, such as 0.2.0. Release 0.1 does not set it. */
   version: optional(matching(/^[\w.+-]{1,64}$/)),
   /**
    * The node replies to path MTU probes in IP packets of up to this many bytes. If the field is absent, peers must not
@@ -297,12 +294,9 @@ const nodeStateFields = {
   stalledAtMs: optional(time),
   /** The node receives probes from this address, which belongs to no node of the cluster. */
   unknownSender: quotable(ADDRESS_RULE),
-  /**
-   * The list has the last day's faults that are not in `links`, such as those of departed peers. It is absent rather
-   * than empty.
-   */
+  /** The last day's faults that are not in `links`, such as those of departed peers. It is absent rather than empty. */
   otherFaults: otherFaultsField,
-  /** The field is present while the Nomad client lacks its servers, and none of their RPC ports is open. */
+  /** Present while the Nomad client lacks its servers, and none of their RPC ports is open. */
   unreachedNomadServer: optional(unreachedServerField),
   /** The Nomad client answered earlier, was not drained, and has been unreachable for minutes since this time. */
   nomadDownSinceMs: optional(time),
@@ -310,27 +304,27 @@ const nodeStateFields = {
   isDrained: { ...trueOrAbsent, wire: "drained" },
   /** The warnings of the node's Consul agent show these faults. The list is absent rather than empty. */
   agentFaults: agentFaultsField,
-  /** The field is true if the node's agent is Consul's leader, and the sidecar reads its warnings. */
+  /** True if the node's agent is Consul's leader, and the sidecar reads its warnings. */
   watchesRaft: trueOrAbsent,
-  /** The list has this node if it is behind most of its peers, and otherwise the peers that are ahead. */
+  /** This node if it is behind most of its peers, and otherwise the peers that are ahead. */
   clockClaims: nonEmpty(list(message(clockClaimFields), MAX_CLOCK_CLAIMS)),
-  /** The field is true during a long outage of Consul's servers or while this node's writes fail, and for 30 s after. */
+  /** True during a long outage of Consul's servers or while this node's writes fail, and for 30 s after. */
   hasLackedServers: trueOrAbsent,
-  /** These are the traces of links that are dead or have dead paths. The list is absent rather than empty. */
+  /** The traces of links that are dead or have dead paths. The list is absent rather than empty. */
   traces: nonEmpty(list(pathTraceField, MAX_TRACES)),
   /** In the minute before `stalledAtMs`, this share of the sidecar's timers fired late, with this median delay. */
   stalls: optional(message({ shareRatio: ratio("share_ppm"), delayUs: rounded(MAX_RTT_US) })),
-  /** The field is true if the sidecar stalls so much that it begins no fault from its regular probes. */
+  /** True if the sidecar stalls so much that it begins no fault from its regular probes. */
   isTooBusy: { ...trueOrAbsent, wire: "too_busy" },
   /** A node without this field sends its scan probes in bursts, and must not be asked to scan. */
   pacesScans: trueOrAbsent,
   /** The report is present only while one of the node's links has a fault. */
   counters: optional(message(counterReportFields)),
-  /** These ports have negotiated a lower speed than they had, or half duplex. */
+  /** The ports that have negotiated a lower speed than they had, or half duplex. */
   slowPorts: nonEmpty(list(message(slowPortFields), MAX_CAUSES)),
   /** The list covers the last day, and the newest period is last. */
   busyPeriods: nonEmpty(list(message(busyPeriodFields), MAX_CAUSES)),
-  /** This node sends the notifications, and one of them has waited for minutes. */
+  /** True if this node sends the notifications, and one of them has waited for minutes. */
   hasOverdueMessage: trueOrAbsent,
   /** This many placed workloads should run and do not. The list has those that have been down longest. */
   downWorkloads: optional(
@@ -338,7 +332,7 @@ const nodeStateFields = {
   ),
   ...watchdogFields,
   ...handshakeFields,
-  /** The field is absent if the node has no history of any other. */
+  /** Absent if the node has no history of any other. */
   uptimes: optional(uptimesField),
 };
 export interface NodeState extends RecordOf<typeof nodeStateFields> {}

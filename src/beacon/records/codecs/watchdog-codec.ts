@@ -37,7 +37,7 @@ const leaderProblemFields = {
   /** The Consul node on which the controller or the placer runs. */
   host: text,
   isController: flag,
-  /** The flag is true if Nomad refuses the token, and false if Nomad does not answer. */
+  /** True if Nomad refuses the token, and false if Nomad does not answer. */
   isRefused: flag,
   error: text,
 };
@@ -48,9 +48,9 @@ const evictionFields = { job: text, ...namesFields };
 export interface Eviction extends RecordOf<typeof evictionFields> {}
 
 export const watchdogFields = {
-  /** There are ranks in Nomad, and this node has found no placement leader since this time. */
+  /** Since when this node has found no placement leader, although there are ranks in Nomad. */
   leaderlessSinceMs: optional(time),
-  /** A controller or a placer has stored this reason why it cannot lead. */
+  /** The reason that a controller or a placer has stored for why it cannot lead. */
   leaderProblem: optional(message(leaderProblemFields)),
   /** These clients get no sidecar until `hypercore install` runs again. */
   newClients: optional(message(namesFields)),

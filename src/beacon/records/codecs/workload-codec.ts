@@ -41,7 +41,7 @@ const proofTotalsFields = {
   gapMs: int(),
   /** The count comes from Nomad, which keeps only the last ten events of a task. */
   restarts: uint32Field,
-  /** The field is absent if traffic was not metered. */
+  /** Absent if traffic was not metered. */
   traffic: trafficField,
 };
 /** These totals cover all of a workload's run records since it started. */
@@ -49,7 +49,7 @@ export interface ProofTotals extends RecordOf<typeof proofTotalsFields> {}
 export const proofTotalsField = message(proofTotalsFields);
 
 const proofReferenceFields = {
-  /** This is the SHA-256 of the signed run record in lower-case hex. */
+  /** The SHA-256 of the signed run record in lower-case hex. */
   hash: hex(HASH_BYTES),
   signature: hex(64),
   issuedAtMs: time,
@@ -77,12 +77,12 @@ const workloadSourceFields = {
   memoryMb: uint32Field,
   ports: list(message({ host: portField, workload: portField }), MAX_PORTS),
   allowOverlap: flag,
-  /** This is a display name, which need not be unique. */
+  /** A display name, which need not be unique. */
   name: nonEmpty(text),
 };
 /**
- * This is the request that started a workload, as read from its Nomad job. It has no environment variables, because
- * anybody can read a signed state.
+ * The request that started a workload, as read from its Nomad job. It has no environment variables, because anybody can
+ * read a signed state.
  */
 export interface WorkloadSource extends RecordOf<typeof workloadSourceFields> {}
 
@@ -101,21 +101,21 @@ const workloadFields = {
   source: optional(message(workloadSourceFields)),
   /** This refers to the workload's newest run record. It is absent until the first one is signed. */
   proof: optional(message(proofReferenceFields)),
-  /** The list has the workload's host ports. It is absent if there are none. */
+  /** The workload's host ports. It is absent if there are none. */
   endpoints: nonEmpty(list(message(endpointFields), MAX_PORTS)),
 };
 /** A workload is one Nomad allocation on the node. */
 export interface Workload extends RecordOf<typeof workloadFields> {}
 export const workloadField = message(workloadFields);
 const batchFields = {
-  /** This is the total number of workloads in all batches. */
+  /** The total number of workloads in all batches. */
   count: { ...int(MAX_WORKLOADS, BATCH_SIZE + 1), wire: "batched_workloads" },
-  /** The list has the SHA-256 of each batch in lower-case hex, in the batches' order. */
+  /** The SHA-256 of each batch in lower-case hex, in the batches' order. */
   hashes: { ...list(hex(HASH_BYTES), MAX_WORKLOADS / BATCH_SIZE), wire: "workload_batches" },
 };
 /** If a node has more than ten workloads, they are stored outside the state in batches of ten. */
 export interface WorkloadBatches extends RecordOf<typeof batchFields> {
-  /** These are the encoded batches. The field is absent until they were fetched and added to the state. */
+  /** The encoded batches. Absent until they were fetched and added to the state. */
   bytes?: readonly Uint8Array[];
 }
 export const workloadBatchesField: Field<WorkloadBatches | undefined> = allOrNone(batchFields, "", (named) => {

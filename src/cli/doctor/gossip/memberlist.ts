@@ -19,7 +19,7 @@ export type NamedEndpoint = ProbeEndpoint & { name?: string };
 
 export interface Ack {
   sequence: number;
-  /** This is true if the agent has added queued gossip, which the other members then get once less. */
+  /** True if the agent has added queued gossip, which the other members then get once less. */
   hasGossip: boolean;
 }
 

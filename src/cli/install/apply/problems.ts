@@ -9,7 +9,7 @@ import type { Supply } from "./supply.js";
 import { readTaskProblem } from "./task-problem.js";
 
 export interface Problem {
-  /** This is a client's name, or a group of the controller job. */
+  /** A client's name, or a group of the controller job. */
   name: string;
   reason: string;
 }

@@ -59,7 +59,7 @@ const UPLOADS_PER_POLL = 12;
 /** A task that has restarted within this time may crash again. */
 const RECENT_RESTART_MS = 60_000;
 const MAX_CONCURRENT_READS = 8;
-/** This is how often the rollout reads the logs of sidecars that have started and are not healthy. */
+/** How often the rollout reads the logs of sidecars that have started and are not healthy. */
 const DIAGNOSIS_INTERVAL_MS = 15_000;
 const MAX_DIAGNOSED_SIDECARS = 3;
 

@@ -10,13 +10,13 @@ export type Stage = (typeof STAGES)[number];
 
 export interface ClientState {
   hasVolumes: boolean;
-  /** This is the client's newest allocation of the job's current version. */
+  /** The client's newest allocation of the job's current version. */
   allocation: TaskAllocation | undefined;
   runsEarlierVersion: boolean;
   hasProgram: boolean;
   phase: TaskPhase | undefined;
   view: NodeView | undefined;
-  /** The field is undefined if the install does not wait for a rank of this client. */
+  /** Undefined if the install does not wait for a rank of this client. */
   ranks: readonly Rank[] | undefined;
 }
 

@@ -10,7 +10,7 @@ import { pauseKey, pauseStatusOf, readPauseEnd, storePause } from "../../../feat
 import type { Clock } from "../../../runtime/clock.js";
 import { CommandError } from "../../command/command-error.js";
 
-/** This is long enough for a standby to replace a leader that has just died. */
+/** Long enough for a standby to replace a leader that has just died. */
 const CONFIRMATION_TIMEOUT_MS = 25_000;
 const POLL_INTERVAL_MS = 500;
 
@@ -19,7 +19,7 @@ type Kv = Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete">;
 export interface LeaderStatus {
   /** A controller of release 0.8 names neither its node nor its allocation. */
   leader: { role: "controller" | "placer"; node: string | null; allocationId: string | null } | null;
-  /** The field is null while there is a leader. */
+  /** Null while there is a leader. */
   problem: LeaderProblem | null;
   pause: PauseStatus | null;
 }

@@ -21,7 +21,7 @@ export interface Statement {
   place: "this-node" | "peer";
   nodes: string[];
   fault?: MemberFault;
-  /** The field is present if the cause is not the network. */
+  /** Present if the cause is not the network. */
   cause?: string;
   text: string;
   proof: string;

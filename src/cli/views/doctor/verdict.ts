@@ -29,7 +29,7 @@ export interface DoctorVerdict {
   statements: Statement[];
   /** This sums up the links that no statement is about. It is the whole answer if there is no statement. */
   summary: string;
-  /** This says what was tested, and what was not. */
+  /** What was tested, and what was not. */
   basis: string;
 }
 

@@ -12,7 +12,7 @@ import { printable } from "../../terminal/printable.js";
 export interface IncidentSigner {
   node: string;
   beaconId: string;
-  /** The field is false unless a trusted node has this key at present, or has rotated away from it. */
+  /** False unless a trusted node has this key at present, or has rotated away from it. */
   isTrusted: boolean;
 }
 

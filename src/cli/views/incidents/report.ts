@@ -24,7 +24,7 @@ import { statusLineOf, wrapWords } from "../nodes/status-line.js";
 export interface ReportInputs {
   nodes: readonly NodeView[];
   verdict: ClusterHealth;
-  /** These are the present faults, or one incident. */
+  /** The present faults, or one incident. */
   faults: readonly (Fault | Incident)[];
   nowMs: number;
 }

@@ -34,12 +34,12 @@ function metricsNodeJson(view: NodeView) {
     measuredBy: figures.measuredBy,
     queueDepth: figures.queueDepth,
     pricePerGb,
-    /** The field is true if no price was configured. A 0.1 sidecar does not report this. */
+    /** True if no price was configured. A 0.1 sidecar does not report this. */
     priceIsDefault: pricePerGb !== undefined && figures.setPricePerGb === undefined,
     reputation: reputation === undefined ? undefined : { score: reputation, observers: view.reputation?.observers },
     uptime: figures.uptime,
     declaredReputation: figures.declaredReputation,
-    /** The field is null if neither the bandwidth limit nor the usage is known. */
+    /** Null if neither the bandwidth limit nor the usage is known. */
     bandwidth: bandwidth.limitMbit === undefined && bandwidth.usedMbit === undefined ? undefined : bandwidth,
     capabilities: figures.capabilities,
     workloads: figures.workloads?.length,
@@ -58,7 +58,7 @@ export function nodeIdentityJson(view: NodeView) {
     address: view.address,
     beaconId,
     publicKey,
-    /** The field is true if this command verified the record's signature, key, origin and age. */
+    /** True if this command verified the record's signature, key, origin and age. */
     verified: isTrusted(trust) && publicKey !== undefined,
     trust,
     /** Explains why the node is not trusted. */
@@ -66,7 +66,7 @@ export function nodeIdentityJson(view: NodeView) {
     alive: view.alive,
     /** Says what is wrong with the node, and since when (Unix time in ms). */
     fault: fault && { what: fault.what, sinceMs: fault.sinceMs },
-    /** The field is false if the values are only the last known ones. */
+    /** False if the values are only the last known ones. */
     current: isCurrent(view),
     /** Names the cluster policy that the node applies. */
     policy,

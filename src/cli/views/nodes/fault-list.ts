@@ -73,7 +73,7 @@ export function listedFault(entry: Entry) {
     sides: faultSidesJson(finding.sides),
     /** The end time is null while the fault is ongoing. */
     untilMs: entry.untilMs ?? null,
-    /** The field is true if the fault was still ongoing at `untilMs`, when its links were last probed. */
+    /** True if the fault was still ongoing at `untilMs`, when its links were last probed. */
     cutShort: entry.isCutShort ?? false,
     figures: faultMeasurementsJson(isBrief ? undefined : worst, finding.shareRatio),
     /** Describes the measurements of the fault's worst link in words. It is empty if there are none. */

@@ -23,7 +23,7 @@ export function verdictJson(verdict: ClusterHealth, nowMs: number) {
   const alarms = briefFaults(verdict, [], (fault) => !fault.silence && (fault.lost !== undefined || isBadFault(fault)));
   return {
     state,
-    /** The field is true if an operator should investigate. */
+    /** True if an operator should investigate. */
     bad: isBad,
     level,
     /** The next three fields are the status line: the suspected cause, the evidence, and what to do. */

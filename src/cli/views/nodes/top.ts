@@ -23,7 +23,7 @@ export interface TopState {
   tab: keyof typeof TABS;
   sort: SortKey;
   filter: string;
-  /** The field is true while keystrokes edit the filter. */
+  /** True while keystrokes edit the filter. */
   isTyping: boolean;
   selected: number;
   /** Holds the detail view that Enter opened for the node or job `of`. If `text` is set, it is shown unchanged. */

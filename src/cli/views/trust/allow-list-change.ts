@@ -15,7 +15,7 @@ export function allowListChangeDocument(
     schemaVersion: 1,
     datacenter: list.datacenter,
     operatorKey,
-    /** This is the serial number of the new list. */
+    /** The serial number of the new list. */
     serial: list.serial,
     expiresAtMs: list.expiresAtMs,
     written,

@@ -11,7 +11,7 @@ export interface PinChangeDocument {
   datacenter: string;
   /** Holds the newly pinned key in hex, or null after `trust unpin`. */
   publicKey: string | null;
-  /** The field is null with --only-here, which leaves KV untouched. */
+  /** Null with --only-here, which leaves KV untouched. */
   kv: { change: PinChange["change"] | "removed" | "absent"; before: string | null } | null;
   host: LocalPinChange;
 }

@@ -10,7 +10,7 @@ export function recomputeDocument(reputations: Reputations, servedSha256: string
   const sha256 = reputationHash(reputations);
   return {
     schemaVersion: 1,
-    /** This is the hash of the bytes that --raw prints. */
+    /** The hash of the bytes that --raw prints. */
     sha256,
     servedSha256: servedSha256 ?? null,
     sameAsServed: servedSha256 === undefined ? null : servedSha256 === sha256,

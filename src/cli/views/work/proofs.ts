@@ -93,7 +93,7 @@ export function proofVerifyDocument(
       : undefinedToNull({ step: verdict.step, chain: verdict.chain, entry: verdict.position, detail: verdict.detail }),
     chains: verdict.ok ? verdict.chains.map((chain) => chainDocument(chain, trusted)) : [],
     notProved: merged === undefined ? UNPROVEN_CLAIMS : [...UNPROVEN_CLAIMS, UNPROVEN_CLAIM_IF_MERGED],
-    /** The field is null if the file comes from `proof export` or fails verification. */
+    /** Null if the file comes from `proof export` or fails verification. */
     aggregate:
       merged === undefined
         ? null

@@ -24,7 +24,7 @@ export const DIMENSIONS = ["period", "node", "namespace", "job", "workload", "al
 export type Dimension = (typeof DIMENSIONS)[number];
 
 export type UsageDocument = ReturnType<typeof usageDocument>;
-/** This is a row or the total, which lacks the grouping columns. */
+/** A row or the total, which lacks the grouping columns. */
 export type UsageLine = UsageDocument["total"] & Partial<UsageDocument["rows"][number]>;
 
 const NO_SCOPE: BillScope = { fromMs: 0, toMs: 0, readAtMs: 0, nodes: [] };
@@ -61,7 +61,7 @@ export function usageDocument(
     by,
     rows: groupRows(used, by, incomplete.hasNode),
     total: sumUsage(used, incomplete.total),
-    /** This is the traffic of the nodes' uplinks that was counted for no job. */
+    /** The traffic of the nodes' uplinks that was counted for no job. */
     remainder: remainder.length === 0 ? null : { isInTotal: withRemainder, ...sumUsage(remainder, incomplete.total) },
     missing: missingEntries(missing),
     /** With the scope, `cluster usage --from FILE` finds the same missing times. */
@@ -189,7 +189,7 @@ function sumUsage(group: readonly BillRow[], hasHole: boolean) {
     unmeteredMs: plus(({ unmeteredMs }) => unmeteredMs),
     portsOnly: hasMark("ports-only"),
     partial: hasMark("partial"),
-    /** The field is true if there may have been more traffic than was counted and priced. */
+    /** True if there may have been more traffic than was counted and priced. */
     incomplete: hasHole || isIncomplete(group, sum),
     earlierRelease: hasMark("earlier-release"),
     monthly: group.some(({ isMonthly }) => isMonthly),
@@ -201,7 +201,7 @@ function sumUsage(group: readonly BillRow[], hasHole: boolean) {
     /** Unlike `amountUsd`, this is also known if some bytes had no price. */
     pricedAmountUsd: femtoUsdText(pricedAmountOf(sum)),
     unpricedBytes: unpricedBytesOf(sum),
-    /** The field is true if a node of the group had no price set at all. */
+    /** True if a node of the group had no price set at all. */
     isDefaultPrice: hasMark("default-price"),
     unsetPriceBytes,
     downloadsChargedFrom: [...new Set(downloads)].sort(compareStrings),

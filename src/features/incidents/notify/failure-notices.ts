@@ -31,7 +31,7 @@ export interface FailureNoticesDeps {
 }
 
 export class FailureNotices {
-  /** The map is keyed by the failure's ID. `sent` is set once the first message is due. */
+  /** Keyed by the failure's ID. `sent` is set once the first message is due. */
   readonly #tracked = new Map<string, { notice: Notice; sent?: OpenNotice }>();
   #hasReadFile = false;
 

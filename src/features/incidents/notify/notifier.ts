@@ -44,9 +44,9 @@ export interface NotifierDeps {
   outages: () => readonly DependencyOutage[];
   /** Rejects if the receiver has not accepted the message. */
   post: (message: Message, signal: AbortSignal) => Promise<void>;
-  /** This callback gets the IDs of the incidents whose messages the receiver has just accepted. */
+  /** Gets the IDs of the incidents whose messages the receiver has just accepted. */
   onSent: (ids: ReadonlySet<string>, signal: AbortSignal) => Promise<void>;
-  /** This callback gets the error of each failed POST, and undefined for a successful one. */
+  /** Gets the error of each failed POST, and undefined for a successful one. */
   onResult: (error: unknown) => void;
 }
 
@@ -65,7 +65,7 @@ export class Notifier {
   #stored: readonly Incident[] | undefined;
   /** The map counts, by incident ID, the accepted messages that the stored incident may not count yet. */
   readonly #sentById = new Map<string, number>();
-  /** The map has the monotonic time at which each due message about an unresponsive node was offered, by ID. */
+  /** The monotonic time at which each due message about an unresponsive node was offered, by ID. */
   #groupedAtMs = new Map<string, number>();
   #leftOut: readonly Fault[] = [];
   readonly #consulNotice: Notice;

@@ -19,7 +19,7 @@ import {
 export type IncidentKv = Pick<ConsulApi, "kvGet" | "kvKeys" | "kvList" | "kvPut" | "kvDelete">;
 
 export interface StoredEntry extends KvEntry {
-  /** The field is undefined if the value is not a valid incident. */
+  /** Undefined if the value is not a valid incident. */
   signed: Signed<IncidentRecord> | undefined;
 }
 

@@ -6,9 +6,9 @@ import type { Reservation } from "./reservations.js";
 import { groupByKey } from "../../../beacon/group-by.js";
 
 export interface NomadResourceUsage {
-  /** The map is keyed by Nomad client ID. */
+  /** Keyed by Nomad client ID. */
   capacities: ReadonlyMap<string, Resources>;
-  /** The field is undefined if Nomad could not list the allocations. Free capacity is unknown then. */
+  /** Undefined if Nomad could not list the allocations. Free capacity is unknown then. */
   work: readonly AllocationReservation[] | undefined;
 }
 

@@ -60,17 +60,17 @@ export interface SelectionRequest extends Resources {
  */
 export interface NodeChoice {
   node: NodeView;
-  /** This is the ID of the node's Nomad client. */
+  /** The ID of the node's Nomad client. */
   nomadNodeId: string;
   decision: Decision;
   /** The signed decision must be stored in KV before anything acts on it. */
   sealed: SealedDecision;
   /**
-   * The field says how the Nomad client stops the workload if it loses contact with Nomad's servers. It is absent if
-   * the workload may run twice during a move.
+   * How the Nomad client stops the workload if it loses contact with Nomad's servers. It is absent if the workload may
+   * run twice during a move.
    */
   stop?: StopOnDisconnect;
-  /** The flag is true once Nomad has the job for this node. Until then the node is only reserved. */
+  /** True once Nomad has the job for this node. Until then the node is only reserved. */
   isRegistered?: boolean;
 }
 

@@ -37,7 +37,7 @@ export async function waitForStart(
   const scheduleByRemainingMs = Math.max(0, deadline.remainingMs() - SCHEDULING_TIMEOUT_MS);
   let index: string | undefined;
   let isAllocated = false;
-  /** This is the deadline's remaining time at the moment when the allocation was first seen running. */
+  /** The deadline's remaining time at the moment when the allocation was first seen running. */
   let runningSinceRemainingMs: number | undefined;
   const steadyInMs = () =>
     runningSinceRemainingMs === undefined

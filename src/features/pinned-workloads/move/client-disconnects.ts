@@ -18,9 +18,7 @@ export interface Disconnect {
   forMs: number;
   /** The client runs this version of Nomad. */
   version: string;
-  /**
-   * The list has the `stop_on_client_after` timeouts of all allocations on the client, including those that have ended.
-   */
+  /** The `stop_on_client_after` timeouts of all allocations on the client, including those that have ended. */
   stopTimeoutsMs: readonly number[];
 }
 
@@ -56,13 +54,13 @@ export interface ClientDisconnectsDeps {
 }
 
 export class ClientDisconnects {
-  /** The map holds the disconnected clients by Nomad node ID. */
+  /** The disconnected clients by Nomad node ID. */
   readonly #disconnected = new Map<string, DisconnectedClient>();
 
-  /** The map holds the connected clients by Nomad node ID, each with the index for the next blocking query. */
+  /** The connected clients by Nomad node ID, each with the index for the next blocking query. */
   readonly #queryIndexByConnectedClient = new Map<string, string>();
 
-  /** The map holds the reads in flight by Nomad node ID, so that all workloads of a node share one read. */
+  /** The reads in flight by Nomad node ID, so that all workloads of a node share one read. */
   readonly #pendingReads = new Map<string, Promise<Disconnect | undefined>>();
 
   constructor(private readonly deps: ClientDisconnectsDeps) {}

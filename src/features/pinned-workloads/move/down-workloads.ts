@@ -30,7 +30,7 @@ export interface DownWorkloadsDeps {
 }
 
 export class DownWorkloads {
-  /** The map holds, by job ID, since when a workload has not run. */
+  /** By job ID, since when a workload has not run. */
   #sinceMs = new Map<string, number>();
   #report: NodeState["downWorkloads"];
 

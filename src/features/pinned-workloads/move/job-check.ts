@@ -24,9 +24,9 @@ import type { PolicyWatch } from "./policy-watch.js";
 /** Describes a job that IBRL has placed and that has not been stopped. */
 export interface PlacedJob extends Pick<NomadJob, "id" | "modifyIndex" | "count" | "pinnedNodeId"> {
   meta: JobMeta & { placed: PlacementMeta };
-  /** The list has the allocations of the job's current version, newest first. */
+  /** The allocations of the job's current version, newest first. */
   allocations: readonly JobAllocation[];
-  /** The flag is true if Nomad has created an allocation since the placement, of any version of the job. */
+  /** True if Nomad has created an allocation since the placement, of any version of the job. */
   wasScheduled: boolean;
 }
 
@@ -34,7 +34,7 @@ export interface PlacedJob extends Pick<NomadJob, "id" | "modifyIndex" | "count"
 export interface JobToMove extends PlacedJob {
   moveDecision: Exclude<MoveDecision, { state: "fine" }>;
   mayGoTo: MoveTargets;
-  /** The text says why and until when the move waits, if that is known. */
+  /** Why and until when the move waits, if that is known. */
   wait: string | undefined;
 }
 
@@ -68,11 +68,11 @@ export interface JobChecksDeps {
 }
 
 export class JobChecks {
-  /** The map holds the last text that was logged for each job and kind of message, so that nothing is logged twice. */
+  /** The last text that was logged for each job and kind of message, so that nothing is logged twice. */
   readonly #lastLogged = new Map<string, Partial<Record<string, string>>>();
   /** The map caches, by job ID, whether a batch program that failed after a move had started at all. */
   readonly #batchRuns = new Map<string, { allocation: string; hasRun: boolean }>();
-  /** The field caches the ID of each node's Nomad client, by Consul node name. */
+  /** The cached ID of each node's Nomad client, by Consul node name. */
   #clientIds: { atMs: number; byNode: ReadonlyMap<string, string> } = { atMs: -Infinity, byNode: new Map() };
 
   constructor(private readonly deps: JobChecksDeps) {}

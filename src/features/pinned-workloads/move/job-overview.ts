@@ -33,9 +33,7 @@ export class JobOverview {
   readonly #catalogNodes: BlockingQueryCache<readonly string[]>;
   readonly #failedNodes: BlockingQueryCache<readonly string[]>;
   readonly #jobs = new Map<string, NomadJob>();
-  /**
-   * The map holds, for each node that is missing from Consul's catalog, the monotonic time when that was first seen.
-   */
+  /** For each node that is missing from Consul's catalog, the monotonic time when that was first seen. */
   readonly #missingSinceMs = new Map<string, number>();
   #reportedLiveness: (node: string) => NodeLiveness = () => "alive";
 

@@ -32,27 +32,24 @@ export type NodeLiveness = "alive" | "failed" | "left";
 export interface MoveInput {
   placed: PlacementMeta;
   allowOverlap: boolean;
-  /** The field is undefined for a service. `hasRun` is true if the batch program has exited, with any exit code. */
+  /** Undefined for a service. `hasRun` is true if the batch program has exited, with any exit code. */
   batch: { hasRun: boolean } | undefined;
-  /** The list has the allocations of the job's current version, newest first. */
+  /** The allocations of the job's current version, newest first. */
   allocations: readonly JobAllocation[];
   /** If a job that Nomad has scheduled lacks an allocation, an operator has reverted or scaled it. */
   wasScheduled: boolean;
   /** Consul reports this status for the workload's node. */
   consul: NodeLiveness;
-  /** The flag is true if the node is alive, but has a different Nomad client than the one that lost the allocation. */
+  /** True if the node is alive, but has a different Nomad client than the one that lost the allocation. */
   isReplaced: boolean;
-  /**
-   * The flag is true if the node has violated the workload's policy for longer than the grace period
-   * (policy-violations.ts).
-   */
+  /** True if the node has violated the workload's policy for longer than the grace period (policy-violations.ts). */
   violatesPolicy: boolean;
   /**
    * If another node has been better for long enough to rebalance (rebalance-targets.ts), this is the policy's minimum
    * time since the placement. Otherwise it is undefined.
    */
   rebalanceCooldownMs: number | undefined;
-  /** The field is undefined if the node's Nomad client is connected to the servers. */
+  /** Undefined if the node's Nomad client is connected to the servers. */
   disconnect: Disconnect | undefined;
   nowMs: number;
 }

@@ -50,26 +50,26 @@ interface NodeSearch {
   backoff: Backoff;
   /** The next attempt is made at this time, on the monotonic clock. */
   retryAtMs: number;
-  /** The flag is false if the move would only reach a better node. Such a workload does not count as stuck. */
+  /** False if the move would only reach a better node. Such a workload does not count as stuck. */
   mustMove: boolean;
   reason: string;
 }
 
-/** This is the state of a workload that must move. A workload without such a state is not being moved. */
+/** The state of a workload that must move. A workload without such a state is not being moved. */
 type MoveState =
   /** A move is under way, and `done` resolves when it ends. `search` is present if earlier attempts found no node. */
   | { phase: "moving"; done: Promise<void>; search: NodeSearch | undefined }
   /** The last attempt found no node, and the next one waits for its backoff. */
   | { phase: "searching"; search: NodeSearch };
 
-/** This is the sidecar's role as of the last check of the leader lock. */
+/** The sidecar's role as of the last check of the leader lock. */
 type Leadership =
   | { role: "follower" }
   | {
       role: "leader";
-      /** The list has each workload's own policy. It is undefined until the leader has read the jobs. */
+      /** Each workload's own policy. It is undefined until the leader has read the jobs. */
       policiesInUse: readonly (Uint8Array | undefined)[] | undefined;
-      /** The flag is true if the nodes were checked against the policies since the workloads were last checked. */
+      /** True if the nodes were checked against the policies since the workloads were last checked. */
       hasNewPolicyCheck: boolean;
     };
 type LeaderState = Extract<Leadership, { role: "leader" }>;
@@ -107,7 +107,7 @@ export interface PlacementLeaderDeps {
 
 export class PlacementLeader {
   #leadership: Leadership = { role: "follower" };
-  /** The map is keyed by job ID. */
+  /** Keyed by job ID. */
   readonly #moveStates = new Map<string, MoveState>();
   readonly #moveSemaphore = new Semaphore(MAX_CONCURRENT_MOVES);
   /** The workloads are checked again after this delay. It is shortened if a waiting workload is due to move sooner. */

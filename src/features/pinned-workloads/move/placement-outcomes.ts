@@ -27,9 +27,7 @@ export interface PlacementOutcomesDeps {
 }
 
 export class PlacementOutcomes {
-  /**
-   * The map is keyed by the node's public key in hex. The newest outcome and the most recently updated node come last.
-   */
+  /** Keyed by the node's public key in hex. The newest outcome and the most recently updated node come last. */
   readonly #outcomes = new Map<string, readonly TimedOutcome[]>();
 
   constructor(private readonly deps: PlacementOutcomesDeps) {}

@@ -13,9 +13,7 @@ export interface RebalanceTarget {
   to: string;
   /** The gain is the difference between the two nodes' scores, from 0 to 1. */
   gain: number;
-  /**
-   * The move saves this much on the policy's expected traffic. The field is absent if the policy requires no saving.
-   */
+  /** The move saves this much on the policy's expected traffic. Absent if the policy requires no saving. */
   savingUsd?: number;
   /** The target has been better for this long without interruption. */
   heldForMs: number;

@@ -20,7 +20,7 @@ export interface NamespacePermission {
 export interface LeaderReport {
   /** The leader runs on this Consul node. */
   host?: string | undefined;
-  /** The field is present if the leader is a Nomad task. */
+  /** Present if the leader is a Nomad task. */
   allocationId?: string | undefined;
   /** The leader obeys the pause that ends at this Unix time. */
   pausedUntilMs?: number | undefined;

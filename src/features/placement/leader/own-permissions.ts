@@ -29,14 +29,14 @@ export interface OwnPermissionsDeps {
   self: Pick<Self, "nodeRef" | "problems">;
   clock: Pick<Clock, "monoMs" | "sleep">;
   drivers: readonly string[];
-  /** This is true if a setting makes the placement leader change Nomad's nodes. */
+  /** True if a setting makes the placement leader change Nomad's nodes. */
   writesNodes: boolean;
   /** Returns true if another node advertises that it can place workloads, or if this placer has a controller. */
   hasOtherPlacer: () => Promise<boolean>;
 }
 
 export class OwnPermissions {
-  /** The map has the reason of each refused test. A test that gets no answer keeps its last result. */
+  /** The reason of each refused test. A test that gets no answer keeps its last result. */
   readonly #refusals = new Map<string, string>();
   #testedAtMs = Number.NEGATIVE_INFINITY;
   #isAllAnswered = false;

@@ -24,7 +24,7 @@ export interface ClusterPolicy {
   /** Clients can request the policy's bytes. A WebAssembly module is named after its file. */
   document: StoredDocument;
   warnings: readonly string[];
-  /** The text says why the policy is invalid, which blocks all placement. It is undefined for a valid policy. */
+  /** Why the policy is invalid, which blocks all placement. It is undefined for a valid policy. */
   fault: string | undefined;
 }
 

@@ -8,7 +8,7 @@ export const DECISION_LIST_FILE = "decisions.json";
 
 const listedDecisionFields = {
   id: matching(/^[0-9a-f]{32}$/),
-  /** The decision placed this Nomad job. The field is absent if it placed nothing. */
+  /** The decision placed this Nomad job. Absent if it placed nothing. */
   job: json.optional(json.string),
 };
 export interface ListedDecision extends RecordOf<typeof listedDecisionFields> {}

@@ -27,8 +27,8 @@ export interface EligibilityInput {
   /** This list has all of Nomad's clients. */
   listed: readonly ListedClient[];
   /**
-   * The map has the details of the Nomad clients from `clientsToRead()`, by ID. A client is missing if Nomad does not
-   * know it, or refused to show it.
+   * The details of the Nomad clients from `clientsToRead()`, by ID. A client is missing if Nomad does not know it, or
+   * refused to show it.
    */
   clients: ReadonlyMap<string, NomadClient>;
 }

@@ -3,7 +3,7 @@
 export interface NomadStatus {
   /** The placement leader is null if there is none, or if the sidecar that was asked has a version before 0.4. */
   leader: string | null;
-  /** This is the leader's --nomad-eligibility, or null if that is off. */
+  /** The leader's --nomad-eligibility, or null if that is off. */
   mode: "on" | "dry-run" | null;
   ineligible: NomadDecision[];
   /** `what` is `stays-eligible` for a bad node, or `stays` for an allocation on one. */

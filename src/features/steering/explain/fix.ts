@@ -6,7 +6,7 @@ import type { GroupRanking, Mismatch } from "./allowed-nodes.js";
 import { jobArguments } from "./group-notes.js";
 
 export interface FixContext {
-  /** These are the policies and patterns of the leader's --nomad-policies. */
+  /** The policies and patterns of the leader's --nomad-policies. */
   rankedNames: readonly string[];
   /** With these arguments, another command reaches the cluster in the same way as this one. */
   sourceArguments: readonly string[];

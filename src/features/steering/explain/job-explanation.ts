@@ -20,7 +20,7 @@ import { type FollowingInputs, followingOf, type GroupFollowing } from "./follow
 import { deploymentWait, rankNotes, jobFileNotes } from "./group-notes.js";
 import type { ClientRank, RankedJob } from "./ranked-job.js";
 
-/** This is the JSON of `cluster explain` for a job. A group has one entry for each policy that it names. */
+/** The JSON of `cluster explain` for a job. A group has one entry for each policy that it names. */
 export interface JobExplanation {
   namespace: string;
   job: string;
@@ -33,17 +33,17 @@ export interface GroupExplanation extends GroupFollowing {
   policy: string | null;
   /** The policy's targets as the leader has located them. */
   targets: readonly Target[];
-  /** This is false if no placement leader keeps the ranks up to date. */
+  /** False if no placement leader keeps the ranks up to date. */
   areRanksCurrent: boolean;
-  /** This says why the best ranks do not mark the best nodes that the group may use. */
+  /** Why the best ranks do not mark the best nodes that the group may use. */
   reasonNotSteered: string | null;
   /** These lines say how to end that. Each command is indented by two spaces. */
   cure: string[];
-  /** This says what a deployment with canaries waits for. No allocation of the group moves until then. */
+  /** What a deployment with canaries waits for. No allocation of the group moves until then. */
   deploymentWait: string | null;
   /** These lines say what else works against the ranks. */
   notes: string[];
-  /** This is the group's `count`. It is null unless the job is a running service, or if a sidecar of 0.8 read the job. */
+  /** The group's `count`. It is null unless the job is a running service, or if a sidecar of 0.8 read the job. */
   count: number | null;
   /** Each line names a missing or an unhealthy allocation. */
   problems: readonly string[];
@@ -57,7 +57,7 @@ export interface AllocationExplanation {
   clientId: string;
   /** The name is null if no trusted sidecar runs beside the client. */
   node: string | null;
-  /** This is Nomad's name for the client. */
+  /** Nomad's name for the client. */
   clientName: string | null;
   /** A rank shows the node's network fault only after a minute, and only if a good node can take work. */
   fault: string | null;
@@ -72,13 +72,13 @@ export interface AllocationExplanation {
 
 export interface ExplanationInputs extends FixContext, FollowingInputs {
   nodes: readonly NodeView[];
-  /** The map is keyed by policy, and lacks those that could not be applied. */
+  /** Keyed by policy, without those that could not be applied. */
   decisions: ReadonlyMap<string, RankDecision>;
   /** This reader cannot see the services of these policies, so its values would not explain the leader's ranks. */
   incomparable: readonly string[];
   /** The leader's targets by policy. */
   targets?: ReadonlyMap<string, readonly Target[]>;
-  /** The map has the network fault of each node that has one. */
+  /** The network fault of each node that has one. */
   warned: ReadonlyMap<string, string>;
   /** For each client that has rank 5 because of failed starts, the map has the job that failed there. */
   failedJobs: ReadonlyMap<string, string>;
@@ -90,7 +90,7 @@ export interface ExplanationInputs extends FixContext, FollowingInputs {
 interface Comparison {
   ranking: GroupRanking;
   allowed: readonly ClientRank[];
-  /** The map has the trusted nodes' names by the IDs of their Nomad clients. */
+  /** The trusted nodes' names by the IDs of their Nomad clients. */
   names: ReadonlyMap<string | undefined, string>;
   decision: RankDecision | undefined;
   isMismatched: boolean;

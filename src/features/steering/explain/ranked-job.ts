@@ -47,7 +47,7 @@ const clientFields = {
 const requirementFields = {
   name: text,
   constraint: optional(object({ attribute: string, operator: string, value: string })),
-  /** These clients do not meet the requirement. The field is absent if it cannot be judged. */
+  /** These clients do not meet the requirement. Absent if it cannot be judged. */
   excludedIds: optional(array(text)),
 };
 
@@ -55,11 +55,11 @@ export type RankedGroup = RecordOf<typeof groupFields>;
 const groupFields = {
   name: text,
   policies: array(text),
-  /** The field is absent if the group's running allocations follow the ranks. */
+  /** Absent if the group's running allocations follow the ranks. */
   reasonNotToFollow: optional(string),
   ownRules: arrayOrEmpty(text),
   requirements: arrayOrEmpty(object(requirementFields)),
-  /** The field is present while a deployment of the group is not promoted. */
+  /** Present while a deployment of the group is not promoted. */
   canaries: optional(object({ ids: array(text), wanted: count, isAutoPromoted: flag })),
   copies: array(object({ id: text, clientId: text })),
   /** A sidecar of release 0.8 omits this field and the following ones. Only a running service has a count. */

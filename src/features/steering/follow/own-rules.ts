@@ -7,7 +7,7 @@ import { policyOfAttribute } from "../ranks/rank.js";
 import type { RankedAllocation } from "./follow-rules.js";
 
 export interface JobLayout {
-  /** The list has the live allocations of all groups. */
+  /** The live allocations of all groups. */
   live: readonly GroupAllocation[];
   propertyOf: (clientId: string, attribute: string) => string | undefined;
 }

@@ -17,7 +17,7 @@ export interface RoomDeps {
 export interface RoomQuestion {
   job: MovableJob;
   ranked: RankedAllocation;
-  /** These are the IDs of the better clients. */
+  /** The IDs of the better clients. */
   targets: readonly string[];
   /** The job's pool and datacenters have this many clients that take work. */
   reachable: number;

@@ -34,7 +34,7 @@ export interface Wait {
   state: WaitState;
   /** Each pause shifts this beginning. */
   sinceMonoMs: number;
-  /** This is the same moment in Unix time, and is only shown. */
+  /** The same moment in Unix time, only for display. */
   sinceMs: number;
   /** The allocation stayed for this reason at its last check. */
   reason: StayReason;

@@ -20,7 +20,7 @@ export interface EvacuatorDeps {
   health: HealthReader;
   pause: { readonly isPaused: boolean };
   clock: Pick<Clock, "nowMs" | "monoMs">;
-  /** This callback gets the log fields for each allocation or job that cannot be moved. */
+  /** Gets the log fields for each allocation or job that cannot be moved. */
   onStay: (fields: { node?: string; job: string; allocation?: string; reason: string }) => void;
 }
 
@@ -33,7 +33,7 @@ export class Evacuator {
   readonly #turns: JobTurns;
   /** A dry run reports each allocation only once, so it keeps their IDs here. */
   readonly #reportedInDryRun = new Set<string>();
-  /** The map has the allocations that could not move at each job's last check. */
+  /** The allocations that could not move at each job's last check. */
   readonly #staysByJob = new Map<string, StayOnBadNode[]>();
 
   constructor(private readonly deps: EvacuatorDeps) {

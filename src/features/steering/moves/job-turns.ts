@@ -11,7 +11,7 @@ export const JOB_RECHECK_INTERVAL_MS = 30_000;
 
 export interface JobTurnsDeps {
   clock: Pick<Clock, "monoMs">;
-  /** This callback gets each job about which Nomad refuses a call. */
+  /** Gets each job about which Nomad refuses a call. */
   onRefusal: (name: JobName, error: NomadError) => void;
 }
 
@@ -22,7 +22,7 @@ export interface TurnRules {
 }
 
 export class JobTurns {
-  /** The map holds, for each job, the monotonic time before which it is not checked again. */
+  /** For each job, the monotonic time before which it is not checked again. */
   readonly #nextCheckAtMsByJob = new Map<string, number>();
 
   constructor(private readonly deps: JobTurnsDeps) {}

@@ -11,7 +11,7 @@ export type MovePhase =
   | "failed" // The replacement has crashed, or has missed its deadline.
   | "over"; // A replacement serves, or the leader has stopped waiting.
 
-/** This is Nomad's default `healthy_deadline`. A shorter one would leave no time for the old allocation's shutdown. */
+/** Nomad's default `healthy_deadline`. A shorter one would leave no time for the old allocation's shutdown. */
 const MIN_HEALTHY_DEADLINE_MS = 300_000;
 /** After this time, a move does not keep other groups on a bad node. It is Nomad's default `progress_deadline`. */
 const OVERDUE_AFTER_MS = 600_000;

@@ -35,7 +35,7 @@ const MAX_VIEW_AGE_MS = 45_000;
 const SHARED_POOL_WARNING = "Each Consul datacenter has its own best nodes, so the ranks do not choose between them.";
 
 export interface RankKeeperDeps {
-  /** These are the names and patterns in --nomad-policies. */
+  /** The names and patterns in --nomad-policies. */
   names: readonly string[];
   policies: Pick<NamedPolicies, "open" | "close" | "storedNames">;
   clusterPolicy: ClusterPolicy | undefined;
@@ -71,7 +71,7 @@ interface Term {
 
 export class RankKeeper {
   #term: Term | undefined;
-  /** The map has the policies that the last round could apply to `#view`. */
+  /** The policies that the last round could apply to `#view`. */
   readonly #ranks = new Map<string, PolicyRanks>();
   /** These outlast a failed round, which often comes with a failover. */
   readonly #targetMoves = new Map<string, TargetMoves>();

@@ -7,9 +7,9 @@ import { ZONE_ATTRIBUTE_CHOICES } from "./sites/zone-attribute.js";
 
 export type RankStatus = ReturnType<typeof rankStatus.read>;
 const rankStatus = json.object({
-  /** This is a policy's name, or a pattern of --nomad-policies. */
+  /** A policy's name, or a pattern of --nomad-policies. */
   policy: json.stringOrEmpty,
-  /** This is set if --nomad-policies has both the policy's name and a pattern that matches it. */
+  /** Set if --nomad-policies has both the policy's name and a pattern that matches it. */
   isAlsoListed: json.lenient(json.boolean),
   /** The status is about the policy with this SHA-256. Release 0.6 does not report it. */
   hash: json.lenient(json.string),

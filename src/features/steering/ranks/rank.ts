@@ -9,7 +9,7 @@ export const RANK = {
   best: 1,
   /** The band is nearer to the best score than to the worst, or the best band is too small for a job's allocations. */
   runnerUp: 2,
-  /** This is the best of the remaining bands. */
+  /** The best of the remaining bands. */
   next: 3,
   rest: 4,
   /** The node has no running sidecar, lacks a value, does not match the policy's selectors, or fails to start work. */
@@ -22,15 +22,15 @@ export const RANK = {
 export type Rank = (typeof RANK)[keyof typeof RANK];
 
 export interface RankedClient {
-  /** This is the Nomad client's ID. */
+  /** The Nomad client's ID. */
   id: string;
-  /** This is the name of the client's Consul node. It is undefined if the client reports none. */
+  /** The name of the client's Consul node. It is undefined if the client reports none. */
   node: string | undefined;
   pool: string;
   datacenter: string;
   /** The client is ready and eligible, so Nomad can place work on it. */
   isSchedulable: boolean;
-  /** The map is keyed by the policy's name. */
+  /** Keyed by the policy's name. */
   ranks: ReadonlyMap<string, Rank>;
 }
 

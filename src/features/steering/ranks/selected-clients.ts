@@ -16,7 +16,7 @@ export interface Selection {
   clients: readonly RankedClient[];
   /** The clients with these IDs do not match. */
   outsiders: ReadonlySet<string>;
-  /** These are the nodes of the clients that match. The field is absent without selectors. */
+  /** The nodes of the clients that match. Absent without selectors. */
   among?: ReadonlySet<string>;
   /** If no client matches, this says which values the clients have. */
   noMatch?: string;

@@ -22,7 +22,7 @@ export class TargetMoves {
   /** For each service, the map has the places that it has had in every observation since its last move. */
   #placesByService = new Map<string, readonly string[]>();
   #id: string | undefined;
-  /** The list has the monotonic times of the last move, and of those in the half hour before it. */
+  /** The monotonic times of the last move, and of those in the half hour before it. */
   #movesMs: readonly number[] = [];
   #rest = { untilMonoMs: -Infinity, untilMs: 0 };
 

@@ -15,11 +15,11 @@ const METERING_SLACK_MS = 2_000;
 /** Further gaps are merged, which keeps their sum. */
 const MAX_GAPS = 24;
 
-/** This says what the records were read for. A limit of 0 means that none was given. */
+/** What the records were read for. A limit of 0 means that none was given. */
 export interface BillScope {
   fromMs: number;
   toMs: number;
-  /** This is when the records were read from their node. If it is 0, the range ends with each node's last report. */
+  /** When the records were read from their node. If it is 0, the range ends with each node's last report. */
   readAtMs: number;
   nodes: readonly BilledNode[];
   /** These nodes are left out although they might run jobs, because Nomad's clients are not known. */

@@ -44,7 +44,7 @@ export interface MonthlyTotalsDeps {
 }
 
 export class MonthlyTotals {
-  /** The map is keyed by the start of the month. `key` is the total's KV key. */
+  /** Keyed by the start of the month. `key` is the total's KV key. */
   readonly #totals = new Map<number, { key: string; record: MonthlyTotal; document: string }>();
   #updatedAtMs = Number.NEGATIVE_INFINITY;
 

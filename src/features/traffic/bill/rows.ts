@@ -27,7 +27,7 @@ export interface BillRow extends MonthlyRow {
   datacenter: string;
   periodStartMs: number;
   isMonthly: boolean;
-  /** The list has the hashes of the signed records that were summed. */
+  /** The hashes of the signed records that were summed. */
   statements: readonly string[];
   /** Only a traffic report knows the allocation, its run's own job ID, and its peers. */
   usage?: AllocationUsage;

@@ -23,19 +23,19 @@ export interface BilledNode {
 }
 
 export interface NodeKeys {
-  /** This is the pinned or allowed key in hex, or undefined if no key is trusted for the node. */
+  /** The pinned or allowed key in hex, or undefined if no key is trusted for the node. */
   trustedKey: string | undefined;
   rotations: readonly Rotation[];
 }
 
-/** These are the unverified documents that a query needs from one node. */
+/** The unverified documents that a query needs from one node. */
 export interface NodeUsage extends BilledNode, NodeKeys {
   documents: readonly StoredDocument[];
   /** The node probably runs no jobs. A bill expects no reports from the node, but names it as left out. */
   isAssumedJobless?: boolean;
 }
 
-/** This holds the verified records, and the reasons why the others are not used. */
+/** The verified records, and the reasons why the others are not used. */
 export class VerifiedUsage {
   statements: Signed<UsageStatement>[] = [];
   months: Signed<MonthlyTotal>[] = [];

@@ -14,7 +14,7 @@ export class TrafficAccounts {
     of: CounterGroup["of"];
     counters: readonly (readonly [id: string, Counter["direction"]])[];
   }[] = [];
-  /** The map holds the kernel's last value in bytes, keyed by counterId(). */
+  /** The kernel's last value in bytes, keyed by counterId(). */
   readonly #lastCounts = new Map<string, number>();
   /** This monotonic time is undefined before the first read and after reset(). */
   #readAtMs: number | undefined;

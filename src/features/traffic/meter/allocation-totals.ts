@@ -6,7 +6,7 @@ import { isBilledToJob, type LedgerEntry } from "../reports/traffic-ledger.js";
 const MAX_ENDED_TOTALS = 1_000;
 
 export class AllocationTotals {
-  /** The map is keyed by allocation ID, with the least recently counted allocation first. */
+  /** Keyed by allocation ID, with the least recently counted allocation first. */
   readonly #totals = new Map<string, MarkedTraffic>();
 
   /** Returns a copy, which callers can compare with a later one. If nothing was counted, the traffic is unknown. */

@@ -26,10 +26,9 @@ export const UNBILLED = "unbilled";
 export interface Counter {
   kind: CounterKind;
   direction: "in" | "out";
-  /** This is the workload's address. */
   address: string;
   port?: number;
-  /** This is the other end of the connection: an address, `internet`, `unknown` or UNBILLED. */
+  /** The other end of the connection: an address, `internet`, `unknown` or UNBILLED. */
   other?: string;
 }
 
@@ -41,18 +40,18 @@ export interface LocalAllocation {
   /** An allocation in bridge mode has its own address, through which all its traffic passes. */
   ownAddress?: string;
   ownAddress6?: string;
-  /** The field is true even before Nomad has reported the address. */
+  /** True even before Nomad has reported the address. */
   hasOwnNetwork?: boolean;
   /** If the allocation publishes ports from Docker's bridge, this is the number of its tasks. */
   dockerTasks?: number;
-  /** The field is absent while the allocation runs. */
+  /** Absent while the allocation runs. */
   phase?: "pending" | "ended";
   parentJob?: string;
   name?: string;
   createdAtMs?: number;
-  /** The field is set if the allocation runs without a known address of its own. */
+  /** Set if the allocation runs without a known address of its own. */
   portsOnly?: true;
-  /** The field is set if some traffic cannot be attributed to the allocation. */
+  /** Set if some traffic cannot be attributed to the allocation. */
   partial?: true;
 }
 
@@ -65,8 +64,8 @@ export interface PeerNode {
   /** The peer's workloads can also be reached at this second address. */
   otherAddress?: string;
   /**
-   * The field is present only for peers that share a measured link with this node. This node counts its traffic with
-   * their workloads, so that both nodes' counts can be compared.
+   * Present only for peers that share a measured link with this node. This node counts its traffic with their
+   * workloads, so that both nodes' counts can be compared.
    */
   workloads?: readonly { id: string; endpoints?: readonly Endpoint[] }[];
 }

@@ -20,7 +20,7 @@ export function addByEnd(sums: BytesByEnd, ...parts: BytesByEnd[]): BytesByEnd {
 export class EndCounters {
   #cleanUpAtMs = 0;
   #lastCounts: ReadonlyMap<string, number> = new Map();
-  /** The map has the bytes between the last two reads. Its key is the ID of the counter that the ends split up. */
+  /** The bytes between the last two reads. Its key is the ID of the counter that the ends split up. */
   readonly #ends = new Map<string, { counter: Counter; other: string; bytes: number }[]>();
 
   addressesOf(kind: CounterKind): Set<string> {

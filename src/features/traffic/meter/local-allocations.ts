@@ -4,7 +4,7 @@ import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { type LocalAllocation, withValidAddresses } from "./counters.js";
 
 export class LocalAllocations {
-  /** The map has all allocations that Nomad lists, by ID. It is undefined until Nomad has responded. */
+  /** All allocations that Nomad lists, by ID. It is undefined until Nomad has responded. */
   #listed: Map<string, LocalAllocation> | undefined;
   #ended: LocalAllocation[] = [];
   #fingerprint = "";

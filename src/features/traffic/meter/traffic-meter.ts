@@ -72,7 +72,7 @@ export class TrafficMeter {
   readonly #attribution = new Attribution();
   readonly #allocations = new LocalAllocations();
   #groups: readonly CounterGroup[] = [];
-  /** This is Nomad's index of the last list of allocations. */
+  /** Nomad's index of the last list of allocations. */
   #allocationsIndex = 0;
   #uplinks: readonly string[] | undefined;
   #tableOpenedAtMs = Infinity;

@@ -7,7 +7,7 @@ export const DOCKER_BRIDGE = "docker0";
 export const CONTAINER_BRIDGES = ["nomad", DOCKER_BRIDGE];
 /** Such a name is safe to put into nft commands. */
 export const INTERFACE_NAME = /^[\w.@+-]{1,15}$/;
-/** These are types of ip-link(8). `tun` is that of each VPN in user space, also with a TAP device. */
+/** Link types, as in ip-link(8). `tun` is that of each VPN in user space, also with a TAP device. */
 const TUNNEL_KIND = /^(wireguard|tun|vxlan|geneve|bareudp|ipip|sit|ip6tnl|(ip6)?(gre|erspan)|vti|xfrm|ovpn)/;
 /** In a system container, an interface of these kinds stands in for a network card. */
 const VIRTUAL_CARD_KINDS = ["veth", "macvlan", "ipvlan", "vlan"];

@@ -62,7 +62,7 @@ export interface TrafficLedgerDeps {
    * Returns how many files this period's report has on disk. A large report is split into several files, called parts.
    */
   partsOf?: (periodStartMs: number) => number;
-  /** This is the newest report on disk, or null if there is none. */
+  /** The newest report on disk, or null if there is none. */
   last: Signed<UsageStatement> | null;
   /** Must return only when the report is on disk. If it throws, the next add() writes the report again. */
   write: (report: Signed<UsageStatement>) => void;

@@ -29,12 +29,12 @@ export interface OwnCausesDeps {
 
 export interface OwnSituation {
   node: string;
-  /** This is the Consul agent's gossip address. It is undefined until the node has joined. */
+  /** The Consul agent's gossip address. It is undefined until the node has joined. */
   address: string | undefined;
   gossipPort: number | undefined;
   links: readonly SignedLinkReport[];
   recentProbes: () => readonly (readonly CountedProbe[])[];
-  /** The field is true if a peer signs a fault on its link to this node. */
+  /** True if a peer signs a fault on its link to this node. */
   isReported: boolean;
 }
 

@@ -29,7 +29,7 @@ const HOLD_DOWN_MS = 1_800_000;
 const MAX_PEER_NAMES_PER_LINE = 16;
 
 export class FaultTelemetry {
-  /** The map is keyed by peer name and fault code. */
+  /** Keyed by peer name and fault code. */
   readonly #entries = new Map<string, FaultEntry>();
 
   /** Faults that ended before `startedMs` were read from disk, and are not logged again. */

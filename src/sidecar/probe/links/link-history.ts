@@ -48,7 +48,7 @@ export class LinkHistory {
    * wrong clock out of the day's results.
    */
   readonly #timeStepByRingIndex: number[];
-  /** This is the number of the 5-minute step that was written last. */
+  /** The number of the 5-minute step that was written last. */
   #lastWrittenStep: number;
 
   constructor(kept: SavedHistory = { steps: [], links: new Map() }) {

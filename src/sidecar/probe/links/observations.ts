@@ -13,7 +13,7 @@ const ROTATING_PEERS_PER_SLOT = 4;
 const MAX_SCORE_AGE_SLOTS = 60;
 
 export interface SlotObservation extends Observation {
-  /** This is the number of the last one-minute slot in which the peer was probed. */
+  /** The number of the last one-minute slot in which the peer was probed. */
   slot: number;
 }
 
@@ -21,14 +21,14 @@ interface LastObservation {
   slot: number;
   scorePpm?: number;
   /**
-   * The field is true if the score comes from a link that has just begun. Such a score is saved to disk, but is signed
-   * only after a restart has read it back.
+   * True if the score comes from a link that has just begun. Such a score is saved to disk, but is signed only after a
+   * restart has read it back.
    */
   isNew?: boolean;
 }
 
 export class Observations {
-  /** The map has, by node name, each peer's score and the last one-minute slot in which it was probed. */
+  /** By node name, each peer's score and the last one-minute slot in which it was probed. */
   readonly #byPeer: Map<string, LastObservation>;
   #currentSlot = Infinity;
 

@@ -67,7 +67,7 @@ const ACCEPT_KEY_MS = 300_000;
 export class SignedLinks {
   /** Detects long stalls of this process, during which the node publishes no latency, jitter or partial loss. */
   readonly stallMonitor = new StallMonitor();
-  /** This holds the reputation scores of peers that are probed only in rotation, or whose link is still new. */
+  /** The reputation scores of peers that are probed only in rotation, or whose link is still new. */
   readonly observed: Observations;
   readonly #faults: FaultLog;
   /**
@@ -96,7 +96,7 @@ export class SignedLinks {
     );
   }
 
-  /** The value is true if the current one-minute slot has ended, so that the next peers in the rotation are due. */
+  /** True if the current one-minute slot has ended, so that the next peers in the rotation are due. */
   get isSlotOver(): boolean {
     return this.#rotationSlot !== this.#rotationSlotNumber(this.deps.clock.nowMs());
   }

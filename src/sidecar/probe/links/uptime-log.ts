@@ -15,11 +15,11 @@ const MAX_DEPARTED_NODES = 500;
 export type DayTotal = [day: number, upMs: number, downMs: number];
 
 export interface NodeHistory {
-  /** This is the ID of the node's newest trusted key. It is absent until this node has read the node's record. */
+  /** The ID of the node's newest trusted key. It is absent until this node has read the node's record. */
   keyId?: string;
-  /** The field is true if this node is among the node's observers (beacon/quality/draw.ts). */
+  /** True if this node is among the node's observers (beacon/quality/draw.ts). */
   isSampled: boolean;
-  /** The field is true during an outage that is known not to be a graceful stop. */
+  /** True during an outage that is known not to be a graceful stop. */
   isDown: boolean;
   /** The node's sidecar was last listed in KV at this Unix time. */
   listedAtMs: number;
@@ -27,7 +27,7 @@ export interface NodeHistory {
 }
 
 export class UptimeLog {
-  /** The map is keyed by node name. */
+  /** Keyed by node name. */
   constructor(readonly byNode = new Map<string, NodeHistory>()) {}
 
   /** Returns the node's history, and begins one if there is none. */

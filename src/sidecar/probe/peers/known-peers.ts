@@ -122,8 +122,8 @@ export class KnownPeers {
   }
 
   /**
-   * The value is true if the cluster is so large that a peer can take longer to discover a new node than that node
-   * takes to report the missing replies as a fault.
+   * True if the cluster is so large that a peer can take longer to discover a new node than that node takes to report
+   * the missing replies as a fault.
    */
   get isDiscoverySlow(): boolean {
     return (this.deps.peerRecords.nodes?.size ?? 0) * EARLY_LIST_INTERVAL_PER_NODE_MS > MIN_LIST_INTERVAL_MS;

@@ -18,7 +18,7 @@ export class Comparison {
   readonly tested = new LossWindow(WINDOW_PROBES);
   readonly controls = new LossWindow(WINDOW_PROBES);
 
-  /** This is true if the tested probes seem to lose more. */
+  /** True if the tested probes seem to lose more. */
   get isSuspicious(): boolean {
     return evidenceOfMoreLoss(this.tested, this.controls) >= EVIDENCE_FOR_DOUBT;
   }

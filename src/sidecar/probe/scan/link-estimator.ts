@@ -39,7 +39,7 @@ export interface SmallProbe {
   /** The probe was sent at this time, in Unix milliseconds. */
   atMs: number;
   isFast: boolean;
-  /** The field is true if the probe was sent between retries. */
+  /** True if the probe was sent between retries. */
   isControl?: boolean;
 }
 
@@ -90,16 +90,16 @@ class Run {
 }
 
 export class LinkEstimator {
-  /** These are the small probes since the link's loss rate last changed, without retries and interruptions. */
+  /** The small probes since the link's loss rate last changed, without retries and interruptions. */
   readonly counts = new LossWindow(LOSS_WINDOW_PROBES);
   readonly passed = { probes: 0, flows: 0, largeProbes: 0, handshakes: 0 };
-  /** The set has every fault that `judge` has ever returned. */
+  /** Every fault that `judge` has ever returned. */
   readonly found = new Set<FaultCode>();
   readonly sizes = new PacketSizes();
   readonly guard = new RateLimitGuard();
-  /** This is the result of the last `judge`. */
+  /** The result of the last `judge`. */
   faults: readonly LinkFault[] = [];
-  /** This is the usual loss of the node's links (`usualLossOf`), which the owner keeps up to date. */
+  /** The usual loss of the node's links (`usualLossOf`), which the owner keeps up to date. */
   usual: LossCounts = { sent: 0, lost: 0 };
   readonly #streams = { regular: new InterruptionFilter(this.counts), scan: new InterruptionFilter(this.counts) };
   readonly #paths = new Comparison();
@@ -114,7 +114,7 @@ export class LinkEstimator {
   #suspicion = 0;
   #scanProbes = { sinceSuspicion: 0, sinceLostRetry: Infinity };
 
-  /** This is true if the peer has not replied yet, or has stopped replying. */
+  /** True if the peer has not replied yet, or has stopped replying. */
   get isSilent(): boolean {
     const isOnlyRegularDown = this.#flowsPassedSinceRegularReply > 0;
     return this.#regularLostSinceReply >= (isOnlyRegularDown ? SILENT_PROBES_ON_DEAD_FLOW : MIN_INTERRUPTION_PROBES);
@@ -128,7 +128,7 @@ export class LinkEstimator {
     return this.#runs.regular.failed >= MIN_INTERRUPTION_PROBES;
   }
 
-  /** This is true if only the flow of the regular probes is dropped, as by a stale entry of a firewall. */
+  /** True if only the flow of the regular probes is dropped, as by a stale entry of a firewall. */
   get isRegularFlowStuck(): boolean {
     const isStuck =
       this.#runs.regular.failed >= STUCK_FLOW.lost && this.#flowsPassedSinceRegularReply >= STUCK_FLOW.passedFlows;
@@ -139,7 +139,7 @@ export class LinkEstimator {
     return this.#runs.flows.failed > NEW_FLOWS.failedForDoubt;
   }
 
-  /** This is true while flows that lost a probe are worth retrying. */
+  /** True while flows that lost a probe are worth retrying. */
   get arePathsSuspect(): boolean {
     return this.#hasBadPaths || this.#arePathsInDoubt;
   }

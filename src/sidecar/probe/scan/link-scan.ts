@@ -58,12 +58,12 @@ const HANDSHAKE_BY_RESULT: Readonly<Record<TcpResult, Handshake>> = {
 
 export class LinkScan {
   readonly estimator = new LinkEstimator();
-  /** This is the result of the last TCP handshake. */
+  /** The result of the last TCP handshake. */
   tcp: Handshake = "unknown";
-  /** This says how the last handshake failed, unless it only got no reply. */
+  /** How the last handshake failed, unless it only got no reply. */
   tcpFailure: "rejected" | "stalled" | undefined;
   ports: FlowPorts = [];
-  /** This is true if a handshake has succeeded since the peer fell silent. Its host is then up. */
+  /** True if a handshake has succeeded since the peer fell silent. Its host is then up. */
   tcpPasses = false;
   readonly #flows = new Set<OpenFlow>();
   #current: OpenFlow | undefined;
@@ -111,7 +111,7 @@ export class LinkScan {
     });
   }
 
-  /** This is true until the peer has got the request to scan back, or it is given up. */
+  /** True until the peer has got the request to scan back, or it is given up. */
   get isAsking(): boolean {
     return (this.#request?.probesLeft ?? 0) > 0;
   }

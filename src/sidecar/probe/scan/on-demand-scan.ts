@@ -25,7 +25,7 @@ export interface ScanFigures {
   isLossy: boolean;
   /** Whether only the flow of the regular probes passes. */
   blocksNewFlows: boolean;
-  /** This share of the flows has this loss. The field is absent if all flows lose about the same. */
+  /** This share of the flows has this loss. Absent if all flows lose about the same. */
   badPaths?: { shareRatio: number; lossRatio: number };
   /**
    * `mtu` is the size of the largest IP packet that was tried, and `packetBytes` that of the largest one that passed.
@@ -42,7 +42,7 @@ export interface ScanFigures {
   tcpPort?: number;
   /** If `tcp` is `blocked`, this can say how. */
   tcpFailure?: "rejected" | "stalled";
-  /** The field is present if the link or some of its paths are dead. It stays in the sidecar, which makes `trace`. */
+  /** Present if the link or some of its paths are dead. It stays in the sidecar, which makes `trace`. */
   ports?: FlowPorts;
   trace?: PathTrace;
   /** The scan began at this time in Unix milliseconds, from this address. */

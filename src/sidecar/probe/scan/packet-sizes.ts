@@ -6,7 +6,7 @@ import { type LossCounts, lossRatioOf } from "../../../beacon/diagnosis/detect/l
 import type { LinkFault } from "../../../beacon/records/record.js";
 import { Comparison } from "./comparison.js";
 
-/** This is the approximate IP size of a small probe, and the lower bound of the bisection. */
+/** The approximate IP size of a small probe, and the lower bound of the bisection. */
 const SMALL_PACKET_BYTES = 160;
 /** Every check tests packets up to this size. */
 const STANDARD_MTU = 1_500;
@@ -25,7 +25,7 @@ const EVIDENCE_FOR_SIZE = 6;
 const CHECKS_PER_BISECTION = 8;
 
 export class PacketSizes {
-  /** This is the size of the largest packet that is known to pass. */
+  /** The size of the largest packet that is known to pass. */
   passingBytes: number | undefined;
   fault: Omit<LinkFault, "what"> | undefined;
   #checks = 0;
@@ -35,13 +35,13 @@ export class PacketSizes {
   #comparison: Comparison | undefined;
   #bisection: { passing: number; failing: number; score: number } | undefined;
 
-  /** This is true while more probes are needed to name, measure or end a fault. */
+  /** True while more probes are needed to name, measure or end a fault. */
   get isInDoubt(): boolean {
     if (this.#comparison === undefined) return false;
     return this.fault === undefined || this.#bisection !== undefined || this.#comparison.tested.trend !== undefined;
   }
 
-  /** This is the loss of full-size probes. It is known as soon as it is significant, before the fault has a size. */
+  /** The loss of full-size probes. It is known as soon as it is significant, before the fault has a size. */
   get lossRatio(): number | undefined {
     return (this.fault ?? this.#bisection) && this.#comparison && lossRatioOf(this.#comparison.tested);
   }

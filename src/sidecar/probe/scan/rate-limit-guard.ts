@@ -39,7 +39,7 @@ export class RateLimitGuard {
   #probes = 0;
   #excusedBursts = 0;
   #confirmedUntilMs = 0;
-  /** This is positive after a first strike. */
+  /** Positive after a first strike. */
   #fastProbesToClearStrike = 0;
 
   get isPaused(): boolean {

@@ -18,7 +18,7 @@ export interface ScanTarget extends ProbeEndpoint {
   gossip?: ProbeEndpoint;
   /** Whether Consul's gossip reports the peer as failed. */
   isFailed: boolean;
-  /** The field is true if the local agent responds, and reports the peer's agent as alive. */
+  /** True if the local agent responds, and reports the peer's agent as alive. */
   isGossiping?: true;
   /** Whether the peer has signed that it paces its scans. Release 0.3 does not, so it is never asked to scan back. */
   pacesScans: boolean;
@@ -48,8 +48,8 @@ export interface ScanProbe {
 }
 
 /**
- * This is what a TCP test says about the link. `refused` means that packets pass but nothing listens. `blocked` stands
- * for every failure of the network.
+ * What a TCP test says about the link. `refused` means that packets pass but nothing listens. `blocked` stands for
+ * every failure of the network.
  */
 export type Handshake = "connected" | "refused" | "blocked" | "unknown";
 

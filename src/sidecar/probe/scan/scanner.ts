@@ -21,7 +21,7 @@ export interface ScannerDeps {
   random: () => number;
   /** Aborting this signal ends all scans. */
   signal?: AbortSignal;
-  /** This is the time between two regular probes to one peer. */
+  /** The time between two regular probes to one peer. */
   intervalMs: number;
   /** Runs after each attempt to open a flow. It gets the error if, for example, no source port was free. */
   onResult(error?: Error): void;
@@ -43,7 +43,7 @@ interface ScannedLink {
   portChanges: TokenBucket;
   /** Until this time, a sweep examines the link. */
   sweptUntilMs: number;
-  /** This is the end of the last rate limit that was reported, in Unix milliseconds. */
+  /** The end of the last rate limit that was reported, in Unix milliseconds. */
   limitedUntilMs: number;
   /** This time is in Unix milliseconds too. */
   addedAtMs: number;

@@ -35,7 +35,7 @@ interface PendingProbe {
 /** Each target gets one flow from a socket, so that all links of a node together need few sockets. */
 interface SharedSocket {
   opening: Promise<UdpSocket>;
-  /** The field is absent until the socket is open. */
+  /** Absent until the socket is open. */
   port?: number;
   targetIds: Set<string>;
   /** The socket is closed when it has no users: open flows, probes under way, and its place as the newest socket. */
@@ -53,8 +53,8 @@ export class StampNetwork implements ScanNetwork {
   readonly #pending = new Map<number, PendingProbe>();
   readonly #handshakes = new Set<AbortController>();
   /**
-   * The map has, by HMAC key, each peer's last count of the probes that its own rate limit dropped. A probe is not lost if
-   * the count changes while it is under way.
+   * By HMAC key, each peer's last count of the probes that its own rate limit dropped. A probe is not lost if the count
+   * changes while it is under way.
    */
   readonly #peerDropCounts = new WeakMap<Uint8Array, number>();
   #lastProbeNumber = 0;

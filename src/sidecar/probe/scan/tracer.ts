@@ -33,7 +33,7 @@ const MIN_FAILING_PORTS = 3;
 const MAX_PORTS_TRIED = 4;
 
 export class Tracer {
-  /** The map has the trace of each link that is still dead, by peer. */
+  /** The trace of each link that is still dead, by peer. */
   readonly #traces = new Map<string, PathTrace>();
   #last: { peer: string; monoMs: number; trace: Promise<PathTrace> } | undefined;
   #faults: readonly PeerFault[] = [];

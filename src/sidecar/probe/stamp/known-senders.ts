@@ -53,7 +53,7 @@ export class SenderEntry {
    * port. The map is in LRU order.
    */
   readonly #hmacBudgetByVerifiedPort = new Map<number, TokenBucket>();
-  /** The map is keyed by source port and session identifier, in LRU order. */
+  /** Keyed by source port and session identifier, in LRU order. */
   private readonly sessions = new Map<number, ReflectorSession>();
 
   constructor(

@@ -45,7 +45,7 @@ interface TargetState {
   session: PeerSession;
   /** The target's address in canonical form, for comparison with the source of a reply. */
   address: string;
-  /** The field is true if the probe in flight was already past its timeout when the timer last fired. */
+  /** True if the probe in flight was already past its timeout when the timer last fired. */
   overdue: boolean;
   /** Until the peer's first reply, this many more probes may be lost without being counted. */
   warmUpsLeft: number;

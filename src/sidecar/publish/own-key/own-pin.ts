@@ -31,15 +31,12 @@ export interface OwnPinDeps {
   trust: Pick<TrustPolicy, "trustOf" | "howToAccept">;
   /** Switches to this key (lower-case hex) if another state directory on this host has it. */
   recoverKey?: (publicKeyHex: string) => Promise<void>;
-  /** The field is set only if the sidecar runs as a Nomad job. */
+  /** Set only if the sidecar runs as a Nomad job. */
   job?: JobKeyHandover | undefined;
 }
 
 export class OwnPin {
-  /**
-   * The field is the pin's KV key followed by the public key, as they were when the key rotations were last written to
-   * KV.
-   */
+  /** The pin's KV key followed by the public key, as they were when the key rotations were last written to KV. */
   #rotationsWrittenFor = "";
 
   constructor(private readonly deps: OwnPinDeps) {}

@@ -59,7 +59,7 @@ export interface Warning {
   atMs: number;
 }
 
-/** These are the warnings of one period, and the members at its end. */
+/** The warnings of one period, and the members at its end. */
 export interface WarningWindow {
   warnings: readonly Warning[];
   members: readonly Member[];

@@ -14,7 +14,7 @@ export interface AgentWitnessDeps {
   clock: Clock;
   /** Returns undefined while the agent does not describe itself. Its warnings need the same right. */
   agent: () => AgentSelf | undefined;
-  /** This callback gets the reason of each failed join, and undefined when the agent has stopped reporting one. */
+  /** Gets the reason of each failed join, and undefined when the agent has stopped reporting one. */
   onFailedJoin?: (join: FailedJoin | undefined) => void;
 }
 
@@ -28,7 +28,7 @@ const AGENT_WAIT_MS = 5_000;
 
 export class AgentWitness {
   faults: readonly (AgentFault & { cause: AgentCauseName })[] = [];
-  /** This is true if the last two windows could be read. */
+  /** True if the last two windows could be read. */
   hasJudged = false;
   failedJoin: FailedJoin | undefined;
   #joinFailedAtMs = 0;

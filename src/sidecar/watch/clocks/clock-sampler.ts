@@ -33,7 +33,7 @@ export interface ClockSamplerDeps {
 
 export class ClockSampler {
   #sampledNodes: readonly string[] = [];
-  /** The map has the monotonic time of the last user event of each sampled node. */
+  /** The monotonic time of the last user event of each sampled node. */
   readonly #lastEventMs = new Map<string, number>();
 
   constructor(private readonly deps: ClockSamplerDeps) {}

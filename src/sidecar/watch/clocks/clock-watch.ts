@@ -39,22 +39,19 @@ interface PeerClockSamples {
 
 /** All offsets are in milliseconds, and are positive if the other clock is ahead. */
 export interface ClockFaults {
-  /** This is the median offset of all clocks, including this node's. It is absent with fewer than two peers. */
+  /** The median offset of all clocks, including this node's. It is absent with fewer than two peers. */
   medianMs?: number;
-  /**
-   * The field is `own` if this node's clock is wrong, and `fleet` if most other clocks moved together while this one
-   * did not.
-   */
+  /** `own` if this node's clock is wrong, and `fleet` if most other clocks moved together while this one did not. */
   whose?: "own" | "fleet";
-  /** The map has the offset from the median of each peer whose clock is wrong, by node name. */
+  /** The offset from the median of each peer whose clock is wrong, by node name. */
   peers: ReadonlyMap<string, number>;
 }
 
 export class ClockWatch {
   readonly #peers = new Map<string, PeerClockSamples>();
   /**
-   * The field has the difference between the local wall clock and monotonic clock at the last time that most peers'
-   * clocks agreed with this node's.
+   * The difference between the local wall clock and monotonic clock at the last time that most peers' clocks agreed
+   * with this node's.
    */
   #wallMinusMonoAtAgreementMs: number | undefined;
 

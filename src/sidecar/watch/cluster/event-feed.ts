@@ -82,7 +82,7 @@ export function ownAndNewestEvents(events: readonly UserEvent[], own: string): U
 export class EventDeduplicator {
   /** The set holds event IDs, with the most recently seen one last. */
   readonly #seenIds = new Set<string>();
-  /** The set holds the IDs of the last read. It is null before the first read. */
+  /** The IDs of the last read. It is null before the first read. */
   #idsOfLastRead: ReadonlySet<string> | null = null;
 
   /**

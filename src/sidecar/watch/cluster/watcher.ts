@@ -62,10 +62,10 @@ export interface WatcherDeps {
 
 export class Watcher {
   #state: WatchState = { name: "loading", waiters: [] };
-  /** The field has the signal that was passed to the latest call of `run`. */
+  /** The signal that was passed to the latest call of `run`. */
   #signal = AbortSignal.abort();
   #isReadNodeByNode = false;
-  /** The map holds the last beacon seen in each node's service metadata, in base64. */
+  /** The last beacon seen in each node's service metadata, in base64. */
   readonly #lastBeacons = new Map<string, string>();
   /** These nodes have published a new beacon since the last `takeChanged()`. */
   #changed = new Set<string>();

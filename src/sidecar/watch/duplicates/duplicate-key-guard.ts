@@ -49,7 +49,7 @@ export interface DuplicateKeyGuardDeps {
 }
 
 export class DuplicateKeyGuard {
-  /** The map holds the beacons that this process signed last, by hash, oldest first. */
+  /** The beacons that this process signed last, by hash, oldest first. */
   readonly #ownBeacons = new Map<string, Verified<Beacon>>();
   /** The start time is monotonic, because the wall clock can be wrong at startup. */
   readonly #startedMs: number;

@@ -20,18 +20,18 @@ export interface RecordIntakeObserver {
   accepted(carrier: Carrier, node: string, change: "new" | "newer"): void;
   rejected(carrier: Carrier, node: string | undefined, rejection: Rejection): void;
   /**
-   * This callback gets each beacon with a valid signature, before its key is compared with the pin and its sequence
-   * number with the last one.
+   * Gets each beacon with a valid signature, before its key is compared with the pin and its sequence number with the
+   * last one.
    */
   verified?(verified: Verified<Beacon>, carrier: Carrier): void;
-  /** This callback gets each beacon that has a valid signature but is expired or issued in the future. */
+  /** Gets each beacon that has a valid signature but is expired or issued in the future. */
   untimely?(signed: Signed<Beacon>, carrier: Carrier): void;
 }
 
 export interface RecordOrigin {
   carrier: Carrier;
   datacenter: string;
-  /** The beacon was found in this node's catalog entry. The field is absent for an event. */
+  /** The beacon was found in this node's catalog entry. Absent for an event. */
   node?: string;
   /** The beacon came with this service metadata, whose readable values must match the signed ones. */
   meta?: Readonly<Record<string, string>>;

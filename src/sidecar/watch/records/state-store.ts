@@ -51,7 +51,7 @@ const SIGNATURES_PER_YIELD = 32;
 interface AcceptedState {
   ok: true;
   verified: Verified<NodeState>;
-  /** The field is set if KV holds an outdated state. `verified` is then the newer one from an earlier read. */
+  /** Set if KV holds an outdated state. `verified` is then the newer one from an earlier read. */
   fault?: Rejection;
 }
 /**
@@ -70,23 +70,21 @@ export function signedStateOf(result: StateResult | undefined): Signed<NodeState
 }
 
 export interface StateStoreObserver {
-  /** This callback runs once for each stored state that is rejected. */
+  /** Runs once for each stored state that is rejected. */
   onRejected?: (node: string, rejection: Rejection) => void;
-  /** This callback gets two different states that one key signed with the same epoch and sequence number. */
+  /** Gets two different states that one key signed with the same epoch and sequence number. */
   onEquivocation?: (earlier: Verified<NodeState>, later: Verified<NodeState>) => void;
-  /**
-   * This callback runs once when an operator has marked a fault as known, but the value of that KV key is not a date.
-   */
+  /** Runs once when an operator has marked a fault as known, but the value of that KV key is not a date. */
   onUndated?: (key: string) => void;
 }
 
 export class StateStore {
-  /** The map is keyed by node name. `result` is undefined if KV had no state at the last read. */
+  /** Keyed by node name. `result` is undefined if KV had no state at the last read. */
   readonly #entries = new Map<string, { result: StateResult | undefined; good: Verified<NodeState> | undefined }>();
   readonly #verificationCache = new VerificationCache<AcceptedState>();
   /**
-   * The map holds the newest accepted state of each node and key until it expires, to detect replays. `whole` is that
-   * state with its workloads, or undefined if KV lacked some of the entries that hold them.
+   * The newest accepted state of each node and key until it expires, to detect replays. `whole` is that state with its
+   * workloads, or undefined if KV lacked some of the entries that hold them.
    */
   readonly #newest = new Map<string, { signed: Verified<NodeState>; whole: Verified<NodeState> | undefined }>();
   readonly #nameList: BoundedList;

@@ -22,7 +22,7 @@ const TRUST_DEPENDENT_REASONS: ReadonlySet<RejectReason> = new Set([
 
 /** Caches the verification results of one kind of record, by the location from which each was read. */
 export class VerificationCache<T extends { ok: true }> {
-  /** The map is keyed by location, with the most recently read one last. */
+  /** Keyed by location, with the most recently read one last. */
   readonly #results = new Map<string, { contents: string; trust: string; result: T | Rejection }>();
 
   constructor(

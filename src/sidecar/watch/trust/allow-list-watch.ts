@@ -36,7 +36,7 @@ export interface AllowListWatchDeps {
 }
 
 export class AllowListWatch {
-  /** The map holds the last logged rejection of each source, so that it is not logged again. */
+  /** The last logged rejection of each source, so that it is not logged again. */
   readonly #loggedRejections = new Map<ListSource, string>();
 
   constructor(private readonly deps: AllowListWatchDeps) {}

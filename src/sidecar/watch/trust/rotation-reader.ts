@@ -29,7 +29,7 @@ export class RotationReader {
   ): Promise<Rotation[]> {
     const prefix = rotationsPrefix(datacenter);
     const limited = { ...options, maxValueBytes: MAX_DOCUMENT_BYTES };
-    /** The map is keyed by KV key. The value is null if the document is not a valid rotation. */
+    /** Keyed by KV key. The value is null if the document is not a valid rotation. */
     const read = new Map<string, Rotation | null>();
     const countByNode = new Map<string, number>();
     for await (const { value: entries } of onlyNode === undefined

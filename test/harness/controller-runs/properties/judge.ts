@@ -17,7 +17,7 @@ interface Violation {
 }
 
 export class Judge {
-  /** The list has the first violation of each property. */
+  /** The first violation of each property. */
   readonly violations: Violation[] = [];
   readonly stops: Stop[] = [];
   /** At most this many moves lacked a serving replacement at one time. */

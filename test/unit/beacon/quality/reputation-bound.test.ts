@@ -36,7 +36,7 @@ import { mesh, observation, type Observed, signedState, unsignedState } from "..
 
 const MAX_NODES = 10;
 
-/** This is what a colluder reports about one node. Null means that it withholds its report. */
+/** What a colluder reports about one node. Null means that it withholds its report. */
 const lie: fc.Arbitrary<Observed | null> = fc.option(
   fc.record({
     sent: fc.constantFrom(0, 9, 10, 64, 1_000),

@@ -28,7 +28,7 @@ interface SignatureCase {
   signature: string;
   published?: string;
   named: ReturnType<typeof strictKeyCheckFailure>;
-  /** The value is null if versions of Node.js disagree. */
+  /** Null if versions of Node.js disagree. */
   nodeCrypto: boolean | null;
   nobleStrict: boolean;
   libsodium: boolean;
@@ -37,7 +37,7 @@ interface SignatureCase {
 interface KeyCase {
   what: string;
   key: string;
-  /** The value is null if the key is valid, or if only a signature check shows that it is not. */
+  /** Null if the key is valid, or if only a signature check shows that it is not. */
   fault: InvalidKeyReason | null;
   named: ReturnType<typeof strictKeyCheckFailure>;
 }

@@ -6,9 +6,7 @@ import { strictKeyCheckFailure } from "../../../../src/beacon/trust/named-key.js
 import { ibrl } from "../../../../src/proto/messages.js";
 import { beacon, context, identity } from "../../../harness/records.js";
 
-/**
- * These are two of the small-order points. ed25519-table.test.ts covers all of them, including non-canonical encodings.
- */
+/** Two of the small-order points. ed25519-table.test.ts covers all of them, including non-canonical encodings. */
 const IDENTITY = "0100000000000000000000000000000000000000000000000000000000000000";
 const ORDER_8 = "c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac037a";
 

@@ -27,7 +27,7 @@ import { PIN_FILE, readPins, writePins } from "../../../../src/sidecar/disk/pin-
 import { tempDir } from "../../../harness/temp-dir.js";
 
 const isRoot = process.geteuid?.() === 0;
-/** These are the user IDs of the manual run and of the service. They need no account to own files. */
+/** The user IDs of the manual run and of the service. They need no account to own files. */
 const [MANUAL_RUN_UID, SERVICE_UID] = isRoot ? [54_320, 54_321] : [process.geteuid?.() ?? 0, process.geteuid?.() ?? 0];
 const owner = { uid: SERVICE_UID, gid: isRoot ? SERVICE_UID : (process.getegid?.() ?? 0) };
 const pins = [{ node: "n2", datacenter: "dc1", publicKey: "ab".repeat(32), origin: "first-use" as const }];

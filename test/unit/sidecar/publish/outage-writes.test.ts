@@ -26,9 +26,9 @@ afterAll(() => ending.abort());
 
 class WritingNode {
   readonly time = new VirtualTime(1_795_464_000_000);
-  /** The list has the reason of each write to KV. */
+  /** The reason of each write to KV. */
   readonly written: string[] = [];
-  /** The list has the outcome of each duplicate key that the node reported. */
+  /** The outcome of each duplicate key that the node reported. */
   readonly duplicates: string[] = [];
   links: SignedLinkReport[] = [observation(1), observation(2)];
   /** If this is true, the agent does not respond to /v1/agent/self, as can happen without a leader. */

@@ -17,7 +17,7 @@ const TICK_MS = 5_000;
 const { signal } = new AbortController();
 
 class Diagnoses {
-  /** The map has the virtual time at which each node first diagnosed itself as bad. */
+  /** The virtual time at which each node first diagnosed itself as bad. */
   readonly badAtMs = new Map<string, number>();
   reads = 0;
   knownUntilMs: number | undefined;

@@ -15,7 +15,7 @@ export interface RemovePolicyDeps {
   consul: Pick<ConsulApi, "kvGet" | "kvDelete">;
   stored: Pick<StoredRecords, "eligibility">;
   userJobs: Pick<NomadUserJobs, "jobsNaming">;
-  /** These are the entries of the caller's own --nomad-policies. The leader's entries count too. */
+  /** The entries of the caller's own --nomad-policies. The leader's entries count too. */
   names: readonly string[];
 }
 

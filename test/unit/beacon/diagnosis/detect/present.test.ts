@@ -14,7 +14,7 @@ import { statusLineOf } from "../../../../../src/cli/views/nodes/status-line.js"
 import { linkReportAbout, linkedView } from "../../../../harness/links.js";
 import { NOW_MS } from "../../../../harness/records.js";
 
-/** The value is a round-trip time in microseconds, or the direction in which the probe is lost. */
+/** A round-trip time in microseconds, or the direction in which the probe is lost. */
 type Fate = number | "out" | "back";
 
 /** Runs one probe a second through the real detectors, and returns what the end would sign after each probe. */

@@ -8,7 +8,7 @@ import { beaconId } from "../../../../../src/beacon/records/keys.js";
 
 const BEACON_ID = beaconId(identity(1).publicKey);
 
-/** This is the `cluster metrics` output of Vistara Hypercore, with the test node's IDs. */
+/** The `cluster metrics` output of Vistara Hypercore, with the test node's IDs. */
 const VISTARA_LISTING = `IBRL Cluster Metrics:
 ====================
 

@@ -58,9 +58,9 @@ class Nomad {
   readonly jobs = new Map<string, { node: string; status: string; index: number; meta: ReadonlyMap<string, string> }>();
   readonly asked: string[] = [];
   readonly lists = { jobs: 0, allocations: 0 };
-  /** The map holds the calls that fail, keyed by "operation jobId". */
+  /** The calls that fail, keyed by "operation jobId". */
   readonly failing = new Map<string, (signal?: AbortSignal) => Promise<never>>();
-  /** The map holds each job's last task exit, which Nomad's list of all allocations does not include. */
+  /** Each job's last task exit, which Nomad's list of all allocations does not include. */
   readonly ends = new Map<string, TaskEvent>();
   /** Nomad's scheduler has not evaluated these jobs yet. */
   readonly queued = new Set<string>();
@@ -211,13 +211,13 @@ let running: Promise<void>;
 /** The leader has published these reasons why workloads cannot move. */
 let blockedMoves: ReadonlyMap<string, string>;
 let warned: { job?: string; err?: Error }[];
-/** The map holds, by job, the `limits` that the leader passed to the node selection. */
+/** By job, the `limits` that the leader passed to the node selection. */
 let limits: Map<string, unknown>;
 /** Consul reports these nodes as failed. */
 let failed: string[];
 /** Consul's catalog lists these nodes. */
 let listed: string[];
-/** The map holds the Nomad client ID that each node reports. */
+/** The Nomad client ID that each node reports. */
 let clients: Map<string, string>;
 
 beforeEach(() => {

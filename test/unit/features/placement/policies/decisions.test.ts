@@ -24,7 +24,7 @@ function someDecisions({ joined = true } = {}) {
   const store = new Map<string, string>();
   const pruneErrors: unknown[] = [];
   const state = { refuses: false, unreadable: "", nowMs: NOW_MS };
-  /** The map holds the decision ID that each job refers to. */
+  /** The decision ID that each job refers to. */
   const referenced = new Map<string, string>();
   const decisions = new Decisions(
     partialDeps({

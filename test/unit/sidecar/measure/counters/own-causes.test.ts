@@ -23,7 +23,7 @@ class Node {
   faults: LinkFault[] = [];
   isReported = false;
   isUndecided = false;
-  /** These are the round trips of the newest replies, after many of 400 µs. */
+  /** The round trips of the newest replies, after many of 400 µs. */
   newestUs: number[] = [];
   mbit = { receiving: 0.1, sending: 0.1 };
   readonly #bytes = { receiving: 0, sending: 0 };

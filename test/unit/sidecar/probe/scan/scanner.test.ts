@@ -18,7 +18,7 @@ interface Sent {
 class Node {
   readonly clock = new VirtualTime(1_000_000);
   readonly random = seededRandom(1);
-  /** The list has the packets of scans, including TCP handshakes. */
+  /** The packets of scans, including TCP handshakes. */
   readonly sent: Sent[] = [];
   readonly errors: Error[] = [];
   readonly rateLimits: string[] = [];

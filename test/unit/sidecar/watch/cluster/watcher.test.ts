@@ -33,9 +33,9 @@ class Cluster extends KvStore {
   withholds = false;
   /** This many of the next catalog reads fail. */
   fails: boolean[] = [];
-  /** This callback runs for a blocking query, which gets no change. */
+  /** Runs for a blocking query, which gets no change. */
   onWait: (() => void) | undefined;
-  /** The list has the index of each catalog read. A read without one makes the servers send the whole catalog. */
+  /** The index of each catalog read. A read without one makes the servers send the whole catalog. */
   indexes: (string | undefined)[] = [];
 
   async serviceInstances(
