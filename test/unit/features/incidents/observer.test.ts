@@ -140,16 +140,16 @@ describe("clusterObserver with trackIncidents, on a simulated network", () => {
 
 describe("the outage of node-4 among five nodes", () => {
   const SEEDS = [1, 2, 3, 4, 5];
-  const FAILED = { alive: false, fault: { what: "node-down" } } as const;
   const allBut = (seed: number) => SEEDS.filter((peer) => peer !== seed);
 
   /** Returns the seconds until its incident opens. At each time, a node has replies from the peers that `reached` names. */
-  async function secondsUntilIncident(reached: (seed: number, atS: number) => number[]): Promise<number | undefined> {
+  async function secondsUntilIncident(reached: (seed: number, atS: number) => number[], isSilent = true) {
+    const failed = { alive: false, fault: { what: "node-down", ...(isSilent && { isSilent }) } } as const;
     let [atS, previous]: [number, readonly Fault[]] = [0, []];
     const clock = { nowMs: () => NOW_MS + atS * 1_000, monoMs: () => atS * 1_000 };
     const viewOf = (seed: number) => {
       const links = reached(seed, atS).map((peer) => linkReportAbout(peer));
-      return linkedView(seed, links, { issuedAtMs: clock.nowMs() }, seed === 4 ? FAILED : {});
+      return linkedView(seed, links, { issuedAtMs: clock.nowMs() }, seed === 4 ? failed : {});
     };
     const observe = observerOf(() => SEEDS.map(viewOf), clock);
     for (; atS < 300; atS += 5) {
@@ -170,5 +170,9 @@ describe("the outage of node-4 among five nodes", () => {
     ["no node reaches a peer", 150, () => []],
   ])("if %s, is an incident after %i s", async (_, seconds, reached) => {
     expect(await secondsUntilIncident(reached)).toBe(seconds);
+  });
+
+  test("is an incident only after a minute while the node still replies to probes", async () => {
+    expect(await secondsUntilIncident(allBut, false)).toBe(60);
   });
 });
