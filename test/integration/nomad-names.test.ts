@@ -29,7 +29,7 @@ test.each([
 });
 
 test.each(NOMAD_NAMES)("cluster metrics --node %s lists only the Consul node node-2", async (name) => {
-  const { stdout } = await hypercore(`cluster metrics --node ${name}`);
+  const { stdout } = await hypercore(`cluster metrics --node ${name} --format=table`);
   expect(stdout.match(/^node-\d/gm)).toEqual(["node-2"]);
 });
 
