@@ -40,7 +40,7 @@ describe.each(["sidecar", "controller"])("hypercore %s", (command) => {
     const ended = finished(daemon);
     try {
       await eventually(() => expect(log).toContain(`${command} ready`), { timeoutMs: 60_000 });
-      expect(JSON.parse(log.split("\n")[0] ?? "")).toMatchObject({ msg: "starting", version });
+      expect(log.split("\n").find((line) => line.includes(`${command} ready`))).toContain(`"version":"${version}"`);
       daemon.kill("SIGHUP");
       await eventually(() => expect(log).toMatch(/"signal":"SIGHUP","msg":"continuing/));
       const metrics = await fetch(`http://${/"http":"(.+?)"/.exec(log)?.[1]}/metrics`);

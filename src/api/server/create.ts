@@ -93,6 +93,7 @@ export function createServers(context: SidecarContext, deps: ServerDeps): Server
       const page = `${settings.tls?.http === true ? "https" : "http"}://${addresses.http}/`;
       logger.info(
         {
+          version: runtime.version,
           page,
           ...addresses,
           beaconId: identity.beaconId,

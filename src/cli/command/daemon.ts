@@ -67,12 +67,12 @@ export async function runDaemon<S extends CoreSettings>(
     settings = settingsOf();
     const { createLogger } = await import("../../runtime/telemetry/log.js");
     logger = createLogger(settings);
-    await runUntilStopped(logger, { version, nodeJs: process.versions.node }, run.bind(null, settings, logger));
+    await runUntilStopped(logger, run.bind(null, settings, logger));
   } catch (error) {
     if (!(error instanceof Error) || !EXPECTED_ERRORS.has(error.name)) throw error;
     const reason = withoutSecrets(messageWithSource(error, settings?.places), command.argv);
     // The code that threw a LoopError (a failed background loop) has already logged it.
-    if (error.name !== "LoopError") logger?.error({ reason }, `the ${name} does not start`);
+    if (error.name !== "LoopError") logger?.error({ reason, version }, `the ${name} does not start`);
     command.error(withProgramName(reason, command.config), { exit: error.name === "SettingsError" ? 2 : 1 });
   }
 }
@@ -81,11 +81,7 @@ export async function runDaemon<S extends CoreSettings>(
  * The first SIGTERM or Ctrl-C starts a graceful shutdown, and the second exits at once. On a terminal, SIGHUP means that
  * the terminal has closed. Elsewhere it asks for a reload, which tokens and certificates do not need.
  */
-async function runUntilStopped(
-  logger: Logger,
-  versions: object,
-  run: (signal: AbortSignal) => Promise<void>,
-): Promise<void> {
+async function runUntilStopped(logger: Logger, run: (signal: AbortSignal) => Promise<void>): Promise<void> {
   const stop = new AbortController();
   const onSignal = (name: NodeJS.Signals) => {
     if (stop.signal.aborted) process.exit(name === "SIGINT" ? 130 : 143);
@@ -108,7 +104,6 @@ async function runUntilStopped(
   process.on("SIGTERM", onSignal);
   process.on("SIGINT", onSignal);
   try {
-    logger.info(versions, "starting");
     await run(stop.signal);
   } finally {
     process.off("SIGHUP", onHangup);

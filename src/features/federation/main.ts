@@ -156,6 +156,7 @@ export async function runFederationServer(
     grpc.setServing(true);
     logger.info(
       {
+        version,
         ...addresses,
         networkKey: Buffer.from(identity.publicKey).toString("hex"),
         members: members.current.map(({ datacenter, nodes }) => `${datacenter}: ${nodes.length}`),
