@@ -34,7 +34,11 @@ const TCP_CHECK = `check {\nname = "alive"\ntype = "tcp"\n${TIMES}\n}`;
 
 const service = (body: string, name = "${NOMAD_JOB_NAME}") => `service {\nname = "${name}"\nport = "http"\n${body}\n}`;
 const server = ({ before = "true", more = "" } = {}) =>
-  taskBlock(["/bin/sh", "-c", `cd $NOMAD_ALLOC_DIR; ${before}; ${SERVE} $NOMAD_PORT_http`], { cpu: 50, memory: 64, more });
+  taskBlock(["/bin/sh", "-c", `cd $NOMAD_ALLOC_DIR; ${before}; ${SERVE} $NOMAD_PORT_http`], {
+    cpu: 50,
+    memory: 64,
+    more,
+  });
 const web = (services: string, before = "true") => [PORTS, DELAY, services, server({ before })].join("\n");
 const named = (name: string, task: string) => task.replace('"main"', `"${name}"`);
 
