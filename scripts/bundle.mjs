@@ -1,6 +1,6 @@
 // Bundles the compiled code in dist/ with its packages into dist/program/, so that the published package has no
 // dependencies and a command reads few files. bin/run.js, other oclif CLIs and importers all load it from there.
-import { cpSync, rmSync } from "node:fs";
+import { cpSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { build } from "esbuild";
 import { root } from "./children.mjs";
@@ -57,9 +57,18 @@ export async function bundle() {
     "dist/dev/packet-hook.js",
   ]);
   const results = await Promise.all([program, bundleListings(), ...Object.entries(SHARED).map(bundleShared)]);
+  moveSourceMaps();
   for (const directory of PROTO_DIRECTORIES)
     cpSync(join(root, "node_modules", directory), join(root, "dist/proto"), { recursive: true });
   return { outputs: Object.assign({}, ...results.map(({ metafile }) => metafile.outputs)) };
+}
+
+/** package.json cannot exclude the maps, because `plugins install` warns of each entry of `files` that is not a path. */
+function moveSourceMaps() {
+  const target = join(root, "dist/source-maps/js");
+  mkdirSync(target, { recursive: true });
+  for (const file of readdirSync(join(root, OUTPUT)))
+    if (file.endsWith(".map")) renameSync(join(root, OUTPUT, file), join(target, file));
 }
 
 function bundleTogether(entryPoints) {

@@ -134,11 +134,8 @@ async function makeDebian(home, version, architecture, maintainer) {
 
 async function addSbomAndSourceMaps(version) {
   copyFileSync(join(root, SBOM), join(output, `${NAME}-${version}.cdx.json`));
-  const maps = readdirSync(join(root, "dist/program/js"))
-    .filter((file) => file.endsWith(".map"))
-    .map((file) => `dist/program/js/${file}`);
   const archive = join(output, `${NAME}-${version}-source-maps.tar.gz`);
-  await run("tar", "--owner=0", "--group=0", "-czf", archive, "-C", root, ...maps);
+  await run("tar", "--owner=0", "--group=0", "-czf", archive, "-C", root, "dist/source-maps");
 }
 
 async function make(progress, tarballOnly) {

@@ -632,7 +632,7 @@ describe("Nomad system job", () => {
 
 test(".dockerignore: lets everything that the package needs into the image's build context", () => {
   const { files } = JSON.parse(readFileSync(join(project, "package.json"), "utf8")) as { files: string[] };
-  const parts = new Set(files.filter((path) => !path.startsWith("!")).map((path) => path.split("/")[0] as string));
+  const parts = new Set(files.map((path) => path.split("/")[0] as string));
   parts.delete("dist"); // The build creates this directory.
   const sent = [...readFileSync(join(project, ".dockerignore"), "utf8").matchAll(/^!(.+)$/gm)].map(
     ([, path]) => path as string,

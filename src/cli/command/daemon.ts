@@ -91,14 +91,16 @@ async function runUntilStopped(logger: Logger, run: (signal: AbortSignal) => Pro
   // A closed terminal is no terminal any more, so this cannot wait for the signal.
   const terminals = [0, 1, 2].filter((descriptor) => isatty(descriptor));
   // At its exit, Node.js restores the settings of each terminal that it still has open, and aborts if one has gone.
-  process.once("exit", () => {
+  const releaseTerminals = () => {
     for (const descriptor of terminals) if (!isatty(descriptor)) closeSync(descriptor);
-  });
+  };
   const onHangup = (name: NodeJS.Signals) => {
     if (terminals.length === 0)
-      logger.info({ signal: name }, "continuing; token and certificate files reload by themselves");
+      return logger.info({ signal: name }, "continuing; token and certificate files reload by themselves");
     // Both the kernel and the shell can report the same hangup.
-    else if (!stop.signal.aborted) onSignal(name);
+    if (stop.signal.aborted) return;
+    process.once("exit", releaseTerminals);
+    onSignal(name);
   };
   process.on("SIGHUP", onHangup);
   process.on("SIGTERM", onSignal);
