@@ -30,7 +30,7 @@ export interface DownWorkloadsDeps {
 }
 
 export class DownWorkloads {
-  /** By job ID, since when a workload has not run. */
+  /** The time since which each workload has not run, by job ID. */
   #sinceMs = new Map<string, number>();
   #report: NodeState["downWorkloads"];
 

@@ -22,7 +22,7 @@ const TRUST_RULES: ReadonlySet<RuleKind> = new Set<RuleKind>(["verified_only", "
 /** Tracks the violations of one pair of policies: the cluster's and a request's. */
 export class PolicyViolations {
   readonly #violations = new Map<string, { sinceMs: number; graceMs: number; broken: readonly string[] }>();
-  /** By node name, the monotonic time at which a policy last excluded the node. */
+  /** The monotonic time at which a policy last excluded each node, by name. */
   readonly #excludedAtMs = new Map<string, number>();
   #updatedAtMs = -Infinity;
   #longestGraceMs = 0;

@@ -28,7 +28,7 @@ interface LastObservation {
 }
 
 export class Observations {
-  /** By node name, each peer's score and the last one-minute slot in which it was probed. */
+  /** Each peer's score and the last one-minute slot in which it was probed, by node name. */
   readonly #byPeer: Map<string, LastObservation>;
   #currentSlot = Infinity;
 

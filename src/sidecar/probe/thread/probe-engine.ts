@@ -65,7 +65,7 @@ export class ProbeEngine {
     { target: ProbeTarget; window: ProbeWindow; link: ProbeWindow; linkSummary?: LinkSummary }
   >();
   private readonly sourceSockets = new Map<AddressFamily, UdpSocket>();
-  /** By target ID, the sockets of the targets that have left the source port of their address family. */
+  /** The sockets of the targets that have left the source port of their address family, by target ID. */
   private readonly replacementSockets = new Map<string, UdpSocket>();
   private readonly listeners: UdpSocket[] = [];
   private cancelReportTimer: (() => void) | undefined;
