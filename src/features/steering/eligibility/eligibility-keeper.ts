@@ -7,6 +7,7 @@ import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import { isRefusal } from "../../../agents/nomad/api.js";
 import type { NomadClient, NomadEligibility } from "../../../agents/nomad/eligibility.js";
 import type { Clock } from "../../../runtime/clock.js";
+import { CALL_LOST_AFTER_MS } from "../ledger.js";
 import type { Round } from "../round.js";
 import { clientsToRead, decideEligibility } from "./eligibility-rules.js";
 
@@ -42,14 +43,18 @@ export class EligibilityKeeper {
       const client = await unlessRefused(round, undefinedOnError("not-found", nomad.client(id, { signal })));
       if (client !== undefined) clients.set(id, client);
     });
-    const { notes, actions, calls, skipped } = decideEligibility({ ...known, listed, clients, nowMs: clock.nowMs() });
+    const decidedAtMs = clock.nowMs();
+    const { notes, actions, calls, skipped } = decideEligibility({ ...known, listed, clients, nowMs: decidedAtMs });
     const result = await round.write({ ...ledger, notes }, actions);
     if (result === "unchanged" && calls.length === 0) return { hasLedgerChanged: false, skipped };
     // Repeating a call to Nomad does not change the ledger.
     const mayCall = result === "unchanged" ? await round.stillLeads() : result === "written";
     if (!mayCall) return { hasLedgerChanged: true, skipped };
-    for (const { clientId, isEligible } of calls)
+    for (const { clientId, isEligible } of calls) {
+      // While this process was frozen, another leader may have deleted the entry. Nobody would then undo the call.
+      if (clock.nowMs() - decidedAtMs > CALL_LOST_AFTER_MS / 2) return { hasLedgerChanged: true, skipped };
       await unlessRefused(round, nomad.setEligible(clientId, isEligible, { signal }));
+    }
     round.confirmSoon();
     return { hasLedgerChanged: result === "written", skipped };
   }

@@ -8,6 +8,7 @@ const RUNS = [
   { seed: 3, fault: "a replacement crashes" },
   { seed: 5_203, fault: "the leader's Nomad agent stays dead" },
   { seed: 2, fault: "Consul refuses writes, and an operator pauses the moves" },
+  { seed: 610_028, fault: "the leader freezes just before it makes a node ineligible" },
 ];
 
 describe("two controllers in generated runs", () => {
