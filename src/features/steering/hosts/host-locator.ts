@@ -71,7 +71,11 @@ export class HostLocator {
     const { isClear } = settled;
     const rttUs = before !== undefined && site === home ? steadyRttUs(site, before.rttUs) : site.minUs;
     this.location = { near: site.measurers.length > 0 ? site.measurers : (before?.near ?? []), rttUs, isClear };
-    return { state: "located", zone: site.zone, nodes: site.nodes, rttUs, isClear };
+    // A smaller twin can be a node that is really slow. Of two halves, neither is known to be the slow one.
+    const halves = distances.filter(
+      (one) => one === site || (areTwins(one, site) && one.nodes.length === site.nodes.length),
+    );
+    return { state: "located", zone: site.zone, nodes: halves.flatMap(({ nodes }) => nodes).sort(), rttUs, isClear };
   }
 }
 
@@ -90,9 +94,13 @@ function isGap({ minUs, isStray }: Distance): boolean {
   return minUs === Infinity && !isStray;
 }
 
-/** Busy CPUs can split a zone into sites that are equally near. Those must not cost each other the lead. */
+/** Busy CPUs can split a zone into sites that are equally near. */
+function areTwins(a: Distance, b: Distance): boolean {
+  return a.zone === b.zone && Math.abs(a.minUs - b.minUs) < CLEAR_LEAD_US;
+}
+
+/** Twins must not cost each other the lead. */
 function withoutTwins(nearestFirst: readonly Distance[], home: Distance): Distance[] {
-  const areTwins = (a: Distance, b: Distance) => a.zone === b.zone && Math.abs(a.minUs - b.minUs) < CLEAR_LEAD_US;
   const homeFirst = nearestFirst.toSorted((a, b) => Number(b === home) - Number(a === home));
   return homeFirst.filter((one, index) => !homeFirst.slice(0, index).some((other) => areTwins(one, other)));
 }

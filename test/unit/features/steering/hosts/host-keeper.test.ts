@@ -169,6 +169,12 @@ describe("the measured location of a host", () => {
     expect(put.mock.calls.filter(([key]) => key.endsWith("target-hosts"))).toEqual([]);
   });
 
+  test("keeps both nodes of its zone best while busy CPUs delay most of their probes", async () => {
+    const cluster = await started([{ rttUs: IN_A }]);
+    cluster.rttOf = (a, b) => (a.zone === b.zone ? { minUs: 100, p50Us: 4_000 } : { minUs: 500, p50Us: 4_400 });
+    expect(await cluster.pass(300)).toBe("1133");
+  });
+
   test("stays while all sidecars of its site restart", async () => {
     const cluster = await started([{ rttUs: IN_A }]);
     for (const lacksSidecar of [true, false]) {
