@@ -9,15 +9,25 @@ import { TestEnvironment } from "jest-environment-node";
 
 export default class FastEnvironment extends TestEnvironment {
   #stdoutListeners = process.stdout.listeners("error");
+  #isLong;
 
   /** Jest has no option for the kind of context, so `createContext` is replaced while its constructor runs. */
-  constructor(...args) {
+  constructor(config, context) {
     const { createContext } = vm;
     vm.createContext = () => createContext(vm.constants.DONT_CONTEXTIFY);
-    super(...args);
+    super(config, context);
     vm.createContext = createContext;
     // test/harness/temp-dir.ts fills this list. Its own afterAll would run before the hooks that stop the processes.
     this.global.temporaryDirectories = [];
+    this.#isLong = context.testPath.includes("/test/long/");
+  }
+
+  /** Jest reports only at the end of a file, which can be an hour after a long test has failed. */
+  handleTestEvent({ name, test, error }) {
+    if (!this.#isLong) return;
+    if (name === "test_fn_success") console.error(`✓ ${test.name}`);
+    if (name === "test_fn_failure" || name === "hook_failure")
+      console.error(`✕ ${test?.name ?? "set-up or clean-up"}\n${error?.stack ?? error}`);
   }
 
   /** oclif adds a listener to the worker's stdout whenever a test file loads it, and never removes the listener. */

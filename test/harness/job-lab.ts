@@ -37,7 +37,7 @@ export interface Allocation {
   ClientStatus: string;
 }
 
-interface Layout {
+export interface Layout {
   nodes: number;
   servers: 1 | 3;
   rules: ConsulRules;
@@ -136,6 +136,8 @@ export class JobLab {
         client: this.clients[index],
         ...(zones && { datacenter: zones[index] }),
         tls: tls?.config,
+        // By default, Nomad reads the statistics of the host and of each task every second, which loads a shared CPU.
+        telemetry: { collection_interval: "60s" },
         ...nomadConfig,
         ...(this.secured && { acl: { enabled: true } }),
       }),

@@ -8,6 +8,7 @@ import type { LeaderStatus } from "../../src/cli/sources/ranks/leader.js";
 import type { Program } from "../../src/dev/binaries/program.js";
 import { eventually, SHIPPED_RULES } from "./cluster.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "./install-lab.js";
+import type { Layout } from "./job-lab.js";
 import { type Received, WEBHOOK } from "./notified-cluster.js";
 import { startPrometheus } from "./prometheus.js";
 
@@ -18,7 +19,7 @@ export class OperatedLab extends InstallLab {
   query: (query: string) => Promise<string> = () => Promise.reject(new Error("Prometheus has not started"));
 
   /** Spare clients are in zone a, and run only Consul until a test starts their Nomad agent. */
-  constructor(nomad: Program, layout: { spareClients?: number; nodes?: number; zones?: string[] } = {}) {
+  constructor(nomad: Program, layout: Partial<Layout> = {}) {
     const zones = [...ZONES, ...Array<string>(layout.spareClients ?? 0).fill("a")];
     super(nomad, true, { nodes: zones.length, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, zones, ...layout });
   }

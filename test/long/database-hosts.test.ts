@@ -58,7 +58,8 @@ async function powerOff(index: number): Promise<void> {
 
 beforeAll(async () => {
   if (whyNot !== null) return;
-  lab = new CloseZonesLab(await newerNomad(scratch), { nodes: 8, spareClients: 3, zones: ["a", "a", "a", "b", "b"] });
+  const layout = { nodes: 8, spareClients: 3, zones: ["a", "a", "a", "b", "b"], lacksPrices: true };
+  lab = new CloseZonesLab(await newerNomad(scratch), layout);
   await lab.start();
   failureDiagnostics.add(async () => JSON.stringify([await list(), lab.messages(), await lab.statusLine()]));
   for (const index of [IN_A, IN_B, HIDDEN]) {

@@ -16,8 +16,8 @@ import type { Shape } from "./shapes.js";
 export const PATIENTLY = { timeoutMs: 900_000, everyMs: 3_000 };
 const POLICY = "near-orders";
 const ZONES = ["a", "b", "b"];
-/** With these settings, dozens of tasks cost little CPU time, and a stalled client does not lose them. */
-const NOMAD_CONFIG = { telemetry: { collection_interval: "60s" }, server: { heartbeat_grace: "2m" } };
+/** With this setting, a client that stalls under dozens of tasks does not lose them. */
+const NOMAD_CONFIG = { server: { heartbeat_grace: "2m" } };
 
 interface ListedAllocation extends LabAllocation {
   TaskStates: Record<string, { Restarts: number }> | null;
