@@ -39,7 +39,7 @@ export class HandshakeWindow {
     this.#unanswered = [];
     this.hasAnswered = true;
     const lost = this.#window.filter(isLost);
-    if (lost.length >= LOSS.begins) this.#lossSinceMs ??= lost[0]?.atMs;
+    if (lost.length >= LOSS.begins) this.#lossSinceMs ??= onsetMs(lost);
     if (lost.length <= LOSS.ends) this.#lossSinceMs = undefined;
   }
 
@@ -69,12 +69,19 @@ export class HandshakeWindow {
   #fault(): HandshakeReport["fault"] {
     const [firstUnanswered] = this.#unanswered;
     if (firstUnanswered && this.#isSilent) return { sinceMs: firstUnanswered.atMs, lossRatio: 1 };
-    if (this.#lossSinceMs === undefined) return undefined;
+    const sinceMs = this.#lossSinceMs;
+    if (sinceMs === undefined) return undefined;
     // The whole window would understate a new loss, which would then outgrow a silence that is sized by it.
-    const since = this.#window.slice(this.#window.findIndex(isLost) + 1);
+    const since = this.#window.slice(this.#window.findIndex((one) => isLost(one) && one.atMs >= sinceMs) + 1);
     const lossRatio = Math.min(MAX_LOSS_RATIO, since.filter(isLost).length / since.length);
-    return { sinceMs: this.#lossSinceMs, lossRatio };
+    return { sinceMs, lossRatio };
   }
+}
+
+/** A stray loss long before the others does not date the fault. The last two always remain, for the first figure. */
+function onsetMs(lost: readonly Handshake[]): number | undefined {
+  const timesMs = lost.slice(0, -2).map(({ atMs }) => atMs);
+  return timesMs.findLast((atMs, i) => atMs - (timesMs[i - 1] ?? -Infinity) > SUSPICIOUS_FOR_MS);
 }
 
 function isLost({ outcome }: Handshake): boolean {
