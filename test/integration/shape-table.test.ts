@@ -24,6 +24,9 @@ testUnless(whyNoLab ?? missing("/usr/bin/python3", "jq", "curl"))(
   async () => {
     lab = new ShapeLab(await findBinary("nomad", { env: process.env, progress: quiet }), false, SHAPES);
     await lab.prepare("--url $URL --set nomad-follow-after=10s");
+    const explained = await lab.run("hypercore cluster explain default/standby");
+    expect(explained).toContain("would stay behind after a failover");
+    expect(explained).not.toContain("Running allocations follow the ranks");
     await lab.failOver();
     for (const shape of SHAPES) await lab.expectOutcome(shape);
     expect((await lab.ledger()).lastFailure).toBeUndefined();

@@ -36,11 +36,14 @@ export async function findRankedJob(
   const given = namespace ?? process.env["NOMAD_NAMESPACE"];
   // Operators often set NOMAD_NAMESPACE to "*" for Nomad's listings.
   const name = { jobId, namespace: given && given !== "*" ? given : "default" };
+  const read = (one: JobName) =>
+    endpoint.kind === "consul" ? readFromNomad(one, endpoint.consul) : readThroughSidecar(one, endpoint.options);
+  // Messages name a job as NAMESPACE/JOB, but an ID can have a slash too, as that of a dispatched job does.
+  const [, prefix, rest] = (namespace === undefined && /^([\w-]+)\/(.+)$/.exec(jobId)) || [];
   let job: RankedJob | undefined;
   try {
-    job = await (endpoint.kind === "consul"
-      ? readFromNomad(name, endpoint.consul)
-      : readThroughSidecar(name, endpoint.options));
+    job = await read(name);
+    if (prefix !== undefined && rest !== undefined) job ??= await read({ namespace: prefix, jobId: rest });
   } catch (error) {
     if (!(error instanceof ApiError || error instanceof NomadError)) throw error;
     return `Cannot ask Nomad for such a job: ${error.message}`;

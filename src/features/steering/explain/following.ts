@@ -36,7 +36,7 @@ export function followingOf(job: RankedJob, group: RankedGroup, inputs: Followin
   const hasOptedIn = job.hasOptedIn ?? group.reasonNotToFollow === undefined;
   const refusal = error === undefined || !hasOptedIn ? undefined : failedCallText({ error, ...job });
   const reasonNotToFollow = group.reasonNotToFollow ?? refusal ?? null;
-  const warnings = (group.warnings ?? []).concat(refusal ?? []);
+  const warnings = (group.warnings ?? []).concat(group.callerWarning ?? [], refusal ?? []);
   if (reasonNotToFollow !== null) return { follows: false, reasonNotToFollow, reasonToWait: null, warnings };
   const isUntested = inputs.namespaces !== undefined && permission === undefined;
   if (isUntested)
@@ -53,6 +53,7 @@ function reasonToWait(job: RankedJob, group: RankedGroup, { stays, pauses }: Fol
   const codes = stays
     .filter(({ allocationId }) => group.copies.some(({ id }) => id === allocationId))
     .flatMap(({ code }) => code ?? []);
-  if (codes.some((code) => !isTransient(code) && !CONTENT_CODES.includes(code))) return "some allocations cannot move";
+  const hasStayed = codes.some((code) => !isTransient(code) && !CONTENT_CODES.includes(code));
+  if (hasStayed || group.callerWarning !== undefined) return "some allocations cannot move";
   return group.problems.length > 0 ? "a missing or unhealthy allocation can hold up its moves" : null;
 }

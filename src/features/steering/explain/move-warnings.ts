@@ -1,8 +1,12 @@
 /** Says what would go wrong when a task group is moved, and how to prevent it. It is pure. */
 import { type GroupService, type ServiceName, servicesOfGroup } from "../../../agents/nomad/calls/service-uses.js";
-import type { JobName, MovableJob } from "../../../agents/nomad/eligibility.js";
+import type { JobName, MovableGroup, MovableJob } from "../../../agents/nomad/eligibility.js";
 import { firstNamesText } from "../../../beacon/diagnosis/summary/own-failures.js";
+import type { Health } from "../health/health.js";
+import { DEFAULT_MIN_HEALTHY } from "../moves/allocation-rules.js";
+import { lackOfStandIns, outageOf } from "../moves/caller-rules.js";
 import { jobText } from "../moves/move-step.js";
+import { stayText } from "../moves/stay-text.js";
 
 /** A job that restarts whenever the instances of one of these services change. */
 export interface DependentJob extends JobName {
@@ -19,6 +23,15 @@ export function moveWarnings(job: MovableJob, group: string, dependents: readonl
   const abrupt = services.filter(({ hasShutdownDelay }) => !hasShutdownDelay && !isSingle);
   const restarts = services.flatMap((service) => templateWarning(service, job, dependents) ?? []);
   return [...new Set([...abrupt.map(delayWarning), ...restarts])];
+}
+
+/** Applies the leader's last check to a healthy group, to find an active instance beside standbys before a failover does. */
+export function callerWarning({ minHealthy }: MovableGroup, members: readonly Health[]): string | undefined {
+  if (members.some(({ problem }) => problem !== undefined)) return undefined;
+  const all = members.map(({ instances = [] }) => instances);
+  const needed = Number(minHealthy ?? DEFAULT_MIN_HEALTHY);
+  const [reason = outageOf(all)] = all.flatMap((own, i) => lackOfStandIns(own, all.toSpliced(i, 1), needed) ?? []);
+  return reason && `At least one allocation would stay behind after a failover. ${stayText(reason, 0)}`;
 }
 
 function delayWarning({ name, task }: GroupService): string {

@@ -29,7 +29,7 @@ import { stayText } from "../moves/stay-text.js";
 import { canCancelRanks, ownRulesOf } from "../follow/own-rules.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { groupHealth } from "./group-health.js";
-import { type DependentJob, moveWarnings } from "./move-warnings.js";
+import { callerWarning, type DependentJob, moveWarnings } from "./move-warnings.js";
 
 /** No policy can have this name. That matters because a sidecar of release 0.5 responds with its policies. */
 export const RANKED_JOB_DOCUMENT = "nomad/job";
@@ -69,6 +69,8 @@ const groupFields = {
   canCancelRanks: flag,
   /** A sidecar of release 0.9 omits the warnings, and the job's `hasOptedIn` and `isDeploying`. */
   warnings: optional(array(text)),
+  /** Present if the group's callers could not do without one of its allocations. */
+  callerWarning: optional(string),
 };
 
 export type RankedJob = RecordOf<typeof jobFields>;
@@ -111,7 +113,7 @@ export class RankedJobReader {
     const live = all.filter(({ isLive }) => isLive);
     // Only a service keeps `count` allocations running, and has Nomad judge their health.
     const isJudged = job.isService && !job.isStopped;
-    const problemOf = await health.read(job, isJudged ? live : []);
+    const healthOf = await health.readWithInstances(job, isJudged ? live : []);
     const isDeploying = await eligibility.hasActiveDeployment(name);
     const canaries = await userJobs.unpromotedCanaries(name);
     const requirements = requirementsByGroup(job.document);
@@ -120,15 +122,17 @@ export class RankedJobReader {
       const policies = policiesOf(group);
       const obstacle = reasonNotToFollow(job, group);
       const judged = isJudged ? all.filter((one) => one.group === groupName) : [];
+      const members = judged.filter(({ isLive }) => isLive).map(healthOf);
       groups.push({
         name: groupName,
         policies,
         ...omitUndefined({
           reasonNotToFollow: obstacle && stayText(obstacle, Date.now()),
+          callerWarning: obstacle === undefined ? callerWarning(group, members) : undefined,
           canaries: canaries.get(groupName),
         }),
         ...(isJudged && { count: group.count }),
-        ...groupHealth(isJudged ? group.count : 0, judged, problemOf),
+        ...groupHealth(isJudged ? group.count : 0, judged, (one) => healthOf(one).problem),
         warnings: moveWarnings(job, groupName, dependents),
         ownRules: ownRulesOf(group),
         canCancelRanks: canCancelRanks(group),

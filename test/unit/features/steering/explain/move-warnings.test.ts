@@ -1,5 +1,11 @@
 import { servicesThatRestart } from "../../../../../src/agents/nomad/calls/service-uses.js";
-import { type DependentJob, moveWarnings } from "../../../../../src/features/steering/explain/move-warnings.js";
+import type { MovableGroup } from "../../../../../src/agents/nomad/eligibility.js";
+import {
+  callerWarning,
+  type DependentJob,
+  moveWarnings,
+} from "../../../../../src/features/steering/explain/move-warnings.js";
+import { LEVEL } from "../../../../../src/features/steering/health/health.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 
 const DELAY = { ShutdownDelay: 10e9 };
@@ -52,5 +58,19 @@ describe("moveWarnings", () => {
     expect(await warningsFor(group, [dependent(text, options)])).toEqual(
       names.map((name) => expect.stringMatching(`restarts the job ${name}, .*change_mode = "signal"`)),
     );
+  });
+});
+
+describe("callerWarning", () => {
+  const { passing, critical } = LEVEL;
+  test.each([
+    { levels: [critical, passing], minHealthy: "1", warning: 'No other allocation on a good node serves "api"' },
+    { levels: [critical, critical], minHealthy: "1", warning: 'No allocation on a good node serves "api"' },
+    { levels: [passing, passing, critical], minHealthy: "2", warning: "would stay behind" },
+    { levels: [passing, passing, critical], minHealthy: "1", warning: "nothing" },
+    { levels: [passing], minHealthy: "0", warning: "nothing" },
+  ])("levels $levels with a minimum of $minHealthy: $warning", ({ levels, minHealthy, warning }) => {
+    const members = levels.map((level) => ({ problem: undefined, instances: [{ key: "api", service: "api", level }] }));
+    expect(callerWarning({ minHealthy } as MovableGroup, members) ?? "nothing").toContain(warning);
   });
 });
