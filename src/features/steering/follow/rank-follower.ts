@@ -113,12 +113,12 @@ export class RankFollower {
 
   /** Returns why each allocation that has a better node has not moved. */
   stays(): Stay[] {
-    return this.listedJobs.flatMap((name) => this.#waits.stays(name));
+    return this.#jobs.names.flatMap((name) => this.#waits.stays(name));
   }
 
   /** The jobs that had opted in at the last search. */
-  get listedJobs(): readonly JobName[] {
-    return this.#jobs.names;
+  get jobs(): Pick<FollowingJobs, "names" | "get"> {
+    return this.#jobs;
   }
 
   /** Picks the next allocation to move. The `avoided` clients are bad or unresponsive. Rejects with NomadError. */

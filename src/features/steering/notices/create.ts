@@ -16,7 +16,7 @@ const INTERVAL_MS = 20_000;
 
 export interface SteeringParts {
   ranks: Pick<RankKeeper, "status">;
-  follower: Pick<RankFollower, "listedJobs">;
+  follower: Pick<RankFollower, "jobs">;
   rounds: Pick<RoundLoop, "stays">;
   health: HealthReader;
   leads: () => string | undefined;
@@ -38,9 +38,9 @@ export function noticeLoops({ agents, settings, runtime }: Core, { lock }: Place
     clock,
   });
   const ownNamespace = nomadSettingsFrom(settings.nomadEnv).namespace ?? "default";
-  const permissions = new NamespacePermissions({ nomad, ownNamespace, clock });
+  const permissions = new NamespacePermissions({ nomad, jobs: follower.jobs, ownNamespace, clock });
   const testPermissions = (signal: AbortSignal) =>
-    permissions.update(leads() === undefined ? [] : follower.listedJobs, signal);
+    permissions.update(leads() === undefined ? [] : follower.jobs.names, signal);
   lock.addReport(() => ({ staying: countByReason(rounds.stays), namespaces: permissions.results() }));
   return {
     notices: onTick(clock, INTERVAL_MS, (signal) => keeper.round(signal), consulHealth.health("consul notices")),

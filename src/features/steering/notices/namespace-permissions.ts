@@ -7,6 +7,7 @@ import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibilit
 import { groupByKey } from "../../../beacon/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { NamespacePermission } from "../../placement/leader/leader-report.js";
+import type { FollowingJobs } from "../follow/following-jobs.js";
 
 /** Nomad logs each refusal, but an operator who has granted the permission wants to see that soon. */
 const RETEST_AFTER_MS = { allowed: 300_000, otherwise: 60_000 };
@@ -14,7 +15,8 @@ const RETEST_AFTER_MS = { allowed: 300_000, otherwise: 60_000 };
 const MAX_TRIED_JOBS = 3;
 
 export interface NamespacePermissionsDeps {
-  nomad: Pick<NomadEligibility, "job" | "planExtraAllocation">;
+  nomad: Pick<NomadEligibility, "planExtraAllocation">;
+  jobs: Pick<FollowingJobs, "get">;
   /** The namespace that counts as allowed before its first test, because the election has tested it. */
   ownNamespace: string;
   clock: Pick<Clock, "monoMs">;
@@ -49,7 +51,7 @@ export class NamespacePermissions {
     const { nomad } = this.deps;
     for (const name of jobs.slice(0, MAX_TRIED_JOBS)) {
       try {
-        const job = await nomad.job(name, { signal });
+        const job = await this.deps.jobs.get(name, [], signal);
         const [group = ""] = job.groups.keys();
         await nomad.planExtraAllocation(job, group, { signal });
         return { name: name.namespace };

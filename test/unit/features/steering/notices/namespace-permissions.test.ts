@@ -17,8 +17,8 @@ describe("NamespacePermissions", () => {
     const permissions = new NamespacePermissions({
       ownNamespace: "default",
       clock,
+      jobs: { get: async (name) => ({ groups: new Map(), ...name }) as MovableJob },
       nomad: {
-        job: async (name) => ({ groups: new Map(), ...name }) as MovableJob,
         planExtraAllocation: async ({ namespace, jobId }) => {
           plans.push(`${namespace}/${jobId}`);
           const code = errors.get(`${namespace}/${jobId}`);
