@@ -559,6 +559,23 @@ describe("web UI, tab Placement", () => {
     );
   }, 120_000);
 
+  test("names a fault of the database's own host, and leads with frozen ranks", async () => {
+    const fault = { what: "loss", sinceMs: NOW_MS - 120_000, lossRatio: 0.3 } as const;
+    const lossy: ShownCluster = {
+      ...inTwoZones({ statuses: [databaseOn(5, "zone-b")] }),
+      hosts: 5,
+      stateOf: (host) => (host === 5 ? { nomadNodeId: undefined } : {}),
+      faultOf: (a, b) => (a === 5 || b === 5 ? fault : undefined),
+    };
+    await withPage(lossy, async (page, { show }) => {
+      await openTab(page);
+      await page.locator(".home").getByText("The database's host node-5 loses packets.").waitFor();
+      show(inTwoZones({ jobs: [api], statuses: [{ policy: "near-db", problem: "It is gone.", warnings: [] }] }));
+      await heading(page, "IBRL cannot update the ranks of the policy near-db.");
+      await page.getByText("It is gone.").waitFor();
+    });
+  }, 120_000);
+
   test("draws one policy at a time, and shows README's commands for one without jobs", async () => {
     const jobs = [{ id: "video", hosts: [1, 3, 4], policy: "cost-optimized" }];
     await withPage(inTwoZones({ jobs }), async (page) => {

@@ -24,10 +24,10 @@ export function LeaderReport() {
   const { leader, actions } = nomad.value;
   const lines = nomadStatusLines(nomad.value, atMs);
   const whoLeads = leader === null ? "No placement leader is known" : `${leader} is the placement leader`;
-  const idle = `${whoLeads}. Without --nomad-eligibility, no bad node is made ineligible.`;
+  const idle = `${whoLeads}. Bad nodes stay eligible, because the setting nomad-eligibility is off.`;
   return (
     <>
-      <RecentActions title="Recent moves" actions={actions.filter(isMove)} />
+      <RecentActions title="Recent moves of all jobs" actions={actions.filter(isMove)} />
       <h3>Placement leader</h3>
       <ul>
         {(lines.length > 0 ? lines : [idle]).map((line) => (
@@ -41,6 +41,11 @@ export function LeaderReport() {
 
 function isMove({ what }: IncidentAction): boolean {
   return what === "moved" || what === "followed";
+}
+
+function actionSentence(action: IncidentAction): string {
+  if (!isMove(action) || action.isDryRun) return `${action.node}: ${actionText(action)}.`;
+  return `an allocation left ${action.node}${action.what === "followed" ? " for a better rank" : ""}.`;
 }
 
 function RecentActions({ title, actions }: { title: string; actions: readonly IncidentAction[] }) {
@@ -63,8 +68,7 @@ export function ActionList({ actions }: { actions: readonly IncidentAction[] }) 
     <ul class="actions">
       {actions.map((action) => (
         <li key={`${action.atMs} ${action.node} ${action.what} ${action.reason}`}>
-          {formatUtcTime(action.atMs, nowMs)} UTC, {action.node}: {actionText(action)}.{" "}
-          <span class="quiet">{action.reason}</span>
+          {formatUtcTime(action.atMs, nowMs)} UTC, {actionSentence(action)} <span class="quiet">{action.reason}</span>
         </li>
       ))}
     </ul>

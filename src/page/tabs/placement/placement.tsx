@@ -43,6 +43,8 @@ export function Placement() {
         {placement?.scope === "following" && (
           <Sentence text='Only jobs with `ibrl_follow_ranks = "true"` are shown. `hypercore ui` with `NOMAD_ADDR` also finds the others. ' />
         )}
+        {placement?.picture?.target !== undefined &&
+          "If the database's host has no sidecar, the round trips are those to the nodes of its zone. "}
         <Sentence text="This tab does not read health checks or constraints, but `hypercore cluster explain` does." />
       </p>
     </div>

@@ -9,6 +9,8 @@ import type {
 import { RANK } from "../../../features/steering/ranks/rank.js";
 
 export function leadingSentence(picture: PolicyPicture, scope: PagePlacement["scope"]): string {
+  // The ranks that Nomad still shows would make the jobs look well placed.
+  if (picture.status?.problem !== undefined) return `IBRL cannot update the ranks of the policy ${picture.policy}.`;
   if (picture.groups === 0) return withoutJobs(picture, scope);
   const nodes = picture.zones.flatMap((zone) => zone.nodes);
   const moving = countOn(nodes, "leaving");

@@ -1,5 +1,6 @@
 /** Draws the zones as columns, with the database, the nodes and their allocations. */
 import { useState } from "preact/hooks";
+import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { groupBy } from "../../../beacon/group-by.js";
 import { listText } from "../../../beacon/text/figure-text.js";
 import { RANK_WORDS } from "../../../cli/views/work/rank-text.js";
@@ -10,6 +11,7 @@ import type {
   RankedNode,
 } from "../../../features/steering/api/placement/fields.js";
 import { RANK, type Rank } from "../../../features/steering/ranks/rank.js";
+import { cluster } from "../../state.js";
 import { compactLatencyText } from "../../words.js";
 import { MoveArrows } from "./arrows.js";
 
@@ -34,6 +36,7 @@ export function Zones({ zones, target }: PolicyPicture) {
           <div key={name} class={targetHosts.length > 0 ? "zone home" : "zone"}>
             <ZoneHead zone={zone} title={name || (zones.length > 1 ? "No known zone" : "All nodes")} target={target} />
             <div>
+              <HostFaults {...zone} />
               {isFolded && nodes.length > 0 && (
                 <button aria-expanded={isOpen} onClick={() => setOpened(isOpen ? undefined : name)}>
                   {isOpen ? "Hide" : "Show"} {countText(nodes, "node")}
@@ -82,6 +85,17 @@ function ZoneHead({ zone, title, target }: { zone: PageZone; title: string; targ
       )}
     </div>
   );
+}
+
+/** A database's host that is also a client shows its fault among the nodes. */
+function HostFaults({ targetHosts, nodes }: PageZone) {
+  return (cluster.value?.verdict.suspects ?? [])
+    .filter(({ node }) => targetHosts.includes(node) && !nodes.some(({ name }) => name === node))
+    .map(({ node, kind }) => (
+      <p key={`${node} ${kind}`} class="bad">
+        The database's host {node} {KINDS[kind].words.one}.
+      </p>
+    ));
 }
 
 function Node({ name, rank, value, fault, allocations }: RankedNode) {
