@@ -112,6 +112,7 @@ step("a failed replacement, frozen ranks and a new client each send one message 
   await lab.attempt("hypercore policy put near-typo --near typo");
   await expectNotice("replacement-failed", "failed in 1 job: api\\..*nomad alloc status");
   await expectNotice("ranks-frozen", "1 policy are frozen: near-stock\\..*policy remove");
+  expect(await lab.run("hypercore policy list 2>&1")).toMatch(/^warning: near-stock: .*"stock"/m);
   await expectNotice("clients-waiting", "1 new Nomad client has no sidecar: node-5\\..*hypercore install");
 });
 

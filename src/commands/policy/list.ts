@@ -1,5 +1,6 @@
 import { isTrusted } from "../../beacon/trust/node-view.js";
 import { verifyStoredPolicy } from "../../policy/stored-policy.js";
+import { printable } from "../../cli/terminal/printable.js";
 import { shippedPolicies } from "../../features/placement/packaged-files.js";
 import { sourceFlags } from "../../cli/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
@@ -46,7 +47,12 @@ export default class PolicyList extends PlainCommand {
       });
       this.log(policyTable(policies, { ...stdoutTableOptions(), color: false }));
       this.log(`\n${shippedPoliciesText([...shippedPolicies().keys()], policies, stdoutTableOptions())}`);
-      const statuses = this.jsonEnabled() ? await readRankStatuses(source.stored) : undefined;
+      const statuses = await readRankStatuses(source.stored).catch((error: unknown) => {
+        // The table is complete without them, and an old sidecar or a narrow token cannot provide them.
+        if (this.jsonEnabled()) throw error;
+      });
+      for (const { policy, problem } of statuses ?? [])
+        if (problem !== undefined) this.logToStderr(printable(`warning: ${policy}: ${problem}`));
       const targetsOf = (name: string) => statuses?.find(({ policy }) => policy === name)?.targets ?? [];
       return {
         schemaVersion: 1,
