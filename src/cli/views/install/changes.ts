@@ -100,10 +100,12 @@ function* scopeChanges({ survey, clients, choices }: Plan, before: Choices): Gen
   const joining = added.filter(({ id }) => !before.excluded.includes(id)).map(({ name }) => name);
   const leaving = earlier.filter((client) => !clients.capable.includes(client)).map(({ name }) => name);
   const dropped = before.followNamespaces.filter((name) => !choices.followNamespaces.includes(name));
+  const granted = choices.followNamespaces.filter((name) => !before.followNamespaces.includes(name));
   if (returning.length > 0)
     yield `${someNames(returning)} will get a sidecar again, because --exclude replaces the whole list.`;
   if (joining.length > 0) yield `${someNames(joining)} will now get a sidecar.`;
   if (leaving.length > 0) yield `${someNames(leaving)} will no longer have a sidecar.`;
+  if (granted.length > 0) yield `The controllers may now move jobs in ${someNames(granted)}.`;
   if (dropped.length > 0)
     yield `Jobs in ${someNames(dropped)} will no longer be moved, because --follow-namespace replaces the whole list.`;
 }

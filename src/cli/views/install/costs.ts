@@ -32,7 +32,8 @@ export function diskLines({ choices, controllers, volumeTask }: Plan): (string |
   // The volume keeps the previous program too.
   const volumeMb = choices.downloads.length === 0 ? 2 * UPLOAD_MB : 0;
   return [
-    `Each client needs about ${Math.ceil((TASK_DISK_MB + volumeMb) / 10) * 10} MB, and ${TASK_DISK_MB} MB more while a task unpacks the program.`,
+    `Each client needs about ${Math.ceil((TASK_DISK_MB + volumeMb) / 10) * 10} MB, ` +
+      `and ${TASK_DISK_MB} MB more while a task unpacks the program.`,
     (controllers > 0 || volumeTask !== "none") && `Each task of the controller job needs another ${TASK_DISK_MB} MB.`,
   ];
 }

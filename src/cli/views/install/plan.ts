@@ -124,11 +124,13 @@ function programLines(
   return [
     isNewProgram && "This program differs from the program that runs now.",
     nodeJsDownloads.length > 0 &&
-      `The command will download Node.js ${NODE_JS.version} for ${listText(nodeJsDownloads)} from the npm registry, and verify its checksum. ` +
+      `The command will download Node.js ${NODE_JS.version} for ${listText(nodeJsDownloads)} ` +
+        "from the npm registry, and verify its checksum. " +
         "If the download fails, the clients get this machine's Node.js, provided that they can run it.",
     `${source} ${newClientsJoin ? "New clients join unattended." : `A new client needs another \`hypercore install\`, unless you use ${flag}.`}`,
     rebootsNeedInstall &&
-      `With ACLs and Nomad before ${NOMAD_SINCE.evaluateJobPermission}, a client that returns after being down needs another \`hypercore install\`.`,
+      `With ACLs and Nomad before ${NOMAD_SINCE.evaluateJobPermission}, ` +
+        "a client that returns after being down needs another `hypercore install`.",
   ];
 }
 
@@ -154,13 +156,14 @@ function settingLines({ survey, choices, tasks, parsed, clients }: Plan, { newKe
 
 function accessLines({ survey, choices, parsed, controllers, volumeTask, unservedNamespaces }: Plan) {
   if (!survey.consulHasAcls && !survey.nomadHasAcls) return ["Without ACLs, every task has all permissions."];
-  const namespaces = listText([...new Set([survey.namespace, ...choices.followNamespaces])]);
+  const namespaces = [...new Set([survey.namespace, ...choices.followNamespaces])];
   return [
     "Sidecars: write IBRL's service and records in Consul, and read all nodes and jobs." +
       (parsed.nomadMetadata ? " With nomad-metadata, each can also drain any client." : ""),
     controllers > 0 &&
-      "Controllers: elect a leader, rank the clients for Nomad's scheduler, and read all services. Nomad has no narrower permissions, so they can " +
-        `also drain any client, and run or stop any job in the namespace ${namespaces}.`,
+      "Controllers: elect a leader, rank the clients for Nomad's scheduler, and read all services. " +
+        "Nomad has no narrower permissions, so they can " +
+        `also drain any client, and run or stop any job in the ${namespaces.length === 1 ? "namespace" : "namespaces"} ${listText(namespaces)}.`,
     unservedNamespaces.length > 0 &&
       `Jobs in ${listText(unservedNamespaces)} ask to be moved, and stay unless you add --follow-namespace.`,
     volumeTask !== "none" &&
@@ -193,7 +196,8 @@ function portRisks(plan: Plan): string[] {
   const { grpc, http } = plan.listeners.ports;
   return [
     ...portConflicts(plan).map(({ text }) => text),
-    `A later job with the static port ${grpc} or ${http} will conflict with the sidecars. --grpc-port and --http-port move the sidecars' ports.`,
+    `A later job with the static port ${grpc} or ${http} will conflict with the sidecars. ` +
+      "--grpc-port and --http-port move the sidecars' ports.",
   ];
 }
 

@@ -205,6 +205,11 @@ describe("planText", () => {
     expect(planned(installed(manyClients(100, "1.10.5"))).text).toMatch(/100 sidecars takes about 50 min.*To go back/);
   });
 
+  test("names only a new namespace as a change", () => {
+    const { text } = planned(installed({}, { followNamespaces: ["shop"] }), { followNamespaces: ["shop", "mail"] });
+    expect(text).toContain("The controllers may now move jobs in mail.");
+  });
+
   test("names a client that returns, a download of Node.js and the disk", () => {
     const { text } = planned(installed({}, { exclude: ["a"] }), {
       exclude: ["b"],
