@@ -1,13 +1,13 @@
 import { generateScenario } from "../../../harness/controller-runs/generate.js";
 import { playScenario } from "../../../harness/controller-runs/play.js";
 
-/** After a change of the generator, choose seeds again, preferably ones that fail without the safeguard for their fault. */
+/** Each run fails without the safeguard for its fault. After a change of the generator, choose such seeds again. */
 const RUNS = [
   { seed: 94_494, fault: "readiness checks and proxies fail" },
-  { seed: 6_813, fault: "a deployment is paused, and templates restart tasks" },
-  { seed: 3, fault: "a replacement crashes" },
+  { seed: 6_813, fault: "a deployment is paused" },
+  { seed: 24, fault: "a replacement fails" },
   { seed: 5_203, fault: "the leader's Nomad agent stays dead" },
-  { seed: 2, fault: "Consul refuses writes, and an operator pauses the moves" },
+  { seed: 2, fault: "an operator pauses the moves" },
   { seed: 610_028, fault: "the leader freezes just before it makes a node ineligible" },
 ];
 
