@@ -61,6 +61,7 @@ const SUITES = [
   // This suite measures how groups of three, two and one follow Patroni. It needs root, micromamba and Patroni.
   { name: "switchovers", command: long("switchovers") },
   { name: "close-zones", command: long("close-zones") },
+  { name: "database-hosts", command: long("database-hosts") },
   { name: "shape-table", command: long("shape-table") },
   { name: "safe-moves", command: long("safe-moves") },
   // This suite places 200 workloads beside a lossy node.
@@ -75,7 +76,6 @@ const SUITES = [
   // This suite runs controllers beside a placer of release 0.7, on a Consul with ACLs.
   { name: "controller", command: long("controller") },
   // This suite breaks and pauses IBRL itself, with a webhook and Prometheus. It needs root and micromamba.
-  { name: "database-hosts", command: long("database-hosts") },
   { name: "own-failures", command: long("own-failures") },
   { name: "notices", command: long("notices") },
   // This suite follows `hypercore install` and `uninstall`. It needs root, micromamba and Patroni.

@@ -9,6 +9,9 @@ const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"];
 export default async function setUpAgents() {
   await setUpCommand();
   await findAgents();
+  // Dozens of agents share the CPU. With one thread and fewer garbage collections, each needs less of it.
+  process.env.GOMAXPROCS ??= "1";
+  process.env.GOGC ??= "400";
 }
 
 /**

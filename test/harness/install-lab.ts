@@ -21,8 +21,8 @@ export class InstallLab extends Journey {
   async interruptInstall(text: string, flags: string): Promise<void> {
     await this.run(
       `hypercore install --yes ${flags} > interrupted.log 2>&1 &`,
-      `timeout 300 sh -c 'until grep -q "${text}" interrupted.log; do sleep 0.1; done'`,
-      "kill -KILL $!; rm interrupted.log",
+      `timeout 300 grep -q "${text}" < <(tail -F -n +1 --pid $! interrupted.log)`,
+      "kill -KILL %1; rm interrupted.log",
     );
   }
 

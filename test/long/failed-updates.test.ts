@@ -48,9 +48,9 @@ async function expectReverted(flags: string, spared: number, command = "hypercor
   return stdout.replaceAll(/\s+/g, " ");
 }
 
+/** A dry run would not do: without the npm registry, it cannot tell whether the program differs. */
 async function expectNoChangeBy(command: string): Promise<void> {
-  const plan = await lab.run(`${command} install --dry-run`);
-  expect(plan).toMatch(/hypercore-ibrl \(unchanged[^]*hypercore-ibrl-controller \(unchanged/);
+  expect(await lab.run(`${command} install --yes 2>&1`)).not.toContain("Submitting");
 }
 
 step(
