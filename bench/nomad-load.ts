@@ -66,8 +66,10 @@ async function measure(flags: Flags, signal: AbortSignal): Promise<Report> {
     };
   } finally {
     running.abort();
-    for (const { run } of versions) await run.remove();
+    for (const { run } of versions) await run.endProcesses();
+    // A large process leaves its control group only after its memory is freed, which remove() would not wait for.
     for (const { controlGroup } of trials.flatMap(({ daemons }) => daemons)) await removeGroups(controlGroup);
+    for (const { run } of versions) await run.remove();
   }
 }
 

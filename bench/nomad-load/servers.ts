@@ -74,6 +74,9 @@ export async function startServers(
       default_scheduler_config: { scheduler_algorithm: "spread" },
     },
   });
+  // A client can register only once the new leader has a key to sign its identity.
+  const firstKey = async () => (await nomad.call<object[]>("operator/keyring/keys"))[0];
+  await waitFor("Nomad's first key", firstKey, { timeoutMs: 120_000 });
   const consul = await start("consul", "-config-file", 8500, {
     node_name: REAL_NODE,
     client_addr: host,
