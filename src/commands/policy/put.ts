@@ -53,7 +53,8 @@ export default class PolicyPut extends PlainCommand {
   static override args = {
     policy: Args.string({
       description:
-        "Name of the new policy if you use --near or --like, or of an existing one with --prefer-zone. Otherwise, a policy file or WebAssembly module.",
+        "Name of the new policy if you use --near or --like, or of an existing one with --prefer-zone. " +
+        "Otherwise, a policy file or WebAssembly module.",
       required: true,
     }),
   };

@@ -73,7 +73,10 @@ export async function awaitRanks(
 
 function reasonForTimeout(status: RankStatus | undefined, hash: string): string {
   if (status === undefined)
-    return "There is no placement leader. Run `hypercore install`, or look in the log of the controller or the placers for a missing permission.";
+    return (
+      "There is no placement leader. " +
+      "Run `hypercore install`, or look in the log of the controller or the placers for a missing permission."
+    );
   if (status.problem !== undefined) return `The placement leader says: ${status.problem}`;
   if (status.hash !== hash) return "The placement leader has not confirmed it. A leader of release 0.6 cannot do so.";
   return [`Nomad lacks the ranks of some clients (${status.pendingClients}).`, ...status.warnings].join(" ");

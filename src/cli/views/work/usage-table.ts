@@ -113,7 +113,8 @@ export function usageTable(document: UsageDocument, options: TableOptions): stri
 
 function emptyText(document: UsageDocument): string {
   return wholeMonthsFlags(document) === undefined
-    ? "No traffic was reported in this time. To count traffic, give --traffic-meter nft to `hypercore install`, or to each sidecar. docs/how-to/report-traffic.md has the steps."
+    ? "No traffic was reported in this time. To count traffic, give --traffic-meter nft to `hypercore install`, " +
+        "or to each sidecar. docs/how-to/report-traffic.md has the steps."
     : "No stored report fits into this range.";
 }
 

@@ -130,7 +130,10 @@ function alternatives(
   );
 }
 
-/** Counts the clients among which Nomad would place the allocation's replacement. The policy's selectors stand for the job's constraints. */
+/**
+ * Counts the clients among which Nomad would place the allocation's replacement. The policy's selectors stand for the
+ * job's constraints.
+ */
 export function countReachable(
   { client: own }: RankedAllocation,
   job: MovableJob,

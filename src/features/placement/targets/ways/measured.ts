@@ -98,5 +98,8 @@ function doubtText(instance: Instance, context: TargetContext): string | undefin
     );
   const hasOtherZone = context.nodes.some((view) => (zoneOf(view, context) ?? found.zone) !== found.zone);
   if (found.isClear || !hasOtherZone) return undefined;
-  return `No zone is clearly the nearest to ${instance.node} yet. If that lasts, label the host. ${labelAdvice([instance])} ${validLabelsText(context)}`;
+  return (
+    `No zone is clearly the nearest to ${instance.node} yet. If that lasts, label the host. ` +
+    `${labelAdvice([instance])} ${validLabelsText(context)}`
+  );
 }
