@@ -46,6 +46,8 @@ export type FeatureReader = (
 export interface LocalNodeReaderDeps {
   consul: Pick<ConsulApi, "coordinate" | "members" | "self">;
   nomad: NomadApi;
+  /** True if the sidecar reaches Nomad through its task's socket. */
+  usesTaskApi?: boolean;
   price: PriceSource;
   hostname: string;
   hostPaths: HostRuntimePaths;
@@ -75,7 +77,7 @@ export class LocalNodeReader implements NodeReader {
   readonly #nomadClient: NomadClientMemory;
 
   constructor(private readonly deps: LocalNodeReaderDeps) {
-    this.#nomad = new CachingNomad(deps.nomad, deps.clock);
+    this.#nomad = new CachingNomad(deps.nomad, deps.clock, deps.usesTaskApi);
     this.#nomadClient = new NomadClientMemory(deps);
   }
 

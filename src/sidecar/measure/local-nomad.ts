@@ -78,24 +78,29 @@ function unmeasuredNomadReadings(reason: string, detail?: string): LocalNomadRea
 /** The time for which the watched list of allocations can lag behind the client's count. */
 const LIST_LAG_MS = 15_000;
 
+/** Through a task's socket, even a request to the local agent costs the servers a check of the token and a heartbeat. */
+const TASK_API_SELF_TTL_MS = 60_000;
+
 const NEVER_ABORTED = new AbortController().signal;
 
 /**
  * Caches the node, because every sidecar needs it every few seconds, and a blocking query keeps it current. The given
- * client already watches the allocations (own-allocations.ts). The local agent is asked about itself each time.
+ * client already watches the allocations (own-allocations.ts).
  */
 export class CachingNomad implements LocalNomadApi {
   #watch: { nodeId: string; node: BlockingQueryCache<NomadNode> } | undefined;
   #recentCounts: { held: number; atMs: number }[] = [];
+  #lastSelf: { self: NomadAgentSelf & { isClient: true }; atMs: number } | undefined;
 
   constructor(
     private readonly nomad: LocalNomadApi,
     private readonly clock: Pick<Clock, "monoMs" | "sleep">,
+    private readonly usesTaskApi = false,
   ) {}
 
   /** Reports the lowest recent count of allocations, so that one which the list still lacks does not look hidden. */
   async self(options?: NomadCallOptions): Promise<NomadAgentSelf> {
-    const self = await this.nomad.self(options);
+    const self = await this.#recentSelf(options);
     if (!self.isClient) return self;
     const atMs = this.clock.monoMs();
     const counts = [...this.#recentCounts, { held: self.heldAllocations, atMs }];
@@ -117,5 +122,19 @@ export class CachingNomad implements LocalNomadApi {
 
   allocations(nodeId: string, options?: NomadCallOptions): Promise<NodeAllocations> {
     return this.nomad.allocations(nodeId, options);
+  }
+
+  /** Asks the agent at once if the watch of the allocations has failed, or if that list is shorter than the last count. */
+  async #recentSelf(options: NomadCallOptions | undefined): Promise<NomadAgentSelf> {
+    const last = this.#lastSelf;
+    if (last !== undefined && this.clock.monoMs() - last.atMs < TASK_API_SELF_TTL_MS) {
+      const { value: list } = await awaitReading(this.allocations(last.self.nodeId, options));
+      if (list !== undefined && allocationsIfComplete(last.self, list).value !== undefined) return last.self;
+    }
+    this.#lastSelf = undefined;
+    const self = await this.nomad.self(options);
+    if (this.usesTaskApi && self.isClient && self.heartbeatOverdueMs === undefined)
+      this.#lastSelf = { self, atMs: this.clock.monoMs() };
+    return self;
   }
 }

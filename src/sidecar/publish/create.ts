@@ -83,6 +83,7 @@ export function createPublishing(
     consul,
     price,
     nomad,
+    usesTaskApi: settings.nomadEnv["NOMAD_ADDR"]?.startsWith("unix:") === true,
     hostname: hostname(),
     fallbackZone: settings.fallbackZone,
     hostPaths: defaultHostPaths(process.env["XDG_RUNTIME_DIR"], process.env["DOCKER_HOST"]),

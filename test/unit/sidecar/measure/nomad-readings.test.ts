@@ -135,14 +135,20 @@ describe("readLocalNomad", () => {
 });
 
 describe("CachingNomad", () => {
-  function fixture() {
-    const world = { held: 0, nowMs: 0, nodeReads: 0 };
+  function fixture(usesTaskApi = false) {
+    const world = { held: 0, listed: 0, isDown: false, nowMs: 0, nodeReads: 0, selfReads: 0 };
+    const unlessDown = async <T>(value: T) => {
+      if (world.isDown) throw new NomadError("unreachable", "call", "connect ECONNREFUSED");
+      return value;
+    };
+    const listed = () => Array.from({ length: world.listed }, (_, i) => allocation(String(i), "running"));
     const calls: LocalNomadApi = {
-      ...nomad({ allocations: [] }),
-      self: async () => ({ ...CLIENT, aclEnabled: true, heldAllocations: world.held }),
+      allocations: async (id) => unlessDown(await nomad({ allocations: listed() }).allocations(id)),
+      self: () => (world.selfReads++, unlessDown({ ...CLIENT, aclEnabled: true, heldAllocations: world.held })),
       node: async () => (world.nodeReads++, node({ "unique.consul.name": "web-1" })),
     };
-    const caching = new CachingNomad(calls, { monoMs: () => world.nowMs, sleep: () => new Promise(() => {}) });
+    const clock = { monoMs: () => world.nowMs, sleep: () => new Promise<void>(() => {}) };
+    const caching = new CachingNomad(calls, clock, usesTaskApi);
     return { world, read: () => readLocalNomad(caching, HERE) };
   }
 
@@ -150,6 +156,17 @@ describe("CachingNomad", () => {
     const { world, read } = fixture();
     for (; world.nowMs < 60_000; world.nowMs += 5_000) expect((await read()).node.value?.id).toBe("n1");
     expect(world.nodeReads).toBe(1);
+  });
+
+  test("asks through a task's socket once a minute, but at once after a garbage collection or a failure", async () => {
+    const { world, read } = fixture(true);
+    world.held = world.listed = 3;
+    for (; world.nowMs < 150_000; world.nowMs += 5_000) await read();
+    expect(world.selfReads).toBe(3);
+    world.held = world.listed = 1;
+    expect((await read()).allocations.value).toHaveLength(1);
+    world.isDown = true;
+    expect((await read()).node.value).toBeUndefined();
   });
 
   test("takes a new allocation for hidden only after the list has had time to show it", async () => {
