@@ -562,9 +562,8 @@ describe("web UI, tab Placement", () => {
   test("names a fault of the database's own host, and leads with frozen ranks", async () => {
     const fault = { what: "loss", sinceMs: NOW_MS - 120_000, lossRatio: 0.3 } as const;
     const lossy: ShownCluster = {
-      ...inTwoZones({ statuses: [databaseOn(5, "zone-b")] }),
+      ...inTwoZones({ statuses: [databaseOn(5, "zone-b")], hostWithoutNomad: 5 }),
       hosts: 5,
-      stateOf: (host) => (host === 5 ? { nomadNodeId: undefined } : {}),
       faultOf: (a, b) => (a === 5 || b === 5 ? fault : undefined),
     };
     await withPage(lossy, async (page, { show }) => {

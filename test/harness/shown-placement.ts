@@ -37,6 +37,7 @@ export interface ShownPlacement {
   statuses: readonly RankStatus[];
   ledger?: Partial<Ledger>;
   pausedUntilMs?: number;
+  hostWithoutNomad?: number;
   /** The paths for which Nomad refuses the token. */
   refused?: RegExp;
 }
@@ -67,7 +68,8 @@ export function firstMove({ id, hosts }: ShownJob): AllocationMove {
   };
 }
 
-export function placedState({ jobs }: ShownPlacement, host: number): Partial<NodeState> {
+export function placedState({ jobs, hostWithoutNomad }: ShownPlacement, host: number): Partial<NodeState> {
+  if (host === hostWithoutNomad) return {};
   const workloads = jobs.flatMap(({ id, hosts, count = hosts.length }, job) =>
     hosts.flatMap((on, i) =>
       on === host
