@@ -162,8 +162,8 @@ function accessLines({ survey, choices, parsed, controllers, volumeTask, unserve
       (parsed.nomadMetadata ? " With nomad-metadata, each can also drain any client." : ""),
     controllers > 0 &&
       "Controllers: elect a leader, rank the clients for Nomad's scheduler, and read all services. " +
-        "Nomad has no narrower permissions, so they can " +
-        `also drain any client, and run or stop any job in the ${namespaces.length === 1 ? "namespace" : "namespaces"} ${listText(namespaces)}.`,
+        "Nomad has no narrower permissions, so they can also drain any client, and run or stop any job " +
+        `in the ${namespaces.length === 1 ? "namespace" : "namespaces"} ${listText(namespaces)}.`,
     unservedNamespaces.length > 0 &&
       `Jobs in ${listText(unservedNamespaces)} ask to be moved, and stay unless you add --follow-namespace.`,
     volumeTask !== "none" &&
