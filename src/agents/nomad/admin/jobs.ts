@@ -1,7 +1,6 @@
 /** Implements the calls that submit a job file, and that follow its allocations. */
-import { createHash } from "node:crypto";
 import * as json from "../../../beacon/json/json-fields.js";
-import { stableJson } from "../../../beacon/json/stable-json.js";
+import { hashJob } from "../../../beacon/proofs/job-hash.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { JOB_LIST, jobPath, jobRead, jobWrite, type SendNomadCall } from "../call.js";
 import { stringMap } from "../decode.js";
@@ -146,9 +145,7 @@ const SPECIFIED_FIELDS = ["NodePool", "Datacenters", "Priority", "Meta", "Constr
 const jobVersion = json.mapped(json.anyObject, (job) => ({
   ...submittedJob.read(job),
   /** A hash of the specification, which a revert keeps although it gives the version a new number. */
-  digest: createHash("sha256")
-    .update(stableJson(SPECIFIED_FIELDS.map((name) => job[name])))
-    .digest("hex"),
+  digest: json.text.read(hashJob(Object.fromEntries(SPECIFIED_FIELDS.map((name) => [name, job[name]])))),
 }));
 
 const deployment = json.object({

@@ -2,8 +2,8 @@
 import { type GroupService, type ServiceName, servicesOfGroup } from "../../../agents/nomad/calls/service-uses.js";
 import type { JobName, MovableGroup, MovableJob } from "../../../agents/nomad/eligibility.js";
 import { firstNamesText } from "../../../beacon/diagnosis/summary/own-failures.js";
+import { minHealthyOthers } from "../follow/follow-rules.js";
 import type { Health } from "../health/health.js";
-import { DEFAULT_MIN_HEALTHY } from "../moves/allocation-rules.js";
 import { lackOfStandIns, outageOf } from "../moves/caller-rules.js";
 import { jobText } from "../moves/move-step.js";
 import { stayText } from "../moves/stay-text.js";
@@ -26,10 +26,10 @@ export function moveWarnings(job: MovableJob, group: string, dependents: readonl
 }
 
 /** Applies the leader's last check to a healthy group, to find an active instance beside standbys before a failover does. */
-export function callerWarning({ minHealthy }: MovableGroup, members: readonly Health[]): string | undefined {
+export function callerWarning(group: MovableGroup, members: readonly Health[]): string | undefined {
   if (members.some(({ problem }) => problem !== undefined)) return undefined;
   const all = members.map(({ instances = [] }) => instances);
-  const needed = Number(minHealthy ?? DEFAULT_MIN_HEALTHY);
+  const needed = minHealthyOthers(group);
   const [reason = outageOf(all)] = all.flatMap((own, i) => lackOfStandIns(own, all.toSpliced(i, 1), needed) ?? []);
   return reason && `At least one allocation would stay behind after a failover. ${stayText(reason, 0)}`;
 }

@@ -67,10 +67,13 @@ describe("callerWarning", () => {
     { levels: [critical, passing], minHealthy: "1", warning: 'No other allocation on a good node serves "api"' },
     { levels: [critical, critical], minHealthy: "1", warning: 'No allocation on a good node serves "api"' },
     { levels: [passing, passing, critical], minHealthy: "2", warning: "would stay behind" },
-    { levels: [passing, passing, critical], minHealthy: "1", warning: "nothing" },
+    { levels: [passing, passing, critical], minHealthy: "1", warning: "would stay behind" },
+    { levels: [passing, passing, passing, critical], minHealthy: "1", warning: "nothing" },
     { levels: [passing], minHealthy: "0", warning: "nothing" },
   ])("levels $levels with a minimum of $minHealthy: $warning", ({ levels, minHealthy, warning }) => {
     const members = levels.map((level) => ({ problem: undefined, instances: [{ key: "api", service: "api", level }] }));
-    expect(callerWarning({ minHealthy } as MovableGroup, members) ?? "nothing").toContain(warning);
+    expect(callerWarning({ count: levels.length, minHealthy } as MovableGroup, members) ?? "nothing").toContain(
+      warning,
+    );
   });
 });
