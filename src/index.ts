@@ -65,7 +65,7 @@ export interface ClusterNode {
   priceIsDefault?: true;
   /** The score ranges from 0 to 1 and is computed from other nodes' observations. */
   reputation?: number;
-  /** These two fields give the node's outgoing capacity in Mbit/s, and the part that is neither in use nor reserved. */
+  /** The node's outgoing capacity in Mbit/s, and the part that is neither in use nor reserved. */
   bandwidthLimitMbit?: number;
   bandwidthFreeMbit?: number;
   /** Lists what the node can run, such as `docker` or `kvm`. */

@@ -3,9 +3,9 @@ import { closeSync, fstatSync, openSync, readSync, accessSync, constants, statSy
 import { JsonError, readJson, decodeText } from "../beacon/json/read-json.js";
 import { parsePathSetting, SettingsError, parseTokenSetting } from "./setting-text.js";
 
-/** This limit applies to settings, job templates, allow-lists, keys, certificates and tokens. */
+/** The limit for settings, job templates, allow-lists, keys, certificates and tokens. */
 export const MAX_SMALL_FILE_BYTES = 4_000_000;
-/** This limit applies to files that the CLI has exported and reads back, such as signed records and traffic reports. */
+/** The limit for files that the CLI has exported and reads back, such as signed records and traffic reports. */
 export const MAX_EXPORT_FILE_BYTES = 256_000_000;
 
 const MESSAGES_BY_ERRNO: Partial<Record<string, string>> = {

@@ -11,10 +11,7 @@ import { join } from "node:path";
 export class SettingsError extends Error {
   override readonly name: string = "SettingsError";
   constructor(
-    /**
-     * This names the value's source, such as `--measure-interval`, `IBRL_MEASURE_INTERVAL` or `"measure-interval" in
-     * FILE`.
-     */
+    /** The value's source, such as `--measure-interval`, `IBRL_MEASURE_INTERVAL` or `"measure-interval" in FILE`. */
     readonly where: string,
     problem: string,
     options?: ErrorOptions,
@@ -68,7 +65,7 @@ export function parseTokenSetting(where: string, text: string): string {
   throw new SettingsError(where, "must contain one token and nothing else, such as the SecretID of an ACL token");
 }
 
-/** This matches an empty name, or a name that the resolver would read as an IPv4 address. */
+/** An empty name, or a name that the resolver would read as an IPv4 address. */
 const NUMERIC_HOST = /^$|^(\d+|0x[\da-f]+)(\.(\d+|0x[\da-f]+))*\.?$/i;
 
 /**

@@ -42,13 +42,13 @@ export interface AgentAddress {
 export interface AgentTls {
   verify: boolean;
   caFile: string | null;
-  /** This directory of PEM files is used if there is no `caFile`. */
+  /** The directory of PEM files that is used if there is no `caFile`. */
   caPath: string | null;
   certFile: string | null;
   keyFile: string | null;
   /** If this is set, the agent's certificate must have this name instead of the address's host name. */
   serverName: string | null;
-  /** These files and directories add CAs to the system's. They are used if there is no `caFile` and no `caPath`. */
+  /** The files and directories that add CAs to the system's. They are used if there is no `caFile` and no `caPath`. */
   alsoTrusted?: readonly string[];
 }
 

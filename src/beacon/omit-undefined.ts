@@ -1,4 +1,4 @@
-/** This type turns each property of T that can be undefined into an optional one. */
+/** A copy of T in which each property that can be undefined is optional. */
 type WithoutUndefined<T> = { [K in keyof T as undefined extends T[K] ? never : K]: T[K] } & {
   [K in keyof T as undefined extends T[K] ? K : never]?: Exclude<T[K], undefined>;
 };

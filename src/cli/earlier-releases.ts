@@ -3,7 +3,7 @@
 /** A 0.1 sidecar does not report its version, so this text is shown instead. */
 export const VERSION_OF_RELEASE_0_1 = "earlier";
 
-/** This hint follows the advice for a node that never replied to `hypercore probe`. */
+/** The hint that follows the advice for a node that never replied to `hypercore probe`. */
 export const LARGE_CLUSTER_PROBE_HINT =
   "In a cluster of more than 100 nodes, a sidecar of an older release answers only some of them.";
 

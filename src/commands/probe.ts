@@ -40,8 +40,8 @@ const DURATION_LIMITS_MS = { min: 10, max: 60_000 };
 /** Without --count, the command gives up if this many probes get no reply. */
 const MAX_UNANSWERED_PROBES = 10;
 /**
- * This many probes are sent to check whether small packets pass, or whether a node that the sidecar refuses to probe
- * replies directly.
+ * The number of probes that are sent to check whether small packets pass, or whether a node that the sidecar refuses to
+ * probe replies directly.
  */
 const QUICK_CHECK_PROBES = 3;
 

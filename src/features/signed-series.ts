@@ -45,7 +45,7 @@ const runLog = json.object({
   segments: json.array(json.bytes),
   /** The signed beacons that the run records reference, in order of first use. */
   beacons: json.array(json.bytes),
-  /** This signed decision placed the job. Absent if there is none, or if it could not be read yet. */
+  /** The signed decision that placed the job. Absent if there is none, or if it could not be read yet. */
   decision: json.lenient(json.bytes),
   /** For each task name, this gives the Unix time of the newest Nomad event in the log. */
   eventsUntilNs: json.anyObject as Field<Readonly<Record<string, number>>>,

@@ -513,7 +513,7 @@ function badPeriodsText(isBad: readonly boolean[], columns: readonly TimeRange[]
 }
 
 interface ChartProps {
-  /** This text describes the chart for screen readers and in its tooltip. */
+  /** The text that describes the chart for screen readers and in its tooltip. */
   description: string;
   /** `band`, `degraded` and `bad` give one bar height per column. */
   band?: readonly number[];

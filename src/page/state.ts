@@ -6,7 +6,7 @@ import { sharedNamePrefix } from "../cli/views/nodes/matrix-bands.js";
 import type { PageLink, PageNode, PageState } from "../sidecar/view/live-state.js";
 
 export const cluster = signal<PageState | undefined>(undefined);
-/** These two times are by the browser's clock: when the last state arrived, and the latest one-second tick. */
+/** Two times by the browser's clock: when the last state arrived, and the latest one-second tick. */
 const stateReceivedAtMs = signal(Date.now());
 const tickMs = signal(Date.now());
 /** The time since the last state arrived. */

@@ -51,7 +51,7 @@ export interface PlacementRequest {
   traffic?: readonly TrafficPart[] | undefined;
   /** Why the workload must leave its node. It is recorded, but does not affect the decision. */
   move?: MoveReason | undefined;
-  /** These nodes were ruled out before the policies were applied. The list is only recorded. */
+  /** The nodes that were ruled out before the policies were applied. The list is only recorded. */
   leftOut?: readonly LeftOutNode[] | undefined;
 }
 
@@ -76,10 +76,10 @@ export interface DecideInput extends CandidateContext, Pick<PolicyInputs, "accep
   request?: PlacementRequest;
   /** Only these nodes are candidates; the default is all. The links and workloads of the other nodes still count. */
   among?: ReadonlySet<string>;
-  /** This returns false for a node that should appear in the ranking, but that the caller will not choose. */
+  /** False for a node that should appear in the ranking, but that the caller will not choose. */
   mayTake?: (node: string) => boolean;
   /**
-   * These nodes are chosen only if no other node can be. The map gives the reason for each. The default is
+   * The nodes that are chosen only if no other node can be, with the reason for each. The default is
    * nodesWithWarnings().
    */
   warned?: ReadonlyMap<string, string>;

@@ -10,8 +10,8 @@ import { isObject } from "../beacon/json/read-json.js";
 const RULES_VERSION_OF_RELEASE_0_1 = 1;
 
 /**
- * This codec stores the version of the decision algorithm. Records of release 0.1 have no such field, so their version
- * is written as 0, which protobuf omits. They then encode to their signed bytes again.
+ * The codec for the version of the decision algorithm. Records of release 0.1 have no such field, so their version is
+ * written as 0, which protobuf omits. They then encode to their signed bytes again.
  */
 export const RULES_VERSION_CODEC = converted(
   int(MAX_U32),

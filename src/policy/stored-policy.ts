@@ -40,9 +40,7 @@ const storedPolicyFields = {
   sizeBytes: int(MAX_STORED_POLICY_BYTES),
   /** The policy was stored at this time, in Unix milliseconds by the signing sidecar's clock. */
   putAtMs: time,
-  /**
-   * This identifies the API caller that stored the policy: a certificate's name, a Nomad token's accessor, or `bearer`.
-   */
+  /** The API caller that stored the policy: a certificate's name, a Nomad token's accessor, or `bearer`. */
   putBy: text,
 };
 export interface StoredPolicy extends RecordOf<typeof storedPolicyFields> {}

@@ -22,7 +22,7 @@ export function valueText(value: number | undefined, unit: Unit): string {
   }[unit];
 }
 
-/** These rules depend on a node's price. */
+/** The rules that depend on a node's price. */
 const PRICE_RULES: ReadonlySet<string> = new Set(["max_price_per_gb", "budget"]);
 
 /** Formats a candidate's value for a rule or term. A default price is shown as "not set". */

@@ -18,7 +18,7 @@ import { checkAllowList, checkNamedFiles } from "./named-files.js";
 import type { Self } from "./self/self.js";
 
 export interface KeysAndPrices extends Tariff {
-  /** These public keys may sign an allow-list. */
+  /** The public keys that may sign an allow-list. */
   operatorKeys: ReadonlySet<string>;
   /**
    * All nodes share this secret for their probes. If it is undefined, each pair of nodes derives its probe key from

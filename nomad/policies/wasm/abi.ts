@@ -27,7 +27,7 @@ export class Candidate {
   /** Bit n is set if the node has capability number n (README.md). */
   capabilities: u64;
   flags: u64;
-  /** This is 1 if the operator has set no price. `priceMicroUsdPerGb` then has the default. */
+  /** 1 if the operator has set no price. `priceMicroUsdPerGb` then has the default. */
   priceIsDefault: u64;
   private nodeAt: u32;
   private nodeBytes: u32;

@@ -74,7 +74,7 @@ function addressAdvice(errno: string, address: string): string {
 }
 
 /**
- * This text separates the error from the advice in an outage's `detail`. Both share one field so that older clients
+ * The text that separates the error from the advice in an outage's `detail`. Both share one field so that older clients
  * show the advice too.
  */
 const ADVICE_SEPARATOR = ". Advice: ";

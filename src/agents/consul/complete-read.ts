@@ -17,7 +17,7 @@ import {
 /** This limit allows a node about 200 checks, each with the longest output that Consul keeps. */
 const MAX_CATALOG_BYTES_PER_NODE = 1024 * 1024;
 /**
- * This limits the KV data that is read for one node. The signed records of a node with 10,000 workloads take about 14
+ * The limit on the KV data that is read for one node. The signed records of a node with 10,000 workloads take about 14
  * MB.
  */
 const MAX_KV_BYTES_PER_NODE = 16 * 1024 * 1024;

@@ -20,7 +20,7 @@ import { SettingsError } from "../setting-text.js";
 export interface ConsulSettings {
   address: AgentAddress;
   tls: AgentTls;
-  /** This token is used if there is no token file, or if that file is empty. */
+  /** The token that is used if there is no token file, or if that file is empty. */
   token: string | null;
   tokenFile: string | null;
   /** The credentials have the form USER:PASSWORD. */

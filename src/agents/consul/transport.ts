@@ -63,7 +63,7 @@ export interface CallSpec<T> {
    * endpoint.
    */
   request: Promise<unknown> | ConsulRequest;
-  /** These parameters are added to the request's own query. */
+  /** The parameters that are added to the request's own query. */
   query?: Record<string, string>;
   maxBytes?: number;
   /**

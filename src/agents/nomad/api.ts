@@ -20,7 +20,7 @@ export type TaskEvent = ReturnType<typeof decode.taskEvent.read>;
 export type AllocationUsage = ReturnType<typeof decode.decodeUsage>;
 export type AllocationReservation = Awaited<ReturnType<NomadConnection["reservedWork"]>>[number];
 
-/** These calls read the local Nomad node and its allocations. */
+/** The calls that read the local Nomad node and its allocations. */
 export type NomadApi = Pick<NomadConnection, "self" | "node" | "allocations" | "usage">;
 /** The scheduler that places workloads uses these calls to submit, read and stop Nomad jobs. */
 export type NomadJobs = Omit<

@@ -41,7 +41,7 @@ export interface NomadCallOptions {
   /** The timeout covers the whole call. The default is NomadLimits.timeoutMs. */
   timeoutMs?: number;
   signal?: AbortSignal | undefined;
-  /** This ACL token is sent instead of the sidecar's own, to act on behalf of an API caller. */
+  /** The ACL token that is sent instead of the sidecar's own, to act on behalf of an API caller. */
   token?: string | undefined;
 }
 

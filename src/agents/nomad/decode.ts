@@ -281,7 +281,7 @@ const plan = json.object({
 /** Decodes `PUT /v1/job/ID/plan`. `answer` is Nomad's complete response. */
 export function decodePlan(value: unknown) {
   const { failedGroups, answer } = plan.read(value);
-  /** These texts say why a new allocation cannot be placed. The list is empty if the job would run. */
+  /** The reasons why a new allocation cannot be placed. Empty if the job would run. */
   const problems = [...failedGroups.values()].flatMap(({ ConstraintFiltered, DimensionExhausted }) => {
     // Our own constraint always excludes all other nodes.
     const filtered = ConstraintFiltered.filter((constraint) => !constraint.startsWith("${node.unique.id} "));

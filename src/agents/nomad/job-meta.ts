@@ -40,10 +40,12 @@ const META_PREFIX = "ibrl_";
 /** The default `kill_timeout` of Nomad and of the job templates. */
 export const DEFAULT_KILL_TIMEOUT_MS = 5_000;
 
-/** This key in a job's `meta` holds, in base64, the placement policy file that came with the Spawn request. */
+/** The key in a job's `meta` that holds, in base64, the placement policy file that came with the Spawn request. */
 export const POLICY_META_KEY = "ibrl_policy";
 
-/** This `meta` key reserves outgoing bandwidth, in Mbit/s, for each allocation of a job. Any Nomad job can set it. */
+/**
+ * The `meta` key that reserves outgoing bandwidth, in Mbit/s, for each allocation of a job. Any Nomad job can set it.
+ */
 export const BANDWIDTH_META_KEY = "ibrl_bandwidth_mbit";
 export const MAX_BANDWIDTH_MBIT = 1_000_000;
 
@@ -105,7 +107,7 @@ const PLACEMENT_META_FIELDS = {
    * disconnected client stops that version.
    */
   again: lenient(object({ version: uint32Field, stopAfterMs: uint32Field })),
-  /** These nodes ranked higher than the chosen node but could not run the job. Absent if there were none. */
+  /** The nodes that ranked higher than the chosen node but could not run the job. Absent if there were none. */
   passedOver: {
     read: (value: unknown) => parsePassedOver(value).passedOver,
     write: (value: readonly PassedOverNode[]) => value,

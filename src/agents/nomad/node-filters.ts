@@ -7,9 +7,9 @@ import * as json from "../../beacon/json/json-fields.js";
 import { constraintFields, taskGroups } from "./decode.js";
 
 export interface NodeRequirement {
-  /** This names the requirement for a person, as in `constraint ${node.class} = compute`. */
+  /** The requirement's name for a person, as in `constraint ${node.class} = compute`. */
   name: string;
-  /** This filter matches the clients that meet the requirement. It is absent if no filter can say that. */
+  /** The filter for the clients that meet the requirement. It is absent if no filter can say that. */
   filter?: string | undefined;
   /** Absent for a requirement that is not about an attribute, such as a volume. */
   constraint?: Constraint;

@@ -15,7 +15,7 @@ const spreadTargets = json.mapped(
 );
 const spread = json.object({
   attribute: json.at("Attribute", json.string),
-  /** The map is empty for an even spread. */
+  /** Empty for an even spread. */
   percentByValue: json.at("SpreadTarget", spreadTargets),
 });
 

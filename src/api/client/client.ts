@@ -37,7 +37,7 @@ export interface Listing {
    * verified.
    */
   silent: DependencyOutage[];
-  /** These unsigned sentences say what else the list may lack. Absent if there are none. */
+  /** The unsigned sentences that say what else the list may lack. Absent if there are none. */
   warnings?: string[];
   /** The hex SHA-256 of the reputation scores that the server computed. Absent if it sends none. */
   servedReputationSha256?: string;

@@ -13,7 +13,9 @@ export interface CallOptions {
   timeoutMs?: number;
   /** If the field is absent, the call is made in plain text. */
   tls?: ClientTls | undefined;
-  /** These headers carry the caller's tokens (caller.ts). Without TLS, they must be sent only to a loopback address. */
+  /**
+   * The headers that carry the caller's tokens (caller.ts). Without TLS, they must be sent only to a loopback address.
+   */
   headers?: Readonly<Record<string, string>>;
   signal?: AbortSignal;
   /** Runs for each response from a sidecar of `hypercore dev`. */

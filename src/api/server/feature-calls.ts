@@ -7,7 +7,7 @@ import type { Routes } from "./http-route.js";
 
 export interface FeatureCalls {
   services?: readonly GrpcService[];
-  /** These handlers respond to events of the gRPC call Dispatch. */
+  /** The handlers that respond to events of the gRPC call Dispatch. */
   events?: readonly EventRegistration[];
   routes?: Routes;
   /** Maps the feature's own errors to gRPC statuses. */

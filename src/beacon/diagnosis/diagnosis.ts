@@ -36,7 +36,7 @@ export interface DiagnosisInputs {
 export interface Diagnosis extends Members {
   /** The findings are sorted with the worst first. */
   findings: readonly Finding[];
-  /** These nodes are responsive, but a bad finding names them. The worst is first. */
+  /** The responsive nodes that a bad finding names. The worst is first. */
   suspects: readonly SuspectHost[];
   /** All bad links, worst first, except those of unresponsive nodes. */
   bad: readonly LinkIssue[];
@@ -46,7 +46,7 @@ export interface Diagnosis extends Members {
   faults: FaultsByLink;
   /** The links between present nodes. */
   links: readonly LinkView[];
-  /** These of the links are known to be good or faulty. */
+  /** The links that are known to be good or faulty. */
   judged: readonly LinkView[];
 }
 

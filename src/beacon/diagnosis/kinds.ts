@@ -36,7 +36,7 @@ export type Release02FindingKind = "no-answer" | "loss" | "slow" | "disputed";
 export type FaultFigures = Omit<LinkFault, "what" | "sinceMs" | "lossRatio"> & { lossRatio: number };
 
 interface AdviceContext {
-  /** This phrase names the finding's place, as in `of node-3` or `between them`. */
+  /** The phrase that names the finding's place, as in `of node-3` or `between them`. */
   where: string;
   /** The one node to look at. It is absent if the finding concerns many nodes. */
   node: string | undefined;
@@ -61,7 +61,7 @@ interface Kind {
   /** Returns a number that grows in proportion to the fault. Without it, all faults of the kind are equally large. */
   sizeOf?(fault: FaultFigures): number;
   release02: Release02FindingKind;
-  /** These verb phrases follow one subject, several subjects, and a fault that has ended. `short` is for tables. */
+  /** The verb phrases that follow one subject, several subjects, and a fault that has ended. `short` is for tables. */
   words: { one: string; several: string; past: string; short: string };
   /** Returns a text such as `12 % loss`. */
   figuresText(fault: FaultFigures): string;

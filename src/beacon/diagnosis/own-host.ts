@@ -32,7 +32,7 @@ export interface HostDiagnosis {
   troubles: readonly LinkIssue[];
   /** A silence of any mode or the node's `known` key covers these findings of the node. */
   silenced: readonly SilencedFinding[];
-  /** These faults of the node's links are silenced or accepted, and their links have no other bad fault. */
+  /** The node's silenced or accepted link faults, on links that have no other bad fault. */
   silencedIssues: readonly LinkIssue[];
 }
 

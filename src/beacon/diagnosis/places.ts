@@ -36,7 +36,7 @@ export interface Place {
 export interface PlacedFault {
   place: Place;
   level: FaultLevel;
-  /** These faults show the place, one for each link. */
+  /** The faults that show the place, one for each link. */
   issues: readonly LinkIssue[];
   /** The links whose faults the place explains. For a node, these can be faults of other kinds too. */
   explained: ReadonlyMap<ReportedLink, readonly LinkIssue[]>;

@@ -58,7 +58,7 @@ export interface ClusterHealth
   isBad: boolean;
   /** `degraded` lies between good and bad. `unknown` means that too little has been measured. */
   level: FaultLevel | "good" | "unknown";
-  /** This counts the trusted nodes with a sidecar, including unresponsive ones. */
+  /** The number of trusted nodes with a sidecar, including unresponsive ones. */
   hosts: number;
   /** The number of nodes that are up according to Consul or to this sidecar's own probes. */
   reached: number;
@@ -67,10 +67,7 @@ export interface ClusterHealth
   isolated?: string;
   /** Each ongoing fault once. Outputs read it, and do not join `missed`, `findings` and `silenced`. */
   faults: readonly PresentFault[];
-  /**
-   * This summarizes which tests (loss, packet size, paths, TCP) the measured links had. It is absent if no link is
-   * measured.
-   */
+  /** A summary of which tests (loss, packet size, paths, TCP) the measured links had. Absent if no link is measured. */
   tested?: LinkTestSummary;
   /**
    * `measured` counts the links with a result. `waiting` counts those that are undecided, need more probes or are still
@@ -78,20 +75,22 @@ export interface ClusterHealth
    */
   measured: number;
   waiting: number;
-  /** This many of the waiting links are not new: an end is confirming a fault that it suspects. */
+  /** The number of waiting links that are not new: an end is confirming a fault that it suspects. */
   undecided: number;
-  /** This counts all links between responsive nodes, also those on which no end has a valid record. */
+  /** The number of all links between responsive nodes, also those on which no end has a valid record. */
   allLinks: number;
   /**
    * The links that are not measured yet need about this much more time. Absent unless all of them are already being
    * probed.
    */
   readyInMs?: number;
-  /** These ports are slower than they should be. They affect no level. Absent if there is none. */
+  /** The ports that are slower than they should be. They affect no level. Absent if there is none. */
   slowPorts?: readonly (SlowPort & { node: string })[];
-  /** This node cannot deliver the notifications. That affects no level. */
+  /** The node that cannot deliver the notifications. That affects no level. */
   stuckSender?: string;
-  /** These placed workloads should run and do not. They make the level bad, but `state` describes only the network. */
+  /**
+   * The placed workloads that should run and do not. They make the level bad, but `state` describes only the network.
+   */
   downWorkloads?: DownWorkloadReport;
   /** No node of this cluster has a sidecar, not even one that is unresponsive or not trusted. */
   hasNoSidecar?: true;
@@ -99,13 +98,13 @@ export interface ClusterHealth
   areLinksDenied?: true;
   /** The sidecar of Consul's leader would report a server that Raft does not reach. */
   isRaftWatched?: true;
-  /** These ends of bad links have just started their sidecar. Absent if there is none. */
+  /** The ends of bad links that have just started their sidecar. Absent if there is none. */
   justStarted?: readonly string[];
   /** The hosts without a sidecar that are up, and are tested by handshakes. Absent if there is none. */
   watchedHosts?: readonly WatchedHost[];
-  /** These nodes have no link yet. */
+  /** The nodes that have no link yet. */
   unlinked: readonly string[];
-  /** These faults ended in the last day, newest first. Only the bad ones affect the state. */
+  /** The faults that ended in the last day, newest first. Only the bad ones affect the state. */
   ended: readonly EndedFault[];
 }
 

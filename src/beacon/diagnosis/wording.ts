@@ -93,7 +93,7 @@ export function linkIssueText(issue: FaultFigures & Pick<LinkIssue, "kind" | "on
 export type AdviceOrder = "first" | "too";
 
 interface AdviceOptions {
-  /** This phrase names the node or link, or several with the same fault. Without it, a link's ends are "them". */
+  /** The phrase that names the node or link, or several with the same fault. Without it, a link's ends are "them". */
   subject?: string | undefined;
   order?: AdviceOrder;
 }

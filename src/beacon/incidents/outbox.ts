@@ -16,7 +16,7 @@ const outboxFields = {
   status: messageStatus,
   /** The receiver has accepted this many messages. */
   sent: json.count,
-  /** These messages follow, the oldest first. */
+  /** The messages that follow, the oldest first. */
   due: json.field((due): readonly MessageStatus[] => json.array(messageStatus).read(due).slice(0, MAX_DUE_MESSAGES)),
   /** Messages have been due since this time. Absent if none is. Release 0.4 does not keep it. */
   dueSinceMs: json.lenient(json.count),

@@ -17,7 +17,6 @@ import { verifyRotation, ROTATION, type Rotation } from "../records/rotation.js"
 import { followRotations, findEarlierKeys } from "../trust/rotation-chain.js";
 
 const base64Field = json.checked<string>("canonical base64", (value) => toBase64(json.bytes.read(value)) === value);
-/** This field holds a SHA-256 in lower-case hex. */
 export const sha256HexField = matching(/^[0-9a-f]{64}$/);
 export const formatVersionField = int(1, 1);
 
@@ -62,7 +61,7 @@ export function parseStrictly<T>(field: Field<T>, content: unknown): T | undefin
 
 export type VerifiedChain = ReturnType<typeof verifyChain>;
 
-/** This summarizes the signed decision that placed the job on the node. */
+/** A summary of the signed decision that placed the job on the node. */
 export interface VerifiedPlacementDecision {
   id: string;
   /** The signer's public key in hex. It can belong to another node, and the caller decides whether to trust it. */
@@ -84,8 +83,8 @@ export type DecisionVerifier = (
 export type ProofFileResult = { ok: true; chains: VerifiedChain[] } | VerificationFailure;
 
 /**
- * This describes the first check that a proof file failed. `chain` numbers the allocation's hash chain in the file, and
- * `position` the failing entry. Both count from 1.
+ * The first check that a proof file failed. `chain` numbers the allocation's hash chain in the file, and `position` the
+ * failing entry. Both count from 1.
  */
 export interface VerificationFailure {
   ok: false;
@@ -95,7 +94,7 @@ export interface VerificationFailure {
   detail: string;
 }
 
-/** This error aborts the verification of a proof file, and names the step that failed. */
+/** The error that aborts the verification of a proof file, and names the step that failed. */
 export class VerificationError extends Error {
   chainNumber: number | undefined;
 
@@ -208,7 +207,7 @@ function verifyRotations(
 }
 
 export interface TrustedKeysAndRotations {
-  /** The set has whole public keys in hex. */
+  /** Whole public keys in hex. */
   trusted: ReadonlySet<string>;
   rotations: readonly Rotation[];
 }
@@ -217,7 +216,7 @@ interface ChainVerificationContext extends TrustedKeysAndRotations {
   verifyDecision: DecisionVerifier;
 }
 
-/** These fields say for which node and in which epoch a record was signed. */
+/** The node for which, and the epoch in which, a record was signed. */
 type NodeAndEpoch = Pick<ProofSegment, "node" | "datacenter" | "epoch">;
 
 /**

@@ -33,7 +33,7 @@ const allocationProofFields = {
   index: int(),
   /** The path has the sibling hashes from the leaf to the root. */
   path: list(sha256HexField),
-  /** This proof file contains only this allocation's run records. */
+  /** A proof file that contains only this allocation's run records. */
   file: PROOF_FILE_CODEC,
 };
 const mergedProofsFields = {

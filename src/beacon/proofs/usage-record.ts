@@ -32,8 +32,8 @@ import { TRAFFIC_ENDS } from "../records/prices.js";
 import { HASH_BYTES } from "../merkle.js";
 
 /**
- * This bounds each list in a traffic report. In practice the report's byte limit is reached first, and the node then
- * signs the report in several parts.
+ * The maximum length of each list in a traffic report. In practice the report's byte limit is reached first, and the
+ * node then signs the report in several parts.
  */
 const MAX_ENTRIES = 10_000;
 const MAX_PERIOD_MS = 86_400_000;

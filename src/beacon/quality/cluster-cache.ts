@@ -8,7 +8,7 @@ import { reputationHash } from "./reputation-document.js";
 import { type Reputations, reputationsFrom, SCORING_RULES_VERSION, type TrustedRecords } from "./reputation.js";
 
 interface CachedReputations {
-  /** This text lists the rules' version and all records from which the reputations were computed. */
+  /** A text with the rules' version and all records from which the reputations were computed. */
   inputs: string;
   reputations: Reputations;
   hash?: string;

@@ -18,7 +18,7 @@ export interface LossDirection {
   undetermined: number;
 }
 
-/** This describes a probe that counted as lost or a reply that arrived. A late reply is both. */
+/** A probe that counted as lost or a reply that arrived. A late reply is both. */
 export interface DirectionEvidence {
   sequence: number;
   lost: boolean;

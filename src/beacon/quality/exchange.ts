@@ -45,11 +45,11 @@ export interface ExchangeRecord {
 /** The loss of one end's probes, counted over the probes that both the sender's and the reflector's record cover. */
 export interface LossFromBothEnds {
   sent: number;
-  /** These probes were lost on the way to the reflector. */
+  /** The number of probes lost on the way to the reflector. */
   forwardLost: number;
   /** The replies to these probes were lost or arrived too late. */
   backwardLost: number;
-  /** This counts the probes whose timestamps the two ends agree on, as equal hashes show. */
+  /** The number of probes whose timestamps the two ends agree on, as equal hashes show. */
   compared: number;
 }
 

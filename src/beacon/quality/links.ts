@@ -67,12 +67,12 @@ export interface LinkView extends LinkValues {
   probedBy?: "both" | "a" | "b";
   fromA?: LinkEnd;
   fromB?: LinkEnd;
-  /** These values cover the whole windows of the two reports. They are absent if neither end probes. */
+  /** The values over the whole windows of the two reports. Absent if neither end probes. */
   fiveMinutes?: LinkValues;
   /** True if one of the link's nodes is unresponsive (diagnosis/summary/unanswered.ts). */
   isUnanswered?: true;
   /**
-   * This round-trip time is estimated from the two signed coordinates. It never replaces a measurement that got no
+   * The round-trip time that is estimated from the two signed coordinates. It never replaces a measurement that got no
    * reply.
    */
   estimateUs?: number;
@@ -356,7 +356,7 @@ function maxDefined(x: number | undefined, y: number | undefined): number | unde
 }
 
 /**
- * This is the loss of one end's probes, split by direction if possible. All ratios are between 0 and 1.
+ * The loss of one end's probes, split by direction if possible. All ratios are between 0 and 1.
  *
  * The split has two sources: the sender's own counts from the reflector's sequence numbers, and a comparison of the
  * probes that both ends recorded. The source that explains more loss is used, so that an end cannot hide loss that its

@@ -65,7 +65,7 @@ export function buildRecordExport(
   };
 }
 
-/** This error is thrown if a file is not an export, or contains a record that fails verification. */
+/** The error for a file that is not an export, or contains a record that fails verification. */
 export class ExportError extends Error {
   override readonly name = "ExportError";
   readonly code = "bad-export";

@@ -70,7 +70,7 @@ export interface ScoredNode {
   /** The number of votes that were counted. It is also set if they are too few for a score. */
   observers: number;
   /**
-   * This stands in for the score while one of four nodes is missing. Like `uptime`, it is not part of the hashed
+   * The substitute for the score while one of four nodes is missing. Like `uptime`, it is not part of the hashed
    * document, so that all releases compute the same hash from the same records.
    */
   pairScorePpm?: number;
@@ -97,7 +97,7 @@ interface ReportingNode {
   /** The map gives, for each peer's identity, the share (in ppm) of the workloads placed there that ran. */
   workSuccessPpm: ReadonlyMap<string, number>;
 }
-/** The map gives each observer's vote in ppm, keyed by the observer's identity. */
+/** Each observer's vote in ppm, keyed by the observer's identity. */
 type Votes = ReadonlyMap<string, number>;
 
 export function reputationsOf(states: readonly Verified<NodeState>[], options: ReputationOptions = {}): Reputations {

@@ -14,7 +14,7 @@ interface ProbeBase {
   sentAtMs: number;
 }
 
-/** This probe got its reply in time. */
+/** A probe that got its reply in time. */
 export interface ReceivedProbe extends ProbeBase {
   outcome: "received";
   rttUs: number;
@@ -25,13 +25,14 @@ export interface ReceivedProbe extends ProbeBase {
 }
 
 /**
- * This probe got a reply while the sender's event loop was stalled. It counts as received, but has no round-trip time.
+ * A probe that got a reply while the sender's event loop was stalled. It counts as received, but has no round-trip
+ * time.
  */
 export interface DiscardedProbe extends Omit<ReceivedProbe, "outcome" | "rttUs"> {
   outcome: "discarded";
 }
 
-/** This probe got no reply within the timeout. */
+/** A probe that got no reply within the timeout. */
 export interface LostProbe extends ProbeBase {
   outcome: "lost";
 }
@@ -49,7 +50,7 @@ export type ProbeSample = ReceivedProbe | DiscardedProbe | LostProbe | LateOrDup
 export interface LossBursts {
   count: number;
   longest: number;
-  /** This counts the probes lost since the last reply, which form a burst that has not ended yet. */
+  /** The number of probes lost since the last reply, which form a burst that has not ended yet. */
   open: number;
   /** Absent if there is no burst. */
   meanLength?: number;
@@ -70,7 +71,7 @@ export interface LinkSummary {
   /** The number of probes that got a reply in time. */
   received: number;
   lost: number;
-  /** This counts the received probes that have no round-trip time because the sender stalled. */
+  /** The number of received probes that have no round-trip time because the sender stalled. */
   discarded: number;
   late: number;
   duplicates: number;
@@ -86,7 +87,7 @@ export interface LinkSummary {
   pdv?: { p95Us: number; p99Us: number };
 }
 
-/** This state is carried over from the samples before the window, so that jitter and loss direction have no gap. */
+/** The state that is carried over from the samples before the window, so that jitter and loss direction have no gap. */
 export interface StateBeforeWindow {
   jitter?: JitterState | undefined;
   /** From the last reply before the window. The first lost probes in the window are counted from it. */

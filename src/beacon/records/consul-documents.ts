@@ -73,7 +73,7 @@ export function workloadBatchesPrefix(node: string): string {
 export function workloadBatchKey(node: string, hash: string): string {
   return `${workloadBatchesPrefix(node)}${hash.slice(0, 16)}`;
 }
-/** This key holds the Merkle root over the node's newest run records. */
+/** The key that holds the Merkle root over the node's newest run records. */
 export function proofRootKey(node: string): string {
   return `${NODES_PREFIX}${node}/proofs`;
 }
@@ -100,7 +100,7 @@ export function rotationKey({ datacenter, node, epoch, newKey }: KeyRotation): s
   return `${rotationsPrefix(datacenter)}${node}/${epoch}-${newKey.slice(0, 16)}`;
 }
 
-/** This metadata key holds the signed beacon in base64: at most 468 of the 512 characters that Consul allows. */
+/** The metadata key that holds the signed beacon in base64: at most 468 of the 512 characters that Consul allows. */
 export const SIGNED_BEACON_META_KEY = "ibrl-beacon";
 const META_VERSION = "1";
 

@@ -68,7 +68,7 @@ export interface Signed<S> {
 /** The record's signature, age, node name and datacenter were all checked. Only `verifyRecord` creates this type. */
 export interface Verified<R extends RecordHeader> extends Signed<R> {
   readonly [verifiedBrand]: true;
-  /** This was the record's age at verification. It is negative if the signer's clock is ahead of the reader's. */
+  /** The record's age at verification. It is negative if the signer's clock is ahead of the reader's. */
   readonly ageMs: number;
 }
 
@@ -85,7 +85,7 @@ export interface VerifyContext {
   node?: string;
 }
 
-/** This error is thrown if a record to be signed exceeds the size limit of its type. */
+/** The error for signing a record that exceeds the size limit of its type. */
 export class RecordSizeError extends Error {
   override readonly name = "RecordSizeError";
   constructor(

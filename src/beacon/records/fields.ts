@@ -8,7 +8,7 @@
  */
 import type Long from "long";
 
-/** This error is thrown if a record's field has an invalid value. `field` is the field's protobuf name. */
+/** The error for an invalid value in a record's field. `field` is the field's protobuf name. */
 export class RecordError extends Error {
   override readonly name = "RecordError";
   constructor(
@@ -38,7 +38,7 @@ export interface Field<T> {
    */
   write(value: Exclude<T, undefined>, to?: ProtobufMessage): unknown;
   /**
-   * This overrides the protobuf name. An empty name means that the field spans several fields of the enclosing message.
+   * An override of the protobuf name. An empty name means that the field spans several fields of the enclosing message.
    */
   wire?: string;
   /**
@@ -82,7 +82,7 @@ export function int(max = Number.MAX_SAFE_INTEGER, min = 0): Field<number> {
   };
 }
 
-/** This field holds a time in Unix milliseconds. */
+/** A time in Unix milliseconds. */
 export const time = int(MAX_TIME_MS);
 
 /** Declares a field for a measured number, which is rounded to an integer when it is encoded. */
@@ -128,7 +128,7 @@ export function seconds(wire: string, maxMs: number): Field<number> {
 }
 
 export const flag: Field<boolean> = { read: (value) => value === true, write: (value) => value };
-/** This boolean field is absent from the record instead of being false. */
+/** A boolean that is absent from the record instead of being false. */
 export const trueOrAbsent: Field<true | undefined> = {
   read: (value) => (value === true ? value : undefined),
   write: () => true,
@@ -146,7 +146,7 @@ export function matching(rule: RegExp): Field<string> {
 
 export const name = matching(NAME_RULE);
 
-/** This field holds free text of limited length without control characters. */
+/** Free text of limited length without control characters. */
 export const text: Field<string> = {
   read(value) {
     const s = (value ?? "") as string;
@@ -156,7 +156,7 @@ export const text: Field<string> = {
   write: (value) => value,
 };
 
-/** This matches the characters of an IPv4 or IPv6 address, and nothing that a shell or a resolver would interpret. */
+/** The characters of an IPv4 or IPv6 address, and nothing that a shell or a resolver would interpret. */
 export const ADDRESS_RULE = /^(?:\d{1,3}(?:\.\d{1,3}){3}|[\da-f]{0,4}:[\da-f:.]{1,40})$/i;
 /** Linux limits the name of an interface to 15 bytes. The rule also keeps the name safe in a command of the advice. */
 export const DEVICE_RULE = /^\w[\w.@-]{0,14}$/;

@@ -19,9 +19,9 @@ import type { NodeState } from "./record.js";
 export interface RecordDigest {
   /** The key ID is the first 8 bytes of the node's public key. */
   keyId: string;
-  /** This hash changes if the node's addresses, probe port, probe key or scan MTU change. */
+  /** A hash that changes if the node's addresses, probe port, probe key or scan MTU change. */
   contact: string;
-  /** This hash changes if the host ports of the node's workloads change. */
+  /** A hash that changes if the host ports of the node's workloads change. */
   ports: string;
   /** The node publishes these random seeds, which select the peers that rate its reputation (quality/draw.ts). */
   draws: readonly string[];

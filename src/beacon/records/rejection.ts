@@ -29,7 +29,7 @@ export type RejectReason = (typeof REJECT_REASONS)[number];
 export interface Rejection<Reason extends string = RejectReason> {
   ok: false;
   reason: Reason;
-  /** This message says what was found and what was expected. */
+  /** A description of what was found and what was expected. */
   detail: string;
 }
 

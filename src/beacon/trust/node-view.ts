@@ -96,7 +96,7 @@ export interface NodeFault {
 }
 
 /**
- * These values summarize a node's links, using the reports of both the node and its peers
+ * The values that summarize a node's links, using the reports of both the node and its peers
  * (quality/peer-measurements.ts). An unknown value is absent.
  */
 export interface NetworkValues {
@@ -124,8 +124,8 @@ export interface NodeView {
    */
   knownUntilMs?: number;
   /**
-   * These silences name the node, one of its links, its metadata or the cluster. Some may have ended. The view carries
-   * them, so that every reader of the list applies the same ones.
+   * The silences that name the node, one of its links, its metadata or the cluster. Some may have ended. The view
+   * carries them, so that every reader of the list applies the same ones.
    */
   silences?: readonly Silence[];
   /**

@@ -31,7 +31,7 @@ export interface Pin {
 }
 
 export interface RotationResult {
-  /** These pins moved to a new key. */
+  /** The pins that moved to a new key. */
   moved: Pin[];
   /** Each pair is a fork: two rotations of the same key to different keys. */
   forks: (readonly [Rotation, Rotation])[];
@@ -41,7 +41,7 @@ export interface RotationResult {
 export interface KeyTrustDecision extends TrustDecision {
   /** New records by this key are rejected for this reason. Absent if they are accepted. */
   refused?: RejectReason;
-  /** This source confirms that the key belongs to the node: a pin, or an operator's allow-list. */
+  /** The source that confirms that the key belongs to the node: a pin, or an operator's allow-list. */
   by?: PinOrigin | "operator";
   /** In a pin conflict this is the node's expected key. In an ID collision it is the key that had the ID first. */
   expected?: string;
@@ -76,8 +76,8 @@ interface PinEntry {
   /** The node's key rotations that were last applied to the pin. They prove to others why its key changed. */
   rotations: readonly Rotation[];
   /**
-   * This was the pin after the last call of `applyRotations`. The next call skips the node if neither its pin nor its
-   * rotations have changed.
+   * The pin after the last call of `applyRotations`. The next call skips the node if neither its pin nor its rotations
+   * have changed.
    */
   pinAfterRotations?: Pin;
 }
@@ -90,7 +90,7 @@ export class PinStore {
    * ID, because anybody can write a pin.
    */
   readonly #ownerByKeyId = new Map<string, { node: string; publicKey: string }>();
-  /** These keys were trusted on first use since this process started. */
+  /** The keys that were trusted on first use since this process started. */
   readonly #keysTrustedOnFirstUse = new Set<string>();
   /** For each datacenter whose pins were read, whether the token may read all of them. */
   readonly #canReadAllPins = new Map<string, boolean>();

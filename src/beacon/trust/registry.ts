@@ -57,7 +57,7 @@ export class Registry {
   #sidecars: SidecarNodes | undefined;
   /** The name of the reader's own node, if it has one. */
   #ownNode: string | undefined;
-  /** The map says for each node name why its beacon in Consul's catalog was rejected. */
+  /** The reason why a node's beacon in Consul's catalog was rejected, by node name. */
   readonly #catalogRejections = new Map<string, Rejection>();
   /** The number of calls of `dropRemoteEntries`, so that each call changes `trustVersion`. */
   #dropCount = 0;

@@ -51,7 +51,7 @@ export const API_ADVICE: Partial<Record<ApiErrorCode, readonly string[]>> = {
   ],
   unimplemented: ["--grpc-addr must be the gRPC address of a sidecar."],
 };
-/** This table covers the Consul errors that are not about the connection. connectionAdvice() covers those. */
+/** The advice for the Consul errors that are not about the connection. connectionAdvice() covers the others. */
 export const CONSUL_ADVICE: Partial<Record<ConsulErrorCode, readonly string[]>> = {
   timeout: ["The agent is overloaded or cannot reach its servers. Try again later, or check CONSUL_HTTP_ADDR."],
   permission: [

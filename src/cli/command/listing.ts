@@ -53,10 +53,10 @@ export interface ClusterReadResult {
   all: readonly NodeView[];
   /** The nodes that pass --node and --filter, sorted. */
   nodes: readonly NodeView[];
-  /** These dependencies do not respond to the sidecar. */
+  /** The dependencies that do not respond to the sidecar. */
   silent: readonly DependencyOutage[];
   verdict: ClusterHealth;
-  /** These lines say what the Consul token did not allow to check. */
+  /** The lines that say what the Consul token did not allow to check. */
   unchecked: readonly string[];
   warnings?: readonly string[] | undefined;
   /** The overview is set if several datacenters were read. `verdict` is then that of the worst one. */

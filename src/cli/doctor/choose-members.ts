@@ -5,7 +5,7 @@ import { UsageError } from "../command/failure.js";
 
 export interface Choice {
   members: Member[];
-  /** This counts the other members that could have been tested. */
+  /** The number of other members that could have been tested. */
   total: number;
   by: "all" | "sample" | "name";
 }

@@ -24,7 +24,7 @@ export interface DoctorFinding {
   fault: MemberFault;
   /** True if the fault is this node's own. */
   isOwn: boolean;
-  /** These peers show the fault, the worst first. */
+  /** The peers that show the fault, the worst first. */
   peers: [TestedMember, ...TestedMember[]];
 }
 

@@ -33,7 +33,7 @@ export interface MemberFault extends KindAndLevel, FaultFigures {
 /** The counts are of small pings, or of TCP handshakes. */
 export interface MemberFigures extends LossCounts {
   rttUs: number | undefined;
-  /** This many source ports got a reply. */
+  /** The number of source ports that got a reply. */
   paths: number;
   /** The size of the largest IP packet that passed. */
   packetBytes: number | undefined;
@@ -72,7 +72,7 @@ const MIN_LOSSES_FOR_DOUBT = 3;
 const NO_USUAL_LOSS = { sent: 0, lost: 0 };
 
 export class MemberTest {
-  /** This error kept a ping from being sent. */
+  /** The error that kept a ping from being sent. */
   failure: Error | undefined;
   readonly #scan: LinkScan;
   readonly #small = new PingCounts();

@@ -39,18 +39,18 @@ export interface ServerPort extends ProbeEndpoint {
 
 export interface Surroundings {
   servers: ServerPort[];
-  /** These Consul servers are dead. Autopilot may have removed them from the members. */
+  /** The Consul servers that are dead. Autopilot may have removed them from the members. */
   deadServers: MissingNode[];
   /** Gossip reports these servers as failed, and the others are too few for a quorum. */
   quorumLacks: string[];
-  /** These clients have not returned from an outage of the cluster, and are not members. */
+  /** The clients that have not returned from an outage of the cluster, and are not members. */
   missingClients: string[];
   agentState: OwnAgentState | undefined;
-  /** These servers are failed in the WAN gossip. Only a server knows them. */
+  /** The servers that are failed in the WAN gossip. Only a server knows them. */
   failedWanMembers: string[];
   /** Nomad is `unreadable` if something answers at its address, but refuses the token or the connection. */
   nomad: "found" | "unreadable" | "absent";
-  /** These nodes run a sidecar. The field is undefined if Consul's catalog could not be read. */
+  /** The nodes that run a sidecar. Undefined if Consul's catalog could not be read. */
   sidecars: string[] | undefined;
   /** A sidecar listens on these ports by default. */
   ports: { protocol: "UDP" | "TCP"; port: number; isFree: boolean }[];

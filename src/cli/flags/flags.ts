@@ -13,7 +13,7 @@ export const repeatable = { multiple: true, multipleNonGreedy: true } as const;
 
 const consulHelpGroup = { helpGroup: "CONSUL", dependsOn: ["consul"] };
 
-/** These flags make a command read and verify records directly from Consul (docs/explain/trust.md). */
+/** The flags that make a command read and verify records directly from Consul (docs/explain/trust.md). */
 const consulFlags = {
   consul: Flags.boolean({
     summary:
@@ -54,7 +54,7 @@ export function trustFlags(group: { helpGroup: string; dependsOn?: string[] }) {
 }
 export type TrustFlags = Partial<Interfaces.InferredFlags<ReturnType<typeof trustFlags>>>;
 
-/** These flags choose whether a command reads from a sidecar or from Consul. */
+/** The flags that choose whether a command reads from a sidecar or from Consul. */
 export const sourceFlags = { ...sidecarFlags, ...consulFlags };
 export type SourceFlags = SidecarFlags &
   Partial<Interfaces.InferredFlags<typeof consulFlags>> & {

@@ -7,7 +7,7 @@ import { DAY_MS, startOfMonth } from "../../beacon/text/time-text.js";
 /** A time counts as future only beyond this margin, because it can come from a node whose clock is slightly ahead. */
 const CLOCK_MARGIN_MS = 60_000;
 
-/** This splits a text into its day and the rest. Either can be absent. */
+/** The pattern that splits a text into its day and the rest. Either can be absent. */
 const DAY_PATTERN = /^(?:(\d{4}-\d{2}-\d{2}|today|yesterday)(?:[T ]|$))?(.*)$/is;
 /** Matches the time of day of ISO 8601 and of Go's default format, such as `10:00:00.123456789 +0100 CET`. */
 const TIME_OF_DAY_PATTERN =

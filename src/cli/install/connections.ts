@@ -22,7 +22,7 @@ export interface Connections {
   consulVersion: string;
   consulHasAcls: boolean;
   nomadHasAcls: boolean;
-  /** This workstation verifies Consul's certificate with these settings. */
+  /** The settings with which this workstation verifies Consul's certificate. */
   consulTls: AgentTls;
 }
 

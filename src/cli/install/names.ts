@@ -20,7 +20,7 @@ export const SECRETS_VARIABLES = {
   controller: `nomad/jobs/${CONTROLLER_JOB}/controller/main`,
 } as const;
 
-/** This variable tells the tasks of the controller job whether enough clients have the uploaded program. */
+/** The variable that tells the tasks of the controller job whether enough clients have the uploaded program. */
 export const UPLOAD_VARIABLE = `nomad/jobs/${CONTROLLER_JOB}`;
 
 /** The jobs of release 0.8 read these variables, and the command of that release overwrites them. */

@@ -40,7 +40,7 @@ const choiceFields = {
   sidecarMemoryMb: json.withDefault(json.count, DEFAULT_SIDECAR_MEMORY_MB),
   stagger: json.text,
   state: stringEnum(["volume", "sticky"]),
-  /** The list is empty if the program is uploaded. */
+  /** Empty if the program is uploaded. */
   downloads: json.array(json.object(downloadFields)),
   /** The operator has allowed a task to create volumes, whatever Nomad's version. */
   mayCreateVolumes: json.boolean,

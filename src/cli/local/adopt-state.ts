@@ -67,7 +67,7 @@ const STATE_ENTRIES = [
 export interface StateMove {
   from: string;
   to: string;
-  /** This user will own the directory `to` and its files. */
+  /** The user that will own the directory `to` and its files. */
   owner: Pick<HostUser, "uid" | "gid">;
   /** If `to` already has a different key, this flag moves it to a subdirectory instead of failing. */
   replace: boolean;

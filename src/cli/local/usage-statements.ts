@@ -32,7 +32,7 @@ import { array, checked, lenient, object, optional, string } from "../../beacon/
 export interface CheckedStatements extends UsageRecords {
   /** Lists the reports that are not used, with the reason. */
   rejected: VerifiedUsage["rejected"];
-  /** These key rotations link the keys that signed the reports to the nodes' current keys. */
+  /** The key rotations that link the keys that signed the reports to the nodes' current keys. */
   rotations: readonly Rotation[];
   scope?: BillScope;
 }

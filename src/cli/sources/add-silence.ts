@@ -32,7 +32,7 @@ export interface AddedSilence {
   silence: Silence;
   replaced: boolean;
   covered: readonly Finding[];
-  /** These findings at the silence's place still raise their alarms. */
+  /** The findings at the silence's place that still raise their alarms. */
   uncovered: readonly Finding[];
 }
 

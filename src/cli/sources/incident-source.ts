@@ -17,7 +17,7 @@ import { errorMessage } from "../../runtime/error-message.js";
 export interface ReadIncidents extends IncidentListing {
   /** The signed record of each incident, by ID. */
   records: ReadonlyMap<string, Signed<IncidentRecord>>;
-  /** These keys have a value that is not a signed incident. */
+  /** The keys whose value is not a signed incident. */
   invalidKeys: readonly string[];
   /** Why the incidents could not be read, or may be out of date. */
   problem?: string;

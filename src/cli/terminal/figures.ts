@@ -44,7 +44,7 @@ export function nodeDisplayValues(view: NodeView) {
     /** The score ranges from 0 to 1 and is computed from other nodes' observations. */
     reputation: beacon === undefined ? undefined : view.reputation?.score,
     uptime: beacon === undefined ? undefined : view.uptime,
-    /** This self-reported score ranges from 0 to 1. */
+    /** The self-reported score, from 0 to 1. */
     declaredReputation: record?.declaredReputation,
     /** Describes outgoing bandwidth in Mbit/s. Free bandwidth is neither in use nor reserved. */
     bandwidth: {

@@ -8,7 +8,7 @@ import { basename, join } from "node:path";
 import { pidsInCgroups } from "./process-identity.js";
 
 export const CGROUP_ROOT = "/sys/fs/cgroup";
-/** This directory has the network namespaces of bridge-mode allocations, named by allocation ID. */
+/** The directory that has the network namespaces of bridge-mode allocations, named by allocation ID. */
 const NETNS_DIRECTORY = "/var/run/netns";
 /** Since Nomad 1.7, all clients of a machine put their tasks here. These groups stay, because an idle client needs them. */
 const SHARED_CGROUPS = ["nomad.slice/share.slice", "nomad.slice/reserve.slice", "cpuset/nomad/reserve"];

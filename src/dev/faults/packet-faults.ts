@@ -13,7 +13,7 @@ import { listDirectoryOrEmpty } from "../agents/nomad-leftovers.js";
 const PACKET_FAULTS = ["slow", "lossy", "large-packets", "some-paths"] as const;
 export type PacketFault = (typeof PACKET_FAULTS)[number];
 
-/** This environment variable tells packet-hook.ts where the fault directory is. */
+/** The environment variable that tells packet-hook.ts where the fault directory is. */
 export const FAULT_DIRECTORY_VARIABLE = "HYPERCORE_FAULT_DIRECTORY";
 /** This environment variable makes each round trip of a sidecar longer, in milliseconds, from its first packet on. */
 export const DISTANCE_VARIABLE = "HYPERCORE_DISTANCE_MS";

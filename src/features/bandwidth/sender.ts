@@ -44,7 +44,7 @@ interface RunningTest {
   deadline: NodeJS.Timeout;
   /** The tester has sent this many JSON lines since the test began. */
   linesReceived: number;
-  /** The map gives the time at which each octet count was acknowledged, by performance.now(). */
+  /** The time at which each octet count was acknowledged, by performance.now(). */
   ackTimes: Map<number, number>;
 }
 

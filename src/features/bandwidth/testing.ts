@@ -54,7 +54,7 @@ export interface BandwidthTestingDeps {
   budgetOctets: number;
   kept: StoredTests;
   keep(all: StoredTests): void;
-  /** These logs report failures to listen on the test port and to write the results to disk. */
+  /** The logs that report failures to listen on the test port and to write the results to disk. */
   port: Pick<HealthLog, "onResult">;
   disk: Pick<HealthLog, "onResult">;
 }

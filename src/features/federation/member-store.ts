@@ -70,7 +70,7 @@ export interface MemberStoreDeps {
 }
 
 export class MemberStore {
-  /** The map gives the node that each admitted public key (hex) may sign for. */
+  /** The node that each admitted public key (hex) may sign for. */
   #nodeByKey: ReadonlyMap<string, NodeRef> = new Map();
   readonly #members = new Map<string, VerifiedMember>();
   #cachedList: { atMs: number; listing: ListedMembers } | undefined;

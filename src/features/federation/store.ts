@@ -33,7 +33,7 @@ export interface FederationKvStoreDeps {
 }
 
 export class FederationKvStore {
-  /** These members' statements are waiting to be written to KV. The map is keyed by KV key. */
+  /** The members' statements that are waiting to be written to KV, by KV key. */
   readonly #unwrittenMembers = new Map<string, VerifiedMember>();
   /** The map records the last write of each KV key. */
   readonly #lastWrites = new Map<string, { epoch: number; atMs: number }>();

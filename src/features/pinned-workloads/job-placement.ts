@@ -34,7 +34,7 @@ export interface JobToPlace extends SelectionRequest {
   allowOverlap: boolean;
   /** The job has this many allocations. The default is 1. */
   copies?: number;
-  /** These nodes cannot run the job and are not chosen. The list grows during the search. */
+  /** The nodes that cannot run the job and are not chosen. The list grows during the search. */
   rejected: PassedOverNode[];
 }
 

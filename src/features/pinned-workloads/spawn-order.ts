@@ -79,7 +79,7 @@ export function parseSpawnRequest(raw: RawSpawnRequest, newId: () => string) {
         ? cores * MHZ_PER_CORE
         : parseInteger("cpu_mhz", raw.cpu_mhz, MIN_CPU_MHZ, SPAWN_LIMITS.cores * MHZ_PER_CORE),
     memoryMb: parseInteger("memory", raw.memory, MIN_MEMORY_MB, SPAWN_LIMITS.memoryMb, " (megabytes)"),
-    /** This much outgoing bandwidth is reserved for the workload. 0 reserves none. */
+    /** The outgoing bandwidth that is reserved for the workload. 0 reserves none. */
     bandwidthMbit: parseInteger("bandwidth_mbit", raw.bandwidth_mbit ?? 0, 0, MAX_BANDWIDTH_MBIT, " (Mbit/s)"),
     /** The ports are sorted by host port. */
     ports: parsePorts(raw.ports),

@@ -23,7 +23,7 @@ import { type Deadline, withDeadline } from "./deadline.js";
 import { readBlockedMoves } from "../placement/leader/leader-lock.js";
 import { isPlacer } from "../placement/leader/placers.js";
 
-/** This timeout applies to reading a list of all workloads or nodes. Several callers can share one such read. */
+/** The timeout for reading a list of all workloads or nodes. Several callers can share one such read. */
 const LIST_TIMEOUT_MS = 10_000;
 /** The status of a running workload comes from Nomad, so an outage of Consul must not hold it up for long. */
 const WAITING_MOVE_TIMEOUT_MS = 1_000;

@@ -36,7 +36,7 @@ export interface SpawnResult {
   failoverMs?: number;
   /** A dry run returns Nomad's plan here. */
   plan?: unknown;
-  /** These nodes ranked higher but were rejected, each for the given reason. */
+  /** The nodes that ranked higher but were rejected, each for the given reason. */
   passedOver: readonly PassedOverNode[];
   /** Each sentence names a part of the request's policy that has no effect. */
   policyWarnings: readonly string[];

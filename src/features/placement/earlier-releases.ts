@@ -8,7 +8,7 @@ import { readEpoch } from "../../sidecar/disk/epoch.js";
 import type { ClusterPolicy } from "./policies/cluster-policy.js";
 
 /**
- * This file in the state directory holds the hash of the cluster policy with which the sidecar last started. It is
+ * The file in the state directory that holds the hash of the cluster policy with which the sidecar last started. It is
  * empty if there was no policy.
  */
 export const LAST_POLICY_HASH_FILE = "cluster-policy.sha256";

@@ -52,7 +52,7 @@ export class AllocationChain {
   #beaconHashes: readonly string[] = [];
   #unsignedUsageSpans: ProofSpan[] = [];
   #run: AllocationRun | undefined;
-  /** This traffic has been counted, and will be added to the next usage sample. */
+  /** The traffic that has been counted, and will be added to the next usage sample. */
   #pendingTraffic: Traffic | undefined;
   #trafficMarks: TrafficMarks = {};
 

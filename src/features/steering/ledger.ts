@@ -23,7 +23,7 @@ const entryFields = {
   phase: stringEnum(ENTRY_PHASES),
   /** The current phase began at this time. */
   atMs: count,
-  /** This sentence tells the operator why the phase began. */
+  /** A sentence that tells the operator why the phase began. */
   reason: string,
   /**
    * `clientIndex` and `lastDrain` are the client's values before IBRL changed it. A difference shows that an operator
@@ -99,9 +99,9 @@ export type LedgerAction = RecordOf<typeof actionFields>;
 const actionFields = {
   atMs: count,
   node: text,
-  /** The value is `ineligible`, `eligible`, `left-to-operator`, `moved` or `followed`. Later releases can add more. */
+  /** One of `ineligible`, `eligible`, `left-to-operator`, `moved` or `followed`. Later releases can add more. */
   what: text,
-  /** This sentence tells the operator why the action was taken. */
+  /** A sentence that tells the operator why the action was taken. */
   reason: string,
   isDryRun: flag,
 };
@@ -116,7 +116,7 @@ export interface Ledger {
   notes: readonly LedgerEntry[];
   /** One allocation at a time is stopped and placed anew, so that each plan sees the previous placement. */
   move?: AllocationMove | undefined;
-  /** These moves only wait for a healthy replacement. A leader of release 0.7 drops the list. */
+  /** The moves that only wait for a healthy replacement. A leader of release 0.7 drops the list. */
   replacing?: readonly AllocationMove[] | undefined;
   /** The leader last noticed a failed replacement at this time, in this job. A leader of release 0.8 drops the field. */
   lastFailure?: { atMs: number; jobId: string } | undefined;

@@ -31,7 +31,7 @@ export interface Cell {
   /** True if a link's values date from before the current Consul outage. */
   isOld: boolean;
   text: string;
-  /** This sentence describes the cell below the matrix and for screen readers. */
+  /** The sentence that describes the cell below the matrix and for screen readers. */
   description: string;
   /** True if the cell has a figure for the way from its row to its column, and not for a round trip. */
   isOneWay?: boolean;
@@ -53,7 +53,7 @@ interface CellLinks {
   bad: (Pick<Cell, "text" | "description"> & { level: FaultLevel | "silenced"; isOneWay: boolean })[];
   /** True if one of the values is that of a round trip. */
   hasRoundTrip: boolean;
-  /** This many links were bad until a moment ago. */
+  /** The number of links that were bad until a moment ago. */
   recentlyBad: number;
   unanswered: number;
   isOld: boolean;

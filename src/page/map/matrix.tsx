@@ -21,14 +21,14 @@ import {
   commonNamePrefix,
 } from "../state.js";
 
-/** This stack has one entry for each group cell that the user has opened: the host names of its row and its column. */
+/** One entry for each group cell that the user has opened: the host names of its row and its column. */
 const drillDownStack = signal<readonly (readonly [rows: readonly string[], columns: readonly string[]])[]>([]);
 /** The Tab key moves the focus to this cell of the matrix. Column -1 holds the row names. */
 const focusedCell = signal<readonly [row: number, column: number]>([0, 0]);
 const pointedCell = signal<readonly [row: number, column: number] | undefined>(undefined);
 const matrixWidthRem = signal(36);
 
-/** These hosts get their own row instead of staying in a group. A host keeps it for five minutes after its fault. */
+/** The hosts that get their own row instead of staying in a group. A host keeps it for five minutes after its fault. */
 const highlightedHosts = computed(() => {
   const { verdict } = cluster.value ?? {};
   if (verdict === undefined) return { suspects: [], ends: [] };

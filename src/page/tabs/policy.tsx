@@ -5,7 +5,7 @@ import type { ListedPolicy, PageRanking } from "../../features/steering/api/rank
 import { fetchJson } from "../state.js";
 
 const ROWS_PER_PAGE = 50;
-/** This entry of the list stands for the policy in the text field. */
+/** The entry of the list that stands for the policy in the text field. */
 const OWN_POLICY = "";
 const EXAMPLE_POLICY = JSON.stringify(
   {

@@ -52,7 +52,7 @@ export interface BriefCandidate {
 }
 
 /**
- * This is the newest version of the decision algorithm. A decision records the oldest version, from 2 on, that computes
+ * The newest version of the decision algorithm. A decision records the oldest version, from 2 on, that computes
  * it, so that earlier releases can replay it if possible. Version 3 can compare prices by ratio, and version 4 can
  * substitute a price for an unset one, and score uptime. Version 5 can score the internet's price.
  *

@@ -34,7 +34,7 @@ export const CANDIDATE_LINK_STATES = ["unknown", "here", "agreed", "disputed", "
 const optionalInt = optional(int());
 const optionalHashCodec = nonEmpty(hex(HASH_BYTES));
 
-/** These fields describe the link from the candidate to the target of a link rule. */
+/** The fields that describe the link from the candidate to the target of a link rule. */
 const linkFields = {
   state: numericEnum(CANDIDATE_LINK_STATES, 0),
   /** The median round-trip time. It is 0 if the target is the node itself. */
@@ -70,7 +70,7 @@ const candidateFields = {
   /** Other nodes observe `reputationPpm`, while `declaredReputationPpm` is self-reported. */
   reputationPpm: optionalInt,
   declaredReputationPpm: optionalInt,
-  /** This rates the node's uptime and how long it was observed. It is known only if a policy asks for it. */
+  /** A rating of the node's uptime and how long it was observed. It is known only if a policy asks for it. */
   dependabilityPpm: optionalInt,
   /** The number of Nomad allocations in the node's signed record. It is undefined if the node has no Nomad. */
   workloads: optionalInt,

@@ -106,7 +106,7 @@ export interface Evaluation extends AppliedRules {
    */
   scoresPpm(): Float64Array;
   equalWithinPpm: number;
-  /** These criteria break ties between candidates with equal scores. */
+  /** The criteria that break ties between candidates with equal scores. */
   preferences: readonly SortCriterion[];
   reasonsFor(index: number): CandidateReasons;
 }

@@ -23,7 +23,7 @@ export interface Rule {
   satisfying?: ((candidate: Candidate, table: CandidateTable, job: string | undefined) => Candidate) | undefined;
 }
 
-/** This list has the names of all rules. Link rules appear without their index. */
+/** The names of all rules. Link rules appear without their index. */
 export const RULE_KINDS = [
   "alive",
   "verified_only",

@@ -31,9 +31,9 @@ export interface TargetContext {
 }
 
 export interface TargetEnds {
-  /** These nodes run the target. */
+  /** The nodes that run the target. */
   hosts: string[];
-  /** These nodes are in the zone of an instance that no sidecar measures. */
+  /** The nodes that are in the zone of an instance that no sidecar measures. */
   standIns: string[];
   /** True if the stand-ins are from a measured location that has no clear lead. */
   isZoneUncertain?: boolean;

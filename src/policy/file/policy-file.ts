@@ -19,7 +19,7 @@ export interface PolicyFile {
   bytes: Uint8Array;
   hash: string;
   warnings: readonly PolicyProblem[];
-  /** These warnings concern a rule or a weight that has no effect. A cluster policy must have none. */
+  /** The warnings that concern a rule or a weight that has no effect. A cluster policy must have none. */
   ineffectiveRules: readonly PolicyProblem[];
 }
 
@@ -170,7 +170,7 @@ function parseFailure(path: string, message: string): PolicyParseResult {
 
 const DESCRIPTIVE_FIELDS = ["$schema", "name", "description", "tags"];
 
-/** These fields of either version affect which node is chosen. */
+/** The fields of either version that affect which node is chosen. */
 const DECIDING_FIELDS = [
   VERSION_2_FIELDS,
   VERSION_1_FIELDS.rules.fields,

@@ -161,7 +161,7 @@ export function policyOfV2(file: FileV2) {
     })),
     antiAffinity: antiAffinity && toCopyGroup(antiAffinity.by ?? "node", antiAffinity.jobs),
     spread: spread && { ...toCopyGroup(spread.by, spread.jobs, spread.nearer_than_ms), max: spread.max },
-    /** These fields of `rules` still exclude nodes when a workload moves after a failure. */
+    /** The fields of `rules` that still exclude nodes when a workload moves after a failure. */
     move: (file.move ?? []) as readonly string[],
     scoring: {
       priceByRatio: file.tags?.includes(PRICE_BY_RATIO_TAG) === true,

@@ -47,7 +47,7 @@ export interface WasmVerdict {
 }
 
 export const ABI_VERSION = 1;
-/** This stands for a score of 1, the maximum in a policy file too. */
+/** A score of 1, the maximum in a policy file too. */
 export const MAX_SCORE_PPM = 1_000_000;
 const HEADER_BYTES = 16;
 const RECORD_BYTES = 112;

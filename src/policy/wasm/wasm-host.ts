@@ -28,7 +28,7 @@ export interface WasmHostObserver {
 }
 
 export interface WasmHostOptions {
-  /** This timeout applies to each batch, and defaults to 1,000 ms. A worker's first batch includes the compilation. */
+  /** The timeout for each batch, by default 1,000 ms. A worker's first batch includes the compilation. */
   deadlineMs?: number;
   observer?: WasmHostObserver;
 }

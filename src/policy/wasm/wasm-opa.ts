@@ -26,7 +26,7 @@ const REQUIRED_EXPORTS = [
   "entrypoints",
 ] as const;
 type OpaExports = Readonly<Record<(typeof REQUIRED_EXPORTS)[number], (...numbers: number[]) => number>>;
-/** This bounds the search for the NUL that ends a string in the module's memory. */
+/** The limit on the search for the NUL that ends a string in the module's memory. */
 const MAX_TEXT_BYTES = 8 * 1024 * 1024;
 const INITIAL_MEMORY_PAGES = 32;
 const ENTRYPOINT = "ibrl/verdicts";

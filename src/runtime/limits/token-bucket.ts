@@ -1,4 +1,4 @@
-/** This token bucket refills at `perS` tokens per second and holds at most `burst` tokens. */
+/** A token bucket that refills at `perS` tokens per second and holds at most `burst` tokens. */
 export class TokenBucket {
   #tokens: number;
   #lastRefillMs: number | undefined;

@@ -78,8 +78,8 @@ function pemToHex(pem: string): string | undefined {
 }
 
 /**
- * This limits the length of the shared secret that authenticates probes. HMAC-SHA-256 itself accepts a key of any
- * length (RFC 2104).
+ * The maximum length of the shared secret that authenticates probes. HMAC-SHA-256 itself accepts a key of any length
+ * (RFC 2104).
  */
 const MAX_KEY_BYTES = 1_024;
 /** A file of this size can hold the longest key in hex, with its prefix and line endings. */

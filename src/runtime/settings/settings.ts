@@ -432,7 +432,7 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     healthBind: text("health-bind-addr") ? parseHostPortSetting(get("health-bind-addr")) : undefined,
     httpHostNames: list("http-host-name"),
     insecureBind: isOn("insecure-bind"),
-    /** This adds the field `tls`, which is absent if no port uses mTLS. */
+    /** The field `tls`, which is absent if no port uses mTLS. */
     ...parseTlsSettings(get),
     tlsAllow: list("tls-allow"),
     /** Null if probing is off, and undefined to use the Consul agent's address with the default port. */

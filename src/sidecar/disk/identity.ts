@@ -11,7 +11,7 @@ export interface Identity {
   privateKey: KeyObject;
   /** The raw key has 32 bytes. */
   publicKey: Uint8Array;
-  /** This short ID, which the CLI shows for a node, is the first 8 bytes of the public key in hex. */
+  /** The short ID that the CLI shows for a node: the first 8 bytes of the public key in hex. */
   beaconId: string;
   /** True if the key was just generated rather than read from disk. */
   created: boolean;

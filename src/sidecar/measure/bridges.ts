@@ -6,7 +6,7 @@ export interface Bridge {
   name: string;
   mtu: number;
   uplink: { name: string; mtu: number };
-  /** This host routes these of the peers' addresses to the bridge. */
+  /** The peers' addresses that this host routes to the bridge. */
   covers: string[];
 }
 

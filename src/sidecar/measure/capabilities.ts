@@ -10,7 +10,7 @@ const VM_DRIVERS: ReadonlySet<string> = new Set(["qemu"]);
 export interface DetectedCapabilities {
   /** The names are sorted and unique. */
   names: string[];
-  /** These healthy drivers were left out because their names are not valid in a beacon. */
+  /** The healthy drivers that were left out because their names are not valid in a beacon. */
   unnameable: string[];
 }
 

@@ -17,7 +17,7 @@ export interface NomadClientDeps {
 export class NomadClientMemory {
   /** The client's last description. It is undefined if the client has never answered. */
   node: ClientNode | undefined;
-  /** This sidecar has seen a drain complete, and the client has not been eligible since. */
+  /** True if this sidecar has seen a drain complete, and the client has not been eligible since. */
   isDrained = false;
   /** The client has been unreachable since this Unix time, for longer than a restart takes, and without a drain. */
   downSinceMs: number | undefined;

@@ -41,7 +41,7 @@ export async function awaitReading<T>(call: Promise<T>): Promise<Reading<T>> {
   }
 }
 
-/** This node's records are built from these measured values. Unknown values are absent. */
+/** The measured values from which this node's records are built. Unknown values are absent. */
 export interface Readings
   extends
     Omit<Beacon, keyof RecordHeader | "declaredReputation">,

@@ -37,7 +37,9 @@ export interface PingOptions extends ProbeEndpoint {
   /** The source addresses to bind to, which matter if the reflector knows this host by its address. */
   source?: ProbeSettings["source"];
   sourcePorts?: PortRange;
-  /** This many initial probes do not count as lost, because the reflector may first have to look the sender up. */
+  /**
+   * The number of initial probes that do not count as lost, because the reflector may first have to look the sender up.
+   */
   warmUpProbes?: number;
 }
 

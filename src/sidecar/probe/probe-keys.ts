@@ -76,7 +76,7 @@ function sharedSecret(privateKey: KeyObject, peerPublicKey: Uint8Array): Buffer 
 }
 
 /**
- * This file stores the X25519 private key beside the node's identity key. With a new key after each restart, peers
+ * The file that stores the X25519 private key beside the node's identity key. With a new key after each restart, peers
  * would refuse this node's probes until they had read its state again. Losing the file causes only that delay.
  */
 export const PROBE_KEY_FILE = "probe.key";

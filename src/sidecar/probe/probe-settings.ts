@@ -66,8 +66,8 @@ export interface ProbeSettings {
   /** The random shift of each round of probes from its regular time, as a share (0..1) of the interval. */
   spacingJitter: number;
   /**
-   * This many initial probes to a peer do not count as lost. A peer answers only known senders, and looks a new one up
-   * when its first probe arrives.
+   * The number of initial probes to a peer that do not count as lost. A peer answers only known senders, and looks a
+   * new one up when its first probe arrives.
    */
   warmUpProbes: number;
   /** The size of each probe's UDP payload, padded with zeros. A value below STAMP's base packet is raised to that. */
@@ -88,8 +88,8 @@ export interface ProbeSettings {
 export const DEFAULT_PROBE_PORT = 8862;
 
 /**
- * These limits apply to probes that a user requests. They keep such a run and the regular probes together within the
- * peer's `answersPerSecond`.
+ * The limits on probes that a user requests. They keep such a run and the regular probes together within the peer's
+ * `answersPerSecond`.
  */
 export const ON_DEMAND_LIMITS = {
   count: { min: 1, max: 300 },

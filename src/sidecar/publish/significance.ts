@@ -31,9 +31,9 @@ const NEW_LINK_DELAY_MS = 60_000;
  * written last.
  */
 export interface Deadband {
-  /** This half-width of the band is in the unit of the value. */
+  /** The half-width of the band, in the unit of the value. */
   absolute: number;
-  /** This half-width of the band is a share of the written value, from 0 to 1. */
+  /** The half-width of the band, as a share of the written value, from 0 to 1. */
   relative: number;
 }
 

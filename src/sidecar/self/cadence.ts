@@ -9,7 +9,7 @@ export const CLUSTER_WRITES_PER_S = 32;
 export const IDLE_WRITES_PER_S = 0.02;
 /** All sidecars share this budget for traffic data in KV. It is five times what a command of release 0.5 can read. */
 const CLUSTER_USAGE_BYTES = 128_000_000;
-/** This size of a signed beacon is assumed until the node has sent one. */
+/** The assumed size of a signed beacon until the node has sent one. */
 export const TYPICAL_BEACON_BYTES = 180;
 /** Consul and Serf add this much to a user event's payload for IDs, names and msgpack framing (measured on 1.20). */
 const EVENT_OVERHEAD_BYTES = 130;
@@ -42,7 +42,7 @@ export interface Cadence {
    * cluster is so large that they would come less often than KV writes.
    */
   eventMs: number | null;
-  /** This rate is the node's share of the cluster's write budget. It refills a token bucket of size `writeBurst`. */
+  /** The node's share of the cluster's write budget. It refills a token bucket of size `writeBurst`. */
   writesPerS: number;
   writeBurst: number;
   /** The node keeps the traffic reports of at most this many periods in KV. */

@@ -59,7 +59,7 @@ export class Self {
   published: NodeState | undefined;
   /** True once this process has written its state to KV, also during a later outage. */
   hasPublished = false;
-  /** This token bucket limits the Raft writes that the node causes in Consul. */
+  /** The token bucket that limits the Raft writes that the node causes in Consul. */
   readonly writeBudget: TokenBucket;
   #cadence: Cadence;
 
@@ -67,7 +67,7 @@ export class Self {
     /** A key rotation replaces the identity while the sidecar runs, so callers must not cache it. */
     public identity: Identity,
     readonly epoch: EpochCounter,
-    /** This chain of rotations leads from the node's first key to its current one. */
+    /** The chain of rotations that leads from the node's first key to its current one. */
     public rotations: readonly Rotation[],
     limits: CadenceLimits,
     readonly problems = new OwnProblems(),

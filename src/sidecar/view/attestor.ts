@@ -21,7 +21,7 @@ export interface AttestationRequest {
   nodeId: string;
   type: string;
   nonce: Uint8Array;
-  /** This field names an allocation or a job if the type is WORKLOAD, and is empty otherwise. */
+  /** The name of an allocation or a job if the type is WORKLOAD, and empty otherwise. */
   workload: string;
   /** The audience is the SHA-256 hash of the caller's certificate, in lower-case hex. */
   audience?: string | undefined;

@@ -31,7 +31,7 @@ interface Server {
 export interface Servers {
   live: Server[];
   absent: Server[];
-  /** These of the absent servers are missed: they are not retired, and no other has taken their place. */
+  /** The absent servers that are missed: they are not retired, and no other has taken their place. */
   dead: Server[];
   /** The number of servers that the cluster should have. */
   voters: number;

@@ -23,7 +23,7 @@ const NODE_META_TTL_MS = 300_000;
 export interface StoredSilences {
   /** Some may have ended. */
   silences: Silence[];
-  /** These keys hold no valid silence, or one that belongs under another key. */
+  /** The keys that hold no valid silence, or one that belongs under another key. */
   invalidKeys: string[];
 }
 

@@ -72,7 +72,7 @@ export class PeerRecords {
   readonly #entries = new Map<string, PeerEntry>();
   readonly #keyList: BoundedList;
   #allDigestsReadAtMs = Number.NEGATIVE_INFINITY;
-  /** These members have been asked for their digests since then. */
+  /** The members that have been asked for their digests since then. */
   readonly #askedMembers = new Set<string>();
 
   constructor(private readonly deps: PeerRecordsDeps) {

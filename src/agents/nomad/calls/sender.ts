@@ -14,7 +14,7 @@ const STREAMED_SIZE_FACTOR = 16;
 
 export interface NomadLimits {
   timeoutMs: number;
-  /** This limits the size of a response. The JSON of one node, or of one allocation with its job, takes about 10 kB. */
+  /** The maximum size of a response. The JSON of one node, or of one allocation with its job, takes about 10 kB. */
   maxBytes: number;
 }
 

@@ -14,7 +14,7 @@ export interface Kernel {
 export interface CounterSource {
   /** Nodes sign this name, so it must not change. */
   name: string;
-  /** This word stands for the counter in the list of those that were read. */
+  /** The word that stands for the counter in the list of those that were read. */
   label: string;
   /** A `port` is each physical interface below the node's address, and the `interface` is the one that has it. */
   of: "port" | "interface" | "node";
@@ -22,7 +22,7 @@ export interface CounterSource {
   read(kernel: Kernel, at: { device: string; gossipPort: number }): Promise<number | undefined>;
   /** A smaller rise explains nothing. The default suits counters of packets. */
   minCount?: number;
-  /** The value is 1 while a condition holds and 0 otherwise, and it is a cause only while it is 1. */
+  /** True if the value is 1 while a condition holds and 0 otherwise. It is a cause only while it is 1. */
   isCondition?: true;
   /** `NODE`, `DEVICE` and `COUNT` are replaced. Where a text has `{one|several}`, the count selects the word. */
   text: string;

@@ -51,7 +51,7 @@ export interface Judgement {
   baseline: Baseline | undefined;
   /** The faults that hold now, and those whose exact end is known. Any other fault ends now. */
   faults: LinkFault[];
-  /** These interruptions have ended since the last judgement. */
+  /** The interruptions that have ended since the last judgement. */
   interruptions: Interruption[];
 }
 

@@ -14,7 +14,7 @@ const MAX_PROBES_QUEUED_BY_LINK = 7;
 export interface Interruption {
   sinceMs: number;
   untilMs: number;
-  /** This many probes were lost in a row. */
+  /** The number of probes that were lost in a row. */
   lost: number;
   /**
    * `own` means that all links of this node were interrupted, and `link` that others were not. `stall` means that the

@@ -24,7 +24,7 @@ export interface Evidence extends Network {
   /** The faults of each faulty link at `atMs`, one for each kind. */
   faults: ReadonlyMap<ReportedLink, readonly LinkIssue[]>;
   atMs: number;
-  /** These nodes do not reach each other (causes/closed-group.ts). */
+  /** The nodes that do not reach each other (causes/closed-group.ts). */
   closedGroup?: ReadonlySet<string> | undefined;
   /** A node's state also has the faults of links that are out of sight. The history has all links anyway. */
   stateOf?(node: string): NodeState | undefined;

@@ -36,7 +36,9 @@ export interface Episode extends TimeSpan, KindAndLevel {
 
 /** The nodes' clocks and probe times differ by up to this much. */
 const SAME_MOMENT_TOLERANCE_MS = 5_000;
-/** This limits the faults of all examined moments together. In a large cluster, only the worst and newest are placed. */
+/**
+ * The limit on the faults of all examined moments together. In a large cluster, only the worst and newest are placed.
+ */
 const MAX_EXAMINED_FAULTS = 50_000;
 /** Finding a moment's faults reads all faults. Reading one counts as this part of placing one, towards that limit. */
 const READ_COST = 1 / 100;
@@ -163,7 +165,7 @@ function overlapMs(a: TimeSpan, b: TimeSpan): number {
 export interface PastPlace {
   place: Place;
   level: FaultLevel;
-  /** These signed faults show the place. */
+  /** The signed faults that show the place. */
   faults: readonly SignedFault[];
   /** The place explains the faults of these links. */
   links: ReadonlySet<ReportedLink>;

@@ -13,7 +13,7 @@ import { type SignedFaults, signedFaultsOf } from "./signed-faults.js";
 const MAX_PAST_FAULTS = 100;
 
 export interface History {
-  /** These faults ended in the last day. The newest is first. */
+  /** The faults that ended in the last day. The newest is first. */
   ended: readonly EndedFault[];
   /** For each unresponsive node, since when its peers have had no reply, if they have signed that. */
   outageStartsMs: ReadonlyMap<string, number>;

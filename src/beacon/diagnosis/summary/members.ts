@@ -10,9 +10,9 @@ import type { Finding } from "../findings.js";
 export const EXCLUSION_REASONS = ["left", "maintenance", "no-sidecar", "other-cluster", "not-trusted"] as const;
 
 export interface Members {
-  /** These nodes are trusted and respond. */
+  /** The nodes that are trusted and respond. */
   present: ReadonlyMap<string, NodeView>;
-  /** These nodes had a sidecar and are unresponsive. */
+  /** The nodes that had a sidecar and are unresponsive. */
   missed: readonly UnresponsiveHost[];
   /**
    * The records of these nodes are refused, because of a key that differs from the pinned one, a duplicate ID, or two
@@ -22,7 +22,7 @@ export interface Members {
   aside: Readonly<Record<(typeof EXCLUSION_REASONS)[number], number>>;
 }
 
-/** These details come from the node's last signed state. */
+/** The details from the node's last signed state. */
 export interface HostDetails {
   zone?: string;
   /** The display names of the node's running and pending workloads. */

@@ -7,7 +7,7 @@ export const NEVER_TESTED = ["bandwidth", "other ports", "containers' bridges", 
 export interface LinkTestSummary {
   /** No link loses more than this, with 95 % confidence. */
   maxLossRatio: number;
-  /** This counts the links without a successful scan, such as those to nodes with release 0.1 or 0.2. */
+  /** The number of links without a successful scan, such as those to nodes with release 0.1 or 0.2. */
   unscanned: number;
   /** Every scanned link passed packets of `packetBytes` bytes, and was tried with at least `paths` flows. */
   packetBytes?: number;
@@ -15,7 +15,7 @@ export interface LinkTestSummary {
   /** True if a TCP handshake succeeded in every direction that was scanned. */
   tcp: boolean;
   slowest?: { from: string; to: string; rttUs: number };
-  /** This node is far from all its peers, at least `rttUs`, while the other nodes are near each other. */
+  /** A node that is far from all its peers, at least `rttUs`, while the other nodes are near each other. */
   farNode?: { node: string; rttUs: number };
 }
 

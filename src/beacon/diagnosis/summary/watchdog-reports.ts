@@ -15,7 +15,7 @@ export interface WatchdogReports {
   noLeader?: { sinceMs: number; reporter: string; problem?: LeaderProblem };
   /** Nomad has evicted these sidecars. That too makes a good cluster degraded, and is no fault. */
   evictions?: readonly Eviction[];
-  /** These clients wait for another `hypercore install`. They affect no level until they cause a notice. */
+  /** The clients that wait for another `hypercore install`. They affect no level until they cause a notice. */
   newClients?: NonNullable<WatchdogState["newClients"]>;
   /** A pause affects no level. */
   pause?: PauseStatus;

@@ -85,7 +85,7 @@ export const beaconFields = {
   isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
   /** The node reports this reputation itself. It is between 0 and 1. */
   declaredReputation: optional(ratio("declared_reputation_ppm")),
-  /** These three fields describe outgoing bandwidth: the declared limit, the use, and the workloads' reservations. */
+  /** The outgoing bandwidth: the declared limit, the use, and the workloads' reservations. */
   bandwidthLimitKbit: optionalKbitField,
   bandwidthUsedKbit: optionalKbitField,
   bandwidthPromisedKbit: optionalKbitField,

@@ -40,7 +40,7 @@ export const MAX_FAULTS = 8;
 export const MAX_FAULTS_OUTSIDE_LINK_REPORTS = 64;
 const uint32Field = int(MAX_U32);
 const microsecondsField = rounded(MAX_RTT_US);
-/** This field holds the size of an IP packet. */
+/** The size of an IP packet. */
 export const packetSizeField = int(65_535);
 
 const probeContactFields = {
@@ -217,8 +217,8 @@ const reportFields = {
   /** The length of the longest run of lost probes. */
   longestBurst: uint32Field,
   /**
-   * This splits the lost probes by direction. It is absent if the peer's STAMP reflector is stateless, and so does not
-   * number its replies.
+   * The lost probes by direction. Absent if the peer's STAMP reflector is stateless, and so does not number its
+   * replies.
    */
   direction: allOrNone({ forwardLost: uint32Field, backwardLost: uint32Field }),
   /** The round-trip time is absent if no probe got a reply. */

@@ -238,8 +238,8 @@ const nodeStateFields = {
   /** The UUID of the node's Nomad client. It is absent if no Nomad client responds. */
   nomadNodeId: nonEmpty(text),
   /**
-   * The list is absent if Nomad does not respond. It is also absent if the workloads are stored in separate batches
-   * that the reader has not fetched yet (consul-documents.ts).
+   * Absent if Nomad does not respond. Also absent if the workloads are stored in separate batches that the reader has
+   * not fetched yet (consul-documents.ts).
    */
   workloads: { ...workloadListField, wire: "" },
   /**
@@ -269,7 +269,7 @@ const nodeStateFields = {
    */
   observations: nonEmpty(list(message(observationFields), MAX_LINKS, (a, b) => a.peer < b.peer)),
   /**
-   * These random seeds select the peers that rate this node's reputation (quality/draw.ts). The current seed comes
+   * The random seeds that select the peers that rate this node's reputation (quality/draw.ts). The current seed comes
    * first, then the next one.
    */
   draws: nonEmpty(list(hex(8), 2)),
@@ -326,7 +326,7 @@ const nodeStateFields = {
   busyPeriods: nonEmpty(list(message(busyPeriodFields), MAX_CAUSES)),
   /** True if this node sends the notifications, and one of them has waited for minutes. */
   hasOverdueMessage: trueOrAbsent,
-  /** This many placed workloads should run and do not. The list has those that have been down longest. */
+  /** The number of placed workloads that should run and do not. The list has those that have been down longest. */
   downWorkloads: optional(
     message({ count: int(MAX_U32, 1), oldest: list(message(downWorkloadFields), MAX_DOWN_WORKLOADS) }),
   ),

@@ -52,7 +52,7 @@ export const watchdogFields = {
   leaderlessSinceMs: optional(time),
   /** The reason that a controller or a placer has stored for why it cannot lead. */
   leaderProblem: optional(message(leaderProblemFields)),
-  /** These clients get no sidecar until `hypercore install` runs again. */
+  /** The clients that get no sidecar until `hypercore install` runs again. */
   newClients: optional(message(namesFields)),
   /** Nomad has evicted the sidecars of these clients. The list has one entry for each evicting job. */
   evictions: nonEmpty(list(message(evictionFields), MAX_EVICTING_JOBS)),

@@ -32,7 +32,7 @@ const uint32Field = int(MAX_U32);
 const portField = int(65_535);
 
 const trafficFields = { bytesIn: int(), bytesOut: int(), meteredMs: int() };
-/** This counts an allocation's IP bytes in and out, including headers, and how long they were metered. */
+/** An allocation's IP bytes in and out, including headers, and how long they were metered. */
 export interface Traffic extends RecordOf<typeof trafficFields> {}
 export const trafficField = allOrNone(trafficFields);
 
@@ -44,7 +44,7 @@ const proofTotalsFields = {
   /** Absent if traffic was not metered. */
   traffic: trafficField,
 };
-/** These totals cover all of a workload's run records since it started. */
+/** The totals of all of a workload's run records since it started. */
 export interface ProofTotals extends RecordOf<typeof proofTotalsFields> {}
 export const proofTotalsField = message(proofTotalsFields);
 
@@ -59,9 +59,7 @@ const proofReferenceFields = {
   cpuPpm: optional(int()),
   memoryBytes: optional(int()),
 };
-/**
- * This refers to a signed run record (proofs/proof-record.ts), and repeats its totals for readers that lack the record.
- */
+/** A reference to a signed run record (proofs/proof-record.ts), with its totals for readers that lack the record. */
 export interface ProofReference extends RecordOf<typeof proofReferenceFields> {}
 
 const workloadSourceFields = {
@@ -99,7 +97,7 @@ const workloadFields = {
   createdAtMs: time,
   /** The original request is present only if a sidecar placed the workload. */
   source: optional(message(workloadSourceFields)),
-  /** This refers to the workload's newest run record. It is absent until the first one is signed. */
+  /** A reference to the workload's newest run record. Absent until the first one is signed. */
   proof: optional(message(proofReferenceFields)),
   /** The workload's host ports. It is absent if there are none. */
   endpoints: nonEmpty(list(message(endpointFields), MAX_PORTS)),

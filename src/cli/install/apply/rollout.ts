@@ -41,7 +41,7 @@ export interface ClientProgress {
 
 export interface RolloutResult {
   clients: readonly ClientProgress[];
-  /** These tasks of the controller job should run, and do not. The allocation is absent if there is none. */
+  /** The tasks of the controller job that should run, and do not. The allocation is absent if there is none. */
   missingTasks: readonly { group: string; allocation: TaskAllocation | undefined }[];
   /** True if clients still run an earlier version, and no deployment keeps a bad update from them. */
   canSpread: boolean;

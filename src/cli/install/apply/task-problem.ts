@@ -13,7 +13,7 @@ export const STARTUP_EVENTS: ReadonlySet<string> = new Set([
   "Downloading Artifacts",
   "Started",
 ]);
-/** These events only say that a task has started, has ended or waits, and not why. */
+/** The events that only say that a task has started, has ended or waits, and not why. */
 const ROUTINE_EVENTS = new Set([
   ...STARTUP_EVENTS,
   "Restarting",

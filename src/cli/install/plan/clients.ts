@@ -6,9 +6,9 @@ import type { Choices } from "../record.js";
 import type { Survey } from "../survey.js";
 
 export interface ClientSelection {
-  /** These clients are ready and eligible, and can run the job. The install waits for them. */
+  /** The clients that are ready and eligible, and can run the job. The install waits for them. */
   wanted: ClientDetails[];
-  /** These can run the job, whether or not they take work now. */
+  /** The clients that can run the job, whether or not they take work now. */
   capable: ClientDetails[];
   leftOut: { client: ClientDetails; reason: string }[];
 }

@@ -27,7 +27,7 @@ export interface DoctorVerdict {
   level: FaultLevel | "good" | "unknown";
   /** The worst comes first. */
   statements: Statement[];
-  /** This sums up the links that no statement is about. It is the whole answer if there is no statement. */
+  /** A summary of the links that no statement is about. It is the whole answer if there is no statement. */
   summary: string;
   /** What was tested, and what was not. */
   basis: string;

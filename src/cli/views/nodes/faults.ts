@@ -34,7 +34,7 @@ export function verdictJson(verdict: ClusterHealth, nowMs: number) {
     basis,
     links: { measured, bad: bad.length, degraded: degraded.length, waiting, silenced: silencedLinks.length },
     findings: findings.map(findingJson),
-    /** These findings do not affect `state`, `bad` and `level`. */
+    /** The findings that do not affect `state`, `bad` and `level`. */
     silenced: silenced.map((finding) => ({ ...findingJson(finding), silence: silenceJson(finding.silence) })),
     tested: tested === undefined ? null : testCoverageJson(tested),
     faults: alarms.map(({ what, hosts, sinceMs, untilMs, text }) => ({ what, hosts, sinceMs, untilMs, text })),
@@ -51,7 +51,7 @@ function findingJson(finding: Finding) {
     sides: faultSidesJson(sides),
     sinceMs: sinceMs ?? null,
     links,
-    /** These measurements are those of the finding's worst link. */
+    /** The measurements of the finding's worst link. */
     figures: faultMeasurementsJson(worst, shareRatio),
     traces: (finding.traces ?? []).map(traceJson),
     text: printable(findingText(finding)),

@@ -17,7 +17,7 @@ export interface MatrixBand {
   key: string;
   /** The label omits the prefix that all node names share. */
   label: string;
-  /** This shorter label omits the zone or datacenter, for narrow screens. */
+  /** A shorter label that omits the zone or datacenter, for narrow screens. */
   short?: string;
   /** The members are indexes into the list of all nodes. */
   members: readonly number[];

@@ -37,13 +37,13 @@ export type Sentences = readonly (string | undefined)[];
 
 export interface Problem {
   level: FaultLevel;
-  /** This sentence says what is wrong, such as `node-3 is slow.` */
+  /** The sentence that says what is wrong, such as `node-3 is slow.` */
   text: string;
   proof: Sentences;
   /** This shorter proof names its subject, so that it can stand beside that of another problem. */
   brief?: string | undefined;
   cure: (order: AdviceOrder) => string | undefined;
-  /** This sentence names the workloads that the problem affects. */
+  /** The sentence that names the affected workloads. */
   workloads?: string | undefined;
 }
 

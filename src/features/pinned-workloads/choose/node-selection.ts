@@ -32,7 +32,7 @@ import type { StoredRecords } from "../../placement/stored-records.js";
 
 export interface SelectionRequest extends Resources {
   job: string;
-  /** This much outgoing bandwidth is to be reserved for the job, in kbit/s. 0 reserves none. */
+  /** The outgoing bandwidth to reserve for the job, in kbit/s. 0 reserves none. */
   promisedKbit: number;
   /** A dry run reserves nothing, because the job will not be placed. */
   dryRun: boolean;

@@ -33,7 +33,7 @@ export interface StopOnDisconnect {
   afterMs: number;
   /** The client begins to stop the workload at most this long after it has lost contact. */
   withinMs: number;
-  /** These fields set the timeout in the job's task group. */
+  /** The fields that set the timeout in the job's task group. */
   clause: JsonObject;
 }
 

@@ -27,7 +27,7 @@ export interface JobSpec {
    */
   nomadNodeId: string;
   /**
-   * These task group fields make a disconnected Nomad client stop the workload (client-stops.ts). They are absent if
+   * The task group fields that make a disconnected Nomad client stop the workload (client-stops.ts). They are absent if
    * the workload may run twice during a move.
    */
   stop?: JsonObject | undefined;

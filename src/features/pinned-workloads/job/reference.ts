@@ -18,7 +18,6 @@ export interface ImageReference {
   /** The target is an image name for Docker and Podman, and a file path for the other drivers. */
   target: string;
   args: string[];
-  /** These options go to the Java virtual machine. */
   jvmArgs: string[];
   /** Nomad downloads these URLs into the task's `local` directory. */
   artifacts: string[];

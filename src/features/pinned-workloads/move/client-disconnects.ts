@@ -26,7 +26,7 @@ interface DisconnectedClient extends Omit<Disconnect, "forMs"> {
   stopTimeoutsMs: number[];
   /** Nomad changed the client's status at this time, by the servers' clock. */
   statusChangedAtMs: number;
-  /** This sidecar first saw the Nomad client as disconnected at this time, on the monotonic clock. */
+  /** The time at which this sidecar first saw the Nomad client as disconnected, on the monotonic clock. */
   firstSeenAtMs: number;
   /**
    * When this sidecar first saw the disconnect, the client's timer for stopping workloads had run for at least this

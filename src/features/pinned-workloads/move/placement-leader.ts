@@ -76,7 +76,7 @@ type LeaderState = Extract<Leadership, { role: "leader" }>;
 
 const CHECK_INTERVAL_MS = 1_000;
 const POLICY_CHECK_INTERVAL_MS = 5_000;
-/** This timeout applies to one check of all workloads, and to one move. */
+/** The timeout for one check of all workloads, and for one move. */
 const OPERATION_TIMEOUT_MS = 30_000;
 const MAX_CONCURRENT_MOVES = 16;
 const NODE_SEARCH_BACKOFF: BackoffLimits = { initialMs: 2_000, maxMs: 30_000 };

@@ -14,7 +14,7 @@ export const PLACEMENT_STATUS: Readonly<Record<PlacementErrorCode, { grpc: statu
   unavailable: { grpc: status.UNAVAILABLE, http: 503 },
 };
 
-/** This gRPC trailer carries the PlacementError's code, which tells a sidecar's refusal from a connection error. */
+/** The gRPC trailer that carries the PlacementError's code, which tells a sidecar's refusal from a connection error. */
 const REFUSAL_TRAILER = "ibrl-refusal";
 
 export function grpcStatusOf({ code, message }: PlacementError): StatusObject {

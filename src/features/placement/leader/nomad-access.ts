@@ -31,7 +31,7 @@ export interface NomadAccessDeps {
 export class NomadAccess {
   /** Every test between these monotonic times has failed. */
   #failures: { firstMs: number; lastMs: number; error: unknown } | undefined;
-  /** This process has stored this kind of problem since its tests began to fail. */
+  /** The kind of problem that this process has stored since its tests began to fail. */
   #reported: { isRefused: boolean } | undefined;
 
   constructor(private readonly deps: NomadAccessDeps) {}

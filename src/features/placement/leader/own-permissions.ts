@@ -12,7 +12,7 @@ import type { NodeRef, Self } from "../../../sidecar/self/self.js";
 
 /** The interval is long, because Nomad logs each test that it refuses. */
 const TEST_INTERVAL_MS = 300_000;
-/** This interval applies while a permission is missing or unknown. A spawn also repeats a test that is older. */
+/** The interval while a permission is missing or unknown. A spawn also repeats a test that is older. */
 const RETEST_INTERVAL_MS = 15_000;
 const JOIN_POLL_INTERVAL_MS = 1_000;
 export const NO_JOB_ID = "ibrl-may-read";

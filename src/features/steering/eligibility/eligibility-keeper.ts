@@ -19,7 +19,7 @@ export interface EligibilityKeeperDeps {
 export interface EligibilityOutcome {
   /** The round's ledger is out of date, so the round must end. */
   hasLedgerChanged: boolean;
-  /** These bad nodes stay eligible. */
+  /** The bad nodes that stay eligible. */
   skipped: readonly { node: string; reason: string }[];
 }
 

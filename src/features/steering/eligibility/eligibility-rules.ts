@@ -24,7 +24,7 @@ export interface EligibilityInput {
   datacenter: string;
   ledger: Ledger;
   nodes: ReadonlyMap<string, TimedNodeCondition>;
-  /** This list has all of Nomad's clients. */
+  /** All of Nomad's clients. */
   listed: readonly ListedClient[];
   /**
    * The details of the Nomad clients from `clientsToRead()`, by ID. A client is missing if Nomad does not know it, or
@@ -35,14 +35,14 @@ export interface EligibilityInput {
 
 export interface EligibilityDecision {
   /**
-   * These entries replace those in the ledger of eligibility changes. They must be written to KV before any of the
+   * The entries that replace those in the ledger of eligibility changes. They must be written to KV before any of the
    * `calls` to Nomad is made.
    */
   notes: LedgerEntry[];
-  /** These actions are appended to the history of eligibility changes in KV. */
+  /** The actions that are appended to the history of eligibility changes in KV. */
   actions: LedgerAction[];
   calls: { clientId: string; isEligible: boolean }[];
-  /** These bad nodes stay eligible, each for the given reason. */
+  /** The bad nodes that stay eligible, each for the given reason. */
   skipped: { node: string; reason: string }[];
 }
 

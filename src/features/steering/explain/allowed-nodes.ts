@@ -29,7 +29,7 @@ export interface GroupRanking {
 interface Limit {
   name: string;
   allows: (client: ClientRank) => boolean;
-  /** This value of `policy put --among` has the same effect. Not every limit has one. */
+  /** The value of `policy put --among` that has the same effect. Not every limit has one. */
   selector: string | undefined;
 }
 

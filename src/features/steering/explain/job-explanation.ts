@@ -37,11 +37,11 @@ export interface GroupExplanation extends GroupFollowing {
   areRanksCurrent: boolean;
   /** Why the best ranks do not mark the best nodes that the group may use. */
   reasonNotSteered: string | null;
-  /** These lines say how to end that. Each command is indented by two spaces. */
+  /** The lines that say how to end that. Each command is indented by two spaces. */
   cure: string[];
   /** What a deployment with canaries waits for. No allocation of the group moves until then. */
   deploymentWait: string | null;
-  /** These lines say what else works against the ranks. */
+  /** The lines that say what else works against the ranks. */
   notes: string[];
   /** The group's `count`. It is null unless the job is a running service, or if a sidecar of 0.8 read the job. */
   count: number | null;

@@ -47,7 +47,7 @@ const clientFields = {
 const requirementFields = {
   name: text,
   constraint: optional(object({ attribute: string, operator: string, value: string })),
-  /** These clients do not meet the requirement. Absent if it cannot be judged. */
+  /** The clients that do not meet the requirement. Absent if it cannot be judged. */
   excludedIds: optional(array(text)),
 };
 

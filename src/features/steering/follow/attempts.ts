@@ -24,7 +24,7 @@ export interface FollowedJob {
   nowMs: number;
 }
 
-/** These limits apply to the misses of a group, and to the moves of each allocation. */
+/** The limits on the misses of a group, and on the moves of each allocation. */
 const MAX_TRIES = 3;
 const MAX_TRIES_ON_FAULTY_NODE = 5;
 /** By this time after a move, the ranks show the effect of the job's own traffic. */

@@ -22,7 +22,7 @@ export interface BillScope {
   /** When the records were read from their node. If it is 0, the range ends with each node's last report. */
   readAtMs: number;
   nodes: readonly BilledNode[];
-  /** These nodes are left out although they might run jobs, because Nomad's clients are not known. */
+  /** The nodes that are left out although they might run jobs, because Nomad's clients are not known. */
   assumedJobless?: readonly string[];
 }
 

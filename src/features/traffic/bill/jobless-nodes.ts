@@ -6,7 +6,7 @@ import type { CatalogNode, ConsulApi, ReadOptions } from "../../../agents/consul
 const NOMAD_CLIENT_SERVICE = "nomad-client";
 
 export interface JoblessNodes {
-  /** These nodes have no Consul agent, or are not among Nomad's clients. */
+  /** The nodes that have no Consul agent, or are not among Nomad's clients. */
   known: ReadonlySet<string>;
   /** These Consul servers probably run no jobs, but Nomad's clients are not known. */
   assumed: ReadonlySet<string>;

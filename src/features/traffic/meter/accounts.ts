@@ -16,7 +16,7 @@ export class TrafficAccounts {
   }[] = [];
   /** The kernel's last value in bytes, keyed by counterId(). */
   readonly #lastCounts = new Map<string, number>();
-  /** This monotonic time is undefined before the first read and after reset(). */
+  /** A monotonic time. Undefined before the first read and after reset(). */
   #readAtMs: number | undefined;
 
   /** Sets the groups of kernel counters that the next update() reads. */

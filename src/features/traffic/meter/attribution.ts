@@ -23,9 +23,12 @@ export interface AttributedTraffic {
 
 export class Attribution {
   readonly containers = new Containers();
-  /** These bytes passed an uplink, and are on no bill yet. A negative number was billed ahead of the uplink's counter. */
+  /**
+   * The bytes that passed an uplink, and are on no bill yet. A negative number was billed ahead of the uplink's
+   * counter.
+   */
   readonly #balance: BytesByEnd = new Map();
-  /** The map says since when each Docker allocation has had a task without a known container. */
+  /** The time since which each Docker allocation has had a task without a known container. */
   readonly #searches = new Map<string, { sinceMs: number; wasWhole: boolean }>();
 
   divide(reading: CounterReading): AttributedTraffic {

@@ -21,7 +21,7 @@ export interface Container {
   allocationId?: string | undefined;
   /** The kernel has forwarded these host ports to the container. The entries come from endpointId(). */
   ports: Set<string>;
-  /** These bytes are on no bill yet. */
+  /** The bytes that are on no bill yet. */
   held: BytesByEnd;
   /** Some of the container's bytes went to the remainder, and its allocation has not been marked for that yet. */
   hasLostBytes: boolean;
@@ -31,7 +31,7 @@ export interface CounterReading {
   ends: Pick<EndCounters, "split" | "addressesOf">;
   /** The list includes the allocations that have ended since the last read. */
   allocations: readonly LocalAllocation[];
-  /** These interfaces existed after the counters were read. */
+  /** The interfaces that existed after the counters were read. */
   interfaces: readonly string[];
   monoMs: number;
   /** The meter is about to stop, so nothing may be held back. */

@@ -19,7 +19,7 @@ import { omitUndefined } from "../../../beacon/omit-undefined.js";
 
 export type CounterKind = "served" | "own" | "far" | "uplink" | "forwarded" | "sender";
 
-/** This stands for the other end of a job's bytes on an interface that is not billed, such as a tunnel. */
+/** The placeholder for the other end of a job's bytes on an interface that is not billed, such as a tunnel. */
 export const UNBILLED = "unbilled";
 
 /** A counter is one element of an nftables set. Its direction is as seen from the workload. */
@@ -75,11 +75,11 @@ export interface CounterGroup {
   /** The group counts a local allocation's traffic, or traffic with a peer's allocation (`far`). */
   of: { allocation: LocalAllocation } | { far: { key: string; node: string; allocation: string } };
   counters: readonly Counter[];
-  /** These count a local allocation's traffic at its host ports, which is the part that peers can confirm. */
+  /** The counters of a local allocation's traffic at its host ports, which is the part that peers can confirm. */
   atPorts?: readonly Counter[];
 }
 
-/** This limits the counters for peers' workloads, and those in each set that the kernel fills. */
+/** The limit on the counters for peers' workloads, and on those in each set that the kernel fills. */
 export const MAX_COUNTERS = 16_384;
 
 /**

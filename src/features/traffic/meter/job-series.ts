@@ -6,7 +6,9 @@ import type { Clock } from "../../../runtime/clock.js";
 import type { TrafficMetrics } from "../metrics.js";
 import type { LocalAllocation } from "./counters.js";
 
-/** This many pairs of a job and a destination have series. A pair gives up its place after a day without traffic. */
+/**
+ * The limit on the job and destination pairs that have series. A pair gives up its place after a day without traffic.
+ */
 const MAX_PAIRS = 200;
 
 /** The label `job` is taken, because Prometheus puts the name of the scrape job there. */

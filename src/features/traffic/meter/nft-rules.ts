@@ -30,7 +30,7 @@ const BRIDGES = `{ "${CONTAINER_BRIDGES.join('", "')}" }`;
 interface CounterSet {
   /** Each entry is a chain that uses the set, followed by a condition if only some of its packets count. */
   chains: readonly `${keyof typeof CHAIN_HOOKS}${string}`[];
-  /** These packet fields are the set's key. ADDR stands for `ip` or `ip6`. */
+  /** The packet fields that form the set's key. ADDR stands for `ip` or `ip6`. */
   match: readonly string[];
 }
 

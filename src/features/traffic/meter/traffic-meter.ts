@@ -76,7 +76,7 @@ export class TrafficMeter {
   #allocationsIndex = 0;
   #uplinks: readonly string[] | undefined;
   #tableOpenedAtMs = Infinity;
-  /** These counters have been added to the kernel's sets. The map is keyed by counterId(). */
+  /** The counters that have been added to the kernel's sets. The map is keyed by counterId(). */
   #installedCounters = new Map<string, Counter>();
   #tableRetryAtMs = Number.NEGATIVE_INFINITY;
   #readAtMs: number | undefined;

@@ -99,7 +99,7 @@ export class TrafficLedger {
   #openReport: OpenReport | undefined;
   /** The next traffic report references this most recently signed one by its hash. */
   #lastSigned: Signed<UsageStatement> | null;
-  /** These reports are signed but not on disk yet. The map is keyed by file name. */
+  /** The reports that are signed but not on disk yet. The map is keyed by file name. */
   readonly #unwrittenReports = new Map<string, Signed<UsageStatement>>();
 
   constructor(private readonly deps: TrafficLedgerDeps) {

@@ -4,7 +4,8 @@ import { ConsulError, type ConsulErrorCode } from "../../../agents/consul/api.js
 import { keysOf, metricFactories } from "../metric-factories.js";
 
 /**
- * These parts of the sidecar skip a faulty item, such as an entry in a Consul response, and continue with the others.
+ * The parts of the sidecar that skip a faulty item, such as an entry in a Consul response, and continue with the
+ * others.
  */
 const ITEM_SKIPPING_COMPONENTS = ["consul", "nomad", "run-records", "traffic-reports", "placement", "probes"] as const;
 export type ItemSkippingComponent = (typeof ITEM_SKIPPING_COMPONENTS)[number];

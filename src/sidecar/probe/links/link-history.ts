@@ -32,8 +32,8 @@ export interface LinkStepStats {
 
 export interface SavedHistory {
   /**
-   * The list says which 5-minute step, counted from 1970, each position of the ring buffer holds. A step's position is
-   * its number modulo STEPS_PER_DAY.
+   * The 5-minute step, counted from 1970, that each position of the ring buffer holds. A step's position is its number
+   * modulo STEPS_PER_DAY.
    */
   steps: readonly number[];
   /** Each link's encoded values. The key is the two node names in alphabetical order, separated by a space. */
@@ -44,8 +44,8 @@ export class LinkHistory {
   /** The map is ordered by each link's last write, and the file keeps that order. */
   readonly #links: Map<string, Uint8Array>;
   /**
-   * The list says which 5-minute step each position of the ring buffer holds. It keeps values that were written under a
-   * wrong clock out of the day's results.
+   * The 5-minute step that each position of the ring buffer holds. It keeps values that were written under a wrong
+   * clock out of the day's results.
    */
   readonly #timeStepByRingIndex: number[];
   /** The number of the 5-minute step that was written last. */

@@ -38,9 +38,9 @@ const MAX_HOLD_DOWN_MS = 120_000;
 export class UptimeObserver {
   #tickMonoMs: number | undefined;
   #holdDownMs = 0;
-  /** This was the list of sidecars at the previous tick. Each read from KV gives a new object. */
+  /** The list of sidecars at the previous tick. Each read from KV gives a new object. */
   #listing: Listing | undefined;
-  /** These outages may still turn out to be graceful stops. `listing` was the newest list when one began. */
+  /** The outages that may still turn out to be graceful stops. `listing` was the newest list when one began. */
   readonly #unconfirmed = new Map<string, { ms: number; listing: Listing }>();
 
   constructor(private readonly deps: UptimeObserverDeps) {}

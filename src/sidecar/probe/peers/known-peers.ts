@@ -82,14 +82,13 @@ export class KnownPeers {
   dead: ReadonlySet<string> = new Set();
   /** An unresponsive peer stays in this map, so that it is still probed. */
   #byKey = new Map<string, ProbePeer>();
-  /** This node reads the records of these nodes, because it might probe them or be probed by them. */
+  /** The nodes whose records this node reads, because it might probe them or be probed by them. */
   #possiblePeerNames: readonly string[] = [];
   /** Maps the name of each temporarily known node (guest) to the monotonic time at which it is forgotten. */
   readonly #guestExpiryByNode = new Map<string, number>();
   #nodesListedAtMs = Number.NEGATIVE_INFINITY;
   /**
-   * This was the reflector's count of probes from unknown senders or with a wrong HMAC when the nodes were last listed
-   * from KV.
+   * The reflector's count of probes from unknown senders or with a wrong HMAC when the nodes were last listed from KV.
    */
   #unknownSenderProbes = 0;
 

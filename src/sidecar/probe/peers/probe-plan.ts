@@ -18,17 +18,17 @@ export interface PeerStatus {
   isDelayed: boolean;
   /** The peer and this node are both Consul servers. */
   isFellowServer: boolean;
-  /** This node is an observer for the peer's reputation. */
+  /** True if this node is an observer for the peer's reputation. */
   isObserved: boolean;
 }
 
 /** A peer is in at most one of these lists, which keep the order of the input. */
 export interface ProbePlan<P> {
-  /** These peers are probed continuously, and this node signs reports about their links. */
+  /** The peers that are probed continuously. This node signs reports about their links. */
   linked: P[];
-  /** These peers died while they were probed. They are still probed, because they can reply before Consul knows. */
+  /** The peers that died while they were probed. They are still probed, because they can reply before Consul knows. */
   dead: P[];
-  /** These peers take turns in being probed, only for their reputation. */
+  /** The peers that take turns in being probed, only for their reputation. */
   observed: P[];
 }
 

@@ -24,12 +24,12 @@ export type Pace = "slow" | "fast" | "on-demand";
 
 interface OpenFlow {
   flow: ScanFlow;
-  /** This counts the probes under way. */
+  /** The number of probes under way. */
   pending: number;
-  /** These count the retries since the flow became the suspect. */
+  /** The counts of retries since the flow became the suspect. */
   retries: number;
   lostRetries: number;
-  /** The set has true if a probe got a reply, and false if one was lost. */
+  /** The outcomes so far: true if a probe got a reply, and false if one was lost. */
   fates: Set<boolean>;
   openedAtMs: number;
 }
@@ -67,7 +67,7 @@ export class LinkScan {
   tcpPasses = false;
   readonly #flows = new Set<OpenFlow>();
   #current: OpenFlow | undefined;
-  /** This flow has lost a probe, and is retried to see whether it takes a bad path. */
+  /** The flow that has lost a probe, and is retried to see whether it takes a bad path. */
   #suspect: OpenFlow | undefined;
   #stepsSinceFlow = STEPS_PER_FLOW;
   #isTcpDue = true;

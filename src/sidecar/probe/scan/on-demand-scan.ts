@@ -13,7 +13,7 @@ import type { PacketSizes } from "./packet-sizes.js";
 import type { Handshake, ScanFlow, ScanNetwork, ScanTarget } from "./scan-network.js";
 
 export interface ScanFigures {
-  /** These two count the small probes on all flows (source ports). */
+  /** The counts of small probes on all flows (source ports). */
   sent: number;
   lost: number;
   /** The scan probed this many flows beside that of the regular probes, and this many of them got a reply. */
@@ -25,7 +25,7 @@ export interface ScanFigures {
   isLossy: boolean;
   /** Whether only the flow of the regular probes passes. */
   blocksNewFlows: boolean;
-  /** This share of the flows has this loss. Absent if all flows lose about the same. */
+  /** The share of the flows that take a bad path, and their loss. Absent if all flows lose about the same. */
   badPaths?: { shareRatio: number; lossRatio: number };
   /**
    * `mtu` is the size of the largest IP packet that was tried, and `packetBytes` that of the largest one that passed.

@@ -24,7 +24,7 @@ export interface ScanTarget extends ProbeEndpoint {
   pacesScans: boolean;
   /** A scan that begins with this target continues from here. */
   earlierLoss?: EarlierLoss;
-  /** This node reports these bad paths to the peer. The report can be older than the scan, as after a restart. */
+  /** The bad paths to the peer that this node reports. The report can be older than the scan, as after a restart. */
   pathFault?: LinkFault;
 }
 

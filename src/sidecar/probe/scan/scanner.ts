@@ -45,7 +45,7 @@ interface ScannedLink {
   sweptUntilMs: number;
   /** The end of the last rate limit that was reported, in Unix milliseconds. */
   limitedUntilMs: number;
-  /** This time is in Unix milliseconds too. */
+  /** A time in Unix milliseconds. */
   addedAtMs: number;
 }
 

@@ -35,8 +35,8 @@ export interface ProbePeers {
   /** The subset of the targets whose links are scanned. */
   scans?: ScanTarget[];
   /**
-   * These peers probe this node and accept scans, but are not scanned from here. After a new fault, they are asked to
-   * scan their link to this node.
+   * The peers that probe this node and accept scans, but are not scanned from here. After a new fault, they are asked
+   * to scan their link to this node.
    */
   callers?: ScanTarget[];
 }
@@ -58,7 +58,7 @@ export class ProbeEngine {
   private scanError: string | undefined;
   /** The IDs of the targets whose address family has no socket. */
   private skippedTargetIds: string[] = [];
-  /** These peers were found to limit the rate of probes since the last report. */
+  /** The peers that were found to limit the rate of probes since the last report. */
   private readonly rateLimitingPeerIds: string[] = [];
   private readonly windows = new Map<
     string,

@@ -9,8 +9,8 @@ import type { Self } from "../../self/self.js";
 import type { JobKeyHandover } from "./own-pin.js";
 
 /**
- * These functions fetch the key of an earlier sidecar on this host. The CLI supplies them, because it knows where such
- * keys are kept.
+ * The functions that fetch the key of an earlier sidecar on this host. The CLI supplies them, because it knows where
+ * such keys are kept.
  */
 export interface FormerKeySource {
   /** Copies the key into the state directory. Resolves to undefined if it finds none (cli/local/adopt-state.ts). */

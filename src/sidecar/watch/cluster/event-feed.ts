@@ -80,7 +80,7 @@ export function ownAndNewestEvents(events: readonly UserEvent[], own: string): U
  *   read n+2             [ … ]      no overlap is a gap: the ring overflowed, or the agent restarted
  */
 export class EventDeduplicator {
-  /** The set holds event IDs, with the most recently seen one last. */
+  /** Event IDs, with the most recently seen one last. */
   readonly #seenIds = new Set<string>();
   /** The IDs of the last read. It is null before the first read. */
   #idsOfLastRead: ReadonlySet<string> | null = null;

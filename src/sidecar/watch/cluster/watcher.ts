@@ -67,7 +67,7 @@ export class Watcher {
   #isReadNodeByNode = false;
   /** The last beacon seen in each node's service metadata, in base64. */
   readonly #lastBeacons = new Map<string, string>();
-  /** These nodes have published a new beacon since the last `takeChanged()`. */
+  /** The nodes that have published a new beacon since the last `takeChanged()`. */
   #changed = new Set<string>();
   readonly #nodes: BlockingQueryCache<readonly CatalogNode[]>;
   readonly #instanceReads = new MonotonicReads((options) => readInstances(this.deps.consul, options));

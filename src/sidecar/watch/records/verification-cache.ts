@@ -11,7 +11,7 @@ import { isUntimely, type Rejection, type RejectReason } from "../../../beacon/r
 
 type RecordContents = readonly (string | Uint8Array)[];
 
-/** These rejections are cached only until the pins or the allow-list change. */
+/** The rejections that are cached only until the pins or the allow-list change. */
 const TRUST_DEPENDENT_REASONS: ReadonlySet<RejectReason> = new Set([
   "unpinned",
   "pin-conflict",

@@ -14,7 +14,7 @@ import type { Cadence } from "../../self/cadence.js";
 import type { Self } from "../../self/self.js";
 import type { ConsulApi } from "../../../agents/consul/api.js";
 
-/** This file in the state directory holds the newest allow-list that the sidecar has accepted. */
+/** The file in the state directory that holds the newest allow-list that the sidecar has accepted. */
 export const ALLOW_LIST_FILE = "allow-list.json";
 
 type ListSource = "disk" | "file" | "kv";

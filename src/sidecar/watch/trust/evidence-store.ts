@@ -9,11 +9,11 @@ import type { HealthLogger } from "../../../runtime/telemetry/health-log.js";
 import type { Metrics } from "../../../runtime/telemetry/metrics.js";
 
 const MAX_STORED_CASES = 256;
-/** This limit applies to all stored records together. A single state can have 320 KiB. */
+/** The limit for all stored records together. A single state can have 320 KiB. */
 const MAX_BYTES = 4 * 1024 * 1024;
 
 export interface EvidenceStoreDeps {
-  /** This evidence was loaded from disk at startup. */
+  /** The evidence that was loaded from disk at startup. */
   kept: readonly Evidence[];
   /** Throws if the disk fails. */
   write: (all: readonly Evidence[]) => void;
