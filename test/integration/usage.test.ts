@@ -54,7 +54,7 @@ beforeAll(async () => {
     nodes: 3,
     nomad: true,
     // Workload ports must be on the node's address, not on loopback.
-    nomadConfig: () => ({ client: { network_interface: "eth0", cni_path: CNI } }),
+    nomadConfig: () => ({ client: { network_interface: "eth0", cni_path: CNI }, enable_debug: true }),
     consulConfig: (index) => ({ node_meta: { zone: ZONES[index] } }),
     sidecarArgs: (index) => [
       "--measure-interval=1s",
@@ -371,6 +371,8 @@ h.HTTPServer(("0.0.0.0", 8080), H).serve_forever()`;
     expect(document.total.confirmed.bytesIn).toBeLessThan(MB); // No peer saw that download.
     expect(document.total.bytesByDestination?.["unknown"]).toBeGreaterThan(4 * MB); // It came from a private address.
     expect(document.total).toMatchObject({ portsOnly: false, bytesByDestination: { internet: 0 } });
+    // Nomad 1.6 cannot unmount the namespace until a garbage collection has closed its file, so this forces one.
+    await lab.space(0).exec("curl", "-sf", "-o", "/dev/null", `http://${httpAddr}/debug/pprof/heap?gc=1`);
     await lab.space(0).exec("curl", "-sf", "-X", "DELETE", `http://${httpAddr}/v1/job/bridged`);
     await eventually(() => expect(readdirSync("/var/run/netns")).not.toContain(document.pairs[0]?.allocation), {
       timeoutMs: 60_000,
@@ -406,7 +408,9 @@ test(
         }
       ).chains[0];
     };
-    await eventually(async () => expect((await proved()).traffic?.bytesOut).toBeDefined(), { timeoutMs: 60_000 });
+    // The first samples of a task can lack its memory.
+    const measured = { traffic: { bytesOut: expect.any(Number) }, memory: { maxBytes: expect.any(Number) } };
+    await eventually(async () => expect(await proved()).toMatchObject(measured), { timeoutMs: 60_000 });
     node(0).nomad!.kill("SIGKILL");
     await sleep(5_000); // That is five sampling intervals.
     await get(1, url, 9 * MB); // The workload keeps running.

@@ -1,6 +1,6 @@
 /** Sends known numbers of bytes from workloads in bridge and host mode, and checks what they cost. */
 import { execFile } from "node:child_process";
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -123,15 +123,7 @@ beforeAll(async () => {
   await untilCounting();
 }, 600_000);
 
-afterAll(async () => {
-  try {
-    const [{ ID }] = JSON.parse(await nomad("job/bridged/allocations")) as [{ ID: string }];
-    await nomad("job/bridged", "-X", "DELETE");
-    await eventually(() => expect(readdirSync("/var/run/netns")).not.toContain(ID), WAIT);
-  } finally {
-    await lab?.end();
-  }
-}, TIMEOUT_MS);
+afterAll(() => lab?.end(), TIMEOUT_MS);
 
 for (const [index, to] of (["same-node", "same-zone", "other-zone", "unknown", "internet"] as const).entries())
   test(
