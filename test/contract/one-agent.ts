@@ -10,6 +10,7 @@ import type { Progress } from "../../src/dev/progress.js";
 import { RunFolder } from "../../src/dev/run-folder.js";
 import { type ConnectOptions, type ConsulConnection, connectConsul } from "../../src/agents/consul/connect.js";
 import { consulSettingsFrom } from "../../src/agents/consul/settings.js";
+import { eventually } from "../harness/cluster.js";
 
 /** This timeout is long because Consul may have to be built first, which takes minutes. */
 export const AGENT_START_TIMEOUT_MS = 900_000;
@@ -46,6 +47,8 @@ export async function startOneAgent(extra: ExtraConfig = () => ({})): Promise<On
   if (endpoint === undefined) throw new Error("no ports were reserved");
   const httpsPort = endpoint.ports.sidecarGrpc;
   const consul = async (...args: string[]) => (await promisify(execFile)(binary.path, args, { cwd: run.path })).stdout;
+  const extraConfig = await extra({ folder: run.path, httpsPort, consul });
+  const { acl } = extraConfig as { acl?: { tokens: { initial_management: string } } };
   const agent = new ConsulAgent({
     nodeName: "contract-1",
     address: endpoint.address,
@@ -57,7 +60,7 @@ export async function startOneAgent(extra: ExtraConfig = () => ({})): Promise<On
     binary,
     folder: join(run.path, "agent"),
     host: { run, env: { PATH: process.env["PATH"] ?? "" } },
-    extraConfig: await extra({ folder: run.path, httpsPort, consul }),
+    extraConfig,
   });
   const connections: ConsulConnection[] = [];
   const stop = async () => {
@@ -69,6 +72,11 @@ export async function startOneAgent(extra: ExtraConfig = () => ({})): Promise<On
   try {
     await agent.start();
     await agent.waitReady();
+    if (acl !== undefined) {
+      // A new leader creates the management token and registers its own node a moment after its election.
+      const access = ["-http-addr", agent.httpAddr, "-token", acl.tokens.initial_management];
+      await eventually(async () => (await consul("catalog", "nodes", ...access)).includes(agent.nodeName));
+    }
   } catch (error) {
     await stop();
     throw error;
