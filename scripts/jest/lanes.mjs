@@ -25,7 +25,6 @@ const SLOW_TESTS = [
   "unit/features/incidents/stories",
   "unit/features/incidents/writer",
   "unit/features/run-records/odd-allocations",
-  "unit/features/steering/generated-clusters",
   "unit/features/steering/ranks/rank-keeper",
   "unit/runtime/settings/setting-values",
   "unit/sidecar/probe/on-demand-probes",
