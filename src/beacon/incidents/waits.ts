@@ -23,6 +23,8 @@ export const LOCATING_MS = 120_000;
 export const CLOSED_GROUP_WAIT_MS = 150_000;
 /** The time for a planned restart of the Consul agent on a node that still replies (notify/agent-restarts.ts). */
 export const AGENT_RESTART_WAIT_MS = 60_000;
+/** The time for the restart of a sidecar that has stopped publishing (notify/unannounced-restarts.ts). */
+export const UNANNOUNCED_RESTART_WAIT_MS = 75_000;
 
 // 4. A fault that no writer saw waits for its signed history (tracker.ts).
 

@@ -15,6 +15,7 @@ import { signedStateOf } from "../../sidecar/watch/records/state-store.js";
 import { actionsOf, type LedgerAction, readLedger } from "../steering/ledger.js";
 import type { Core } from "../../feature.js";
 import { AgentRestarts } from "./notify/agent-restarts.js";
+import { UnannouncedRestarts } from "./notify/unannounced-restarts.js";
 import { type FaultStatus, type LinkEvidence, statusOnLinks, waitForNodeMs } from "./locating.js";
 import { Restarts } from "./restarts.js";
 import { SustainedLoss } from "./sustained-loss.js";
@@ -30,6 +31,7 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
   const linkWaits = new LinkWaits();
   const outageWait = new OutageWait();
   const agentRestarts = new AgentRestarts();
+  const unannouncedRestarts = new UnannouncedRestarts();
   const loss = new SustainedLoss();
   const restarts = new Restarts();
   return async (signal) => {
@@ -51,6 +53,7 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
     const measured = new Set([...namesOf(nodes.filter(isMeasured)), ...others]);
     const awaitsNode = linkWaits.update(present, { links, undecided: verdict.undecided }, clock.monoMs());
     const awaitsAgent = agentRestarts.update(verdict.faults, nodes, clock.monoMs());
+    const awaitsSidecar = unannouncedRestarts.update(nodes, nowMs);
     const awaitsGroup = outageWait.update(nodes, clock.monoMs());
     return {
       present,
@@ -58,7 +61,8 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
       actions: await readActions([...present, ...ended], signal),
       statusOf: faultStatusLookup(nodes, links, restarts.update(nodes, clock.monoMs()), nowMs),
       isBeingLocated: (fault) =>
-        fault.finding.scope === "link" ? awaitsNode(fault) : awaitsGroup(fault) || awaitsAgent(fault),
+        awaitsSidecar(fault) ||
+        (fault.finding.scope === "link" ? awaitsNode(fault) : awaitsGroup(fault) || awaitsAgent(fault)),
       isMeasured: (node) => measured.has(node),
       isMember: (node) => nodes.some(({ name, alive }) => name === node && alive !== false),
     };

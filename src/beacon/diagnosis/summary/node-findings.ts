@@ -28,14 +28,9 @@ export function notPublishingFindings(
   { present, findings }: Pick<Diagnosis, "present" | "findings">,
   nowMs: number,
 ): Finding[] {
-  const lastSignedMs = ({ state, beacon }: NodeView): number =>
-    Math.max(state?.record.issuedAtMs ?? 0, beacon?.record.issuedAtMs ?? 0);
-  const dueMs = (view: NodeView): number =>
-    view.beacon === undefined
-      ? 0
-      : lastSignedMs(view) + view.beacon.record.validityMs * MAX_PUBLISH_INTERVAL_PER_VALIDITY;
-  const isOverdue = (view: NodeView): boolean => view.beacon !== undefined && nowMs - dueMs(view) > PUBLISH_GRACE_MS;
-  const late = [...present.values()].filter((view) => view.alive && (view.trust === "expired" || isOverdue(view)));
+  const late = [...present.values()].filter(
+    (view) => view.alive && (view.trust === "expired" || isOverdue(view, nowMs)),
+  );
   if (late.length === 0 || isJustAfterOutage([...present.values()], nowMs)) return [];
   const clocks = findings.filter(isAboutClock);
   // To a reader whose own clock is the fast one, all other nodes seem late.
@@ -45,7 +40,7 @@ export function notPublishingFindings(
       { kind: "not-publishing", scope: "cluster", level: "bad", nodes: [], links: 0, hint: { type: "all-overdue" } },
     ];
   const lastWriteMs = [...present.values()]
-    .filter((view) => !isOverdue(view))
+    .filter((view) => !isOverdue(view, nowMs))
     .reduce((last, { wroteAtMs, state }) => Math.max(last, wroteAtMs ?? state?.record.issuedAtMs ?? 0), 0);
   const overdue = late
     .filter((view) => lastWriteMs > dueMs(view))
@@ -53,9 +48,23 @@ export function notPublishingFindings(
   const reports = reportsAbout(overdue, present.values());
   return overdue.flatMap((view) => {
     if (view.trust === "expired") return degradedNode("not-publishing", view);
-    const answers = reports.get(view.name)?.some((one) => !getsNoReply(one) && !isOverdue(one.signer));
+    const answers = reports.get(view.name)?.some((one) => !getsNoReply(one) && !isOverdue(one.signer, nowMs));
     return answers === true ? { sinceMs: lastSignedMs(view), ...degradedNode("not-publishing", view) } : [];
   });
+}
+
+/** Returns whether the node should have replaced its records by now, although they have not expired yet. */
+export function isOverdue(view: NodeView, nowMs: number): boolean {
+  return view.beacon !== undefined && nowMs - dueMs(view) > PUBLISH_GRACE_MS;
+}
+
+function dueMs(view: NodeView): number {
+  if (view.beacon === undefined) return 0;
+  return lastSignedMs(view) + view.beacon.record.validityMs * MAX_PUBLISH_INTERVAL_PER_VALIDITY;
+}
+
+function lastSignedMs({ state, beacon }: NodeView): number {
+  return Math.max(state?.record.issuedAtMs ?? 0, beacon?.record.issuedAtMs ?? 0);
 }
 
 /** If most nodes that have just published had lacked Consul's servers too, the late ones only wait for their retry. */

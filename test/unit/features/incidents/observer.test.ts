@@ -15,7 +15,7 @@ import { NOW_MS } from "../../../harness/records.js";
 import { SimulatedNetwork } from "../../../harness/simulated-network.js";
 import { sampled } from "../../../harness/sampling.js";
 
-type Phase = readonly [lossRatio: number, seconds: number, sidecar?: "stop" | "restart"];
+type Phase = readonly [lossRatio: number, seconds: number, sidecar?: "stop" | "restart" | "revoke"];
 
 function observerOf(views: () => readonly NodeView[], clock: Pick<Clock, "nowMs" | "monoMs">) {
   return clusterObserver({
@@ -34,7 +34,12 @@ function observerOf(views: () => readonly NodeView[], clock: Pick<Clock, "nowMs"
 async function play(place: readonly number[], phases: readonly Phase[], earlier: readonly Phase[] = []) {
   const network = new SimulatedNetwork(4, 1);
   const { time, random } = network;
-  const observe = observerOf(() => network.views(), time);
+  /** What Consul keeps of host 3 while its token is revoked. */
+  let lastView: NodeView | undefined;
+  const observe = observerOf(
+    () => network.views().map((view) => (view.name === lastView?.name ? lastView : view)),
+    time,
+  );
   let [incidents, previous]: [Incident[], readonly Fault[]] = [[], []];
   const firing: string[] = [];
   const tell = (incident: Incident): Incident => {
@@ -45,7 +50,10 @@ async function play(place: readonly number[], phases: readonly Phase[], earlier:
   await time.pass(60_000);
   for (const [index, [lossRatio, seconds, sidecar]] of [...earlier, ...phases].entries()) {
     const ends = index < earlier.length ? [1, 3] : place;
-    if (sidecar !== undefined) network.host(3)[sidecar]();
+    if (sidecar === "revoke") lastView = network.host(3).view();
+    else if (sidecar === "stop" && lastView !== undefined) network.host(3).sidecar = "stopped";
+    else if (sidecar !== undefined) network.host(3)[sidecar]();
+    if (sidecar === "restart") lastView = undefined;
     network.impairment = ({ from, to }) =>
       ends.every((host) => host === from || host === to) && random() < lossRatio ? undefined : 0;
     for (let atS = 0; atS < seconds; atS += 5) {
@@ -106,6 +114,22 @@ describe("clusterObserver with trackIncidents, on a simulated network", () => {
     ]);
     expect(firing).toHaveLength(1);
     expect(incidents).toMatchObject([{ occurrences: 1, untilMs: expect.any(Number) }]);
+  });
+
+  test.each([
+    [35, 0],
+    [50, 0],
+    [100, 1],
+  ])("if a sidecar with a revoked token takes %i s to restart, sends %i messages", async (seconds, messages) => {
+    const { firing } = await play(
+      [3],
+      [
+        [0, 180, "revoke"],
+        [0, seconds, "stop"],
+        [0, 120, "restart"],
+      ],
+    );
+    expect(firing).toHaveLength(messages);
   });
 
   test.each([0.08, 0.2])("names only the node that loses %d, though one of its links was cut before", async (loss) => {
