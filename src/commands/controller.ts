@@ -4,6 +4,12 @@ import { configFlag, runDaemon, settingFlags, settingSources } from "../cli/comm
 import { appliesToController, resolveControllerSettings, type SettingName, SETTINGS } from "../settings.js";
 
 const nodeFlags = Object.entries(settingFlags(SETTINGS.filter((spec) => !appliesToController(spec))));
+/** The help of the settings whose default differs from a sidecar's. */
+const OWN_HELP: Readonly<Record<string, { help: string } | { default: string }>> = {
+  "state-dir": { help: "Directory for the controller's state. Default: that of a sidecar, followed by -controller." },
+  "grpc-bind-addr": { default: "a free port on 127.0.0.1" },
+  "http-bind-addr": { default: "a free port on 127.0.0.1" },
+};
 
 export default class Controller extends BaseCommand {
   static override summary = "Run a controller, which ranks Nomad's clients and moves allocations.";
@@ -27,7 +33,7 @@ export default class Controller extends BaseCommand {
   ];
   static override flags: Interfaces.FlagInput = {
     config: configFlag,
-    ...settingFlags(SETTINGS.filter(appliesToController)),
+    ...settingFlags(SETTINGS.filter(appliesToController).map((spec) => ({ ...spec, ...OWN_HELP[spec.name] }))),
     ...Object.fromEntries(nodeFlags.map(([name, flag]) => [name, { ...flag, hidden: true }])),
   };
 
