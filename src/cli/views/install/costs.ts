@@ -35,6 +35,7 @@ export function diskLines({ choices, controllers, volumeTask }: Plan): (string |
     `Each client needs about ${Math.ceil((TASK_DISK_MB + volumeMb) / 10) * 10} MB, ` +
       `and ${TASK_DISK_MB} MB more while a task unpacks the program.`,
     (controllers > 0 || volumeTask !== "none") && `Each task of the controller job needs another ${TASK_DISK_MB} MB.`,
+    "A replaced task keeps its files until Nomad's garbage collection.",
   ];
 }
 
