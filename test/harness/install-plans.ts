@@ -130,6 +130,7 @@ export function allocation(name: string, more: Partial<TaskAllocation> = {}): Ta
     jobVersion: 0,
     index: 1,
     isWanted: true,
+    isMarkedUnhealthy: false,
     hasEnded: false,
     isTaskRunning: true,
     restartedAtMs: undefined,

@@ -60,6 +60,32 @@ step("the manual's file with both CAs completes the update, with the same keys, 
   await lab.expectRanks("cost-optimized", "21");
 });
 
+step("a controller that comes up after Nomad's deadline does not hold up the update", async () => {
+  type Task = Record<"ID" | "TaskGroup" | "ClientStatus", string> & { JobVersion: number };
+  const job = "/v1/job/hypercore-ibrl-controller";
+  const wait = { timeoutMs: 240_000, everyMs: 2_000 };
+  const { Version } = await lab.readNomad<{ Version: number }>(job);
+  const updated = async () =>
+    (await lab.readNomad<Task[]>(`${job}/allocations`)).filter(
+      (task) => task.JobVersion > Version && task.TaskGroup === "controller" && task.ClientStatus === "running",
+    );
+  const delayFirstController = async () => {
+    const id = await eventually(async () => (await updated())[0]!.ID, wait);
+    await lab.run(`nomad alloc signal -s SIGSTOP ${id}`);
+    await eventually(
+      async () => expect(await updated()).toMatchObject([{ DeploymentStatus: { Healthy: false } }]),
+      wait,
+    );
+    await lab.run(`nomad alloc signal -s SIGCONT ${id}`);
+  };
+  await Promise.all([lab.install("--timeout 300 --set nomad-follow-after=7m"), delayFirstController()]);
+  await eventually(
+    async () => expect(await lab.readNomad(`${job}/deployment`)).toMatchObject({ Status: "successful" }),
+    wait,
+  );
+  expect(await updated()).toHaveLength(2);
+});
+
 step("a rotation of Nomad's keyring restarts nothing", async () => {
   await lab.run("nomad operator root keyring rotate -full -now; sleep 5");
   expect(await lab.install()).not.toMatch(/Uploading|Submitting/);

@@ -167,6 +167,8 @@ const taskAllocation = json.mapped(
     jobVersion: json.at("JobVersion", json.count),
     index: json.at("CreateIndex", json.count),
     isWanted: json.at("DesiredStatus", json.equals("run")),
+    /** Nomad's verdict for the deployment, which stands even if the task recovers. */
+    isMarkedUnhealthy: json.at("DeploymentStatus.Healthy", json.equals(false)),
     status: json.at("ClientStatus", json.text),
     tasks: json.at(
       "TaskStates",

@@ -170,7 +170,8 @@ export class Rollout {
     const earlier = ofSidecars.filter(({ jobVersion, hasEnded }) => jobVersion !== versions.sidecar && !hasEnded);
     const clients = await this.#readClients(sidecars, new Set(earlier.map(({ clientId }) => clientId)));
     this.#noteSteps(clients, [...controllers, ...sidecars]);
-    const missingTasks = this.#missingTasks(controllers);
+    const replaced = await this.#replaceLateTask(controllers);
+    const missingTasks = this.#missingTasks(controllers.filter((allocation) => allocation !== replaced));
     // Nomad does not replace a task that has failed during a deployment after it was healthy, until the next evaluation.
     const hasFailedTask = missingTasks.some(({ allocation }) => allocation?.hasEnded === true);
     await this.#evaluate([
@@ -253,14 +254,34 @@ export class Rollout {
     for (const id of jobIds) await connections.nomad.volumes.evaluateJob(id);
   }
 
+  /**
+   * A controller that comes up after its `healthy_deadline`, as behind a slow upload, holds up its deployment for ever.
+   * A longer deadline would hold up drains instead. Stops one such allocation and returns it, but only once per client.
+   */
+  async #replaceLateTask(allocations: readonly TaskAllocation[]): Promise<TaskAllocation | undefined> {
+    const { connections } = this.deps;
+    const stepOf = ({ clientId, group }: TaskAllocation) => `${clientId} ${group} replaced`;
+    const late = allocations.find(
+      (one) => one.isMarkedUnhealthy && this.#isUp(one) && !this.#stepsSeen.has(stepOf(one)),
+    );
+    if (late === undefined) return undefined;
+    await connections.nomad.eligibility.stopAllocation(connections.namespace, late.id);
+    this.#stepsSeen.add(stepOf(late));
+    return late;
+  }
+
+  /** The task of the group `volumes` has no health check. */
+  #isUp(allocation: TaskAllocation): boolean {
+    const { isWanted, isTaskRunning, group } = allocation;
+    return (
+      isWanted && isTaskRunning && this.#phases.of(allocation) === (group === "controller" ? "healthy" : "starting")
+    );
+  }
+
   #missingTasks(allocations: readonly TaskAllocation[]): RolloutResult["missingTasks"] {
     const { plan } = this.deps;
     const counts = { controller: plan.controllers, volumes: plan.volumeTask === "none" ? 0 : 1 };
-    // The task of the group `volumes` has no health check.
-    const isUp = (one: TaskAllocation) =>
-      one.isWanted &&
-      one.isTaskRunning &&
-      this.#phases.of(one) === (one.group === "controller" ? "healthy" : "starting");
+    const isUp = (one: TaskAllocation) => this.#isUp(one);
     return Object.entries(counts).flatMap(([group, count]) => {
       const ofGroup = allocations.filter((allocation) => allocation.group === group);
       return ofGroup.filter(isUp).length >= count ? [] : { group, allocation: ofGroup.findLast((one) => !isUp(one)) };

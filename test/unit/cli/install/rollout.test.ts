@@ -27,6 +27,8 @@ interface Host {
   consulError?: string;
   /** The update has not reached this client. */
   isOutdated?: boolean;
+  /** The client runs a controller, which misses Nomad's deadline at this many of its starts. */
+  lateStarts?: number;
 }
 
 async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1, hasFailed: false }) {
@@ -40,7 +42,11 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
   const restarts = () => Array.from({ length: clock.ms / 5_000 }, () => ({ type: "Restarting", message: "" }));
   const entered = new Set<string>();
   const variables = new Map<string, ReadonlyMap<string, string>>();
+  const stops: string[] = [];
+  const withController = names.filter((name) => hostOf(name).lateStarts !== undefined);
+  const isLate = (name: string) => stops.filter((stopped) => stopped === name).length < hostOf(name).lateStarts!;
   const nomad = {
+    eligibility: { stopAllocation: async (_: string, id: string) => stops.push(nameIn(id)) },
     ...variableCalls(variables),
     volumes: {
       evaluateJob: async () => {},
@@ -49,9 +55,10 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
     latestDeployment: async () => deployment,
     submittedJob: async () => ({ version: 1 }),
     taskAllocations: async (jobId: string) =>
-      (jobId === SIDECAR_JOB ? names : []).map((name) =>
+      (jobId === SIDECAR_JOB ? names : withController).map((name) =>
         allocation(name, {
           jobVersion: hostOf(name).isOutdated ? 0 : 1,
+          ...(jobId !== SIDECAR_JOB && { group: "controller", isMarkedUnhealthy: isLate(name) }),
           ...(hostOf(name).crashes && { events: restarts(), restartedAtMs: clock.ms }),
         }),
       ),
@@ -91,7 +98,7 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
         clients: names.map((name) => client(name, { hasCgroupV1: hostOf(name).hasCgroupV1 === true })),
       }),
     ),
-    controllers: 0,
+    controllers: withController.length,
     volumeTask: "none" as const,
   };
   const upload = {
@@ -119,6 +126,7 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
   const { problems } = await problemsOf({ connections, plan, supply }, result);
   return {
     reported,
+    stops,
     reverts: isFailedUpdate(plan, result),
     problems: problems.map(({ name, reason }) => `${name}: ${reason}`).join("\n"),
     entered: [...entered],
@@ -128,6 +136,15 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
 }
 
 describe("Rollout", () => {
+  test.each<[string, Host, string[]]>([
+    ["keeps a controller that came up in time", { lateStarts: 0 }, []],
+    ["replaces a controller that came up after Nomad's deadline", { lateStarts: 1 }, ["b"]],
+    ["replaces a controller that is always late only once", { lateStarts: Infinity }, ["b"]],
+    ["keeps a late controller that has not come up", { lateStarts: 1, refusesExec: true }, []],
+  ])("%s", async (_, b, stops) => {
+    expect(await rollOut({ a: { lateStarts: 0 }, b })).toMatchObject({ stops });
+  });
+
   test.each<{ title: string; hosts: Record<string, Host>; problems: RegExp }>([
     { title: "waits while each step is within the timeout", hosts: { a: {}, b: { stepMs: 170_000 } }, problems: /^$/ },
     {
