@@ -11,10 +11,19 @@ export interface WebJob {
   name: string;
   count: number;
   provider: string;
+  maxPerNode?: number;
 }
 
 /** An allocation passes its check while its task's directory has the file `healthy`. */
-export async function runWebJob(lab: JobLab, policy: string, { name, count, provider }: WebJob): Promise<void> {
+export async function runWebJob(
+  lab: JobLab,
+  policy: string,
+  { name, count, provider, maxPerNode }: WebJob,
+): Promise<void> {
+  const nodeLimit = `constraint {
+    distinct_property = "\${node.unique.id}"
+    value             = "${maxPerNode}"
+  }`;
   const serve = "cd local && touch healthy && exec /usr/bin/python3 -m http.server $NOMAD_PORT_http 2> /dev/null";
   const job = `job "${name}" {
     ${await lab.run(`hypercore policy render ${policy}`)}
@@ -23,6 +32,7 @@ export async function runWebJob(lab: JobLab, policy: string, { name, count, prov
       count          = ${count}
       shutdown_delay = "10s"
       ${count === 2 ? 'meta { ibrl_min_healthy = "1" }\nconstraint { distinct_hosts = true }' : ""}
+      ${maxPerNode === undefined ? "" : nodeLimit}
       network {
         port "http" {}
       }

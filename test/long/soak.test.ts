@@ -28,7 +28,8 @@ const SAMPLE_INTERVAL_MS = 5_000;
 const WORKLOADS = 5;
 const POLICY = "cost-optimized";
 const FOLLOWERS = [
-  { name: "api", count: 3, provider: "consul" },
+  // On a single node, the job would have no passing instance while that node's Consul agent crashes.
+  { name: "api", count: 3, provider: "consul", maxPerNode: 2 },
   { name: "pair", count: 2, provider: "consul" },
 ];
 /** A timer of Node.js, and so a test, lasts at most 24 days. */
