@@ -1,5 +1,6 @@
 /** Changes an install of release 0.8 on Nomad 1.11.3 with ACLs and Consul's mTLS. The tests continue from one another. */
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS, fromInstallPage, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
@@ -112,6 +113,8 @@ step("after a failed deployment, the command itself stops a bad update", async (
   // The clients do not allow the meter's capability, so Nomad cannot start the task.
   expect(await lab.attempt("hypercore install --yes --traffic-meter nft")).toMatchObject({ code: 1 });
   await lab.install("--traffic-meter off");
+  // Ranks can change for a minute after these restarts, and each change would carry the update to the other client.
+  await sleep(90_000);
   const running = await lab.sidecarIds();
   const { stdout, stderr } = await lab.attempt("hypercore install --yes --client-consul-addr https://127.0.0.1:8599");
   expect(stdout + stderr).toMatch(/An earlier deployment[^]*8599[^]*has reverted the job/);
