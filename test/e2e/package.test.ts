@@ -87,7 +87,9 @@ test("npm package: stays within its size limits, and contains no sources or test
   const files = filesOf(installed);
   expect(
     files.filter((file) =>
-      /(^|\/)(src|test|bench(?!\/README\.md$))\/|\.(test\.js|map|tsx)$|^testbed\/(?!nomad\/replaced)/.test(file),
+      /(^|\/)(src|test|bench(?!\/(README|DEVELOPING)\.md$))\/|\.(test\.js|map|tsx)$|^testbed\/(?!nomad\/replaced)/.test(
+        file,
+      ),
     ),
   ).toEqual([]);
   expect(files.filter((file) => file.endsWith(".d.ts"))).toEqual(["dist/index.d.ts"]);
