@@ -432,7 +432,7 @@ test(
     expect(memory.maxBytes).toBeGreaterThan(MB);
     await (client as WorkloadClient).stop(id, 60_000);
   },
-  2 * TEST_TIMEOUT_MS,
+  TEST_TIMEOUT_MS,
 );
 
 test(

@@ -1,6 +1,6 @@
 /** Sends known numbers of bytes from workloads in bridge and host mode, and checks what they cost. */
 import { execFile } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -91,6 +91,7 @@ beforeAll(async () => {
     nomad: true,
     // Only Nomad knows zone a, and only Consul knows zone b.
     nomadConfig: (index) => ({
+      enable_debug: true,
       client: { network_interface: "eth0", cni_path: "/usr/lib/cni", ...(index < 2 && { meta: { zone: "a" } }) },
     }),
     consulConfig: (index) => (index === 2 ? { node_meta: { zone: "b" } } : {}),
@@ -123,7 +124,17 @@ beforeAll(async () => {
   await untilCounting();
 }, 600_000);
 
-afterAll(() => lab?.end(), TIMEOUT_MS);
+afterAll(async () => {
+  try {
+    const [{ ID }] = JSON.parse(await nomad("job/bridged/allocations")) as [{ ID: string }];
+    // Nomad 1.6 cannot unmount the namespace until a garbage collection has closed its file, so this forces one.
+    await nomad("agent/pprof/heap?gc=1", "-o", "/dev/null");
+    await nomad("job/bridged", "-X", "DELETE");
+    await eventually(() => expect(readdirSync("/var/run/netns")).not.toContain(ID), WAIT);
+  } finally {
+    await lab?.end();
+  }
+}, TIMEOUT_MS);
 
 for (const [index, to] of (["same-node", "same-zone", "other-zone", "unknown", "internet"] as const).entries())
   test(
