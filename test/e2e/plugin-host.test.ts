@@ -123,7 +123,7 @@ test("plugin: is installed with its command manifest, and without sources or tes
   const manifest = JSON.parse(readFileSync(join(installed, "oclif.manifest.json"), "utf8")) as { commands: object };
   expect(Object.keys(manifest.commands)).toEqual(expect.arrayContaining(["cluster:list", "cluster:metrics"]));
   for (const absent of ["src", "test", "build"]) expect(() => readFileSync(join(installed, absent))).toThrow("ENOENT");
-  expect(readdirSync(join(installed, "bench"))).toEqual(["README.md"]);
+  expect(readdirSync(join(installed, "bench"))).toEqual(["DEVELOPING.md", "README.md"]);
 });
 
 describe("plugin against a real cluster", () => {
