@@ -164,7 +164,7 @@ test(
         const from = new Date(countedFromMs - (countedFromMs % PERIOD_MS)).toISOString();
         const pairs = all.pairs.filter(({ period, bytesIn, bytesOut }) => period >= from && bytesIn + bytesOut > 1_000);
         expect(pairs.length).toBeGreaterThanOrEqual(2);
-        expect(pairs.filter(({ verdict }) => verdict === "open")).toEqual([]);
+        expect(pairs.filter(({ verdict, seen }) => verdict === "open" || !seen)).toEqual([]);
         return all;
       },
       { timeoutMs: 60_000 },
