@@ -94,6 +94,7 @@ const SUITES = [
   { name: "doctor", command: long("doctor") },
   // This suite tests the faults of Consul's own settings. It needs root, nftables and micromamba.
   { name: "consul-faults", command: long("consul-faults") },
+  { name: "raft-replay", command: long("raft-replay") },
   { name: "setup-faults", command: long("setup-faults") },
   // This suite follows incidents to a webhook, with ACLs and default timings. It needs root and nftables.
   { name: "incidents", command: long("incidents") },

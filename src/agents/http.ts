@@ -283,7 +283,7 @@ function tlsFingerprint({ tls }: HttpOptions): string {
 const ERROR_CODES_BY_MESSAGE: readonly [RegExp, AgentErrorCode][] = [
   [/Permission denied|ACL not found|ACL token expired/, "permission"],
   [/unknown (service|check)|does not have associated TTL/i, "not-found"],
-  [/no cluster leader|no known (consul )?servers|no servers|no path to region/i, "no-leader"],
+  [/no cluster leader|not ready to serve|no known (consul )?servers|no servers|no path to region/i, "no-leader"],
   [/rate limit exceeded/i, "rate-limited"],
   [/enforcing job modify index|in use by allocations/i, "conflict"],
   [/exceeds (configured )?limit of \d+ bytes|validation failed|not allowed in namespace/i, "rejected"],

@@ -1,27 +1,42 @@
 /**
- * Keeps the stale reads of one list from going back in time. A restarted server responds while it replays its Raft log,
- * and then shows nodes as they were long ago. If the index falls, the leader is asked instead. Its index counts even if
+ * Keeps stale reads from going back in time. A restarted server responds while it replays its Raft log, and then shows
+ * the cluster as it was long ago. If the index of a query falls, the leader is asked instead. Its index counts even if
  * it is lower too, as after the restore of a snapshot.
  */
-import type { ReadOptions, ReadResult } from "./api.js";
-import { NO_BLOCKING_INDEX } from "./complete-read.js";
 
-/** Without a leader, Consul holds a read for 7 s. The stale response is then all that there is. */
-const LEADER_TIMEOUT_MS = 2_000;
+export interface IndexedResponse<T> {
+  result: T;
+  /** 0 if the response has none. */
+  index: number;
+  knownLeader: boolean;
+}
 
-export class MonotonicReads<T> {
-  #index = 0;
+/** Many queries name a node, so an autoscaler adds new ones without end. */
+export const MAX_REMEMBERED_QUERIES = 4_096;
 
-  constructor(private readonly read: (options: ReadOptions) => Promise<ReadResult<T>>) {}
+export class MonotonicReads {
+  /** The newest index of each query, in LRU order. */
+  readonly #indexes = new Map<string, number>();
 
-  /** Resolves with the response to a stale read that has just begun, or with the leader's. Rejects as `reading` does. */
-  async confirm(reading: Promise<ReadResult<T>>, signal: AbortSignal): Promise<ReadResult<T>> {
-    const known = this.#index;
-    const stale = await reading;
-    const isBehind = stale.index !== NO_BLOCKING_INDEX && Number(stale.index) < known;
-    const options = { consistency: "default", timeoutMs: LEADER_TIMEOUT_MS, signal } as const;
-    const result = isBehind ? await this.read(options).catch(() => stale) : stale;
-    this.#index = Number(result.index);
+  /** Resolves with the result of a stale read, or with the leader's. Rejects as `send` does. */
+  async read<T>(query: string, send: (consistency: "stale" | "consistent") => Promise<IndexedResponse<T>>): Promise<T> {
+    const known = this.#indexes.get(query) ?? 0;
+    const stale = await send("stale");
+    // Without a leader, the stale response is all that there is.
+    if (stale.index >= known || !stale.knownLeader) {
+      this.#remember(query, Math.max(stale.index, this.#indexes.get(query) ?? 0));
+      return stale.result;
+    }
+    // The restarted server can be the leader, and only a consistent read waits for the end of its replay.
+    const { result, index } = await send("consistent");
+    this.#remember(query, index);
     return result;
+  }
+
+  #remember(query: string, index: number): void {
+    this.#indexes.delete(query);
+    this.#indexes.set(query, index);
+    const [oldest = ""] = this.#indexes.keys();
+    if (this.#indexes.size > MAX_REMEMBERED_QUERIES) this.#indexes.delete(oldest);
   }
 }

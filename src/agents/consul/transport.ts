@@ -8,6 +8,7 @@ import Consul from "consul";
 import { AgentHttp, type HttpCall, type HttpClient, type HttpResponse } from "../http.js";
 import { decodeEntries, type OnSkipped, parseJsonBody, ShapeError, type SkippedEntry } from "../json.js";
 import { type BlockingOptions, ConsulError, type ReadResult } from "./api.js";
+import { type IndexedResponse, MonotonicReads } from "./monotonic-reads.js";
 import type { ConsulSettings } from "./settings.js";
 import { TokenSource } from "./token.js";
 import type { Field } from "../../beacon/records/fields.js";
@@ -88,6 +89,7 @@ export class Transport {
   readonly requestBuilder = new RequestBuilder();
   readonly #http: HttpClient;
   readonly #tokens: TokenSource;
+  readonly #staleReads = new MonotonicReads();
 
   /** Reads the certificate files, and throws SettingsError if one cannot be used. */
   constructor(
@@ -151,27 +153,35 @@ export class Transport {
     const httpRequest = await toHttpRequest(operation, request);
     const { query: readParams, maxBlockMs } = blockingQueryParams(options);
     const dc = datacenter === null || AGENT_LOCAL_PATHS.test(httpRequest.path) ? {} : { dc: datacenter };
-    const send = (token: string | null, spentMs = 0) =>
-      this.#http.call(
-        {
-          ...spec,
-          ...httpRequest,
-          query: { ...httpRequest.query, ...dc, ...readParams, ...query },
-          operation,
-          token,
-          maxBytes,
-          signal,
-          timeoutMs: Math.max(1, timeoutMs + maxBlockMs - spentMs),
-        },
-        (response) => decode(new ConsulResponse(response, (skipped) => this.options.onSkipped?.(operation, skipped))),
-      );
+    const ownParams = { ...httpRequest.query, ...dc, ...query };
+    const decodeWithIndex = (raw: HttpResponse): IndexedResponse<T> => {
+      const response = new ConsulResponse(raw, (skipped) => this.options.onSkipped?.(operation, skipped));
+      const index = Number(raw.headers["x-consul-index"]) || 0;
+      return { result: decode(response), index, knownLeader: response.knownLeader };
+    };
+    let attempts = 0;
+    const send = (params: Record<string, string>) =>
+      this.#withToken(operation, (token) => {
+        const spentMs = attempts++ === 0 ? 0 : performance.now() - startedMs;
+        const limits = { maxBytes, signal, timeoutMs: Math.max(1, timeoutMs + maxBlockMs - spentMs) };
+        const call = { ...spec, ...httpRequest, ...limits, query: { ...ownParams, ...params }, operation, token };
+        return this.#http.call(call, decodeWithIndex);
+      });
+    if (options.consistency !== "stale") return (await send(readParams)).result;
+    return this.#staleReads.read(JSON.stringify([httpRequest.path, ownParams]), (consistency) =>
+      send(consistency === "stale" ? readParams : { consistent: "1" }),
+    );
+  }
+
+  /** Sends the request once more if Consul refuses the token, and the token file has a new one. */
+  async #withToken<T>(operation: string, send: (token: string | null) => Promise<T>): Promise<T> {
     const token = await this.#currentToken(operation);
     try {
       return await send(token);
     } catch (error) {
       if (!(error instanceof ConsulError) || error.code !== "permission") throw error;
       if (!(await this.#tokens.reloadAndCheckChanged(token).catch(() => false))) throw error;
-      return send(await this.#currentToken(operation), performance.now() - startedMs);
+      return send(await this.#currentToken(operation));
     }
   }
 
@@ -259,19 +269,19 @@ export class ConsulResponse {
    * header.
    */
   toReadResult<T>(value: T, agentLocal = false): ReadResult<T> {
-    const {
-      "x-consul-index": index,
-      "x-consul-lastcontact": lastContact,
-      "x-consul-knownleader": knownLeader,
-    } = this.response.headers;
+    const { "x-consul-index": index, "x-consul-lastcontact": lastContact } = this.response.headers;
     if (typeof index !== "string" || !/^\d{1,20}$/.test(index)) throw new ShapeError("no X-Consul-Index");
     return {
       value,
       index,
       lastContactMs: typeof lastContact === "string" && /^\d{1,15}$/.test(lastContact) ? Number(lastContact) : null,
-      knownLeader: agentLocal || knownLeader === "true",
+      knownLeader: agentLocal || this.knownLeader,
       ...(this.isFilteredByAcl && { filteredByAcl: true }),
     };
+  }
+
+  get knownLeader(): boolean {
+    return this.#hasHeader("knownleader", "true");
   }
 
   /** Returns true if Consul omitted entries that the token may not read. Such a list would make nodes look gone. */

@@ -149,7 +149,11 @@ export class PeerRecords {
       return (await undefinedOnError("too-large", list("/workloads/"))) ?? list(DIGEST_SUBPREFIX);
     });
     if (keys === undefined && !wasCrowded) this.deps.onCrowded?.();
+    // A restarted agent may have rejoined the gossip pool while it held the request.
+    if (size === 1) await this.#readMembers(signal);
     const digests = keys === undefined ? await this.#readDigestsNodeByNode(signal) : parseDigests(keys.value);
+    // Until there is a leader, a restarted server has only its last snapshot, so its list may only add nodes.
+    if (keys?.knownLeader === false) for (const [node, digest] of this.#digests ?? []) digests.set(node, digest);
     // A node that was removed for good may have left its record in KV.
     this.#digests = new Map([...digests].filter(([node]) => this.#members?.has(node) !== false));
   }

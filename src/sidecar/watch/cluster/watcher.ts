@@ -15,7 +15,6 @@ import type { Self } from "../../self/self.js";
 import type { WatchTelemetry } from "../watch-telemetry.js";
 import { type CatalogNode, type ConsulApi, type ReadResult, type ServiceInstance } from "../../../agents/consul/api.js";
 import { NO_BLOCKING_INDEX, rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
-import { MonotonicReads } from "../../../agents/consul/monotonic-reads.js";
 import { type BlockingQuery, BlockingQueryCache, nodeListPauseMs } from "../../../runtime/blocking-query-cache.js";
 import { PinRefresher } from "../trust/pin-refresher.js";
 import type { RecordIntake } from "../records/record-intake.js";
@@ -70,16 +69,12 @@ export class Watcher {
   /** The nodes that have published a new beacon since the last `takeChanged()`. */
   #changed = new Set<string>();
   readonly #nodes: BlockingQueryCache<readonly CatalogNode[]>;
-  readonly #instanceReads = new MonotonicReads((options) => readInstances(this.deps.consul, options));
   readonly #pinRefresher: PinRefresher;
 
   constructor(private readonly deps: WatcherDeps) {
     const { consul, clock, pins, rotations, observer, self } = deps;
-    const readNodes: ConsulApi["nodes"] = (options) =>
-      rejectIfFilteredByAcl(consul.nodes(options), "catalog.nodes", "node:read");
-    const nodeReads = new MonotonicReads(readNodes);
     const queryNodes: BlockingQuery<readonly CatalogNode[]> = (options) =>
-      nodeReads.confirm(readNodes({ ...options, consistency: "stale" }), options.signal);
+      rejectIfFilteredByAcl(consul.nodes({ ...options, consistency: "stale" }), "catalog.nodes", "node:read");
     this.#nodes = new BlockingQueryCache(queryNodes, clock, () => {}, { pauseMs: nodeListPauseMs });
     this.#pinRefresher = new PinRefresher({ consul, clock, pins, rotations, observer, self });
   }
@@ -202,11 +197,7 @@ export class Watcher {
     await ingestInstances(instances, datacenter, registry, intake, clock.nowMs());
   }
 
-  #readCatalog(options: BlockingQueryOptions): Promise<ReadResult<ServiceInstance[]>> {
-    return this.#instanceReads.confirm(this.#readStale(options), options.signal);
-  }
-
-  async #readStale({ signal, index, waitMs = 0 }: BlockingQueryOptions): Promise<ReadResult<ServiceInstance[]>> {
+  async #readCatalog({ signal, index, waitMs = 0 }: BlockingQueryOptions): Promise<ReadResult<ServiceInstance[]>> {
     const plain = { consistency: "stale", signal } as const;
     if (index === undefined) return readInstances(this.deps.consul, plain);
     const read = await readInstances(this.deps.consul, {

@@ -31,7 +31,7 @@ function cluster() {
   const pins = new PinStore([]);
   const reads: string[] = [];
   const consul = {
-    kvKeys: store.kvKeys.bind(store),
+    kvKeys: (prefix: string, options = {}) => store.kvKeys(prefix, options),
     kvGet: store.kvGet.bind(store),
     kvList: (prefix: string, options = {}) => (reads.push(prefix), store.kvList(prefix, options)),
   };
@@ -283,6 +283,35 @@ describe("PeerRecords", () => {
     await poll();
     expect([...(records.nodes?.keys() ?? [])]).toEqual(["n2", "n3"]);
     expect(["n2", "n3", "unknown"].map((node) => records.isAlive(node))).toEqual([false, true, true]);
+  });
+
+  test("lets a list from a server without a leader add a node, but not remove one", async () => {
+    const { store, write, poll, trusted } = cluster();
+    await write("n1", 1);
+    await poll();
+    await write("n2", 2);
+    const partial = await store.kvKeys(digestPrefix("n2"));
+    store.kvKeys = async () => ({ ...partial, knownLeader: false });
+    await poll();
+    expect(trusted()).toEqual(["n1", "n2"]);
+    store.kvKeys = async () => partial;
+    await poll();
+    expect(trusted()).toEqual(["n2"]);
+  });
+
+  test("keeps the peers if a restarted agent rejoins the gossip pool during the request for the list", async () => {
+    const { store, members, write, poll, trusted } = cluster();
+    await write("n1", 1);
+    await poll();
+    const keys = await store.kvKeys(NODES_PREFIX);
+    members.clear();
+    members.set("n0", "alive");
+    store.kvKeys = async () => {
+      members.set("n1", "alive");
+      return keys;
+    };
+    await poll();
+    expect(trusted()).toEqual(["n1"]);
   });
 
   test("still finds and reads the other nodes if one floods its prefix with keys", async () => {
