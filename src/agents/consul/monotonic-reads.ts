@@ -8,7 +8,7 @@ export interface IndexedResponse<T> {
   result: T;
   /** 0 if the response has none. */
   index: number;
-  knownLeader: boolean;
+  isLeaderless: boolean;
 }
 
 /** Many queries name a node, so an autoscaler adds new ones without end. */
@@ -23,7 +23,7 @@ export class MonotonicReads {
     const known = this.#indexes.get(query) ?? 0;
     const stale = await send("stale");
     // Without a leader, the stale response is all that there is.
-    if (stale.index >= known || !stale.knownLeader) {
+    if (stale.index >= known || stale.isLeaderless) {
       this.#remember(query, Math.max(stale.index, this.#indexes.get(query) ?? 0));
       return stale.result;
     }

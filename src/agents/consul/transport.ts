@@ -157,7 +157,7 @@ export class Transport {
     const decodeWithIndex = (raw: HttpResponse): IndexedResponse<T> => {
       const response = new ConsulResponse(raw, (skipped) => this.options.onSkipped?.(operation, skipped));
       const index = Number(raw.headers["x-consul-index"]) || 0;
-      return { result: decode(response), index, knownLeader: response.knownLeader };
+      return { result: decode(response), index, isLeaderless: response.isLeaderless };
     };
     let attempts = 0;
     const send = (params: Record<string, string>) =>
@@ -275,13 +275,14 @@ export class ConsulResponse {
       value,
       index,
       lastContactMs: typeof lastContact === "string" && /^\d{1,15}$/.test(lastContact) ? Number(lastContact) : null,
-      knownLeader: agentLocal || this.knownLeader,
+      knownLeader: agentLocal || this.#hasHeader("knownleader", "true"),
       ...(this.isFilteredByAcl && { filteredByAcl: true }),
     };
   }
 
-  get knownLeader(): boolean {
-    return this.#hasHeader("knownleader", "true");
+  /** Returns true if the server knows no leader. A response from Consul's streaming can say so although there is one. */
+  get isLeaderless(): boolean {
+    return this.#hasHeader("knownleader", "false") && !this.#hasHeader("query-backend", "streaming");
   }
 
   /** Returns true if Consul omitted entries that the token may not read. Such a list would make nodes look gone. */

@@ -8,6 +8,11 @@ import {
   respondWithText,
 } from "../../../harness/misbehaving-server.js";
 
+function withoutLeader(backend: string): Behaviour {
+  const meta = { "X-Consul-Index": "3", "X-Consul-KnownLeader": "false", "X-Consul-Query-Backend": backend };
+  return (_, response) => response.writeHead(200, { "Content-Type": "application/json", ...meta }).end('["a/3"]');
+}
+
 describe("stale reads after a response with index 10", () => {
   let server: MisbehavingServer;
   let consul: ConsulConnection;
@@ -66,12 +71,14 @@ describe("stale reads after a response with index 10", () => {
   });
 
   test("are old only for as long as there is no leader", async () => {
-    respond((_, response) => {
-      const meta = { "X-Consul-Index": "3", "X-Consul-KnownLeader": "false" };
-      response.writeHead(200, { "Content-Type": "application/json", ...meta }).end('["a/3"]');
-    });
+    respond(withoutLeader("blocking-query"));
     expect([await read(), leaderReads()]).toEqual([["a/3"], []]);
     respond(keysAt(4));
+    expect(await read()).toEqual(["a/12"]);
+  });
+
+  test("come from the leader although Consul's streaming knows none", async () => {
+    respond(withoutLeader("streaming"));
     expect(await read()).toEqual(["a/12"]);
   });
 
@@ -85,7 +92,7 @@ describe("stale reads after a response with index 10", () => {
 test("MonotonicReads forgets the query that was used least recently", async () => {
   const reads = new MonotonicReads();
   const read = (query: string, index: number) =>
-    reads.read(query, async (consistency) => ({ result: consistency, index, knownLeader: true }));
+    reads.read(query, async (consistency) => ({ result: consistency, index, isLeaderless: false }));
   for (let i = 0; i < MAX_REMEMBERED_QUERIES; i += 1) {
     await read("list", 10);
     await read(`node-${i}`, 10);
