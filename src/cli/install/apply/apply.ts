@@ -18,7 +18,7 @@ import { problemsOf } from "./problems.js";
 import { hasHealthySidecar, isFailedUpdate, Rollout, type RolloutDeps } from "./rollout.js";
 import { storeSecrets } from "./secrets.js";
 import { Supply } from "./supply.js";
-import { readFallback, readWorkingVersion } from "./working-version.js";
+import { readFallback, readVersionToKeep } from "./working-version.js";
 
 export interface ApplyOptions extends Pick<RolloutDeps, "timeoutMs" | "readNodes" | "onProgress"> {
   uploads: readonly Upload[];
@@ -38,7 +38,7 @@ export async function applyPlan(connections: Connections, plan: Plan, options: A
     release: plan.release,
     items: { sidecar: plan.tasks.sidecar.items, controller: plan.tasks.controller.items },
   };
-  const working = survey.ownsSidecarJob ? await readWorkingVersion(nomad, installId) : undefined;
+  const working = survey.ownsSidecarJob ? await readVersionToKeep(nomad, plan) : undefined;
   const fallback = working && (await readFallback(nomad, plan, working));
   // This write comes first, because it fails if another run has begun. The record keeps placement until that has ended.
   let index = await writeRecord(nomad, {

@@ -20,6 +20,20 @@ export async function readWorkingVersion(nomad: NomadAdmin, installId: string): 
   return undefined;
 }
 
+/**
+ * Returns the version whose program and choices an update must keep. All checks can fail for a moment, as on overloaded
+ * clients, so without a healthy sidecar it is the version that an unfinished run has kept, or else the current one.
+ */
+export async function readVersionToKeep(
+  nomad: NomadAdmin,
+  { installId, survey }: Plan,
+): Promise<JobVersion | undefined> {
+  const working = await readWorkingVersion(nomad, installId);
+  if (working !== undefined) return working;
+  const versions = await nomad.jobVersions(SIDECAR_JOB);
+  return versions.find(({ digest }) => digest === survey.record?.fallback?.sidecarDigest) ?? versions[0];
+}
+
 /** Returns the choices and the controllers that belong to the working version. Call it before the run changes anything. */
 export async function readFallback(
   nomad: NomadAdmin,

@@ -2,7 +2,7 @@
 import type { NomadAdmin } from "../../../../src/agents/nomad/admin/connect.js";
 import type { JobVersion } from "../../../../src/agents/nomad/admin/jobs.js";
 import { revertJobs } from "../../../../src/cli/install/apply/revert.js";
-import { readFallback } from "../../../../src/cli/install/apply/working-version.js";
+import { readFallback, readVersionToKeep } from "../../../../src/cli/install/apply/working-version.js";
 import { SIDECAR_JOB } from "../../../../src/cli/install/names.js";
 import { readRecord, RECORD_VARIABLE } from "../../../../src/cli/install/record.js";
 import { allocation, installed, planned, variableCalls } from "../../../harness/install-plans.js";
@@ -77,6 +77,23 @@ describe("revertJobs", () => {
     [{ index: 0 }, "overtaken"],
   ])("with %j, changes nothing: %s", async (given, result) => {
     expect(await revert(given)).toEqual({ result, reverted: [], recorded: ["1.4.0", 999] });
+  });
+});
+
+describe("readVersionToKeep", () => {
+  test.each([
+    { title: "prefers a version with a healthy sidecar", healthy: "older", fallback: FALLBACK, kept: "older" },
+    { title: "keeps that of an unfinished run while all checks fail", fallback: FALLBACK, kept: "good" },
+    { title: "keeps the current one while all checks fail", kept: "current" },
+  ])("$title", async ({ healthy, fallback, kept }) => {
+    const digests = ["older", "good", "current"];
+    const nomad = {
+      jobVersions: async () => history(digests),
+      taskAllocations: async () => digests.map((id, jobVersion) => allocation(id, { id, jobVersion })),
+      passesChecks: async (id: string) => id === healthy,
+    } as unknown as NomadAdmin;
+    const plan = planned({ ...survey, record: { ...survey.record!, fallback } });
+    expect((await readVersionToKeep(nomad, plan))?.digest).toBe(kept);
   });
 });
 
