@@ -133,7 +133,9 @@ export class JobLab {
       }),
       ...(tls && { nomadAccess: tls.access }),
       nomadConfig: (index) => ({
-        client: this.clients[index],
+        // The range is Nomad's default. In the local cluster's narrow one, a replacement often gets the port of the
+        // allocation that is still stopping, and Nomad then places nothing else on that client.
+        client: { min_dynamic_port: 20_000, max_dynamic_port: 32_000, ...this.clients[index] },
         ...(zones && { datacenter: zones[index] }),
         tls: tls?.config,
         // By default, Nomad reads the statistics of the host and of each task every second, which loads a shared CPU.
