@@ -77,6 +77,8 @@ const attemptFields = {
       serviceId: optional(text),
       /** Before the move, this many allocations of the group had `rank` or a worse one. */
       worseCopies: count,
+      /** The most better clients at any move, up to the group's count. A leader of release 0.9 drops it. */
+      betterClients: optional(count),
       /** `moves` counts since the last gain that lasted, and `misses` since the last gain. */
       moves: count,
       misses: count,

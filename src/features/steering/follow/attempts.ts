@@ -10,7 +10,7 @@ import { replacementsOf } from "../moves/move-progress.js";
 import { MARK_TTL_MS } from "../ranks/failing-clients.js";
 import { RANK, type RankedClient } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
-import { isSingle, policiesOf, type RankedAllocation } from "./follow-rules.js";
+import { countReachable, isSingle, policiesOf, type RankedAllocation } from "./follow-rules.js";
 
 export interface FollowedJob {
   job: MovableJob;
@@ -52,6 +52,10 @@ export function newAttempt(
       target,
       ...omitUndefined({ serviceId: followed.targetOf(policy)?.id }),
       worseCopies: countNoBetterThan(rank, allocation.group, followed),
+      betterClients: Math.max(
+        countBetterClients(rank, policy, group.count, followed),
+        last?.streak?.betterClients ?? 0,
+      ),
       moves: (last?.streak?.moves ?? 0) + 1,
       misses: (last?.streak?.misses ?? 0) + 1,
     },
@@ -93,7 +97,9 @@ function reviewGain(attempt: FollowAttempt, followed: FollowedJob): FollowAttemp
   );
   const mayBeSpoiled = live.some(({ clientId }) => clientId === streak.target);
   const isOld = Math.abs(nowMs - streak.atMs) >= LASTING_AFTER_MS;
-  if (isOld && (hasGained || (hasShifted && !mayBeSpoiled))) return undefined;
+  const hasMoreChoice =
+    countBetterClients(attempt.rank, policy, group.count, followed) > (streak.betterClients ?? Infinity);
+  if (isOld && (hasGained || (hasMoreChoice && streak.misses > 0) || (hasShifted && !mayBeSpoiled))) return undefined;
   return hasGained || hasShifted ? { ...attempt, streak: { ...streak, misses: 0 } } : attempt;
 }
 
@@ -102,6 +108,15 @@ function countNoBetterThan(rank: number, group: string, { live, allRanked }: Fol
     (ranked) => ranked.allocation.group === group && ranked.rank < Math.min(rank, RANK.noData),
   );
   return live.filter((one) => one.group === group).length - better.length;
+}
+
+/** Nomad avoids putting a group's allocations together, so each better client helps until there is one for each of them. */
+function countBetterClients(rank: number, policy: string, groupSize: number, followed: FollowedJob): number {
+  const { job, clients, allRanked } = followed;
+  const [ranked] = allRanked;
+  // Clients outside the policy's selectors have the rank for no data.
+  const better = clients.filter(({ ranks }) => (ranks.get(policy) ?? rank) < Math.min(rank, RANK.noData));
+  return ranked ? Math.min(countReachable(ranked, job, better, { outsiders: new Set() }), groupSize) : 0;
 }
 
 /** After a failover, neither a miss nor the end of a gain says anything about the job. */

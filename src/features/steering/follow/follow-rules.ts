@@ -138,7 +138,7 @@ export function countReachable(
   { client: own }: RankedAllocation,
   job: MovableJob,
   clients: readonly RankedClient[],
-  { outsiders }: RankScope,
+  { outsiders }: Pick<RankScope, "outsiders">,
 ): number {
   return clients.filter(
     ({ id, pool, datacenter, isSchedulable }) =>

@@ -9,6 +9,7 @@ const RUNS = [
   { seed: 5_203, fault: "the leader's Nomad agent stays dead" },
   { seed: 2, fault: "an operator pauses the moves" },
   { seed: 610_028, fault: "the leader freezes just before it makes a node ineligible" },
+  { seed: 743_001, fault: "a best node is out until a group has used up its tries" },
 ];
 
 describe("two controllers in generated runs", () => {

@@ -329,6 +329,23 @@ describe("RankFollower with small groups", () => {
   });
 });
 
+describe("RankFollower after three misses of a group of three", () => {
+  test.each<{ title: string; ranks: Rank[]; stops: number }>([
+    { title: "tries again when a third best node comes, but only the first time", ranks: [1, 1, 3, 3, 5], stops: 6 },
+    { title: "does not try again for a fourth best node", ranks: [1, 1, 3, 1, 5], stops: 3 },
+  ])("$title", async ({ ranks, stops }) => {
+    const { model, add, pass } = cluster(ranks);
+    add("api", [1, 2, 3]).replacesOn = 3;
+    await pass(45);
+    expect(model.calls).toHaveLength(3);
+    for (const rank of [1, 5, 1] as const) {
+      model.ranks = ranks.with(4, rank);
+      await pass(70);
+      expect([model.calls.length, await model.stayCodes()]).toEqual([stops, ["too-many-misses"]]);
+    }
+  });
+});
+
 describe("RankFollower on 300 nodes", () => {
   test.each([
     { best: 3, others: 200, stops: 0 },
