@@ -1,10 +1,12 @@
 /** Decides whether two faults can be the same one, although their diagnosis differs. Pure. */
 import { isAboutClock } from "../diagnosis/causes/clocks.js";
 import type { FindingKind } from "../diagnosis/kinds.js";
+import { isOutage } from "../diagnosis/link-issue.js";
 import type { Place } from "../diagnosis/places.js";
 import { isBadFault, isInterruption, type EndedFault, type Fault } from "../diagnosis/summary/faults.js";
 import { isGap } from "./gaps.js";
 import type { Incident } from "./incident.js";
+import { UNANNOUNCED_RESTART_WAIT_MS } from "./waits.js";
 
 /** One cause shows as different kinds of one family, from minute to minute or as the tests tell more about it. */
 const FAMILIES: readonly (readonly FindingKind[])[] = [
@@ -45,11 +47,23 @@ export function accountsFor(incident: Incident, ended: EndedFault): boolean {
   if (ended.untilMs < sinceMs - TIME_TOLERANCE_MS || ended.sinceMs > untilMs + TIME_TOLERANCE_MS) return false;
   const relation = relationOf(ended, incident);
   if (ended.sinceMs > untilMs && relation === "same") return false;
-  if (relation !== undefined) return true;
+  if (relation !== undefined || isUnannouncedRestart(incident, ended)) return true;
   // An outage or a bad fault has side effects of other kinds, but a milder fault does not explain a worse one.
-  const isOutage = ended.finding.level === "bad" && ended.finding.kind === "no-answer";
-  const isSideEffect = finding.level === "bad" && (!isOutage || isAboutClock(finding));
+  const hadNoReply = ended.finding.level === "bad" && ended.finding.kind === "no-answer";
+  const isSideEffect = finding.level === "bad" && (!hadNoReply || isAboutClock(finding));
   return isSideEffect && (contains(finding, ended.finding) || contains(ended.finding, finding));
+}
+
+/** A sidecar that cannot publish cannot announce its restart either. The ends of a link can restart one after the other. */
+function isUnannouncedRestart({ finding }: Incident, { finding: outage, sinceMs, untilMs }: EndedFault): boolean {
+  const isShort = untilMs - sinceMs < UNANNOUNCED_RESTART_WAIT_MS * (outage.scope === "link" ? 2 : 1);
+  return (
+    finding.kind === "not-publishing" &&
+    finding.scope === "host" &&
+    isOutage(outage) &&
+    isShort &&
+    contains(finding, outage)
+  );
 }
 
 /** Returns the ended faults that incidents are made of, oldest first. A single short interruption is no incident. */

@@ -35,6 +35,24 @@ class Night {
   }
 }
 
+describe("trackIncidents while node a does not publish", () => {
+  test.each([
+    { nodes: ["a"], fromS: 230, seconds: 65, isRecorded: false },
+    { nodes: ["a", "b"], fromS: 230, seconds: 72, isRecorded: false },
+    { nodes: ["b", "a"], fromS: 180, seconds: 120, isRecorded: false },
+    { nodes: ["a"], fromS: 200, seconds: 90, isRecorded: true },
+    { nodes: ["a", "b"], fromS: 100, seconds: 200, isRecorded: true },
+    { nodes: ["b", "c"], fromS: 230, seconds: 72, isRecorded: true },
+    { nodes: ["a"], fromS: 420, seconds: 65, isRecorded: true },
+  ])("a past outage of $nodes for $seconds s from $fromS s is an incident: $isRecorded", (given) => {
+    const { nodes, fromS, seconds, isRecorded } = given;
+    const night = new Night().pass(300, fault(["a"], 0, { kind: "not-publishing", level: "degraded" })).pass(200);
+    night.rest.ended = [ended(fault(nodes, fromS, { kind: "no-answer" }), fromS + seconds)];
+    const kinds = night.pass(120).incidents.map(({ finding }) => finding.kind);
+    expect(kinds.sort()).toEqual(isRecorded ? ["no-answer", "not-publishing"] : ["not-publishing"]);
+  });
+});
+
 describe("trackIncidents", () => {
   test("keeps the worst values and level, and takes the end from the signed history", () => {
     const night = new Night().pass(60, fault(["a"], 0, { level: "degraded", lossRatio: 0.01 }));
