@@ -92,7 +92,7 @@ describe("readVersionToKeep", () => {
       taskAllocations: async () => digests.map((id, jobVersion) => allocation(id, { id, jobVersion })),
       passesChecks: async (id: string) => id === healthy,
     } as unknown as NomadAdmin;
-    const plan = planned({ ...survey, record: { ...survey.record!, fallback } });
+    const plan = planned({ ...survey, record: { ...survey.record!, ...(fallback && { fallback }) } });
     expect((await readVersionToKeep(nomad, plan))?.digest).toBe(kept);
   });
 });
