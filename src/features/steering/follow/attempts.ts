@@ -97,9 +97,9 @@ function reviewGain(attempt: FollowAttempt, followed: FollowedJob): FollowAttemp
   );
   const mayBeSpoiled = live.some(({ clientId }) => clientId === streak.target);
   const isOld = Math.abs(nowMs - streak.atMs) >= LASTING_AFTER_MS;
-  const hasMoreChoice =
+  const hasMoreChoice = () =>
     countBetterClients(attempt.rank, policy, group.count, followed) > (streak.betterClients ?? Infinity);
-  if (isOld && (hasGained || (hasMoreChoice && streak.misses > 0) || (hasShifted && !mayBeSpoiled))) return undefined;
+  if (isOld && (hasGained || (streak.misses > 0 && hasMoreChoice()) || (hasShifted && !mayBeSpoiled))) return undefined;
   return hasGained || hasShifted ? { ...attempt, streak: { ...streak, misses: 0 } } : attempt;
 }
 
