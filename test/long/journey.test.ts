@@ -30,6 +30,8 @@ let before: string[];
 let keys: string[];
 
 beforeAll(async () => {
+  // With the tests' usual single thread, no write can overtake a plan, and Nomad would never reject one.
+  process.env["GOMAXPROCS"] = "2";
   scratch = testRunFolder();
   const layout = {
     nodes: 6,
@@ -137,9 +139,7 @@ step("a bad update stops at one client, which is named with the reason", async (
 step("Nomad's server survives plans of the job that it rejects", async () => {
   const isRejected = () => readFileSync(lab.node(0).nomad?.logFile ?? "", "utf8").includes("plan for node rejected");
   const race = join(builtProject(), "build/test/harness/eligibility-race-worker.js");
-  // A busy machine takes longer to begin its plan, so the rounds vary the delays.
-  for (let round = 0; round < 10 && !isRejected(); round += 1)
-    await lab.run(`'${process.execPath}' '${race}' $ID4 ${2 ** (round % 4)}`);
+  for (let round = 0; round < 10 && !isRejected(); round += 1) await lab.run(`'${process.execPath}' '${race}' $ID4`);
   expect([isRejected(), lab.node(0).nomad?.running]).toEqual([true, true]);
   await lab.run("nomad node eligibility -enable $ID4");
   await lab.keysWith("exec", 3);
