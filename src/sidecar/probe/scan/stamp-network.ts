@@ -57,6 +57,8 @@ export class StampNetwork implements ScanNetwork {
    * changes while it is under way.
    */
   readonly #peerDropCounts = new WeakMap<Uint8Array, number>();
+  /** A field, because a closure in `#openSocket` would make each socket keep the one before it in memory. */
+  readonly #onReply = (bytes: Uint8Array): void => void this.receive(bytes);
   #lastProbeNumber = 0;
   #pausedUntilMs = 0;
   #isClosed = false;
@@ -156,9 +158,7 @@ export class StampNetwork implements ScanNetwork {
   #openSocket(family: AddressFamily): SharedSocket {
     const before = this.#newestSockets.get(family);
     // A socket that has just been released closes in a microtask, and its port may be the only free one.
-    const opening = Promise.resolve().then(() =>
-      openSourceSocket(this.deps.settings, family, (bytes) => void this.receive(bytes)),
-    );
+    const opening = Promise.resolve().then(() => openSourceSocket(this.deps.settings, family, this.#onReply));
     const shared: SharedSocket = { opening, targetIds: new Set(), users: 1 };
     this.#newestSockets.set(family, shared);
     void opening

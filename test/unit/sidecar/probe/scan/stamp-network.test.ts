@@ -1,8 +1,11 @@
 /**
  * Tests scans on the wire: their packets, the reflector's handling of them, and StampNetwork on real loopback sockets.
  */
+import { Socket } from "node:dgram";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
+import { setImmediate } from "node:timers/promises";
+import { queryObjects } from "node:v8";
 import fc from "fast-check";
 import { systemClock } from "../../../../../src/runtime/clock.js";
 import { resolveSettings } from "../../../../../src/settings.js";
@@ -279,6 +282,21 @@ describe("openSourceSocket", () => {
     await expect(network.openFlow(target)).rejects.toMatchObject({ code: "EADDRINUSE" });
     held[0]?.close();
     await expect(network.openFlow(target)).resolves.toBeDefined();
+  });
+});
+
+describe("the memory of StampNetwork", () => {
+  test("only the newest socket stays after 300 rounds of flows", async () => {
+    const { network, target } = await loopbackLink();
+    const countSockets = () => queryObjects(Socket, { format: "count" });
+    const before = countSockets();
+    for (let round = 0; round < 300; round++) {
+      for (const id of ["a", "b", "c"]) (await network.openFlow({ ...target, id })).close();
+      await setImmediate();
+    }
+    // The last socket to be released closes in the next turn of the event loop.
+    await setImmediate();
+    expect(countSockets() - before).toBe(1);
   });
 });
 
