@@ -35,7 +35,7 @@ export const RELEASE_0_7 = "44b8d0160e6fb041c6ad5a99f64da57dd21de562";
 /** Release 0.8 is the only release whose install changes the files of running tasks. */
 export const RELEASE_0_8 = "359b834237b69712f1be078fc85e9d83721850cc";
 /** CI and bench/against-release.ts run beside this release, from which users update. */
-export const LAST_RELEASE = "21be1b65";
+export const LAST_RELEASE = "f0b41a38";
 const run = promisify(execFile);
 
 /** Returns a skip reason for `testUnless` if the commit is missing, as in a shallow clone or an unpacked archive. */
