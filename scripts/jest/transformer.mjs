@@ -18,7 +18,11 @@ function optionsFor(file) {
 }
 
 export default {
-  process: (source, file) => transformSync(source, optionsFor(file)),
+  process(source, file) {
+    const { code, map } = transformSync(source, optionsFor(file));
+    // The coverage report ignores a map that is a string, and then marks the lines of the stripped code.
+    return { code, map: JSON.parse(map) };
+  },
   getCacheKey: (source, file, { instrument }) =>
     createHash("sha256")
       .update(JSON.stringify([version, instrument, optionsFor(file)]))
