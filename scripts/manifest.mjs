@@ -12,7 +12,7 @@ if (existsSync(join(root, "dist/program"))) {
   const expected = `${JSON.stringify(await createManifest(), null, 2)}\n`;
   if (!process.argv.includes("--check")) writeFileSync(path, expected);
   else if (!existsSync(path) || readFileSync(path, "utf8") !== expected) {
-    fail(`${FILE} is out of date: run \`npm run build && node scripts/manifest.mjs\` and commit it`);
+    fail(`${FILE} is out of date: run \`npm run generate\` and commit it`);
   }
 } else {
   fail("dist/program is missing: run `npm run build` first");

@@ -64,6 +64,6 @@ const lines = [
 const text = [committed.split(START)[0] + START, ...lines, END + committed.split(END)[1]].join("\n");
 if (!process.argv.includes("--check")) writeFileSync(page, text);
 else if (text !== committed) {
-  console.error("docs/reference/commands.md is out of date: run `node scripts/readme-commands.mjs` and commit it");
+  console.error("docs/reference/commands.md is out of date: run `npm run generate` and commit it");
   process.exitCode = 1;
 }

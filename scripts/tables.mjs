@@ -168,7 +168,7 @@ for (const [path, text] of wanted) {
   if (existsSync(path) && readFileSync(path, "utf8") === text) continue;
   if (!process.argv.includes("--check")) writeFileSync(path, text);
   else {
-    console.error(`${relative(root, path)} is out of date: run \`node scripts/tables.mjs\` and commit it`);
+    console.error(`${relative(root, path)} is out of date: run \`npm run generate\` and commit it`);
     process.exitCode = 1;
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Guards the commands and flags that users and scripts rely on. Describe any change in CHANGELOG.md, then accept it
- * with UPDATE_COMMANDS=1. The test reads oclif.manifest.json, which `npm run check` compares with the code.
+ * with `npm run generate`. The test reads oclif.manifest.json, which `npm run check` compares with the code.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
