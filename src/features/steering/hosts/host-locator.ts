@@ -3,7 +3,7 @@ import type { SignedHandshakes } from "../../../beacon/diagnosis/summary/watched
 import { REPORTED_HANDSHAKES } from "../../../beacon/records/codecs/handshake-codec.js";
 import type { HostLocation } from "../../../sidecar/view/target-hosts.js";
 import type { Measurement } from "../../placement/targets/instance.js";
-import { CLEAR_LEAD_US, type Nearest, settleNearest } from "../ranks/sites/nearest.js";
+import { CLEAR_LEAD_US, type Nearest, settleNearest } from "../sites/nearest.js";
 import type { MeasuredSite, Measurers } from "./measurers.js";
 
 /** The time in which the measurers of a large cluster have read the list, tested a host and published. */

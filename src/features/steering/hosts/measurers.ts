@@ -2,7 +2,7 @@
 import { groupByKey } from "../../../beacon/group-by.js";
 import { isInService, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { MAX_MEASURERS } from "../../../sidecar/view/target-hosts.js";
-import type { Sites } from "../ranks/sites/site-latencies.js";
+import type { Sites } from "../sites/site-latencies.js";
 
 const PER_SITE = 2;
 const MAX_SITES = MAX_MEASURERS / PER_SITE;

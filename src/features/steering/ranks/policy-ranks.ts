@@ -12,8 +12,8 @@ import { HeldRanks } from "./held-ranks.js";
 import { RANK, type Rank, type RankedClient, type RankScope } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import { selectClients } from "./selected-clients.js";
-import type { Sites } from "./sites/site-latencies.js";
-import { findZoneAttribute } from "./sites/zone-attribute.js";
+import type { Sites } from "../sites/site-latencies.js";
+import { findZoneAttribute } from "../sites/zone-attribute.js";
 import { decideForRanks, standingsOf } from "./standings.js";
 import type { TargetMoves, TargetState } from "./target-moves.js";
 

@@ -3,7 +3,7 @@ import * as json from "../../../beacon/json/json-fields.js";
 import { stringEnum } from "../../../beacon/records/fields.js";
 import { targetField } from "../../placement/targets/target.js";
 import { matchesPattern } from "./policies/ranked-names.js";
-import { ZONE_ATTRIBUTE_CHOICES } from "./sites/zone-attribute.js";
+import { ZONE_ATTRIBUTE_CHOICES } from "../sites/zone-attribute.js";
 
 export type RankStatus = ReturnType<typeof rankStatus.read>;
 const rankStatus = json.object({

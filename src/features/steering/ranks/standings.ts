@@ -16,8 +16,8 @@ import { amongOf, comparesAcrossPools } from "../../../policy/file/among.js";
 import { PREFER_ZONE_TAG, RANK_BY_DATACENTER_TAG } from "../../../policy/file/policy-fields.js";
 import { fillInReputations } from "./missing-reputations.js";
 import type { RankedClient } from "./rank.js";
-import { findSites, type Sites, type TimedLink } from "./sites/site-latencies.js";
-import { findTargetZone, type TargetZone, zonePenaltyPpm } from "./sites/zone-rule.js";
+import { findSites, type Sites, type TimedLink } from "../sites/site-latencies.js";
+import { findTargetZone, type TargetZone, zonePenaltyPpm } from "../sites/zone-rule.js";
 
 /** The minimum of fewer round trips is too noisy to tell close zones apart. */
 const MIN_SAMPLES = 10;

@@ -9,7 +9,7 @@ import { groupLabel, obstacleLines } from "../../explain/group-summary.js";
 import { explainJob } from "../../explain/job-explanation.js";
 import type { LeaderState } from "../../explain/leader-state.js";
 import type { ClientRank, RankedJob } from "../../explain/ranked-job.js";
-import type { Sites } from "../../ranks/sites/site-latencies.js";
+import type { Sites } from "../../sites/site-latencies.js";
 import { allocationFinder, type LocatedAllocation, movesIn } from "./allocations.js";
 import type { PolicyPicture } from "./fields.js";
 import { type NodeInZone, zonesOf } from "./zones.js";

@@ -2,7 +2,7 @@
 import { groupByKey } from "../../../../beacon/group-by.js";
 import { median } from "../../../../beacon/quality/statistics.js";
 import type { Place } from "../../../placement/targets/target.js";
-import type { Sites } from "../../ranks/sites/site-latencies.js";
+import type { Sites } from "../../sites/site-latencies.js";
 import type { PageZone, RankedNode } from "./fields.js";
 
 export interface NodeInZone extends RankedNode {

@@ -1,7 +1,6 @@
 /** Finds the attribute by which a job's constraint can tell the clients' zones apart. It is pure. */
-import { ZONE_ATTRIBUTES } from "../../../../agents/nomad/decode.js";
-import type { ClientValues } from "../../../../policy/file/among.js";
-import type { RankedClient } from "../rank.js";
+import { ZONE_ATTRIBUTES } from "../../../agents/nomad/decode.js";
+import type { ClientValues } from "../../../policy/file/among.js";
 import type { Sites } from "./site-latencies.js";
 
 export const ZONE_ATTRIBUTE_CHOICES = [
@@ -15,7 +14,7 @@ export const ZONE_ATTRIBUTE_CHOICES = [
  * placement, or would not keep an allocation in a second zone.
  */
 export function findZoneAttribute(
-  clients: readonly RankedClient[],
+  clients: readonly { id: string; node: string | undefined; isSchedulable: boolean }[],
   { sites, valuesOf }: { sites: Sites; valuesOf: (clientId: string) => ClientValues },
 ): string | undefined {
   const usable = clients.filter(({ isSchedulable }) => isSchedulable);

@@ -1,5 +1,5 @@
-import { findSites } from "../../../../../../src/features/steering/ranks/sites/site-latencies.js";
-import { findZoneAttribute } from "../../../../../../src/features/steering/ranks/sites/zone-attribute.js";
+import { findSites } from "../../../../../src/features/steering/sites/site-latencies.js";
+import { findZoneAttribute } from "../../../../../src/features/steering/sites/zone-attribute.js";
 
 const [META, AWS, DATACENTER] = [
   "${meta.zone}",

@@ -2,10 +2,10 @@
  * Lets the zone of a policy's target win, even if the other zones are so close that their latencies would tie. The rule
  * lowers only the scores behind the ranks, so limits, displayed latencies and signed decisions stay as measured.
  */
-import { PPM } from "../../../../beacon/records/fields.js";
-import type { ScoreTermResult } from "../../../../policy/evaluate/evaluator.js";
-import { termScore } from "../../../../policy/evaluate/scoring.js";
-import type { TargetEnds } from "../../../../policy/evaluate/target-ends.js";
+import { PPM } from "../../../beacon/records/fields.js";
+import type { ScoreTermResult } from "../../../policy/evaluate/evaluator.js";
+import { termScore } from "../../../policy/evaluate/scoring.js";
+import type { TargetEnds } from "../../../policy/evaluate/target-ends.js";
 import type { Sites } from "./site-latencies.js";
 
 /** The least lead of the target's zone. It exceeds the hysteresis of bands.ts, and equals 1.2 ms under `--near`. */

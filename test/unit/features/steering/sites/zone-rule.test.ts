@@ -1,6 +1,6 @@
-import { nearPolicy, withZoneRule } from "../../../../../../src/cli/sources/ranks/derived-policy.js";
-import { storedRecordsInConsul } from "../../../../../../src/features/placement/stored-records.js";
-import { type HostSpec, RankedCluster } from "../../../../../harness/ranked-cluster.js";
+import { nearPolicy, withZoneRule } from "../../../../../src/cli/sources/ranks/derived-policy.js";
+import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
+import { type HostSpec, RankedCluster } from "../../../../harness/ranked-cluster.js";
 
 const NAME = "near-pg";
 const SETTLE_MS = 100_000;

@@ -1,4 +1,4 @@
-import { findSites, type Sites } from "../../../../../../src/features/steering/ranks/sites/site-latencies.js";
+import { findSites, type Sites } from "../../../../../src/features/steering/sites/site-latencies.js";
 
 /** A node's name begins with its zone, and "x" stands for none. All pairs are probed. */
 function sitesOf(names: string, rttMs: (a: string, b: string) => number, before?: Sites): Sites {
