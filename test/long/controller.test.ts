@@ -14,7 +14,7 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/runtime/project-root.js";
 import { leaderLockKey, parseLeaderLock } from "../../src/features/placement/leader/leader-lock.js";
 import { forgetWrittenPolicies } from "../../src/features/steering/ranks/policies/written-policies.js";
-import { deleteSkippedNodes, storeSkippedNodes } from "../../src/features/watchdog/skipped-nodes.js";
+import { deleteStoredScope, storeSkippedNodes } from "../../src/features/placement/install/stored-scope.js";
 import { builtProject, plainEnvironment, runCli } from "../harness/built-cli.js";
 import {
   eventually,
@@ -272,7 +272,7 @@ describe("hypercore controller", () => {
     });
     await storeSkippedNodes(consul, "dc1", ["node-4"]);
     await eventually(async () => expect(await statusText()).not.toContain(note), PATIENTLY);
-    await deleteSkippedNodes(consul, "dc1");
+    await deleteStoredScope(consul, "dc1");
     consul.close();
   });
 

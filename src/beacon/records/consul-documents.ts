@@ -56,6 +56,10 @@ export function placementPrefix(datacenter: string): string {
 export function skippedNodesKey(datacenter: string): string {
   return `${KV_ROOT}/install/${datacenter}/skipped-nodes`;
 }
+/** An install that serves new clients unattended stores its rules for selecting clients under this key. */
+export function unattendedScopeKey(datacenter: string): string {
+  return `${KV_ROOT}/install/${datacenter}/unattended-scope`;
+}
 
 export function stateKey(node: string): string {
   return `${NODES_PREFIX}${node}${STATE_SUFFIX}`;

@@ -5,8 +5,8 @@ import type { NomadConnection } from "../../agents/nomad/connect.js";
 import { firstNamesOf, type SignedNotice } from "../../beacon/records/codecs/watchdog-codec.js";
 import { pinKey, pinsPrefix } from "../../beacon/records/consul-documents.js";
 import type { Clock } from "../../runtime/clock.js";
-import { type InstallScope, reasonIncapable, reasonOutOfScope } from "./install-scope.js";
-import { readSkippedNodes } from "./skipped-nodes.js";
+import { type InstallScope, reasonIncapable, reasonOutOfScope } from "../placement/install/scope.js";
+import { readStoredScope } from "../placement/install/stored-scope.js";
 
 const NOTICE_AFTER_MS = 600_000;
 /** A watcher asks Nomad about this many names at once, and rests for the interval for each such query. */
@@ -60,12 +60,12 @@ export class NewClients {
   async #search(datacenter: string, members: readonly string[], signal: AbortSignal): Promise<string[]> {
     const { consul } = this.deps;
     const options = { consistency: "stale", signal } as const;
-    const stored = await readSkippedNodes(consul, datacenter, options);
-    if (stored === undefined) return [];
+    const stored = await readStoredScope(consul, datacenter, options);
+    if (stored === undefined || stored.isUnattended) return [];
     // A sidecar that has only stopped, as during an update, leaves its pin behind.
     const pins = new Set((await consul.kvKeys(pinsPrefix(datacenter), options)).value);
     const names = members.filter((name) => !pins.has(pinKey(datacenter, name)));
-    const { nodes, scope } = stored;
+    const { skippedNodes: nodes, scope } = stored;
     const clients = scope && (await this.#readClients(names, signal)).filter((one) => isServed(one, datacenter, scope));
     this.#areNomadClients = clients !== undefined;
     return names.filter((name) => clients?.some(({ consulNode }) => consulNode === name) ?? !nodes.includes(name));

@@ -3,7 +3,7 @@
  * was interrupted anywhere.
  */
 import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
-import { deleteSkippedNodes, storeSkippedNodes } from "../../../features/watchdog/skipped-nodes.js";
+import { storeSkippedNodes, storeUnattendedScope } from "../../../features/placement/install/stored-scope.js";
 import { systemClock } from "../../../runtime/clock.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, TOKEN_ROLES } from "../names.js";
@@ -109,12 +109,12 @@ export function createRollout(
   return { supply, rollout: new Rollout({ connections, plan, supply, clock: systemClock, onProblem, ...options }) };
 }
 
-/** The status line names a node that appears later without a sidecar, if it needs another run. */
+/** Tells the watchdog and the placement leader which of the clients that appear later should get a sidecar. */
 export async function tellStatusLine(
   { consul, datacenter }: Connections,
   { survey, clients, choices, newClientsJoin }: Plan,
 ) {
-  if (newClientsJoin) return deleteSkippedNodes(consul, datacenter);
+  if (newClientsJoin) return storeUnattendedScope(consul, datacenter, choices);
   const served = new Set(clients.wanted.map(({ consulNode }) => consulNode));
   const skipped = survey.consulNodes.map(({ node }) => node).filter((node) => !served.has(node));
   return storeSkippedNodes(consul, datacenter, skipped, choices);

@@ -1,7 +1,7 @@
 /** Decides which Nomad clients get a sidecar. */
 import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
-import { reasonIncapable, reasonOutOfScope } from "../../../features/watchdog/install-scope.js";
+import { reasonIncapable, reasonOutOfScope } from "../../../features/placement/install/scope.js";
 import type { Choices } from "../record.js";
 import type { Survey } from "../survey.js";
 

@@ -13,7 +13,7 @@ import { installedRelease } from "../installed.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
 import type { Survey } from "../survey.js";
 import type { InstallRequest } from "./choices.js";
-import { reasonIncapable } from "../../../features/watchdog/install-scope.js";
+import { reasonIncapable } from "../../../features/placement/install/scope.js";
 import type { Plan } from "./plan.js";
 import { portConflicts } from "./ports.js";
 import { MAX_VARIABLE_BYTES } from "./secrets.js";

@@ -3,7 +3,7 @@ import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import type { NomadVolumes } from "../../../agents/nomad/volumes.js";
 import { FEDERATION_NODES_PREFIX, KV_ROOT, SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
 import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
-import { deleteSkippedNodes } from "../../../features/watchdog/skipped-nodes.js";
+import { deleteStoredScope } from "../../../features/placement/install/stored-scope.js";
 import { systemClock } from "../../../runtime/clock.js";
 import { readInstances } from "../../../sidecar/watch/catalog.js";
 import { CommandError } from "../../command/command-error.js";
@@ -73,7 +73,7 @@ export async function removeInstall(connections: Connections, removal: Removal, 
   const leftovers = await endPlacement(connections, { endsRanks, sharesConsul });
   onStep("Stopping the sidecars");
   if (!isReplaced) await purgeJob(nomad, SIDECAR_JOB, systemClock);
-  if (!sharesConsul) await deleteSkippedNodes(consul, datacenter);
+  if (!sharesConsul) await deleteStoredScope(consul, datacenter);
 
   onStep(`Deleting the tokens, policies, variables and ${purges ? "volumes" : "uploaded programs"}`);
   await revokeAccess(connections, record.id);

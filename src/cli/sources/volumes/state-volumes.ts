@@ -3,7 +3,7 @@ import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { NomadError } from "../../../agents/nomad/api.js";
 import type { NomadVolumes, VolumeClient } from "../../../agents/nomad/volumes.js";
-import { STATE_VOLUME } from "../../../features/watchdog/install-scope.js";
+import { STATE_VOLUME } from "../../../features/placement/install/scope.js";
 import type { Clock } from "../../../runtime/clock.js";
 
 export const JOB_ID = "hypercore-ibrl";

@@ -7,7 +7,7 @@ import {
   forgetWrittenPolicies,
   readWrittenPolicies,
 } from "../../../../src/features/steering/ranks/policies/written-policies.js";
-import { deleteSkippedNodes, storeSkippedNodes } from "../../../../src/features/watchdog/skipped-nodes.js";
+import { deleteStoredScope, storeSkippedNodes } from "../../../../src/features/placement/install/stored-scope.js";
 import { Watchdog } from "../../../../src/features/watchdog/watchdog.js";
 import { encodeLeaderProblem, leaderProblemKey } from "../../../../src/features/placement/leader/leader-problem.js";
 import { storePause } from "../../../../src/features/placement/leader/pause.js";
@@ -200,7 +200,7 @@ describe("Watchdog", () => {
     expect(await runFor(30)).toEqual({});
     await storeSkippedNodes(kv, "dc2", ["windows"]);
     expect(await runFor(900)).toEqual({ newClients: { count: 4, first: ["new-a", "new-b", "new-c"] } });
-    await deleteSkippedNodes(kv, "dc2");
+    await deleteStoredScope(kv, "dc2");
     expect(await runFor(60)).toEqual({});
     await kv.kvPut(skippedNodesKey("dc2"), '{"nodes": 7}');
     expect(await runFor(60)).toEqual({});
