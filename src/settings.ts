@@ -53,7 +53,7 @@ const CONTROLLER_NAMES = new Set<SettingName>([
 
 /** Returns false for a setting that concerns only a node, such as a price or the probe port. */
 export function appliesToController({ name, group }: (typeof SETTINGS)[number]): boolean {
-  if (name === "enable-placement" || name === "nomad-metadata") return false;
+  if (name === "enable-placement" || name === "nomad-metadata" || name === "allow-name-reuse") return false;
   return CONTROLLER_GROUPS.has(group) || CONTROLLER_NAMES.has(name);
 }
 

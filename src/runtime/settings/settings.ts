@@ -86,6 +86,13 @@ export const CORE_SETTINGS = [
     "File with a signed allow-list from `hypercore trust allow`. The sidecar rejects any allow-list in Consul " +
       "KV that is older than this file's, even on its first start.",
   ),
+  trustSetting(
+    "allow-name-reuse",
+    "boolean",
+    "Let a later machine take this node's name with a new key, if Consul's catalog shows another node ID for the " +
+      "name. Sidecars up to release 0.10 refuse such a machine. SECURITY.md describes the risks.",
+    { default: "false" },
+  ),
   servingSetting("grpc-bind-addr", "text", "Address that the gRPC server listens on, as HOST:PORT.", {
     default: "127.0.0.1:8000",
   }),
@@ -427,6 +434,7 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     /** Each entry is a public key in hex, or the path of a file that contains keys. */
     operatorKeys: list("operator-key"),
     allowListFile: text("allow-list"),
+    allowNameReuse: isOn("allow-name-reuse"),
     grpcBind: parseHostPortSetting(get("grpc-bind-addr")),
     httpBind: parseHostPortSetting(get("http-bind-addr")),
     healthBind: text("health-bind-addr") ? parseHostPortSetting(get("health-bind-addr")) : undefined,
