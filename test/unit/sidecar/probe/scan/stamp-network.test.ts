@@ -1,11 +1,10 @@
 /**
  * Tests scans on the wire: their packets, the reflector's handling of them, and StampNetwork on real loopback sockets.
  */
-import { Socket } from "node:dgram";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { setImmediate } from "node:timers/promises";
-import { queryObjects } from "node:v8";
+import { jest } from "@jest/globals";
 import fc from "fast-check";
 import { systemClock } from "../../../../../src/runtime/clock.js";
 import { resolveSettings } from "../../../../../src/settings.js";
@@ -31,6 +30,7 @@ import {
   encodeSenderPacket,
 } from "../../../../../src/sidecar/probe/stamp/stamp-packet.js";
 import { UdpSocket, openSourceSocket } from "../../../../../src/sidecar/probe/stamp/udp-socket.js";
+import { retainedHeapBytes } from "../../../../harness/heap.js";
 import { ManualProbeClock } from "../../../../harness/probe-clock.js";
 
 const LOOPBACK = "127.0.0.1";
@@ -288,15 +288,19 @@ describe("openSourceSocket", () => {
 describe("the memory of StampNetwork", () => {
   test("only the newest socket stays after 300 rounds of flows", async () => {
     const { network, target } = await loopbackLink();
-    const countSockets = () => queryObjects(Socket, { format: "count" });
-    const before = countSockets();
+    const open = jest.spyOn(UdpSocket, "open");
     for (let round = 0; round < 300; round++) {
       for (const id of ["a", "b", "c"]) (await network.openFlow({ ...target, id })).close();
       await setImmediate();
     }
-    // The last socket to be released closes in the next turn of the event loop.
+    const sockets = await Promise.all(
+      open.mock.results.map(async ({ value }) => new WeakRef(await (value as Promise<UdpSocket>))),
+    );
+    open.mockRestore();
+    // A WeakRef keeps its target until the current task ends.
     await setImmediate();
-    expect(countSockets() - before).toBe(1);
+    retainedHeapBytes(); // This collects the garbage.
+    expect([sockets.length, sockets.filter((socket) => socket.deref()).length]).toEqual([300, 1]);
   });
 });
 
