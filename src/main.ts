@@ -99,6 +99,6 @@ export function createPlacementFeatures(core: Core, config: PlacementConfig): Fe
     removePolicy: (...request) => steering.removePolicy(...request),
   });
   const pinnedWorkloads = createPinnedWorkloads(core, placement);
-  const steering: Steering = createSteering(core, placement, pinnedWorkloads.isLeading);
+  const steering: Steering = createSteering(core, placement);
   return [placement.feature, pinnedWorkloads, steering];
 }

@@ -32,20 +32,15 @@ import { createWorkloadMetrics } from "./metrics.js";
 
 const DEAD_RECORD_CLEANUP_INTERVAL_MS = 3_600_000;
 
-interface PinnedWorkloads extends Feature {
-  /** The loop that checks the workloads also renews the leader lock, so it knows whether this sidecar leads. */
-  isLeading: () => boolean;
-}
-
 /**
  * Without --enable-placement, the feature runs no loop and refuses Spawn and Stop, but still serves logs and the status
  * of workloads. Throws SettingsError.
  */
-export function createPinnedWorkloads(core: Core, shared: Placement): PinnedWorkloads {
+export function createPinnedWorkloads(core: Core, shared: Placement): Feature {
   const { agents, self, watch, view, tls } = core;
   const { clock, logger, random } = core.runtime;
   const { consul, consulHealth, leftOut } = agents;
-  const { settings, clusterPolicy, nodes, decisions, stored, wasm, permissions, lock, pause } = shared;
+  const { settings, clusterPolicy, nodes, decisions, stored, wasm, permissions, election, lock, pause } = shared;
   const metrics = createWorkloadMetrics(core.runtime.metrics.registry);
 
   const reservations = new ReservationStore({
@@ -106,6 +101,7 @@ export function createPinnedWorkloads(core: Core, shared: Placement): PinnedWork
   const leader = new PlacementLeader({
     nomad,
     consul,
+    election,
     lock,
     pause,
     placement,
@@ -132,17 +128,16 @@ export function createPinnedWorkloads(core: Core, shared: Placement): PinnedWork
   lock.addReport(() => ({ down: down.report?.oldest, stuck: leader.stuckCounts }));
   // These loops act only while the sidecar holds the leader lock.
   const loops: Loops = {
-    placement: (signal) => leader.run(signal),
+    placement: election.releaseAfter((signal) => leader.run(signal)),
     "down workloads": watchDownWorkloads({ down, workloads, lock, leader, nodes, clock, logger }),
     "dead records": every(clock, DEAD_RECORD_CLEANUP_INTERVAL_MS, (signal) =>
-      removeDeadRecordsIfLeader({ consul, clock, self, leader, logger }, signal),
+      removeDeadRecordsIfLeader({ consul, clock, self, leader: election, logger }, signal),
     ),
   };
   return {
     loops: settings.placer ? loops : {},
     calls: [workloadApi(workloads)],
     publishes: { stateFields: () => omitUndefined({ workOutcomes: outcomes.list(), downWorkloads: down.report }) },
-    isLeading: () => leader.isLeading,
   };
 }
 

@@ -10,14 +10,9 @@ export type MoveCause = (typeof MOVE_CAUSES)[number];
 export type WorkloadMetrics = ReturnType<typeof createWorkloadMetrics>;
 
 export function createWorkloadMetrics(registry: Registry) {
-  const { countBy, gauge } = metricFactories(registry);
+  const { countBy } = metricFactories(registry);
   const { setDown, setStuck } = leaderGauges(registry);
   return {
-    placementLeader: gauge(
-      "hypercore_ibrl_placement_leader",
-      "1 while this sidecar is the placement leader, which moves workloads, and otherwise 0. There is no sample " +
-        "without --enable-placement.",
-    ),
     workloadMoved: countBy(
       "hypercore_ibrl_workload_moves_total",
       "Workloads that this sidecar moved to another node, by cause of the move.",

@@ -6,6 +6,7 @@ import { hasControllerNode } from "../../sidecar/self/controller-sessions.js";
 import { policyApi } from "./api/calls.js";
 import { createPolicyComponents } from "./policies/create.js";
 import type { PlacementConfig } from "./config.js";
+import { Election } from "./leader/election.js";
 import { LeaderLock } from "./leader/leader-lock.js";
 import { NOMAD_TEST_INTERVAL_MS, NomadAccess } from "./leader/nomad-access.js";
 import { OwnPermissions } from "./leader/own-permissions.js";
@@ -28,7 +29,7 @@ export function createPlacement(core: Core, config: PlacementConfig, steering: S
   const { agents, self, view } = core;
   const { clock, logger } = core.runtime;
   const { consul, consulHealth } = agents;
-  const { settings, clusterPolicy } = config;
+  const { settings, clusterPolicy, metrics } = config;
   const { decisions, stored, wasm, service, queries } = createPolicyComponents(core, config);
   // Nomad can place jobs only on this cluster's nodes.
   const nodes = async () => (await view.list()).filter(({ trust }) => trust !== "federated");
@@ -55,6 +56,7 @@ export function createPlacement(core: Core, config: PlacementConfig, steering: S
     mayLead: () => permissions.mayLead(),
     nomadAccess,
   });
+  const election = new Election({ lock, clock, metrics, health: consulHealth.health("placement leader lock") });
   // The test has its own loop, so that a hanging Nomad does not delay the renewal of the lock.
   const testNomad = (signal: AbortSignal) => lock.isHeld && nomadAccess.testAsLeader(signal);
   const pause = new PauseReader({ consul, self, clock });
@@ -67,6 +69,7 @@ export function createPlacement(core: Core, config: PlacementConfig, steering: S
   };
   const loops: Loops = {
     "placer permissions": (signal) => permissions.run(signal),
+    election: (signal) => election.run(signal),
     "nomad access": every(clock, NOMAD_TEST_INTERVAL_MS, testNomad, consulHealth.health("consul leader problem")),
     pause: every(clock, PAUSE_READ_INTERVAL_MS, confirmPause, consulHealth.health("consul pause")),
     "write probe": isController ? probeWrites({ consul, consulHealth, self, clock }) : undefined,
@@ -83,5 +86,5 @@ export function createPlacement(core: Core, config: PlacementConfig, steering: S
     readsWholeCluster: settings.placer,
     close: async () => clusterPolicy?.evaluator.close?.(),
   };
-  return { feature, settings, clusterPolicy, nodes, decisions, stored, wasm, permissions, lock, pause };
+  return { feature, settings, clusterPolicy, nodes, decisions, stored, wasm, permissions, election, lock, pause };
 }

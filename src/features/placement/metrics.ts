@@ -1,4 +1,4 @@
-/** Defines the metrics of policies. They are registered even while the feature is off. */
+/** Defines the metrics of policies and of the election. They are registered even while the feature is off. */
 import type { Registry } from "prom-client";
 import { RULE_KINDS } from "../../policy/evaluate/rules.js";
 import type { WasmFault, WasmHostObserver } from "../../policy/wasm/wasm-host.js";
@@ -11,7 +11,7 @@ const WASM_FAULTS = keysOf<WasmFault>({ refused: 0, "no-start": 0, deadline: 0, 
 export type PlacementMetrics = ReturnType<typeof createPlacementMetrics>;
 
 export function createPlacementMetrics(registry: Registry) {
-  const { counter, countBy, histogram } = metricFactories(registry);
+  const { counter, countBy, gauge, histogram } = metricFactories(registry);
   const wasmTime = histogram("hypercore_ibrl_policy_wasm_seconds", "Duration of one call to a WebAssembly policy.");
   const countWasmFault = countBy(
     "hypercore_ibrl_policy_wasm_faults_total",
@@ -24,6 +24,11 @@ export function createPlacementMetrics(registry: Registry) {
     "Calls to a WebAssembly policy that the sidecar terminated because they exceeded their time limit.",
   );
   return {
+    placementLeader: gauge(
+      "hypercore_ibrl_placement_leader",
+      "1 while this sidecar is the placement leader, which moves workloads, and otherwise 0. There is no sample " +
+        "without --enable-placement.",
+    ),
     policyEvaluation: countBy(
       "hypercore_ibrl_policy_evaluations_total",
       "Placement decisions that this sidecar computed, by result: a node matched the policy (match), no node " +

@@ -25,18 +25,18 @@ import { jobKey } from "./moves/job-turns.js";
 export type Steering = Feature & SteeringReports;
 
 /** Every sidecar with --enable-placement runs the loops, but they act only while it is the placement leader. */
-export function createSteering(core: Core, placement: Placement, isLeading: () => boolean): Steering {
+export function createSteering(core: Core, placement: Placement): Steering {
   const { agents, self, view, runtime } = core;
   const { clock, logger } = runtime;
   const { consul, nomad, consulHealth } = agents;
-  const { settings, clusterPolicy, nodes, wasm, lock, pause } = placement;
+  const { settings, clusterPolicy, nodes, wasm, election, lock, pause } = placement;
   if (!settings.placer) {
     if (settings.eligibility !== "off")
       logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it lacks --enable-placement");
     if (settings.rankedPolicies.length > 0)
       logger.warn({}, "--nomad-policies has no effect on this sidecar, because it lacks --enable-placement");
   }
-  const leads = () => (isLeading() ? self.nodeRef?.datacenter : undefined);
+  const leads = () => (election.isLeading ? self.nodeRef?.datacenter : undefined);
   const stillLeads = (signal: AbortSignal) => lock.stillHeld(signal);
   const metrics = createSteeringMetrics(runtime.metrics.registry);
   const ranks = new RankKeeper({

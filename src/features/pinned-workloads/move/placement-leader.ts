@@ -1,5 +1,5 @@
 /**
- * Runs failover. One of the sidecars with --enable-placement is elected placement leader. Every second, and as soon as
+ * Runs failover while this process is the placement leader (placement/leader/election.ts). Every second, and as soon as
  * something changes, it checks each workload that IBRL has placed:
  *
  *   check ─► MoveDecision (move-rules.ts)
@@ -33,6 +33,7 @@ import type { PlacementSettings } from "../../placement/settings.js";
 import { ClientDisconnects } from "./client-disconnects.js";
 import { JobChecks, type JobToMove, type PlacedJob } from "./job-check.js";
 import { JobMoves } from "./job-move.js";
+import type { Election } from "../../placement/leader/election.js";
 import type { LeaderLock } from "../../placement/leader/leader-lock.js";
 import type { StuckCounts } from "../../placement/leader/leader-report.js";
 import type { PauseReader } from "../../placement/leader/pause.js";
@@ -62,17 +63,14 @@ type MoveState =
   /** The last attempt found no node, and the next one waits for its backoff. */
   | { phase: "searching"; search: NodeSearch };
 
-/** The sidecar's role as of the last check of the leader lock. */
-type Leadership =
-  | { role: "follower" }
-  | {
-      role: "leader";
-      /** Each workload's own policy. It is undefined until the leader has read the jobs. */
-      policiesInUse: readonly (Uint8Array | undefined)[] | undefined;
-      /** True if the nodes were checked against the policies since the workloads were last checked. */
-      hasNewPolicyCheck: boolean;
-    };
-type LeaderState = Extract<Leadership, { role: "leader" }>;
+/** What the leader remembers during one term of the election. */
+interface LeaderState {
+  term: number;
+  /** Each workload's own policy. It is absent until the leader has read the jobs. */
+  policiesInUse?: readonly (Uint8Array | undefined)[];
+  /** True if the nodes were checked against the policies since the workloads were last checked. */
+  hasNewPolicyCheck: boolean;
+}
 
 const CHECK_INTERVAL_MS = 1_000;
 const POLICY_CHECK_INTERVAL_MS = 5_000;
@@ -82,12 +80,12 @@ const MAX_CONCURRENT_MOVES = 16;
 const NODE_SEARCH_BACKOFF: BackoffLimits = { initialMs: 2_000, maxMs: 30_000 };
 /** A rebalance can be refused for good, and each attempt writes to KV. */
 const REBALANCE_BACKOFF: BackoffLimits = { initialMs: 2_000, maxMs: 600_000 };
-const RELEASE_TIMEOUT_MS = 2_000;
 
 export interface PlacementLeaderDeps {
   nomad: NomadJobs;
   consul: Pick<ConsulApi, "nodes" | "failedNodes">;
-  lock: Pick<LeaderLock, "hold" | "stillHeld" | "publishBlockedMoves" | "release" | "lacksNomad">;
+  election: Pick<Election, "term" | "onChange">;
+  lock: Pick<LeaderLock, "stillHeld" | "publishBlockedMoves" | "lacksNomad">;
   pause: Pick<PauseReader, "isPaused" | "allowsMoves">;
   placement: JobPlacement;
   stopClaims: Pick<StopClaims, "claim">;
@@ -101,12 +99,12 @@ export interface PlacementLeaderDeps {
   settings: Pick<PlacementSettings, "nomadDownAfterMs" | "stopOnClientAfterMs">;
   clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
   random: () => number;
-  metrics: Pick<WorkloadMetrics, "placementLeader" | "workloadMoved" | "setStuck">;
+  metrics: Pick<WorkloadMetrics, "workloadMoved" | "setStuck">;
   logger: Pick<Logger, "debug" | "info" | "warn" | "error">;
 }
 
 export class PlacementLeader {
-  #leadership: Leadership = { role: "follower" };
+  #leader: LeaderState | undefined;
   /** Keyed by job ID. */
   readonly #moveStates = new Map<string, MoveState>();
   readonly #moveSemaphore = new Semaphore(MAX_CONCURRENT_MOVES);
@@ -149,14 +147,6 @@ export class PlacementLeader {
     });
   }
 
-  /**
-   * Returns true if this sidecar held the leader lock at the last check. The value outlasts run(), because the shutdown
-   * needs it to make nodes eligible again.
-   */
-  get isLeading(): boolean {
-    return this.#leadership.role === "leader";
-  }
-
   /** Returns true if this sidecar has just seen, as the leader, that every workload runs which should. */
   get seesAllRunning(): boolean {
     return this.deps.clock.monoMs() - this.#allRanAtMs < 2 * CHECK_INTERVAL_MS;
@@ -172,11 +162,10 @@ export class PlacementLeader {
     return this.#stuckCounts;
   }
 
-  /** Runs until the signal aborts, and then releases the leader lock. Never rejects. */
+  /** Runs until the signal aborts, and then waits for the moves that are under way. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
-    const { health, lock, clock, metrics, logger } = this.deps;
-    // The alert for a missing leader needs a sample, also from a sidecar that cannot ask for the lock.
-    metrics.placementLeader.set(false);
+    const { health, election, clock, logger } = this.deps;
+    election.onChange(() => this.#wake());
     const pause = { sleep: (ms: number, until?: AbortSignal) => this.#sleepUntilChange(ms, until) };
     const workloads = every(
       pause,
@@ -186,7 +175,7 @@ export class PlacementLeader {
     );
     const policies = every(
       clock,
-      () => (this.isLeading ? POLICY_CHECK_INTERVAL_MS : CHECK_INTERVAL_MS),
+      () => (this.#leader ? POLICY_CHECK_INTERVAL_MS : CHECK_INTERVAL_MS),
       (until) => this.#checkPolicies(until),
       { onResult: (error) => error && logger.debug({ err: error }, "could not check the nodes against the policies") },
     );
@@ -195,8 +184,6 @@ export class PlacementLeader {
       [...this.#moveStates.values()].flatMap((state) => (state.phase === "moving" ? [state.done] : [])),
     );
     this.#clearLeaderState();
-    // If this fails, the session's TTL releases the lock.
-    await lock.release(AbortSignal.timeout(RELEASE_TIMEOUT_MS)).catch(() => {});
   }
 
   /** Sleeps for `ms`, but wakes early if a job, an allocation or a node changes. */
@@ -207,20 +194,13 @@ export class PlacementLeader {
   }
 
   async #runRound(signal: AbortSignal): Promise<void> {
-    const { lock, metrics } = this.deps;
+    const { term } = this.deps.election;
     this.#nextCheckDelayMs = CHECK_INTERVAL_MS;
     this.#changeNotification = new Promise((resolve) => (this.#wake = resolve));
-    const isHeld = await lock.hold(signal).catch((error: unknown) => {
-      metrics.placementLeader.set(false);
-      throw error;
-    });
-    if (!isHeld) this.#leadership = { role: "follower" };
-    else if (!this.isLeading) this.#leadership = { role: "leader", policiesInUse: undefined, hasNewPolicyCheck: false };
-    const leadership = this.#leadership;
-    metrics.placementLeader.set(this.isLeading);
-    if (leadership.role === "leader")
-      await this.#withTimeout(signal, (deadline) => this.#checkAllWorkloads(leadership, deadline, signal));
-    else this.#clearLeaderState();
+    if (term === undefined || term !== this.#leader?.term) this.#clearLeaderState();
+    if (term === undefined) return;
+    const leader = (this.#leader ??= { term, hasNewPolicyCheck: false });
+    await this.#withTimeout(signal, (deadline) => this.#checkAllWorkloads(leader, deadline, signal));
   }
 
   async #checkAllWorkloads(leader: LeaderState, deadline: Deadline, signal: AbortSignal): Promise<void> {
@@ -319,10 +299,10 @@ export class PlacementLeader {
    * no failover.
    */
   async #checkPolicies(signal: AbortSignal): Promise<void> {
-    const leadership = this.#leadership;
-    if (leadership.role !== "leader" || leadership.policiesInUse === undefined) return;
-    await this.deps.policies.check(leadership.policiesInUse, signal);
-    leadership.hasNewPolicyCheck = true;
+    const leader = this.#leader;
+    if (leader?.policiesInUse === undefined) return;
+    await this.deps.policies.check(leader.policiesInUse, signal);
+    leader.hasNewPolicyCheck = true;
     this.#wake();
   }
 
@@ -383,6 +363,7 @@ export class PlacementLeader {
   }
 
   #clearLeaderState(): void {
+    this.#leader = undefined;
     for (const part of [this.deps.policies, this.#overview, this.#disconnects, this.#checks, this.#outcomes])
       part.forget();
     this.#retainSearches(new Set());

@@ -96,6 +96,8 @@ export interface LeaderLockDeps {
 }
 
 export class LeaderLock {
+  /** The number of times that this process has acquired the lock. */
+  acquisitions = 0;
   #state: LockState = { role: "candidate" };
   /** A sidecar creates its Consul session when it first finds the lock free. `renewedAtMs` is monotonic time. */
   #session: { id: string; renewedAtMs: number } | undefined;
@@ -167,7 +169,10 @@ export class LeaderLock {
       await this.stillHeld(signal);
     if (this.#state.role !== "leader" && this.#session !== undefined) {
       const value = this.#lockValue(nodeRef.node);
-      if (await consul.acquireLock(key, this.#session.id, value, { signal })) this.#state = { role: "leader", value };
+      if (await consul.acquireLock(key, this.#session.id, value, { signal })) {
+        this.#state = { role: "leader", value };
+        this.acquisitions++;
+      }
     }
     return this.#state.role === "leader";
   }

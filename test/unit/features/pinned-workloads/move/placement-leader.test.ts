@@ -285,10 +285,9 @@ function startLeader(more: DeepPartial<PlacementLeaderDeps> = {}): void {
       }),
     ),
     policies: { check: async () => {}, resultsFor: () => undefined, forget: () => {} } as unknown as PolicyWatch,
+    election: { term: 1, onChange: () => {} },
     lock: {
-      hold: async () => true,
       stillHeld: async () => true,
-      release: async () => {},
       publishBlockedMoves: async (all: ReadonlyMap<string, string>) => void (blockedMoves = all),
     } as unknown as LeaderLock,
     pause: { isPaused: false, allowsMoves: async () => true },
@@ -327,11 +326,18 @@ describe("PlacementLeader", () => {
     );
   });
 
-  test("exports that it does not lead, even if it cannot ask for the lock", async () => {
-    const metrics = allMetrics({ defaults: false });
-    const hold = () => Promise.reject(new ConsulError("permission", "session.create", "denied"));
-    startLeader({ metrics, lock: { hold, release: async () => {} } });
-    expect(await metrics.registry.metrics()).toMatch(/^hypercore_ibrl_placement_leader 0$/m);
+  test("moves nothing as a follower, and reads the jobs anew in each term", async () => {
+    nomad.add("ibrl-failed", "failed");
+    nomad.add("ibrl-running", "running");
+    const election = { term: undefined as number | undefined, onChange: () => {} };
+    startLeader({ election });
+    await clock.sleep(5_000);
+    expect(nomad.asked).toEqual([]);
+    election.term = 1;
+    await eventually(() => expect(at("ibrl-failed")).toBe("node-2"), { everyMs: 10 });
+    nomad.asked.length = 0;
+    election.term = 2;
+    await eventually(() => expect(nomad.asked).toContain("job ibrl-running"), { everyMs: 10 });
   });
 
   test.each<[string, string, (signal?: AbortSignal) => Promise<never>, number]>([
@@ -498,9 +504,7 @@ describe("PlacementLeader", () => {
     nomad.add("ibrl-0", "failed");
     let asked = 0;
     const lock = {
-      hold: async () => true,
       stillHeld: async () => (asked++, false),
-      release: async () => {},
       publishBlockedMoves: async () => {},
     };
     startLeader({ lock: lock as unknown as LeaderLock });
@@ -553,11 +557,10 @@ describe("PlacementLeader", () => {
     let heldBefore = 0;
     let nowMs = 0;
     const over = new Promise<number>((resolve) => {
-      const hold = async () => {
+      const publishBlockedMoves = async () => {
         checks += 1;
         if (checks === warmUp) heldBefore = retainedHeapBytes();
         if (checks === warmUp + counted) resolve(retainedHeapBytes() - heldBefore);
-        return true;
       };
       startLeader({
         clock: {
@@ -568,12 +571,7 @@ describe("PlacementLeader", () => {
             nowMs += ms;
           },
         },
-        lock: {
-          hold,
-          stillHeld: async () => true,
-          release: async () => {},
-          publishBlockedMoves: async () => {},
-        } as unknown as LeaderLock,
+        lock: { publishBlockedMoves },
       });
     });
     // The usual growth is 0.1 MB. With signals from AbortSignal.any it would be 2.6 MB.
