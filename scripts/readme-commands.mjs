@@ -33,6 +33,19 @@ function flagRow(flag) {
   return row(flag.type === "boolean" ? name : `${name} ${flag.helpValue ?? flag.options?.join("|") ?? "VALUE"}`, flag);
 }
 
+const settingsPage = readFileSync(join(root, "docs/reference/settings.md"), "utf8");
+const settingRows = new Set(
+  visible(manifest.commands.sidecar.flags)
+    .filter(({ name }) => settingsPage.includes(`| \`--${name}\``))
+    .map(flagRow),
+);
+/** True if settings.md describes the flag, with the meaning that it has in this command. */
+const isSetting = (flag) => settingRows.has(flagRow(flag));
+
+function linkLine(link, flags) {
+  return flags.length === 0 ? [] : [`${link}: ${flags.map(({ name }) => `\`--${name}\``).join(", ")}\n`];
+}
+
 /** Maps a flag's name to its most frequent row, if enough commands have that row. */
 function sharedRows() {
   const all = commands.flatMap(({ flags }) => visible(flags).map((flag) => [flag.name, flagRow(flag)]));
@@ -42,15 +55,15 @@ function sharedRows() {
 
 function section({ id, summary, description, args, flags }, shared) {
   const isShared = (flag) => shared.get(flag.name) === flagRow(flag);
-  const names = visible(flags).flatMap((flag) => (isShared(flag) ? `\`--${flag.name}\`` : []));
   return [
     `## ${id.replaceAll(":", " ")}\n`,
     `${summary ?? description}\n`,
     ...table([
       ...visible(args).map((arg) => row((arg.required ? arg.name : `[${arg.name}]`).toUpperCase(), arg)),
-      ...visible(flags).flatMap((flag) => (isShared(flag) ? [] : flagRow(flag))),
+      ...visible(flags).flatMap((flag) => (isSetting(flag) || isShared(flag) ? [] : flagRow(flag))),
     ]),
-    ...(names.length === 0 ? [] : [`[Shared flags](#shared-flags): ${names.join(", ")}\n`]),
+    ...linkLine("[Settings](settings.md)", visible(flags).filter(isSetting)),
+    ...linkLine("[Shared flags](#shared-flags)", visible(flags).filter(isShared)),
   ];
 }
 
