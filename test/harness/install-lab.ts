@@ -3,7 +3,7 @@ import { rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { packTarball } from "../../src/dev/agents/job-tarball.js";
 import { eventually } from "./cluster.js";
-import { printedCommands } from "./job-lab.js";
+import { printedCommands } from "./how-to-pages.js";
 import { fromJobPage, Journey, WAIT } from "./journey.js";
 
 export const fromInstallPage = (text: string) => printedCommands("install-as-nomad-job.md", text);
@@ -31,9 +31,14 @@ export class InstallLab extends Journey {
     this.publish(await packTarball(release));
     rmSync(join(this.folder.path, "nomad"));
     symlinkSync(join(release, "nomad"), join(this.folder.path, "nomad"));
-    const withoutRun = (text: string) => fromJobPage(text).filter((command) => !command.startsWith("nomad job run"));
+    const withoutRun = (commands: string[]) => commands.filter((command) => !command.startsWith("nomad job run"));
     await this.run(
-      ...["--new-key", "--role shared", "--role placer", "placer_settings"].flatMap(withoutRun),
+      ...[
+        fromJobPage("--new-key"),
+        fromJobPage("--role shared"),
+        fromJobPage("--role placer"),
+        fromJobPage("placer_settings"),
+      ].flatMap(withoutRun),
       ...commands,
       "nomad job run -detach -var-file=ibrl.vars.hcl nomad/sidecar.nomad.hcl",
     );

@@ -5,7 +5,7 @@
  */
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
-import { copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execChroot, nodeJsLibraries } from "../../src/dev/agents/exec-chroot.js";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
@@ -54,20 +54,6 @@ export interface Layout {
   lacksPrices?: boolean;
   /** Added to the configuration of each Nomad agent. */
   nomadConfig?: Record<string, unknown>;
-}
-
-/** Returns the commands of the first `console` block that contains `text`. `page` is relative to docs/how-to. */
-export function printedCommands(page: string, text: string): string[] {
-  const blocks = readFileSync(join(builtProject(), "docs/how-to", page), "utf8").matchAll(/```console\n([^]*?)```/g);
-  const [, block] = [...blocks].find(([whole]) => whole.includes(text)) ?? [];
-  if (block === undefined) throw new Error(`${page} prints no command with ${text}`);
-  return commandsAfterPrompts(block);
-}
-
-/** Returns the commands of a `console` block, without their output. */
-export function commandsAfterPrompts(block: string): string[] {
-  // Output begins after the first line that is not continued by a here-document or by indented lines.
-  return [...block.matchAll(/^( *)\$ (.*<<END\n[^]*?\nEND|.*(?:\n\1 +\S.*)*)/gm)].map(([, , command = ""]) => command);
 }
 
 export const whyNoNewerNomad =

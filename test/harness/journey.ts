@@ -4,7 +4,8 @@ import { packTarball } from "../../src/dev/agents/job-tarball.js";
 import { killNode } from "../../src/dev/faults/disturb-node.js";
 import { builtProject } from "./built-cli.js";
 import { eventually } from "./cluster.js";
-import { FOLDER_PREFIX, JobLab, printedCommands } from "./job-lab.js";
+import { printedCommands } from "./how-to-pages.js";
+import { FOLDER_PREFIX, JobLab } from "./job-lab.js";
 
 export const WAIT = { timeoutMs: 300_000, everyMs: 1_000 };
 /** Each node is cheaper than the one before it. */

@@ -2,23 +2,22 @@
  * Follows docs/how-to/run-near-a-database.md on Nomad 1.11.3 with ACLs, with a real Patroni. Three zones are Nomad
  * datacenters, and traffic between them has a delay and a price. The tests continue from one another.
  */
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { rankKey } from "../../src/features/steering/ranks/rank.js";
-import { builtProject } from "../harness/built-cli.js";
 import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
-import { type Allocation, newerNomad, printedCommands, whyNoNewerNomad } from "../harness/job-lab.js";
+import { printedBlock, printedCommands } from "../harness/how-to-pages.js";
+import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { fromJobPage, Journey, WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { Patroni, whyNoPatroni } from "../harness/patroni.js";
 
 const TIMEOUT_MS = 900_000;
-const PAGE = "run-near-a-database.md";
 const ZONES = ["a", "a", "b", "b", "c"].map((letter) => `us-east-1${letter}`);
 const BETWEEN_ZONES_MS = 30;
-const fromPage = (text: string) => printedCommands(PAGE, text);
+const fromPage = (text: string) => printedCommands("run-near-a-database.md", text);
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoPatroni ?? missing("/usr/bin/python3", "jq", "curl", "cc");
 const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
@@ -33,10 +32,15 @@ beforeAll(async () => {
   patroni = new Patroni(lab);
   await lab.start();
   await delayBetweenZones();
-  const withoutRun = (text: string) => fromJobPage(text).filter((command) => !command.startsWith("nomad job run"));
+  const withoutRun = (commands: string[]) => commands.filter((command) => !command.startsWith("nomad job run"));
   await lab.run(
     ...printedCommands("secure-consul.md", "ca/roots"),
-    ...["--new-key", "--role shared", "--role placer", "placer_settings"].flatMap(withoutRun),
+    ...[
+      fromJobPage("--new-key"),
+      fromJobPage("--role shared"),
+      fromJobPage("--role placer"),
+      fromJobPage("placer_settings"),
+    ].flatMap(withoutRun),
     `sed -i 's/"cost-optimized"/"near-*", IBRL_NOMAD_FOLLOW_AFTER = "10s"/' ibrl.vars.hcl`,
     `sed -i 's/IBRL_BEACON_PRICE /IBRL_BEACON_PRICE_TO = "same-zone=0,other-zone=0.01", &/' ibrl.vars.hcl`,
     "nomad job run -detach -var-file=ibrl.vars.hcl nomad/sidecar.nomad.hcl",
@@ -121,7 +125,7 @@ step("without the ACL rule the command names it, and with it Nomad prefers the p
 });
 
 step("three copies start beside the primary and follow a switchover, with two healthy throughout", async () => {
-  const [, meta] = /```hcl\n([^`]+)/.exec(readFileSync(join(builtProject(), "docs/how-to", PAGE), "utf8")) ?? [];
+  const meta = printedBlock("run-near-a-database.md", "hcl", "ibrl_follow_ranks");
   await runJob("api", (await lab.run(...fromPage("policy render"))) + meta, "count = 3");
   expect(await healthyCopies()).toBe("aaa");
   await patroni.switchOver(0, 2);
@@ -133,7 +137,7 @@ step("three copies start beside the primary and follow a switchover, with two he
 
 step("a managed database and a Nomad service are added without touching the sidecars", async () => {
   await runJob("cache", `datacenters = ["${ZONES[4]}"]`, 'service {\n name = "cache"\n provider = "nomad"\n }');
-  await Promise.all(["catalog/register", "--provider nomad"].map((text) => lab.run(...fromPage(text))));
+  await Promise.all([lab.run(...fromPage("catalog/register")), lab.run(...fromPage("--provider nomad"))]);
   expect(await shownRanks("near-orders")).toMatch(/^[2-4]{2}11[2-4]$/);
   expect(await shownRanks("near-cache")).toMatch(/^[2-4]{4}1$/);
   expect(await sidecarIds()).toEqual(sidecarsBefore);

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { projectRoot } from "../../src/runtime/project-root.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { eventually, policyOf, testRunFolder } from "../harness/cluster.js";
+import { printedCommands } from "../harness/how-to-pages.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { testUnless } from "../harness/needs.js";
 
@@ -156,15 +157,6 @@ test(
   TEST_MS,
 );
 
-/** Returns the commands on a page of the manual that begin with `start`. */
-function printed(page: string, start: string): string[] {
-  const text = readFileSync(join(projectRoot(), "docs/how-to", page), "utf8").replaceAll("\\\n", "");
-  return text
-    .split("\n")
-    .map((line) => line.replace(/^\s*\$ /, ""))
-    .filter((line) => new RegExp(`^(${start})`).test(line));
-}
-
 /** Runs lines of the manual in the test's directory, with the management token. */
 async function shell(host: Host, lines: string[]): Promise<void> {
   const script = [
@@ -178,31 +170,30 @@ async function shell(host: Host, lines: string[]): Promise<void> {
 test(
   "a federation: works as printed, and --federated admits its nodes to any policy",
   async () => {
-    const page = "connect-clusters.md";
     const [one, two] = servers;
     for (const host of [one, two])
       await shell(
         host,
-        printed(page, "hypercore trust").map((line) => line.replaceAll("dc1", `dc${host.number}`)),
+        printedCommands("connect-clusters.md", "--new-key").map((line) => line.replaceAll("dc1", `dc${host.number}`)),
       );
-    const leaf = printed("secure-consul.md", "[$]new ");
+    const leaf = printedCommands("secure-consul.md", "/CN=node-1");
     await shell(one, [
-      ...printed("secure-consul.md", "new=|\\[ -e "),
+      ...printedCommands("monitor.md", "/CN=ibrl-ca").slice(0, 3),
       ...["server", "member"].flatMap((name) => leaf.map((line) => line.replaceAll("node-1", name))),
     ]);
-    const [serve = ""] = printed(page, "hypercore beacon serve");
+    const [serve = ""] = printedCommands("connect-clusters.md", "hypercore beacon serve");
     await shell(one, ["exec > serve.log 2>&1", `${serve} --state-dir federation &`]);
     const key = await eventually(
       async () => /networkKey\W+(\w{64})/.exec(readFileSync(join(folder.path, "serve.log"), "utf8"))![1]!,
       WITHIN,
     );
-    const [member = ""] = printed(page, "hypercore sidecar");
+    const [member = ""] = printedCommands("connect-clusters.md", "hypercore sidecar");
     const flags = member
       .replace("10.0.0.1", one.address)
       .replace("KEY", key)
       .replace(/\S+\.pem/g, `${folder.path}/$&`);
     for (const host of [one, two]) {
-      host.flags.push(...flags.split(/ +/).slice(2));
+      host.flags.push(...flags.split(/[\s\\]+/).slice(2));
       await host.sidecar.restart();
     }
     const rank = async (...args: string[]) => (await two.run("policy", "rank", ...args)).stdout;

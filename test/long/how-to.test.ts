@@ -6,7 +6,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
-import { codeBlocksOf, type ShellBlock, shellBlocks } from "../harness/how-to-pages.js";
+import { printedBlock, type ShellBlock, shellBlocks } from "../harness/how-to-pages.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { WAIT } from "../harness/journey.js";
@@ -94,8 +94,8 @@ afterAll(async () => {
 
 /** Creates the services, jobs and files that the pages assume the reader has. */
 async function createExamples(): Promise<void> {
-  const write = (name: string, text = "") => writeFileSync(join(lab.folder.path, name), text);
-  write("example-policy.json", codeBlocksOf("write-a-policy.md").find(({ language }) => language === "json")?.text);
+  const write = (name: string, text: string) => writeFileSync(join(lab.folder.path, name), text);
+  write("example-policy.json", printedBlock("write-a-policy.md", "json", "scoring"));
   write(
     "cache.nomad.hcl",
     `job "cache" {

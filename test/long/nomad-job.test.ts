@@ -11,7 +11,9 @@ import { findBinary } from "../../src/dev/binaries/binaries.js";
 import { execute } from "../../src/dev/binaries/program.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, quiet, testRunFolder } from "../harness/cluster.js";
-import { type Allocation, JobLab, newerNomad, printedCommands } from "../harness/job-lab.js";
+import { printedCommands } from "../harness/how-to-pages.js";
+import { type Allocation, JobLab, newerNomad } from "../harness/job-lab.js";
+import { fromJobPage } from "../harness/journey.js";
 import { NOBODY, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { builtRelease, RELEASE_0_4, RELEASE_0_5, whyNoRelease } from "../harness/released.js";
@@ -19,10 +21,9 @@ import { valueIn } from "../harness/soak/resource-usage.js";
 
 const TIMEOUT_MS = 900_000;
 const WAIT = { timeoutMs: 180_000, everyMs: 1_000 };
-const PAGE = "run-the-job-file.md";
-const ONE_COMMAND = printedCommands(PAGE, "-var state=dynamic");
-const SETTINGS = printedCommands(PAGE, "--new-key");
-const ACLS = printedCommands(PAGE, "--role shared");
+const ONE_COMMAND = fromJobPage("-var state=dynamic");
+const SETTINGS = fromJobPage("--new-key");
+const ACLS = fromJobPage("--role shared");
 const whyNot = whyNoLab ?? missing("/usr/bin/python3", "jq") ?? whyNoRelease(RELEASE_0_4);
 const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
 
@@ -94,7 +95,7 @@ describe.each([
   useLab(isDynamic, secured, () => (lab.clients[1] = { meta: { ibrl_price: "0.07" } }));
 
   step("starts with the page's commands", async () => {
-    const withAcls = [...ACLS.slice(0, -2), ...printedCommands(PAGE, "- nomad_token="), runJob];
+    const withAcls = [...ACLS.slice(0, -2), ...fromJobPage("- nomad_token="), runJob];
     await lab.run(...withState(secured ? [...SETTINGS, ...withAcls] : ONE_COMMAND));
     await keysOf(2);
   });
@@ -113,9 +114,7 @@ describe.each([
 
   step("runs commands in the allocation, whose files show the key only with sticky, and never a token", async () => {
     const { ID } = await sidecarOn(1);
-    expect(await lab.run(`ALLOC=${ID}`, ...printedCommands(PAGE, "identity show"))).toContain(
-      (await lab.beacons())[1]?.key,
-    );
+    expect(await lab.run(`ALLOC=${ID}`, ...fromJobPage("identity show"))).toContain((await lab.beacons())[1]?.key);
     expect(await lab.run(`nomad alloc exec ${ID} /local/hypercore cluster metrics`)).toContain("node-3");
     const read = (path: string) => lab.attempt(`nomad alloc fs ${ID} ${path}`);
     const { stdout } = await read(`${isDynamic ? "sidecar/var/lib/hypercore-ibrl" : "alloc/data/ibrl"}/identity.pem`);
@@ -169,7 +168,7 @@ describe.each([
   });
 
   step("leaves no service, data or volume after the uninstall", async () => {
-    const [stop = "", deleteVolumes = ""] = printedCommands(PAGE, "volume delete");
+    const [stop = "", deleteVolumes = ""] = fromJobPage("volume delete");
     await lab.run(stop);
     if (isDynamic) {
       expect(await lab.run(deleteVolumes)).toBe("Deleted 3 volumes\n");
@@ -188,7 +187,7 @@ describe("the job with the volume policy", () => {
 
   step("creates the volumes itself, and a sidecar does not get that policy", async () => {
     const acls = ACLS.filter((command) => command !== "hypercore volume create").join("\n");
-    await lab.run(...SETTINGS, ...printedCommands(PAGE, "-group volumes"), acls.replace("= false", "= true"));
+    await lab.run(...SETTINGS, ...fromJobPage("-group volumes"), acls.replace("= false", "= true"));
     await keysOf(2);
     const volumesSeenBy = async ({ ID }: Allocation) => {
       const token = `NOMAD_TOKEN=$(nomad alloc exec ${ID} /bin/sh -c 'echo $NOMAD_TOKEN')`;

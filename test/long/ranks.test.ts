@@ -3,7 +3,7 @@
  * tests continue from one another.
  */
 import { execFileSync } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { writeNomadCommand } from "../../src/dev/agents/nomad-command.js";
 import type { SidecarProcess } from "../../src/dev/agents/sidecar-process.js";
@@ -13,6 +13,7 @@ import { rankBlocks } from "../../src/features/steering/ranks/blocks.js";
 import { rankKey } from "../../src/features/steering/ranks/rank.js";
 import { plainEnvironment, runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { printedCommands } from "../harness/how-to-pages.js";
 import { allocationsOf, runJobFile, runningOn, shownRanks, waitForRanks } from "../harness/ranked-jobs.js";
 import { builtRelease, RELEASE_0_5 } from "../harness/released.js";
 
@@ -153,9 +154,8 @@ describe("--nomad-policies", () => {
       const evaluations = async () => (await cluster.nodes[0]?.nomad?.getText("/v1/job/hard/evaluations")) ?? "";
       await eventually(async () => (await evaluations()).includes('"Status":"blocked"'), WAIT);
 
-      const page = readFileSync(join(projectRoot(), "docs/how-to/place-jobs.md"), "utf8");
-      const command =
-        /^\$ (nomad node status[^`]+)/m.exec(page)?.[1]?.replace(rankKey(COST), rankKey(FREE_ONLY)) ?? "false";
+      const [unset = ""] = printedCommands("place-jobs.md", "-unset=unique.ibrl.rank.cost-optimized");
+      const command = unset.replace(rankKey(COST), rankKey(FREE_ONLY));
       writeNomadCommand(folder.path, cluster.nomadBinary?.path ?? "", cluster.environment()["NOMAD_ADDR"] ?? "");
       execFileSync("sh", ["-c", `PATH=${folder.path}:$PATH; ${command}`], { env: plainEnvironment() });
       await waitForRanks(cluster, FREE_ONLY, "--");
