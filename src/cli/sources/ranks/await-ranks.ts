@@ -20,55 +20,97 @@ export interface AwaitRanksDeps {
   onProgress: (text: string) => void;
 }
 
+interface AwaitedPolicy {
+  name: string;
+  hash: string;
+  among?: string;
+}
+
+/** How far the leader has come with the policy. */
+type Phase =
+  | { name: "unread" }
+  | { name: "locating" | "blocked" | "refused"; reason: string }
+  | { name: "writing"; pendingClients: number }
+  | { name: "ranked"; warnings: readonly string[] };
+
 /** Resolves with the leader's warnings. Rejects with ApiError, or with a CommandError that says why there are no ranks. */
 export async function awaitRanks(
   { stored, clock, onProgress }: AwaitRanksDeps,
-  { name, hash, among = "" }: { name: string; hash: string; among?: string },
+  policy: AwaitedPolicy,
 ): Promise<readonly string[]> {
-  const failure = (why: string) =>
-    new CommandError("not-ranked", `${name} is stored, but does not steer jobs yet. ${why}`);
-  let deadlineMs = clock.monoMs() + READ_TIMEOUT_MS;
+  let deadlineMs = 0;
+  const beginWait = (text: string, timeoutMs: number) => {
+    deadlineMs = clock.monoMs() + timeoutMs;
+    onProgress(text);
+  };
   let shownProblem: string | undefined;
   let hasSeenLocating = false;
   let fewestPending = Infinity;
-  onProgress("Waiting for the placement leader");
+  beginWait("Waiting for the placement leader", READ_TIMEOUT_MS);
   for (;;) {
-    const lock = (await stored.eligibility()).find((document) => isLeaderLockKey(document.name));
-    const all = lock === undefined ? [] : parseRankStatuses(lock.value);
-    const status = all.find(({ policy }) => policy === name) ?? all.find(({ policy }) => matchesPattern(policy, name));
-    if (lock !== undefined && status === undefined)
-      throw failure(`Add ${name}, or a pattern that matches it, to --nomad-policies on each placer or controller.`);
-    if (status?.problem?.includes(".subnets: unknown field"))
-      throw failure(
-        "The placement leader is of release 0.9 or earlier, which lacks --subnets. Run `hypercore install`.",
-      );
-    const locating = status?.targets?.find(({ isBeingLocated }) => isBeingLocated)?.problem;
-    if (status?.hash === hash && status.problem === undefined && locating !== undefined) {
-      if (!hasSeenLocating) {
-        onProgress(locating);
-        deadlineMs = clock.monoMs() + LOCATE_TIMEOUT_MS;
-      }
-      hasSeenLocating = true;
-    } else if (status?.hash === hash && status.problem !== undefined) {
-      if (hasSeenLocating) throw failure(reasonForTimeout(status, hash));
-      // The problem can end by itself, as after a failover or a new ACL rule.
-      if (status.problem !== shownProblem) onProgress(`Waiting for this to change: ${status.problem}`);
-      shownProblem = status.problem;
-    } else if (status?.hash === hash) {
-      const { pendingClients = 0, warnings, hasMatch } = status;
-      if (among !== "" && hasMatch === undefined)
-        throw failure("The placement leader is of release 0.7, which ignores --among.");
-      if (hasMatch === false) throw failure(`${warnings.join(" ")} To correct --among, add --force.`);
-      if (pendingClients === 0) return warnings;
-      if (pendingClients < fewestPending) {
-        fewestPending = pendingClients;
-        deadlineMs = clock.monoMs() + WRITE_TIMEOUT_MS;
-        onProgress(`Waiting for Nomad to show the ranks (clients left: ${pendingClients})`);
-      }
+    const status = await readStatus(stored, policy);
+    const phase = phaseOf(status, policy);
+    switch (phase.name) {
+      case "unread":
+        break;
+      case "refused":
+        throw notRanked(policy, phase.reason);
+      case "locating":
+        if (!hasSeenLocating) beginWait(phase.reason, LOCATE_TIMEOUT_MS);
+        hasSeenLocating = true;
+        break;
+      case "blocked":
+        if (hasSeenLocating) throw notRanked(policy, reasonForTimeout(status, policy.hash));
+        // The problem can end by itself, as after a failover or a new ACL rule.
+        if (phase.reason !== shownProblem) onProgress(`Waiting for this to change: ${phase.reason}`);
+        shownProblem = phase.reason;
+        break;
+      case "writing":
+        if (phase.pendingClients >= fewestPending) break;
+        fewestPending = phase.pendingClients;
+        beginWait(`Waiting for Nomad to show the ranks (clients left: ${fewestPending})`, WRITE_TIMEOUT_MS);
+        break;
+      case "ranked":
+        return phase.warnings;
     }
-    if (clock.monoMs() >= deadlineMs) throw failure(reasonForTimeout(status, hash));
+    if (clock.monoMs() >= deadlineMs) throw notRanked(policy, reasonForTimeout(status, policy.hash));
     await clock.sleep(POLL_INTERVAL_MS);
   }
+}
+
+/** Returns undefined if there is no leader. Rejects with CommandError if the leader does not rank by the policy. */
+async function readStatus(stored: AwaitRanksDeps["stored"], awaited: AwaitedPolicy): Promise<RankStatus | undefined> {
+  const { name } = awaited;
+  const lock = (await stored.eligibility()).find((document) => isLeaderLockKey(document.name));
+  if (lock === undefined) return undefined;
+  const all = parseRankStatuses(lock.value);
+  const status = all.find(({ policy }) => policy === name) ?? all.find(({ policy }) => matchesPattern(policy, name));
+  if (status !== undefined) return status;
+  throw notRanked(
+    awaited,
+    `Add ${name}, or a pattern that matches it, to --nomad-policies on each placer or controller.`,
+  );
+}
+
+function phaseOf(status: RankStatus | undefined, { hash, among = "" }: AwaitedPolicy): Phase {
+  const refused = (reason: string): Phase => ({ name: "refused", reason });
+  if (status?.problem?.includes(".subnets: unknown field"))
+    return refused(
+      "The placement leader is of release 0.9 or earlier, which lacks --subnets. Run `hypercore install`.",
+    );
+  if (status?.hash !== hash) return { name: "unread" };
+  const { problem, targets, pendingClients = 0, warnings, hasMatch } = status;
+  if (problem !== undefined) return { name: "blocked", reason: problem };
+  const locating = targets?.find(({ isBeingLocated }) => isBeingLocated)?.problem;
+  if (locating !== undefined) return { name: "locating", reason: locating };
+  if (among !== "" && hasMatch === undefined)
+    return refused("The placement leader is of release 0.7, which ignores --among.");
+  if (hasMatch === false) return refused(`${warnings.join(" ")} To correct --among, add --force.`);
+  return pendingClients === 0 ? { name: "ranked", warnings } : { name: "writing", pendingClients };
+}
+
+function notRanked({ name }: AwaitedPolicy, reason: string): CommandError {
+  return new CommandError("not-ranked", `${name} is stored, but does not steer jobs yet. ${reason}`);
 }
 
 function reasonForTimeout(status: RankStatus | undefined, hash: string): string {
