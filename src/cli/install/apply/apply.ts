@@ -7,15 +7,16 @@ import { storeSkippedNodes, storeUnattendedScope } from "../../../features/place
 import { systemClock } from "../../../runtime/clock.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, TOKEN_ROLES } from "../names.js";
-import { jobFilesOf } from "../plan/job-files.js";
+import { type JobFiles, jobFilesOf } from "../plan/job-files.js";
 import type { Plan } from "../plan/plan.js";
 import type { Upload } from "../program.js";
-import { readRecord, writeRecord } from "../record.js";
 import { endPlacement, type Leftover } from "../remove/end-placement.js";
 import { purgeJob } from "../remove/purge-job.js";
+import type { Tokens } from "../stored-secrets.js";
 import { grantAccess, revokeAccess } from "./access.js";
 import { problemsOf } from "./problems.js";
 import { hasHealthySidecar, isFailedUpdate, Rollout, type RolloutDeps } from "./rollout.js";
+import { RecordWriter } from "./record-writer.js";
 import { storeSecrets } from "./secrets.js";
 import { Supply } from "./supply.js";
 import { readFallback, readVersionToKeep } from "./working-version.js";
@@ -28,70 +29,64 @@ export interface ApplyOptions extends Pick<RolloutDeps, "timeoutMs" | "readNodes
 /** Rejects with CommandError, ConsulError or NomadError. */
 export async function applyPlan(connections: Connections, plan: Plan, options: ApplyOptions) {
   const { uploads, onStep } = options;
-  const { nomad, datacenter } = connections;
-  const { survey, choices, installId } = plan;
-  const endsPlacement = survey.record?.choices?.hasPlacement === true && !choices.hasPlacement;
-  const record = {
-    id: installId,
-    consulDatacenter: datacenter,
-    choices,
-    release: plan.release,
-    items: { sidecar: plan.tasks.sidecar.items, controller: plan.tasks.controller.items },
-  };
-  const working = survey.ownsSidecarJob ? await readVersionToKeep(nomad, plan) : undefined;
-  const fallback = working && (await readFallback(nomad, plan, working));
-  // This write comes first, because it fails if another run has begun. The record keeps placement until that has ended.
-  let index = await writeRecord(nomad, {
-    ...((endsPlacement && survey.record) || record),
-    ...(fallback && { fallback }),
-    index: survey.record?.index ?? 0,
-  });
-  const jobIndexes = {
-    sidecar: survey.sidecarJob?.modifyIndex ?? 0,
-    controller: survey.controllerJob?.modifyIndex ?? 0,
-  };
-  if (survey.ownsControllerJob && (endsPlacement || (plan.controllers === 0 && plan.volumeTask === "none"))) {
+  const { nomad } = connections;
+  const working = plan.survey.ownsSidecarJob ? await readVersionToKeep(nomad, plan) : undefined;
+  const record = new RecordWriter(nomad, plan, working && (await readFallback(nomad, plan, working)));
+  await record.begin();
+  if (stopsControllerJob(plan)) {
     onStep(`Stopping the job ${CONTROLLER_JOB}`);
     await purgeJob(nomad, CONTROLLER_JOB, systemClock);
-    jobIndexes.controller = 0;
   }
-  const leftovers: Leftover[] = [];
-  if (endsPlacement) {
-    leftovers.push(
-      ...(await endPlacement(connections, {
-        endsRanks: survey.otherPlacers.length === 0,
-        sharesConsul: survey.otherInstall.length > 0,
-      })),
-    );
-    index = await writeRecord(nomad, { ...record, ...(fallback && { fallback }), index });
-  }
+  const leftovers = plan.endsPlacement ? await removePlacement(connections, plan, record) : [];
 
   onStep("Checking the tokens and volumes");
   const tokens = await grantAccess(connections, plan);
   await storeSecrets(nomad, plan, tokens);
-  const jobs = jobFilesOf(plan, [...choices.downloads, ...uploads]);
+  const jobs = jobFilesOf(plan, [...plan.choices.downloads, ...uploads]);
   const { rollout, supply } = createRollout(connections, plan, options, working);
   await rollout.prepareClients();
+  await submitJobs(connections, plan, jobs, onStep);
+  await tellStatusLine(connections, plan);
+
+  const result = await rollout.follow();
+  const outcome = await problemsOf({ connections, plan, supply }, result);
+  // If a later run has begun meanwhile, it may need the items and tokens that this plan does not.
+  if (await record.isLatestRun()) {
+    if (hasHealthySidecar(result) && result.missingTasks.length === 0) await record.dropFallback();
+    if (outcome.problems.length === 0) await deleteUnusedSecrets(connections, plan, tokens);
+  }
+  const { canSpread } = result;
+  return { ...outcome, leftovers, canSpread, isFailedUpdate: isFailedUpdate(plan, result), recordIndex: record.index };
+}
+
+function stopsControllerJob({ survey, endsPlacement, controllers, volumeTask }: Plan): boolean {
+  return survey.ownsControllerJob && (endsPlacement || (controllers === 0 && volumeTask === "none"));
+}
+
+async function removePlacement(connections: Connections, { survey }: Plan, record: RecordWriter): Promise<Leftover[]> {
+  const leftovers = await endPlacement(connections, {
+    endsRanks: survey.otherPlacers.length === 0,
+    sharesConsul: survey.otherInstall.length > 0,
+  });
+  await record.storeChoices();
+  return leftovers;
+}
+
+async function submitJobs({ nomad }: Connections, plan: Plan, jobs: JobFiles, onStep: ApplyOptions["onStep"]) {
+  const { sidecarJob, controllerJob } = plan.survey;
+  const registered = { sidecar: sidecarJob, controller: stopsControllerJob(plan) ? undefined : controllerJob };
   // In a takeover, the controllers must be waiting for the lock when the placers stop.
   for (const role of TOKEN_ROLES.toReversed()) {
     const file = jobs[role];
     if (file === undefined || !(await nomad.differs(file))) continue;
     onStep(`Submitting the ${role} job`);
-    await nomad.submit(file, jobIndexes[role]);
+    await nomad.submit(file, registered[role]?.modifyIndex ?? 0);
   }
-  await tellStatusLine(connections, plan);
-  const result = await rollout.follow();
-  const outcome = await problemsOf({ connections, plan, supply }, result);
-  // If a later run has begun meanwhile, it may need the items and tokens that this plan does not.
-  const isLatestRun = (await readRecord(nomad))?.index === index;
-  if (isLatestRun && fallback && hasHealthySidecar(result) && result.missingTasks.length === 0)
-    index = await writeRecord(nomad, { ...record, index });
-  if (isLatestRun && outcome.problems.length === 0) {
-    await storeSecrets(nomad, plan, tokens);
-    await revokeAccess(connections, installId, plan);
-  }
-  const { canSpread } = result;
-  return { ...outcome, leftovers, canSpread, isFailedUpdate: isFailedUpdate(plan, result), recordIndex: index };
+}
+
+async function deleteUnusedSecrets(connections: Connections, plan: Plan, tokens: Tokens): Promise<void> {
+  await storeSecrets(connections.nomad, plan, tokens);
+  await revokeAccess(connections, plan.installId, plan);
 }
 
 /** An upload keeps the program of the `working` version. */

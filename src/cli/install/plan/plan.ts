@@ -42,6 +42,8 @@ export interface Plan {
   /** An update replaces this many sidecars at a time. */
   maxParallel: number;
   controllers: number;
+  /** True if this run turns placement off. */
+  endsPlacement: boolean;
   volumeTask: VolumeTask;
   /** Jobs in these namespaces ask to be moved, but the controllers lack the permission. */
   unservedNamespaces: readonly string[];
@@ -132,6 +134,7 @@ export function planInstall({ survey, installId, release, takeover, choices, fil
     maxParallel: stopsBadUpdates ? Math.max(1, Math.floor(clients.wanted.length / CLIENTS_PER_UPDATED_CLIENT)) : 1,
     /** Two controllers cannot share a client. */
     controllers: hasPlacement ? Math.min(2, clients.wanted.length) : 0,
+    endsPlacement: survey.record?.choices?.hasPlacement === true && !hasPlacement,
     volumeTask,
     unservedNamespaces:
       hasPlacement && survey.nomadHasAcls
