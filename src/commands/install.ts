@@ -2,6 +2,7 @@ import { Flags, type Interfaces } from "@oclif/core";
 import { UsageError } from "../cli/command/failure.js";
 import { PlainCommand } from "../cli/command/plain-command.js";
 import { repeatable } from "../cli/flags/flags.js";
+import { CHOICE_FLAGS, choicesIn, list, splitNames, text, toggle } from "../cli/flags/install-choices.js";
 import type { InstallRequest } from "../cli/install/plan/choices.js";
 
 /** Each of these flags is short for `--set SETTING=VALUE`. */
@@ -19,9 +20,6 @@ const SETTING_OF_FLAG = {
   "client-consul-key": "consul-client-key",
 } as const;
 
-const text = (helpGroup: string, helpValue: string, summary: string) => Flags.string({ helpGroup, helpValue, summary });
-const list = (helpGroup: string, helpValue: string, summary: string) =>
-  Flags.string({ helpGroup, helpValue, summary: `${summary} Repeatable.`, ...repeatable });
 const port = (summary: string) =>
   Flags.integer({ helpGroup: "Settings", helpValue: "PORT", summary, min: 1_024, max: 65_535 });
 
@@ -56,40 +54,21 @@ export default class Install extends PlainCommand {
     "beacon-price": text("Settings", "PRICE", "Price of each node's traffic, in US dollars per GB."),
     "beacon-price-to": text("Settings", "PRICES", "Prices by destination, such as same-zone=0,internet=0.09."),
     "beacon-price-from": text("Settings", "PRICES", "Prices of incoming traffic, such as internet=0."),
-    "zone-from-datacenter": Flags.boolean({
-      helpGroup: "Settings",
-      summary: "Use the Nomad datacenter as the zone of a node that has none.",
-      allowNo: true,
-    }),
+    "zone-from-datacenter": toggle("Settings", "Use the Nomad datacenter as the zone of a node that has none."),
     "traffic-meter": text("Settings", "nft|off", "Count each job's traffic. Default: off."),
     "beacon-events": text("Settings", "on|off", "Also send beacons as Consul events. Default: off."),
     "notify-url-file": text("Settings", "PATH", "File with the URL of the webhook for incidents."),
     "grpc-port": port("Port of the gRPC API. Default: 8000."),
     "http-port": port("Port of the web UI and the metrics. Default: 8001."),
     "probe-port": port("Port for probes. Default: 8862."),
-    "sidecar-memory": Flags.integer({
-      helpGroup: "Settings",
-      helpValue: "MB",
-      summary: "Memory of each sidecar. The plan recommends a size for a large cluster. Default: 192.",
-      min: 128,
-      max: 4_096,
-    }),
     set: list(
       "Settings",
       "NAME=VALUE",
       "Setting of `hypercore sidecar` for all clients. If it names a file, the file is stored in Nomad.",
     ),
 
-    placement: Flags.boolean({
-      helpGroup: "Placement",
-      summary: "Run the controllers, which rank the clients and need broad permissions. Default: yes.",
-      allowNo: true,
-    }),
     "nomad-policies": text("Placement", "NAMES", "Policies to rank by. Default: cost-optimized,*."),
-    "follow-namespace": list("Placement", "NAME", "Additional Nomad namespace whose jobs may follow their ranks."),
 
-    "nomad-datacenter": list("Clients", "NAME", "Nomad datacenter that gets sidecars. Default: all."),
-    "node-pool": text("Clients", "NAME", "Node pool that gets sidecars. Default: all."),
     exclude: list("Clients", "CLIENT", "Name or ID of a client that gets no sidecar. Replaces the stored list."),
     "client-consul-addr": text(
       "Clients",
@@ -122,11 +101,8 @@ export default class Install extends PlainCommand {
       exclusive: ["url"],
     }),
     downgrade: Flags.boolean({ helpGroup: "Program", summary: "Allow this command to replace a newer release." }),
-    "create-volumes": Flags.boolean({
-      helpGroup: "Program",
-      summary: "With --url, create volumes on new clients automatically, even if that is unsafe on your Nomad version.",
-      allowNo: true,
-    }),
+
+    ...CHOICE_FLAGS,
   };
 
   async run() {
@@ -153,24 +129,12 @@ function requestOf(flags: Interfaces.InferredFlags<typeof Install.flags>, releas
       throw new UsageError("--set must be NAME=VALUE, such as log-level=debug.");
     settings.set(name, value);
   }
-  const names = (given?: readonly string[]) =>
-    given
-      ?.flatMap((one) => one.split(","))
-      .map((one) => one.trim())
-      .filter(Boolean);
-  const datacenters = names(flags["nomad-datacenter"]);
   return {
     release,
     mayDowngrade: flags.downgrade,
     settings,
     ports: { grpc: flags["grpc-port"], http: flags["http-port"], probe: flags["probe-port"] },
-    sidecarMemoryMb: flags["sidecar-memory"],
-    hasPlacement: flags.placement,
-    followNamespaces: names(flags["follow-namespace"]),
-    datacenters: datacenters?.length === 0 ? ["*"] : datacenters,
-    pool: flags["node-pool"] === "" ? "all" : flags["node-pool"],
-    exclude: names(flags.exclude),
-    downloads: flags.upload ? [] : undefined,
-    mayCreateVolumes: flags["create-volumes"],
+    exclude: flags.exclude && splitNames(flags.exclude),
+    choices: { ...choicesIn(flags), ...(flags.upload && { downloads: [] }) },
   };
 }

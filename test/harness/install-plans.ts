@@ -84,19 +84,20 @@ export const onNomad = (version: string, more: Partial<ClientDetails> = {}): Par
   clients: ["a", "b"].map((name) => client(name, { version, ...more })),
 });
 
-export type Flags = Partial<Omit<InstallRequest, "settings">> & {
-  set?: Record<string, string>;
-  consulCa?: string;
-  details?: Partial<PlanDetails>;
-};
+export type Flags = Partial<Omit<InstallRequest, "settings" | "choices">> &
+  InstallRequest["choices"] & {
+    set?: Record<string, string>;
+    consulCa?: string;
+    details?: Partial<PlanDetails>;
+  };
 
 export function planned(
   facts: Partial<Survey> = {},
   { set = {}, consulCa = "THE CA", details: given, release = DOWNLOAD.release, ...flags }: Flags = {},
 ) {
   const survey = surveyOf(facts);
-  const ports = { grpc: undefined, http: undefined, probe: undefined };
-  const request = { settings: new Map(Object.entries(set)), release, ports, ...flags };
+  const { ports = { grpc: undefined, http: undefined, probe: undefined }, exclude, mayDowngrade, ...choices } = flags;
+  const request = { settings: new Map(Object.entries(set)), release, ports, exclude, mayDowngrade, choices };
   const takeover = survey.ownsSidecarJob ? undefined : survey.sidecarJob && readTakeover(survey.sidecarJob, survey);
   const configuration = applyRequest(
     takeover ?? { choices: survey.record?.choices ?? defaultChoices(survey), files: installedFiles(survey) },

@@ -4,13 +4,13 @@ import { NomadError } from "../../agents/nomad/call.js";
 import * as json from "../../beacon/json/json-fields.js";
 import { type RecordOf, stringEnum } from "../../beacon/records/fields.js";
 import { CommandError } from "../command/command-error.js";
+import { CHOICE_FIELDS } from "../flags/install-choices.js";
 
 /** The path is outside nomad/jobs/, so no task can read it. */
 export const RECORD_VARIABLE = "hypercore-ibrl/install";
 
 /** The first release with an install did not record its version. */
 export const FIRST_RELEASE = "0.8.0";
-export const DEFAULT_SIDECAR_MEMORY_MB = 192;
 
 const strings = json.mapped(json.mapOf(json.string), (all): Readonly<Record<string, string>> =>
   Object.fromEntries(all),
@@ -27,23 +27,16 @@ const downloadFields = {
 
 export type Choices = RecordOf<typeof choiceFields>;
 const choiceFields = {
+  ...CHOICE_FIELDS,
   /** The keys are environment variables. A setting that names a file has that file's path in the task. */
   settings: strings,
-  hasPlacement: json.boolean,
-  /** Jobs in these namespaces can follow their ranks, besides those in the install's own. */
-  followNamespaces: json.array(json.text),
-  datacenters: json.array(json.text),
-  pool: json.text,
   /** The clients with these IDs get no sidecar. */
   excluded: json.array(json.text),
   priority: json.count,
-  sidecarMemoryMb: json.withDefault(json.count, DEFAULT_SIDECAR_MEMORY_MB),
   stagger: json.text,
   state: stringEnum(["volume", "sticky"]),
   /** Empty if the program is uploaded. */
   downloads: json.array(json.object(downloadFields)),
-  /** The operator has allowed a task to create volumes, whatever Nomad's version. */
-  mayCreateVolumes: json.boolean,
 };
 
 const versionFields = {

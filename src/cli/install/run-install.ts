@@ -48,7 +48,7 @@ const PROGRESS_INTERVAL_MS = 5_000;
 export async function runInstall(given: InstallRequest, flags: InstallFlags, output: Output) {
   requireAnswerForJson(flags);
   return withConnections(async (connections) => {
-    const request = { ...given, downloads: await downloadsOf(connections, given, flags) };
+    const request = await withDownloads(connections, given, flags);
     const { plan: shown, planWithNewKey } = await prepareInstall(connections, request);
     const { packed, missing } = await packWithoutDownload(uploadedArchitectures(shown), output.note);
     const packAll = async () => [
@@ -82,13 +82,11 @@ export async function runInstall(given: InstallRequest, flags: InstallFlags, out
   });
 }
 
-async function downloadsOf(
-  { nomad }: Connections,
-  { release, downloads }: InstallRequest,
-  { url, sha256 = [] }: InstallFlags,
-) {
-  if (url === undefined) return downloads;
-  return resolveDownloads(url, sha256, { release, stored: (await readRecord(nomad))?.choices?.downloads ?? [] });
+async function withDownloads({ nomad }: Connections, request: InstallRequest, { url, sha256 = [] }: InstallFlags) {
+  if (url === undefined) return request;
+  const stored = (await readRecord(nomad))?.choices?.downloads ?? [];
+  const downloads = await resolveDownloads(url, sha256, { release: request.release, stored });
+  return { ...request, choices: { ...request.choices, downloads } };
 }
 
 function uploadedArchitectures({ choices, clients }: Plan): Set<string> {

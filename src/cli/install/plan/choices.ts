@@ -1,7 +1,8 @@
 /** Applies the flags of `hypercore install` to the choices of the earlier run, or to the defaults of a new install. */
 import { UsageError } from "../../command/failure.js";
+import { INITIAL_CHOICES } from "../../flags/install-choices.js";
 import { STATE_VOLUME } from "../names.js";
-import { type Choices, DEFAULT_SIDECAR_MEMORY_MB, type Download } from "../record.js";
+import type { Choices } from "../record.js";
 import type { Survey } from "../survey.js";
 import { changeSettings, type Files, portChange, type Settings, withHealthPort } from "./settings.js";
 
@@ -13,15 +14,10 @@ export interface InstallRequest {
   /** The keys are names of settings. */
   settings: ReadonlyMap<string, string>;
   ports: Readonly<Record<"grpc" | "http" | "probe", number | undefined>>;
-  sidecarMemoryMb?: number | undefined;
-  hasPlacement?: boolean | undefined;
-  followNamespaces?: readonly string[] | undefined;
-  datacenters?: readonly string[] | undefined;
-  pool?: string | undefined;
   /** Each entry is a client's name, or the beginning of its ID. */
   exclude?: readonly string[] | undefined;
-  downloads?: readonly Download[] | undefined;
-  mayCreateVolumes?: boolean | undefined;
+  /** The choices that replace the stored ones as a whole. */
+  choices: Partial<Omit<Choices, "settings" | "excluded">>;
 }
 
 export interface Configuration {
@@ -34,6 +30,7 @@ const DEFAULT_POLICIES = "cost-optimized,*";
 export function defaultChoices({ clients, consulAgent: { httpPort, httpsPort } }: Survey): Choices {
   const canHaveVolume = clients.some(({ hasVolumePlugin, volumes }) => hasVolumePlugin || volumes.has(STATE_VOLUME));
   return {
+    ...INITIAL_CHOICES,
     settings: {
       // Plain HTTP is preferred, because on loopback it is as safe, and no certificate can expire.
       CONSUL_HTTP_ADDR:
@@ -43,17 +40,11 @@ export function defaultChoices({ clients, consulAgent: { httpPort, httpsPort } }
       IBRL_BEACON_EVENTS: "off",
       IBRL_NOMAD_POLICIES: DEFAULT_POLICIES,
     },
-    hasPlacement: true,
-    followNamespaces: [],
-    datacenters: ["*"],
-    pool: "all",
     excluded: [],
     priority: 10,
-    sidecarMemoryMb: DEFAULT_SIDECAR_MEMORY_MB,
     stagger: "30s",
     state: canHaveVolume ? "volume" : "sticky",
     downloads: [],
-    mayCreateVolumes: false,
   };
 }
 
@@ -63,7 +54,7 @@ export function applyRequest(
   request: InstallRequest,
   survey: Survey,
 ): Configuration {
-  const isTurnedOn = request.hasPlacement === true && !choices.hasPlacement;
+  const isTurnedOn = request.choices.hasPlacement === true && !choices.hasPlacement;
   const before: Settings = { ...(isTurnedOn && { IBRL_NOMAD_POLICIES: DEFAULT_POLICIES }), ...choices.settings };
   const changed = changeSettings({ settings: before, files }, request.settings, defaultChoices(survey).settings);
   const ports = (["grpc", "http", "probe"] as const).flatMap((listener) => {
@@ -75,15 +66,9 @@ export function applyRequest(
     files: changed.files,
     choices: {
       ...choices,
+      ...request.choices,
       settings: withHealthPort({ ...changed.settings, ...Object.fromEntries(ports) }),
-      sidecarMemoryMb: request.sidecarMemoryMb ?? choices.sidecarMemoryMb,
-      hasPlacement: request.hasPlacement ?? choices.hasPlacement,
-      followNamespaces: request.followNamespaces ?? choices.followNamespaces,
-      datacenters: request.datacenters ?? choices.datacenters,
-      pool: request.pool ?? choices.pool,
       excluded: [...new Set([...excluded, ...clientsWithOwnSidecar(survey)])].sort(),
-      downloads: request.downloads ?? choices.downloads,
-      mayCreateVolumes: request.mayCreateVolumes ?? choices.mayCreateVolumes,
     },
   };
 }

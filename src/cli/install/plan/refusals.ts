@@ -129,9 +129,8 @@ function* clientRefusals({ clients: { wanted, leftOut } }: Plan): Generator<stri
   }
 }
 
-function* placementRefusals({ survey, choices, parsed }: Plan): Generator<string> {
-  const hadPlacement = survey.record?.choices?.hasPlacement === true;
-  if (hadPlacement && !choices.hasPlacement) yield* spawnedWorkloadRefusal(survey);
+function* placementRefusals({ survey, choices, parsed, endsPlacement }: Plan): Generator<string> {
+  if (endsPlacement) yield* spawnedWorkloadRefusal(survey);
   if (!choices.hasPlacement || survey.otherPlacers.length === 0) return;
   const ours = parsed.placement.rankedPolicies;
   const theirs = policiesOfOtherLeader(survey);
@@ -173,9 +172,9 @@ function* takeoverRefusals(
   const changed = new Set([...request.settings.keys()].map(variableOf));
   for (const { text, variable = "" } of takeover.obstacles) if (!changed.has(variable)) yield text;
   if (takeover.choices.hasPlacement) yield* spawnedWorkloadRefusal(survey);
-  if (takeover.choices.hasPlacement && unservedNamespaces.length > 0 && request.followNamespaces === undefined)
+  if (takeover.choices.hasPlacement && unservedNamespaces.length > 0 && request.choices.followNamespaces === undefined)
     yield `Its placers may be moving jobs in ${listText(unservedNamespaces)}. Give --follow-namespace with each that may still follow.`;
-  if (takeover.servedNewClients && request.downloads === undefined)
+  if (takeover.servedNewClients && request.choices.downloads === undefined)
     yield "Its new clients join unattended. To keep that, give this version's tarball with --url. Otherwise add --upload.";
   const running = new Set(survey.allocations.filter(({ hasEnded }) => !hasEnded).map(({ clientId }) => clientId));
   for (const client of survey.clients.filter(({ id }) => running.has(id))) {

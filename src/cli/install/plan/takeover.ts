@@ -3,9 +3,9 @@ import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
 import { listText } from "../../../beacon/text/figure-text.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { parseBoolean } from "../../../runtime/settings/setting-values.js";
+import { INITIAL_CHOICES } from "../../flags/install-choices.js";
 import { MANUAL_VARIABLES, STATE_VOLUME } from "../names.js";
 import type { Choices } from "../record.js";
-import { DEFAULT_SIDECAR_MEMORY_MB } from "../record.js";
 import type { Survey } from "../survey.js";
 import { FILE_ITEMS, type Files, isPlacementSetting, nameOf, secretPath, type Settings, specOf } from "./settings.js";
 
@@ -60,20 +60,18 @@ export function readTakeover(
   const createsVolumes = volumes !== undefined && !volumes.args.includes("--restore-only");
   return {
     choices: {
+      ...INITIAL_CHOICES,
       settings,
       hasPlacement: parseBoolean((placer ?? sidecar)?.env.get("IBRL_ENABLE_PLACEMENT") ?? "") === true,
-      followNamespaces: [],
       datacenters: job.datacenters,
       pool: job.pool,
       excluded: job.constraints
         .filter(({ LTarget, Operand }) => LTarget === "${node.unique.id}" && Operand === "!=")
         .map(({ RTarget }) => RTarget),
       priority: job.priority,
-      sidecarMemoryMb: DEFAULT_SIDECAR_MEMORY_MB,
       stagger: `${Math.round(job.staggerNs / 1e9) || 30}s`,
       state: job.groups.some(({ isSticky }) => isSticky) ? "sticky" : "volume",
       downloads: [],
-      mayCreateVolumes: false,
     },
     files: items,
     obstacles,

@@ -2,7 +2,7 @@
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { formatTimeSpan } from "../../../beacon/text/time-text.js";
 import type { Plan } from "../../install/plan/plan.js";
-import { DEFAULT_SIDECAR_MEMORY_MB } from "../../install/record.js";
+import { INITIAL_CHOICES } from "../../flags/install-choices.js";
 import { formatBytes, pluralize } from "../../terminal/format-values.js";
 
 const UPLOAD_MB = 48;
@@ -20,7 +20,7 @@ const MEMORY_STEPS = { fromNodes: 500, nodes: 250, mb: 64 };
 export function memoryLines({ survey, clients, choices }: Plan): string[] {
   const nodes = clients.wanted.length + survey.otherSidecars.length;
   const steps = Math.max(0, Math.ceil((nodes - MEMORY_STEPS.fromNodes) / MEMORY_STEPS.nodes));
-  const recommendedMb = DEFAULT_SIDECAR_MEMORY_MB + steps * MEMORY_STEPS.mb;
+  const recommendedMb = INITIAL_CHOICES.sidecarMemoryMb + steps * MEMORY_STEPS.mb;
   if (choices.sidecarMemoryMb >= recommendedMb) return [];
   return [
     `For ${pluralize(nodes, "node")}, we recommend --sidecar-memory ${recommendedMb}. Any sidecar can become the writer of ` +

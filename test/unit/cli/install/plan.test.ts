@@ -132,7 +132,7 @@ describe("planInstall: settings", () => {
     const settings = new Map(Object.keys(chosen).map((name) => [name, ""]));
     const ports = { grpc: undefined, http: undefined, probe: undefined };
     const before = { choices: { ...choices, settings: chosen }, files: new Map() };
-    expect(applyRequest(before, { settings, ports, release: "1.4.0" }, survey).choices.settings).toEqual(
+    expect(applyRequest(before, { settings, ports, release: "1.4.0", choices: {} }, survey).choices.settings).toEqual(
       choices.settings,
     );
   });
