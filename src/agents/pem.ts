@@ -18,6 +18,10 @@ export function readPemFile(where: string, path: string, kind: "certificate" | "
   return content;
 }
 
+export function certificatesIn(text: string): string[] {
+  return text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
+}
+
 /**
  * Returns a string that changes whenever one of the files, or the target of a symlink, changes. Never throws, because
  * reading the files reports the error.

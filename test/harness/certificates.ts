@@ -46,14 +46,14 @@ export class TestCa {
 
   /** Issues a certificate for subject alternative names such as DNS:node-1.example, IP:127.0.0.1 or URI:spiffe://…. */
   issue(...names: string[]): Certificate {
-    return this.#issue(3_650, names);
+    return this.issueFor(3_650, names);
   }
 
   issueExpired(...names: string[]): Certificate {
-    return this.#issue(0, names);
+    return this.issueFor(0, names);
   }
 
-  #issue(days: number, names: readonly string[]): Certificate {
+  issueFor(days: number, names: readonly string[]): Certificate {
     const path = join(this.folder, `${this.name}-${String((this.#issuedCount += 1))}`);
     const [certFile, keyFile, request, extensions] = [`${path}.pem`, `${path}-key.pem`, `${path}.csr`, `${path}.ext`];
     writeFileSync(extensions, `subjectAltName=${names.join(",")}\nextendedKeyUsage=serverAuth,clientAuth\n`);

@@ -110,6 +110,7 @@ export function planned(
     isNewProgram: false,
     newKeyFile: undefined,
     nodeJsDownloads: [],
+    nowMs: 0,
     ...given,
   };
   return {

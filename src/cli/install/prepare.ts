@@ -2,13 +2,13 @@
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { certificatesIn } from "../../agents/pem.js";
 import { defaultOperatorFile, readOperatorKey } from "../local/operator-file.js";
 import type { Connections } from "./connections.js";
 import { installedFiles } from "./installed.js";
 import { applyRequest, type Configuration, defaultChoices, type InstallRequest } from "./plan/choices.js";
 import { planInstall, type PlanInput } from "./plan/plan.js";
 import { refusalsOf, refuseFor } from "./plan/refusals.js";
-import { certificatesIn } from "./plan/settings.js";
 import { readTakeover } from "./plan/takeover.js";
 import { surveyCluster } from "./survey.js";
 

@@ -57,9 +57,8 @@ export async function runInstall(given: InstallRequest, flags: InstallFlags, out
     ];
     const newKeyFile = planWithNewKey && defaultOperatorFile();
     const changes = await compareJobs(connections, shown, packed, missing);
-    output.log(
-      `${planText(shown, { ...changes, nodeJsDownloads: missing, newKeyFile }, stdoutTableOptions().columns)}\n`,
-    );
+    const details = { ...changes, nodeJsDownloads: missing, newKeyFile, nowMs: Date.now() };
+    output.log(`${planText(shown, details, stdoutTableOptions().columns)}\n`);
     if (flags.output !== undefined) {
       const jobs = jobFilesOf(shown, [...shown.choices.downloads, ...(await packAll())]);
       output.log(`Wrote ${listText(writeFilesForGit(flags.output, jobs, shown.rights))} to ${flags.output}.`);

@@ -65,10 +65,6 @@ export function settingOfFile(file: string): string {
   return nameOf(Object.keys(FILE_ITEMS).find((variable) => FILE_ITEMS[variable] === file) ?? file);
 }
 
-export function certificatesIn(text: string): string[] {
-  return text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
-}
-
 /** Returns the items of the files that the settings name. */
 export function itemsOf(settings: Settings): string[] {
   return Object.entries(FILE_ITEMS).flatMap(([variable, item]) =>

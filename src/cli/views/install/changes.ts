@@ -1,17 +1,11 @@
 /** Words how a plan differs from the existing install. Of a file's content, it shows only which certificates change. */
 import { X509Certificate } from "node:crypto";
+import { certificatesIn } from "../../../agents/pem.js";
 import { installedFiles } from "../../install/installed.js";
 import { TOKEN_ROLES } from "../../install/names.js";
 import { selectClients } from "../../install/plan/clients.js";
 import type { Plan } from "../../install/plan/plan.js";
-import {
-  certificatesIn,
-  FILE_ITEMS,
-  nameOf,
-  secretPath,
-  settingOfFile,
-  type Settings,
-} from "../../install/plan/settings.js";
+import { FILE_ITEMS, nameOf, secretPath, settingOfFile, type Settings } from "../../install/plan/settings.js";
 import type { Choices } from "../../install/record.js";
 import { someNames } from "./names.js";
 

@@ -1,13 +1,14 @@
 /** Words the plan of `hypercore install`. It shows no file's content and no token. */
 import { NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { listText } from "../../../beacon/text/figure-text.js";
+import { storedCertificates } from "../../../features/watchdog/stored-certificates.js";
 import { installedRelease } from "../../install/installed.js";
 import { CONTROLLER_JOB, SIDECAR_JOB, type TokenRole } from "../../install/names.js";
 import { NODE_JS } from "../../install/node-js.js";
 import { clientsWithoutDeployments } from "../../install/plan/clients.js";
 import type { Plan } from "../../install/plan/plan.js";
 import { portConflicts } from "../../install/plan/ports.js";
-import { nameOf } from "../../install/plan/settings.js";
+import { FILE_ITEMS, nameOf } from "../../install/plan/settings.js";
 import { pluralize } from "../../terminal/format-values.js";
 import { changeLines, settingText } from "./changes.js";
 import { diskLines, memoryLines, timeLines } from "./costs.js";
@@ -24,6 +25,7 @@ export interface PlanDetails {
   nodeJsDownloads: readonly string[];
   /** The command will create an operator key in this file. */
   newKeyFile: string | undefined;
+  nowMs: number;
 }
 
 export function planText(plan: Plan, details: PlanDetails, columns: number): string {
@@ -42,6 +44,7 @@ function planSections(plan: Plan, details: PlanDetails) {
     Disk: diskLines(plan),
     Time: timeLines(plan, workOf(plan, details)),
     Settings: settingLines(plan, details),
+    TLS: certificateLines(plan, details),
     Changes: changeLines(plan),
     Access: accessLines(plan),
     Risks: [
@@ -152,6 +155,15 @@ function settingLines({ survey, choices, tasks, parsed, clients }: Plan, { newKe
       !hasZones &&
       "Zones have prices, but no client has a zone. If your Nomad datacenters are zones, add --zone-from-datacenter.",
   ];
+}
+
+function certificateLines({ tasks }: Plan, { nowMs }: PlanDetails): string[] {
+  const certificates = storedCertificates((variable) => tasks.sidecar.files.get(FILE_ITEMS[variable] ?? ""));
+  return certificates.map(({ name, flags, expiresAtMs, warnsAtMs }) => {
+    const time = new Date(expiresAtMs).toISOString().slice(0, 16).replace("T", " at ");
+    const advice = nowMs < warnsAtMs ? "" : ` Replace it with ${flags}.`;
+    return `The ${name} ${nowMs < expiresAtMs ? "expires" : "expired"} on ${time} UTC.${advice}`;
+  });
 }
 
 function accessLines({ survey, choices, parsed, controllers, volumeTask, unservedNamespaces }: Plan) {
