@@ -3,7 +3,8 @@ import type { Decision, PolicyRole } from "../decide.js";
 import type { Candidate } from "../evaluate/candidate.js";
 import type { RuleResult, ScoreTermResult } from "../evaluate/evaluator.js";
 import { ruleKindOf, NEW_WORKLOAD_RULES, DEFAULT_PRICE_NOTE } from "../evaluate/rules.js";
-import { targetName } from "../evaluate/policy-inputs.js";
+import type { LinkTarget } from "../file/policy.js";
+import { selectorName } from "../file/service-selector.js";
 import { SCORE_TERMS, TERM_NAMES } from "../file/values.js";
 import { failuresOf } from "./no-match.js";
 import { candidateValueText, valueText } from "../wording.js";
@@ -23,7 +24,6 @@ const RULE_LABELS: Readonly<Record<string, string>> = {
 };
 const TERM_LABELS: Readonly<Record<string, string>> = {
   loss: "packet loss",
-  link: "latency to the farthest target",
   spread: "number of copies",
   bandwidth: "free bandwidth",
   module: "the module's score",
@@ -77,7 +77,7 @@ export function reasonsRankedLower(decision: Decision, node: string, other: stri
 
   const worse = worseScoreTerms(termsOf(node), termsOf(other)).map(
     ({ mine, others }) =>
-      `${TERM_LABELS[mine.term.name] ?? mine.term.name} ${candidateValueText(mine.term, mine.value, own)} ` +
+      `${termLabel(mine.term.name, decision)} ${candidateValueText(mine.term, mine.value, own)} ` +
       `instead of ${candidateValueText(others.term, others.value, better)}`,
   );
   const said = decision.reasonsFor(node).flatMap(({ reasons }) => reasons.said ?? []);
@@ -92,7 +92,17 @@ export function mainValueText(decision: Decision, node: string): string | undefi
   const [main] = terms.toSorted((a, b) => b.term.weight - a.term.weight);
   if (main?.value === undefined) return undefined;
   const { term, value } = main;
-  return `${TERM_LABELS[term.name] ?? term.name} ${candidateValueText(term, value, decision.table.candidates[index])}`;
+  return `${termLabel(term.name, decision)} ${candidateValueText(term, value, decision.table.candidates[index])}`;
+}
+
+function termLabel(term: string, { applied }: Decision): string {
+  if (term !== "link") return TERM_LABELS[term] ?? term;
+  const names = [...new Set(applied.at(-1)?.evaluator.policy?.links.map(({ target }) => targetText(target)))];
+  return `latency to ${names.length > 1 ? "the farthest of " : ""}${new Intl.ListFormat("en").format(names)}`;
+}
+
+function targetText(target: LinkTarget): string {
+  return "node" in target ? target.node : selectorName(target.service);
 }
 
 /** Says in one sentence under which conditions the workload will be moved off its node. */
@@ -193,9 +203,9 @@ function describeBrokenRule({ rule, value, note }: RuleResult, decision: Decisio
     link === undefined
       ? undefined
       : decision.applied.find((of) => of.role === role)?.evaluator.policy?.links[Number(link)]?.target;
+  const named = target && `${"service" in target ? "service " : ""}${targetText(target)}`;
   const name = RULE_LABELS[field ?? rule.name];
-  if (target !== undefined && field === "disputed")
-    return `the ends of the link to ${targetName(target)} contradict each other`;
+  if (target !== undefined && field === "disputed") return `the ends of the link to ${named} contradict each other`;
   if (rule.name === "alive") return "it is down";
   if (rule.name === "verified_only" || rule.name === "not_rejected") return `it is not trusted (${note ?? "unknown"})`;
   if (rule.name === "required_capabilities")
@@ -204,5 +214,5 @@ function describeBrokenRule({ rule, value, note }: RuleResult, decision: Decisio
   const bound = valueText(rule.limit, rule.unit);
   const limit = rule.sense === "max" ? `at most ${bound} is allowed` : `at least ${bound} is required`;
   if (note === DEFAULT_PRICE_NOTE) return `${note}, ${limit}`;
-  return `${name}${target === undefined ? "" : ` to ${targetName(target)}`} is ${valueText(value, rule.unit)}, ${limit}`;
+  return `${name}${target === undefined ? "" : ` to ${named}`} is ${valueText(value, rule.unit)}, ${limit}`;
 }

@@ -42,7 +42,8 @@ export function isDnsName(selector: string): boolean {
   return HOST_SELECTOR.test(selector);
 }
 
-/** Leaves out the subnets, which are too long for a message. */
+/** Returns the target as a user gives it to --near, such as `primary.postgres`. Several selectors can share a name. */
 export function selectorName(selector: string): string {
-  return selector.replace(HOST_SELECTOR, "$1");
+  const { service, tag } = parseSelector(selector);
+  return tag === undefined ? service : `${tag}.${service}`;
 }

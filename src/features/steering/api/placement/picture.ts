@@ -3,7 +3,7 @@ import { groupByKey } from "../../../../beacon/group-by.js";
 import { isCurrent, type NodeView } from "../../../../beacon/trust/node-view.js";
 import type { Decision } from "../../../../policy/decide.js";
 import { mainValueText } from "../../../../policy/explain/why.js";
-import { parseSelector } from "../../../../policy/file/service-selector.js";
+import { selectorName } from "../../../../policy/file/service-selector.js";
 import { selectorsOf } from "../../../placement/targets/target.js";
 import { groupLabel, obstacleLines } from "../../explain/group-summary.js";
 import { explainJob } from "../../explain/job-explanation.js";
@@ -46,7 +46,7 @@ export function pictureOf(input: PictureInput): PolicyPicture {
   const stays = groups.flatMap(({ label, reasons }) => reasons.map((reason) => ({ label, reason })));
   return {
     policy,
-    target: target && targetName(target.selector),
+    target: target && selectorName(target.selector),
     zones: zonesOf(rankedNodes(groups, input), places, sites),
     groups: jobs === undefined ? 0 : groups.length,
     total: groups.reduce((sum, { total }) => sum + total, 0),
@@ -56,11 +56,6 @@ export function pictureOf(input: PictureInput): PolicyPicture {
     pauses,
     status,
   };
-}
-
-function targetName(selector: string): string {
-  const { tag, service } = parseSelector(selector);
-  return tag === undefined ? service : `${tag}.${service}`;
 }
 
 function groupsOf(jobs: readonly RankedJob[], input: PictureInput): ShownGroup[] {
