@@ -20,7 +20,7 @@ import {
   withZoneRule,
 } from "../../cli/sources/ranks/derived-policy.js";
 import { parseNear } from "../../cli/flags/near-flag.js";
-import { rejectMisreadName } from "../../cli/sources/ranks/near-target.js";
+import { rejectMisreadName, rejectSecondNear } from "../../cli/sources/ranks/near-target.js";
 import { purposeOf, readPolicySummaries } from "../../cli/sources/ranks/policy-summaries.js";
 import { steeringText } from "../../cli/views/policy-summary.js";
 import type { StoredRecords } from "../../features/placement/stored-records.js";
@@ -114,7 +114,11 @@ export default class PolicyPut extends PlainCommand {
   protected override readonly changesCluster = true;
 
   async run() {
-    const { args, flags } = await this.parse(PolicyPut);
+    const { args, flags } = await this.parse(PolicyPut).catch((error: unknown) => {
+      // The value of an unknown flag could be a secret, which the advice must not repeat.
+      if (!(error instanceof UsageError)) rejectSecondNear(this.argv);
+      throw error;
+    });
     if (flags["prefer-zone"]) return this.#preferZone(args.policy, flags);
     if ((flags.near ?? flags.like) !== undefined) return this.#putDerived(args.policy, flags);
     if (flags.among !== undefined || flags.force)

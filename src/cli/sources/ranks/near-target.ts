@@ -1,12 +1,31 @@
-/** Notices if the service of `policy put --near` is really a DNS name, or the scope of a Patroni cluster. */
+/** Notices if `policy put --near` names several services, a DNS name, a Patroni scope or a service in Nomad's registry. */
+import { quoteForShell } from "../../../beacon/text/shell-word.js";
+import { ONE_TARGET_ADVICE } from "../../../features/placement/targets/one-target.js";
 import { isUnreadable } from "../../../features/placement/targets/read-targets.js";
 import { formatSelector, SELECTOR_RULE, type ServiceFields } from "../../../policy/file/service-selector.js";
 import { CommandError } from "../../command/command-error.js";
+import { UsageError } from "../../command/failure.js";
 import { commandForHost } from "../../flags/near-flag.js";
 import type { PlacementReader } from "../placement-source.js";
 
 /** Patroni cuts a service's name to the length of a DNS label. */
 const MAX_LABEL_LENGTH = 63;
+
+/** Replaces oclif's refusal of a repeated --near, which has no advice. Throws UsageError. */
+export function rejectSecondNear(argv: readonly string[]): void {
+  const words = argv.flatMap((word) => /^(--near)=(.*)$/s.exec(word)?.slice(1) ?? word);
+  const targets = words.filter((_, i) => words[i - 1] === "--near");
+  if (targets.length < 2) return;
+  const others = words.filter((word, i) => word !== "--near" && words[i - 1] !== "--near");
+  // Anything but a plain name can be a connection string with a password.
+  const names = new Set(targets.map((target) => (/^[\w.-]+$/.test(target) ? target : "TAG.SERVICE")));
+  const commands = [...names].map(
+    (name) => `  hypercore policy put ${[...others, "--near", name].map(quoteForShell).join(" ")}`,
+  );
+  throw new UsageError(
+    [`--near can be given only once. ${ONE_TARGET_ADVICE} Run one of these:`, ...commands].join("\n"),
+  );
+}
 
 /** Accepts a TAG.SERVICE that does not run yet. `policy` is the policy's name. Rejects with CommandError. */
 export async function rejectMisreadName(
@@ -17,11 +36,23 @@ export async function rejectMisreadName(
   const { service, tag, subnets } = target;
   if (subnets !== undefined) return;
   await rejectPatroniScope(target, source);
+  await rejectOtherRegistry(target, source);
   if (!tag?.includes(".") || (await hasInstance(formatSelector(target), source)) !== false) return;
   throw new CommandError(
     "not-found",
     `--near ${tag}.${service} means the service "${service}" with the tag "${tag}", and that service has no instance. ` +
       `If you mean this service, add --force. For a DNS name, run:\n  ${commandForHost(policy, `${tag}.${service}`)}`,
+  );
+}
+
+/** Rejects with CommandError if no provider is given, and only Nomad's default namespace has the service. */
+async function rejectOtherRegistry({ service, provider }: ServiceFields, source: Pick<PlacementReader, "services">) {
+  if (provider !== undefined || (await hasInstance(service, source)) !== false) return;
+  if ((await hasInstance(formatSelector({ service, provider: "nomad" }), source)) !== true) return;
+  throw new CommandError(
+    "not-found",
+    `Consul knows no instance of "${service}", but Nomad's registry does. Add --provider nomad. ` +
+      "If you mean a service in Consul, add --provider consul.",
   );
 }
 

@@ -1,6 +1,6 @@
 /** Says why work cannot be placed near a policy's target, or not as near as its owner might expect. */
 import { hasTag, type TargetContext, zoneOf } from "../../../policy/evaluate/target-ends.js";
-import { parseSelector } from "../../../policy/file/service-selector.js";
+import { parseSelector, selectorName } from "../../../policy/file/service-selector.js";
 import type { Instance } from "./instance.js";
 import type { Target } from "./target.js";
 
@@ -30,7 +30,8 @@ function whyNoInstance(selector: string, all: readonly Instance[]): string {
   if (tag?.includes(".")) return `it has no instance. If ${tag}.${service} is a DNS name, the policy needs --subnets.`;
   return namespace === undefined
     ? "Consul knows no healthy instance of it. With ACLs, the token needs service:read. " +
-        'A service in Nomad\'s registry needs the provider "nomad" in the policy.'
+        "If the service is in Nomad's registry, repeat `policy put --near` with --provider nomad --force, " +
+        'or set "provider" in the policy file.'
     : `Nomad knows no instance of it in the namespace ${namespace}.`;
 }
 
@@ -49,18 +50,22 @@ function severalZonesText({ selector, places }: Located, selected: readonly Inst
   const zones = new Set(places.flatMap(({ zone }) => zone ?? []));
   if (zones.size < 2) return undefined;
   const { service, tag } = parseSelector(selector);
-  const advice = tag === undefined ? ` To follow one instance, name its tag, as in --near TAG.${service}.` : "";
-  return (
-    `The service "${selector}" runs in several zones (${listOf([...zones])}), and each counts as near.${advice} ` +
-    `Its tags: ${tagsOf(selected)}.`
+  const fact = `The service "${selectorName(selector)}" runs in several zones (${listOf([...zones])}), and each counts as near.`;
+  const doTagsDiffer = selected.some(({ tags = [] }) =>
+    tags.some((one) => !selected.every((other) => hasTag(other, one))),
   );
+  const proxyAdvice =
+    "If it is a proxy, name the database behind it in a new policy: `hypercore policy put NAME --near TAG.SERVICE`.";
+  if (!doTagsDiffer) return `${fact} ${proxyAdvice}`;
+  const tagAdvice = tag === undefined ? ` To follow one instance, name its tag, as in --near TAG.${service}.` : "";
+  return `${fact}${tagAdvice} Its tags: ${tagsOf(selected)}. ${proxyAdvice}`;
 }
 
 function unknownAddressText({ selector }: Located, selected: readonly Instance[]): string | undefined {
   const first = selected.find(({ unknownAddress }) => unknownAddress !== undefined);
   return (
     first &&
-    `The service "${selector}" has the address ${first.unknownAddress?.slice(0, 253)}, which identifies no Consul member. ` +
+    `The service "${selectorName(selector)}" has the address ${first.unknownAddress?.slice(0, 253)}, which identifies no Consul member. ` +
       `IBRL assumes that it runs on ${first.node}, where it is registered. ` +
       "If it runs elsewhere, see docs/how-to/run-near-a-database.md."
   );

@@ -14,6 +14,7 @@ import type { RuleOutcome, ScoreTermResult } from "../../../policy/evaluate/eval
 import { type TargetEnds, targetEnds } from "../../../policy/evaluate/target-ends.js";
 import { amongOf, comparesAcrossPools } from "../../../policy/file/among.js";
 import { PREFER_ZONE_TAG, RANK_BY_DATACENTER_TAG } from "../../../policy/file/policy-fields.js";
+import { oneTargetText } from "../../placement/targets/one-target.js";
 import { fillInReputations } from "./missing-reputations.js";
 import type { RankedClient } from "./rank.js";
 import { findSites, type Sites, type TimedLink } from "../sites/site-latencies.js";
@@ -166,18 +167,25 @@ export function standingsOf(decision: RankDecision, warned: ReadonlyMap<string, 
 }
 
 /** Names the term with the largest weight. A WebAssembly policy has no terms. */
-function reasonForTie(terms: readonly ScoreTermResult[], { table, targetZone }: RankDecision): string {
+function reasonForTie(terms: readonly ScoreTermResult[], decision: RankDecision): string {
   const main = terms.toSorted((a, b) => b.term.weight - a.term.weight)[0]?.term.name;
-  if (main === "link") {
-    const cause = targetZone?.hasOtherZones
-      ? "They are about equally near the target."
-      : "IBRL sees them all in one zone.";
-    return (
-      `${cause} If they are in several zones, add node_meta { zone = "NAME" } to the configuration of each Consul agent, ` +
-      "including the database's, and run `consul reload`."
-    );
-  }
-  if (main === "price" && table.candidates.every((candidate) => configuredPrice(candidate) === undefined))
+  if (main === "link") return reasonForLatencyTie(decision);
+  if (main === "price" && decision.table.candidates.every((candidate) => configuredPrice(candidate) === undefined))
     return "None has a price. Set --beacon-price.";
   return `Their ${main ?? "score"} is about the same.`;
+}
+
+function reasonForLatencyTie({ applied, targetZone }: RankDecision): string {
+  const links = applied.at(-1)?.evaluator.policy?.links ?? [];
+  const [first = "", second] = new Set(links.flatMap(({ target }) => ("service" in target ? target.service : [])));
+  const cause = targetZone?.hasOtherZones
+    ? "They are about equally near the target."
+    : "IBRL sees them all in one zone.";
+  if (targetZone?.needsLabels)
+    return (
+      `${cause} If they are in several zones, set "zone" in the meta of every Nomad client, ` +
+      "in its configuration or with `nomad node meta apply -node-id ID zone=NAME`."
+    );
+  if (second === undefined || !targetZone?.hasOtherZones) return cause;
+  return `Only the farthest of the policy's targets counts. ${oneTargetText(first)}`;
 }

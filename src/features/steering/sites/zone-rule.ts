@@ -18,6 +18,8 @@ export interface TargetZone {
   withinUs: number;
   /** False if all nodes share one zone. */
   hasOtherZones: boolean;
+  /** True if nodes lack zone labels, and labels could tell the target's zone from the others. */
+  needsLabels: boolean;
 }
 
 export function findTargetZone(targets: readonly TargetEnds[], nodes: readonly string[], sites: Sites): TargetZone {
@@ -26,10 +28,15 @@ export function findTargetZone(targets: readonly TargetEnds[], nodes: readonly s
     .map(({ hosts, standIns }) => [...hosts, ...standIns].filter((end) => sites.of(end) !== undefined))
     .filter((ends) => ends.length > 0);
   const isOutside = (node: string) => located.some((ends) => ends.every((end) => sites.isInOtherZone(node, end)));
+  const outsiders = new Set(nodes.filter(isOutside));
+  const countZones = (names: readonly string[]) => new Set(names.flatMap((name) => sites.of(name)?.zone ?? [])).size;
+  const zones = countZones(nodes);
+  const isInEveryZone = zones > 1 && located.some((ends) => countZones(ends) >= zones);
   return {
-    outsiders: new Set(nodes.filter(isOutside)),
+    outsiders,
     withinUs: Math.max(0, ...located.flat().map((end) => sites.betweenUs(end, end) ?? 0)),
-    hasOtherZones: new Set(nodes.flatMap((node) => sites.of(node)?.zone ?? [])).size > 1,
+    hasOtherZones: zones > 1,
+    needsLabels: outsiders.size === 0 && !isInEveryZone && nodes.some((node) => sites.of(node)?.isLabelled === false),
   };
 }
 

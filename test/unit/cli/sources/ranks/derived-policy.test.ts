@@ -6,7 +6,7 @@ import {
   parseAmong,
 } from "../../../../../src/cli/sources/ranks/derived-policy.js";
 import { parseNear } from "../../../../../src/cli/flags/near-flag.js";
-import { rejectMisreadName } from "../../../../../src/cli/sources/ranks/near-target.js";
+import { rejectMisreadName, rejectSecondNear } from "../../../../../src/cli/sources/ranks/near-target.js";
 import { ConsulError } from "../../../../../src/agents/consul/api.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { verifyStoredPolicy } from "../../../../../src/policy/stored-policy.js";
@@ -31,6 +31,20 @@ describe("parseNear", () => {
   });
 });
 
+describe("rejectSecondNear", () => {
+  test("gives the whole command for each service", () => {
+    expect(() => rejectSecondNear(["p", "--near", "rw.mysql", "--consul", "--near=redis"])).toThrow(
+      "the most round trips. Run one of these:\n" +
+        "  hypercore policy put p --consul --near rw.mysql\n  hypercore policy put p --consul --near redis",
+    );
+    expect(() => rejectSecondNear(["p", "--near", "redis"])).not.toThrow();
+  });
+
+  test("does not repeat a connection string", () => {
+    expect(() => rejectSecondNear(["p", "--near", "db", "--near", "redis://:secret@cache"])).toThrow(/TAG\.SERVICE$/);
+  });
+});
+
 describe("rejectMisreadName", () => {
   const check = (near: string, ...registered: string[]) => {
     const services = async (names: readonly string[]) =>
@@ -45,6 +59,15 @@ describe("rejectMisreadName", () => {
     ["master.eu.pg_main", "eu-pg-main", "master.eu-pg-main"],
   ])("for %s and the service %s, suggests %s", async (near, registered, meant) => {
     await expect(check(near, registered)).rejects.toThrow(`Did you mean --near ${meant}?`);
+  });
+
+  test("names the flag for a service that only Nomad's registry has, unless a provider is given", async () => {
+    const services = async () => new Map([["redis[nomad=default]", [{ node: "one" }]]]);
+    const put = (provider?: "consul" | "nomad") =>
+      rejectMisreadName("p", parseNear("rw.redis", { provider }), { services });
+    await expect(put()).rejects.toThrow("Add --provider nomad.");
+    await expect(put("nomad")).resolves.toBeUndefined();
+    await expect(put("consul")).resolves.toBeUndefined();
   });
 
   test("refuses three labels only if their service has no instance", async () => {

@@ -1,4 +1,4 @@
-import { RANK_BY_DATACENTER_TAG } from "../../../../../src/policy/file/policy-fields.js";
+import { PREFER_ZONE_TAG, RANK_BY_DATACENTER_TAG } from "../../../../../src/policy/file/policy-fields.js";
 import { sitesOf } from "../../../../../src/features/steering/ranks/standings.js";
 import { linkedView, linkReportAbout } from "../../../../harness/links.js";
 import { fullView } from "../../../../harness/node-views.js";
@@ -32,7 +32,52 @@ describe("standingsOf", () => {
     const keeper = cluster.lead("near-db");
     await cluster.time.pass(SETTLE_MS);
     expect(cluster.ranks("near-db")).toBe("111");
-    expect(keeper.status()[0]?.warnings).toEqual([expect.stringMatching(/tie.*all in one zone.*node_meta \{ zone/)]);
+    expect(keeper.status()[0]?.warnings).toEqual([
+      expect.stringMatching(/tie.*all in one zone.*"zone" in the meta of every Nomad client/),
+    ]);
+  });
+
+  describe("explains a tie", () => {
+    /** Each zone has two nodes, of which the first runs an instance. The zones are as close as neighbours. */
+    async function warningsFor(specOf: (zone: string) => HostSpec, ...targets: object[]) {
+      const cluster = new RankedCluster(
+        ["a", "b", "c"].flatMap((zone) => [{ runsDatabase: true, tags: [zone], ...specOf(zone) }, specOf(zone)]),
+      );
+      const scoring = { link_weight: 1, ranges: { link_ms: { best: 0, worst: 50 } }, decimals: 2 };
+      const links = targets.map((target) => ({ max_latency_ms: 400, ...target }));
+      await cluster.store("near", { tags: [PREFER_ZONE_TAG], rules: { links }, scoring });
+      const keeper = cluster.lead("near");
+      await cluster.time.pass(SETTLE_MS);
+      expect(cluster.ranks("near")).toBe("111111");
+      return keeper.status()[0]?.warnings.join(" ");
+    }
+    const MYSQL = { service: "mysql", tag: "b" };
+
+    test("of two targets with the command for one", async () => {
+      const text = await warningsFor(
+        (label) => ({ label }),
+        { ...MYSQL, provider: "nomad" },
+        { service: "redis", tag: "c" },
+      );
+      expect(text).toContain("the most round trips");
+      expect(text).toContain(
+        "`hypercore policy put near-only-mysql --near b.mysql --provider nomad --namespace default`",
+      );
+      expect(text).not.toContain("meta");
+    });
+
+    test.each(["label", "datacenter"])("of a proxy in every %s without advising tags or labels", async (source) => {
+      const text = await warningsFor((zone) => ({ [source]: zone, tags: ["tcp"] }), { service: "pgbouncer" });
+      expect(text).toContain("name the database behind it");
+      expect(text).not.toMatch(/meta|tags/);
+    });
+
+    test("with labels only if they are missing", async () => {
+      expect(await warningsFor((datacenter) => ({ datacenter }), MYSQL)).toContain("nomad node meta apply");
+      expect(await warningsFor(() => ({ label: "a" }), MYSQL)).toBe(
+        "All healthy nodes tie. IBRL sees them all in one zone.",
+      );
+    });
   });
 
   test("gives each datacenter its own best nodes once the policy has the tag", async () => {
