@@ -6,7 +6,9 @@ import { readFileSync } from "node:fs";
 import { flush, handle, type Interfaces, Plugin, run, settings } from "@oclif/core";
 import { keepHeapSmall } from "../runtime/heap.js";
 import { extendCompletion } from "./command/completion.js";
+import { UsageError } from "./command/failure.js";
 import { showHelp } from "./command/help.js";
+import { earlyFlagText } from "./command/not-found.js";
 import { hasHelpFlag } from "./flags/go-style.js";
 import { withLocaleSafeOutput } from "./terminal/ascii.js";
 
@@ -21,10 +23,11 @@ export async function runProgram(argv: string[], root: string, only?: CommandExp
   const pjson = JSON.parse(readFileSync(`${root}/package.json`, "utf8")) as Interfaces.PJSON;
   // There is no command that installs plug-ins, so oclif need not search the home directory for any.
   const options = { root, pjson, userPlugins: false };
-  const [first = ""] = argv;
+  const [first = "", second = ""] = argv;
   try {
     if (argv.length === 0 || first === "help" || hasHelpFlag(argv))
       await withLocaleSafeOutput(() => showHelp(argv, options));
+    else if (Object.hasOwn(pjson.oclif.topics ?? {}, first) && second.startsWith("-")) throw flagAfterTopic(argv);
     else if (only !== undefined) await run(argv, { root, plugins: await pluginWith(only, root, pjson) });
     else await run(/^(-?version|-v)$/.test(first) ? ["--version"] : argv, options);
     if (first.startsWith("autocomplete")) await extendCompletion(options);
@@ -34,6 +37,16 @@ export async function runProgram(argv: string[], root: string, only?: CommandExp
     // The help text would push the error off the screen.
     await handle(Object.assign(error as Error, { showHelp: false }));
   }
+}
+
+/** oclif would print the topic's help and exit with 0, so that a script would take the command for done. */
+function flagAfterTopic([topic, ...rest]: readonly string[]): UsageError {
+  // Vistara Hypercore starts a node with `hypercore cluster` and such flags.
+  const startsNode = topic === "cluster" && rest.some((word) => /^--?([a-z-]*bind-addr|base-url)\b/.test(word));
+  const advice = startsNode
+    ? "To start a node, run `hypercore sidecar` beside its Consul agent."
+    : `To list the commands, run \`hypercore ${topic} --help\`.`;
+  return new UsageError(`${earlyFlagText(rest[0] ?? "")} ${advice}`);
 }
 
 /** Reading and sorting the manifest of all commands would take a tenth of the time of a short command. */

@@ -75,6 +75,9 @@ test.each([
   [["cluster", "nothing"], "To list the commands, run `hypercore cluster --help`."],
   [["cluster", "spawn", "web.nomad.hcl"], "`hypercore cluster spawn` takes no such argument."],
   [["--token=hunter2", "cluster", "list"], "Write the command first, then flags such as --token."],
+  [["cluster", "--consul", "pause", "--for", "1h"], "Write the command first, then flags such as --consul."],
+  [["policy", "-token=hunter2", "list"], "such as -token. To list the commands, run `hypercore policy --help`."],
+  [["cluster", "--bind-addr", "0.0.0.0:7946", "--base-url", "example.com"], "To start a node, run `hypercore sidecar`"],
   [["entirely", "else"], "`hypercore entirely else` is not a command. To list the commands, run `hypercore --help`."],
 ])("hypercore: rejects the mistyped command %j with a hint", async (args, answer) => {
   const { code, stdout, stderr } = await runCli(args);

@@ -27,8 +27,8 @@ const notFound: Hook<"command_not_found"> = async function ({ id, config }) {
   const separator = id.includes(":") && process.argv.includes(id) ? ":" : config.topicSeparator;
   const asTyped = (name: string, more = ""): string => `\`${config.bin} ${name.replaceAll(":", separator)}${more}\``;
   const fail = (message: string): void => this.error(printable(message), { exit: 2 });
-  // The value of a flag or a variable is left out: it could be a secret.
-  if (id.startsWith("-")) return fail(`Write the command first, then flags such as ${/^[\w-]+/.exec(id)?.[0] ?? ""}.`);
+  if (id.startsWith("-")) return fail(earlyFlagText(id));
+  // The value of a variable is left out: it could be a secret.
   const shown = withoutSecrets(id, id.split(":")).replace(/=.*/s, "=");
 
   const topics = config.topics.map(({ name }) => name).filter((name) => !config.commandIDs.includes(name));
@@ -42,6 +42,11 @@ const notFound: Hook<"command_not_found"> = async function ({ id, config }) {
   fail(`${asTyped(shown)} is not a command. ${advice}`);
 };
 export default notFound;
+
+/** Returns the error for a flag that stands before its command. The value is left out: it could be a secret. */
+export function earlyFlagText(flag: string): string {
+  return `Write the command first, then flags such as ${/^[\w-]+/.exec(flag)?.[0] ?? ""}.`;
+}
 
 /**
  * Returns the commands or topics that the user probably meant. `id` is all words before the first flag, joined by
