@@ -3,7 +3,8 @@
  * this file's declarations are published.
  */
 import { connectConsul } from "./agents/consul/connect.js";
-import { consulSettingsFrom } from "./agents/consul/settings.js";
+import { type ConsulSettings, consulSettingsFrom } from "./agents/consul/settings.js";
+import { SettingsError } from "./agents/setting-text.js";
 import type { Workload } from "./beacon/records/record.js";
 import { workloadName } from "./beacon/records/workload-name.js";
 import { isCurrent, type NodeView } from "./beacon/trust/node-view.js";
@@ -91,20 +92,37 @@ export interface ClusterWorkload {
  * Reads all nodes of a cluster from Consul and verifies each signature and key. It needs no sidecar on this host.
  * Rejects with an Error whose `code` says why Consul could not be read, such as `unreachable` or `permission`.
  */
-export async function readCluster({ consulAddress, consulToken, datacenter, signal }: ReadClusterOptions = {}): Promise<
-  ClusterNode[]
-> {
-  const settings = consulSettingsFrom({
-    ...process.env,
-    ...(consulAddress !== undefined && { CONSUL_HTTP_ADDR: consulAddress }),
-    ...(consulToken !== undefined && { CONSUL_HTTP_TOKEN: consulToken, CONSUL_HTTP_TOKEN_FILE: undefined }),
-    ...(datacenter !== undefined && { CONSUL_DATACENTER: datacenter }),
-  });
+export async function readCluster({ signal, ...options }: ReadClusterOptions = {}): Promise<ClusterNode[]> {
+  const settings = settingsFrom(options);
   const consul = connectConsul(settings, { retriesRateLimit: true });
   try {
     return (await readViews(consul, { datacenter: settings.datacenter ?? undefined, signal })).map(clusterNode);
   } finally {
     consul.close();
+  }
+}
+
+const OPTION_BY_VARIABLE = new Map<string, keyof ReadClusterOptions>([
+  ["CONSUL_HTTP_ADDR", "consulAddress"],
+  ["CONSUL_HTTP_TOKEN", "consulToken"],
+  ["CONSUL_DATACENTER", "datacenter"],
+]);
+
+/** The error for a malformed value has a `code`, and names the option if the value came from one. */
+function settingsFrom(options: ReadClusterOptions): ConsulSettings {
+  const { consulAddress, consulToken, datacenter } = options;
+  try {
+    return consulSettingsFrom({
+      ...process.env,
+      ...(consulAddress !== undefined && { CONSUL_HTTP_ADDR: consulAddress }),
+      ...(consulToken !== undefined && { CONSUL_HTTP_TOKEN: consulToken, CONSUL_HTTP_TOKEN_FILE: undefined }),
+      ...(datacenter !== undefined && { CONSUL_DATACENTER: datacenter }),
+    });
+  } catch (error) {
+    if (!(error instanceof SettingsError)) throw error;
+    const option = OPTION_BY_VARIABLE.get(error.where);
+    if (option && options[option] !== undefined) error.message = error.message.replace(error.where, option);
+    throw Object.assign(error, { code: option === "consulToken" ? "permission" : "unreachable" });
   }
 }
 

@@ -23,8 +23,10 @@ const MAX_INSTALLED_BYTES = 8_000_000;
 const START_MS = 600_000; // Consul may have to be built first.
 /** This program uses the library in the same way as the example in the manual. */
 const READER = `
+import { accessSync } from "node:fs";
 import { readCluster } from "hypercore-ibrl";
 
+accessSync(new URL(import.meta.resolve("hypercore-ibrl/proto/cluster.proto")));
 const nodes = await readCluster({ consulAddress: process.argv[2] });
 for (const { name, trust, latencyMs, lossRatio } of nodes) {
   if (trust !== "pinned") console.error(name, "is not trusted:", trust);
