@@ -8,6 +8,8 @@ import { PASSWORD_PARAMETER } from "./secrets.js";
 const SERVICE_SUFFIX = /\.service\.consul\.?$/i;
 const CONSUL_NAME = /\.(service|query|node|connect|virtual|ingress|addr)\.(?:[\w-]+\.)*consul\.?$/i;
 const ANY_SUBNETS = "ZONE=CIDR,ZONE=CIDR";
+/** A zone and the blanks before its CIDR, as in a line of `aws … --output text`. A CIDR is not taken for a zone. */
+const ZONE_BEFORE_CIDR = /(?<![^\s,])([\w.:-]+)[ \t]+(?=[\da-f.:]+\/\d)/gi;
 
 type NearFlags = Pick<ServiceFields, "provider" | "namespace" | "subnets">;
 
@@ -40,7 +42,11 @@ export function commandForHost(policy: string, host: string, subnets?: readonly 
 }
 
 function parseSubnetsFlag(values: readonly string[]): string[] {
-  const entries = [...new Set(values.flatMap((value) => value.split(/[\s,]+/)).filter(Boolean))];
+  const text = values
+    .join(",")
+    .replaceAll(/\s*=\s*/g, "=")
+    .replaceAll(ZONE_BEFORE_CIDR, "$1=");
+  const entries = [...new Set(text.split(/[\s,]+/).filter(Boolean))];
   const problem = subnetsProblem(entries);
   if (problem !== undefined) throw new UsageError(`--subnets: ${problem}.`);
   return entries;

@@ -10,6 +10,16 @@ describe("parseNear", () => {
     expect(parseNear(near, { subnets: given })).toEqual({ service: RDS, subnets: [...subnets, "b=fd00::/64"] });
   });
 
+  test.each([
+    "eu-west-1a\t10.0.1.0/24\neu-west-1b\tfd00::/64\n",
+    "eu-west-1a\t10.0.1.0/24\r\neu-west-1b\tfd00::/64\r\n",
+    "eu-west-1a   10.0.1.0/24 eu-west-1b fd00::/64",
+    "eu-west-1a = 10.0.1.0/24, eu-west-1b =fd00::/64",
+    "eu-west-1a=10.0.1.0/24 eu-west-1b\tfd00::/64",
+  ])("reads the subnets %j", (given) => {
+    expect(parseNear(RDS, { subnets: [given] }).subnets).toEqual(["eu-west-1a=10.0.1.0/24", "eu-west-1b=fd00::/64"]);
+  });
+
   test.each(["role=primary", "urlprefix-/api", "env:prod", "v1.2"])("accepts the tag %s", (tag) => {
     expect(parseNear(`${tag}.pg.service.consul`, {})).toEqual({ service: "pg", tag });
   });
@@ -35,6 +45,9 @@ describe("parseNear", () => {
     ["10.0.1.7", subnets, "is an address"],
     [RDS, [""], "needs 1 to 32 entries"],
     [RDS, ["10.0.1.0/24"], "is not ZONE=CIDR"],
+    [RDS, ["10.0.1.0/24\t10.0.2.0/24"], '"10.0.1.0/24" is not ZONE=CIDR'],
+    [RDS, ["a=10.0.1.0/24 10.0.2.0/24"], '"10.0.2.0/24" is not ZONE=CIDR'],
+    [RDS, ["10.0.1.0/24\ta\n10.0.2.0/24\tb"], "is not ZONE=CIDR"],
     [RDS, ["a=10.0.1.0/33"], "is not ZONE=CIDR"],
     [RDS, ["a=10.0.256.0/24"], "is not ZONE=CIDR"],
     [RDS, ["a=10.0.1.0/24,b=10.0.1.128/24"], "is in two zones, a and b"],
