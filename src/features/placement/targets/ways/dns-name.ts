@@ -2,7 +2,7 @@
  * Finds a managed database by resolving its name, and looking the address up in the policy's subnets. Only the leader
  * does so, because other hosts can get other answers. Nothing is sent to the database.
  */
-import { CANCELLED, NODATA, Resolver, TIMEOUT } from "node:dns/promises";
+import { CANCELLED, NODATA, NOTFOUND, Resolver, TIMEOUT } from "node:dns/promises";
 import { groupByKey } from "../../../../beacon/group-by.js";
 import { parseSelector } from "../../../../policy/file/service-selector.js";
 import { parseSubnets, type Subnet, zoneOfAddress } from "../../../../policy/file/subnets.js";
@@ -95,10 +95,33 @@ async function query(selector: string, resolve: Resolve): Promise<Instance[]> {
   return outside ? [{ node, address: outside[0] }] : [...byZone].map(([zone, [address]]) => ({ node, zone, address }));
 }
 
+/**
+ * Asks the nameservers in turn, as the C library does. A Resolver alone gives up after a refusal or a failure, which is
+ * how a Consul agent without recursors responds. Each server gets an equal share of the time that is left.
+ */
+export async function resolveInDns(
+  host: string,
+  family: Subnet["family"],
+  servers: readonly string[] = new Resolver().getServers(),
+): Promise<string[]> {
+  const deadlineMs = performance.now() + QUERY_TIMEOUT_MS;
+  for (const [index, server] of servers.entries()) {
+    const serversLeft = servers.length - index;
+    try {
+      return await askServer(server, host, family, Math.max(1, (deadlineMs - performance.now()) / serversLeft));
+    } catch (error) {
+      const { code } = error as NodeJS.ErrnoException;
+      if (serversLeft === 1 || code === NOTFOUND || code === NODATA) throw error;
+    }
+  }
+  return [];
+}
+
 /** Unlike `dns.lookup()`, a Resolver has a timeout and occupies no thread. A new one has no cached answers. */
-async function resolveInDns(host: string, family: Subnet["family"]): Promise<string[]> {
+async function askServer(server: string, host: string, family: Subnet["family"], timeoutMs: number): Promise<string[]> {
   const resolver = new Resolver({ timeout: SERVER_TIMEOUT_MS, tries: 2 });
-  const timer = setTimeout(() => resolver.cancel(), QUERY_TIMEOUT_MS);
+  resolver.setServers([server]);
+  const timer = setTimeout(() => resolver.cancel(), timeoutMs);
   try {
     return await (family === "ipv6" ? resolver.resolve6(host) : resolver.resolve4(host));
   } finally {

@@ -1,7 +1,10 @@
+import { createSocket } from "node:dgram";
+import { once } from "node:events";
 import { nearPolicy } from "../../../../../src/cli/sources/ranks/derived-policy.js";
 import { placeTexts } from "../../../../../src/features/placement/targets/place-text.js";
-import { DnsNames } from "../../../../../src/features/placement/targets/ways/dns-name.js";
+import { DnsNames, resolveInDns } from "../../../../../src/features/placement/targets/ways/dns-name.js";
 import { formatSelector } from "../../../../../src/policy/file/service-selector.js";
+import { cleanupsAfterEach } from "../../../../harness/cleanups.js";
 import { RankedCluster } from "../../../../harness/ranked-cluster.js";
 
 const HOST = "orders.example.com";
@@ -99,5 +102,37 @@ describe("the ranks near a DNS name", () => {
     expect(keeper.status()[0]?.warnings).toEqual([expect.stringContaining("No client is in c")]);
     await answer(["10.0.1.9", "10.0.2.9"]);
     expect(keeper.status()[0]?.warnings[0]).toContain("several zones (a, b)");
+  });
+});
+
+describe("resolveInDns", () => {
+  const cleanups = cleanupsAfterEach();
+  const RCODES = { address: 0, empty: 0, failure: 2, nxdomain: 3, refusal: 5 };
+  /** An A record for the name of the question, with the address 10.0.2.7. */
+  const RECORD = Buffer.from("c00c00010001000000050004" + "0a000207", "hex");
+
+  async function nameserver(reply: keyof typeof RCODES | "silence"): Promise<string> {
+    const socket = createSocket("udp4", (query, { port, address }) => {
+      if (reply === "silence") return;
+      const records = reply === "address" ? [RECORD] : [];
+      const header = Buffer.from([...query.subarray(0, 2), 0x81, 0x80 | RCODES[reply], 0, 1, 0, records.length]);
+      const question = query.subarray(12, query.indexOf(0, 12) + 5);
+      socket.send([header, Buffer.alloc(4), question, ...records], port, address);
+    });
+    cleanups.push(() => socket.close());
+    await once(socket.bind(0, "127.0.0.1"), "listening");
+    return `127.0.0.1:${socket.address().port}`;
+  }
+
+  test.each([
+    [["refusal", "address"], "10.0.2.7"],
+    [["failure", "refusal", "address"], "10.0.2.7"],
+    [["silence", "failure", "address"], "10.0.2.7"],
+    [["nxdomain", "address"], "ENOTFOUND"],
+    [["empty", "address"], "ENODATA"],
+    [["failure", "refusal"], "EREFUSED"],
+  ] as const)("with nameservers that give %j, the result is %s", async (replies, result) => {
+    const resolving = resolveInDns(HOST, "ipv4", await Promise.all(replies.map(nameserver)));
+    expect(await resolving.then(String, ({ code }: { code: string }) => code)).toBe(result);
   });
 });
