@@ -28,7 +28,14 @@ interface JobNode extends NodeEndpoints {
 export const SIDECAR_JOB_FILE = "nomad/jobs/sidecar.nomad.hcl";
 const JOB_READY_TIMEOUT_MS = 180_000;
 
-const listedClients = json.array(json.object({ ID: json.text, Name: json.text }));
+const driver = json.object({ Healthy: json.boolean, HealthDescription: json.text });
+const listedClients = json.array(
+  json.object({
+    ID: json.text,
+    Name: json.text,
+    exec: json.at("Drivers", json.lenient(json.property("exec", driver))),
+  }),
+);
 
 /** Throws DevError if the flag cannot work with these options or on this machine. */
 export function checkJobNode(flag: string, { nodes, nomad }: { nodes: number; nomad: boolean }): void {
@@ -56,12 +63,20 @@ export function prepareJobClient(nodeFolder: string, price: string | undefined):
 
 /**
  * Writes the job's variable file, and returns its path. The file names a tarball of this program, which is served until
- * the signal aborts. An upload would need the dynamic host volumes of Nomad 1.10.
+ * the signal aborts. An upload would need the dynamic host volumes of Nomad 1.10. Rejects with DevError if the job
+ * could not run.
  */
 export async function writeJobVariables(runFolder: string, node: JobNode, signal: AbortSignal): Promise<string> {
   const { name, address, ports, consul, nomad } = node;
   if (nomad === null) throw new DevError("not-ready", `${name} has no Nomad agent`);
   const clients = listedClients.read(await nomad.getJson("/v1/nodes", signal));
+  const exec = clients.find(({ Name }) => Name === name)?.exec;
+  if (exec?.Healthy === false)
+    throw new DevError(
+      "not-ready",
+      `Nomad's exec driver is unhealthy (${exec.HealthDescription}). It needs cgroups mounted at /sys/fs/cgroup, ` +
+        "so run this on the host or in a privileged container.",
+    );
   const tarball = await serveTarball(await packTarball(projectRoot()), signal);
   const variables = {
     install: { id: "local" },
