@@ -4,7 +4,7 @@
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { writeFileSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { Args, Flags } from "@oclif/core";
 import { repeatable } from "../cli/flags/flags.js";
@@ -25,16 +25,11 @@ import {
   clusterStartedLine,
 } from "../dev/guide.js";
 import { type Disturbance, disturbNode, killNode } from "../dev/faults/disturb-node.js";
-import {
-  DEV_FOLDER_PREFIX,
-  type LocalCluster,
-  type LocalNode,
-  startLocalCluster,
-  withoutClusterVariables,
-} from "../dev/local-cluster.js";
+import { type LocalCluster, type LocalNode, startLocalCluster, withoutClusterVariables } from "../dev/local-cluster.js";
 import { type Addressing, defaultAddressing } from "../dev/ports.js";
 import { createProgress, inBackground, type Progress } from "../dev/progress.js";
 import { projectRoot } from "../runtime/project-root.js";
+import { DEV_FOLDER_PREFIX } from "../dev/run-folder.js";
 import { requestStart, serveStartRequests } from "../dev/start-node.js";
 import { checkJobNode, runSidecarJob, writeJobVariables } from "../dev/agents/job-node.js";
 import { EXAMPLE_DATABASE, MARKET_NODES, marketEnvironment, marketNotice } from "../dev/layouts/market.js";
@@ -291,7 +286,9 @@ export default class Dev extends BaseCommand {
 
   /** Returns the program name for printed commands. In a checkout it is a path, because `hypercore` is not in PATH. */
   #programName(): string {
-    const fromHere = relative(process.cwd(), join(projectRoot(), "bin", "run.js"));
+    // npm leaves the link out of the package.
+    const link = join(projectRoot(), "bin/hypercore");
+    const fromHere = relative(process.cwd(), existsSync(link) ? link : join(projectRoot(), "bin/run.js"));
     return fromHere.startsWith("..") ? this.config.bin : fromHere;
   }
 

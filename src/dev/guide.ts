@@ -63,7 +63,7 @@ const FIRST_STEPS: Record<Layout, (cluster: LocalCluster, program: string) => (s
     `  ${program} policy rank cost-optimized`,
     `  ${program} policy rank near-db`,
     "To watch a job follow a database's failover, press Ctrl-C and run:",
-    program === "bin/run.js" ? "  npm start -- --zones" : `  ${program} dev --zones`,
+    program === "bin/hypercore" ? "  npm start -- --zones" : `  ${program} dev --zones`,
   ],
   zones: (cluster, program) => [
     "In a second terminal, run a job beside the database:",

@@ -21,7 +21,7 @@ import { execChroot } from "./agents/exec-chroot.js";
 import type { ManagedService } from "./agents/managed-service.js";
 import { type Addressing, defaultAddressing, nodeEndpoints, type PortSet, reservePorts } from "./ports.js";
 import type { Progress } from "./progress.js";
-import { RunFolder } from "./run-folder.js";
+import { DEV_FOLDER_PREFIX, RunFolder } from "./run-folder.js";
 
 export interface LocalClusterOptions extends NodeSettings {
   nodes: number;
@@ -39,7 +39,6 @@ export interface LocalClusterOptions extends NodeSettings {
   signal?: AbortSignal;
 }
 
-export const DEV_FOLDER_PREFIX = "hypercore-dev";
 const SIDECAR_GRACE_MS = 10_000;
 
 /**

@@ -28,6 +28,7 @@ import {
 } from "./agents/process-identity.js";
 import * as json from "../beacon/json/json-fields.js";
 
+export const DEV_FOLDER_PREFIX = "hypercore-dev";
 const RUN_RECORD_FILE = "run.json";
 const RUN_MARKER_VARIABLE = "HYPERCORE_RUN_FOLDER";
 const KILL_TIMEOUT_MS = 5_000;

@@ -15,8 +15,8 @@ const PARTS = [
   "dist/proto",
   "nomad",
 ];
-/** A checkout also has what the compiler has written into dist/proto, which the bundle does not read. */
-const BUILD_FILES = /^dist\/proto\/[^/]+$|\.map$/;
+/** A checkout also has a link to bin/run.js, and the compiler's files in dist/proto, which the bundle does not read. */
+const CHECKOUT_FILES = /^bin\/hypercore$|^dist\/proto\/[^/]+$|\.map$/;
 
 export interface NodeJs {
   program: Uint8Array;
@@ -34,7 +34,7 @@ export function runningNodeJs(): NodeJs {
 /** Returns an uncompressed tar archive. Its bytes depend only on the names and contents of the files. */
 export function packProgram(project: string, nodeJs: NodeJs): Uint8Array {
   const paths = PARTS.flatMap((part) => filesIn(project, part)).filter(
-    (path) => path !== NODE_JS && !BUILD_FILES.test(path),
+    (path) => path !== NODE_JS && !CHECKOUT_FILES.test(path),
   );
   const files = paths.sort().map((path) => ({ name: `${NAME}/${path}`, data: readFileSync(join(project, path)) }));
   const program = { name: `${NAME}/${NODE_JS}`, data: nodeJs.program, attrs: { mode: "755" } };

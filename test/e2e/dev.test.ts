@@ -103,6 +103,18 @@ test(
       stderr: expect.stringContaining("node-1 is this node") as unknown,
     });
 
+    const record = suggestedCommand("cluster metrics").replace(
+      "cluster metrics",
+      "policy rank cost-optimized --record",
+    );
+    const refused = await runInShell(`IBRL_API_TOKEN_FILE= ${record}`);
+    expect(refused).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining("token of the local cluster") as unknown,
+    });
+    const advised = refused.stderr.trimEnd().split("\n").at(-1) ?? "";
+    expect(await runInShell(`IBRL_API_TOKEN_FILE= ${advised}`)).toMatchObject({ code: 0 });
+
     // Consul's leader and the workload move to the node of Nomad's leader, so that one kill hits all three.
     const nomadLeader = await requestJson<string>(nomad, "/v1/status/leader");
     const leader = nodes.find(({ nomadRpc }) => nomadRpc === nomadLeader);

@@ -6,12 +6,13 @@ import { writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import type { Interfaces } from "@oclif/core";
 import { messageWithSource, parsePathSetting, SettingsError } from "../../agents/setting-text.js";
+import { ApiError } from "../../api/messages/api-error.js";
 import { fallsBackToConsul } from "../sources/consul-fallback.js";
 import { safeJson } from "../terminal/printable.js";
 import { BaseCommand, type FlagValues } from "./base-command.js";
 import { describeFailure, UsageError } from "./failure.js";
 import { withProgramName } from "./program-name.js";
-import { devClusterWarning, refuseDevCluster } from "../flags/dev-cluster.js";
+import { devClusterWarning, lineWithDevToken, refuseDevCluster } from "../flags/dev-cluster.js";
 import { isWorkstation } from "../flags/other-host.js";
 import { withoutSecrets } from "../flags/secrets.js";
 import type { SidecarFlags } from "../flags/sidecar-flags.js";
@@ -66,10 +67,20 @@ export abstract class PlainCommand extends BaseCommand {
     const failure = describeFailure(error, this.ctor);
     failure.message = withProgramName(withoutSecrets(failure.message, this.argv), this.config);
     process.exitCode = failure.exitCode;
+    const retry = await this.#adviceForDevCluster(error);
+    if (retry !== undefined) failure.message = retry;
     const isUnexpected = failure.code === "error" && !("oclif" in error) && error.name !== "WasmPolicyError";
     if (this.jsonEnabled()) this.logJson({ schemaVersion: 1, error: failure });
     else if (isUnexpected) throw error; // An unexpected error keeps its stack.
+    else if (retry !== undefined) this.logToStderr(`Error: ${retry}`); // oclif would wrap the line to paste.
     else this.error(failure.message, { exit: failure.exitCode });
+  }
+
+  async #adviceForDevCluster(error: Error): Promise<string | undefined> {
+    if (!(error instanceof ApiError) || error.code !== "denied") return undefined;
+    const words = (this.id ?? "").replaceAll(":", this.config.topicSeparator);
+    const line = await lineWithDevToken(error, words, this.argv);
+    return line && `This command needs credentials. To use the API token of the local cluster, run:\n  ${line}`;
   }
 
   /**

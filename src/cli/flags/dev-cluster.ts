@@ -1,7 +1,11 @@
 /**
  * A workstation can have two clusters: the real one at CONSUL_HTTP_ADDR, and the local one of `npm start` at the default
- * address of a sidecar. These functions keep the user from mistaking one for the other.
+ * address of a sidecar. These functions keep the user from mistaking one for the other, and help with the
+ * local one's token.
  */
+import { basename, delimiter, dirname, relative } from "node:path";
+import type { ApiError } from "../../api/messages/api-error.js";
+import { quoteForShell } from "../../beacon/text/shell-word.js";
 import { UsageError } from "../command/failure.js";
 import { consulHostOf } from "./other-host.js";
 import { type SidecarFlags, sidecarFromFlags } from "./sidecar-flags.js";
@@ -31,4 +35,29 @@ export async function refuseDevCluster(flags: SidecarFlags, hasConsulFlag: boole
     `To change the local cluster, add --grpc-addr ${sidecar.address}.`,
   ];
   throw new UsageError(lines.join("\n"));
+}
+
+/**
+ * If the local cluster has refused the command for lack of a token, returns the command line with that token. `words`
+ * name the command, and `argv` is the rest of its line.
+ */
+export async function lineWithDevToken(
+  { address }: ApiError,
+  words: string,
+  argv: readonly string[],
+): Promise<string | undefined> {
+  if (argv.some((word) => word.startsWith("--api-token-file"))) return undefined;
+  const { apiTokenFileAt } = await import("../../dev/api-token.js");
+  const file = apiTokenFileAt(address);
+  return (
+    file && [programAsTyped(), ...words.split(" "), "--api-token-file", file, ...argv].map(quoteForShell).join(" ")
+  );
+}
+
+/** Node.js has made the path absolute. */
+function programAsTyped(): string {
+  const [, path = ""] = process.argv;
+  if (process.env["PATH"]?.split(delimiter).includes(dirname(path))) return basename(path);
+  const fromHere = relative(process.cwd(), path);
+  return fromHere.includes("/") && !fromHere.startsWith("..") ? fromHere : path;
 }
