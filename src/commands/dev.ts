@@ -6,7 +6,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
-import { Args, Flags } from "@oclif/core";
+import { Args, Flags, type Interfaces } from "@oclif/core";
 import { repeatable } from "../cli/flags/flags.js";
 import { withoutSecrets } from "../cli/flags/secrets.js";
 import { DEV_CLUSTER_VARIABLE } from "../runtime/settings/settings.js";
@@ -25,7 +25,13 @@ import {
   clusterStartedLine,
 } from "../dev/guide.js";
 import { type Disturbance, disturbNode, killNode } from "../dev/faults/disturb-node.js";
-import { type LocalCluster, type LocalNode, startLocalCluster, withoutClusterVariables } from "../dev/local-cluster.js";
+import {
+  type LocalCluster,
+  type LocalClusterOptions,
+  type LocalNode,
+  startLocalCluster,
+  withoutClusterVariables,
+} from "../dev/local-cluster.js";
 import { type Addressing, defaultAddressing } from "../dev/ports.js";
 import { createProgress, inBackground, type Progress } from "../dev/progress.js";
 import { projectRoot } from "../runtime/project-root.js";
@@ -63,6 +69,9 @@ const FAULT_DESCRIPTIONS: Record<Disturbance, string> = {
   "some-paths": "loses all packets on one of 8 paths",
   "host-stalled": "stands still again and again",
 };
+
+type DevFlags = Interfaces.InferredFlags<typeof Dev.flags>;
+type SidecarVariables = Readonly<Record<string, string>>;
 
 export default class Dev extends BaseCommand {
   static override summary = "Start a local test cluster with Consul, Nomad and sidecars.";
@@ -176,99 +185,66 @@ export default class Dev extends BaseCommand {
       return this.log(`${flags.kill}: killed ${killNode(flags.kill, DEV_FOLDER_PREFIX).length} processes`);
     if (flags.slow !== undefined) return this.#injectFault(flags.slow, "slow");
     if (flags.lossy !== undefined) return this.#injectFault(flags.lossy, "lossy");
-    const jobNode = flags.job || flags["try-job"];
-    if (jobNode) checkJobNode(flags.job ? "--job" : "--try-job", flags);
-    if ((flags.zones || flags.driver !== undefined) && !flags.nomad)
-      throw new DevError("bad-option", `--${flags.zones ? "zones" : "driver"} needs Nomad. Leave out --no-nomad.`);
-    const layout: Layout = (["market", "zones"] as const).find((name) => flags[name]) ?? "plain";
-    const { settings, withheld } = sidecarSettings(process.env, flags["pass-env"] ?? []);
-    const progress = createProgress();
-    const shutdown = new AbortController();
-    let cluster: LocalCluster | undefined;
-    let firstSignalAt: number | undefined;
-    const onSignal = (): void => {
-      const now = performance.now();
-      if (firstSignalAt !== undefined && now - firstSignalAt > SIGNAL_DEBOUNCE_MS) void cluster?.stop({ force: true });
-      firstSignalAt ??= now;
-      shutdown.abort();
-    };
-    for (const signal of SHUTDOWN_SIGNALS) process.on(signal, onSignal);
+    checkClusterFlags(flags);
+    return this.#runCluster(flags);
+  }
 
-    let canRunWorkloads = flags.nomad && !flags.once;
-    for (const name of withheld)
-      progress.note(`Ignoring ${name}, which acts outside this cluster. To use it, add --pass-env ${name}`);
-    if (Object.keys(settings).length > 0)
-      progress.note(`The sidecars use ${Object.keys(settings).join(", ")} of your environment`);
+  async #runCluster(flags: DevFlags): Promise<void> {
+    const progress = createProgress();
+    const settings = announceSettings(flags, progress);
+    let cluster: LocalCluster | undefined;
+    const { signal, stopListening } = listenForShutdown(() => void cluster?.stop({ force: true }));
     const startedAt = performance.now();
     try {
-      cluster = await startLocalCluster({
-        nodes: { plain: flags.nodes, market: MARKET_NODES, zones: NODE_ZONES.length }[layout],
-        servers: flags.nodes < 3 ? 1 : 3, // Three servers keep their quorum if one is killed.
-        // By default, Consul removes a dead server within seconds, and the table could not show it as down.
-        consulConfig: (index) => ({
-          autopilot: { cleanup_dead_servers: false },
-          ...(flags.zones ? { node_meta: { zone: NODE_ZONES[index] } } : index === 0 && EXAMPLE_DATABASE),
-        }),
-        nomadConfig: (index) => (flags.zones ? { client: { meta: { zone: NODE_ZONES[index] } } } : {}),
-        jobNode,
-        drivers: flags.driver ?? [],
-        nomad: canRunWorkloads && "later",
-        addressing: flags.addressing ?? defaultAddressing(),
-        // A reporting period of one minute lets the user see a traffic report soon after the start.
-        sidecarEnv: (index, nodes) => ({
-          IBRL_USAGE_PERIOD: "1m",
-          [DEV_CLUSTER_VARIABLE]: "1",
-          ...(canRunWorkloads && { IBRL_NOMAD_POLICIES: "cost-optimized,low-latency,near-db,*" }),
-          ...(flags.market && marketEnvironment(index)),
-          ...(flags.zones && zonesEnvironment(index, nodes)),
-          ...settings,
-        }),
-        packetFaults: true,
-        env: process.env,
-        progress,
-        signal: shutdown.signal,
-      });
-      const running = cluster;
+      const running = (cluster = await startLocalCluster({ ...clusterOptions(flags, settings), progress, signal }));
       running.onUnexpectedExit((death) => this.logToStderr(`\n${unexpectedExitNotice(running, death)}`));
-      if (flags.zones) {
-        await running.addNomad(progress, shutdown.signal);
-        await announceNomad(running, progress);
-        await setUpDatabase(running, progress, shutdown.signal);
-      } else if (canRunWorkloads) {
-        // Nomad starts in the background, because building it can take minutes and the table does not need it.
-        void addNomadInBackground(running, progress).then(async (hasNomad) => {
-          canRunWorkloads = hasNomad;
-          if (jobNode) await setUpJob(running, progress, flags.job, shutdown.signal);
-        });
-      }
-      try {
-        await waitForMeasurements(cluster, progress, shutdown.signal);
-        this.logToStderr(clusterStartedLine(cluster, performance.now() - startedAt));
-        // Scripts read the output of --once, so it keeps the default format, which in a pipe is the long listing.
-        await printNodes(cluster, flags.once ? [] : ["--format=table"], shutdown.signal);
-      } catch (error) {
-        if (flags.once || shutdown.signal.aborted) throw error;
-        progress.note(`✗ The cluster runs, but its first table is missing: ${reasonOf(error)}`);
-      }
-      if (flags.market) this.logToStderr(marketNotice(jobNode));
+      const nomad = await startNomad(running, flags, progress, signal);
+      await this.#printFirstTable(running, flags, startedAt, progress, signal);
+      if (flags.market) this.logToStderr(marketNotice(hasJobNode(flags)));
       if (flags.zones) this.logToStderr(zonesNotice(settings));
-      if (!flags.once) {
-        writeFileSync(moreCommandsFile(cluster), moreCommandsText(cluster, this.#programName(), canRunWorkloads));
-        this.log(nextSteps(cluster, this.#programName(), layout, connectionVariables(process.env)));
-        const onStarted = ({ name }: LocalNode): void => {
-          if (flags.zones) void tagReplica(running.folder);
-          this.logToStderr(`\n${name} runs again.`);
-        };
-        await serveStartRequests(cluster, onStarted, shutdown.signal);
-      }
+      if (!flags.once) await this.#serveUntilStopped(running, flags, nomad.isExpected, signal);
     } catch (error) {
       // Ctrl-C is the normal way to stop. With --once it is a failure, because the nodes were not printed.
-      if (!shutdown.signal.aborted) throw error;
+      if (!signal.aborted) throw error;
       if (flags.once) this.exit(130);
     } finally {
       await stopCluster(cluster, progress);
-      for (const signal of SHUTDOWN_SIGNALS) process.removeListener(signal, onSignal);
+      stopListening();
     }
+  }
+
+  async #printFirstTable(
+    cluster: LocalCluster,
+    flags: DevFlags,
+    startedAt: number,
+    progress: Progress,
+    signal: AbortSignal,
+  ): Promise<void> {
+    try {
+      await waitForMeasurements(cluster, progress, signal);
+      this.logToStderr(clusterStartedLine(cluster, performance.now() - startedAt));
+      // Scripts read the output of --once, so it keeps the default format, which in a pipe is the long listing.
+      await printNodes(cluster, flags.once ? [] : ["--format=table"], signal);
+    } catch (error) {
+      if (flags.once || signal.aborted) throw error;
+      progress.note(`✗ The cluster runs, but its first table is missing: ${reasonOf(error)}`);
+    }
+  }
+
+  /** Prints the next steps, and serves `dev --start` until Ctrl-C. */
+  async #serveUntilStopped(
+    cluster: LocalCluster,
+    flags: DevFlags,
+    canRunWorkloads: boolean,
+    signal: AbortSignal,
+  ): Promise<void> {
+    writeFileSync(moreCommandsFile(cluster), moreCommandsText(cluster, this.#programName(), canRunWorkloads));
+    this.log(nextSteps(cluster, this.#programName(), layoutOf(flags), connectionVariables(process.env)));
+    const onStarted = ({ name }: LocalNode): void => {
+      if (flags.zones) void tagReplica(cluster.folder);
+      this.logToStderr(`\n${name} runs again.`);
+    };
+    await serveStartRequests(cluster, onStarted, signal);
   }
 
   async #restartNode(name: string): Promise<void> {
@@ -297,6 +273,86 @@ export default class Dev extends BaseCommand {
       this.error(withoutSecrets(error.message, this.argv), { exit: error.code === "bad-option" ? 2 : 1 });
     await super.catch(error);
   }
+}
+
+const layoutOf = (flags: DevFlags): Layout => (["market", "zones"] as const).find((name) => flags[name]) ?? "plain";
+const hasJobNode = (flags: DevFlags): boolean => flags.job || flags["try-job"];
+const wantsNomad = (flags: DevFlags): boolean => flags.nomad && !flags.once;
+
+function checkClusterFlags(flags: DevFlags): void {
+  if (hasJobNode(flags)) checkJobNode(flags.job ? "--job" : "--try-job", flags);
+  if ((flags.zones || flags.driver !== undefined) && !flags.nomad)
+    throw new DevError("bad-option", `--${flags.zones ? "zones" : "driver"} needs Nomad. Leave out --no-nomad.`);
+}
+
+/** Returns the user's variables that the sidecars get, and says which are used and which are not. */
+function announceSettings(flags: DevFlags, progress: Progress): SidecarVariables {
+  const { settings, withheld } = sidecarSettings(process.env, flags["pass-env"] ?? []);
+  for (const name of withheld)
+    progress.note(`Ignoring ${name}, which acts outside this cluster. To use it, add --pass-env ${name}`);
+  if (Object.keys(settings).length > 0)
+    progress.note(`The sidecars use ${Object.keys(settings).join(", ")} of your environment`);
+  return settings;
+}
+
+/** The first Ctrl-C aborts the signal, and each later one calls `onRepeat`. */
+function listenForShutdown(onRepeat: () => void): { signal: AbortSignal; stopListening: () => void } {
+  const shutdown = new AbortController();
+  let firstSignalAt: number | undefined;
+  const onSignal = (): void => {
+    const now = performance.now();
+    if (firstSignalAt !== undefined && now - firstSignalAt > SIGNAL_DEBOUNCE_MS) onRepeat();
+    firstSignalAt ??= now;
+    shutdown.abort();
+  };
+  for (const signal of SHUTDOWN_SIGNALS) process.on(signal, onSignal);
+  const stopListening = () => SHUTDOWN_SIGNALS.forEach((signal) => process.removeListener(signal, onSignal));
+  return { signal: shutdown.signal, stopListening };
+}
+
+function clusterOptions(flags: DevFlags, settings: SidecarVariables): Omit<LocalClusterOptions, "progress"> {
+  return {
+    nodes: { plain: flags.nodes, market: MARKET_NODES, zones: NODE_ZONES.length }[layoutOf(flags)],
+    servers: flags.nodes < 3 ? 1 : 3, // Three servers keep their quorum if one is killed.
+    // By default, Consul removes a dead server within seconds, and the table could not show it as down.
+    consulConfig: (index) => ({
+      autopilot: { cleanup_dead_servers: false },
+      ...(flags.zones ? { node_meta: { zone: NODE_ZONES[index] } } : index === 0 && EXAMPLE_DATABASE),
+    }),
+    nomadConfig: (index) => (flags.zones ? { client: { meta: { zone: NODE_ZONES[index] } } } : {}),
+    jobNode: hasJobNode(flags),
+    drivers: flags.driver ?? [],
+    nomad: wantsNomad(flags) && "later",
+    addressing: flags.addressing ?? defaultAddressing(),
+    // A reporting period of one minute lets the user see a traffic report soon after the start.
+    sidecarEnv: (index, nodes) => ({
+      IBRL_USAGE_PERIOD: "1m",
+      [DEV_CLUSTER_VARIABLE]: "1",
+      ...(wantsNomad(flags) && { IBRL_NOMAD_POLICIES: "cost-optimized,low-latency,near-db,*" }),
+      ...(flags.market && marketEnvironment(index)),
+      ...(flags.zones && zonesEnvironment(index, nodes)),
+      ...settings,
+    }),
+    packetFaults: true,
+    env: process.env,
+  };
+}
+
+/** `isExpected` turns false if a start in the background fails. */
+async function startNomad(cluster: LocalCluster, flags: DevFlags, progress: Progress, signal: AbortSignal) {
+  const nomad = { isExpected: wantsNomad(flags) };
+  if (flags.zones) {
+    await cluster.addNomad(progress, signal);
+    await announceNomad(cluster, progress);
+    await setUpDatabase(cluster, progress, signal);
+  } else if (nomad.isExpected) {
+    // Nomad starts in the background, because building it can take minutes and the table does not need it.
+    void addNomadInBackground(cluster, progress).then(async (hasNomad) => {
+      nomad.isExpected = hasNomad;
+      if (hasJobNode(flags)) await setUpJob(cluster, progress, flags.job, signal);
+    });
+  }
+  return nomad;
 }
 
 /** Writes the cluster's `nomad` command, and tells the user that Nomad is ready. */
