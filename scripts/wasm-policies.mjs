@@ -21,6 +21,7 @@ const opa = process.argv.includes("--opa")
     : undefined;
 const bundle = join(scratch, "bundle.tar.gz");
 const built = (name) => join(scratch, `${name}.wasm`);
+const isCommitted = (file) => spawnSync("git", ["diff", "--quiet", "HEAD", "--", file], { cwd: folder }).status === 0;
 
 const BUILDS = [
   ...["low-latency", "low-price"].map((name) => ({
@@ -106,9 +107,11 @@ try {
     if (status !== 0) throw new Error(`${name}: ${error?.message ?? stderr}`);
     const module = readFileSync(built(name));
     const target = join(folder, `${name}.wasm`);
+    // The C module's bytes depend on the clang version, so a test compares its decisions instead, and it is rewritten
+    // only together with its source.
+    if (compiler !== undefined && (check || isCommitted(`${name}.c`))) continue;
     if (!check) writeFileSync(target, module);
-    // The C module's bytes depend on the clang version, so a test compares its decisions instead.
-    else if (compiler === undefined && Buffer.compare(module, readFileSync(target)) !== 0) {
+    else if (Buffer.compare(module, readFileSync(target)) !== 0) {
       console.error(`${name}.wasm is not what ${name}'s source gives: node scripts/wasm-policies.mjs`);
       process.exitCode = 1;
     }
