@@ -37,6 +37,7 @@ export function defaultChoices({ clients, consulAgent: { httpPort, httpsPort } }
         httpPort === undefined && httpsPort !== undefined
           ? `https://127.0.0.1:${httpsPort}`
           : `http://127.0.0.1:${httpPort ?? 8_500}`,
+      IBRL_ALLOW_NAME_REUSE: "true",
       IBRL_BEACON_EVENTS: "off",
       IBRL_NOMAD_POLICIES: DEFAULT_POLICIES,
     },

@@ -50,6 +50,8 @@ export interface Plan {
   expectsRanks: boolean;
   /** A new client gets its sidecar without another run of the command. */
   newClientsJoin: boolean;
+  /** True if a new client must bring its own volume to join unattended, even if the program has a URL. */
+  newClientsNeedVolume: boolean;
   /** A client that Nomad has marked as down needs another run when it returns. */
   rebootsNeedInstall: boolean;
 }
@@ -143,6 +145,9 @@ export function planInstall({ survey, installId, release, takeover, choices, fil
     /** A pattern can match no policy, and then there are no ranks to wait for. */
     expectsRanks: hasPlacement && parsed.placement.rankedPolicies.some((entry) => !isPattern(entry)),
     newClientsJoin: choices.downloads.length > 0 && (volumeTask === "creates" || !usesDynamicState(survey, choices)),
+    newClientsNeedVolume:
+      choices.state === "volume" &&
+      !(usesDynamicState(survey, choices) && mayCreateVolumes(survey, choices, nomadVersion)),
     rebootsNeedInstall:
       survey.nomadHasAcls && usesDynamicVolumes(survey, choices) && !nomadHas("evaluateJobPermission", nomadVersion),
   };
@@ -172,11 +177,13 @@ function usesDynamicVolumes(survey: Survey, choices: Choices): boolean {
   return choices.downloads.length === 0 || usesDynamicState(survey, choices);
 }
 
+function mayCreateVolumes({ nomadHasAcls }: Survey, choices: Choices, nomadVersion: string): boolean {
+  return !nomadHasAcls || choices.mayCreateVolumes || nomadHas("unattendedVolumeCreation", nomadVersion);
+}
+
 function volumeTaskOf(survey: Survey, choices: Choices, nomadVersion: string): VolumeTask {
   if (!usesDynamicVolumes(survey, choices)) return "none";
-  const mayCreate =
-    !survey.nomadHasAcls || choices.mayCreateVolumes || nomadHas("unattendedVolumeCreation", nomadVersion);
-  if (mayCreate && choices.downloads.length > 0) return "creates";
+  if (mayCreateVolumes(survey, choices, nomadVersion) && choices.downloads.length > 0) return "creates";
   return !survey.nomadHasAcls || nomadHas("evaluateJobPermission", nomadVersion) ? "restores" : "none";
 }
 

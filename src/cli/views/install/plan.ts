@@ -13,6 +13,7 @@ import { pluralize } from "../../terminal/format-values.js";
 import { changeLines, settingText } from "./changes.js";
 import { diskLines, memoryLines, timeLines } from "./costs.js";
 import { byReason, someNames } from "./names.js";
+import { newClientLines } from "./new-clients.js";
 import { wayBackText } from "./outcome.js";
 import { sectionsText } from "./sections.js";
 
@@ -40,6 +41,7 @@ function planSections(plan: Plan, details: PlanDetails) {
     Jobs: jobLines(plan, details),
     "Left out": byReason(leftOut).map(([reason, names]) => `${names}: ${reason}`),
     Program: programLines(plan, details),
+    Joining: newClientLines(plan),
     Memory: memoryLines(plan),
     Disk: diskLines(plan),
     Time: timeLines(plan, workOf(plan, details)),
@@ -115,25 +117,18 @@ function jobLines(plan: Plan, details: PlanDetails) {
   ];
 }
 
-function programLines(
-  { choices: { downloads }, newClientsJoin, rebootsNeedInstall }: Plan,
-  { isNewProgram, nodeJsDownloads }: PlanDetails,
-) {
+function programLines({ choices: { downloads } }: Plan, { isNewProgram, nodeJsDownloads }: PlanDetails) {
   const source =
     downloads.length === 0
       ? "This version is uploaded to each client that lacks it."
       : `Each new allocation downloads ${listText(downloads.map(({ url }) => url))}, so that address must stay available.`;
-  const flag = downloads.length === 0 ? "--url" : "--create-volumes";
   return [
     isNewProgram && "This program differs from the program that runs now.",
     nodeJsDownloads.length > 0 &&
       `The command will download Node.js ${NODE_JS.version} for ${listText(nodeJsDownloads)} ` +
         "from the npm registry, and verify its checksum. " +
         "If the download fails, the clients get this machine's Node.js, provided that they can run it.",
-    `${source} ${newClientsJoin ? "New clients join unattended." : `A new client needs another \`hypercore install\`, unless you use ${flag}.`}`,
-    rebootsNeedInstall &&
-      `With ACLs and Nomad before ${NOMAD_SINCE.evaluateJobPermission}, ` +
-        "a client that returns after being down needs another `hypercore install`.",
+    source,
   ];
 }
 
@@ -150,7 +145,7 @@ function settingLines({ survey, choices, tasks, parsed, clients }: Plan, { newKe
       .sort()
       .join(" "),
     newKeyFile !== undefined &&
-      `A new operator key is saved in ${newKeyFile}. You need that key to approve a rebuilt client.`,
+      `A new operator key is saved in ${newKeyFile}. You need that key to approve a client's new key.`,
     needsZones &&
       !hasZones &&
       "Zones have prices, but no client has a zone. If your Nomad datacenters are zones, add --zone-from-datacenter.",

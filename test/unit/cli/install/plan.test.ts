@@ -116,7 +116,12 @@ describe("planInstall: settings", () => {
       CONSUL_HTTP_TOKEN_FILE: "/secrets/ibrl_consul_token",
       IBRL_LOG_LEVEL: "warn",
     };
-    expect(tasks.sidecar.settings).toEqual({ ...common, IBRL_BEACON_PRICE: "0.04", IBRL_BEACON_EVENTS: "off" });
+    expect(tasks.sidecar.settings).toEqual({
+      ...common,
+      IBRL_ALLOW_NAME_REUSE: "true",
+      IBRL_BEACON_PRICE: "0.04",
+      IBRL_BEACON_EVENTS: "off",
+    });
     expect(tasks.controller.settings).toEqual({ ...common, IBRL_NOMAD_POLICIES: "cost-optimized,*" });
   });
 
@@ -125,6 +130,7 @@ describe("planInstall: settings", () => {
     const choices = defaultChoices(survey);
     const chosen = {
       CONSUL_HTTP_ADDR: "http://10.0.0.1:18500",
+      IBRL_ALLOW_NAME_REUSE: "false",
       IBRL_BEACON_EVENTS: "on",
       IBRL_NOMAD_POLICIES: "balanced",
       IBRL_BEACON_PRICE: "0.04",
@@ -251,6 +257,7 @@ describe("readTakeover", () => {
       ["near-*"],
     ]);
     expect([...plan.tasks.sidecar.files]).toEqual([["consul_ca", "old consul_ca"]]);
+    expect(plan.parsed.allowNameReuse).toBe(false);
     expect([plan.controllers, planned(oldJob()).controllers]).toEqual([2, 0]);
   });
 

@@ -1,0 +1,56 @@
+/** Tests what the plan and the messages of an install tell the operator to do. */
+import type { Survey } from "../../../../src/cli/install/survey.js";
+import {
+  client,
+  DOWNLOAD,
+  type Flags,
+  installed,
+  onNomad,
+  planned,
+  STATIC_VOLUME,
+} from "../../../harness/install-plans.js";
+import { keyOf } from "../../../harness/links.js";
+
+describe("planText: new clients", () => {
+  const url = { downloads: [DOWNLOAD] };
+  const withVolumes = onNomad("1.11.3", { volumes: STATIC_VOLUME });
+  const mixed = { clients: [client("a", { volumes: STATIC_VOLUME }), client("b")] };
+
+  test.each<[string, Partial<Survey>, Flags, RegExp]>([
+    ["ACLs", {}, {}, /unless you add --url and put the empty host volume.*--create-volumes.*can give root/],
+    ["ACLs and a URL", {}, url, /unless you put the empty host volume.*--create-volumes.*can give root/],
+    ["a volume on only some clients", mixed, url, /unless you put the empty host volume/],
+    [
+      "a volume on all clients",
+      withVolumes,
+      url,
+      /unattended if their machine image has the empty host volume \S+ Each/,
+    ],
+    ["no ACLs", { nomadHasAcls: false }, {}, /unless you add --url\. See \S+ Each/],
+    ["Nomad 2.0.1", onNomad("2.0.1"), url, /--create-volumes makes that volume unnecessary\./],
+    ["Nomad 2.0.2", onNomad("2.0.2"), url, /unattended\. Each client needs .* the URL and UDP port 8862/],
+    [
+      "an allow-list",
+      {},
+      { set: { "trust-mode": "allow-list", "operator-key": keyOf(1) } },
+      /each new client needs `hypercore trust allow`/,
+    ],
+  ])("says what they need with %s", (_, facts, flags, text) => {
+    expect(planned(facts, flags).text).toMatch(text);
+  });
+
+  test("a new install allows the reuse of names, and says how to turn that off", () => {
+    const { jobs, text } = planned();
+    expect(jobs.sidecar.variables).toContain('"IBRL_ALLOW_NAME_REUSE": "true"');
+    expect(text).toMatch(/can take a departed machine's name.*--set allow-name-reuse=false/);
+  });
+
+  test("an update leaves the reuse of names off, and says how to turn it on", () => {
+    const cluster = installed();
+    const record = { ...cluster.record!, choices: { ...planned().choices, settings: {} } };
+    const { jobs, text } = planned({ ...cluster, record });
+    expect(jobs.sidecar.variables).not.toContain("NAME_REUSE");
+    expect(text).toContain("--set allow-name-reuse=true");
+    expect(planned({ ...cluster, record }, { set: { "allow-name-reuse": "true" } }).parsed.allowNameReuse).toBe(true);
+  });
+});
