@@ -78,10 +78,7 @@ export async function resolveDownloads(
     throw new UsageError("--sha256 must be 64 hex digits, as in the file SHA256SUMS.");
   const tarballs: Download[] = [];
   for (const [index, url] of urls.entries()) {
-    if (!/^([a-z\d]+::)?[a-z\d]+:\/\/\S+$/i.test(url))
-      throw new UsageError("--url must be a URL, such as https://HOST/FILE.");
-    if (/\/\/[^/]*@|[?&][^=]*(secret|token|sig|key)[^=]*=/i.test(url))
-      throw new UsageError("--url cannot have a password or a signature, because every reader of the job sees it.");
+    checkUrl(url, checksums.length > 0);
     const architecture = /(arm64|aarch64)[^/]*$/.test(url) ? "arm64" : "amd64";
     if (tarballs.some((other) => other.architecture === architecture))
       throw new UsageError(`Two --url are for ${architecture}. The name of the file for Arm must contain arm64.`);
@@ -91,6 +88,24 @@ export async function resolveDownloads(
     tarballs.push({ architecture, url, ...content });
   }
   return tarballs;
+}
+
+function checkUrl(url: string, hasChecksum: boolean): void {
+  if (!/^([a-z\d]+::)?[a-z\d]+:\/\/\S+$/i.test(url))
+    throw new UsageError("--url must be a URL, such as https://HOST/FILE.");
+  if (/\/\/[^/]*@|[?&][^=]*(secret|token|sig|key)[^=]*=/i.test(url))
+    throw new UsageError("--url cannot have a password or a signature, because every reader of the job sees it.");
+  // A longer path can be s3://HOST/BUCKET/FILE, which Nomad reads.
+  const [, name, path] = /^s3:\/\/([^/]+)\/([^/]+)$/i.exec(url) ?? [];
+  if (name !== undefined && !name.includes(".amazonaws.com")) {
+    // Nomad cannot find a bucket with dots in a host name.
+    const bucket = name.includes(".") ? `s3-REGION.amazonaws.com/${name}` : `${name}.s3.REGION.amazonaws.com`;
+    throw new UsageError(
+      `Nomad cannot download s3://BUCKET/FILE. Use --url s3::https://${bucket}/${path} with --sha256.`,
+    );
+  }
+  if (!hasChecksum && !/^https?:\/\//i.test(url))
+    throw new CommandError("download", `Only the clients can download ${url}, so add --sha256.`);
 }
 
 async function inspectTarball(url: string): Promise<Pick<Download, "sha256" | "release">> {

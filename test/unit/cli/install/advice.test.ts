@@ -1,4 +1,5 @@
 /** Tests what the plan and the messages of an install tell the operator to do. */
+import { resolveDownloads } from "../../../../src/cli/install/program.js";
 import type { Survey } from "../../../../src/cli/install/survey.js";
 import {
   client,
@@ -52,5 +53,32 @@ describe("planText: new clients", () => {
     expect(jobs.sidecar.variables).not.toContain("NAME_REUSE");
     expect(text).toContain("--set allow-name-reuse=true");
     expect(planned({ ...cluster, record }, { set: { "allow-name-reuse": "true" } }).parsed.allowNameReuse).toBe(true);
+  });
+});
+
+describe("resolveDownloads: S3", () => {
+  const resolve = (url: string, checksums = [DOWNLOAD.sha256]) =>
+    resolveDownloads([url], checksums, { release: "1.4.0", stored: [] });
+
+  test.each([
+    ["s3://builds/ibrl.tar.gz", "s3::https://builds.s3.REGION.amazonaws.com/ibrl.tar.gz"],
+    ["s3://builds.example/ibrl.tar.gz", "s3::https://s3-REGION.amazonaws.com/builds.example/ibrl.tar.gz"],
+  ])("refuses %s with the form that Nomad reads", async (url, form) => {
+    await expect(resolve(url)).rejects.toThrow(`${form} with --sha256`);
+  });
+
+  test("the plan warns of a name that can be a host or a bucket", () => {
+    const downloads = [{ ...DOWNLOAD, url: "s3://builds/tools/ibrl.tar.gz" }];
+    expect(planned({}, { downloads }).text).toContain("If it is a bucket, use s3::https://");
+  });
+
+  test.each([
+    "s3::https://builds.s3.eu-west-1.amazonaws.com/ibrl.tar.gz",
+    "s3://builds.s3-eu-west-1.amazonaws.com/ibrl.tar.gz",
+    "s3://storage.example.com/builds/ibrl.tar.gz",
+    "s3://minio/builds/ibrl.tar.gz",
+  ])("accepts %s with a checksum", async (url) => {
+    expect(await resolve(url)).toMatchObject([{ url }]);
+    await expect(resolve(url, [])).rejects.toThrow("so add --sha256");
   });
 });
