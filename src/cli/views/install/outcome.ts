@@ -71,6 +71,7 @@ function repairLines({ result, problems }: Revert): string[] {
   return [
     problems.length === 0 ? "The sidecars are healthy again." : "These have not recovered:",
     ...problemLines(problems),
+    "Wait two minutes before the next run, because a rank that changes meanwhile could spread another bad update.",
     `Fix the cause, and run \`hypercore install\` again${result === "all" ? " with all flags of your change" : ""}.`,
   ];
 }

@@ -1,6 +1,7 @@
 /** Tests what the plan and the messages of an install tell the operator to do. */
 import { resolveDownloads } from "../../../../src/cli/install/program.js";
 import type { Survey } from "../../../../src/cli/install/survey.js";
+import { adviceText } from "../../../../src/cli/views/install/outcome.js";
 import {
   client,
   DOWNLOAD,
@@ -80,5 +81,15 @@ describe("resolveDownloads: S3", () => {
   ])("accepts %s with a checksum", async (url) => {
     expect(await resolve(url)).toMatchObject([{ url }]);
     await expect(resolve(url, [])).rejects.toThrow("so add --sha256");
+  });
+});
+
+describe("adviceText", () => {
+  test.each([
+    ["all", true],
+    ["sidecars", true],
+    ["no-working-version", false],
+  ] as const)("after a revert with the result %s, the advice to wait is %s", (result, waits) => {
+    expect(adviceText(planned(installed()), false, { result, problems: [] }).includes("Wait two minutes")).toBe(waits);
   });
 });
