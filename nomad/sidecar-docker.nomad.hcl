@@ -1,7 +1,7 @@
 # This file is kept for installs of earlier releases. `hypercore install` uses jobs/sidecar.nomad.hcl instead.
 #
 # Runs the sidecar on every host, as a Nomad job with Docker, for hosts without Node.js. nomad/Dockerfile makes the image, and
-# docs/how-to/run-the-job-file.md has the steps. The state directory must belong to user 1000, and group 1000 must be able to read the config volume.
+# sidecar-docker.vars.hcl has the steps. The state directory must belong to user 1000, and group 1000 must be able to read the config volume.
 # Traffic is not counted.
 
 variable "image" {
