@@ -5,7 +5,8 @@
 import { Registry } from "prom-client";
 import { ConsulError, type NodeCheck } from "../../src/agents/consul/api.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
-import { eligibilityCalls, type NomadClient, type NomadEligibility } from "../../src/agents/nomad/eligibility.js";
+import { steeringCalls, type NomadSteering } from "../../src/agents/nomad/steering/calls.js";
+import type { NomadClient } from "../../src/agents/nomad/steering/clients.js";
 import { RoundLoop, type RoundLoopDeps } from "../../src/features/steering/round-loop.js";
 import { RankFollower } from "../../src/features/steering/follow/rank-follower.js";
 import { HealthReader } from "../../src/features/steering/health/health-reader.js";
@@ -249,7 +250,7 @@ export class EligibilityModel {
     };
   }
 
-  nomad(): NomadEligibility {
+  nomad(): NomadSteering {
     const read = async <T>(request: string, value: () => T): Promise<T> => {
       const code = this.answers.nomad ? this.failures.get(request) : "unreachable";
       if (code !== undefined) throw new NomadError(code, request, `${request}: ${code}`);
@@ -346,8 +347,8 @@ export class EligibilityModel {
 }
 
 /** Lets a document pass through the real decoders. */
-function responding(document: unknown): NomadEligibility {
-  return eligibilityCalls(async (_, decode) => decode(document));
+function responding(document: unknown): NomadSteering {
+  return steeringCalls(async (_, decode) => decode(document));
 }
 
 function servicesOf({ id, checks = { http: "passing" }, services = { web: checks } }: ModelAllocation) {

@@ -1,7 +1,7 @@
 /** Runs a RankKeeper in virtual time, on nodes in zones and a model of Nomad's client metadata. */
 import { Registry } from "prom-client";
 import type { ConsulError, ServiceInstance } from "../../src/agents/consul/api.js";
-import { eligibilityCalls } from "../../src/agents/nomad/eligibility.js";
+import { steeringCalls } from "../../src/agents/nomad/steering/calls.js";
 import { type FailedUpdate, userJobCalls } from "../../src/agents/nomad/user-jobs.js";
 import type { NomadError, NomadNode } from "../../src/agents/nomad/api.js";
 import { withNetworkValues } from "../../src/beacon/quality/peer-measurements.js";
@@ -198,7 +198,7 @@ export class RankedCluster {
     const ofJob = (path: string) => this.allocations.filter(({ JobID }) => path.includes(`/${JobID}/`));
     return {
       ...userJobCalls(async (_, decode) => decode(failed())),
-      ...eligibilityCalls(async ({ path }, decode) => decode(ofJob(path))),
+      ...steeringCalls(async ({ path }, decode) => decode(ofJob(path))),
     };
   }
 

@@ -3,7 +3,7 @@
  * responses are JSON that passes through the real decoders.
  */
 import { NomadError, type SendNomadCall } from "../../src/agents/nomad/call.js";
-import { eligibilityCalls } from "../../src/agents/nomad/eligibility.js";
+import { steeringCalls } from "../../src/agents/nomad/steering/calls.js";
 import { userJobCalls } from "../../src/agents/nomad/user-jobs.js";
 import type { NodeState } from "../../src/beacon/records/record.js";
 import { leaderLockKey } from "../../src/features/placement/leader/leader-lock.js";
@@ -97,7 +97,7 @@ export function placementSources(current: () => ShownPlacement | undefined) {
   };
   return {
     calls,
-    nomad: { ...eligibilityCalls(send), ...userJobCalls(send) },
+    nomad: { ...steeringCalls(send), ...userJobCalls(send) },
     stored: { ...storedRecordsInConsul(new KvStore()), eligibility: async () => leaderDocuments(shown()) },
   };
 }

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { connectNomad } from "../../src/agents/nomad/connect.js";
-import type { NomadEligibility } from "../../src/agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../src/agents/nomad/steering/calls.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
 import { disturbNode } from "../../src/dev/faults/disturb-node.js";
 import { type LocalCluster, type LocalNode, withoutClusterVariables } from "../../src/dev/local-cluster.js";
@@ -63,7 +63,7 @@ const jobFile = (name: string, storage: string) => `job "${name}" {
 const scratch = testRunFolder();
 const faults = new Map<LocalNode, () => Promise<void>>();
 let cluster: LocalCluster;
-let calls: NomadEligibility;
+let calls: NomadSteering;
 let victim: LocalNode;
 let neighbour: LocalNode;
 

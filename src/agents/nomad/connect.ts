@@ -12,7 +12,7 @@ import { nodeAllocationCalls } from "./calls/node-allocations.js";
 import { nodeCalls } from "./calls/nodes.js";
 import { createSender, type NomadLimits } from "./calls/sender.js";
 import { tokenCalls } from "./calls/tokens.js";
-import { eligibilityCalls } from "./eligibility.js";
+import { steeringCalls } from "./steering/calls.js";
 import { permissionTests } from "./permissions.js";
 import type { NomadSettings } from "./settings.js";
 import { userJobCalls } from "./user-jobs.js";
@@ -39,7 +39,7 @@ export function connectNomad(
     ...allocationCalls(sender),
     ...nodeAllocationCalls(sender),
     ...tokenCalls(sender.send),
-    eligibility: eligibilityCalls(sender.send),
+    eligibility: steeringCalls(sender.send),
     evictions: evictionCalls(sender),
     userJobs: userJobCalls(sender.send),
     volumes: volumeCalls(sender.send),

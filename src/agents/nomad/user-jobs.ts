@@ -4,8 +4,9 @@ import { undefinedOnError } from "../agent-error.js";
 import { forEachConcurrently } from "../for-each-concurrently.js";
 import { JOB_LIST, jobPath, jobRead, NODE_LIST, type NomadCallOptions, type SendNomadCall } from "./call.js";
 import { nanosAsMs } from "./decode.js";
-import { FOLLOW_META_KEY, type JobName, jobNames } from "./eligibility.js";
-import { allocationHealthFields, isActiveDeployment } from "./health.js";
+import { type JobName, jobNames } from "./job-name.js";
+import { FOLLOW_META_KEY } from "./steering/move-keys.js";
+import { allocationHealthFields, isActiveDeployment } from "./steering/health.js";
 
 const MAX_CONCURRENT_READS = 4;
 /** A filter without the finished batch jobs, of which Nomad can keep tens of thousands. */

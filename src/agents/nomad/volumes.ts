@@ -1,7 +1,7 @@
 /** Implements the calls for dynamic host volumes, which Nomad has since 1.10. They use the client's namespace. */
 import * as json from "../../beacon/json/json-fields.js";
 import { type SendNomadCall, jobPath, jobRead, NODE_LIST } from "./call.js";
-import { listedClientFields } from "./eligibility.js";
+import { listedClientFields } from "./steering/clients.js";
 
 export type NomadVolumes = ReturnType<typeof volumeCalls>;
 export type VolumeClient = ReturnType<typeof volumeClient.read>;

@@ -1,11 +1,12 @@
 /** Caches the attributes and metadata of Nomad's clients, because Nomad returns them for only one client at a time. */
 import { undefinedOnError } from "../../agents/agent-error.js";
 import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
-import type { NomadClient, NomadEligibility } from "../../agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../agents/nomad/steering/calls.js";
+import type { NomadClient } from "../../agents/nomad/steering/clients.js";
 import type { Clock } from "../../runtime/clock.js";
 
 export interface ClientCacheDeps {
-  nomad: Pick<NomadEligibility, "client">;
+  nomad: Pick<NomadSteering, "client">;
   clock: Pick<Clock, "monoMs">;
 }
 

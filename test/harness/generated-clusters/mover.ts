@@ -1,5 +1,5 @@
 /** Runs the real mover beside a cluster's keeper, against the model of Nomad's scheduler. */
-import { eligibilityCalls, type NomadEligibility } from "../../../src/agents/nomad/eligibility.js";
+import { steeringCalls, type NomadSteering } from "../../../src/agents/nomad/steering/calls.js";
 import { RoundLoop } from "../../../src/features/steering/round-loop.js";
 import { RankFollower } from "../../../src/features/steering/follow/rank-follower.js";
 import { HealthReader } from "../../../src/features/steering/health/health-reader.js";
@@ -87,11 +87,11 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
 }
 
 /** Jobs and allocations pass through the real decoders. */
-function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], behaviour: Behaviour): NomadEligibility {
+function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], behaviour: Behaviour): NomadSteering {
   const { generated, hosts, time } = running;
   const { healthyAfterMs, smallGroupsFollow } = behaviour;
   const jobs = new Map(generated.jobs.filter(({ isRanked }) => isRanked).map((job) => [job.id, job]));
-  const responding = (document: unknown) => eligibilityCalls(async (_, decode) => decode(document));
+  const responding = (document: unknown) => steeringCalls(async (_, decode) => decode(document));
   const allocationsOf = (job: Job) =>
     scheduler.nodesOf(job).flatMap((now, allocation) => {
       const former = stops.filter((stop) => stop.job === job && stop.allocation === allocation);
@@ -124,7 +124,7 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
     ],
   });
   return {
-    ...eligibilityCalls(({ operation }) => Promise.reject(new Error(`The model lacks the call "${operation}"`))),
+    ...steeringCalls(({ operation }) => Promise.reject(new Error(`The model lacks the call "${operation}"`))),
     followingJobs: async () => [...jobs.keys()].map((jobId) => ({ namespace: "default", jobId })),
     job: (name) => responding(documentOf(jobs.get(name.jobId) as Job)).job(name),
     allocations: (name) => responding(allocationsOf(jobs.get(name.jobId) as Job)).allocations(name),

@@ -3,7 +3,7 @@ import * as json from "../../../beacon/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { nodePath, type SendNomadCall } from "../call.js";
 import { decodeNode, stringMap } from "../decode.js";
-import { listedClientFields } from "../eligibility.js";
+import { listedClientFields } from "../steering/clients.js";
 
 export interface ClientDetails {
   id: string;

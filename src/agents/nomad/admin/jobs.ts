@@ -4,7 +4,7 @@ import { hashJob } from "../../../beacon/proofs/job-hash.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { JOB_LIST, jobPath, jobRead, jobWrite, type SendNomadCall } from "../call.js";
 import { stringMap } from "../decode.js";
-import { jobNames } from "../eligibility.js";
+import { jobNames } from "../job-name.js";
 
 /** Both texts are HCL, as for `nomad job run -var-file`. */
 export interface JobFile {

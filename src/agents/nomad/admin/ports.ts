@@ -3,7 +3,7 @@ import * as json from "../../../beacon/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { forEachConcurrently } from "../../for-each-concurrently.js";
 import { JOB_LIST, jobPath, jobRead, type SendNomadCall } from "../call.js";
-import { jobNames } from "../eligibility.js";
+import { jobNames } from "../job-name.js";
 
 export interface PortUse {
   clientId: string;

@@ -2,7 +2,7 @@
 import * as json from "../../../beacon/json/json-fields.js";
 import { type BlockingCallOptions, NODE_LIST, type NodeMeta, nodePath, type NomadCallOptions } from "../call.js";
 import { decodeCapacities, decodeNode, decodeSelf, decodeServerVersions } from "../decode.js";
-import { listedClientFields } from "../eligibility.js";
+import { listedClientFields } from "../steering/clients.js";
 import type { NomadSender } from "./sender.js";
 
 const clientList = json.array(

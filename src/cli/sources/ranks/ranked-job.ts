@@ -4,7 +4,7 @@ import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import { NomadError } from "../../../agents/nomad/api.js";
 import { servicesThatRestart } from "../../../agents/nomad/calls/service-uses.js";
 import { connectNomad, type NomadConnection } from "../../../agents/nomad/connect.js";
-import type { JobName } from "../../../agents/nomad/eligibility.js";
+import type { JobName } from "../../../agents/nomad/job-name.js";
 import { nomadSettingsFrom } from "../../../agents/nomad/settings.js";
 import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { ApiError } from "../../../api/messages/api-error.js";

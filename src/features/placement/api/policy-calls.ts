@@ -18,7 +18,7 @@ import { type EventRegistration, eventHandler } from "../../../api/server/event-
 import { policyMessage } from "../../../beacon/records/codecs/state-codec.js";
 import type { PolicyQueries, PolicyQuery } from "../policies/policy-queries.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
-import type { JobName } from "../../../agents/nomad/eligibility.js";
+import type { JobName } from "../../../agents/nomad/job-name.js";
 import type { Instance, Instances } from "../targets/instance.js";
 import { toPlacementError } from "../placement-error.js";
 

@@ -1,7 +1,7 @@
 /**
  * Calls the gRPC service Policies for the command line, which verifies the responses. Each call rejects with ApiError.
  */
-import type { JobName } from "../../../agents/nomad/eligibility.js";
+import type { JobName } from "../../../agents/nomad/job-name.js";
 import type { Instance, Instances } from "../targets/instance.js";
 import type { ibrl } from "../../../proto/messages.js";
 import type { StoredDocument, StoredRecords } from "../stored-records.js";

@@ -1,6 +1,6 @@
 /** Says which Nomad clients an install serves. The rules are those of the constraints in nomad/jobs/. */
 import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
-import { allowsDatacenter } from "../../../agents/nomad/placement-rules.js";
+import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
 import * as json from "../../../beacon/json/json-fields.js";
 
 /** The operator's choices that select clients. Reading drops all others, such as a download's URL. */

@@ -5,14 +5,15 @@
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import { isRefusal } from "../../../agents/nomad/api.js";
-import type { NomadClient, NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import type { NomadClient } from "../../../agents/nomad/steering/clients.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { CALL_LOST_AFTER_MS } from "../ledger.js";
 import type { Round } from "../round.js";
 import { clientsToRead, decideEligibility } from "./eligibility-rules.js";
 
 export interface EligibilityKeeperDeps {
-  nomad: Pick<NomadEligibility, "clients" | "client" | "setEligible">;
+  nomad: Pick<NomadSteering, "clients" | "client" | "setEligible">;
   clock: Pick<Clock, "nowMs">;
 }
 

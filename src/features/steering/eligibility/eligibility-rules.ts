@@ -8,7 +8,7 @@
  * A phase ends only when Nomad shows the result of its call. So a crash, a lost response and a change of leader take the
  * same path as a call that succeeds.
  */
-import type { ListedClient, NomadClient } from "../../../agents/nomad/eligibility.js";
+import type { ListedClient, NomadClient } from "../../../agents/nomad/steering/clients.js";
 import type { TimedNodeCondition } from "./node-conditions.js";
 import { type LedgerAction, CALL_LOST_AFTER_MS, type Ledger, type LedgerEntry } from "../ledger.js";
 

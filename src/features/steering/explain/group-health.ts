@@ -1,5 +1,5 @@
 /** Says which allocations a task group lacks, and which of its allocations do not serve. It is pure. */
-import type { GroupAllocation } from "../../../agents/nomad/eligibility.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import { isUnknown, type ProblemOf } from "../health/health.js";
 import { healthText } from "../moves/stay-text.js";
 

@@ -1,5 +1,5 @@
 /** Says what else works against the ranks in a task group, and what its owner can do about that. It is pure. */
-import { CROSS_DATACENTERS_META_KEY } from "../../../agents/nomad/eligibility.js";
+import { CROSS_DATACENTERS_META_KEY } from "../../../agents/nomad/steering/move-keys.js";
 import { quoteForShell } from "../../../beacon/text/shell-word.js";
 import { isClearlyWorse, RANK } from "../ranks/rank.js";
 import { alternativesTo, type GroupRanking } from "./allowed-nodes.js";

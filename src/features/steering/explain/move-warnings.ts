@@ -1,6 +1,7 @@
 /** Says what would go wrong when a task group is moved, and how to prevent it. It is pure. */
 import { type GroupService, type ServiceName, servicesOfGroup } from "../../../agents/nomad/calls/service-uses.js";
-import type { JobName, MovableGroup, MovableJob } from "../../../agents/nomad/eligibility.js";
+import type { JobName } from "../../../agents/nomad/job-name.js";
+import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { firstNamesText } from "../../../beacon/diagnosis/summary/own-failures.js";
 import { minHealthyOthers } from "../follow/follow-rules.js";
 import type { Health } from "../health/health.js";

@@ -4,7 +4,8 @@
  */
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import { isRefusal, type NomadCallOptions } from "../../../agents/nomad/api.js";
-import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import type { JobName } from "../../../agents/nomad/job-name.js";
 import { type NodeRequirement, requirementsByGroup } from "../../../agents/nomad/node-filters.js";
 import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
 import {
@@ -90,7 +91,7 @@ const jobFields = {
 };
 
 export interface RankedJobReaderDeps {
-  eligibility: Pick<NomadEligibility, "job" | "allocations" | "clientsWithMeta" | "hasActiveDeployment">;
+  eligibility: Pick<NomadSteering, "job" | "allocations" | "clientsWithMeta" | "hasActiveDeployment">;
   userJobs: Pick<NomadUserJobs, "clientsOutside" | "unpromotedCanaries">;
   health: HealthReader;
 }
@@ -188,7 +189,7 @@ function cached<T>(cache: Map<string, T>, key: string, create: () => T): T {
 
 /** Lists the clients that have a rank, the best first. It takes one call for each rank, at any size of the cluster. */
 export async function readClientRanks(
-  nomad: Pick<NomadEligibility, "clientsWithMeta">,
+  nomad: Pick<NomadSteering, "clientsWithMeta">,
   policy: string,
   options?: NomadCallOptions,
 ): Promise<ClientRank[]> {

@@ -2,7 +2,8 @@
  * Limits how often allocations are stopped without a lasting gain. A move is a miss if Nomad puts the replacement on a node
  * that is no better, which can be chance. A gain does not last if the job spoils its new node's rank. It does no I/O.
  */
-import type { GroupAllocation, MovableJob } from "../../../agents/nomad/eligibility.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import type { FollowAttempt } from "../ledger.js";
 import type { StayReason } from "../moves/stay-reason.js";

@@ -1,6 +1,7 @@
 /** Decides which allocations of a user's job would gain from a move to a node with a better rank. It does no I/O. */
-import type { GroupAllocation, MovableGroup, MovableJob } from "../../../agents/nomad/eligibility.js";
-import { allowsDatacenter } from "../../../agents/nomad/placement-rules.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
 import { ALL_POOLS } from "../../../policy/file/among.js";
 import { DEFAULT_MIN_HEALTHY, tieToNode } from "../moves/allocation-rules.js";
 import type { GroupObstacle, Verdict } from "../moves/stay-reason.js";

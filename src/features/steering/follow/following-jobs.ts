@@ -1,16 +1,13 @@
 /** Keeps the jobs that follow the ranks, and reads one again only after it has changed. Calls reject with NomadError. */
-import {
-  type GroupAllocation,
-  type JobName,
-  type MovableJob,
-  type NomadEligibility,
-  toJobName,
-} from "../../../agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import { jobKey, type JobName, toJobName } from "../../../agents/nomad/job-name.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { JOB_RECHECK_INTERVAL_MS, jobKey, retainJobs } from "../moves/job-turns.js";
+import { JOB_RECHECK_INTERVAL_MS, retainJobs } from "../moves/job-turns.js";
 
 export interface FollowingJobsDeps {
-  nomad: Pick<NomadEligibility, "followingJobs" | "job">;
+  nomad: Pick<NomadSteering, "followingJobs" | "job">;
   clock: Pick<Clock, "monoMs">;
 }
 

@@ -2,7 +2,8 @@
  * Says whether a job's own `distinct_property`, `spread` or `affinity` is against a move. A plan cannot show that,
  * because it counts none of the running allocations and ignores scores. It does no I/O.
  */
-import type { GroupAllocation, MovableGroup } from "../../../agents/nomad/eligibility.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
 import { policyOfAttribute } from "../ranks/rank.js";
 import type { RankedAllocation } from "./follow-rules.js";
 

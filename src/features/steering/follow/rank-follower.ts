@@ -4,7 +4,8 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "pino";
-import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { MoveStep } from "../moves/move-step.js";
 import { failedCall, type Stay } from "../moves/stay.js";
 import type { StayReason, Verdict } from "../moves/stay-reason.js";
@@ -12,7 +13,7 @@ import { stayText } from "../moves/stay-text.js";
 import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
 import { StopGuard } from "../moves/stop-guard.js";
 import type { HealthReader } from "../health/health-reader.js";
-import { jobKey, JobTurns } from "../moves/job-turns.js";
+import { JobTurns } from "../moves/job-turns.js";
 import type { AllocationMove, FollowAttempt, Ledger } from "../ledger.js";
 import type { RankedClient, RankScope } from "../ranks/rank.js";
 import { type FollowedJob, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
@@ -46,7 +47,7 @@ import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
 export interface RankFollowerDeps extends WaitsDeps {
   nomad: Pick<
-    NomadEligibility,
+    NomadSteering,
     "followingJobs" | "job" | "allocations" | "client" | "planAllocations" | "hasActiveDeployment"
   >;
   health: HealthReader;

@@ -2,15 +2,16 @@
  * Asks Nomad whether an allocation's replacement would find a better node. Nomad scores only a random sample of the nodes that
  * have room, so in a large cluster one better node with room is not enough.
  */
-import type { MovableJob, NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { jobKey } from "../moves/job-turns.js";
+import { jobKey } from "../../../agents/nomad/job-name.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { NOMAD_SAMPLE_SIZE } from "../ranks/bands.js";
 import type { RankedAllocation } from "./follow-rules.js";
 
 export interface RoomDeps {
-  nomad: Pick<NomadEligibility, "planAllocations">;
+  nomad: Pick<NomadSteering, "planAllocations">;
   clock: Pick<Clock, "monoMs">;
 }
 

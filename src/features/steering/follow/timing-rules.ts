@@ -1,8 +1,7 @@
 /** Says when it is an allocation's turn to move. It does no I/O. */
-import type { JobName } from "../../../agents/nomad/eligibility.js";
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { AllocationMove, Ledger } from "../ledger.js";
 import { isOverdue } from "../moves/move-progress.js";
-import { jobKey } from "../moves/job-turns.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import { isSingle, type RankedAllocation } from "./follow-rules.js";

@@ -5,9 +5,9 @@
  *
  * A wait begins as `counting`. It ends when settled ranks show no better node, or after a long pause.
  */
-import type { JobName } from "../../../agents/nomad/eligibility.js";
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { jobKey, retainJobs } from "../moves/job-turns.js";
+import { retainJobs } from "../moves/job-turns.js";
 import type { Stay } from "../moves/stay.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { RANK } from "../ranks/rank.js";

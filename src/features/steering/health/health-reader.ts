@@ -2,8 +2,10 @@
 import { AgentError } from "../../../agents/agent-error.js";
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
-import type { GroupAllocation, MovableJob, NomadEligibility } from "../../../agents/nomad/eligibility.js";
-import type { DeclaredService } from "../../../agents/nomad/health.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import type { DeclaredService } from "../../../agents/nomad/steering/health.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { ClientCache } from "../client-cache.js";
 import type { Health, HealthOf, ProblemOf } from "./health.js";
@@ -12,7 +14,7 @@ import { expectedTasks, taskProblem } from "./tasks.js";
 
 export interface HealthReaderDeps {
   consul: Pick<ConsulApi, "nodeChecks" | "nodeServices">;
-  nomad: Pick<NomadEligibility, "client" | "allocationChecks">;
+  nomad: Pick<NomadSteering, "client" | "allocationChecks">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }
 

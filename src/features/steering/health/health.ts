@@ -1,6 +1,6 @@
 /** Declares the two things that are read about an allocation: whether it is healthy, and what its callers get. */
-import type { GroupAllocation } from "../../../agents/nomad/eligibility.js";
-import type { DeclaredService } from "../../../agents/nomad/health.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { DeclaredService } from "../../../agents/nomad/steering/health.js";
 
 /** Says why an allocation does not count as healthy. */
 export type HealthProblem =

@@ -1,6 +1,6 @@
 /** Judges an allocation by what Consul or Nomad reports about the services that its job declares. It does no I/O. */
 import type { NodeCheck, NodeService } from "../../../agents/consul/api.js";
-import type { DeclaredCheck, DeclaredService, decodeCheckResults } from "../../../agents/nomad/health.js";
+import type { DeclaredCheck, DeclaredService, decodeCheckResults } from "../../../agents/nomad/steering/health.js";
 import { type HealthProblem, type Instance, LEVEL } from "./health.js";
 
 export interface ConsulNode {

@@ -1,6 +1,6 @@
 /** Judges a live allocation by its tasks, because Nomad calls it running while any one of them runs. It does no I/O. */
-import type { GroupAllocation } from "../../../agents/nomad/eligibility.js";
-import type { DeclaredTask, HealthRules } from "../../../agents/nomad/health.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { DeclaredTask, HealthRules } from "../../../agents/nomad/steering/health.js";
 import type { HealthProblem } from "./health.js";
 
 interface TaskEvent {

@@ -1,5 +1,6 @@
 /** Decides whether an allocation can leave its node. It does no I/O. */
-import type { GroupAllocation, MovableGroup, MovableJob } from "../../../agents/nomad/eligibility.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { type HealthOf, isFailing, isUnknown, LEVEL } from "../health/health.js";
 import { lackOfStandIns, outageOf } from "./caller-rules.js";
 import type { GroupObstacle, StayReason } from "./stay-reason.js";

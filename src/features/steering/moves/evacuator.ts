@@ -3,12 +3,15 @@
  * mover.ts records the move in the ledger and stops the allocation.
  */
 import { isRefusal } from "../../../agents/nomad/api.js";
-import type { GroupAllocation, JobName, MovableJob, NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthReader } from "../health/health-reader.js";
 import type { AllocationMove, LedgerEntry } from "../ledger.js";
 import { DEFAULT_MIN_HEALTHY, type ProposedStop, reasonToStay } from "./allocation-rules.js";
-import { jobKey, JobTurns, retainJobs } from "./job-turns.js";
+import { JobTurns, retainJobs } from "./job-turns.js";
 import { actionOf, type MoveStep } from "./move-step.js";
 import { failedCall, type Stay } from "./stay.js";
 import type { StayReason } from "./stay-reason.js";
@@ -16,7 +19,7 @@ import { stayText } from "./stay-text.js";
 import { StopGuard } from "./stop-guard.js";
 
 export interface EvacuatorDeps {
-  nomad: NomadEligibility;
+  nomad: NomadSteering;
   health: HealthReader;
   pause: { readonly isPaused: boolean };
   clock: Pick<Clock, "nowMs" | "monoMs">;

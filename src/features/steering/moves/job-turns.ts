@@ -1,6 +1,6 @@
 /** Lets jobs take turns in the search for an allocation to move, so that no job holds up the others. */
 import { isRefusal, type NomadError } from "../../../agents/nomad/api.js";
-import type { JobName } from "../../../agents/nomad/eligibility.js";
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { Clock } from "../../../runtime/clock.js";
 
 /**
@@ -67,12 +67,10 @@ export class JobTurns {
   }
 }
 
-export function jobKey({ namespace, jobId }: JobName): string {
-  return JSON.stringify([namespace, jobId]);
-}
-
 /** Deletes the entries of all other jobs from a map that is keyed by jobKey(). */
 export function retainJobs(byJob: Map<string, unknown>, names: readonly JobName[]): void {
   const keys = new Set(names.map(jobKey));
   for (const key of byJob.keys()) if (!keys.has(key)) byJob.delete(key);
 }
+
+export { jobKey };

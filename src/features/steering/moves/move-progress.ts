@@ -1,5 +1,6 @@
 /** Says how far a move has come, and whether its replacement has failed. It does no I/O. */
-import type { GroupAllocation, MovableGroup } from "../../../agents/nomad/eligibility.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
 import type { ProblemOf } from "../health/health.js";
 import { type AllocationMove, CALL_LOST_AFTER_MS } from "../ledger.js";
 

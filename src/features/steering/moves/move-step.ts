@@ -1,5 +1,5 @@
 /** Declares the result of a search for the next move, or of a check of the move in progress. */
-import type { JobName } from "../../../agents/nomad/eligibility.js";
+import type { JobName } from "../../../agents/nomad/job-name.js";
 import type { AllocationMove, Ledger, LedgerAction } from "../ledger.js";
 
 /** Each part of the ledger that is present replaces the stored one. Without `move`, no move is in progress. */

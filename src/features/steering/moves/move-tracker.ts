@@ -1,7 +1,7 @@
 /** Reads how the moves in the ledger progress, and records the first failure of each. */
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import { isRefusal } from "../../../agents/nomad/api.js";
-import type { NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthReader } from "../health/health-reader.js";
 import type { AllocationMove, Ledger } from "../ledger.js";
@@ -9,7 +9,7 @@ import { isAbandoned, isOverdue, type MovePhase, moveProgress, replacementsOf } 
 import { actionOf, type MoveStep } from "./move-step.js";
 
 export interface MoveTrackerDeps {
-  nomad: Pick<NomadEligibility, "job" | "allocations">;
+  nomad: Pick<NomadSteering, "job" | "allocations">;
   health: HealthReader;
   clock: Pick<Clock, "nowMs">;
 }

@@ -1,5 +1,9 @@
 /** Turns the reason why an allocation stays into sentences for the operator. */
-import { FOLLOW_META_KEY, LEAVE_DATA_META_KEY, MIN_HEALTHY_META_KEY } from "../../../agents/nomad/eligibility.js";
+import {
+  FOLLOW_META_KEY,
+  LEAVE_DATA_META_KEY,
+  MIN_HEALTHY_META_KEY,
+} from "../../../agents/nomad/steering/move-keys.js";
 import { quoteForShell } from "../../../beacon/text/shell-word.js";
 import { formatTimeSpan, formatUtcTime } from "../../../beacon/text/time-text.js";
 import type { HealthProblem } from "../health/health.js";

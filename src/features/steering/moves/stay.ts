@@ -1,5 +1,5 @@
 /** Declares an allocation's stay on its node, and says what its reason tells about the future. It does no I/O. */
-import type { JobName } from "../../../agents/nomad/eligibility.js";
+import type { JobName } from "../../../agents/nomad/job-name.js";
 import { groupByKey } from "../../../beacon/group-by.js";
 import { errorMessage } from "../../../runtime/error-message.js";
 import type { StayReason } from "./stay-reason.js";

@@ -1,5 +1,7 @@
 /** Makes the last check before a stop: it reads whether the rest of the group serves, and whether the job is at rest. */
-import type { GroupAllocation, MovableJob, NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthOf } from "../health/health.js";
 import type { HealthReader } from "../health/health-reader.js";
@@ -7,7 +9,7 @@ import { type ProposedStop, reasonToStay } from "./allocation-rules.js";
 import type { Verdict } from "./stay-reason.js";
 
 export interface StopGuardDeps {
-  nomad: Pick<NomadEligibility, "allocations" | "hasActiveDeployment">;
+  nomad: Pick<NomadSteering, "allocations" | "hasActiveDeployment">;
   health: HealthReader;
   clock: Pick<Clock, "monoMs">;
 }

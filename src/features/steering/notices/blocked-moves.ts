@@ -1,12 +1,12 @@
 /** Tracks the jobs whose moves unreadable health or a refused call blocks. README.md says what ends an entry. */
 import { NomadError } from "../../../agents/nomad/api.js";
-import type { NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { groupByKey } from "../../../beacon/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { policiesOf } from "../follow/follow-rules.js";
 import { hasTurn } from "../follow/timing-rules.js";
 import type { Ledger } from "../ledger.js";
-import { jobKey } from "../moves/job-turns.js";
+import { jobKey } from "../../../agents/nomad/job-name.js";
 import { isTransient, type Stay } from "../moves/stay.js";
 import { stayText } from "../moves/stay-text.js";
 import { type BlockedMove, MAX_ENTRIES, MAX_REASON_LENGTH, seenNow } from "./stored-notices.js";
@@ -16,7 +16,7 @@ const WAIT_MS = 1_800_000;
 const SETTLED_AFTER_MS = 300_000;
 
 export interface BlockedMovesDeps {
-  nomad: Pick<NomadEligibility, "job" | "allocations">;
+  nomad: Pick<NomadSteering, "job" | "allocations">;
   isFrozen: (policy: string) => boolean;
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }

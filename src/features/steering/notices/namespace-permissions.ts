@@ -3,7 +3,8 @@
  * job of each. A plan changes nothing, and needs submit-job, which the shipped policies grant with alloc-lifecycle.
  */
 import { isRefusal } from "../../../agents/nomad/api.js";
-import type { JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import type { JobName } from "../../../agents/nomad/job-name.js";
 import { groupByKey } from "../../../beacon/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { NamespacePermission } from "../../placement/leader/leader-report.js";
@@ -15,7 +16,7 @@ const RETEST_AFTER_MS = { allowed: 300_000, otherwise: 60_000 };
 const MAX_TRIED_JOBS = 3;
 
 export interface NamespacePermissionsDeps {
-  nomad: Pick<NomadEligibility, "planExtraAllocation">;
+  nomad: Pick<NomadSteering, "planExtraAllocation">;
   jobs: Pick<FollowingJobs, "get">;
   /** The namespace that counts as allowed before its first test, because the election has tested it. */
   ownNamespace: string;

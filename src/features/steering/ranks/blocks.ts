@@ -6,7 +6,7 @@ import {
   CROSS_DATACENTERS_META_KEY,
   FOLLOW_META_KEY,
   MIN_HEALTHY_META_KEY,
-} from "../../../agents/nomad/eligibility.js";
+} from "../../../agents/nomad/steering/move-keys.js";
 import { RANK, rankAttribute } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 

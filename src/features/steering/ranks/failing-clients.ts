@@ -4,15 +4,16 @@
  */
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import { NomadError } from "../../../agents/nomad/api.js";
-import type { GroupAllocation, JobName, NomadEligibility } from "../../../agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { FailedAllocation, NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
 import { groupByKey } from "../../../beacon/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { jobKey } from "../moves/job-turns.js";
 import { RANK, type RankedClient } from "./rank.js";
 
 export interface FailingClientsDeps {
-  nomad: Pick<NomadUserJobs, "failedAllocations"> & Pick<NomadEligibility, "allocations">;
+  nomad: Pick<NomadUserJobs, "failedAllocations"> & Pick<NomadSteering, "allocations">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }
 

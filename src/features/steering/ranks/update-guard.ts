@@ -3,7 +3,7 @@
  * reach the client. After a failed deployment, each evaluation gives the bad version to further nodes.
  */
 import { NomadError } from "../../../agents/nomad/api.js";
-import { allowsDatacenter } from "../../../agents/nomad/placement-rules.js";
+import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
 import type { FailedUpdate, NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { MetadataChange } from "./client-metadata.js";

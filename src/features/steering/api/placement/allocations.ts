@@ -1,5 +1,5 @@
 /** Places allocations by the nodes' signed workloads. Those can lag, so the leader's ledger decides about moves. */
-import type { JobName } from "../../../../agents/nomad/eligibility.js";
+import type { JobName } from "../../../../agents/nomad/job-name.js";
 import { groupByKey } from "../../../../beacon/group-by.js";
 import type { Workload } from "../../../../beacon/records/record.js";
 import { isCurrent, type NodeView } from "../../../../beacon/trust/node-view.js";

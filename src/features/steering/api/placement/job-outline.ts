@@ -1,5 +1,5 @@
 /** Reduces a job to what the web UI may show. Every local user can open that page, and a job file can hold secrets. */
-import type { MovableJob } from "../../../../agents/nomad/eligibility.js";
+import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import type { RankedJob } from "../../explain/ranked-job.js";
 import { policiesOf, reasonNotToFollow } from "../../follow/follow-rules.js";
 import type { GroupObstacle } from "../../moves/stay-reason.js";

@@ -5,11 +5,11 @@
 import { undefinedOnError } from "../../../../agents/agent-error.js";
 import { forEachConcurrently } from "../../../../agents/for-each-concurrently.js";
 import { NomadError } from "../../../../agents/nomad/api.js";
-import type { JobName, NomadEligibility } from "../../../../agents/nomad/eligibility.js";
+import type { NomadSteering } from "../../../../agents/nomad/steering/calls.js";
+import { jobKey, type JobName } from "../../../../agents/nomad/job-name.js";
 import type { NomadUserJobs } from "../../../../agents/nomad/user-jobs.js";
 import type { Clock } from "../../../../runtime/clock.js";
 import { type ClientRank, type RankedJob, readClientRanks } from "../../explain/ranked-job.js";
-import { jobKey } from "../../moves/job-turns.js";
 import { outlineOf } from "./job-outline.js";
 
 const READ_INTERVAL_MS = 10_000;
@@ -19,7 +19,7 @@ const MAX_CONCURRENT_READS = 4;
 const IDLE_AFTER_MS = 60_000;
 
 export interface NomadCacheDeps {
-  nomad: Pick<NomadEligibility, "job" | "clientsWithMeta"> & Pick<NomadUserJobs, "revisions">;
+  nomad: Pick<NomadSteering, "job" | "clientsWithMeta"> & Pick<NomadUserJobs, "revisions">;
   scope: "all" | "following";
   clock: Pick<Clock, "monoMs" | "nowMs">;
 }

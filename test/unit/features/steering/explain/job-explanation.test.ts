@@ -1,7 +1,7 @@
 /** Tests what `cluster explain` says about jobs that may use only some nodes. test/long checks the filters on Nomad. */
 import type { SendNomadCall } from "../../../../../src/agents/nomad/api.js";
 import { NomadError } from "../../../../../src/agents/nomad/api.js";
-import { eligibilityCalls } from "../../../../../src/agents/nomad/eligibility.js";
+import { steeringCalls } from "../../../../../src/agents/nomad/steering/calls.js";
 import { userJobCalls } from "../../../../../src/agents/nomad/user-jobs.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { jobExplanationText } from "../../../../../src/cli/views/work/job-explanation.js";
@@ -65,7 +65,7 @@ function scriptedNomad({ on, ranks = [1, 1, 3, 3, 4, 1], job, group, failing = {
   };
   return {
     reader: new RankedJobReader({
-      eligibility: eligibilityCalls(send),
+      eligibility: steeringCalls(send),
       userJobs: userJobCalls(send),
       health: new EligibilityModel(0).health(),
     }),

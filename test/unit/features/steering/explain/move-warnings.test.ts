@@ -1,5 +1,5 @@
 import { servicesThatRestart } from "../../../../../src/agents/nomad/calls/service-uses.js";
-import type { MovableGroup } from "../../../../../src/agents/nomad/eligibility.js";
+import type { MovableGroup } from "../../../../../src/agents/nomad/steering/jobs.js";
 import {
   callerWarning,
   type DependentJob,

@@ -1,5 +1,5 @@
 import { NomadError } from "../../../../../src/agents/nomad/api.js";
-import type { MovableJob } from "../../../../../src/agents/nomad/eligibility.js";
+import type { MovableJob } from "../../../../../src/agents/nomad/steering/jobs.js";
 import { NamespacePermissions } from "../../../../../src/features/steering/notices/namespace-permissions.js";
 import { manualClock } from "../../../../harness/manual-clock.js";
 

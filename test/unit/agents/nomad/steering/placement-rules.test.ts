@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { allowsDatacenter } from "../../../../src/agents/nomad/placement-rules.js";
+import { allowsDatacenter } from "../../../../../src/agents/nomad/steering/placement-rules.js";
 
 test("allowsDatacenter: lets * stand for any text", () => {
   const property = fc.property(fc.stringMatching(/^[ab*]{1,5}$/), fc.stringMatching(/^[ab]{1,4}$/), (pattern, name) => {

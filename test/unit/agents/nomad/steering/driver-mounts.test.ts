@@ -1,4 +1,4 @@
-import { writableMountsOf } from "../../../../src/agents/nomad/driver-mounts.js";
+import { writableMountsOf } from "../../../../../src/agents/nomad/steering/driver-mounts.js";
 
 describe("writableMountsOf", () => {
   test.each<[Record<string, unknown>, string[]]>([

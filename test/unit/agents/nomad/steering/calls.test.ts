@@ -1,20 +1,20 @@
 /** Tests the requests and the decoding of the calls that keep jobs off a node, with scripted responses. */
-import type { NomadCall } from "../../../../src/agents/nomad/api.js";
-import { eligibilityCalls } from "../../../../src/agents/nomad/eligibility.js";
+import type { NomadCall } from "../../../../../src/agents/nomad/api.js";
+import { steeringCalls } from "../../../../../src/agents/nomad/steering/calls.js";
 
 const JOB = { namespace: "team", jobId: "web" };
 const NODE = { ID: "n1", Datacenter: "west", Status: "ready", SchedulingEligibility: "eligible", ModifyIndex: 9 };
 
 function respondingWith(response: unknown) {
   const sent: NomadCall[] = [];
-  const nomad = eligibilityCalls(async (call, decode) => {
+  const nomad = steeringCalls(async (call, decode) => {
     sent.push(call);
     return decode(response);
   });
   return { nomad, sent };
 }
 
-describe("eligibilityCalls", () => {
+describe("steeringCalls", () => {
   test("client returns the changes of eligibility among the node's events, and its last drain", async () => {
     const event = (Message: string, CreateIndex: number) => ({
       Message,

@@ -1,7 +1,7 @@
 /** Decodes what a job and its allocations say about health: the declared services, the tasks' states and check results. */
-import * as json from "../../beacon/json/json-fields.js";
-import { flag } from "../../beacon/records/fields.js";
-import { taskState } from "./decode.js";
+import * as json from "../../../beacon/json/json-fields.js";
+import { flag } from "../../../beacon/records/fields.js";
+import { taskState } from "../decode.js";
 
 export interface DeclaredCheck {
   /** The name before Nomad has filled in variables such as `${NOMAD_JOB_NAME}`. */

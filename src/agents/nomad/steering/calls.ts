@@ -1,0 +1,136 @@
+/**
+ * Implements the Nomad calls that steer users' own jobs: they set a client's scheduling eligibility and move
+ * allocations. They need the ACL policy nomad/acl/nomad-eligibility.hcl.
+ */
+import * as json from "../../../beacon/json/json-fields.js";
+import {
+  type NomadCallOptions,
+  type SendNomadCall,
+  JOB_LIST,
+  jobPath,
+  jobRead,
+  jobWrite,
+  NODE_LIST,
+  nodePath,
+} from "../call.js";
+import { decodePlan, taskGroups } from "../decode.js";
+import { decodeGroupAllocation } from "./allocations.js";
+import { decodeClient, decodeClientList, namedClients } from "./clients.js";
+import { decodeCheckResults, isActiveDeployment } from "./health.js";
+import { type JobName, toJobName } from "../job-name.js";
+import { decodeMovableJob, type JobRevision, jobRevision, type MovableJob } from "./jobs.js";
+import { FOLLOW_META_KEY, LEAVE_BAD_HOSTS_META_KEY, optIn } from "./move-keys.js";
+import { isDistinctProperty } from "./placement-rules.js";
+import { planSender } from "../plan.js";
+
+export type NomadSteering = ReturnType<typeof steeringCalls>;
+
+type PlannedJob = Pick<MovableJob, "namespace" | "jobId" | "document">;
+
+export interface ExtraAllocations {
+  group: string;
+  count: number;
+  /** Without the list, any client will do. */
+  clientIds?: readonly string[];
+}
+
+export function steeringCalls(send: SendNomadCall) {
+  /** Lists the service jobs that have opted in with the key, in all namespaces that the token may list. */
+  const jobsWith = (key: string, options?: NomadCallOptions): Promise<JobRevision[]> => {
+    const query = { meta: "true", namespace: "*", filter: `"${key}" in Meta` };
+    const decode = (value: unknown) =>
+      json
+        .array(json.anyObject)
+        .read(value)
+        .filter((job) => job["Type"] === "service" && job["Stop"] !== true && optIn(key).read(job))
+        .map((job) => jobRevision.read(job));
+    return send({ ...JOB_LIST, query }, decode, options);
+  };
+  const planWith = (job: PlannedJob, TaskGroups: readonly json.JsonObject[], options?: NomadCallOptions) => {
+    const call = jobWrite("plan", `${jobPath(job.jobId)}/plan`, { Job: { ...job.document, TaskGroups } });
+    return planSender(send)({ ...call, query: { namespace: job.namespace } }, decodePlacementObstacles, options);
+  };
+  return {
+    clients: (options?: NomadCallOptions) => send(NODE_LIST, decodeClientList, options),
+    /** Lists the clients whose metadata has this value. Nomad's list omits the metadata, but can be filtered by it. */
+    clientsWithMeta: (key: string, wanted: string, options?: NomadCallOptions) => {
+      const filter = `${JSON.stringify(key)} in Meta and Meta[${JSON.stringify(key)}] == ${JSON.stringify(wanted)}`;
+      return send({ ...NODE_LIST, query: { filter } }, namedClients.read, options);
+    },
+    /** Rejects with `not-found` if the client was purged. */
+    client: (id: string, options?: NomadCallOptions) =>
+      send({ operation: "node", needs: "node:read", path: nodePath(id) }, decodeClient, options),
+    /** Nomad refuses to make a draining client eligible. */
+    setEligible: (id: string, isEligible: boolean, options?: NomadCallOptions): Promise<void> => {
+      const body = { NodeID: id, Eligibility: isEligible ? "eligible" : "ineligible" };
+      const path = `${nodePath(id)}/eligibility`;
+      return send({ operation: "eligibility", needs: "node:write", method: "POST", path, body }, () => {}, options);
+    },
+    movableJobs: async (options?: NomadCallOptions) =>
+      (await jobsWith(LEAVE_BAD_HOSTS_META_KEY, options)).map(toJobName),
+    followingJobs: (options?: NomadCallOptions) => jobsWith(FOLLOW_META_KEY, options),
+    job: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
+      send(jobRead("job", jobPath(jobId), { namespace }), decodeMovableJob, options),
+    allocations: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
+      send(
+        jobRead("job allocations", `${jobPath(jobId)}/allocations`, { namespace }),
+        (value) => json.anyArray.read(value).map(decodeGroupAllocation),
+        options,
+      ),
+    hasActiveDeployment: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
+      send(jobRead("job deployment", `${jobPath(jobId)}/deployment`, { namespace }), isActiveDeployment, options),
+    /** Returns the results of the checks of services with `provider = "nomad"`. */
+    allocationChecks: (namespace: string, id: string, options?: NomadCallOptions) =>
+      send(
+        jobRead("allocation checks", `/v1/client/allocation/${encodeURIComponent(id)}/checks`, { namespace }),
+        decodeCheckResults,
+        options,
+      ),
+    /**
+     * Plans the job with one more allocation of the group, as a dry run. Returns the reasons why that allocation would
+     * not fit.
+     */
+    planExtraAllocation: (job: PlannedJob, group: string, options?: NomadCallOptions): Promise<string[]> => {
+      // A scaling policy's maximum would make Nomad refuse the higher count.
+      const TaskGroups = taskGroups
+        .read(job.document)
+        .map((one) => (one["Name"] === group ? { ...one, Count: groupCount.read(one) + 1, Scaling: null } : one));
+      return planWith(job, TaskGroups, options);
+    },
+    /**
+     * Works like planExtraAllocation(), but for several allocations, each on another of the given clients. A plan does not say
+     * where it would place an allocation, so this one has an extra group that is constrained to those clients. The
+     * caller must check `distinct_property`, for which the plan would count the wrong allocations.
+     */
+    planAllocations: (job: PlannedJob, { group, count, clientIds }: ExtraAllocations, options?: NomadCallOptions) => {
+      const groups = taskGroups.read(job.document);
+      const original = groups.find(({ Name }) => Name === group) ?? {};
+      const keptOf = (level: json.JsonObject) => constraints.read(level).filter((one) => !isDistinctProperty(one));
+      const Constraints = [
+        ...(clientIds
+          ? [{ LTarget: "${node.unique.id}", Operand: "set_contains_any", RTarget: clientIds.join(",") }]
+          : []),
+        ...(count > 1 ? [{ Operand: "distinct_hosts", RTarget: "true" }] : []),
+        ...keptOf(original),
+      ];
+      const extra = { ...original, Name: `${group}-ibrl-plan`, Count: count, Scaling: null, Constraints };
+      const document = { ...job.document, Constraints: keptOf(job.document) };
+      return planWith({ ...job, document }, [...groups, extra], options);
+    },
+    /** Stops an allocation, for which Nomad then places a replacement. */
+    stopAllocation: (namespace: string, id: string, options?: NomadCallOptions): Promise<void> => {
+      const call = { operation: "stop allocation", needs: "namespace:alloc-lifecycle", method: "POST" } as const;
+      const path = `/v1/allocation/${encodeURIComponent(id)}/stop`;
+      return send({ ...call, path, query: { namespace } }, () => {}, options);
+    },
+  };
+}
+
+const constraints = json.property("Constraints", json.arrayOrEmpty(json.anyObject));
+const groupCount = json.property("Count", json.count);
+const preemptedAllocations = json.property("Annotations.PreemptedAllocs", json.arrayOrEmpty(json.anyObject));
+
+function decodePlacementObstacles(value: unknown): string[] {
+  const { problems } = decodePlan(value);
+  return preemptedAllocations.read(value).length > 0 ? [...problems, "it would preempt other allocations"] : problems;
+}

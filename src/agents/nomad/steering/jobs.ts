@@ -1,0 +1,95 @@
+/** Decodes what a job's specification says about moving its allocations. */
+import * as json from "../../../beacon/json/json-fields.js";
+import { flag } from "../../../beacon/records/fields.js";
+import { taskGroups } from "../decode.js";
+import { type JobName, jobNameFields } from "../job-name.js";
+import { writableMountsOf } from "./driver-mounts.js";
+import { decodeHealthRules } from "./health.js";
+import {
+  CROSS_DATACENTERS_META_KEY,
+  FOLLOW_META_KEY,
+  LEAVE_DATA_META_KEY,
+  MIN_HEALTHY_META_KEY,
+  optIn,
+} from "./move-keys.js";
+import { decodePlacementRules } from "./placement-rules.js";
+
+export type MovableGroup = ReturnType<typeof decodeGroup>;
+export type MovableJob = ReturnType<typeof decodeMovableJob>;
+
+export interface JobRevision extends JobName {
+  /** An index that changes whenever the job is edited, scaled or stopped. */
+  modifyIndex?: number | undefined;
+}
+
+const jobRevisionFields = { modifyIndex: json.at("JobModifyIndex", json.optional(json.count)), ...jobNameFields };
+export const jobRevision = json.object(jobRevisionFields);
+
+const leaveData = json.property(`Meta.${LEAVE_DATA_META_KEY}`, json.anyValue);
+const groupName = json.property("Name", json.text);
+
+const movableJob = json.object({
+  ...jobRevisionFields,
+  version: json.at("Version", json.count),
+  isService: json.at("Type", json.equals("service")),
+  isStopped: json.at("Stop", flag),
+  followsRanks: json.at("", optIn(FOLLOW_META_KEY)),
+  crossesDatacenters: json.at("", optIn(CROSS_DATACENTERS_META_KEY)),
+  pool: json.at("NodePool", json.stringOrEmpty),
+  datacenters: json.at("Datacenters", json.withDefault(json.array(json.string), ["*"])),
+});
+
+export function decodeMovableJob(value: unknown) {
+  const document = json.anyObject.read(value);
+  return {
+    document,
+    ...movableJob.read(document),
+    /** A periodic or parameterized job has no allocations of its own, but launches other jobs. */
+    isParent: Boolean(document["Periodic"] ?? document["ParameterizedJob"]) && !document["ParentID"],
+    /** The task groups by name. */
+    groups: new Map(taskGroups.read(document).map((group) => [groupName.read(group), decodeGroup(group, document)])),
+  };
+}
+
+const isMultiNode = json.field((mode) => mode === "multi-node-reader-only" || mode === "multi-node-multi-writer");
+const volume = json.object({
+  isCsi: json.at("Type", json.equals("csi")),
+  isSticky: json.at("Sticky", flag),
+  isPerAllocation: json.at("PerAlloc", flag),
+  /** Several nodes can have the volume attached at once, each with the same access. */
+  isMultiNode: json.at("AccessMode", isMultiNode),
+});
+
+const taskGroup = json.object({
+  count: json.at("Count", json.count),
+  /** A job's meta does not count, so that one line cannot let each of its groups go down. */
+  minHealthy: json.at(`Meta.${MIN_HEALTHY_META_KEY}`, json.optional(json.string)),
+  configs: json.at("Tasks", json.arrayOrEmpty(json.property("Config", json.withDefault(json.anyObject, {})))),
+  disk: json.at("EphemeralDisk", json.withDefault(json.object({ Sticky: flag, Migrate: flag }), {})),
+  volumes: json.at("Volumes", json.mapOf(volume)),
+});
+
+const reschedulePolicy = json.object({
+  hasNoAttempts: json.at(
+    "ReschedulePolicy.Attempts",
+    json.field((attempts) => attempts === 0),
+  ),
+  isUnlimited: json.at("ReschedulePolicy.Unlimited", flag),
+});
+
+function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
+  const { count, minHealthy, configs, disk, volumes } = taskGroup.read(group);
+  const { hasNoAttempts, isUnlimited } = reschedulePolicy.read(group);
+  return {
+    count,
+    minHealthy,
+    /** True if Nomad replaces an allocation that has failed. */
+    isRescheduled: isUnlimited || !hasNoAttempts,
+    health: decodeHealthRules(group),
+    ...decodePlacementRules(group, job),
+    writableMounts: configs.flatMap(writableMountsOf),
+    mayLeaveData: (leaveData.read(group) ?? leaveData.read(job)) === "true",
+    hasStickyDisk: disk.Sticky || disk.Migrate,
+    volumes: [...volumes].map(([name, one]) => ({ name, ...one })),
+  };
+}
