@@ -64,6 +64,7 @@ export function firstMove({ id, hosts }: ShownJob): AllocationMove {
     allocationId: allocationId(0, 0),
     atMs: NOW_MS - 2_000,
     isStopped: true,
+    kind: "rank" as const,
     rankReason: "Its node had rank 3 by policy near-db.",
   };
 }

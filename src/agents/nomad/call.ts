@@ -76,6 +76,11 @@ export function isRefusal(error: unknown): error is NomadError {
   return error instanceof NomadError && !["unreachable", "timeout", "aborted"].includes(error.code);
 }
 
+/** Returns the capability, such as `submit-job`, if the call failed because the token lacks it in the job's namespace. */
+export function missingCapability(error: unknown): string | undefined {
+  return error instanceof NomadError ? error.fields.permission?.split("namespace:")[1] : undefined;
+}
+
 export class NomadError extends AgentError {
   override readonly name = "NomadError";
 

@@ -4,7 +4,7 @@
  * finish or undo the action. Times are Unix milliseconds.
  */
 import type { CallOptions, ConsulApi } from "../../agents/consul/api.js";
-import { arrayOrEmpty, checked, count, object, optional, string, text } from "../../beacon/json/json-fields.js";
+import { arrayOrEmpty, checked, count, mapped, object, optional, string, text } from "../../beacon/json/json-fields.js";
 import { flag, RecordError, type RecordOf, stringEnum } from "../../beacon/records/fields.js";
 import { ledgerKey } from "../placement/leader/ledger-key.js";
 
@@ -35,7 +35,7 @@ const entryFields = {
 };
 
 /** Describes an allocation that is being moved off its node. */
-export type AllocationMove = RecordOf<typeof moveFields>;
+export type StoredMove = RecordOf<typeof moveFields>;
 const moveFields = {
   node: text,
   namespace: text,
@@ -54,6 +54,15 @@ const moveFields = {
   /** A replacement has failed, and the leader has paused its moves for that. */
   hasFailed: optional(flag),
 };
+
+export interface AllocationMove extends StoredMove {
+  /** An evacuation leaves an ineligible node. The kind is derived from `rankReason`, which leaders of all releases keep. */
+  kind: "evacuation" | "rank";
+}
+const storedMove = mapped(object(moveFields), (move): AllocationMove => ({
+  ...move,
+  kind: move.rankReason === undefined ? "evacuation" : "rank",
+}));
 
 /** Describes an allocation's last move toward a better rank, until that has shown a lasting gain. */
 export type FollowAttempt = RecordOf<typeof attemptFields>;
@@ -106,6 +115,8 @@ const actionFields = {
   /** A sentence that tells the operator why the action was taken. */
   reason: string,
   isDryRun: flag,
+  /** The allocation that was moved. A leader of release 0.10 drops the field. */
+  allocationId: optional(text),
 };
 
 /** The leader declines to make a bad node ineligible (`stays-eligible`), or to move an allocation off it (`stays`). */
@@ -139,8 +150,8 @@ const LEDGER_VERSION = 1;
 const storedLedger = object({
   version: checked(String(LEDGER_VERSION), (version) => version === LEDGER_VERSION),
   notes: arrayOrEmpty(object(entryFields)),
-  move: optional(object(moveFields)),
-  replacing: optional(arrayOrEmpty(object(moveFields))),
+  move: optional(storedMove),
+  replacing: optional(arrayOrEmpty(storedMove)),
   lastFailure: optional(object({ atMs: count, jobId: text })),
   actions: arrayOrEmpty(object(actionFields)),
   refusals: optional(arrayOrEmpty(object({ ...actionFields, untilMs: optional(count) }))),
@@ -171,8 +182,9 @@ export function withRefusals(ledger: Ledger, present: readonly LedgerAction[], n
 
 /** Returns what the leader did and what it declined to do, the oldest first. */
 export function actionsOf({ actions, refusals = [] }: Ledger): LedgerAction[] {
-  const declined = refusals.map(({ atMs, node, what, reason, isDryRun }) => ({ atMs, node, what, reason, isDryRun }));
-  return [...actions, ...declined].sort((a, b) => a.atMs - b.atMs);
+  return [...actions, ...refusals]
+    .map(({ atMs, node, what, reason, isDryRun }) => ({ atMs, node, what, reason, isDryRun }))
+    .sort((a, b) => a.atMs - b.atMs);
 }
 
 /**

@@ -15,6 +15,8 @@ export interface NamespacePermission {
   name: string;
   /** Nomad's error, if the leader may not move the namespace's jobs. */
   refusal?: string | undefined;
+  /** The capability that the token lacks. Release 0.10 names it only in `refusal`. */
+  permission?: string | undefined;
 }
 
 export interface LeaderReport {
@@ -43,7 +45,9 @@ const leaderReport = json.object({
   down: json.lenient(json.array(downWorkload, MAX_DOWN_WORKLOADS)),
   stuck: json.lenient(json.object({ "moved-too-often": json.count, "may-live": json.count, "no-node": json.count })),
   staying: json.lenient(json.array(json.object({ reason: json.text, count: json.count }), MAX_STAY_REASONS)),
-  namespaces: json.lenient(json.array(json.object({ name: json.text, refusal: json.textOrAbsent }))),
+  namespaces: json.lenient(
+    json.array(json.object({ name: json.text, refusal: json.textOrAbsent, permission: json.textOrAbsent })),
+  ),
 });
 
 /** The lock is not signed, and can hold anything. An invalid field is left out. */

@@ -1,9 +1,8 @@
 /** Says whether the leader can move a task group's allocations, now and at the next failover. It is pure. */
 import type { NamespacePermission } from "../../placement/leader/leader-report.js";
 import type { Following } from "../ledger.js";
-import { isTransient } from "../moves/stay.js";
-import type { StayReason } from "../moves/stay-reason.js";
-import { failedCallText } from "../moves/stay-text.js";
+import { permissionInRefusal } from "../moves/earlier-releases.js";
+import { classOf, failedCallText } from "../moves/stay-reason.js";
 import type { RankedGroup, RankedJob } from "./ranked-job.js";
 
 export interface FollowingInputs {
@@ -23,18 +22,10 @@ export interface GroupFollowing {
   warnings: readonly string[];
 }
 
-/** With these reasons, an allocation is where the ranks and the job's own rules want it. */
-const CONTENT_CODES: readonly string[] = [
-  "small-gain",
-  "better-nodes-taken",
-  "own-rules",
-] satisfies StayReason["code"][];
-
 export function followingOf(job: RankedJob, group: RankedGroup, inputs: FollowingInputs): GroupFollowing {
   const permission = inputs.namespaces?.find(({ name }) => name === job.namespace);
-  const error = permission?.refusal;
   const hasOptedIn = job.hasOptedIn ?? group.reasonNotToFollow === undefined;
-  const refusal = error === undefined || !hasOptedIn ? undefined : failedCallText({ error, ...job });
+  const refusal = permission && hasOptedIn ? refusalText(permission) : undefined;
   const reasonNotToFollow = group.reasonNotToFollow ?? refusal ?? null;
   const warnings = (group.warnings ?? []).concat(group.callerWarning ?? [], refusal ?? []);
   if (reasonNotToFollow !== null) return { follows: false, reasonNotToFollow, reasonToWait: null, warnings };
@@ -47,13 +38,17 @@ export function followingOf(job: RankedJob, group: RankedGroup, inputs: Followin
   return { follows: true, reasonNotToFollow, reasonToWait: wait, warnings };
 }
 
+function refusalText({ name: namespace, refusal: error, permission }: NamespacePermission): string | undefined {
+  return error && failedCallText({ namespace, error, permission: permission ?? permissionInRefusal(error) });
+}
+
 function reasonToWait(job: RankedJob, group: RankedGroup, { stays, pauses }: FollowingInputs) {
   if (pauses.length > 0) return "moves are paused";
   if (job.isDeploying || group.canaries !== undefined) return "its deployment must end first";
   const codes = stays
     .filter(({ allocationId }) => group.copies.some(({ id }) => id === allocationId))
     .flatMap(({ code }) => code ?? []);
-  const hasStayed = codes.some((code) => !isTransient(code) && !CONTENT_CODES.includes(code));
+  const hasStayed = codes.some((code) => classOf(code) !== "transient" && classOf(code) !== "wellPlaced");
   if (hasStayed || group.callerWarning !== undefined) return "some allocations cannot move";
   return group.problems.length > 0 ? "a missing or unhealthy allocation can hold up its moves" : null;
 }

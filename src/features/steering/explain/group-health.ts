@@ -1,7 +1,7 @@
 /** Says which allocations a task group lacks, and which of its allocations do not serve. It is pure. */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import { isUnknown, type ProblemOf } from "../health/health.js";
-import { healthText } from "../moves/stay-text.js";
+import { healthText } from "../health/health-text.js";
 
 export interface GroupHealth {
   /** Each sentence names a missing or an unhealthy allocation. */

@@ -7,7 +7,7 @@ import { pauseStatusIn } from "../../placement/leader/pause.js";
 import type { StoredDocument } from "../../placement/stored-records.js";
 import { pauseAfterFailure } from "../follow/timing-rules.js";
 import { type Ledger, parseLedger } from "../ledger.js";
-import { stayText } from "../moves/stay-text.js";
+import { stayText } from "../moves/stay-reason.js";
 import { parseRankStatus, parseRankStatuses } from "../ranks/rank-status.js";
 
 export type LeaderState = ReturnType<typeof leaderStateOf>;

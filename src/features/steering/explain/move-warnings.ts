@@ -7,7 +7,7 @@ import { minHealthyOthers } from "../follow/follow-rules.js";
 import type { Health } from "../health/health.js";
 import { lackOfStandIns, outageOf } from "../moves/caller-rules.js";
 import { jobText } from "../moves/move-step.js";
-import { stayText } from "../moves/stay-text.js";
+import { stayText } from "../moves/stay-reason.js";
 
 /** A job that restarts whenever the instances of one of these services change. */
 export interface DependentJob extends JobName {

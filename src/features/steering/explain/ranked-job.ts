@@ -26,7 +26,7 @@ import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { parseObject } from "../../../beacon/json/read-json.js";
 import { RANK, type Rank, rankKey } from "../ranks/rank.js";
 import { policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
-import { stayText } from "../moves/stay-text.js";
+import { stayText } from "../moves/stay-reason.js";
 import { canCancelRanks, ownRulesOf } from "../follow/own-rules.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { groupHealth } from "./group-health.js";

@@ -8,8 +8,7 @@ import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { MoveStep } from "../moves/move-step.js";
 import { failedCall, type Stay } from "../moves/stay.js";
-import type { StayReason, Verdict } from "../moves/stay-reason.js";
-import { stayText } from "../moves/stay-text.js";
+import { type StayReason, stayText, type Verdict } from "../moves/stay-reason.js";
 import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
 import { StopGuard } from "../moves/stop-guard.js";
 import type { HealthReader } from "../health/health-reader.js";
@@ -277,6 +276,7 @@ export class RankFollower {
     const last = check.attempts.find(({ allocationName }) => allocationName === allocation.name);
     search.attempts = [...search.attempts.filter((one) => one !== last), newAttempt(ranked, target, check, last)];
     return {
+      kind: "rank",
       node: client.node ?? client.id,
       namespace: check.job.namespace,
       jobId: check.job.jobId,

@@ -14,8 +14,7 @@ import { DEFAULT_MIN_HEALTHY, type ProposedStop, reasonToStay } from "./allocati
 import { JobTurns, retainJobs } from "./job-turns.js";
 import { actionOf, type MoveStep } from "./move-step.js";
 import { failedCall, type Stay } from "./stay.js";
-import type { StayReason } from "./stay-reason.js";
-import { stayText } from "./stay-text.js";
+import { type StayReason, stayText } from "./stay-reason.js";
 import { StopGuard } from "./stop-guard.js";
 
 export interface EvacuatorDeps {
@@ -74,7 +73,7 @@ export class Evacuator {
   /** Skips the job for `forMs`, because the move's allocation could not be stopped. */
   postpone(move: AllocationMove, forMs: number, reason: StayReason): void {
     this.#turns.postpone(move, forMs);
-    if (move.rankReason === undefined) this.#staysByJob.get(jobKey(move))?.push({ reason, ...move });
+    if (move.kind === "evacuation") this.#staysByJob.get(jobKey(move))?.push({ reason, ...move });
   }
 
   async #nextMoveInJob(
@@ -112,7 +111,7 @@ export class Evacuator {
         stays.push({ ...subject, reason: verdict.stay });
         continue;
       }
-      const move = { ...subject, atMs: clock.nowMs(), isStopped: false };
+      const move: AllocationMove = { kind: "evacuation", ...subject, atMs: clock.nowMs(), isStopped: false };
       if (!note.isDryRun) return { move, stop: verdict } satisfies MoveStep;
       this.#reportedInDryRun.add(allocation.id);
       return { actions: [actionOf(move, true)] } satisfies MoveStep;

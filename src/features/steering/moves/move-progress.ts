@@ -2,7 +2,7 @@
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
 import type { ProblemOf } from "../health/health.js";
-import { type AllocationMove, CALL_LOST_AFTER_MS } from "../ledger.js";
+import { type StoredMove, CALL_LOST_AFTER_MS } from "../ledger.js";
 
 export type MovePhase =
   | "requested" // Nomad does not show the allocation as stopped yet.
@@ -20,7 +20,7 @@ const ABANDON_AFTER_MS = 3_600_000;
 
 /** `all` has the allocations of the move's job, and `problemOf` must cover the live replacements. */
 export function moveProgress(
-  move: AllocationMove,
+  move: StoredMove,
   group: MovableGroup,
   all: readonly GroupAllocation[],
   problemOf: ProblemOf,
@@ -48,7 +48,7 @@ export function moveProgress(
 
 /** Returns the allocations that have taken a stopped one's place, including those that have ended. */
 export function replacementsOf(
-  { allocationId, group }: Pick<AllocationMove, "allocationId" | "group">,
+  { allocationId, group }: Pick<StoredMove, "allocationId" | "group">,
   all: readonly GroupAllocation[],
 ): GroupAllocation[] {
   const stopped = all.find(({ id }) => id === allocationId);
@@ -60,15 +60,15 @@ export function replacementsOf(
   );
 }
 
-export function isOverdue(move: AllocationMove, nowMs: number): boolean {
+export function isOverdue(move: StoredMove, nowMs: number): boolean {
   return ageMs(move, nowMs) > OVERDUE_AFTER_MS;
 }
 
-export function isAbandoned(move: AllocationMove, nowMs: number): boolean {
+export function isAbandoned(move: StoredMove, nowMs: number): boolean {
   return ageMs(move, nowMs) > ABANDON_AFTER_MS;
 }
 
 /** A wall clock that has jumped back must not prolong a wait. */
-function ageMs(move: AllocationMove, nowMs: number): number {
+function ageMs(move: StoredMove, nowMs: number): number {
   return Math.abs(nowMs - move.atMs);
 }

@@ -10,13 +10,15 @@ export interface MoveStep extends Pick<Ledger, "move" | "replacing" | "lastFailu
 }
 
 export function actionOf(move: AllocationMove, isDryRun: boolean): LedgerAction {
-  const { atMs, node, rankReason } = move;
-  return rankReason === undefined
-    ? { atMs, node, what: "moved", reason: allocationText(move), isDryRun }
-    : { atMs, node, what: "followed", reason: `${allocationText(move)} ${rankReason}`, isDryRun };
+  const { atMs, node, allocationId, kind, rankReason } = move;
+  return kind === "evacuation"
+    ? { atMs, node, what: "moved", reason: allocationText(move), isDryRun, allocationId }
+    : { atMs, node, what: "followed", reason: `${allocationText(move)} ${rankReason}`, isDryRun, allocationId };
 }
 
-export function allocationText(allocation: JobName & { group: string; allocationId: string }): string {
+export type NamedAllocation = JobName & { group: string; allocationId: string };
+
+export function allocationText(allocation: NamedAllocation): string {
   return `Allocation ${allocation.allocationId.slice(0, 8)} of job ${jobText(allocation)}, group ${allocation.group}.`;
 }
 

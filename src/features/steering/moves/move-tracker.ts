@@ -4,7 +4,7 @@ import { isRefusal } from "../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthReader } from "../health/health-reader.js";
-import type { AllocationMove, Ledger } from "../ledger.js";
+import type { AllocationMove, Ledger, StoredMove } from "../ledger.js";
 import { isAbandoned, isOverdue, type MovePhase, moveProgress, replacementsOf } from "./move-progress.js";
 import { actionOf, type MoveStep } from "./move-step.js";
 
@@ -25,7 +25,7 @@ export class MoveTracker {
     const { phase, move, failure } = await this.#check(before, signal);
     if (phase === "over") return {};
     if (phase === "stopped") return { move, actions: [actionOf(move, false)] };
-    const makesWay = move.rankReason !== undefined && (phase === "starting" || phase === "failed");
+    const makesWay = move.kind === "rank" && (phase === "starting" || phase === "failed");
     return makesWay || isOverdue(move, this.deps.clock.nowMs())
       ? { replacing: [...replacing, move], ...failure }
       : { move, ...failure };
@@ -39,7 +39,7 @@ export class MoveTracker {
   }
 
   /** Returns true if a replacement serves or none is needed, however long ago the stop was. Rejects with NomadError. */
-  async isReplaced(stopped: Omit<AllocationMove, "atMs" | "isStopped">, signal: AbortSignal): Promise<boolean> {
+  async isReplaced(stopped: Omit<StoredMove, "atMs" | "isStopped">, signal: AbortSignal): Promise<boolean> {
     // A move that has just begun cannot end by a deadline.
     return (await this.#readPhase({ ...stopped, isStopped: true, atMs: this.deps.clock.nowMs() }, signal)) === "over";
   }
@@ -53,7 +53,7 @@ export class MoveTracker {
   }
 
   /** Rejects only until the move's deadline, so that an unreadable job holds up the others no longer than an unhealthy one. */
-  async #readPhase(move: AllocationMove, signal: AbortSignal): Promise<MovePhase> {
+  async #readPhase(move: StoredMove, signal: AbortSignal): Promise<MovePhase> {
     const { nomad, health, clock } = this.deps;
     try {
       const job = await undefinedOnError("not-found", nomad.job(move, { signal }));

@@ -11,7 +11,7 @@ import { Evacuator, type EvacuatorDeps } from "./evacuator.js";
 import { allocationText, type MoveStep } from "./move-step.js";
 import { MoveTracker } from "./move-tracker.js";
 import { failedCall, type Stay } from "./stay.js";
-import { stayText } from "./stay-text.js";
+import { stayText } from "./stay-reason.js";
 
 export interface MoverDeps extends EvacuatorDeps {
   /** The follower is absent without --nomad-policies. */
@@ -44,7 +44,7 @@ export class Mover {
         "a replacement has failed: pausing moves for a better rank",
       );
     // Each step of a move toward a better rank brings the next job's turn closer.
-    if (round.ledger.move?.rankReason !== undefined) round.confirmSoon();
+    if (round.ledger.move?.kind === "rank") round.confirmSoon();
     if (move !== undefined && stop !== undefined) await this.#stop(move, stop.readAtMs, round);
     return true;
   }

@@ -1,42 +1,138 @@
-/** Declares why an allocation stays on its node. The ledger stores the code, and stay-text.ts has the words. */
-import type { HealthProblem } from "../health/health.js";
+/**
+ * Lists each reason why an allocation stays on its node, by class. A row has the reason's code, its details and its words.
+ * The ledger stores the code, and a metric has it as a label, so a code keeps its name.
+ */
+import {
+  FOLLOW_META_KEY,
+  LEAVE_DATA_META_KEY,
+  MIN_HEALTHY_META_KEY,
+} from "../../../agents/nomad/steering/move-keys.js";
+import { quoteForShell } from "../../../beacon/text/shell-word.js";
+import { formatTimeSpan, formatUtcTime } from "../../../beacon/text/time-text.js";
+import { healthText, type UnhealthyAllocation } from "../health/health-text.js";
+import { NOMAD_SAMPLE_SIZE } from "../ranks/bands.js";
 
-export type StayReason = GroupObstacle | UnsafeStop | NoGain | NotYet | LeaderFailure;
+const REASONS = {
+  /** The job file keeps all allocations of the group in place. */
+  jobFile: {
+    "not-opted-in": () => `The job's meta lacks ${FOLLOW_META_KEY} = "true".`,
+    "not-a-service": () => "Only service jobs follow.",
+    "not-one-policy": () => "The group's affinities must name the ranks of exactly one policy.",
+    "invalid-min-healthy": () => `The group's ${MIN_HEALTHY_META_KEY} must be a whole number, such as "1".`,
+    "group-too-small": tooSmallText,
+    "not-rescheduled": () =>
+      "Nomad would not reschedule a failed replacement, so the group leaves only faulty nodes. Allow attempts in its reschedule block.",
+    "sticky-disk": () => "The group's ephemeral disk is sticky or migrates.",
+    "sticky-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is sticky.`,
+    "per-allocation-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is per allocation.`,
+    "single-node-volume": ({ volume }: { volume: string }) => `The volume "${volume}" allows only one node or writer.`,
+    "local-data": ({ kind, name }: { kind: "host volume" | "mount"; name: string }) =>
+      `The data of the ${kind} "${name}" would stay behind. To accept that, add ${LEAVE_DATA_META_KEY} = "true" to the group's meta.`,
+  },
+  /** The stop could harm the service, or the replacement would probably not reach a better node. */
+  obstacle: {
+    "group-removed": () => "The group is not in the job's current version.",
+    "serves-alone": ({ service }: { service: string }) =>
+      `No other allocation on a good node serves "${service}". The others are standbys, or are not ready.`,
+    "none-serving": ({ service }: { service: string }) =>
+      `No allocation on a good node serves "${service}", so the move waits until one does.`,
+    "too-few-serving": ({ service, needed }: { service: string; needed: number }) =>
+      `${needed === 1 ? "No other allocation serves" : `Fewer than ${needed} other allocations serve`} as well as this one. ` +
+      `Look for a warning or a failure in the checks of "${service}" and of its nodes.`,
+    "too-few-healthy": ({ needed }: { needed: number }) =>
+      needed === 1
+        ? "The group has no healthy allocation on another good node."
+        : `The group has fewer than ${needed} healthy allocations on other good nodes.`,
+    unhealthy: (reason: UnhealthyAllocation) => `The move waits until the group is healthy. ${healthText(reason)}`,
+    "ranks-not-preferred": () => "The job's affinities treat this node and the better nodes alike.",
+    "no-room": ({ obstacles }: { obstacles: readonly string[] }) =>
+      `No node has room for another allocation: ${obstacles.join(", ")}.`,
+    "no-room-on-better-nodes": ({ obstacles }: { obstacles: readonly string[] }) =>
+      `No better node has room for it: ${obstacles.join(", ")}.`,
+    "too-few-better-nodes": ({ needed }: { needed: number }) =>
+      `Fewer than ${needed} better nodes have room for it. Nomad scores only ${NOMAD_SAMPLE_SIZE} nodes, and could miss them.`,
+    "too-many-misses": ({ moves }: { moves: number }) =>
+      `${moves === 1 ? "The last move" : `${moves} moves`} gained nothing, so the group stays until the ranks or the job's placement rules change.`,
+    "no-lasting-gain": ({ moves }: { moves: number }) =>
+      `The allocation moved ${moves} times without a lasting gain, so it stays. Its own traffic might spoil the ranks.`,
+  },
+  /** The allocation is where the ranks and the job's own rules want it. */
+  wellPlaced: {
+    "small-gain": () => "The node is nearly as good as the best ones, so a move is not worth the outage.",
+    "better-nodes-taken": () => "Each better node already runs an allocation of the group.",
+    "own-rules": ({ rules }: { rules: readonly string[] }) =>
+      `A move would go against the job's ${rules.join(" or ")}.`,
+  },
+  /** The reason usually ends by itself. Until then, it hides any other one. */
+  transient: {
+    "old-version": () => "The allocation does not run the job's current version.",
+    "group-incomplete": () => "The group is being deployed, or lacks an allocation.",
+    deploying: () => "The move waits until the job's deployment has ended.",
+    paused: () => "An operator has paused all moves.",
+    queued: () => "The allocation waits for its turn, because a job moves one allocation at a time.",
+    moving: () => "The allocation is being moved.",
+    "ranks-unknown": () => "The wait is paused, because the leader cannot read the policy or find its service.",
+    "ranks-changing": () => "The wait is paused while the ranks change.",
+    "ranks-not-written": () => "The move waits until the leader has written all changed ranks.",
+    waiting: ({ untilMs }: { untilMs: number }, nowMs) =>
+      `The allocation can move after ${formatUtcTime(untilMs, nowMs)} UTC, if its node stays worse.`,
+    "retry-backoff": ({ backoffMs }: { backoffMs: number }) =>
+      `The group's last move gained nothing. The leader tries again ${formatTimeSpan(backoffMs)} after that move.`,
+    "target-flapping": ({ untilMs }: { untilMs: number }, nowMs) =>
+      `The policy's service keeps failing over. Moves for a better rank are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
+    "replacement-failed": ({ jobId, untilMs }: { jobId: string; untilMs: number }, nowMs) =>
+      `A replacement in job ${jobId} has failed. Moves for a better rank are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
+    "too-many-replacements": ({ count }: { count: number }) =>
+      `The replacements of ${count} earlier moves are not healthy yet. The leader waits up to an hour for each.`,
+    "other-replacement": ({ jobId }: { jobId: string }) =>
+      `A group of one is down during its move, so it waits up to an hour until the replacement in job ${jobId} is healthy.`,
+    "reading-too-old": () =>
+      "The leader skipped the stop, because Consul or Nomad responded too slowly. It will try again.",
+  },
+  /** The leader cannot do its work, and sends a notice if that lasts. */
+  blocked: {
+    "health-unknown": (reason: UnhealthyAllocation) =>
+      `The leader cannot tell whether the group is healthy. ${healthText(reason)}`,
+    "call-failed": failedCallText,
+  },
+} satisfies Record<string, Record<string, Wording<never>>>;
 
-/** The job file keeps all allocations of the group in place. */
-export type GroupObstacle =
-  | { code: "not-opted-in" | "not-a-service" | "not-one-policy" | "invalid-min-healthy" | "sticky-disk" }
-  | { code: "not-rescheduled" }
-  | { code: "group-too-small"; count: number; minHealthy: number | undefined }
-  | { code: "sticky-volume" | "per-allocation-volume" | "single-node-volume"; volume: string }
-  | { code: "local-data"; kind: "host volume" | "mount"; name: string };
+type Wording<Details> = (details: Details, nowMs: number) => string;
+type StayClass = keyof typeof REASONS;
+type ReasonIn<Rows> = {
+  [Code in keyof Rows]: Rows[Code] extends Wording<infer Details> ? { code: Code } & Details : never;
+}[keyof Rows];
 
-/** The stop could harm the service. */
-type UnsafeStop =
-  | { code: "group-removed" | "old-version" | "group-incomplete" | "deploying" }
-  | { code: "serves-alone" | "none-serving"; service: string }
-  | { code: "too-few-serving"; service: string; needed: number }
-  | { code: "too-few-healthy"; needed: number }
-  | { code: "unhealthy" | "health-unknown"; allocationId: string; node: string; problem: HealthProblem };
-
-/** The replacement would probably not reach a better node. */
-type NoGain =
-  | { code: "ranks-not-preferred" | "small-gain" | "better-nodes-taken" }
-  | { code: "own-rules"; rules: readonly string[] }
-  | { code: "no-room" | "no-room-on-better-nodes"; obstacles: readonly string[] }
-  | { code: "too-few-better-nodes"; needed: number }
-  | { code: "too-many-misses" | "no-lasting-gain"; moves: number };
-
-/** The reason ends by itself. */
-type NotYet =
-  | { code: "paused" | "queued" | "moving" | "ranks-unknown" | "ranks-changing" | "ranks-not-written" }
-  | { code: "waiting" | "target-flapping"; untilMs: number }
-  | { code: "retry-backoff"; backoffMs: number }
-  | { code: "replacement-failed"; jobId: string; untilMs: number }
-  | { code: "too-many-replacements"; count: number }
-  | { code: "other-replacement"; jobId: string };
-
-type LeaderFailure = { code: "call-failed"; namespace: string; error: string } | { code: "reading-too-old" };
+export type StayReason = { [Class in StayClass]: ReasonIn<(typeof REASONS)[Class]> }[StayClass];
+export type GroupObstacle = ReasonIn<typeof REASONS.jobFile>;
 
 /** Holds the result of a rule that lets a move proceed with some values, or says why the allocation stays. */
 export type Verdict<T> = (T & { stay?: undefined }) | { stay: StayReason };
+
+/** A leader of another release can store a code that the table lacks, which counts as an obstacle. */
+export function classOf(code: string): StayClass {
+  return (Object.keys(REASONS) as StayClass[]).find((name) => Object.hasOwn(REASONS[name], code)) ?? "obstacle";
+}
+
+export function stayText(reason: StayReason, nowMs: number): string {
+  const rows: Record<string, Wording<never>> = REASONS[classOf(reason.code)];
+  return (rows[reason.code] as Wording<StayReason>)(reason, nowMs);
+}
+
+export function failedCallText(call: { namespace: string; error: string; permission?: string | undefined }): string {
+  const { namespace, error, permission } = call;
+  if (permission === undefined) return `The leader cannot move the allocation: ${error}`;
+  return (
+    `The leader may not move jobs in the namespace ${namespace}, because its token lacks ${permission} there. ` +
+    `Run \`hypercore install --follow-namespace ${quoteForShell(namespace)}\`, and repeat the flag for each namespace ` +
+    "that you have named before. If you use placers, extend their Nomad policy."
+  );
+}
+
+function tooSmallText({ count, minHealthy }: { count: number; minHealthy: number | undefined }): string {
+  const advice = `To accept that, add ${MIN_HEALTHY_META_KEY} = "${count - 1}" to the group's meta.`;
+  if (count === 0) return "The group's count is 0.";
+  if (count === 1) return `A single allocation is down during a move. ${advice}`;
+  if (minHealthy === undefined) return `A move would leave only one healthy allocation. ${advice}`;
+  return `The group's count of ${count} must exceed its ${MIN_HEALTHY_META_KEY} of ${minHealthy}.`;
+}

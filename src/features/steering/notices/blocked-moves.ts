@@ -7,8 +7,8 @@ import { policiesOf } from "../follow/follow-rules.js";
 import { hasTurn } from "../follow/timing-rules.js";
 import type { Ledger } from "../ledger.js";
 import { jobKey } from "../../../agents/nomad/job-name.js";
-import { isTransient, type Stay } from "../moves/stay.js";
-import { stayText } from "../moves/stay-text.js";
+import { classOf, stayText } from "../moves/stay-reason.js";
+import type { Stay } from "../moves/stay.js";
 import { type BlockedMove, MAX_ENTRIES, MAX_REASON_LENGTH, seenNow } from "./stored-notices.js";
 
 const WAIT_MS = 1_800_000;
@@ -39,7 +39,7 @@ export class BlockedMoves {
 
     const unblockedSinceMs = new Map<string, number>();
     for (const [key, entry] of entries) {
-      if (staysByJob.get(key)?.some((stay) => isBlocked(stay) || isTransient(stay.reason.code))) continue;
+      if (staysByJob.get(key)?.some((stay) => isBlocked(stay) || classOf(stay.reason.code) === "transient")) continue;
       const state = await this.#stateOf(entry, ledger, signal);
       if (state === "unknown") continue;
       const sinceMs = this.#unblockedSinceMs.get(key) ?? clock.monoMs();
@@ -67,7 +67,7 @@ export class BlockedMoves {
 }
 
 function isBlocked({ reason }: Stay): boolean {
-  return reason.code === "health-unknown" || reason.code === "call-failed";
+  return classOf(reason.code) === "blocked";
 }
 
 function entryFor({ namespace, jobId, allocationId, reason }: Stay, known: BlockedMove | undefined, nowMs: number) {

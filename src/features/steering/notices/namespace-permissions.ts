@@ -2,7 +2,7 @@
  * Tests in which namespaces the leader may move jobs, so that `cluster explain` can warn before a failover. It plans one
  * job of each. A plan changes nothing, and needs submit-job, which the shipped policies grant with alloc-lifecycle.
  */
-import { isRefusal } from "../../../agents/nomad/api.js";
+import { isRefusal, missingCapability } from "../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { JobName } from "../../../agents/nomad/job-name.js";
 import { groupByKey } from "../../../beacon/group-by.js";
@@ -58,7 +58,8 @@ export class NamespacePermissions {
         return { name: name.namespace };
       } catch (error) {
         if (!isRefusal(error)) throw error;
-        if (error.code === "permission") return { name: name.namespace, refusal: error.message };
+        if (error.code === "permission")
+          return { name: name.namespace, refusal: error.message, permission: missingCapability(error) };
       }
     }
     return undefined;

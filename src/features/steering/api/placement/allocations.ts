@@ -4,7 +4,7 @@ import { groupByKey } from "../../../../beacon/group-by.js";
 import type { Workload } from "../../../../beacon/records/record.js";
 import { isCurrent, type NodeView } from "../../../../beacon/trust/node-view.js";
 import type { AllocationMove, Ledger } from "../../ledger.js";
-import { allocationText } from "../../moves/move-step.js";
+import { isNamedInReason } from "../../moves/earlier-releases.js";
 import type { PageAllocation } from "./fields.js";
 
 export type GroupName = JobName & { group: string };
@@ -39,10 +39,9 @@ export function allocationFinder(nodes: readonly NodeView[], ledger: Ledger | un
   return (name: GroupName): LocatedAllocation[] => {
     const move = moves.get(groupKey(name));
     // A node still lists a stopped allocation during its shutdown_delay.
-    const hasLeft = (allocationId: string) => {
-      const text = allocationText({ ...name, allocationId });
-      return allocationId === move?.allocationId || done.some(({ reason }) => reason.startsWith(text));
-    };
+    const hasLeft = (allocationId: string) =>
+      allocationId === move?.allocationId ||
+      done.some((action) => action.allocationId === allocationId || isNamedInReason({ ...name, allocationId }, action));
     const workloads = signed.get(groupKey(name))?.filter(({ id }) => !hasLeft(id)) ?? [];
     return move === undefined ? workloads.map(locate) : withMove(workloads, move);
   };

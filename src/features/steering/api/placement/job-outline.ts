@@ -2,8 +2,7 @@
 import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import type { RankedJob } from "../../explain/ranked-job.js";
 import { policiesOf, reasonNotToFollow } from "../../follow/follow-rules.js";
-import type { GroupObstacle } from "../../moves/stay-reason.js";
-import { stayText } from "../../moves/stay-text.js";
+import { type GroupObstacle, stayText } from "../../moves/stay-reason.js";
 
 /** The words of other obstacles can quote the job file, such as the path of a mount. */
 const PUBLIC_OBSTACLES: readonly GroupObstacle["code"][] = [

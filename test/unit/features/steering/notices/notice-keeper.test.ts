@@ -19,6 +19,7 @@ const FAILED_MOVE = {
   node: "node-1",
   atMs: 0,
   isStopped: true,
+  kind: "evacuation" as const,
   hasFailed: true,
 };
 const REFUSED: StayReason = { code: "call-failed", namespace: "default", error: "no" };

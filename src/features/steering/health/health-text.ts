@@ -1,0 +1,34 @@
+/** Says in a sentence why an allocation does not count as healthy. */
+import type { HealthProblem } from "./health.js";
+
+export interface UnhealthyAllocation {
+  allocationId: string;
+  node: string;
+  problem: HealthProblem;
+}
+
+export function healthText({ allocationId, node, problem }: UnhealthyAllocation): string {
+  const subject = `Allocation ${allocationId.slice(0, 8)} on ${node}`;
+  switch (problem.code) {
+    case "starting":
+      return `${subject} has not become healthy yet.`;
+    case "other-version":
+      return `${subject} runs another version of the job.`;
+    case "task-down":
+      return `${subject} is not running its task "${problem.task}".`;
+    case "task-restarting":
+      return `${subject} is restarting its task "${problem.task}".`;
+    case "task-settling":
+    case "task-restarted":
+      return `${subject} restarted its task "${problem.task}" less than a minute ago.`;
+    case "check-failing":
+      return `${subject} fails a check (${problem.check}).`;
+    case "unreadable":
+      return `${subject} has checks that cannot be read: ${problem.error}`;
+    case "checks-missing":
+      return problem.provider === "nomad"
+        ? `${subject} has no result for one of its checks.`
+        : `${subject} lacks one of its services or checks in Consul. With ACLs, the leader's token needs service:read, ` +
+            "which the policy of `hypercore acl render --role services` grants.";
+  }
+}
