@@ -30,7 +30,7 @@ import { securedBy } from "../harness/consul-security.js";
 import { testUnless } from "../harness/needs.js";
 import { metric } from "../harness/observe.js";
 import { waitForRanks } from "../harness/ranked-jobs.js";
-import { builtRelease, RELEASE_0_7, RELEASE_0_8, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, RELEASE_0_7, RELEASE_0_8, whyNoRelease } from "../harness/released.js";
 import { environmentWithRules, refusals } from "../harness/secured.js";
 
 const step = (title: string, run: () => Promise<void>) => testUnless(whyNoRelease(RELEASE_0_7))(title, run, 600_000);
@@ -64,13 +64,16 @@ const hypercore = (...args: string[]) =>
 
 /** Runs beside the node's sidecar, and gets settings that would clash with it or fail if it heeded them. */
 class Controller extends ManagedService {
+  /** A test can point this to another release before a restart. */
+  project = builtProject();
+
   constructor(beside: LocalNode) {
     const own = join(folder.path, `controller-${beside.name}`);
     super({
       name: `controller on ${beside.name}`,
       folder: own,
       host,
-      command: () => [process.execPath, join(builtProject(), "bin/run.js"), "controller", ...PLACEMENT_FLAGS],
+      command: () => [process.execPath, join(this.project, "bin/run.js"), "controller", ...PLACEMENT_FLAGS],
       env: {
         ...controllerEnv,
         CONSUL_HTTP_ADDR: beside.consul.httpUrl,
@@ -155,7 +158,7 @@ afterAll(async () => {
 }, 120_000);
 
 describe("hypercore controller", () => {
-  step("is ready, and waits behind a placer of the last release", async () => {
+  step("is ready, and waits behind a placer of release 0.7", async () => {
     released = await builtRelease(folder, RELEASE_0_7);
     cluster = await startTestCluster({ nodes: 4, nomad: true, sidecars: false, secured: securedBy(PLACER_RULES) });
     sidecars = sidecarFlags.map((args, index) => {
@@ -235,6 +238,24 @@ describe("hypercore controller", () => {
       expect(await statusText()).not.toContain(NO_LEADER);
     },
   );
+
+  step("hands the lock to a controller of the last release and back, and each ranks by a new price", async () => {
+    const [current, earlier] = await controllersByRole();
+    earlier.project = await builtRelease(folder, LAST_RELEASE);
+    await earlier.restart();
+    for (const [from, to, price, ranks] of [
+      [current, earlier, "0.01", "3115"],
+      [earlier, current, "0.09", "2215"],
+    ] as const) {
+      await from.stop();
+      await eventually(async () => expect(await metric(to, "hypercore_ibrl_placement_leader")).toBe(1));
+      from.project = builtProject();
+      await from.restart();
+      await restartSidecar(1, [`--beacon-price=${price}`]);
+      await waitForRanks(cluster, COST, ranks);
+      expect(await metric(to, "hypercore_ibrl_placement_leader")).toBe(1);
+    }
+  });
 
   step("confirms a pause, of which a leader of release 0.8 knows nothing", async () => {
     const operator = await environmentWithRules(cluster, "on-call", policyOf("reader") + policyOf("operator"));
