@@ -31,11 +31,15 @@ export class OperatedLab extends InstallLab {
     this.forgetMessages();
     await workstation.start("webhook", process.execPath, "-e", WEBHOOK, this.#messageFile, "", "");
     await this.run("nomad node eligibility -disable $ID1", `echo http://${workstation.address}:8080/ > url`);
+    await this.deploy();
+  }
+
+  protected async deploy(): Promise<void> {
     await this.install(
       `${CERTIFICATE_FLAGS} --notify-url-file url --set http-bind-addr=0.0.0.0:8001 --set insecure-bind=true`,
     );
     const sidecars = [1, 2, 3].map((index) => `${this.space(index).address}:8001`);
-    this.query = await startPrometheus(workstation, this.folder, sidecars);
+    this.query = await startPrometheus(this.space(0), this.folder, sidecars);
   }
 
   protected async separateZones(): Promise<void> {

@@ -1,0 +1,212 @@
+/**
+ * Replaces all four clients twice after one `hypercore install --url`, while a job follows its database under requests.
+ * After the set-up, `hypercore` only reads. The tests continue from one another.
+ */
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { parseUsageKey } from "../../src/beacon/proofs/usage-record.js";
+import { usagePrefix } from "../../src/beacon/records/consul-documents.js";
+import type { UsageDocument } from "../../src/cli/views/work/usage.js";
+import { systemClock } from "../../src/runtime/clock.js";
+import { every } from "../../src/runtime/loops.js";
+import { AutoscaledLab } from "../harness/autoscaled-lab.js";
+import { eventually, testRunFolder } from "../harness/cluster.js";
+import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
+import { whyNoLab } from "../harness/lab.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { MINUTES } from "../harness/operated-lab.js";
+import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
+
+const TIMEOUT_MS = 1_200_000;
+const PATIENTLY = { timeoutMs: 900_000, everyMs: 5_000 };
+const POLICY = "near-stock";
+const JOB = { name: "api", count: 3, provider: "consul" };
+const FLAGS =
+  "--url $URL --sha256 $SHA256 --traffic-meter nft --set usage-period=20s --beacon-price-to same-zone=0,other-zone=0.02";
+const DOWN = /^firing no-answer: .*node-2 is down/;
+const SIGNED_OFF = /^resolved no-answer: .*node-2 was down.*No recovery was seen: .*Nomad/;
+const NOT_STARTED = /^firing sidecar-missing: .*node-2.*nomad alloc status [0-9a-f]{8}/;
+
+const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "nft");
+const scratch = testRunFolder();
+const observing = new AbortController();
+let lab: AutoscaledLab;
+let caller: Caller;
+let observed: Promise<void>;
+let progress = "";
+let excusedFailures = 0;
+let purgedAtMs = 0;
+/** The bytes that jobs have sent, by the KV key of each traffic report that was ever seen. */
+const publishedBytes = new Map<string, number>();
+
+const step = (title: string, body: () => Promise<void>) =>
+  testUnless(whyNot)(
+    title,
+    async () => {
+      await body();
+      expect(failedCalls().slice(excusedFailures)).toEqual([]);
+      lab.note(`passed: ${title}`);
+    },
+    TIMEOUT_MS,
+  );
+
+beforeAll(async () => {
+  if (whyNot !== null) return;
+  lab = new AutoscaledLab(await newerNomad(scratch), { flags: FLAGS, hasStaticVolume: true });
+  await lab.start();
+  await lab.putDatabase("stock", "a");
+  await lab.run(`hypercore policy put ${POLICY} --near stock`);
+  await eventually(async () => expect(await lab.ranks(POLICY)).toMatch(/^.11[34]{2}$/), MINUTES);
+  await runWebJob(lab, POLICY, JOB);
+  await expectJobOn(2, 3);
+  caller = await startCaller(lab, [JOB], 2);
+  observed = every(systemClock, 15_000, () => observe().catch((error) => lab.note(String(error))))(observing.signal);
+}, TIMEOUT_MS);
+afterAll(async () => {
+  observing.abort();
+  await observed;
+  await caller?.stop();
+  await lab?.end();
+  await scratch.remove();
+}, TIMEOUT_MS);
+
+const failedCalls = () => caller.outcomes().filter((line) => !line.endsWith(" ok"));
+const expectMessages = (...texts: RegExp[]) =>
+  expect(lab.messages()).toEqual(texts.map((text) => expect.stringMatching(text)));
+
+async function passingNodes(service: string): Promise<string[]> {
+  const path = `/v1/health/service/${service}?passing`;
+  return (await lab.node(0).consul.getJson<{ Node: { Node: string } }[]>(path)).map(({ Node }) => Node.Node).sort();
+}
+
+function expectJobOn(...numbers: number[]): Promise<void> {
+  return eventually(async () => {
+    const nodes = await passingNodes(JOB.name);
+    expect([nodes.length, new Set(nodes)]).toEqual([JOB.count, new Set(numbers.map((number) => `node-${number}`))]);
+  }, MINUTES);
+}
+
+const awaitSidecar = (number: number) =>
+  eventually(async () => expect(await passingNodes("ibrl-beacon")).toContain(`node-${number}`), MINUTES);
+
+async function observe(): Promise<void> {
+  await collectReports();
+  const now = [
+    `ranks ${await lab.ranks(POLICY)}, sidecars ${(await passingNodes("ibrl-beacon")).join()}`,
+    `job ${(await passingNodes(JOB.name)).join()}, ${failedCalls().length} failed calls`,
+    ...lab.messages().map((text) => text.slice(0, 80)),
+  ].join("; ");
+  if (now !== progress) lab.note((progress = now));
+}
+
+/** KV keeps only the last 24 periods, so the bill must take the earlier ones from its monthly totals. */
+async function collectReports(): Promise<void> {
+  const entries = await lab
+    .node(0)
+    .consul.getJson<{ Key: string; Value: string }[]>(`/v1/kv/${usagePrefix("dc1")}?recurse`);
+  for (const { Key, Value } of entries.filter((entry) => parseUsageKey(entry.Key) !== undefined))
+    publishedBytes.set(Key, (JSON.parse(Buffer.from(Value, "base64").toString()) as { bytesOut: number }).bytesOut);
+}
+
+/** Calls can fail from an undrained departure until Consul has taken the node's instances out. */
+async function departUndrained(number: number, how: "powerOff" | "shutDown"): Promise<void> {
+  expect(failedCalls().slice(excusedFailures)).toEqual([]);
+  await lab[how](number);
+  await eventually(async () => expect(await passingNodes(JOB.name)).not.toContain(`node-${number}`), MINUTES);
+  await sleep(6_000); // A call times out after 5 s.
+  excusedFailures = failedCalls().length;
+}
+
+step("a client that is powered off without a drain is reported", async () => {
+  await lab.launch(6);
+  await departUndrained(2, "powerOff");
+  await lab.expectMessage(DOWN);
+  purgedAtMs = Date.now();
+  await lab.purge(2);
+  await expectJobOn(3, 6);
+  expectMessages(DOWN);
+});
+
+step("drains and shutdowns are quiet, also if a drained client vanishes with its sidecar", async () => {
+  await lab.launch(7);
+  await lab.drain(4, "-ignore-system");
+  await lab.powerOff(4);
+  await eventually(
+    async () => expect(await lab.run("consul catalog services -node node-4")).not.toContain("ibrl-beacon"),
+    MINUTES,
+  );
+  await lab.purge(4);
+  await lab.launch(4);
+  await departUndrained(5, "shutDown");
+  await awaitSidecar(4);
+  expect(lab.messages().filter((text) => !text.includes("node-2"))).toEqual([]);
+});
+
+step("the purged client is signed off after five minutes", async () => {
+  await eventually(() => expect(lab.messages()).toContainEqual(expect.stringMatching(SIGNED_OFF)), PATIENTLY);
+  expect(Date.now() - purgedAtMs).toBeGreaterThan(300_000);
+  expectMessages(DOWN, SIGNED_OFF);
+});
+
+step("the job stays beside its database while that zone's clients are replaced under old names", async () => {
+  for (const [added, removed, kept] of [
+    [2, 3, 6],
+    [3, 6, 2],
+    [6, 2, 3],
+  ] as const) {
+    await lab.launch(added);
+    await lab.scaleIn(removed);
+    await expectJobOn(added, kept);
+    await awaitSidecar(added);
+  }
+  expectMessages(DOWN, SIGNED_OFF);
+});
+
+step("the other zone is replaced again, and the job follows a failover to its new clients", async () => {
+  for (const [added, removed] of [
+    [5, 7],
+    [7, 4],
+  ] as const) {
+    await lab.launch(added);
+    await lab.scaleIn(removed);
+  }
+  await lab.putDatabase("stock", "b");
+  await eventually(() => expectJobOn(5, 7), PATIENTLY);
+  await lab.expectStatus(/^good: All 6 links are good/);
+  expectMessages(DOWN, SIGNED_OFF);
+});
+
+step("the bill has every period that a machine has published", async () => {
+  await caller.stop();
+  lab.note(`${failedCalls().length} of ${caller.outcomes().length} calls failed`);
+  await eventually(
+    async () => {
+      const { stdout } = await lab.attempt("hypercore cluster usage --consul --since last-month --by node --json");
+      await collectReports();
+      const published: Record<string, number> = {};
+      for (const [key, bytes] of publishedBytes) {
+        const { node } = parseUsageKey(key)!;
+        published[node] = (published[node] ?? 0) + bytes;
+      }
+      const { rows, rejected, broken } = JSON.parse(stdout) as UsageDocument;
+      const billed = Object.fromEntries(rows.map(({ node, bytesOut }) => [node, bytesOut]));
+      lab.note(JSON.stringify({ reports: publishedBytes.size, published, billed, rejected, broken }));
+      expect({ billed, rejected, broken }).toEqual({ billed: published, rejected: [], broken: [] });
+      for (const node of ["node-2", "node-3", "node-6"]) expect(published[node]).toBeGreaterThan(0);
+    },
+    { timeoutMs: 90_000, everyMs: 7_000 },
+  );
+});
+
+step("a client under an old name that cannot download the program is reported after ten minutes", async () => {
+  rmSync(join(lab.folder.path, "www", `${lab.env["SHA256"]}.tar.gz`));
+  const launchedAtMs = Date.now();
+  await lab.launch(2);
+  await sleep(150_000);
+  expect(await lab.statusLine()).toMatch(/^good: (?!.*hypercore install)/);
+  await eventually(() => expect(lab.messages().join()).toContain("sidecar-missing"), PATIENTLY);
+  lab.note(lab.messages().join("\n"));
+  expect(Date.now() - launchedAtMs).toBeGreaterThan(600_000);
+  expectMessages(DOWN, SIGNED_OFF, NOT_STARTED);
+});
