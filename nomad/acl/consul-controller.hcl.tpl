@@ -13,7 +13,7 @@ service_prefix "" { policy = "read" }
 key_prefix "ibrl/v1/" { policy = "list" }
 event "ibrl" { policy = "read" }
 
-# Hold locks with sessions of a catalog node without an agent. The sessions of real nodes stay out of reach.
+# Hold locks with sessions of a catalog node without an agent. SECURITY.md has the risk for real nodes.
 node "hypercore-ibrl-controller" { policy = "write" }
 session "hypercore-ibrl-controller" { policy = "write" }
 
