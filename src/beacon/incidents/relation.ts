@@ -54,9 +54,9 @@ export function accountsFor(incident: Incident, ended: EndedFault): boolean {
   return isSideEffect && (contains(finding, ended.finding) || contains(ended.finding, finding));
 }
 
-/** A sidecar that cannot publish cannot announce its restart either. The ends of a link can restart one after the other. */
+/** A sidecar that cannot publish cannot announce its restart either. */
 function isUnannouncedRestart({ finding }: Incident, { finding: outage, sinceMs, untilMs }: EndedFault): boolean {
-  const isShort = untilMs - sinceMs < UNANNOUNCED_RESTART_WAIT_MS * (outage.scope === "link" ? 2 : 1);
+  const isShort = untilMs - sinceMs < UNANNOUNCED_RESTART_WAIT_MS;
   return (
     finding.kind === "not-publishing" &&
     finding.scope === "host" &&

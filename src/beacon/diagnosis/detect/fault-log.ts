@@ -16,7 +16,7 @@ import { seriesOfSavedFault } from "./flapping.js";
 import { isActive, judgeLink, type LinkMemory, type ProbedLink } from "./link-judge.js";
 import { BAD_LINK_LOSS_RATIO, type EarlierLoss } from "./loss.js";
 import { hasFallenSilent, type Interruption } from "./outages.js";
-import { MIN_PROBES } from "./probes.js";
+import { isLost, MIN_PROBES } from "./probes.js";
 
 export interface SavedLink extends LinkMemory {
   peer: string;
@@ -27,6 +27,8 @@ interface LinkEntry {
   faults: readonly LinkFault[];
   memory: LinkMemory | undefined;
   judgedAtMs: number;
+  /** True from a restart of this sidecar until the link's first probe. `judgedAtMs` is then that of the earlier run. */
+  isResumed?: boolean;
   isUndecided?: boolean;
   /** While the link has too few probes to be judged, this is the time of the first one. */
   newSinceMs?: number | undefined;
@@ -55,7 +57,7 @@ export class FaultLog {
     const faultsByPeer = new Map(faults);
     const memories = new Map(links.map(({ peer, ...memory }) => [peer, memory]));
     for (const peer of new Set([...faultsByPeer.keys(), ...memories.keys()]))
-      this.#links.set(peer, resumeLink(faultsByPeer.get(peer) ?? [], memories.get(peer)));
+      this.#links.set(peer, { isResumed: true, ...resumeLink(faultsByPeer.get(peer) ?? [], memories.get(peer)) });
   }
 
   /** Returns what the next run needs besides the faults. */
@@ -131,18 +133,18 @@ export class FaultLog {
   updateFaults(links: readonly ProbedLink[], nowMs: number, canJudge: boolean): void {
     const judged = links.map((link) => {
       const entry = this.#links.get(link.peer);
-      const known = (entry === undefined ? [] : recentFaults(entry, true, nowMs)).map((fault): LinkFault =>
+      const known = (entry === undefined ? [] : knownFaults(entry, link, nowMs)).map((fault): LinkFault =>
         isLastingRise(fault) && nowMs - fault.sinceMs >= DAY_MS
           ? { ...fault, untilMs: nowMs, becameUsual: true }
           : fault,
       );
-      return { link, known, ...judgeLink(link, links, entry?.memory, known, nowMs) };
+      return { link, entry, known, ...judgeLink(link, links, entry?.memory, known, nowMs) };
     });
     const live = judged.filter(({ link }) => link.isDead !== true);
     // The outages of one event become long enough a few seconds apart, and the first must not pass for the only one.
     const affected = live.filter(({ link, faults }) => faults.some(isAlarm) || hasFallenSilent(link.probes));
     const isWidespread = affected.length > Math.max(1, live.length / 2);
-    for (const { link, known, memory, baseline, faults, interruptions } of judged) {
+    for (const { link, entry, known, memory, baseline, faults, interruptions } of judged) {
       const isHeldBack = (fault: LinkFault): boolean =>
         isWidespread &&
         link.isDead !== true &&
@@ -155,10 +157,12 @@ export class FaultLog {
       const followed = known.map((fault) => (isActive(fault) ? followFault(fault, faults, nowMs) : fault));
       const all = faults.filter((fault) => isActive(fault) && isSigned(fault)).reduce(beginFault, followed);
       if (canJudge) all.push(...interruptions.flatMap((interruption) => faultsOfInterruption(interruption, all)));
+      const isResumed = entry?.isResumed === true && link.probes.length === 0;
       this.#links.set(link.peer, {
         faults: all.sort(comparePriority).slice(0, MAX_LINK_FAULTS).sort(compareEnds),
         memory,
-        judgedAtMs: nowMs,
+        judgedAtMs: isResumed ? entry.judgedAtMs : nowMs,
+        isResumed,
         isUndecided: link.scan?.isUndecided === true || (!all.some(isActive) && faults.some(isAlarm)),
         newSinceMs: link.probes.length < MIN_PROBES ? (link.probes[0]?.sentAtMs ?? nowMs) : undefined,
       });
@@ -191,6 +195,14 @@ function recentFaults({ faults, judgedAtMs }: LinkEntry, isProbed: boolean, nowM
   return faults
     .map((fault) => (isProbed && nowMs - judgedAtMs < MAX_GAP_MS ? fault : endFaultAsUnobserved(fault, judgedAtMs)))
     .filter(({ sinceMs, untilMs }) => isNotInFuture(untilMs ?? sinceMs, nowMs) && nowMs - (untilMs ?? nowMs) < DAY_MS);
+}
+
+/** An outage that is over when this sidecar returns from a restart ends when it was last seen, before the downtime. */
+function knownFaults(entry: LinkEntry, { probes: [first] }: ProbedLink, nowMs: number): LinkFault[] {
+  const hasEndedUnseen = entry.isResumed === true && first !== undefined && !isLost(first);
+  return recentFaults(entry, true, nowMs).map((fault) =>
+    hasEndedUnseen && fault.what === "no-answer" ? endFaultAsUnobserved(fault, entry.judgedAtMs) : fault,
+  );
 }
 
 /** Updates or ends an active fault by what its link shows now. */

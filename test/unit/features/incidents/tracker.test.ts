@@ -39,7 +39,7 @@ describe("trackIncidents while node a does not publish", () => {
   test.each([
     { nodes: ["a"], fromS: 230, seconds: 65, isRecorded: false },
     { nodes: ["a", "b"], fromS: 230, seconds: 72, isRecorded: false },
-    { nodes: ["b", "a"], fromS: 180, seconds: 120, isRecorded: false },
+    { nodes: ["b", "a"], fromS: 180, seconds: 120, isRecorded: true },
     { nodes: ["a"], fromS: 200, seconds: 90, isRecorded: true },
     { nodes: ["a", "b"], fromS: 100, seconds: 200, isRecorded: true },
     { nodes: ["b", "c"], fromS: 230, seconds: 72, isRecorded: true },

@@ -136,6 +136,18 @@ describe("FaultLog", () => {
     expect(node.faults()).toMatchObject([{ what: "slow", sinceS: 60, untilS: 120 }]);
   });
 
+  test.each([30, 170, 500])("does not add its own downtime of %i s to an outage that ended meanwhile", (downS) => {
+    const node = new JudgingNode({ b: during(60, 115, lost), ...others }).pass(110).restarted(downS);
+    // A sidecar knows its peers before the first probe has a result.
+    node.log.updateFaults([{ peer: "b", probes: [] }], START_MS + node.second * MS, true);
+    expect(node.pass(60).faults()).toMatchObject([{ what: "no-answer", sinceS: 60, untilS: 110, isCutShort: true }]);
+  });
+
+  test("keeps an outage that outlasts its own downtime as one outage", () => {
+    const node = new JudgingNode({ b: during(60, 330, lost), ...others }).pass(110).restarted(170);
+    expect(node.pass(120).faults()).toEqual([{ what: "no-answer", sinceS: 60, untilS: 330, lossRatio: 1 }]);
+  });
+
   test("continues a fault after a restart, and drops the oldest faults and those older than a day", () => {
     const before = new JudgingNode({ b: during(60, 9_999, late), ...others }).pass(120);
     expect(before.restarted(20).pass(25).open()).toMatchObject([{ what: "slow", sinceS: 60 }]);
