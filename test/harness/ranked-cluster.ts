@@ -3,6 +3,7 @@ import { Registry } from "prom-client";
 import type { ConsulError, ServiceInstance } from "../../src/agents/consul/api.js";
 import { steeringCalls } from "../../src/agents/nomad/steering/calls.js";
 import { type FailedUpdate, userJobCalls } from "../../src/agents/nomad/user-jobs.js";
+import type { ClientDetails } from "../../src/agents/nomad/admin/clients.js";
 import type { NomadError, NomadNode } from "../../src/agents/nomad/api.js";
 import { withNetworkValues } from "../../src/beacon/quality/peer-measurements.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
@@ -10,6 +11,7 @@ import { storedRecordsInConsul } from "../../src/features/placement/stored-recor
 import { createSteeringMetrics } from "../../src/features/steering/metrics.js";
 import { ClientMetadata, type ClientMetadataDeps } from "../../src/features/steering/ranks/client-metadata.js";
 import { FailingClients, type FailingClientsDeps } from "../../src/features/steering/ranks/failing-clients.js";
+import { LOAN_KEY } from "../../src/features/steering/ranks/loans/mark.js";
 import { NamedPolicies } from "../../src/features/steering/ranks/policies/named-policies.js";
 import { rankKey } from "../../src/features/steering/ranks/rank.js";
 import { RankKeeper, type RankKeeperDeps } from "../../src/features/steering/ranks/rank-keeper.js";
@@ -32,6 +34,12 @@ export interface HostSpec {
   zone?: string;
   /** The zone that the node signs. */
   label?: string;
+  /** The zone in the metadata of the Nomad client. */
+  nomadLabel?: string;
+  /** The number of probes on each of its links so far. */
+  probes?: number;
+  /** Overrides of what the Nomad client reports. */
+  details?: Partial<ClientDetails>;
   /** True for a host with a sidecar, but without Nomad. */
   lacksClient?: boolean;
   usdPerGb?: number;
@@ -56,6 +64,7 @@ interface Host extends HostSpec {
   name: string;
   signed: Required<Pick<NodeView, "beacon" | "state">> & NodeView;
   meta: Map<string, string>;
+  createIndex: number;
   modifyIndex: number;
 }
 
@@ -77,25 +86,34 @@ export class RankedCluster {
   holdsLock = true;
   writes = 0;
   listings = 0;
+  #nomadIndex = 1;
   #running = new AbortController();
   #views: NodeView[] | undefined;
 
   constructor(specs: readonly HostSpec[]) {
-    this.hosts = specs.map((spec, i) => {
-      const name = `node-${i + 1}`;
-      const signed = fullView({ name, key: i + 1, workloads: 0 }) as Host["signed"];
-      return { name, signed, meta: new Map(), modifyIndex: 1, ...spec };
-    });
+    this.hosts = specs.map((spec, i) => createHost(spec, i + 1, this.#nomadIndex));
+  }
+
+  /** Adds a client, which by default has no sidecar yet. */
+  join(spec: HostSpec, meta: Record<string, string> = {}): void {
+    const host = createHost({ lacksSidecar: true, ...spec }, this.hosts.length + 1, ++this.#nomadIndex);
+    this.hosts.push({ ...host, meta: new Map(Object.entries(meta)) });
+    this.#views = undefined;
   }
 
   change(index: number, spec: HostSpec): void {
-    Object.assign(this.hosts[index] as Host, spec).modifyIndex += 1;
+    Object.assign(this.hosts[index] as Host, spec).modifyIndex = ++this.#nomadIndex;
     this.#views = undefined;
   }
 
   /** Returns one character for each client: its rank in Nomad, or "-". */
   ranks(policy: string): string {
     return this.hosts.map(({ meta }) => meta.get(rankKey(policy)) ?? "-").join("");
+  }
+
+  /** Returns the mark of each client that has one. */
+  loans(): string[] {
+    return this.hosts.flatMap(({ meta }) => meta.get(LOAN_KEY) ?? []);
   }
 
   async store(name: string, policy: object): Promise<void> {
@@ -114,6 +132,7 @@ export class RankedCluster {
     const catalog = {
       nodes: async () => ({ value: this.hosts }),
       members: async () => [],
+      nodeEntry: async (node: string) => ({ nodeZone: this.hosts.find(({ name }) => name === node)?.label }),
       serviceInstances: async () => {
         if (this.catalogError !== undefined) throw this.catalogError;
         const instances = [...databases().map(({ name, tags = [] }) => ({ node: name, tags })), ...this.external];
@@ -127,6 +146,7 @@ export class RankedCluster {
       failingClients: new FailingClients({ nomad: this.#jobs(), clock }),
       metadata: new ClientMetadata({ nomad: this.#nomad(), clock }),
       consul: Object.assign(kv, catalog),
+      nomad: { clientDetails: async (id) => detailsOf(this.hosts.find(({ name }) => name === id) as Host) },
       userJobs: {
         failedUpdates: async () => this.failedUpdates,
         serviceInstances: async () =>
@@ -174,8 +194,10 @@ export class RankedCluster {
           const us = rttUs(peer);
           const { minUs = us, p50Us = us } = this.rttOf?.(host, peer) ?? {};
           const rtt = { minUs, p50Us, p95Us: p50Us, p99Us: p50Us };
+          const probes = Math.min(host.probes ?? Infinity, peer.probes ?? Infinity);
           return {
             ...(isLossy || peer.isLossy ? lossy : report),
+            ...(probes < report.sent && { sent: probes, received: probes }),
             peer: peer.name,
             peerKey: peer.signed.state.key.hex,
             rtt,
@@ -209,14 +231,17 @@ export class RankedCluster {
       clients: async () => {
         this.listings += 1;
         const clients = this.hosts.filter(({ lacksClient }) => !lacksClient);
-        return clients.map(({ name, modifyIndex, isDown, isDrained, pool = "default", datacenter = "dc1" }) => ({
-          id: name,
-          modifyIndex,
-          isReady: !isDown,
-          isEligible: !isDrained,
-          pool,
-          datacenter,
-        }));
+        return clients.map(
+          ({ name, createIndex, modifyIndex, isDown, isDrained, pool = "default", datacenter = "dc1" }) => ({
+            id: name,
+            createIndex,
+            modifyIndex,
+            isReady: !isDown,
+            isEligible: !isDrained,
+            pool,
+            datacenter,
+          }),
+        );
       },
       node: async (id) => {
         const { meta, nodeClass, claims = id, consulDatacenter = "dc1" } = hostOf(id);
@@ -234,9 +259,20 @@ export class RankedCluster {
             if (value === null) host.meta.delete(key);
             else host.meta.set(key, value);
           }
-          host.modifyIndex += 1;
+          host.modifyIndex = ++this.#nomadIndex;
         });
       },
     };
   }
+}
+
+function createHost(spec: HostSpec, key: number, nomadIndex: number): Host {
+  const name = `node-${key}`;
+  const signed = fullView({ name, key, workloads: 0 }) as Host["signed"];
+  return { name, signed, meta: new Map(), createIndex: nomadIndex, modifyIndex: nomadIndex, ...spec };
+}
+
+function detailsOf({ name, pool = "default", datacenter = "dc1", nomadLabel, details }: Host): ClientDetails {
+  const abilities = { hasExecDriver: true, hasVolumePlugin: true, architecture: "amd64" };
+  return { id: name, pool, datacenter, zone: nomadLabel, ...abilities, ...details } as ClientDetails;
 }

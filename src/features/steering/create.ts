@@ -46,6 +46,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
     failingClients: new FailingClients({ nomad: { ...nomad.userJobs, ...nomad.eligibility }, clock }),
     metadata: new ClientMetadata({ nomad, clock }),
     consul,
+    nomad,
     userJobs: nomad.userJobs,
     nodes: async () => {
       const views = await nodes();

@@ -7,6 +7,7 @@ import type { NomadSender } from "./sender.js";
 
 const clientList = json.array(
   json.object({
+    createIndex: json.at("CreateIndex", json.withDefault(json.count, 0)),
     modifyIndex: json.at("ModifyIndex", json.count),
     name: json.at("Name", json.lenient(json.string)),
     ...listedClientFields,

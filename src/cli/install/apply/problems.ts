@@ -65,7 +65,7 @@ async function clientReason(context: Context, { client, stage, state }: ClientPr
     return taskReason(context, allocation, stage === "nomad" ? "Its sidecar cannot read Nomad" : undefined);
   return state.ranks?.length === 0
     ? "It has no rank. `hypercore policy list` and the controllers' logs can say why."
-    : `Its rank is 5, because it has no measurements. Open UDP port ${plan.listeners.ports["probe"] ?? 8_862} between the clients.`;
+    : `Its rank is 5 or borrowed, because it has no measurements. Open UDP port ${plan.listeners.ports["probe"] ?? 8_862} between the clients.`;
 }
 
 async function taskReason(

@@ -9,7 +9,7 @@ import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { leaderLockKey } from "../../../features/placement/leader/leader-lock.js";
 import { parseRankStatuses } from "../../../features/steering/ranks/rank-status.js";
-import { ranksInMeta } from "../../../features/steering/ranks/rank.js";
+import { ownRanksInMeta } from "../../../features/steering/ranks/loans/mark.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
@@ -234,7 +234,7 @@ export class Rollout {
     };
     const unranked = plan.clients.wanted.filter((client) => progressOf(client).stage === "rank");
     await forEachConcurrently(unranked, MAX_CONCURRENT_READS, async ({ id }) => {
-      this.#ranked.set(id, [...ranksInMeta((await nomad.clientDetails(id))?.meta ?? new Map()).values()]);
+      this.#ranked.set(id, ownRanksInMeta((await nomad.clientDetails(id))?.meta ?? new Map()));
     });
     return plan.clients.wanted.map(progressOf);
   }

@@ -104,9 +104,11 @@ function reviewGain(attempt: FollowAttempt, followed: FollowedJob): FollowAttemp
   return hasGained || hasShifted ? { ...attempt, streak: { ...streak, misses: 0 } } : attempt;
 }
 
+/** A client with a borrowed rank counts as better, because landing there says nothing about the job's rules. */
 function countNoBetterThan(rank: number, group: string, { live, allRanked }: FollowedJob): number {
+  const isBorrowed = ({ client, policy }: RankedAllocation) => client.borrowedPolicies?.includes(policy) === true;
   const better = allRanked.filter(
-    (ranked) => ranked.allocation.group === group && ranked.rank < Math.min(rank, RANK.noData),
+    (ranked) => ranked.allocation.group === group && (ranked.rank < Math.min(rank, RANK.noData) || isBorrowed(ranked)),
   );
   return live.filter((one) => one.group === group).length - better.length;
 }

@@ -9,6 +9,7 @@ import type { NomadConnection } from "../../../agents/nomad/connect.js";
 import type { ClientValues } from "../../../policy/file/among.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { TokenBucket } from "../../../runtime/limits/token-bucket.js";
+import { loanEndInMeta } from "./loans/mark.js";
 import { type RankedClient, ranksInMeta } from "./rank.js";
 
 /** Each write makes Nomad evaluate every job on that client. */
@@ -33,6 +34,7 @@ export interface MetadataChange {
 interface KnownClient {
   client: RankedClient;
   values: ClientValues;
+  createIndex: number;
   modifyIndex: number;
   isReady: boolean;
   consulDatacenter: string | undefined;
@@ -45,6 +47,8 @@ export class ClientMetadata {
   readonly #writes = new TokenBucket(WRITES_PER_S, WRITE_BURST);
   /** At this monotonic time, the rate limit last delayed a change for a client whose writes succeed. */
   #limitedAtMs = -Infinity;
+  /** The lowest of Nomad's indexes at which a client is known to have had a rank. */
+  #rankedAtIndex = Infinity;
 
   constructor(private readonly deps: ClientMetadataDeps) {}
 
@@ -59,22 +63,36 @@ export class ClientMetadata {
     for (const id of this.#known.keys()) if (!ids.has(id)) this.#known.delete(id);
     const changed = listed.filter(({ id, modifyIndex }) => this.#known.get(id)?.modifyIndex !== modifyIndex);
     await forEachConcurrently(changed, MAX_CONCURRENT_CALLS, async (entry) => {
-      const { id, pool, datacenter, isReady, isEligible, modifyIndex } = entry;
+      const { id, pool, datacenter, isReady, isEligible, createIndex, modifyIndex } = entry;
       const details = await undefinedOnError("not-found", nomad.node(id, { signal }));
       if (details === undefined) return;
       const node = details.attributes.get("unique.consul.name");
+      const written = { ranks: ranksInMeta(details.meta), loanEndsAtMs: loanEndInMeta(details.meta) };
       this.#known.set(id, {
-        client: { id, node, pool, datacenter, isSchedulable: isReady && isEligible, ranks: ranksInMeta(details.meta) },
+        client: { id, node, pool, datacenter, isSchedulable: isReady && isEligible, ...written },
         values: clientValues(entry, details),
+        createIndex,
         modifyIndex,
         isReady,
         consulDatacenter: details.attributes.get("consul.datacenter"),
         lastWrite: this.#known.get(id)?.lastWrite,
       });
     });
-    return [...this.#known.values()]
-      .filter((known) => (known.consulDatacenter ?? consulDatacenter) === consulDatacenter)
-      .map(({ client }) => client);
+    const own = [...this.#known.values()].filter(
+      (one) => (one.consulDatacenter ?? consulDatacenter) === consulDatacenter,
+    );
+    const rankedAt = own.filter(({ client }) => client.ranks.size > 0).map(({ modifyIndex }) => modifyIndex);
+    this.#rankedAtIndex = rankedAt.length === 0 ? Infinity : Math.min(this.#rankedAtIndex, ...rankedAt);
+    return own.map(({ client }) => client);
+  }
+
+  /**
+   * Returns true if the client is ready, and first registered when another one already had a rank. A new leader cannot tell
+   * that if every ranked client has changed since.
+   */
+  hasJoinedRankedCluster(clientId: string): boolean {
+    const known = this.#known.get(clientId);
+    return known?.isReady === true && known.createIndex > this.#rankedAtIndex;
   }
 
   /** Returns true if a pool of these clients also has ready clients that read() has left to another leader. */

@@ -1,7 +1,8 @@
 /** Holds the ranks of one policy, and changes a rank only after a hold-down time. It does no I/O. */
 import { groupBy } from "../../../beacon/group-by.js";
-import { nodesNeededForSample, rankByBands } from "./bands.js";
-import { RANK, type Rank, type RankedClient } from "./rank.js";
+import { type Contender, nodesNeededForSample, rankByBands } from "./bands.js";
+import type { Borrowed } from "./loans/lenders.js";
+import { isGood, RANK, type Rank, type RankedClient } from "./rank.js";
 import type { Standing, Standings } from "./standings.js";
 
 /** A rank must be wrong for this long before it changes. That outlasts the restart of a sidecar. */
@@ -14,17 +15,22 @@ interface HeldRank {
   wrongSinceMs?: number;
   /** The last update computed this other rank. */
   next?: Rank;
+  /** The rank that the last update would have computed if no client borrowed a standing. */
+  withoutBorrowers?: Rank | undefined;
 }
 
-/** These events are no noise, so the ranks that they change are not held. */
-interface RankEvents {
-  isFailover?: boolean;
-  /** Allocations fail to start on the clients with these IDs. */
-  failing?: ReadonlySet<string>;
+export interface RankRound {
+  clients: readonly RankedClient[];
+  monoMs: number;
+  /** Allocations fail to start on the clients with these IDs. That is no noise, so the ranks that it changes are not held. */
+  failing: ReadonlySet<string>;
+  /** Returns what each borrower gets, given the standings of the other clients. */
+  lend: (standingOf: (client: RankedClient) => Standing) => ReadonlyMap<string, Borrowed>;
 }
 
 export class HeldRanks {
   #byClient = new Map<string, HeldRank>();
+  #borrowed: ReadonlyMap<string, Borrowed> = new Map();
   #standings: Standings | undefined;
 
   constructor(private readonly policy: string) {}
@@ -42,6 +48,10 @@ export class HeldRanks {
     return this.#byClient.get(clientId)?.rank;
   }
 
+  rankWithoutBorrowers(clientId: string): Rank | undefined {
+    return this.#byClient.get(clientId)?.withoutBorrowers;
+  }
+
   /** Returns true if the last update computed the rank that Nomad shows for the client. */
   confirms({ id, ranks }: RankedClient): boolean {
     const held = this.#byClient.get(id);
@@ -56,50 +66,56 @@ export class HeldRanks {
   }
 
   /** The first update starts from the ranks that Nomad shows, so that a new leader changes nothing. */
-  update(clients: readonly RankedClient[], standings: Standings, monoMs: number, events: RankEvents = {}): void {
-    const { isFailover = false, failing = new Set() } = events;
+  update({ clients, monoMs, failing, lend }: RankRound, standings: Standings, isFailover: boolean): void {
     const { byNode, tolerancePpm } = standings;
     this.#standings = standings;
+    const ownStanding = ({ id, node = "" }: RankedClient) => standingOf(byNode.get(node), failing.has(id));
+    const borrowed = lend(ownStanding);
+    const contenderOf = (client: RankedClient): Contender => {
+      const { id, isSchedulable } = client;
+      const judged = borrowed.has(id) ? borrowed.get(id)?.lender : client;
+      const rank = this.#lastRank(client, borrowed.has(id));
+      return { id, isSchedulable, rank, ...(judged ? ownStanding(judged) : NO_DATA) };
+    };
     const updated = new Map<string, HeldRank>();
     for (const scope of this.#groupByScope(clients)) {
-      const contenders = scope.map(({ id, node, isSchedulable, ranks }) => ({
-        id,
-        isSchedulable,
-        rank: this.rankOf(id) ?? ranks.get(this.policy),
-        ...standingOf(byNode.get(node ?? ""), failing.has(id)),
-      }));
+      const contenders = scope.map(contenderOf);
       const computed = rankByBands(contenders, tolerancePpm);
+      const measured = contenders.filter(({ id }) => !borrowed.has(id));
+      const withoutBorrowers = measured.length < scope.length ? rankByBands(measured, tolerancePpm) : undefined;
       // A client's first rank is not held. If it is the best one, the clients that it displaces must not share it.
       const hasNewBest = contenders.some(({ id, rank }) => !isRanked(rank) && computed.get(id) === RANK.best);
       const hasNewFailing = contenders.some(({ id, rank }) => failing.has(id) && isGood(rank));
       for (const { id, rank } of contenders) {
-        const next = computed.get(id) as Rank;
-        const wrongSinceMs = this.#byClient.get(id)?.wrongSinceMs ?? monoMs;
+        const next = borrowed.get(id)?.rank ?? (computed.get(id) as Rank);
         const skipsHoldDown = hasNewBest || ((isFailover || hasNewFailing) && isGood(rank));
-        const isDue = monoMs - wrongSinceMs >= HOLD_DOWN_MS || (skipsHoldDown && (isGood(next) || failing.has(id)));
-        updated.set(id, isRanked(rank) && rank !== next && !isDue ? { rank, wrongSinceMs, next } : { rank: next });
+        const isDue = skipsHoldDown && (isGood(next) || failing.has(id));
+        const held = isDue ? { rank: next } : this.#hold(id, rank, next, monoMs);
+        updated.set(id, { ...held, withoutBorrowers: withoutBorrowers?.get(id) });
       }
     }
     this.#byClient = updated;
+    this.#borrowed = borrowed;
   }
 
   /** Takes the place of an update if there are no scores. Only new clients, faults and recoveries change a rank. */
-  keep(
-    clients: readonly RankedClient[],
-    warned: ReadonlyMap<string, string>,
-    failing: ReadonlySet<string>,
-    monoMs: number,
-  ): void {
-    const kept = clients.map(({ id, node = "", ranks }): [string, HeldRank] => {
-      const last = this.rankOf(id) ?? ranks.get(this.policy) ?? RANK.noData;
-      const rank = failing.has(id) && isGood(last) ? RANK.noData : last;
+  keep({ clients, monoMs, failing, lend }: RankRound, warned: ReadonlyMap<string, string>): void {
+    const isHealthy = ({ node }: RankedClient) => node !== undefined && !warned.has(node);
+    const frozenRank = (client: RankedClient) => {
+      const last = this.#lastRank(client, isHealthy(client)) ?? RANK.noData;
+      return failing.has(client.id) && isGood(last) ? RANK.noData : last;
+    };
+    const borrowed = lend((client) => standingOfRank(frozenRank(client), isHealthy(client)));
+    const heldOf = (client: RankedClient): HeldRank => {
+      const { id, node = "" } = client;
+      const loan = borrowed.get(id);
+      if (loan) return this.#hold(id, this.#lastRank(client, true), loan.rank ?? frozenRank(loan.lender), monoMs);
+      const rank = frozenRank(client);
       const ifHealthy = rank === RANK.poor ? RANK.noData : rank;
-      const next = warned.has(node) && rank !== RANK.refused ? RANK.poor : ifHealthy;
-      const wrongSinceMs = this.#byClient.get(id)?.wrongSinceMs ?? monoMs;
-      const isHeld = isRanked(rank) && rank !== next && monoMs - wrongSinceMs < HOLD_DOWN_MS;
-      return [id, isHeld ? { rank, wrongSinceMs } : { rank: next }];
-    });
-    this.#byClient = new Map(kept);
+      return this.#hold(id, rank, warned.has(node) && rank !== RANK.refused ? RANK.poor : ifHealthy, monoMs);
+    };
+    this.#byClient = new Map(clients.map((client) => [client.id, heldOf(client)]));
+    this.#borrowed = borrowed;
   }
 
   /** Returns the reasons why jobs would gain less from these ranks than their owners expect. */
@@ -107,6 +123,7 @@ export class HeldRanks {
     const scopes = this.#groupByScope(clients.filter(({ isSchedulable }) => isSchedulable));
     const countBest = (scope: RankedClient[]) => scope.filter(({ id }) => this.rankOf(id) === RANK.best).length;
     const pools = this.isAcrossPools ? 1 : new Set(scopes.map(([client]) => client?.pool)).size;
+    const measured = scopes.map((scope) => scope.filter(({ id }) => !this.#borrowed.has(id)));
     const warnings: string[] = [];
     const isHealthy = ({ id }: RankedClient) => (this.rankOf(id) ?? RANK.noData) < RANK.noData;
     if (scopes.every((scope) => countBest(scope) === 0))
@@ -117,12 +134,12 @@ export class HeldRanks {
       );
     else if (scopes.some((scope) => countBest(scope) < nodesNeededForSample(scope.length)))
       warnings.push("Fewer than 5 % of the nodes have the best rank. Nomad scores only 100 nodes, and can miss them.");
-    else if (scopes.some((scope) => this.#doZonesTie(scope)))
+    else if (measured.some((scope) => this.#doZonesTie(scope)))
       warnings.push(
         "Other zones tie with the target's zone, because they are close. " +
           `To let the target's zone win, run \`hypercore policy put ${this.policy} --prefer-zone\`.`,
       );
-    else if (scopes.some((scope) => countBest(scope) > 1) && !scopes.flat().some(({ id }) => this.#breaksTie(id))) {
+    else if (measured.some((scope) => countBest(scope) > 1) && !scopes.flat().some(({ id }) => this.#breaksTie(id))) {
       const within = this.isByDatacenter ? " within each datacenter" : pools > 1 ? " within each node pool" : "";
       warnings.push(`All healthy nodes tie${within}. ${this.#standings?.reasonForTie}`);
     }
@@ -131,6 +148,22 @@ export class HeldRanks {
     if (pools < scopes.length)
       warnings.push("Each Nomad datacenter has its own best nodes, so the ranks do not choose between datacenters.");
     return warnings;
+  }
+
+  /**
+   * Returns the rank from which the hold-down starts. A borrowed rank is not held past its loan, because it would then pass
+   * for a measured one. Nor does it return once Nomad shows a rank that is not good.
+   */
+  #lastRank({ id, ranks, loanEndsAtMs }: RankedClient, mayKeepBorrowed: boolean): Rank | undefined {
+    const shown = ranks.get(this.policy);
+    const wasBorrowed = this.#byClient.has(id) ? this.#borrowed.has(id) : loanEndsAtMs !== undefined;
+    return wasBorrowed && !(mayKeepBorrowed && isGood(shown ?? RANK.best)) ? undefined : (this.rankOf(id) ?? shown);
+  }
+
+  #hold(id: string, rank: Rank | undefined, next: Rank, monoMs: number): HeldRank {
+    const wrongSinceMs = this.#byClient.get(id)?.wrongSinceMs ?? monoMs;
+    const isHeld = isRanked(rank) && rank !== next && monoMs - wrongSinceMs < HOLD_DOWN_MS;
+    return isHeld ? { rank, wrongSinceMs, next } : { rank: next };
   }
 
   /** Returns true if the zone rule would divide the clients that have the best rank. */
@@ -158,8 +191,10 @@ function standingOf(standing: Standing | undefined, isFailing: boolean): Standin
   return standing === undefined || (isFailing && standing.state === "good") ? NO_DATA : standing;
 }
 
-function isGood(rank: Rank | undefined): boolean {
-  return rank !== undefined && rank <= RANK.rest;
+/** While the ranks are frozen, they stand in for the scores. */
+function standingOfRank(rank: Rank, isHealthy: boolean): Standing {
+  if (rank === RANK.refused) return { state: "refused", scorePpm: 0 };
+  return isHealthy && isGood(rank) ? { state: "good", scorePpm: -rank } : NO_DATA;
 }
 
 function isRanked(rank: Rank | undefined): rank is Rank {

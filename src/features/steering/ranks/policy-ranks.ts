@@ -8,10 +8,12 @@ import { locateTargets } from "../../placement/targets/locate.js";
 import { lookUpInstances, type Registries } from "../../placement/targets/look-up.js";
 import { problemsOf, selectorsOf, servicesOf } from "../../placement/targets/target.js";
 import type { HostRound } from "../hosts/host-keeper.js";
-import { HeldRanks } from "./held-ranks.js";
+import { HeldRanks, type RankRound } from "./held-ranks.js";
+import { lend } from "./loans/lenders.js";
+import type { Loan } from "./loans/loans.js";
 import { RANK, type Rank, type RankedClient, type RankScope } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
-import { selectClients } from "./selected-clients.js";
+import { selectClients } from "./policies/selected-clients.js";
 import type { Sites } from "../sites/site-latencies.js";
 import { findZoneAttribute } from "../sites/zone-attribute.js";
 import { decideForRanks, standingsOf } from "./standings.js";
@@ -29,6 +31,8 @@ export interface RoundView {
   clients: readonly RankedClient[];
   /** Allocations fail to start on the clients with these IDs. */
   failing: ReadonlySet<string>;
+  /** The running loans, by the ID of the client. */
+  loans: ReadonlyMap<string, Loan>;
   sites: Sites;
   hosts: HostRound;
   valuesOf: (clientId: string) => ClientValues;
@@ -59,8 +63,18 @@ export class PolicyRanks {
     return this.#isTargetMissing ? undefined : this.moves.state(monoMs);
   }
 
-  /** Returns the client's rank if a move may rely on it. Without the target, no healthy client counts as worse. */
+  /**
+   * Returns the client's rank if a move may rely on it. A loan is never the reason for a stop, so a borrower has no data
+   * here, and pushes no other client down.
+   */
   rankForMoves(client: RankedClient): Rank | undefined {
+    if (client.loanEndsAtMs !== undefined) return RANK.noData;
+    const rank = this.#confirmedRank(client);
+    return rank && (Math.min(rank, this.held.rankWithoutBorrowers(client.id) ?? rank) as Rank);
+  }
+
+  /** Without the target, no healthy client counts as worse. */
+  #confirmedRank(client: RankedClient): Rank | undefined {
     const rank = client.ranks.get(this.policy);
     if (this.#isTargetMissing && rank !== RANK.best && rank !== RANK.poor) return undefined;
     if (this.held.confirms(client)) return rank;
@@ -79,10 +93,12 @@ export class PolicyRanks {
     const published = targets.filter(({ places }) => places.length <= MAX_PUBLISHED_PLACES);
     const zoneAttribute = findZoneAttribute(clients, view) ?? "";
     const status = { policy, hash, zoneAttribute, ...(published.length > 0 && { targets: published }) };
+    const lending = { ...view, policy, clients, outsiders, targets };
+    const round: RankRound = { clients, monoMs: atMs, failing, lend: (standingOf) => lend(lending, standingOf) };
     this.#isTargetMissing = missing.length > 0;
     if (this.#isTargetMissing) {
       // The other terms alone would rank the nodes, and jobs would follow them away from the target.
-      held.keep(clients, warned, failing, atMs);
+      held.keep(round, warned);
       if (targets.filter(({ isBeingLocated }) => isBeingLocated).length === missing.length)
         return {
           ...status,
@@ -96,7 +112,7 @@ export class PolicyRanks {
     const decision = await decideForRanks({ nodes, policies, services, sites, nowMs, ...(among && { among }) });
     // Only the registry can tell of a failover. A place also changes with what the sidecars measure.
     const isFailover = this.moves.observe(instances, atMs, nowMs);
-    held.update(clients, standingsOf(decision, warned), atMs, { failing, isFailover });
+    held.update(round, standingsOf(decision, warned), isFailover);
     const warnings = noMatch ? [noMatch] : [...targets.flatMap((target) => target.warnings), ...held.warnings(clients)];
     const pendingClients = this.#countPending(hash, view.clients);
     return { ...status, pendingClients, warnings, ...(among && { hasMatch: noMatch === undefined }) };

@@ -7,6 +7,7 @@ import type { Logger } from "pino";
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
 import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
+import { measuredLinks } from "../../../beacon/quality/links.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { nodesWithWarnings } from "../../../policy/node-warnings.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -19,9 +20,11 @@ import { PlacementError } from "../../placement/placement-error.js";
 import { DnsNames, type Resolve } from "../../placement/targets/ways/dns-name.js";
 import { type ClientMetadata, type MetadataChange, WRITE_VISIBLE_AFTER_MS } from "./client-metadata.js";
 import type { FailingClients } from "./failing-clients.js";
+import { Loans, type LoansDeps } from "./loans/loans.js";
+import { LOAN_KEY, loanMark } from "./loans/mark.js";
 import type { NamedPolicies } from "./policies/named-policies.js";
 import { PolicyRanks, type RoundView } from "./policy-ranks.js";
-import { type RankedClient, rankKey, type RankScope, WITHIN_EACH_POOL } from "./rank.js";
+import { isGood, type RankedClient, rankKey, type RankScope, WITHIN_EACH_POOL } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import { expandNames, isPattern, matchesPattern } from "./policies/ranked-names.js";
 import { sitesOf } from "./standings.js";
@@ -42,6 +45,7 @@ export interface RankKeeperDeps {
   metadata: ClientMetadata;
   failingClients: FailingClients;
   consul: Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete" | "serviceInstances" | "nodes" | "members" | "nodeEntry">;
+  nomad: LoansDeps["nomad"];
   userJobs: Pick<NomadUserJobs, "serviceInstances" | "failedUpdates">;
   /** Resolves with the nodes of this cluster, or with undefined during a Consul outage. */
   nodes: () => Promise<NodeView[] | undefined>;
@@ -66,6 +70,7 @@ interface Term {
   namesSinceMs: number;
   guard: UpdateGuard;
   hosts: HostKeeper;
+  loans: Loans;
   isIdle: boolean;
 }
 
@@ -98,6 +103,9 @@ export class RankKeeper {
     if (!this.#isViewFresh() || this.#ranks.size === 0 || this.deps.leads() === undefined) return undefined;
     return this.#view?.clients.map((client) => ({
       ...client,
+      ...(client.loanEndsAtMs !== undefined && {
+        borrowedPolicies: [...client.ranks.keys()].filter((policy) => isGood(client.ranks.get(policy))),
+      }),
       ranks: new Map(
         [...this.#ranks].flatMap(([policy, ranks]) => {
           const rank = ranks.rankForMoves(client);
@@ -138,6 +146,7 @@ export class RankKeeper {
       namesSinceMs: clock.monoMs(),
       guard: new UpdateGuard(this.deps),
       hosts: new HostKeeper(consul, stillLeads),
+      loans: new Loans(this.deps),
       isIdle: false,
     };
     if (this.#term.isIdle) return;
@@ -192,17 +201,12 @@ export class RankKeeper {
   }
 
   /** Writes the ranks that differ, and returns the part of the status that all policies share. */
-  async #apply(
-    { guard }: Term,
-    { clients, warned, failing }: RoundView,
-    retired: readonly string[],
-    signal: AbortSignal,
-  ) {
+  async #apply({ guard }: Term, view: RoundView, retired: readonly string[], signal: AbortSignal) {
     const { names, metadata, failingClients } = this.deps;
-    const isUrgent = ({ id, node = "" }: RankedClient) => warned.has(node) || failing.has(id);
+    const { clients } = view;
     const changes = clients
       .filter(({ id }) => metadata.isReady(id))
-      .flatMap((client) => this.#changeFor(client, retired, isUrgent(client)) ?? []);
+      .flatMap((client) => this.#changeFor(client, retired, view) ?? []);
     const { admitted, warnings } = await guard.admit(changes, signal);
     await this.#write(admitted, signal);
     warnings.push(...failingClients.warnings());
@@ -216,7 +220,7 @@ export class RankKeeper {
     return { warnings: [...warnings, `A client's rank could not be written: ${error.message}`] };
   }
 
-  async #readView(datacenter: string, { hosts }: Term, signal: AbortSignal): Promise<RoundView> {
+  async #readView(datacenter: string, { hosts, loans }: Term, signal: AbortSignal): Promise<RoundView> {
     const { metadata, failingClients, clock, cache } = this.deps;
     const clients = await metadata.read(datacenter, signal);
     const atMs = clock.monoMs();
@@ -230,13 +234,13 @@ export class RankKeeper {
       signedIds.get(one.node ?? "") === one.id ? one : { ...one, node: undefined },
     );
     const sites = sitesOf({ nodes, clients, atMs, nowMs: clock.nowMs() }, cache, this.#view?.sites);
+    const failing = new Set(failingClients.marked().map(({ id }) => id));
+    const view = { atMs, nowMs: clock.nowMs(), nodes, warned, failing };
+    const links = () => cache?.links(nodes, view.nowMs) ?? measuredLinks(nodes, view.nowMs);
     return {
-      atMs,
-      nowMs: clock.nowMs(),
-      nodes,
-      warned,
+      ...view,
       clients: checked,
-      failing: new Set(failingClients.marked().map(({ id }) => id)),
+      loans: await loans.update({ ...view, datacenter, clients, links }, signal),
       sites,
       hosts: await hosts.beginRound(datacenter, { nodes, warned, sites, atMs, nowMs: clock.nowMs() }, signal),
       valuesOf: (id) => metadata.valuesOf(id),
@@ -262,13 +266,18 @@ export class RankKeeper {
     }
   }
 
-  #changeFor(client: RankedClient, retired: readonly string[], isUrgent: boolean): MetadataChange | undefined {
+  #changeFor(client: RankedClient, retired: readonly string[], view: RoundView): MetadataChange | undefined {
     const meta: Record<string, string | null> = {};
     for (const policy of retired) if (client.ranks.has(policy)) meta[rankKey(policy)] = null;
     for (const [policy, { held }] of this.#ranks) {
       const rank = held.rankOf(client.id);
       if (rank !== client.ranks.get(policy)) meta[rankKey(policy)] = String(rank);
     }
+    // The mark comes and goes in the same write as the ranks that it describes.
+    const hasRanks = this.#ranks.size > 0 || [...client.ranks.keys()].some((policy) => !retired.includes(policy));
+    const loan = hasRanks ? view.loans.get(client.id) : undefined;
+    if (loan?.endsAtMs !== client.loanEndsAtMs) meta[LOAN_KEY] = loan ? loanMark(loan.endsAtMs) : null;
+    const isUrgent = view.warned.has(client.node ?? "") || view.failing.has(client.id);
     return Object.keys(meta).length === 0 ? undefined : { client, meta, isUrgent };
   }
 

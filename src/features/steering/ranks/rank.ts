@@ -32,6 +32,10 @@ export interface RankedClient {
   isSchedulable: boolean;
   /** Keyed by the policy's name. */
   ranks: ReadonlyMap<string, Rank>;
+  /** Present while Nomad shows that the ranks are borrowed. */
+  loanEndsAtMs?: number | undefined;
+  /** The policies by which the client has borrowed a good rank. Only moves get these, together with rank 5 in `ranks`. */
+  borrowedPolicies?: readonly string[];
 }
 
 /** Says which clients the ranks of a policy compare with one another. */
@@ -76,6 +80,10 @@ export function ranksInMeta(meta: ReadonlyMap<string, string>): Map<string, Rank
     if (policy !== undefined && rank !== undefined) ranks.set(policy, rank);
   }
   return ranks;
+}
+
+export function isGood(rank: Rank | undefined): boolean {
+  return rank !== undefined && rank <= RANK.rest;
 }
 
 /**

@@ -7,6 +7,7 @@ import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules
 import type { FailedUpdate, NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { MetadataChange } from "./client-metadata.js";
+import { LOAN_KEY } from "./loans/mark.js";
 import { RANK, type RankedClient, rankKey } from "./rank.js";
 
 /** A deployment can stay failed for ever. */
@@ -56,11 +57,11 @@ export class UpdateGuard {
   }
 }
 
-/** A first rank, a fault and a recovery are not routine. The removal of a key is. */
+/** A first rank, the end of a loan, a fault and a recovery are not routine. The removal of a rank is. */
 function isRoutine({ client, meta }: MetadataChange): boolean {
   const healthyKeys = [...client.ranks].filter(([, rank]) => rank <= RANK.rest).map(([policy]) => rankKey(policy));
-  return Object.entries(meta).every(
-    ([key, rank]) => rank === null || (Number(rank) <= RANK.rest && healthyKeys.includes(key)),
+  return Object.entries(meta).every(([key, rank]) =>
+    key === LOAN_KEY ? rank !== null : rank === null || (Number(rank) <= RANK.rest && healthyKeys.includes(key)),
   );
 }
 

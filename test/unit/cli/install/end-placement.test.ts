@@ -30,6 +30,20 @@ async function leadAndDie(model: EligibilityModel, mode: "on" | "dry-run" = "on"
 const phases = async (model: EligibilityModel) => (await model.ledger()).notes.map(({ phase }) => phase);
 
 describe("endPlacement", () => {
+  test("removes a client's ranks and the mark of its loan, and no other key", async () => {
+    const meta = new Map(
+      Object.entries({ "unique.ibrl.rank.near": "1", "unique.ibrl.borrowed_until": "measured", ibrl_price: "0.04" }),
+    );
+    const consul = Object.assign(new EligibilityModel(0).kv, { nodeEntry: async () => null });
+    const nomad = {
+      clients: async () => [{ id: "new", isReady: true }],
+      clientDetails: async () => ({ meta }),
+      setNodeMeta: async (_: string, unset: object) => Object.keys(unset).forEach((key) => meta.delete(key)),
+    };
+    await endPlacement({ consul, nomad, datacenter: "dc1" } as unknown as Connections, { endsRanks: true });
+    expect([...meta.keys()]).toEqual(["ibrl_price"]);
+  });
+
   test.each<{ title: string; operate: (model: EligibilityModel) => void; left: number[] }>([
     { title: "has done nothing", operate: () => {}, left: [12, 13] },
     { title: "has drained one of them", operate: (model) => model.drain(7), left: [7, 12, 13] },

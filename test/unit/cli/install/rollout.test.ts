@@ -20,6 +20,7 @@ interface Host {
   refusesExec?: boolean;
   hasCgroupV1?: boolean;
   rank?: number;
+  meta?: [string, string][];
   trust?: "pinned" | "unlisted";
   /** The leader reports that allocations fail to start on this client. */
   isMarked?: boolean;
@@ -67,7 +68,9 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
     ],
     passesChecks: async (id: string) => stepOf(id) >= 3 && !hostOf(id).crashes && !hostOf(id).consulError,
     clientDetails: async (id: string) =>
-      client(nameIn(id), { meta: new Map([["unique.ibrl.rank.cost-optimized", String(hostOf(id).rank)]]) }),
+      client(nameIn(id), {
+        meta: new Map([["unique.ibrl.rank.cost-optimized", String(hostOf(id).rank)], ...(hostOf(id).meta ?? [])]),
+      }),
     logs: async ({ allocationId }: { allocationId: string }) => {
       const msg = hostOf(allocationId).consulError;
       return msg ? [Buffer.from(JSON.stringify({ level: "warn", dependency: "consul", msg }))] : [];
@@ -158,6 +161,11 @@ describe("Rollout", () => {
       problems: /unpacking.*--timeout/,
     },
     { title: "waits for a rank", hosts: { a: { rank: 5 } }, problems: /Its rank is 5/ },
+    {
+      title: "waits for the end of a loan",
+      hosts: { a: { meta: [["unique.ibrl.borrowed_until", "measured"]] } },
+      problems: /borrowed, because it has no measurements/,
+    },
     { title: "does not wait for a marked client's rank", hosts: { a: { rank: 5, isMarked: true } }, problems: /^$/ },
     {
       title: "names a client outside the allow-list",

@@ -1,7 +1,7 @@
 /** Applies the selectors of `policy put --among` to Nomad's clients. It is pure. */
-import { type ClientValues, formatAmong, isAmong, type NodeSelector } from "../../../policy/file/among.js";
-import { listOf } from "../../placement/targets/wording.js";
-import type { RankedClient } from "./rank.js";
+import { type ClientValues, formatAmong, isAmong, type NodeSelector } from "../../../../policy/file/among.js";
+import { listOf } from "../../../placement/targets/wording.js";
+import type { RankedClient } from "../rank.js";
 
 interface Clients {
   clients: readonly RankedClient[];

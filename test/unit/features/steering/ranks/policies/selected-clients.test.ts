@@ -1,4 +1,4 @@
-import { type HostSpec, RankedCluster } from "../../../../harness/ranked-cluster.js";
+import { type HostSpec, RankedCluster } from "../../../../../harness/ranked-cluster.js";
 
 const SETTLE_MS = 90_000;
 
