@@ -20,7 +20,7 @@ const RUN_BY_OTHER_TESTS = new Set([
 
 const sentences = readFileSync(join(builtProject(), "README.md"), "utf8").replaceAll(/```[^]*?```/g, "");
 const spans = Array.from(sentences.matchAll(/`([^`]+)`/g), ([, span = ""]) =>
-  span.replaceAll(/\s+/g, " ").replace("node bin/run.js", "hypercore"),
+  span.replaceAll(/\s+/g, " ").replace("bin/hypercore", "hypercore"),
 );
 const commands = [...new Set(spans)].filter((span) => !RUN_BY_OTHER_TESTS.has(span));
 

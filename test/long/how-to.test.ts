@@ -33,6 +33,7 @@ const LEFT_OUT = [
   { command: /beacon serve|beacon-endpoint|dc1\.pem/, reason: "needs a second datacenter" },
   { command: /eligibility -enable/, reason: "needs a node that IBRL has made ineligible" },
   { command: /\baws (rds|ec2) |--subnets /, reason: "needs a managed database and its DNS server" },
+  { command: /\bs3::/, reason: "needs a bucket on AWS" },
   { command: /seq 512/, reason: "takes minutes, and runs only Consul's own command" },
 ];
 

@@ -2,7 +2,8 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
-import { CERTIFICATE_FLAGS, fromInstallPage, InstallLab } from "../harness/install-lab.js";
+import { printedCommands } from "../harness/how-to-pages.js";
+import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
@@ -55,7 +56,7 @@ step("a wrong CA during the update from 0.8 reaches one client, and the message 
 });
 
 step("the manual's file with both CAs completes the update, with the same keys, ports and ranks", async () => {
-  await lab.run(...fromInstallPage("both-cas.pem").map((command) => `echo y | ${command}`));
+  await lab.run(...printedCommands("secure-consul.md", "both-cas.pem").map((command) => `echo y | ${command}`));
   expect(await lab.keysWith("exec", 2)).toEqual(keys);
   await lab.run("curl -fsS http://127.0.0.1:8021/readyz");
   await lab.expectRanks("cost-optimized", "21");

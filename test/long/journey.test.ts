@@ -152,7 +152,7 @@ step("one run adds a URL, a webhook and mTLS for the metrics", async () => {
   await receiver.start("webhook", process.execPath, "-e", WEBHOOK, messages, "", "");
   lab.env["ADDRESS"] = lab.node(1).address;
   const [withTls = "", scrape = ""] = printedCommands("monitor.md", "tls-cert-file=");
-  const [withUrl = ""] = fromInstallPage("--url $URL");
+  const [withUrl = ""] = printedCommands("use-an-autoscaler.md", "--url $URL");
   const output = await lab.run(
     `echo http://${receiver.address}:8080/secret-path > notify-url`,
     ...printedCommands("monitor.md", "openssl req"),

@@ -1,6 +1,6 @@
 /**
  * Lists every reason for which a message can wait, in the order in which a fault meets them. Each step names the file
- * that applies it. docs/how-to/get-notified.md says the same to operators.
+ * that applies it. docs/reference/notifications.md sums them up for operators.
  *
  * 1. The diagnosis names the fault only after an end of a link has confirmed it (diagnosis/detect/fault-log.ts), and
  *    blames a node only with enough witnesses (diagnosis/faulty-nodes.ts).

@@ -6,7 +6,7 @@
  *
  * A test that the node refused or did not sign counts as 0, so that it cannot choose its testers. A node that has
  * signed no test at all takes no part: its bandwidth is unknown, and nothing counts against it.
- * docs/explain/bandwidth.md says what colluding nodes can achieve.
+ * docs/explain/bandwidth.md says what a test cannot tell.
  */
 import { type BandwidthTest, DEFAULT_SKEW_MS, type NodeState } from "../records/record.js";
 import { type Capacity, isTrusted, type NodeView } from "../trust/node-view.js";

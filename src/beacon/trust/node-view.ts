@@ -231,7 +231,6 @@ export function federatedName({ node, datacenter }: { node: string; datacenter: 
 /**
  * Returns a hash that is equal for all readers that trust the same nodes and keys. It is the SHA-256 of one line
  * "DATACENTER/NODE PUBLICKEY" per trusted node, with the key in lower-case hex, sorted by bytes, each with a newline.
- * docs/reference/api.md computes it in a shell.
  */
 export function registryHash(views: readonly NodeView[]): string {
   const lines = views.flatMap(({ name, datacenter, trust, beacon }) =>

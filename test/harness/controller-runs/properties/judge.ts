@@ -1,6 +1,6 @@
 /**
- * Judges a run by the models' true state. The limits follow from the rules in docs/how-to/follow-ranks.md. None is
- * imported from the product, so that a changed constant there cannot loosen a property.
+ * Judges a run by the models' true state. bench/DEVELOPING.md has the limits, under "Two controllers under faults".
+ * None is imported from the product, so that a changed constant there cannot loosen a property.
  */
 import type { Allocation } from "../allocation.js";
 import { timeText } from "../timeline.js";
