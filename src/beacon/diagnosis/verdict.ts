@@ -9,6 +9,7 @@ import { omitUndefined } from "../omit-undefined.js";
 import type { SlowPort } from "../records/record.js";
 import { isAboutClock } from "./causes/clocks.js";
 import { withCounters } from "./causes/counters.js";
+import { type LostZone, lostZonesOf } from "./causes/lost-zones.js";
 import { diagnoseCluster, type Diagnosis, type DiagnosisInputs, suspectsOf } from "./diagnosis.js";
 import { compareFindings, type Finding, hasJustStarted } from "./findings.js";
 import { historyOf, type History } from "./history/past.js";
@@ -67,6 +68,8 @@ export interface ClusterHealth
   isolated?: string;
   /** Each ongoing fault once. Outputs read it, and do not join `missed`, `findings` and `silenced`. */
   faults: readonly PresentFault[];
+  /** The zones that have failed as a whole. Absent if there is none. */
+  lostZones?: readonly LostZone[];
   /** A summary of which tests (loss, packet size, paths, TCP) the measured links had. Absent if no link is measured. */
   tested?: LinkTestSummary;
   /**
@@ -162,6 +165,7 @@ function summaryOf(whole: Diagnosis, { ended, outageStartsMs }: History, inputs:
   const findings = withAgentHints(withOwnFinding(rest.findings, own), hints);
   const flapping = flappingFindings(rest).filter((finding) => silenceOf(finding) === undefined);
   const faults = joinFaults(rest, findings, flapping.map(explained));
+  const lostZones = lostZonesOf(faults, nodes);
 
   const { present, links: _links, faults: _faults, judged, ...diagnosis } = rest;
   const facts: HealthFacts = {
@@ -173,6 +177,7 @@ function summaryOf(whole: Diagnosis, { ended, outageStartsMs }: History, inputs:
     faults: faults.map((fault) => ({ ...fault, finding: withAgentHint(fault.finding, hints) })),
     ...omitUndefined({
       isolated: isolatedNodeOf(rest, own, isConsulSilent),
+      lostZones: lostZones.length > 0 ? lostZones : undefined,
       downWorkloads: downWorkloadsOf(nodes),
       watchedHosts: watched.hosts.length > 0 ? watched.hosts : undefined,
       areLinksDenied: areLinksDenied || undefined,

@@ -3,6 +3,7 @@ import { percentText } from "../text/figure-text.js";
 import { agentWords } from "./causes/agent-causes.js";
 import { clockWords } from "./causes/clocks.js";
 import { BOTH_PORTS_TEXT, groupWords } from "./causes/closed-group.js";
+import { labelText } from "./causes/lost-zones.js";
 import { ALL_OVERDUE_WORDS, newKeyWords, nomadClientWords } from "./causes/node-causes.js";
 import { busyText, type CauseWords, causesText, noCauseText } from "./causes/words.js";
 import type { Finding } from "./findings.js";
@@ -154,7 +155,7 @@ function adviceWithoutCounters(finding: Finding, { subject, order = "first" }: A
 }
 
 function boundarySideText({ label, nodes }: BoundarySide): string {
-  if (label !== undefined) return `${label.type} ${label.name}`;
+  if (label !== undefined) return labelText(label.type, label.name);
   const more = nodes.length - MAX_LISTED_NODES + 1;
   return `(${more > 1 ? `${nodes.slice(0, MAX_LISTED_NODES - 1).join(", ")} and ${more} more` : nodes.join(", ")})`;
 }

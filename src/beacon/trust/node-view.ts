@@ -134,8 +134,10 @@ export interface NodeView {
   beacon?: Verified<Beacon>;
   /** The state is signed by the same key as the beacon. It is absent if it was not read or was rejected. */
   state?: Verified<NodeState>;
-  /** If the node's records were rejected only for their time, this is all that is taken from its state. */
+  /** If the node's records were rejected only for their time, these claims are still taken from its state. */
   untimelyClaims?: readonly ClockClaim[];
+  /** The zone in an expired state or in Consul's node metadata. It only names a lost zone, and the API omits it. */
+  presumedZone?: string;
   reputation?: Reputation;
   uptime?: Uptime;
   /**

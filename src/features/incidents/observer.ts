@@ -58,6 +58,7 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
     return {
       present,
       ended,
+      lostZones: verdict.lostZones,
       actions: await readActions([...present, ...ended], signal),
       statusOf: faultStatusLookup(nodes, links, restarts.update(nodes, clock.monoMs()), nowMs),
       isBeingLocated: (fault) =>

@@ -328,9 +328,11 @@ function buildNodeView(node: CatalogNode, inputs: NodeViewSources): NodeView {
   if (view.fault !== undefined && hasLeftAsPlanned(view.fault, state, inputs.registry))
     view.fault = { ...view.fault, isMaintenance: true, isDrained: true };
   const signed = state?.ok === true && view.trust !== "expired" ? undefined : signedStateOf(state);
-  const claims =
-    signed && inputs.registry.knowsKey(signed) ? claimsOfUntimely(signed.record, inputs.clock.nowMs()) : [];
+  const untimely = signed && inputs.registry.knowsKey(signed) ? signed.record : undefined;
+  const claims = untimely === undefined ? [] : claimsOfUntimely(untimely, inputs.clock.nowMs());
   if (claims.length > 0) view.untimelyClaims = claims;
+  const presumedZone = untimely?.zone ?? node.nodeMeta?.["zone"];
+  if (presumedZone) view.presumedZone = presumedZone;
   if (entry === undefined || !hasVisibleValues(view.trust)) return view;
   view.beacon = entry.verified;
   const rotations = inputs.pins.rotationsOf(node.node, node.datacenter);

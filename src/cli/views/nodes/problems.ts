@@ -3,6 +3,7 @@
  * sentences. Nodes or links that have the same fault and the same cure are one problem.
  */
 import { isOwnAgentFaulty, ownAgentText } from "../../../beacon/diagnosis/causes/agent-causes.js";
+import { type LostZone, lostZoneWords } from "../../../beacon/diagnosis/causes/lost-zones.js";
 import type { NodeCounters } from "../../../beacon/diagnosis/causes/words.js";
 import { type Finding, compareFindings } from "../../../beacon/diagnosis/findings.js";
 import { type FaultLevel, KINDS } from "../../../beacon/diagnosis/kinds.js";
@@ -43,6 +44,8 @@ export interface Problem {
   /** This shorter proof names its subject, so that it can stand beside that of another problem. */
   brief?: string | undefined;
   cure: (order: AdviceOrder) => string | undefined;
+  /** The node that the problem is about, if it is only one. */
+  node?: string | undefined;
   /** The sentence that names the affected workloads. */
   workloads?: string | undefined;
 }
@@ -66,7 +69,7 @@ export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
   ];
   const problems = [
     ...silent.slice(0, 1).map((outage) => outageProblem(outage, isConsulSilent ? unexplained : [], verdict, nowMs)),
-    ...groupBy(isConsulSilent ? [] : unexplained, conditionOf).map((hosts) => lostHostsProblem(hosts, verdict, nowMs)),
+    ...(isConsulSilent ? [] : lostProblems(unexplained, verdict, nowMs)),
     ...unsilenced.flatMap((fault) => causeProblem(fault, verdict, nowMs) ?? []),
     ...groupBy(found, cureOf).map((group) => findingsProblem(group, verdict, nowMs)),
     ...(refused.length === 0 ? [] : [refusedHostsProblem(verdict)]),
@@ -74,21 +77,38 @@ export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
   return problems.sort((a, b) => Number(a.level !== "bad") - Number(b.level !== "bad"));
 }
 
-function causeProblem({ finding, lost }: PresentFault, verdict: ClusterHealth, nowMs: number): Problem | undefined {
+function causeProblem(
+  { finding, node, lost }: PresentFault,
+  verdict: ClusterHealth,
+  nowMs: number,
+): Problem | undefined {
   const words = causeWordsOf(finding);
   if (words === undefined) return undefined;
   const { level, sinceMs } = finding;
   const since = sinceMs === undefined ? undefined : `${capitalize(formatSinceUtc(sinceMs, nowMs))}.`;
   const proof = [since, words.proof, lost && deadServersText([lost]), otherLinksText(verdict)];
-  return { level, text: words.text, proof, cure: () => words.cure, workloads: lost && workloadsText([lost], "ran") };
+  return {
+    level,
+    node,
+    text: words.text,
+    proof,
+    cure: () => words.cure,
+    workloads: lost && workloadsText([lost], "ran"),
+  };
 }
 
 /** Findings with the same result differ only in their node or link. */
 function cureOf(finding: Finding): unknown {
   const { scope, kind, level } = finding;
+  if (isStallOfNode(finding)) return [kind, level].join();
   return scope === "boundary"
     ? finding
     : [scope, kind, level, adviceText({ ...finding, nodes: [], traces: [], counters: withCauses(finding) })].join();
+}
+
+/** A stall belongs to a node, whether one of its links shows it or all do. */
+function isStallOfNode({ kind, scope }: Finding): boolean {
+  return kind === "host-stalled" && (scope === "host" || scope === "link");
 }
 
 function withCauses({ counters = [] }: Finding): NodeCounters[] {
@@ -101,7 +121,9 @@ function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: n
   const places = [...new Set(group.map(subjectText))];
   const suspects = new Map(verdict.suspects.map((host) => [host.node, host]));
   const hosts = places.map((node) => suspects.get(node) ?? { node });
-  const subject = scope === "link" && places.length > 2 ? `${group.length} links` : hostsText(hosts);
+  const areSeveralStalled = isStallOfNode(first) && places.length > 1;
+  const subject =
+    scope === "link" && !areSeveralStalled && places.length > 2 ? `${group.length} links` : hostsText(hosts);
   const named = places.length > 2 ? `these ${scope}s` : subject;
   // The advice on a link says "them", which is unclear beside another finding.
   const isNamed = scope === "host" || verdict.findings.length > 1;
@@ -114,6 +136,7 @@ function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: n
     scope === "host" &&
     verdict.missed.some(({ node, what }) => node === first.nodes[0] && /^(node|agent)-down$/.test(what));
   const failed = `That is why Consul calls ${group.length === 1 ? "it" : "them"} failed.`;
+  const sharedAdvice = areSeveralStalled ? stallsAdvice(hosts) : startAdvice(group, verdict);
   let proof: Sentences;
   if (link === undefined) proof = [capitalize(figures), otherLinksText(verdict)];
   else if (isFailed) proof = [failed, `Worst: ${link}, ${figures}`, otherLinksText(verdict)];
@@ -124,9 +147,15 @@ function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: n
     text: places.length === 1 ? findingText(first) : `${subject} ${KINDS[kind].words.several}.`,
     proof,
     brief: `${link ?? subject}: ${figures}`,
-    cure: (order) => startAdvice(group, verdict) ?? adviceText(first, { subject: isNamed ? named : undefined, order }),
+    node: scope === "host" && places.length === 1 ? subject : undefined,
+    cure: (order) => sharedAdvice ?? adviceText(first, { subject: isNamed ? named : undefined, order }),
     workloads: workloadsText(hosts, "run"),
   };
+}
+
+function stallsAdvice(hosts: readonly { node: string }[]): string {
+  const names = hosts.length > 2 ? "these nodes" : hostsText(hosts);
+  return `A stall is not the network's fault: look at the processors of ${names}, their CPU quotas, and whether they swap or were paused.`;
 }
 
 /** Returns the advice for outages of a node that has just returned, which its peers' next records will end. */
@@ -205,6 +234,31 @@ export function deadServersText(
   const tolerance = servers[0]?.failureTolerance;
   const names = servers.map(({ node }) => node);
   return tolerance === undefined ? undefined : failureToleranceText(names, tolerance);
+}
+
+/** Returns a problem for each lost zone, and then one for each condition of the other nodes. */
+function lostProblems(hosts: readonly UnresponsiveHost[], verdict: ClusterHealth, nowMs: number): Problem[] {
+  const { lostZones = [] } = verdict;
+  const inZones = new Set(lostZones.flatMap(({ nodes }) => nodes));
+  const others = hosts.filter(({ node }) => !inZones.has(node));
+  return [
+    ...lostZones.map((zone) => lostZoneProblem(zone, verdict, nowMs)),
+    ...groupBy(others, conditionOf).map((alike) => lostHostsProblem(alike, verdict, nowMs)),
+  ];
+}
+
+function lostZoneProblem(zone: LostZone, verdict: ClusterHealth, nowMs: number): Problem {
+  const { text, proof, cure } = lostZoneWords(zone);
+  const hosts = verdict.missed.filter(({ node }) => zone.nodes.includes(node));
+  const servers = deadServersText(hosts);
+  return {
+    level: "bad",
+    text,
+    proof: [proof, witnessesText(hosts, nowMs), servers, otherLinksText(verdict)],
+    brief: servers ?? lostSinceText(hosts, nowMs),
+    cure: ownNetworkOr(cure, verdict),
+    workloads: workloadsText(hosts, "ran"),
+  };
 }
 
 function lostHostsProblem(hosts: Group<UnresponsiveHost>, verdict: ClusterHealth, nowMs: number): Problem {

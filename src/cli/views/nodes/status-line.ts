@@ -139,8 +139,7 @@ function statementOnProblems(problems: readonly Problem[]): Statement | undefine
   const named = problems.slice(0, MAX_NAMED_PROBLEMS);
   const [first, second] = named;
   if (first === undefined) return undefined;
-  const [, ...others] = groupBy(named, ({ cure }) => cure("first"));
-  const advice = [first.cure("first"), first.workloads, ...others.map(([{ cure }]) => cure("too"))];
+  const advice = adviceOnProblems(named);
   if (second === undefined) return { ...first, advice };
   const both = `${first.text} ${second.text}`;
   const isShared = first.level === second.level && both.length <= MAX_SHARED_HEADLINE_CHARS;
@@ -153,6 +152,17 @@ function statementOnProblems(problems: readonly Problem[]): Statement | undefine
     ],
     advice,
   };
+}
+
+/** Gives each piece of advice once, even if it differs in the name of its node. */
+function adviceOnProblems(problems: readonly Problem[]): Sentences {
+  const distinct = groupBy(problems, ({ cure }) => cure("first")).map(([problem]) => problem);
+  const groups = groupBy(distinct, ({ cure, node = "" }) => cure("first")?.replaceAll(node, ""));
+  return groups.flatMap(([{ cure, workloads }, ...alike], index) => {
+    const others = alike.flatMap(({ node }) => node ?? []);
+    const same = others.length > 0 ? `The same applies to ${others.join(" and ")}.` : undefined;
+    return index === 0 ? [cure("first"), workloads, same] : [cure("too"), same];
+  });
 }
 
 function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {

@@ -1,4 +1,5 @@
 /** Builds the JSON that the receiver gets (docs/how-to/get-notified.md). Pure. */
+import { type LostZone, lostZoneWords } from "../../../beacon/diagnosis/causes/lost-zones.js";
 import { NO_WRITES_CURE } from "../../../beacon/diagnosis/causes/node-causes.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { lostQuorumWords, retireAdvice } from "../../../beacon/diagnosis/summary/quorum.js";
@@ -24,6 +25,8 @@ import type { OpenNotice } from "./notice-file.js";
 export interface DueMessage {
   incident: Incident;
   status: MessageStatus;
+  /** The zone of the incident's node, if all of it has failed. */
+  zone?: LostZone | undefined;
 }
 
 /** A message comes from this sidecar. */
@@ -96,7 +99,8 @@ export function isAboutLostNode({ incident: { finding } }: DueMessage): boolean 
   return finding.scope === "host" && finding.kind === "no-answer";
 }
 
-export function incidentMessage({ incident, status }: DueMessage, from: Sender, nowMs: number): Message {
+export function incidentMessage(due: DueMessage, from: Sender, nowMs: number): Message {
+  const { incident, status } = due;
   const { id, finding, sinceMs, untilMs, isCutShort } = incident;
   const returns = untilMs === undefined ? returnsText({ ...incident, kind: finding.kind }, nowMs) : undefined;
   const whyUnseen =
@@ -104,7 +108,7 @@ export function incidentMessage({ incident, status }: DueMessage, from: Sender, 
       ? "it was replaced or retired, or a day has passed"
       : "its links are not probed any more";
   const lines = [
-    `${heading(status, from)} ${textWithWorst(incident)}`,
+    ...headlines(heading(status, from), [due], textWithWorst(incident)),
     // The advice marks commands with backticks, which would be escaped.
     status === "firing" ? adviceOn(incident).replaceAll("`", "") : "",
     status === "resolved" && isCutShort ? `No recovery was seen: ${whyUnseen}.` : "",
@@ -112,6 +116,14 @@ export function incidentMessage({ incident, status }: DueMessage, from: Sender, 
     `It began at ${formatUtcTime(sinceMs, nowMs)} UTC${returns ? ` (${returns})` : ""}. Details: hypercore cluster faults --id ${id}`,
   ];
   return message({ id, status, finding: findingJson(incident) }, from, lines);
+}
+
+/** A lost zone comes before the message's own `text`, because it is the cause of its nodes' outages. */
+function headlines(prefix: string, due: readonly DueMessage[], text: string): string[] {
+  const outages = due.filter((one) => one.status === "firing" && isAboutLostNode(one));
+  const zones = [...new Set(outages.flatMap(({ zone }) => zone ?? []))].slice(0, MAX_SUMMARY_LINES).map(lostZoneWords);
+  const [first, ...others] = [...zones.map((words) => `${words.text} ${words.proof} ${words.cure}`), text];
+  return [`${prefix} ${first}`, ...others];
 }
 
 function adviceOn({ finding, condition }: Incident): string {
@@ -125,11 +137,9 @@ export function summaryMessage(due: readonly DueMessage[], from: Sender): Messag
   const firing = latest.filter(({ status }) => status === "firing");
   const resolved = latest.filter(({ status }) => status === "resolved");
   const status = firing.length > 0 ? "firing" : "resolved";
+  const counts = `Summary of incidents: ${firing.length} firing, ${resolved.length} resolved.`;
   const entries = [...summaryLines(firing, "firing"), ...summaryLines(resolved, "resolved")];
-  const lines = [
-    `${heading(status, from)} Summary of incidents: ${firing.length} firing, ${resolved.length} resolved.`,
-    ...firstLines(entries),
-  ];
+  const lines = [...headlines(heading(status, from), firing, counts), ...firstLines(entries)];
   const incidents = due.map(({ incident, status }) => ({ id: incident.id, status, finding: findingJson(incident) }));
   return message({ id: "summary", status, finding: null, incidents }, from, lines);
 }

@@ -4,6 +4,7 @@
  */
 import type { Logger } from "pino";
 import type { Incident } from "../../../beacon/incidents/incident.js";
+import type { LostZone } from "../../../beacon/diagnosis/causes/lost-zones.js";
 import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
 import { isTokenRevoked } from "../../../beacon/diagnosis/summary/own-failures.js";
 import { type Outbox, withDueMessage, withSentCount } from "../../../beacon/incidents/outbox.js";
@@ -68,6 +69,7 @@ export class Notifier {
   /** The monotonic time at which each due message about an unresponsive node was offered, by ID. */
   #groupedAtMs = new Map<string, number>();
   #leftOut: readonly Fault[] = [];
+  #lostZones: readonly LostZone[] = [];
   readonly #consulNotice: Notice;
   /** The last notice about Consul named this outage. */
   #toldOutage: DependencyOutage | undefined;
@@ -119,9 +121,10 @@ export class Notifier {
    * Takes the incidents as they are stored, so that a message has an ID that the next sender knows too. `leftOut` has
    * the bad faults without an incident.
    */
-  offer(stored: readonly Incident[], leftOut: readonly Fault[] = []): void {
+  offer(stored: readonly Incident[], leftOut: readonly Fault[] = [], lostZones: readonly LostZone[] = []): void {
     this.#stored = stored.filter(({ told }) => told !== undefined && told.due.length > 0);
     this.#leftOut = leftOut;
+    this.#lostZones = lostZones;
     // A count that outlived its purpose would swallow the messages of an incident from a restored snapshot.
     const counts = new Map(stored.map(({ id, told }) => [id, told?.sent]));
     for (const [id, sent] of this.#sentById) if ((counts.get(id) ?? sent) >= sent) this.#sentById.delete(id);
@@ -233,7 +236,8 @@ export class Notifier {
       .toSorted((a, b) => a.sinceMs - b.sinceMs)
       .flatMap((incident) => {
         const { sent = 0, due = [] } = this.#withSent(incident) ?? {};
-        return due.map((status, index) => ({ incident, status, number: sent + index + 1 }));
+        const zone = this.#lostZones.find(({ nodes }) => incident.finding.nodes.some((node) => nodes.includes(node)));
+        return due.map((status, index) => ({ incident, status, zone, number: sent + index + 1 }));
       });
   }
 

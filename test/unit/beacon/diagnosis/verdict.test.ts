@@ -1,4 +1,5 @@
 /** Tests the assessment of the cluster's health and the status line that describes it. */
+import type { Finding } from "../../../../src/beacon/diagnosis/findings.js";
 import type { LinkView } from "../../../../src/beacon/quality/links.js";
 import { type ClusterHealthInputs, clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
@@ -362,6 +363,70 @@ const linksOf = (node: number, hosts = 5): string[] =>
   );
 const mtu = (packetBytes: number) => ({ what: "large-packets", packetBytes }) as const;
 const lossy = { what: "loss", lossRatio: 0.12 } as const;
+
+describe("statusLineOf: a zone that fails", () => {
+  const inZone = (zone: string) => signed({ zone, issuedAtMs: NOW_MS });
+  const failedZone = (zone: string) => ({
+    1: inZone("eu-1a"),
+    3: { ...down("03:12:00"), ...inZone(zone) },
+    4: { ...down("03:12:02"), ...inZone(zone) },
+    5: { ...down("03:12:30"), trust: "no-sidecar" as const, presumedZone: zone },
+  });
+
+  test.each([
+    ["eu-1b", "Zone eu-1b"],
+    ["zone-b", "zone-b"],
+  ])("names the zone %s once, with its host that has no sidecar", (zone, subject) => {
+    expect(lineFor({ nodes: failedZone(zone) })).toMatchObject({
+      suspect: `${subject} is down or cut off.`,
+      proof: expect.stringMatching(/^node-3, node-4 and node-5 do not answer\./),
+      advice: `Look at the power and the uplinks of ${subject.toLowerCase()}, or at your provider's status page.`,
+    });
+  });
+
+  test("names a dead node of another zone after it", () => {
+    const nodes = { ...failedZone("b"), 2: { ...down("02:00:00"), ...inZone("c") } };
+    expect(lineFor({ nodes }).suspect).toBe("Zone b is down or cut off. node-2 is down.");
+  });
+
+  test.each<[string, Cluster["nodes"]]>([
+    ["one of its sidecars is up", { 2: inZone("b") }],
+    ["its host without a sidecar is up", { 5: { trust: "no-sidecar", presumedZone: "b" } }],
+    [
+      "one of its nodes has lost only its agent",
+      { 5: { alive: false, fault: { what: "agent-down" }, ...inZone("b") } },
+    ],
+    ["it is the only zone", { 1: {} }],
+  ])("does not name the zone if %s", (_, nodes) => {
+    expect(clusterHealthOf(cluster({ nodes: { ...failedZone("b"), ...nodes } })).lostZones).toBeUndefined();
+  });
+});
+
+describe("statusLineOf: two nodes with the same fault", () => {
+  const adviceOn = (...findings: Partial<Finding>[]) => {
+    const faults = findings.map((given) => ({
+      node: given.nodes?.[0] ?? "",
+      finding: { kind: "host-stalled", scope: "host", level: "degraded", links: 1, ...given } as Finding,
+    }));
+    return statusLineOf({ ...clusterHealthOf(cluster()), faults }, NOW_MS).advice;
+  };
+
+  test.each([
+    ["host", ["node-4"]],
+    ["link", ["node-4", "node-1"]],
+  ] as const)("gives one sentence of advice on two stalls, the second of which shows on a %s", (scope, nodes) => {
+    const stalled = (node: string) => ({ nodes: [node], hint: { type: "stalled", node } as const });
+    expect(adviceOn(stalled("node-2"), { ...stalled("node-4"), scope, nodes })).toMatch(
+      /^A stall is not the network's fault: look at the processors of node-2 and node-4, [^.]*\.$/,
+    );
+  });
+
+  test("does not repeat the advice on a known cause", () => {
+    const fault = { kind: "loss", hint: { type: "target-host", service: "orders" } } as const;
+    const first = { ...fault, nodes: ["db-1"] };
+    expect(adviceOn(first, { ...fault, nodes: ["db-2"] })).toBe(`${adviceOn(first)} The same applies to db-2.`);
+  });
+});
 
 describe("statusLineOf: nodes that vanish", () => {
   test("calls nodes that vanish together cut off, and a node that died earlier down", () => {

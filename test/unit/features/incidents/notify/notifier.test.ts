@@ -1,3 +1,4 @@
+import type { LostZone } from "../../../../../src/beacon/diagnosis/causes/lost-zones.js";
 import type { Incident } from "../../../../../src/beacon/incidents/incident.js";
 import { omitUndefined } from "../../../../../src/beacon/omit-undefined.js";
 import type { DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
@@ -19,6 +20,7 @@ function cluster(refusal: (message: Message) => Error | false = () => false) {
   const incidents = new Map<string, Incident>();
   const received: Message[] = [];
   const world = { isReceiverUp: true, isWriter: true, attempts: 0, outages: [] as DependencyOutage[] };
+  const lostZones: LostZone[] = [];
   let running = new AbortController();
   const start = () => {
     running.abort();
@@ -48,7 +50,7 @@ function cluster(refusal: (message: Message) => Error | false = () => false) {
     if (!world.isWriter) return notifier.standBy();
     for (const [id, one] of incidents)
       set(id, { told: decodeOutbox(JSON.parse(JSON.stringify(notifier.outboxOf(one) ?? null))) });
-    notifier.offer([...incidents.values()]);
+    notifier.offer([...incidents.values()], [], lostZones);
   };
   const pass = async (ms: number) => {
     for (let left = ms; left > 0; left -= 5_000) {
@@ -70,6 +72,7 @@ function cluster(refusal: (message: Message) => Error | false = () => false) {
   return {
     time,
     world,
+    lostZones,
     received,
     pass,
     set,
@@ -82,6 +85,25 @@ function cluster(refusal: (message: Message) => Error | false = () => false) {
 }
 
 describe("Notifier", () => {
+  test("begins the messages about a lost zone's nodes with that zone, and keeps their incidents", async () => {
+    const { lostZones, set, pass, received } = cluster();
+    lostZones.push({ zone: "west", nodes: ["a", "b", "c"] });
+    for (const together of [["a", "b"], ["c"], ["d"]]) {
+      for (const id of together)
+        set(id, {
+          condition: "down",
+          finding: { kind: "no-answer", scope: "host", level: "bad", nodes: [id], links: 3 },
+        });
+      await pass(MINUTE_MS);
+    }
+    const zone = "^FIRING in dc1: Zone west is down or cut off. a, b and c do not answer. Look at .*\n";
+    expect(received).toMatchObject([
+      { text: expect.stringMatching(`${zone}Summary`), incidents: [{ id: "a" }, { id: "b" }] },
+      { text: expect.stringMatching(`${zone}c is down`), id: "c" },
+      { text: expect.stringMatching("^FIRING in dc1: d is down") },
+    ]);
+  });
+
   test("sends firing when an incident becomes bad and resolved when it ends, and nothing for a degraded one", async () => {
     const { change, end, told } = cluster();
     await change("a", { level: "degraded" });
