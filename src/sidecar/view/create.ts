@@ -101,7 +101,8 @@ export function createView(
     clock,
     own: () => ({ node: self.nodeRef?.node ?? "", reports: probe.linkReports() }),
     nodes: async () => (keepsAllLinks() ? view.list() : []),
-    keep: (all) => writeHistory(settings.stateDir, all),
+    // An installed controller has 1 MiB for its state, which the links of about 30 nodes would fill.
+    keep: settings.isController ? () => {} : (all) => writeHistory(settings.stateDir, all),
     onKept: consulHealth.health("link history on disk").onResult,
   };
   const diagnosis = new OwnDiagnosis({ clock, self, peerRecords: watch.peerRecords, silences });
