@@ -27,6 +27,8 @@ export interface ModelAllocation {
   isLive: boolean;
   /** Nomad has judged the allocation as healthy. Otherwise it has not judged it yet. */
   isHealthy: boolean;
+  /** True if Nomad's registry lacks the allocation. */
+  isDeregistered?: boolean;
   /** These fields replace the allocation's own, in the format of Nomad's JSON API. */
   fields?: object;
   /** Each check's status in Consul's terms. By default, there is one passing check named "http". */
@@ -286,11 +288,11 @@ export class EligibilityModel {
           [...this.jobs].flatMap(([jobId, job]) => (job.followsRanks ? { namespace: "default", jobId } : [])),
         ),
       job: async (name) => {
-        const { count, version, group, fields, followsRanks } = await read(`read ${name.jobId}`, () =>
+        const { count, version, group, fields, followsRanks, hasMeta } = await read(`read ${name.jobId}`, () =>
           jobOf(name.jobId),
         );
         const TaskGroups = [{ Name: "web", Count: count, ...group }];
-        const Meta = { ibrl_follow_ranks: String(followsRanks) };
+        const Meta = { ibrl_follow_ranks: String(followsRanks), ibrl_leave_bad_hosts: String(hasMeta) };
         const document = {
           Type: "service",
           Meta,
@@ -309,6 +311,15 @@ export class EligibilityModel {
       hasActiveDeployment: async (name) => {
         const { deployment } = await read(`deployment ${name.jobId}`, () => jobOf(name.jobId));
         return responding(deployment === undefined ? null : { Status: deployment }).hasActiveDeployment(name);
+      },
+      registeredAllocations: async (name) => {
+        const { allocations } = await read(`services ${name.jobId}`, () => jobOf(name.jobId));
+        const rules = (await this.nomad().job(name)).groups.get("web")!.health;
+        const declared = [rules, ...rules.tasks].flatMap(({ services }) => services);
+        const registered = allocations.filter(({ isLive, isDeregistered }) => isLive && !isDeregistered);
+        return responding(registered.flatMap(({ id }) => declared.map(() => ({ AllocID: id })))).registeredAllocations(
+          name,
+        );
       },
       allocationChecks: async (namespace, id) => {
         const allocation = await read(`checks ${id}`, () => this.#allocations().find((one) => one.id === id));

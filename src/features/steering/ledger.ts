@@ -34,6 +34,13 @@ const entryFields = {
   isDryRun: flag,
 };
 
+/** How well an allocation served just before its stop. The levels are those of health/health.ts. */
+export type Served = RecordOf<typeof servedFields>;
+export const servedFields = {
+  jobVersion: count,
+  instances: arrayOrEmpty(object({ key: string, service: string, level: count })),
+};
+
 /** Describes an allocation that is being moved off its node. */
 export type StoredMove = RecordOf<typeof moveFields>;
 const moveFields = {
@@ -53,6 +60,8 @@ const moveFields = {
   isOffFaultyNode: optional(flag),
   /** A replacement has failed, and the leader has paused its moves for that. */
   hasFailed: optional(flag),
+  /** Absent if it could not be read, or if a leader of release 0.10 has dropped it. Any healthy replacement then suffices. */
+  served: optional(object(servedFields)),
 };
 
 export interface AllocationMove extends StoredMove {

@@ -8,6 +8,7 @@ import type { JobSpec } from "./generate.js";
 import type { ModelClient, ModelGroup } from "./model-nomad.js";
 import { allocationJson, clientJson, jobJson, listedClientJson, listedJobJson, nomadChecksJson } from "./nomad-json.js";
 import type { Process } from "./process.js";
+import { registrationsOf } from "./registry.js";
 import type { World } from "./world.js";
 
 /** A client tells the servers of new metadata after this time. */
@@ -83,6 +84,11 @@ class NomadRequest {
           .filter(({ placed }) => placed.group.job === job)
           .map((one) => allocationJson(one, nomad, true));
       }
+      case "GET /v1/job/ID/services":
+        return nomad
+          .groupsOf(this.#job(id))
+          .flatMap((group) => (group.spec.checks === "nomad" ? nomad.live(group) : []))
+          .flatMap((one) => registrationsOf(one, timeline.nowMs).map(() => ({ AllocID: one.placed.id })));
       case "GET /v1/allocations":
         return this.#selected(
           nomad.allocations.map((one) => allocationJson(one, nomad, query["task_states"] !== "false")),

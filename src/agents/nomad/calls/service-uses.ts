@@ -7,7 +7,15 @@ export interface ServiceName {
   provider: "consul" | "nomad";
 }
 
+interface ServiceQuery extends ServiceName {
+  /** Empty if the query is for all instances. */
+  tag: string;
+}
+
 export interface GroupService extends ServiceName {
+  tags: readonly string[];
+  /** True if another program may change the tags. */
+  hasTagOverride: boolean;
   /** The task that declares the service. Absent if the group does. */
   task?: string;
   /** True if Nomad waits between deregistering the service and stopping the task behind it. */
@@ -16,9 +24,15 @@ export interface GroupService extends ServiceName {
 
 const provider = json.field((value): ServiceName["provider"] => (value === "nomad" ? "nomad" : "consul"));
 const name = json.at("Name", json.stringOrEmpty);
+const serviceFields = {
+  name,
+  provider: json.at("Provider", provider),
+  tags: json.at("Tags", json.arrayOrEmpty(json.string)),
+  hasTagOverride: json.at("EnableTagOverride", flag),
+};
 const levelFields = {
   name,
-  services: json.at("Services", json.arrayOrEmpty(json.object({ name, provider: json.at("Provider", provider) }))),
+  services: json.at("Services", json.arrayOrEmpty(json.object(serviceFields))),
   hasDelay: json.at("ShutdownDelay", json.field(Boolean)),
 };
 const template = json.object({
@@ -64,7 +78,7 @@ const SERVICE_CALL =
   /(?<![\w.$])(service|connect|nomadService)\s+(?:\d+\s+(?:\([^()]*\)|[^\s()]+)\s+)?["`]([^"`\s]+)["`]/g;
 
 /** Returns the services whose changes restart a task of the job. A template in a file or an artifact is not visible. */
-export function servicesThatRestart(document: json.JsonObject): ServiceName[] {
+export function servicesThatRestart(document: json.JsonObject): ServiceQuery[] {
   return job
     .read(document)
     .groups.flatMap(({ tasks }) => tasks)
@@ -73,15 +87,30 @@ export function servicesThatRestart(document: json.JsonObject): ServiceName[] {
     .flatMap(actionsOf)
     .flatMap((action) => [...action.matchAll(SERVICE_CALL)])
     .map(([, call, query = ""]) => ({
-      name: serviceOf(query),
+      ...parseQuery(query),
       provider: call === "nomadService" ? "nomad" : "consul",
     }));
 }
 
+/** A query for a named datacenter counts too, because the job does not say in which Consul datacenter it runs. */
+export function ownServiceThatRestarts(document: json.JsonObject, group: json.JsonObject): string | undefined {
+  const alone = { ...document, TaskGroups: [group] };
+  const services = servicesOfGroup(alone, String(group["Name"]));
+  return servicesThatRestart(alone).find((query) => services.some((service) => canReturn(query, service)))?.name;
+}
+
+function canReturn(query: ServiceQuery, service: GroupService): boolean {
+  if (query.name !== service.name || query.provider !== service.provider) return false;
+  return (
+    query.tag === "" || service.hasTagOverride || service.tags.some((tag) => tag === query.tag || tag.includes("${"))
+  );
+}
+
 /** A query has the form `TAG.NAME?PARAMETERS@DATACENTER~NEAR|FILTER`, in which only the name is required. */
-function serviceOf(query: string): string {
+function parseQuery(query: string) {
   const tagged = query.replace(/[?@~|].*/, "");
-  return tagged.slice(tagged.lastIndexOf(".") + 1);
+  const dot = tagged.lastIndexOf(".");
+  return { name: tagged.slice(dot + 1), tag: dot < 0 ? "" : tagged.slice(0, dot) };
 }
 
 /** Returns the text between the template's delimiters, without comments. */

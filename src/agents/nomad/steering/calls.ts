@@ -19,7 +19,7 @@ import { decodeClient, decodeClientList, namedClients } from "./clients.js";
 import { decodeCheckResults, isActiveDeployment } from "./health.js";
 import { type JobName, toJobName } from "../job-name.js";
 import { decodeMovableJob, type JobRevision, jobRevision, type MovableJob } from "./jobs.js";
-import { FOLLOW_META_KEY, LEAVE_BAD_HOSTS_META_KEY, optIn } from "./move-keys.js";
+import { FOLLOW_META_KEY, LEAVE_BAD_HOSTS_META_KEY, readMoveKeys } from "./move-keys.js";
 import { isDistinctProperty } from "./placement-rules.js";
 import { planSender } from "../plan.js";
 
@@ -36,13 +36,17 @@ export interface ExtraAllocations {
 
 export function steeringCalls(send: SendNomadCall) {
   /** Lists the service jobs that have opted in with the key, in all namespaces that the token may list. */
-  const jobsWith = (key: string, options?: NomadCallOptions): Promise<JobRevision[]> => {
+  const jobsWith = (
+    key: string,
+    optIn: "followsRanks" | "leavesBadHosts",
+    options?: NomadCallOptions,
+  ): Promise<JobRevision[]> => {
     const query = { meta: "true", namespace: "*", filter: `"${key}" in Meta` };
     const decode = (value: unknown) =>
       json
         .array(json.anyObject)
         .read(value)
-        .filter((job) => job["Type"] === "service" && job["Stop"] !== true && optIn(key).read(job))
+        .filter((job) => job["Type"] === "service" && job["Stop"] !== true && readMoveKeys(job)[optIn])
         .map((job) => jobRevision.read(job));
     return send({ ...JOB_LIST, query }, decode, options);
   };
@@ -67,8 +71,8 @@ export function steeringCalls(send: SendNomadCall) {
       return send({ operation: "eligibility", needs: "node:write", method: "POST", path, body }, () => {}, options);
     },
     movableJobs: async (options?: NomadCallOptions) =>
-      (await jobsWith(LEAVE_BAD_HOSTS_META_KEY, options)).map(toJobName),
-    followingJobs: (options?: NomadCallOptions) => jobsWith(FOLLOW_META_KEY, options),
+      (await jobsWith(LEAVE_BAD_HOSTS_META_KEY, "leavesBadHosts", options)).map(toJobName),
+    followingJobs: (options?: NomadCallOptions) => jobsWith(FOLLOW_META_KEY, "followsRanks", options),
     job: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
       send(jobRead("job", jobPath(jobId), { namespace }), decodeMovableJob, options),
     allocations: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
@@ -79,6 +83,9 @@ export function steeringCalls(send: SendNomadCall) {
       ),
     hasActiveDeployment: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
       send(jobRead("job deployment", `${jobPath(jobId)}/deployment`, { namespace }), isActiveDeployment, options),
+    /** Returns the allocation's ID for each of the job's entries in Nomad's own registry. */
+    registeredAllocations: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
+      send(jobRead("job services", `${jobPath(jobId)}/services`, { namespace }), allocationIds.read, options),
     /** Returns the results of the checks of services with `provider = "nomad"`. */
     allocationChecks: (namespace: string, id: string, options?: NomadCallOptions) =>
       send(
@@ -126,6 +133,7 @@ export function steeringCalls(send: SendNomadCall) {
   };
 }
 
+const allocationIds = json.arrayOrEmpty(json.property("AllocID", json.text));
 const constraints = json.property("Constraints", json.arrayOrEmpty(json.anyObject));
 const groupCount = json.property("Count", json.count);
 const preemptedAllocations = json.property("Annotations.PreemptedAllocs", json.arrayOrEmpty(json.anyObject));

@@ -33,9 +33,16 @@ export interface HealthRules {
   tasks: readonly DeclaredTask[];
   /** The services outside the tasks. */
   services: readonly DeclaredService[];
+  /** True if the group has several allocations and services, but no check. A Connect proxy checks only itself. */
+  isUnchecked: boolean;
   minHealthyMs: number;
   healthyDeadlineMs: number;
+  /** The sum of all delays and kill timeouts, because Nomad stops some tasks only after others. */
+  maxShutdownMs: number;
 }
+
+/** Without a check, nothing shows when a server begins to listen, so its task must have run for this long. */
+export const UNCHECKED_WAIT_MS = 120_000;
 
 /** The inputs of NomadCheckID in Nomad's nomad/structs/checks.go, which include neither the service nor its port. */
 const CHECK_ID_FIELDS = [
@@ -71,17 +78,22 @@ const service = json.mapped(
   }),
 );
 const services = json.at("Services", json.arrayOrEmpty(service));
+const durationMs = json.mapped(json.withDefault(json.number, 0), (nanoseconds) => nanoseconds / 1e6);
+const shutdownDelayMs = json.at("ShutdownDelay", durationMs);
 const task = json.object({
   name,
   hook: json.at("Lifecycle.Hook", json.stringOrEmpty),
   isSidecar: json.at("Lifecycle.Sidecar", flag),
   services,
+  shutdownDelayMs,
+  killTimeoutMs: json.at("KillTimeout", durationMs),
 });
-const durationMs = json.mapped(json.withDefault(json.number, 0), (nanoseconds) => nanoseconds / 1e6);
 /** Nomad has already merged the job's `update` block into each group's. */
 const taskGroup = json.object({
   tasks: json.at("Tasks", json.arrayOrEmpty(task)),
+  count: json.at("Count", json.count),
   services,
+  shutdownDelayMs,
   minHealthyMs: json.at("Update.MinHealthyTime", durationMs),
   healthyDeadlineMs: json.at("Update.HealthyDeadline", durationMs),
 });
@@ -91,7 +103,19 @@ export function decodeHealthRules(document: json.JsonObject): HealthRules {
   const tasks = group.tasks
     .filter(({ hook, isSidecar }) => hook !== "poststop" && (hook !== "prestart" || isSidecar))
     .map((one) => ({ name: one.name, mayFinish: one.hook === "poststart" && !one.isSidecar, services: one.services }));
-  return { ...group, tasks };
+  const declared = [group, ...tasks].flatMap((level) => level.services);
+  const isUnchecked = group.count > 1 && declared.length > 0 && declared.every(({ checks }) => checks.length === 0);
+  return {
+    tasks,
+    services: group.services,
+    isUnchecked,
+    minHealthyMs: Math.max(group.minHealthyMs, isUnchecked ? UNCHECKED_WAIT_MS : 0),
+    healthyDeadlineMs: group.healthyDeadlineMs,
+    maxShutdownMs: group.tasks.reduce(
+      (sum, one) => sum + one.shutdownDelayMs + one.killTimeoutMs,
+      group.shutdownDelayMs,
+    ),
+  };
 }
 
 const deploymentStatus = json.property("Status", json.text);

@@ -1,17 +1,12 @@
 /** Decodes what a job's specification says about moving its allocations. */
 import * as json from "../../../beacon/json/json-fields.js";
 import { flag } from "../../../beacon/records/fields.js";
+import { ownServiceThatRestarts } from "../calls/service-uses.js";
 import { taskGroups } from "../decode.js";
 import { type JobName, jobNameFields } from "../job-name.js";
 import { writableMountsOf } from "./driver-mounts.js";
 import { decodeHealthRules } from "./health.js";
-import {
-  CROSS_DATACENTERS_META_KEY,
-  FOLLOW_META_KEY,
-  LEAVE_DATA_META_KEY,
-  MIN_HEALTHY_META_KEY,
-  optIn,
-} from "./move-keys.js";
+import { readMoveKeys } from "./move-keys.js";
 import { decodePlacementRules } from "./placement-rules.js";
 
 export type MovableGroup = ReturnType<typeof decodeGroup>;
@@ -25,7 +20,6 @@ export interface JobRevision extends JobName {
 const jobRevisionFields = { modifyIndex: json.at("JobModifyIndex", json.optional(json.count)), ...jobNameFields };
 export const jobRevision = json.object(jobRevisionFields);
 
-const leaveData = json.property(`Meta.${LEAVE_DATA_META_KEY}`, json.anyValue);
 const groupName = json.property("Name", json.text);
 
 const movableJob = json.object({
@@ -33,16 +27,17 @@ const movableJob = json.object({
   version: json.at("Version", json.count),
   isService: json.at("Type", json.equals("service")),
   isStopped: json.at("Stop", flag),
-  followsRanks: json.at("", optIn(FOLLOW_META_KEY)),
-  crossesDatacenters: json.at("", optIn(CROSS_DATACENTERS_META_KEY)),
   pool: json.at("NodePool", json.stringOrEmpty),
   datacenters: json.at("Datacenters", json.withDefault(json.array(json.string), ["*"])),
 });
 
 export function decodeMovableJob(value: unknown) {
   const document = json.anyObject.read(value);
+  const { followsRanks, crossesDatacenters } = readMoveKeys(document);
   return {
     document,
+    followsRanks,
+    crossesDatacenters,
     ...movableJob.read(document),
     /** A periodic or parameterized job has no allocations of its own, but launches other jobs. */
     isParent: Boolean(document["Periodic"] ?? document["ParameterizedJob"]) && !document["ParentID"],
@@ -62,8 +57,6 @@ const volume = json.object({
 
 const taskGroup = json.object({
   count: json.at("Count", json.count),
-  /** A job's meta does not count, so that one line cannot let each of its groups go down. */
-  minHealthy: json.at(`Meta.${MIN_HEALTHY_META_KEY}`, json.optional(json.string)),
   configs: json.at("Tasks", json.arrayOrEmpty(json.property("Config", json.withDefault(json.anyObject, {})))),
   disk: json.at("EphemeralDisk", json.withDefault(json.object({ Sticky: flag, Migrate: flag }), {})),
   volumes: json.at("Volumes", json.mapOf(volume)),
@@ -78,17 +71,18 @@ const reschedulePolicy = json.object({
 });
 
 function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
-  const { count, minHealthy, configs, disk, volumes } = taskGroup.read(group);
+  const { count, configs, disk, volumes } = taskGroup.read(group);
   const { hasNoAttempts, isUnlimited } = reschedulePolicy.read(group);
   return {
     count,
-    minHealthy,
+    ...readMoveKeys(job, group),
+    /** A service of the group whose changes restart the group's own tasks. */
+    restartingService: ownServiceThatRestarts(job, group),
     /** True if Nomad replaces an allocation that has failed. */
     isRescheduled: isUnlimited || !hasNoAttempts,
     health: decodeHealthRules(group),
     ...decodePlacementRules(group, job),
     writableMounts: configs.flatMap(writableMountsOf),
-    mayLeaveData: (leaveData.read(group) ?? leaveData.read(job)) === "true",
     hasStickyDisk: disk.Sticky || disk.Migrate,
     volumes: [...volumes].map(([name, one]) => ({ name, ...one })),
   };

@@ -1,4 +1,5 @@
-/** Declares the `meta` keys with which a job permits and restricts moves. */
+/** Reads the `meta` keys with which a job permits and restricts moves. */
+import { stringMap } from "../decode.js";
 import * as json from "../../../beacon/json/json-fields.js";
 
 /** A job sets this key in its `meta` to "true" to have its allocations moved off nodes with a bad network. */
@@ -12,4 +13,23 @@ export const LEAVE_DATA_META_KEY = "ibrl_leave_data";
 /** With this key, a group says how many of its allocations must stay healthy while it follows the ranks. */
 export const MIN_HEALTHY_META_KEY = "ibrl_min_healthy";
 
-export const optIn = (key: string) => json.property(`Meta.${key}`, json.equals("true"));
+const meta = json.property("Meta", stringMap);
+
+/**
+ * Reads the keys for a group, or without one for the job as a whole. Nomad's list of jobs shows only a job's own `meta`,
+ * so the job must opt in. A group opts out again with any other value than "true".
+ */
+export function readMoveKeys(job: json.JsonObject, group: json.JsonObject = {}) {
+  const ofJob = meta.read(job);
+  const ofGroup = meta.read(group);
+  const isTrue = (key: string) => (ofGroup.get(key) ?? ofJob.get(key)) === "true";
+  const hasOptedIn = (key: string) => ofJob.get(key) === "true" && isTrue(key);
+  return {
+    followsRanks: hasOptedIn(FOLLOW_META_KEY),
+    leavesBadHosts: hasOptedIn(LEAVE_BAD_HOSTS_META_KEY),
+    crossesDatacenters: hasOptedIn(CROSS_DATACENTERS_META_KEY),
+    mayLeaveData: isTrue(LEAVE_DATA_META_KEY),
+    /** A job's meta does not count, so that one line cannot let each of its groups go down. */
+    minHealthy: ofGroup.get(MIN_HEALTHY_META_KEY),
+  };
+}

@@ -1,11 +1,10 @@
 /** Says what would go wrong when a task group is moved, and how to prevent it. It is pure. */
 import { type GroupService, type ServiceName, servicesOfGroup } from "../../../agents/nomad/calls/service-uses.js";
 import type { JobName } from "../../../agents/nomad/job-name.js";
-import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { firstNamesText } from "../../../beacon/diagnosis/summary/own-failures.js";
-import { minHealthyOthers } from "../follow/follow-rules.js";
 import type { Health } from "../health/health.js";
-import { lackOfStandIns, outageOf } from "../moves/caller-rules.js";
+import { lackOfStandIns, outageOf, type Sibling } from "../moves/caller-rules.js";
 import { jobText } from "../moves/move-step.js";
 import { stayText } from "../moves/stay-reason.js";
 
@@ -27,11 +26,11 @@ export function moveWarnings(job: MovableJob, group: string, dependents: readonl
 }
 
 /** Applies the leader's last check to a healthy group, to find an active instance beside standbys before a failover does. */
-export function callerWarning(group: MovableGroup, members: readonly Health[]): string | undefined {
+export function callerWarning(members: readonly (Health & Omit<Sibling, "instances">)[]): string | undefined {
   if (members.some(({ problem }) => problem !== undefined)) return undefined;
-  const all = members.map(({ instances = [] }) => instances);
-  const needed = minHealthyOthers(group);
-  const [reason = outageOf(all)] = all.flatMap((own, i) => lackOfStandIns(own, all.toSpliced(i, 1), needed) ?? []);
+  const all = members.map((one) => ({ ...one, instances: one.instances ?? [] }));
+  const lacks = all.flatMap(({ instances }, i) => lackOfStandIns(instances, all.toSpliced(i, 1)) ?? []);
+  const reason = lacks[0] ?? outageOf(all.map(({ instances }) => instances));
   return reason && `At least one allocation would stay behind after a failover. ${stayText(reason, 0)}`;
 }
 

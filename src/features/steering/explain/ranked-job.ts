@@ -114,7 +114,7 @@ export class RankedJobReader {
     const live = all.filter(({ isLive }) => isLive);
     // Only a service keeps `count` allocations running, and has Nomad judge their health.
     const isJudged = job.isService && !job.isStopped;
-    const healthOf = await health.readWithInstances(job, isJudged ? live : []);
+    const healthOf = await health.read(job, isJudged ? live : []);
     const isDeploying = await eligibility.hasActiveDeployment(name);
     const canaries = await userJobs.unpromotedCanaries(name);
     const requirements = requirementsByGroup(job.document);
@@ -123,13 +123,15 @@ export class RankedJobReader {
       const policies = policiesOf(group);
       const obstacle = reasonNotToFollow(job, group);
       const judged = isJudged ? all.filter((one) => one.group === groupName) : [];
-      const members = judged.filter(({ isLive }) => isLive).map(healthOf);
+      const members = judged
+        .filter(({ isLive }) => isLive)
+        .map((one) => ({ allocationId: one.id, node: one.clientName, ...healthOf(one) }));
       groups.push({
         name: groupName,
         policies,
         ...omitUndefined({
           reasonNotToFollow: obstacle && stayText(obstacle, Date.now()),
-          callerWarning: obstacle === undefined ? callerWarning(group, members) : undefined,
+          callerWarning: obstacle === undefined ? callerWarning(members) : undefined,
           canaries: canaries.get(groupName),
         }),
         ...(isJudged && { count: group.count }),

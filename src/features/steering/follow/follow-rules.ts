@@ -1,9 +1,10 @@
 /** Decides which allocations of a user's job would gain from a move to a node with a better rank. It does no I/O. */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import { FOLLOW_META_KEY } from "../../../agents/nomad/steering/move-keys.js";
 import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
 import { ALL_POOLS } from "../../../policy/file/among.js";
-import { DEFAULT_MIN_HEALTHY, tieToNode } from "../moves/allocation-rules.js";
+import { DEFAULT_MIN_HEALTHY, riskOfMoving, tieToNode } from "../moves/allocation-rules.js";
 import type { GroupObstacle, Verdict } from "../moves/stay-reason.js";
 import {
   isClearlyWorse,
@@ -32,12 +33,13 @@ export function policiesOf({ affinities }: MovableGroup): string[] {
 
 /** Returns why no allocation of the group follows the ranks, or undefined if they do. */
 export function reasonNotToFollow(job: MovableJob, group: MovableGroup): GroupObstacle | undefined {
-  return reasonNeverToMove(job, group) ?? (group.isRescheduled ? undefined : { code: "not-rescheduled" });
+  return reasonNeverToMove(job, group) ?? riskOfMoving(group);
 }
 
 /** Returns why the group does not even leave a faulty node for its rank. */
 function reasonNeverToMove(job: MovableJob, group: MovableGroup): GroupObstacle | undefined {
   if (!job.isService) return { code: "not-a-service" };
+  if (job.followsRanks && !group.followsRanks) return { code: "opted-out", key: FOLLOW_META_KEY };
   if (policiesOf(group).length !== 1) return { code: "not-one-policy" };
   const obstacle = tieToNode(group) ?? reasonTooSmall(group) ?? localData(group);
   return obstacle ?? (job.followsRanks ? undefined : { code: "not-opted-in" });
@@ -116,12 +118,12 @@ export function mayHaveBetterClient(
 
 /** Returns the clients that take work, and for whose better rank the allocation may be stopped. */
 function alternatives(
-  { client: own, isOnFaultyNode }: RankedAllocation,
+  { client: own, group, isOnFaultyNode }: RankedAllocation,
   job: MovableJob,
   clients: readonly RankedClient[],
   { isByDatacenter, isAcrossPools }: RankScope,
 ): RankedClient[] {
-  const mayCross = isOnFaultyNode || (job.crossesDatacenters && !isByDatacenter);
+  const mayCross = isOnFaultyNode || (group.crossesDatacenters && !isByDatacenter);
   const mayChangePool = job.pool === ALL_POOLS && (isOnFaultyNode || isAcrossPools);
   return clients.filter(
     ({ pool, datacenter, isSchedulable }) =>

@@ -10,7 +10,7 @@ import type { MoveStep } from "../moves/move-step.js";
 import { failedCall, type Stay } from "../moves/stay.js";
 import { type StayReason, stayText, type Verdict } from "../moves/stay-reason.js";
 import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
-import { StopGuard } from "../moves/stop-guard.js";
+import { type SafeStop, StopGuard } from "../moves/stop-guard.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { JobTurns } from "../moves/job-turns.js";
 import type { AllocationMove, FollowAttempt, Ledger } from "../ledger.js";
@@ -75,6 +75,10 @@ interface JobCheck extends FollowedJob {
   guard: StopGuard;
   /** Allocations of one group with the same targets share the reason why there is too little room. */
   plans: Map<string, StayReason | undefined>;
+}
+
+interface AllowedStop extends SafeStop {
+  targets: string[];
 }
 
 /** These limits keep the ledger far below the size limit of a KV value. */
@@ -171,7 +175,7 @@ export class RankFollower {
       if (verdict.stay !== undefined) continue;
       // The job has no further check until the replacement is healthy, so earlier reasons would become outdated.
       for (const later of waits.slice(index + 1)) later.reason = { code: "queued" };
-      return { move: this.#beginMove(wait.ranked, verdict.targets, check, search), stop: verdict };
+      return { move: this.#beginMove(wait.ranked, verdict, check, search), stop: verdict };
     }
     return undefined;
   }
@@ -205,7 +209,7 @@ export class RankFollower {
     better: readonly RankedClient[],
     check: JobCheck,
     search: Search,
-  ): Promise<Verdict<{ targets: string[]; readAtMs: number }>> {
+  ): Promise<Verdict<AllowedStop>> {
     const allowed = await this.#allowedTargets(wait.ranked, better, check, search.signal);
     if (allowed.stay !== undefined) return allowed;
     const { targets } = allowed;
@@ -268,7 +272,7 @@ export class RankFollower {
 
   #beginMove(
     ranked: RankedAllocation,
-    [target = ""]: readonly string[],
+    { targets: [target = ""], served }: AllowedStop,
     check: JobCheck,
     search: Search,
   ): AllocationMove {
@@ -284,6 +288,7 @@ export class RankFollower {
       allocationId: allocation.id,
       atMs: this.deps.clock.nowMs(),
       isStopped: false,
+      ...(served && { served }),
       rankReason: `Its node had rank ${rank} by policy ${policy}.`,
       ...(isSingle(ranked) && { isSingle: true }),
       ...(ranked.isOnFaultyNode && { isOffFaultyNode: true }),

@@ -8,13 +8,13 @@ import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import type { DeclaredService } from "../../../agents/nomad/steering/health.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { ClientCache } from "../client-cache.js";
-import type { Health, HealthOf, ProblemOf } from "./health.js";
+import type { Health, HealthOf } from "./health.js";
 import { consulHealth, type ConsulNode, nomadHealth, type RegistryHealth } from "./registries.js";
 import { expectedTasks, taskProblem } from "./tasks.js";
 
 export interface HealthReaderDeps {
   consul: Pick<ConsulApi, "nodeChecks" | "nodeServices">;
-  nomad: Pick<NomadSteering, "client" | "allocationChecks">;
+  nomad: Pick<NomadSteering, "client" | "allocationChecks" | "registeredAllocations">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }
 
@@ -22,6 +22,7 @@ export interface HealthReaderDeps {
 interface Reading {
   job: MovableJob;
   nodesByClient: Map<string, Promise<ConsulNode | undefined>>;
+  registeredInNomad?: Promise<readonly string[]>;
   signal: AbortSignal | undefined;
 }
 
@@ -39,17 +40,7 @@ export class HealthReader {
   }
 
   /** Judges live allocations of one job. A failed call makes its allocation `unreadable`. Rejects only if aborted. */
-  async read(job: MovableJob, allocations: readonly GroupAllocation[], signal?: AbortSignal): Promise<ProblemOf> {
-    const healthOf = await this.readWithInstances(job, allocations, signal);
-    return (allocation) => healthOf(allocation).problem;
-  }
-
-  /** Works like read(), and also returns what the callers of each allocation get. */
-  async readWithInstances(
-    job: MovableJob,
-    allocations: readonly GroupAllocation[],
-    signal?: AbortSignal,
-  ): Promise<HealthOf> {
+  async read(job: MovableJob, allocations: readonly GroupAllocation[], signal?: AbortSignal): Promise<HealthOf> {
     const reading: Reading = { job, nodesByClient: new Map(), signal };
     const byId = new Map<string, Health>();
     await forEachConcurrently(allocations, MAX_CONCURRENT_READS, async (allocation) => {
@@ -123,10 +114,15 @@ export class HealthReader {
     return { services, checks };
   }
 
-  async #readNomad({ id }: GroupAllocation, declared: readonly DeclaredService[], { job, signal }: Reading) {
-    if (declared.every(({ checks }) => checks.length === 0)) return nomadHealth(declared, []);
+  async #readNomad({ id }: GroupAllocation, declared: readonly DeclaredService[], reading: Reading) {
+    const { nomad } = this.deps;
+    const { job, signal } = reading;
     const options = { timeoutMs: READ_TIMEOUT_MS, signal };
-    return nomadHealth(declared, await this.deps.nomad.allocationChecks(job.namespace, id, options));
+    reading.registeredInNomad ??= nomad.registeredAllocations(job, options);
+    const registrations = (await reading.registeredInNomad).filter((one) => one === id).length;
+    const hasChecks = declared.some(({ checks }) => checks.length > 0);
+    const results = hasChecks ? await nomad.allocationChecks(job.namespace, id, options) : [];
+    return nomadHealth(declared, results, registrations);
   }
 }
 

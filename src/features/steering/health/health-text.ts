@@ -1,10 +1,24 @@
-/** Says in a sentence why an allocation does not count as healthy. */
-import type { HealthProblem } from "./health.js";
+/** Says in a sentence why an allocation does not count as healthy, or serves less well than another. */
+import type { HealthProblem, WeakCheck } from "./health.js";
 
 export interface UnhealthyAllocation {
   allocationId: string;
   node: string;
   problem: HealthProblem;
+}
+
+/** Describes an allocation that serves less well than a sibling. Without `check`, it lacks the service. */
+export interface Shortfall {
+  allocationId: string;
+  node: string;
+  service: string;
+  check: WeakCheck | undefined;
+}
+
+export function shortfallText({ allocationId, node, service, check }: Shortfall): string {
+  const subject = `Allocation ${allocationId.slice(0, 8)} on ${node}`;
+  if (check === undefined) return `${subject} has not registered "${service}".`;
+  return `${subject} does not pass ${check.isOfNode ? "its node's" : "its"} check "${check.name}".`;
 }
 
 export function healthText({ allocationId, node, problem }: UnhealthyAllocation): string {
@@ -23,6 +37,8 @@ export function healthText({ allocationId, node, problem }: UnhealthyAllocation)
       return `${subject} restarted its task "${problem.task}" less than a minute ago.`;
     case "check-failing":
       return `${subject} fails a check (${problem.check}).`;
+    case "unregistered":
+      return `${subject} lacks one of its services in Nomad's registry.`;
     case "unreadable":
       return `${subject} has checks that cannot be read: ${problem.error}`;
     case "checks-missing":

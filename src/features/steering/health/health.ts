@@ -12,6 +12,8 @@ export type HealthProblem =
   /** The same two phases of a restart that is not a failure, such as one for a template. */
   | { code: "task-restarting" | "task-settling"; task: string }
   | { code: "check-failing"; check: string }
+  /** Nomad's registry lacks a service, as during the `shutdown_delay` before a restart. */
+  | { code: "unregistered" }
   /** Consul omits the services and checks that a token may not read, and does not report an error. */
   | { code: "checks-missing"; provider: DeclaredService["provider"] }
   | { code: "unreadable"; error: string };
@@ -28,6 +30,14 @@ export interface Instance {
   key: string;
   service: string;
   level: number;
+  /** The check that causes a level below `passing`. */
+  check?: WeakCheck | undefined;
+}
+
+export interface WeakCheck {
+  name: string;
+  /** True for a check of the Consul node, which applies to all of its services. */
+  isOfNode: boolean;
 }
 
 export interface Health {

@@ -28,8 +28,11 @@ export function consulHealth(
   const instances = node.services
     .filter(({ id }) => id.startsWith(prefix))
     .map(({ id, name }) => {
-      const levels = checks.filter(({ serviceId }) => serviceId === "" || serviceId === id).map(levelOf);
-      return { key: id.slice(prefix.length), service: name, level: Math.min(LEVEL.passing, ...levels) };
+      const own = checks.filter(({ serviceId }) => serviceId === "" || serviceId === id);
+      const level = Math.min(LEVEL.passing, ...own.map(levelOf));
+      const worst = own.find((one) => one.status !== "passing" && levelOf(one) === level);
+      const check = worst && { name: worst.name, isOfNode: worst.serviceId === "" };
+      return { key: id.slice(prefix.length), service: name, level, check };
     });
   const declaredChecks = declared.flatMap((service) => service.checks);
   const failing = checks.find((check) => check.status !== "passing" && !isExcused(check, declaredChecks));
@@ -68,21 +71,23 @@ function canExpandTo(declared: string, name: string): boolean {
 export function nomadHealth(
   declared: readonly DeclaredService[],
   results: ReturnType<typeof decodeCheckResults>,
+  registrations: number,
 ): RegistryHealth {
   const unchecked = declared
     .filter(({ checks }) => checks.length === 0)
-    .map(({ name }) => ({ service: name, task: "", isPassing: true }));
+    .map(({ name }) => ({ name: "", service: name, task: "", isPassing: true }));
   const instances = new Map<string, Instance>();
-  for (const { service, task, isPassing } of [...unchecked, ...results]) {
+  for (const { name, service, task, isPassing } of [...unchecked, ...results]) {
     const key = `${task}/${service}`;
-    if (!isPassing || !instances.has(key))
-      instances.set(key, { key, service, level: isPassing ? LEVEL.passing : LEVEL.critical });
+    if (!isPassing) instances.set(key, { key, service, level: LEVEL.critical, check: { name, isOfNode: false } });
+    else if (!instances.has(key)) instances.set(key, { key, service, level: LEVEL.passing });
   }
   const failing = results.find(({ isPassing, isIgnored }) => !isPassing && !isIgnored);
   const distinctChecks = new Set(declared.flatMap(({ checks }) => checks.map(({ identity }) => identity)));
   return {
     instances: [...instances.values()],
     ...(failing && { failure: { code: "check-failing", check: failing.name } }),
+    ...(registrations < declared.length && { gap: { code: "unregistered" } }),
     ...(results.length < distinctChecks.size && { gap: { code: "checks-missing", provider: "nomad" } }),
   };
 }

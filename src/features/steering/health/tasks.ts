@@ -23,6 +23,8 @@ export function expectedTasks(allocation: GroupAllocation, { tasks }: HealthRule
 
 export function taskProblem(allocation: GroupAllocation, rules: HealthRules, nowMs: number): HealthProblem | undefined {
   const problems = expectedTasks(allocation, rules).flatMap((task) => judgeTask(task, allocation, rules, nowMs) ?? []);
+  // Nomad judges a replacement by the job's `migrate` block, whose deadline a slow one can miss. Only the end of that
+  // first check matters here, and not its result.
   if (allocation.status !== "running" || allocation.wasHealthy === undefined) problems.push({ code: "starting" });
   return problems.sort((a, b) => WORST_FIRST.indexOf(a.code) - WORST_FIRST.indexOf(b.code))[0];
 }

@@ -28,9 +28,8 @@ export function reasonToStay(
   const { allocation, avoided, minHealthyOthers } = stop;
   const group = job.groups.get(allocation.group);
   if (group === undefined) return { code: "group-removed" };
-  const tie = tieToNode(group);
-  if (tie !== undefined) return tie;
-  if (!group.isRescheduled && !stop.isOnFaultyNode) return { code: "not-rescheduled" };
+  const obstacle = tieToNode(group) ?? (stop.isOnFaultyNode ? undefined : riskOfMoving(group));
+  if (obstacle !== undefined) return obstacle;
   // The replacement would run the current version, and only a running allocation shows that this version works.
   if (allocation.jobVersion !== job.version) return { code: "old-version" };
   const members = live.filter((one) => one.group === allocation.group);
@@ -56,19 +55,22 @@ function unhealthy(allocation: GroupAllocation, healthOf: HealthOf): StayReason 
 
 /** A healthy sibling need not serve, because `on_update` can excuse a check for which callers avoid that sibling. */
 function harmToCallers(
-  { allocation, isOnFaultyNode, minHealthyOthers }: ProposedStop,
+  { allocation, isOnFaultyNode }: ProposedStop,
   counted: readonly GroupAllocation[],
   healthOf: HealthOf,
 ): StayReason | undefined {
   const own = healthOf(allocation).instances;
-  const siblings = counted.map((one) => healthOf(one).instances ?? []);
+  const siblings = counted.map((one) => ({
+    allocationId: one.id,
+    node: one.clientName,
+    instances: healthOf(one).instances ?? [],
+  }));
+  const others = siblings.map(({ instances }) => instances);
   if (own !== undefined)
-    return (
-      lackOfStandIns(own, siblings, minHealthyOthers) ?? (isOnFaultyNode ? undefined : outageOf([own, ...siblings]))
-    );
+    return lackOfStandIns(own, siblings) ?? (isOnFaultyNode ? undefined : outageOf([own, ...others]));
   // A bad network often hides the allocation's own state. It can still leave if nothing could serve better than its siblings.
-  const flawless = siblings.filter((all) => all.length > 0 && all.every(({ level }) => level === LEVEL.passing));
-  return flawless.length >= Math.max(1, minHealthyOthers) ? undefined : unhealthy(allocation, healthOf);
+  const areFlawless = others.every((all) => all.length > 0 && all.every(({ level }) => level === LEVEL.passing));
+  return others.length > 0 && areFlawless ? undefined : unhealthy(allocation, healthOf);
 }
 
 /**
@@ -81,6 +83,16 @@ function sharesFault(other: GroupAllocation, { allocation, isOnFaultyNode }: Pro
     return problem !== undefined && isFailing(problem);
   };
   return isOnFaultyNode && other.clientId === allocation.clientId && fails(allocation) && fails(other);
+}
+
+/** Returns why the group leaves only faulty nodes. */
+export function riskOfMoving({
+  count,
+  isRescheduled,
+  restartingService: service,
+}: MovableGroup): GroupObstacle | undefined {
+  if (!isRescheduled) return { code: "not-rescheduled" };
+  return count > 1 && service !== undefined ? { code: "restarts-itself", service } : undefined;
 }
 
 /**

@@ -5,15 +5,30 @@ import type { StayReason } from "./stay-reason.js";
 /** The instances of one allocation. A worker without services has none. */
 type Instances = readonly Instance[];
 
-/** Returns a reason unless `needed` siblings serve at least as well as the allocation, in each of its services. */
-export function lackOfStandIns(own: Instances, siblings: readonly Instances[], needed: number): StayReason | undefined {
-  const shortfalls = siblings.flatMap((sibling) => own.find((one) => levelIn(sibling, one, own) < one.level) ?? []);
-  const [first] = shortfalls;
-  if (first === undefined || siblings.length - shortfalls.length >= needed) return undefined;
-  const lone = own.find((one) => one.level > LEVEL.critical && !isServedBy(siblings, one, own));
-  return lone === undefined
-    ? { code: "too-few-serving", service: first.service, needed }
-    : { code: "serves-alone", service: lone.service };
+export interface Sibling {
+  allocationId: string;
+  node: string;
+  instances: Instances;
+}
+
+/** Returns the `own` instances for which another allocation cannot stand in, be it a sibling or the replacement. */
+export function servedWorseBy(other: Instances, own: Instances): Instance[] {
+  return own.filter((one) => levelIn(other, one, own) < one.level);
+}
+
+/** Returns a reason unless every sibling serves at least as well as the allocation, in each of its services. */
+export function lackOfStandIns(own: Instances, siblings: readonly Sibling[]): StayReason | undefined {
+  const all = siblings.map(({ instances }) => instances);
+  const reasons = siblings.flatMap(({ allocationId, node, instances }) =>
+    servedWorseBy(instances, own).map((one): StayReason => ({
+      code: isServedBy(all, one, own) ? "too-few-serving" : "serves-alone",
+      allocationId,
+      node,
+      service: one.service,
+      check: counterpartIn(instances, one, own)?.check,
+    })),
+  );
+  return reasons.find(({ code }) => code === "serves-alone") ?? reasons[0];
 }
 
 /** Returns a reason if one of the group's services is down everywhere. Nothing would then show that a replacement works. */
@@ -27,14 +42,17 @@ function isServedBy(siblings: readonly Instances[], instance: Instance, own: Ins
   return siblings.some((sibling) => levelIn(sibling, instance, own) > LEVEL.critical);
 }
 
-/**
- * Returns how well a sibling serves in place of one of the `own` instances. Services whose names differ by allocation
- * cannot be paired, so the sibling needs as many of them, and its worst one counts.
- */
 function levelIn(sibling: Instances, instance: Instance, own: Instances): number {
+  return counterpartIn(sibling, instance, own)?.level ?? LEVEL.critical;
+}
+
+/**
+ * Returns the sibling's instance that serves in place of one of the `own` instances. Services whose names differ by
+ * allocation cannot be paired, so the sibling needs as many of them, and its worst one counts.
+ */
+function counterpartIn(sibling: Instances, instance: Instance, own: Instances): Instance | undefined {
   const same = sibling.find(({ key }) => key === instance.key);
-  if (same !== undefined) return same.level;
-  if (sibling.length < own.length) return LEVEL.critical;
+  if (same !== undefined || sibling.length < own.length) return same;
   const unpaired = sibling.filter(({ key }) => !own.some((one) => one.key === key));
-  return Math.min(...unpaired.map(({ level }) => level));
+  return unpaired.sort((a, b) => a.level - b.level)[0];
 }

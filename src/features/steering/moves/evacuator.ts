@@ -7,6 +7,7 @@ import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import { LEAVE_BAD_HOSTS_META_KEY } from "../../../agents/nomad/steering/move-keys.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthReader } from "../health/health-reader.js";
 import type { AllocationMove, LedgerEntry } from "../ledger.js";
@@ -111,7 +112,13 @@ export class Evacuator {
         stays.push({ ...subject, reason: verdict.stay });
         continue;
       }
-      const move: AllocationMove = { kind: "evacuation", ...subject, atMs: clock.nowMs(), isStopped: false };
+      const move: AllocationMove = {
+        kind: "evacuation",
+        ...subject,
+        atMs: clock.nowMs(),
+        isStopped: false,
+        ...(verdict.served && { served: verdict.served }),
+      };
       if (!note.isDryRun) return { move, stop: verdict } satisfies MoveStep;
       this.#reportedInDryRun.add(allocation.id);
       return { actions: [actionOf(move, true)] } satisfies MoveStep;
@@ -125,6 +132,8 @@ export class Evacuator {
     live: readonly GroupAllocation[],
     signal: AbortSignal,
   ): Promise<StayReason | undefined> {
+    if (job.groups.get(stop.allocation.group)?.leavesBadHosts === false)
+      return { code: "opted-out", key: LEAVE_BAD_HOSTS_META_KEY };
     const reason = reasonToStay(stop, job, live);
     if (reason !== undefined) return reason;
     if (this.deps.pause.isPaused) return { code: "paused" };

@@ -1,29 +1,31 @@
 /** Says how far a move has come, and whether its replacement has failed. It does no I/O. */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import { type HealthRules, UNCHECKED_WAIT_MS } from "../../../agents/nomad/steering/health.js";
 import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
-import type { ProblemOf } from "../health/health.js";
+import type { HealthOf } from "../health/health.js";
 import { type StoredMove, CALL_LOST_AFTER_MS } from "../ledger.js";
+import { servedWorseBy } from "./caller-rules.js";
 
 export type MovePhase =
   | "requested" // Nomad does not show the allocation as stopped yet.
   | "stopped" // Nomad shows that for the first time.
   | "placing" // Nomad has not placed a replacement yet.
-  | "starting" // The replacement does not serve yet.
+  | "starting" // The replacement does not serve as well as the stopped allocation yet.
   | "failed" // The replacement has crashed, or has missed its deadline.
   | "over"; // A replacement serves, or the leader has stopped waiting.
 
-/** Nomad's default `healthy_deadline`. A shorter one would leave no time for the old allocation's shutdown. */
+/** Nomad's default `healthy_deadline`. A job's shorter one does not apply, because a failure pauses all jobs. */
 const MIN_HEALTHY_DEADLINE_MS = 300_000;
 /** After this time, a move does not keep other groups on a bad node. It is Nomad's default `progress_deadline`. */
 const OVERDUE_AFTER_MS = 600_000;
 const ABANDON_AFTER_MS = 3_600_000;
 
-/** `all` has the allocations of the move's job, and `problemOf` must cover the live replacements. */
+/** `all` has the allocations of the move's job, and `healthOf` must cover the live replacements. */
 export function moveProgress(
   move: StoredMove,
   group: MovableGroup,
   all: readonly GroupAllocation[],
-  problemOf: ProblemOf,
+  healthOf: HealthOf,
   nowMs: number,
 ): MovePhase {
   if (!move.isStopped) {
@@ -32,18 +34,32 @@ export function moveProgress(
     return moved === undefined || ageMs(move, nowMs) > CALL_LOST_AFTER_MS ? "over" : "requested";
   }
   const replacements = replacementsOf(move, all);
-  const problems = replacements
-    .filter(({ isLive }) => isLive)
-    .flatMap((one) => problemOf(one)?.code ?? [])
-    .filter((code) => code !== "task-settling");
+  const live = replacements.filter(({ isLive }) => isLive);
+  const problems = live.flatMap((one) => healthOf(one).problem?.code ?? []).filter((code) => code !== "task-settling");
+  const serves = problems.length === 0 && live.every((one) => servesAsWell(one, move, healthOf));
   const isPlaced = all.filter((one) => one.group === move.group && one.isLive).length >= group.count;
-  if ((isPlaced && problems.length === 0) || isAbandoned(move, nowMs)) return "over";
+  if ((isPlaced && serves) || isAbandoned(move, nowMs)) return "over";
   const hasCrashed =
     replacements.some(({ status }) => status === "failed") ||
     problems.some((code) => code === "task-down" || code === "task-restarted");
-  const isLate = ageMs(move, nowMs) > Math.max(MIN_HEALTHY_DEADLINE_MS, group.health.healthyDeadlineMs);
+  const isLate = ageMs(move, nowMs) > deadlineMs(group.health);
   if (hasCrashed || isLate) return "failed";
   return isPlaced || replacements.length > 0 ? "starting" : "placing";
+}
+
+function servesAsWell(replacement: GroupAllocation, { served }: StoredMove, healthOf: HealthOf): boolean {
+  if (served === undefined) return true;
+  const { instances = [] } = healthOf(replacement);
+  // A later version of the job can have dropped a service.
+  const expected = served.instances.filter(
+    ({ key }) => replacement.jobVersion === served.jobVersion || instances.some((one) => one.key === key),
+  );
+  return servedWorseBy(instances, expected).length === 0;
+}
+
+/** Nomad starts a replacement only after the stopped allocation has ended. */
+function deadlineMs({ maxShutdownMs, healthyDeadlineMs, isUnchecked }: HealthRules): number {
+  return maxShutdownMs + Math.max(MIN_HEALTHY_DEADLINE_MS, healthyDeadlineMs) + (isUnchecked ? UNCHECKED_WAIT_MS : 0);
 }
 
 /** Returns the allocations that have taken a stopped one's place, including those that have ended. */

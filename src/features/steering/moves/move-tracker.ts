@@ -60,12 +60,12 @@ export class MoveTracker {
       const group = job?.groups.get(move.group);
       if (job === undefined || job.isStopped || group === undefined) return "over";
       const all = await nomad.allocations(move, { signal });
-      const problemOf = await health.read(
+      const healthOf = await health.read(
         job,
         replacementsOf(move, all).filter(({ isLive }) => isLive),
         signal,
       );
-      return moveProgress(move, group, all, problemOf, clock.nowMs());
+      return moveProgress(move, group, all, healthOf, clock.nowMs());
     } catch (error) {
       if (!isOverdue(move, clock.nowMs())) throw error;
       return isRefusal(error) || isAbandoned(move, clock.nowMs()) ? "over" : "starting";

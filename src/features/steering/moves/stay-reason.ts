@@ -9,19 +9,23 @@ import {
 } from "../../../agents/nomad/steering/move-keys.js";
 import { quoteForShell } from "../../../beacon/text/shell-word.js";
 import { formatTimeSpan, formatUtcTime } from "../../../beacon/text/time-text.js";
-import { healthText, type UnhealthyAllocation } from "../health/health-text.js";
+import { healthText, type Shortfall, shortfallText, type UnhealthyAllocation } from "../health/health-text.js";
 import { NOMAD_SAMPLE_SIZE } from "../ranks/bands.js";
 
 const REASONS = {
   /** The job file keeps all allocations of the group in place. */
   jobFile: {
     "not-opted-in": () => `The job's meta lacks ${FOLLOW_META_KEY} = "true".`,
+    "opted-out": ({ key }: { key: string }) => `The group's meta turns ${key} off.`,
     "not-a-service": () => "Only service jobs follow.",
     "not-one-policy": () => "The group's affinities must name the ranks of exactly one policy.",
     "invalid-min-healthy": () => `The group's ${MIN_HEALTHY_META_KEY} must be a whole number, such as "1".`,
     "group-too-small": tooSmallText,
     "not-rescheduled": () =>
       "Nomad would not reschedule a failed replacement, so the group leaves only faulty nodes. Allow attempts in its reschedule block.",
+    "restarts-itself": ({ service }: { service: string }) =>
+      `A template of the group lists its own service "${service}", so a move would restart all of its allocations. ` +
+      'The group therefore leaves only faulty nodes. Give that template change_mode = "signal" with a change_signal, or "noop".',
     "sticky-disk": () => "The group's ephemeral disk is sticky or migrates.",
     "sticky-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is sticky.`,
     "per-allocation-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is per allocation.`,
@@ -32,13 +36,13 @@ const REASONS = {
   /** The stop could harm the service, or the replacement would probably not reach a better node. */
   obstacle: {
     "group-removed": () => "The group is not in the job's current version.",
-    "serves-alone": ({ service }: { service: string }) =>
-      `No other allocation on a good node serves "${service}". The others are standbys, or are not ready.`,
+    "serves-alone": (sibling: Shortfall) =>
+      `No other allocation on a good node serves "${sibling.service}". The others are standbys, or are not ready. ` +
+      shortfallText(sibling),
     "none-serving": ({ service }: { service: string }) =>
       `No allocation on a good node serves "${service}", so the move waits until one does.`,
-    "too-few-serving": ({ service, needed }: { service: string; needed: number }) =>
-      `${needed === 1 ? "No other allocation serves" : `Fewer than ${needed} other allocations serve`} as well as this one. ` +
-      `Look for a warning or a failure in the checks of "${service}" and of its nodes.`,
+    "too-few-serving": (sibling: Shortfall) =>
+      `The move waits until all other allocations serve "${sibling.service}" as well as this one. ${shortfallText(sibling)}`,
     "too-few-healthy": ({ needed }: { needed: number }) =>
       needed === 1
         ? "The group has no healthy allocation on another good node."

@@ -5,6 +5,7 @@ import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthOf } from "../health/health.js";
 import type { HealthReader } from "../health/health-reader.js";
+import type { Served } from "../ledger.js";
 import { type ProposedStop, reasonToStay } from "./allocation-rules.js";
 import type { Verdict } from "./stay-reason.js";
 
@@ -12,6 +13,12 @@ export interface StopGuardDeps {
   nomad: Pick<NomadSteering, "allocations" | "hasActiveDeployment">;
   health: HealthReader;
   clock: Pick<Clock, "monoMs">;
+}
+
+export interface SafeStop {
+  /** The monotonic time at which the reading began. */
+  readAtMs: number;
+  served: Served | undefined;
 }
 
 interface GroupReading {
@@ -30,15 +37,19 @@ export class StopGuard {
     private readonly job: MovableJob,
   ) {}
 
-  /** If the stop is safe, returns the monotonic time at which the reading began. Rejects with NomadError. */
-  async judge(stop: ProposedStop, signal: AbortSignal): Promise<Verdict<{ readAtMs: number }>> {
+  /** Rejects with NomadError. */
+  async judge(stop: ProposedStop, signal: AbortSignal): Promise<Verdict<SafeStop>> {
     const { group } = stop.allocation;
     const reading = this.#byGroup.get(group) ?? (await this.#read(group, signal));
     this.#byGroup.set(group, reading);
     // A stop reopens a group that a deployment has finished. If its deadline has passed, Nomad fails the whole deployment.
     if (reading.isDeploying) return { stay: { code: "deploying" } };
     const stay = reasonToStay(stop, this.job, reading.live, reading.healthOf);
-    return stay === undefined ? { readAtMs: reading.readAtMs } : { stay };
+    if (stay !== undefined) return { stay };
+    const instances = reading
+      .healthOf(stop.allocation)
+      .instances?.map(({ key, service, level }) => ({ key, service, level }));
+    return { readAtMs: reading.readAtMs, served: instances && { jobVersion: this.job.version, instances } };
   }
 
   /** The allocations are listed again, because the plans since the last list can take seconds. */
@@ -46,7 +57,7 @@ export class StopGuard {
     const { nomad, health, clock } = this.deps;
     const readAtMs = clock.monoMs();
     const live = (await nomad.allocations(this.job, { signal })).filter((one) => one.isLive && one.group === group);
-    const healthOf = await health.readWithInstances(this.job, live, signal);
+    const healthOf = await health.read(this.job, live, signal);
     return { live, healthOf, isDeploying: await nomad.hasActiveDeployment(this.job, { signal }), readAtMs };
   }
 }

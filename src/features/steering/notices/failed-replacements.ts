@@ -15,9 +15,18 @@ export async function reviewFailedReplacements(
   { nowMs, signal }: { nowMs: number; signal: AbortSignal },
 ): Promise<FailedReplacement[]> {
   const entries = [...before];
-  for (const { namespace, jobId, group, allocationId, node, atMs, hasFailed } of replacing.concat(move ?? []))
+  for (const { namespace, jobId, group, allocationId, node, served, atMs, hasFailed } of replacing.concat(move ?? []))
     if (hasFailed === true && !before.some((known) => known.allocationId === allocationId))
-      entries.push({ namespace, jobId, group, allocationId, node, sinceMs: atMs, isDue: false });
+      entries.push({
+        namespace,
+        jobId,
+        group,
+        allocationId,
+        node,
+        sinceMs: atMs,
+        isDue: false,
+        ...(served && { served }),
+      });
 
   const lasting: FailedReplacement[] = [];
   for (const entry of entries.slice(0, MAX_ENTRIES)) {

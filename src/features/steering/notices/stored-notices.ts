@@ -7,6 +7,7 @@ import * as json from "../../../beacon/json/json-fields.js";
 import { firstNamesOf, type NoticeKind, type SignedNotice } from "../../../beacon/records/codecs/watchdog-codec.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import { flag, type RecordOf, sanitizeText } from "../../../beacon/records/fields.js";
+import { servedFields } from "../ledger.js";
 import { jobText } from "../moves/move-step.js";
 
 /** The limit of each list, which keeps the value small for the watchers that poll it. */
@@ -22,9 +23,15 @@ type Timing = RecordOf<typeof timingFields>;
 
 const allocationFields = { namespace: json.text, jobId: json.text, allocationId: json.text };
 
-/** `allocationId` and `node` belong to the allocation that was stopped. */
+/** `allocationId`, `node` and `served` belong to the allocation that was stopped. */
 export type FailedReplacement = RecordOf<typeof replacementFields>;
-const replacementFields = { ...allocationFields, group: json.text, node: json.text, ...timingFields };
+const replacementFields = {
+  ...allocationFields,
+  group: json.text,
+  node: json.text,
+  served: json.optional(json.object(servedFields)),
+  ...timingFields,
+};
 
 /** A job has one entry, which names one of its blocked allocations. */
 export type BlockedMove = RecordOf<typeof blockedFields>;

@@ -1,5 +1,4 @@
 import { servicesThatRestart } from "../../../../../src/agents/nomad/calls/service-uses.js";
-import type { MovableGroup } from "../../../../../src/agents/nomad/steering/jobs.js";
 import {
   callerWarning,
   type DependentJob,
@@ -64,16 +63,18 @@ describe("moveWarnings", () => {
 describe("callerWarning", () => {
   const { passing, critical } = LEVEL;
   test.each([
-    { levels: [critical, passing], minHealthy: "1", warning: 'No other allocation on a good node serves "api"' },
-    { levels: [critical, critical], minHealthy: "1", warning: 'No allocation on a good node serves "api"' },
-    { levels: [passing, passing, critical], minHealthy: "2", warning: "would stay behind" },
-    { levels: [passing, passing, critical], minHealthy: "1", warning: "would stay behind" },
-    { levels: [passing, passing, passing, critical], minHealthy: "1", warning: "nothing" },
-    { levels: [passing], minHealthy: "0", warning: "nothing" },
-  ])("levels $levels with a minimum of $minHealthy: $warning", ({ levels, minHealthy, warning }) => {
-    const members = levels.map((level) => ({ problem: undefined, instances: [{ key: "api", service: "api", level }] }));
-    expect(callerWarning({ count: levels.length, minHealthy } as MovableGroup, members) ?? "nothing").toContain(
-      warning,
-    );
+    { levels: [critical, passing], warning: 'No other allocation on a good node serves "api"' },
+    { levels: [critical, critical], warning: 'No allocation on a good node serves "api"' },
+    { levels: [passing, passing, critical], warning: "would stay behind" },
+    { levels: [passing, passing, passing, critical], warning: "Allocation api-3 on node-1" },
+    { levels: [passing], warning: "nothing" },
+  ])("levels $levels: $warning", ({ levels, warning }) => {
+    const members = levels.map((level, i) => ({
+      allocationId: `api-${i}`,
+      node: "node-1",
+      problem: undefined,
+      instances: [{ key: "api", service: "api", level }],
+    }));
+    expect(callerWarning(members) ?? "nothing").toContain(warning);
   });
 });

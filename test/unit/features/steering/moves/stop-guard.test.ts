@@ -52,6 +52,17 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
     { title: "fails a check in Nomad", group: checked("nomad"), sibling: { checks: { http: "critical" } } },
     { title: "lacks its check in Consul", sibling: { checks: {} } },
     { title: "lacks its check in Nomad", group: checked("nomad"), sibling: { checks: {} } },
+    { title: "is not in Nomad's registry", group: checked("nomad"), sibling: { isDeregistered: true } },
+    {
+      title: "has no check, and is not in Nomad's registry",
+      group: { Services: [{ Provider: "nomad" }] },
+      sibling: { isDeregistered: true },
+    },
+    {
+      title: "has a registration that cannot be read",
+      group: checked("nomad"),
+      fault: (model) => model.failures.set("services api", "permission"),
+    },
     { title: "lacks a task's check", group: { Tasks: [{ ...MAIN, ...checked("consul", { Name: "tcp" }) }] } },
     {
       title: "fails a check whose warnings are ignored",
@@ -154,6 +165,21 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
     expect(stops()).toEqual(["stop api-2"]);
   });
 
+  test.each([
+    { key: "ibrl_follow_ranks", prevents: "rank" },
+    { key: "ibrl_leave_bad_hosts", prevents: "bad node" },
+  ])("a group that turns $key off stays only for a $prevents", async ({ key, prevents }) => {
+    expect(await play({ title: "", group: { Meta: { [key]: "false" } } })).toEqual(
+      motive === prevents ? [] : ["stop api-2"],
+    );
+  });
+
+  test("a group whose template lists its own service leaves only a bad node", async () => {
+    const Templates = [{ EmbeddedTmpl: '{{ range service "web" }}', ChangeMode: "restart" }];
+    const group = { Services: [{ Name: "web" }], Tasks: [{ ...MAIN, Templates }] };
+    expect(await play({ title: "", group })).toEqual(motive === "rank" ? [] : ["stop api-2"]);
+  });
+
   test("stops nothing if the deployment cannot be read", async () => {
     expect(await play({ title: "", fault: (model) => model.failures.set("deployment api", "permission") })).toEqual([]);
   });
@@ -172,8 +198,25 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
   test.each([
     { title: "the group's min_healthy_time", minHealthySeconds: 150, restarts: 0, seconds: 150 },
     { title: "a minute after a restart", minHealthySeconds: 10, restarts: 1, seconds: 60 },
-  ])("counts a sibling only after $title", async ({ minHealthySeconds, restarts, seconds }) => {
-    const { model, job, stops } = cluster({ motive, group: { Update: { MinHealthyTime: minHealthySeconds * 1e9 } } });
+    {
+      title: "two minutes without a check",
+      minHealthySeconds: 10,
+      restarts: 0,
+      seconds: 120,
+      group: { Services: [{}] },
+    },
+    {
+      title: "a longer min_healthy_time without a check",
+      minHealthySeconds: 200,
+      restarts: 0,
+      seconds: 200,
+      group: { Services: [{}] },
+    },
+  ])("counts a sibling only after $title", async ({ minHealthySeconds, restarts, seconds, group }) => {
+    const { model, job, stops } = cluster({
+      motive,
+      group: { Update: { MinHealthyTime: minHealthySeconds * 1e9 }, ...group },
+    });
     await model.pass(110);
     const StartedAt = new Date(model.time.nowMs()).toISOString();
     Object.assign(job.allocations[1]!, tasks({ main: { ...RUNNING, Restarts: restarts, StartedAt } }));
@@ -272,6 +315,36 @@ describe("StopGuard and what callers get", () => {
 
   test("a group that is not ready still leaves a bad node", async () => {
     expect(await outcome(serving([READY], web(DOWN, DOWN, DOWN), "bad node"))).toBe("moves");
+  });
+
+  test("a hidden instance stays unless all of its siblings pass", async () => {
+    const made = cluster({ on: [1, 1, 2, 3] });
+    made.model.warningNodes.add("node-2");
+    made.job.allocations[3]!.services = {};
+    expect(await outcome(made)).toBe("health-unknown");
+  });
+
+  test.each([
+    ["3", "moves"],
+    ["4", "too-few-healthy"],
+  ])(
+    "an ibrl_min_healthy of %s, with one of five allocations on an unresponsive node: %s",
+    async (minimum, expected) => {
+      const made = cluster({ on: [1, 1, 2, 4, 3], group: { Meta: { ibrl_min_healthy: minimum } } });
+      made.model.set(4, "unresponsive");
+      expect(await outcome(made)).toBe(expected);
+    },
+  );
+
+  test.each([
+    ["true", ["stop api-2"]],
+    ["false", []],
+  ])("a group's ibrl_cross_datacenters of %s applies instead of its job's", async (value, expected) => {
+    const { model, job, stops } = cluster({ group: { Meta: { ibrl_cross_datacenters: value } } });
+    job.fields = { Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" } };
+    model.client(3).datacenter = "dc2";
+    await model.pass(200);
+    expect(stops()).toEqual(expected);
   });
 
   test("allocations leave a node whose warning they share", async () => {

@@ -1,5 +1,6 @@
 import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import { ledgerKey } from "../../../../../src/features/placement/leader/ledger-key.js";
+import { LEVEL } from "../../../../../src/features/steering/health/health.js";
 import { type AllocationMove, encodeLedger } from "../../../../../src/features/steering/ledger.js";
 import { MoveTracker } from "../../../../../src/features/steering/moves/move-tracker.js";
 import type { StayReason } from "../../../../../src/features/steering/moves/stay-reason.js";
@@ -40,7 +41,7 @@ interface World {
 
 function cluster() {
   const [consul, clock, model] = [new KvStore(), manualClock(), new EligibilityModel(3)];
-  const job = model.addJob("api", [1, 2, 3], { group: { Affinities: rankAffinities("near") } });
+  const job = model.addJob("api", [1, 2, 3], { group: { Affinities: rankAffinities("near"), Services: [{}] } });
   const unreachable = () => Promise.reject(new NomadError("unreachable", "job", "cannot reach Nomad"));
   /** Lets a new leader work for this long, and returns the notices that are due then. */
   const lead = async (minutes: number, { stay, replacing, ranks = [{ policy: "near" }], isNomadDown }: World = {}) => {
@@ -59,7 +60,7 @@ function cluster() {
     for (const endMs = clock.ms + minutes * 60_000; clock.ms < endMs; clock.ms += 20_000) await keeper.round(signal);
     return dueNotices((await readNotices(consul, "dc1")).notices).map(({ kind, first }) => `${kind} ${first.join()}`);
   };
-  return { consul, allocation: job.allocations[0]!, lead };
+  return { consul, model, allocation: job.allocations[0]!, lead };
 }
 
 describe("NoticeKeeper", () => {
@@ -71,6 +72,16 @@ describe("NoticeKeeper", () => {
     expect(await lead(120)).toEqual(["replacement-failed api"]);
     allocation.isLive = true;
     expect(await lead(20, { isNomadDown: true })).toEqual(["replacement-failed api"]);
+    expect(await lead(1)).toEqual([]);
+  });
+
+  test("reports a healthy replacement until it serves as well as the stopped allocation did", async () => {
+    const { model, lead } = cluster();
+    model.warningNodes.add("node-1");
+    const served = { jobVersion: 0, instances: [{ key: "-group-web", service: "web", level: LEVEL.passing }] };
+    expect(await lead(4, { replacing: [{ ...FAILED_MOVE, served }] })).toEqual(["replacement-failed api"]);
+    expect(await lead(90)).toEqual(["replacement-failed api"]);
+    model.warningNodes.clear();
     expect(await lead(1)).toEqual([]);
   });
 

@@ -1,0 +1,115 @@
+/** Tests in virtual time when a move has succeeded, and when its replacement has failed. */
+import { ledgerKey } from "../../../../../src/features/placement/leader/ledger-key.js";
+import { encodeLedger } from "../../../../../src/features/steering/ledger.js";
+import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
+import { EligibilityModel } from "../../../../harness/eligibility-model.js";
+
+const UP = { ready: "passing" } as const;
+const DOWN = { ready: "critical" } as const;
+const services = (Provider = "consul") => [{ Provider, Checks: [{ Name: "ready", OnUpdate: "ignore" }] }];
+
+/** Stops the first allocation on node 3. Nomad calls its replacement on node 1 healthy, although that is not ready. */
+async function afterFirstStop({
+  on = [3, 3, 3, 3, 3, 3],
+  group = {} as object,
+  isStandby = false,
+  isEvacuated = false,
+}) {
+  const model = new EligibilityModel(4);
+  model.ranks = [1, 1, 3, 1];
+  const job = model.addJob("api", on, {
+    followsRanks: !isEvacuated,
+    group: { Affinities: rankAffinities("near"), Meta: { ibrl_min_healthy: "0" }, Services: services(), ...group },
+  });
+  job.allocations.forEach((one, i) => (one.checks = isStandby && i === 0 ? DOWN : UP));
+  if (isEvacuated) model.set(3, "bad");
+  const startLeader = () => model.startFollowingLeader("on", 60_000);
+  startLeader();
+  const stops = () => job.allocations.length - on.length;
+  for (let seconds = 0; stops() === 0 && seconds < 300; seconds++) await model.pass(1);
+  const replacement = Object.assign(job.allocations[on.length]!, { isHealthy: true });
+  replacement.checks = DOWN;
+  const stateAfter = async (seconds: number) => {
+    await model.pass(seconds);
+    const { move, replacing, lastFailure } = await model.ledger();
+    if (lastFailure !== undefined) return "failed";
+    return (move ?? replacing) === undefined ? "succeeded" : "open";
+  };
+  return { model, job, replacement, stops, startLeader, stateAfter };
+}
+
+describe("MoveTracker with a healthy replacement that does not serve", () => {
+  test.each([
+    { title: "in Consul's registry" },
+    { title: "in Nomad's registry", group: { Services: services("nomad") } },
+    { title: "in a group of one", on: [3] },
+    { title: "off a bad node", on: [3, 3, 2, 4], isEvacuated: true },
+  ])("makes one stop $title, and the next leader records a failure", async (options) => {
+    const { stops, startLeader, stateAfter } = await afterFirstStop(options);
+    startLeader();
+    expect(await stateAfter(280)).toBe("open");
+    expect(await stateAfter(900)).toBe("failed");
+    expect(stops()).toBe(1);
+  });
+
+  test("names the node's check that holds the group, and continues once that passes", async () => {
+    const { model, replacement, stops, stateAfter } = await afterFirstStop({});
+    replacement.checks = UP;
+    model.warningNodes.add("node-1");
+    expect(await stateAfter(4_000)).toBe("failed");
+    expect((await model.ledger()).following?.stays[0]?.reason).toContain(
+      `on nomad-1 does not pass its node's check "Disk"`,
+    );
+    expect(stops()).toBe(1);
+    model.warningNodes.clear();
+    await model.pass(60);
+    expect(stops()).toBe(2);
+  });
+
+  test("an ordered restart does not hide the failing check", async () => {
+    const { model, replacement, stateAfter } = await afterFirstStop({ group: { Tasks: [{ Name: "main" }] } });
+    const Events = ["Restart Signaled", "Restarting", "Started"].map((Type, i) => ({ Type, Time: i + 1 }));
+    const StartedAt = new Date(model.time.nowMs()).toISOString();
+    replacement.fields = { TaskStates: { main: { State: "running", Restarts: 1, StartedAt, Events } } };
+    expect(await stateAfter(30)).toBe("open");
+  });
+
+  test("a standby replaces a standby", async () => {
+    const { stateAfter } = await afterFirstStop({ on: [3, 2], isStandby: true });
+    expect(await stateAfter(400)).toBe("succeeded");
+  });
+
+  test("a later version of the job need not have the service", async () => {
+    const { job, replacement, stateAfter } = await afterFirstStop({ on: [3] });
+    Object.assign(job, { version: 1, group: { ...job.group, Services: null } });
+    replacement.jobVersion = 1;
+    expect(await stateAfter(30)).toBe("succeeded");
+  });
+
+  test("a move of release 0.10 ends on health alone, and the group still loses no second allocation", async () => {
+    const { model, stops, stateAfter } = await afterFirstStop({});
+    const stored: unknown = JSON.parse(encodeLedger(await model.ledger()));
+    const dropNewFields = (key: string, value: unknown) => (key === "served" || key === "kind" ? undefined : value);
+    await model.kv.kvPut(ledgerKey("dc1"), JSON.stringify(stored, dropNewFields));
+    expect(await stateAfter(400)).toBe("succeeded");
+    expect(stops()).toBe(1);
+  });
+});
+
+describe("MoveTracker's deadline", () => {
+  test.each([
+    { title: "the group's shutdown_delay", group: { ShutdownDelay: 420e9 }, seconds: 720 },
+    {
+      title: "a task's shutdown_delay and kill_timeout",
+      group: { Tasks: [{ Name: "main", ShutdownDelay: 90e9, KillTimeout: 60e9 }] },
+      seconds: 450,
+    },
+    { title: "the wait of a group without a check", group: { Services: [{}] }, seconds: 420 },
+  ])("includes $title", async ({ group, seconds }) => {
+    const { replacement, stops, stateAfter } = await afterFirstStop({ group });
+    replacement.fields = { ClientStatus: "pending" };
+    expect(await stateAfter(seconds - 10)).toBe("open");
+    expect(await stateAfter(20)).toBe("failed");
+    expect(stops()).toBe(1);
+  });
+});
