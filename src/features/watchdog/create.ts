@@ -2,6 +2,7 @@
 import { undefinedOnError } from "../../agents/agent-error.js";
 import type { Core, Feature } from "../../feature.js";
 import { onTick } from "../../runtime/loops.js";
+import { certificateNotice, readInstalledCertificates } from "./certificate-notice.js";
 import { Evictions } from "./evictions.js";
 import { LeaderWatch } from "./leader-watch.js";
 import { createWatchdogMetrics } from "./metrics.js";
@@ -15,7 +16,15 @@ export function createWatchdog({ agents, runtime, self, watch }: Core): Feature 
   const leader = new LeaderWatch({ consul, clock, metrics });
   const evictions = new Evictions({ consul, nomad, clock });
   const newClients = new NewClients({ consul, nomad, clock });
-  const watchdog = new Watchdog({ self, peerRecords: watch.peerRecords, leader, evictions, newClients });
+  const certificates = readInstalledCertificates(process.env);
+  const watchdog = new Watchdog({
+    self,
+    peerRecords: watch.peerRecords,
+    leader,
+    evictions,
+    newClients,
+    certificateNotice: () => certificateNotice(certificates, clock.nowMs()),
+  });
   // The core reports a token that may not read KV.
   const check = (signal: AbortSignal) => undefinedOnError("permission", watchdog.check(signal));
   return {

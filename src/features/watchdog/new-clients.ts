@@ -1,9 +1,11 @@
-/** Finds the Nomad clients that wait for another `hypercore install`, and times their wait. */
+/** Finds the Nomad clients that should have a sidecar of `hypercore install` but have none, and times their wait. */
 import type { ConsulApi, Member } from "../../agents/consul/api.js";
 import type { ClientDetails } from "../../agents/nomad/admin/clients.js";
 import type { NomadConnection } from "../../agents/nomad/connect.js";
-import { firstNamesOf, type SignedNotice } from "../../beacon/records/codecs/watchdog-codec.js";
+import { SIDECAR_JOB } from "../../beacon/diagnosis/summary/members.js";
+import { firstNamesOf, type NoticeKind, type SignedNotice } from "../../beacon/records/codecs/watchdog-codec.js";
 import { pinKey, pinsPrefix } from "../../beacon/records/consul-documents.js";
+import { sanitizeText } from "../../beacon/records/fields.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type InstallScope, reasonIncapable, reasonOutOfScope } from "../placement/install/scope.js";
 import { readStoredScope } from "../placement/install/stored-scope.js";
@@ -12,63 +14,118 @@ const NOTICE_AFTER_MS = 600_000;
 /** A watcher asks Nomad about this many names at once, and rests for the interval for each such query. */
 const NAMES_PER_QUERY = 100;
 const QUERY_INTERVAL_MS = 60_000;
+const SHORT_ID_CHARS = 8;
 
 export interface NewClientsDeps {
   consul: Pick<ConsulApi, "kvGet" | "kvKeys">;
-  nomad: Pick<NomadConnection, "clientsOnConsulNodes" | "clientDetails">;
+  nomad: Pick<NomadConnection, "clientsOnConsulNodes" | "clientDetails"> & {
+    evictions: Pick<NomadConnection["evictions"], "newestAllocations">;
+  };
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }
 
+interface Client {
+  /** The Consul node's name. */
+  node: string;
+  /** Absent after an install of release 0.9, when the node can also be a host without Nomad. */
+  clientId?: string;
+  /** The sidecar's newest allocation on the client. */
+  allocationId?: string | undefined;
+  /** True if the client is new, and gets no sidecar until the install runs again. */
+  needsInstall: boolean;
+}
+
+interface Wait extends Client {
+  sinceMs: number;
+  sinceMonoMs: number;
+  isOverdue: boolean;
+}
+
 export class NewClients {
-  /** The beginning of each wait, by the Consul node's name. The longest wait comes first. */
-  readonly #waiting = new Map<string, { sinceMs: number; sinceMonoMs: number }>();
-  /** False after an install of release 0.9, when a name can also be a host without Nomad. */
-  #areNomadClients = false;
+  /** The longest wait comes first. */
+  #waits: Wait[] = [];
+  #sidecars = 0;
   #details = new Map<string, { modifyIndex: number; client: ClientDetails | undefined }>();
   #nextSearchAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: NewClientsDeps) {}
 
+  /** The nodes that need another install. */
   get names(): string[] {
-    return [...this.#waiting.keys()];
+    return this.#waits.filter(({ needsInstall }) => needsInstall).map(({ node }) => node);
   }
 
-  get notice(): SignedNotice | undefined {
-    const [oldest] = this.#waiting.values();
-    if (oldest === undefined || !this.#areNomadClients) return undefined;
-    if (this.deps.clock.monoMs() - oldest.sinceMonoMs < NOTICE_AFTER_MS) return undefined;
-    return { kind: "clients-waiting", sinceMs: oldest.sinceMs, reason: "", ...firstNamesOf(this.names) };
+  get notices(): SignedNotice[] {
+    const forInstall = this.#waits.filter(({ needsInstall, clientId }) => needsInstall && clientId !== undefined);
+    // While all clients are replaced, the last sidecar can be gone within minutes. A running install makes allocations.
+    const areHalfWaiting = forInstall.filter(({ allocationId }) => allocationId === undefined).length >= this.#sidecars;
+    const isInstallDue = areHalfWaiting || forInstall.some(({ isOverdue }) => isOverdue);
+    const stuck = this.#waits.filter(({ needsInstall, isOverdue }) => !needsInstall && isOverdue);
+    return [...noticeOf("clients-waiting", isInstallDue ? forInstall : []), ...noticeOf("sidecar-missing", stuck)];
   }
 
-  /** Takes the live members without a sidecar. Rejects with ConsulError or NomadError, and then keeps its result. */
-  async update(datacenter: string, withoutSidecar: readonly Member[], signal: AbortSignal): Promise<void> {
+  /**
+   * Takes the live members without a sidecar, and the number of those with one. Rejects with ConsulError or NomadError,
+   * and then keeps its result.
+   */
+  async update(
+    datacenter: string,
+    withoutSidecar: readonly Member[],
+    sidecars: number,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { clock } = this.deps;
-    const members = withoutSidecar.filter(({ serverId }) => serverId === undefined).map(({ name }) => name);
-    this.#retain(new Set(members));
-    if (members.length === 0 || clock.monoMs() < this.#nextSearchAtMs) return;
-    this.#nextSearchAtMs = clock.monoMs() + QUERY_INTERVAL_MS * Math.ceil(members.length / NAMES_PER_QUERY);
-    const found = await this.#search(datacenter, members, signal);
-    this.#retain(new Set(found));
-    for (const name of found.sort())
-      if (!this.#waiting.has(name)) this.#waiting.set(name, { sinceMs: clock.nowMs(), sinceMonoMs: clock.monoMs() });
+    const members = new Set(withoutSidecar.filter(({ serverId }) => serverId === undefined).map(({ name }) => name));
+    const now = { sinceMs: clock.nowMs(), sinceMonoMs: clock.monoMs(), isOverdue: false };
+    this.#sidecars = sidecars;
+    this.#waits = this.#waits
+      .filter(({ node }) => members.has(node))
+      .map((wait) => ({ ...wait, isOverdue: clock.monoMs() - wait.sinceMonoMs >= NOTICE_AFTER_MS }));
+    if (members.size === 0 || clock.monoMs() < this.#nextSearchAtMs) return;
+    this.#nextSearchAtMs = clock.monoMs() + QUERY_INTERVAL_MS * Math.ceil(members.size / NAMES_PER_QUERY);
+    const before = new Map(this.#waits.map((wait) => [wait.clientId ?? wait.node, wait]));
+    this.#waits = (await this.#search(datacenter, [...members], signal))
+      .map((client) => ({ ...(before.get(client.clientId ?? client.node) ?? now), ...client }))
+      .sort((a, b) => a.sinceMonoMs - b.sinceMonoMs || a.node.localeCompare(b.node));
   }
 
-  #retain(names: ReadonlySet<string>): void {
-    for (const name of this.#waiting.keys()) if (!names.has(name)) this.#waiting.delete(name);
-  }
-
-  async #search(datacenter: string, members: readonly string[], signal: AbortSignal): Promise<string[]> {
+  async #search(datacenter: string, members: readonly string[], signal: AbortSignal): Promise<Client[]> {
     const { consul } = this.deps;
     const options = { consistency: "stale", signal } as const;
     const stored = await readStoredScope(consul, datacenter, options);
-    if (stored === undefined || stored.isUnattended) return [];
-    // A sidecar that has only stopped, as during an update, leaves its pin behind.
-    const pins = new Set((await consul.kvKeys(pinsPrefix(datacenter), options)).value);
-    const names = members.filter((name) => !pins.has(pinKey(datacenter, name)));
-    const { skippedNodes: nodes, scope } = stored;
-    const clients = scope && (await this.#readClients(names, signal)).filter((one) => isServed(one, datacenter, scope));
-    this.#areNomadClients = clients !== undefined;
-    return names.filter((name) => clients?.some(({ consulNode }) => consulNode === name) ?? !nodes.includes(name));
+    if (stored === undefined) return [];
+    const { isUnattended, scope, skippedNodes } = stored;
+    const pins = new Set(isUnattended ? [] : (await consul.kvKeys(pinsPrefix(datacenter), options)).value);
+    const isPinned = (node: string) => pins.has(pinKey(datacenter, node));
+    if (scope === undefined)
+      return members
+        .filter((node) => !isPinned(node) && !skippedNodes.includes(node))
+        .map((node) => ({ node, needsInstall: true }));
+    const clients = (await this.#readClients(members, signal)).filter((one) => isServed(one, datacenter, scope));
+    // The list of allocations is large, and a normal start of an unattended sidecar does without it.
+    const needsAllocations = clients.length > 0 && (!isUnattended || this.#hasLongWait());
+    const allocations = needsAllocations
+      ? await this.deps.nomad.evictions.newestAllocations(SIDECAR_JOB, { signal })
+      : [];
+    return members.flatMap((node) => {
+      const clientId = clients.find(({ consulNode }) => consulNode === node)?.id;
+      if (clientId === undefined) return [];
+      const allocationId = allocations.find((one) => one.clientId === clientId)?.id;
+      // A sidecar that has only stopped, as in an update, leaves a pin and an allocation. A reused name has only the pin.
+      return {
+        node,
+        clientId,
+        allocationId,
+        needsInstall: !isUnattended && (!isPinned(node) || allocationId === undefined),
+      };
+    });
+  }
+
+  /** Returns true if a notice can be due before the next search has ended. */
+  #hasLongWait(): boolean {
+    return this.#waits.some(
+      ({ sinceMonoMs }) => sinceMonoMs + NOTICE_AFTER_MS <= this.#nextSearchAtMs + QUERY_INTERVAL_MS,
+    );
   }
 
   /** Reads a client again only if it has changed, because one that the install leaves out is listed each time. */
@@ -89,4 +146,11 @@ export class NewClients {
 function isServed(client: ClientDetails, datacenter: string, scope: InstallScope): boolean {
   const obstacle = reasonOutOfScope(client, scope) ?? reasonIncapable(client, datacenter, scope);
   return client.isReady && client.isEligible && obstacle === undefined;
+}
+
+function noticeOf(kind: NoticeKind, waits: readonly Wait[]): SignedNotice[] {
+  const [oldest] = waits;
+  if (oldest === undefined) return [];
+  const reason = sanitizeText(oldest.allocationId ?? "", SHORT_ID_CHARS);
+  return [{ kind, sinceMs: oldest.sinceMs, reason, ...firstNamesOf(waits.map(({ node }) => node)) }];
 }

@@ -1,7 +1,12 @@
 /** Lets a few sidecars check the placement leader, and the clients without a sidecar. README.md has the reasons. */
 import type { Member } from "../../agents/consul/api.js";
 import { groupBy } from "../../beacon/group-by.js";
-import { firstNamesOf, MAX_EVICTING_JOBS, type WatchdogState } from "../../beacon/records/codecs/watchdog-codec.js";
+import {
+  firstNamesOf,
+  MAX_EVICTING_JOBS,
+  type SignedNotice,
+  type WatchdogState,
+} from "../../beacon/records/codecs/watchdog-codec.js";
 import { sanitizeText } from "../../beacon/records/fields.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { PeerRecords } from "../../sidecar/watch/peer-records.js";
@@ -19,9 +24,12 @@ export interface WatchdogDeps {
   leader: LeaderWatch;
   evictions: Pick<Evictions, "sidecars" | "update">;
   newClients: NewClients;
+  certificateNotice: () => SignedNotice | undefined;
 }
 
 export class Watchdog {
+  #certificateNotice: SignedNotice | undefined;
+
   constructor(private readonly deps: WatchdogDeps) {}
 
   get intervalMs(): number {
@@ -30,7 +38,7 @@ export class Watchdog {
 
   stateFields(): WatchdogState {
     const { leader, evictions, newClients } = this.deps;
-    const notices = leader.notices.concat(newClients.notice ?? []);
+    const notices = leader.notices.concat(newClients.notices, this.#certificateNotice ?? []);
     const byJob = groupBy(evictions.sidecars, ({ job }) => job)
       .map((group) => ({ job: sanitizeText(group[0].job), ...firstNamesOf(group.map(({ node }) => node).sort()) }))
       .sort((a, b) => a.job.localeCompare(b.job));
@@ -42,22 +50,26 @@ export class Watchdog {
     };
   }
 
-  /** Checks the leader. Rejects with ConsulError. */
+  /** Checks the leader and the certificates. Rejects with ConsulError. */
   async check(signal: AbortSignal): Promise<void> {
-    const { self, leader } = this.deps;
+    const { self, leader, certificateNotice } = this.deps;
     const { nodeRef } = self;
-    if (nodeRef === undefined || !this.#isWatcher(nodeRef.node)) return leader.forget();
+    const isWatcher = nodeRef !== undefined && this.#isWatcher(nodeRef.node);
+    this.#certificateNotice = isWatcher ? certificateNotice() : undefined;
+    if (!isWatcher) return leader.forget();
     await leader.check(nodeRef.datacenter, signal);
   }
 
   /** Checks for evicted sidecars and new clients. Rejects with ConsulError or NomadError. */
   async checkClients(signal: AbortSignal): Promise<void> {
-    const { self, evictions, newClients } = this.deps;
+    const { self, peerRecords, evictions, newClients } = this.deps;
     const { nodeRef } = self;
     if (nodeRef === undefined) return;
     const members = this.#isWatcher(nodeRef.node) ? this.#aliveWithoutSidecar() : [];
     await evictions.update(nodeRef.datacenter, new Set(members.map(({ name }) => name)), signal);
-    await newClients.update(nodeRef.datacenter, members, signal);
+    const notEvicted = members.filter(({ name }) => evictions.sidecars.every(({ node }) => node !== name));
+    const sidecars = [...(peerRecords.nodes?.keys() ?? [])].filter((node) => peerRecords.isAlive(node)).length;
+    await newClients.update(nodeRef.datacenter, notEvicted, sidecars, signal);
   }
 
   #aliveWithoutSidecar(): Member[] {

@@ -4,6 +4,7 @@ import { jobPath, jobRead } from "../call.js";
 import type { NomadSender } from "./sender.js";
 
 const allocation = json.object({
+  id: json.at("ID", json.text),
   clientId: json.at("NodeID", json.text),
   createIndex: json.at("CreateIndex", json.count),
   isEvicted: json.at("DesiredStatus", json.equals("evict")),

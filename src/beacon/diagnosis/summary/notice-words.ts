@@ -9,6 +9,7 @@ interface Subject {
   oldest: string;
   /** A text such as `since 03:12 UTC`. */
   since: string;
+  sinceMs: number;
   reason: string;
 }
 
@@ -25,20 +26,40 @@ export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Wor
   }),
   "move-blocked": ({ names, count, oldest, since, reason }) => ({
     text: `IBRL cannot move ${count === 1 ? "1 job" : `${count} jobs`}: ${names}.`,
-    proof: `A move of ${oldest} has been blocked ${since}. ${reason}`,
+    proof: `A move of ${oldest} has been blocked ${since}. ${asSentence(reason)}`,
     fix: "`hypercore cluster explain` shows each job's obstacle, and `hypercore install` restores the permissions that it granted.",
     resolvedText: "No move is blocked by unreadable health or a refused call any more.",
   }),
   "ranks-frozen": ({ names, count, oldest, since, reason }) => ({
     text: `The ranks of ${count === 1 ? "1 policy" : `${count} policies`} are frozen: ${names}.`,
-    proof: `The leader has been unable to rank by ${oldest} ${since}: ${reason}`,
+    proof: `The leader has been unable to rank by ${oldest} ${since}: ${asSentence(reason)}`,
     fix: "Jobs follow a frozen policy again once you fix that cause. Remove an unused one with `hypercore policy remove`.",
     resolvedText: "The frozen ranks are current again, or their policy has been removed.",
   }),
   "clients-waiting": ({ names, count, oldest, since }) => ({
     text: `${count === 1 ? "1 new Nomad client has" : `${count} new Nomad clients have`} no sidecar: ${names}.`,
-    proof: `${oldest} has waited ${since}. A client without a sidecar is not measured, and gets the worst rank.`,
+    proof: `${oldest} has waited ${since}. A client without a sidecar is not measured.`,
     fix: "Run `hypercore install` again. To leave a client without a sidecar, add it to `--exclude`.",
     resolvedText: "No new Nomad client waits for a sidecar any more.",
   }),
+  "sidecar-missing": ({ names, count, oldest, since, reason: allocation }) => ({
+    text: `The sidecar does not start on ${count === 1 ? "1 Nomad client" : `${count} Nomad clients`}: ${names}.`,
+    proof: `${oldest} has had no sidecar ${since}, so it is not measured.`,
+    fix:
+      allocation === ""
+        ? "Nomad has placed no sidecar there. Run `hypercore install`, which creates a missing volume or names the obstacle."
+        : `\`nomad alloc status ${allocation}\` shows why. ` +
+          "If the download fails, restore the file, or run `hypercore install` with another `--url`.",
+    resolvedText: "No sidecar is reported as unable to start any more.",
+  }),
+  "certificate-expiring": ({ names, count, oldest, sinceMs, reason: flags }) => ({
+    text: `${count === 1 ? "1 certificate" : `${count} certificates`} of the install must be renewed: ${names}.`,
+    proof: `Connections that need ${oldest} fail from ${new Date(sinceMs).toISOString().slice(0, 16).replace("T", " ")} UTC.`,
+    fix: `Run \`hypercore install ${flags}\`.`,
+    resolvedText: "No certificate of the install is about to expire any more.",
+  }),
 };
+
+function asSentence(text: string): string {
+  return /[.?]$/.test(text) ? text : `${text}.`;
+}

@@ -59,9 +59,10 @@ function noticeFailure(notice: SignedNotice & { kind: NoticeKind }, nowMs: numbe
     count,
     oldest: first[0] ?? "",
     since: formatSinceUtc(sinceMs, nowMs),
-    reason: /[.?]$/.test(reason) ? reason : `${reason}.`,
+    sinceMs,
+    reason,
   });
-  return { id: kind, kind, nodes: kind === "clients-waiting" ? first : [], ...words };
+  return { id: kind, kind, nodes: kind === "clients-waiting" || kind === "sidecar-missing" ? first : [], ...words };
 }
 
 function noLeaderFailure(

@@ -26,10 +26,20 @@ export function firstNamesOf(names: readonly string[]): RecordOf<typeof namesFie
   return { count: names.length, first: names.slice(0, MAX_NAMES).map((name) => sanitizeText(name)) };
 }
 
-export const NOTICE_KINDS = ["replacement-failed", "move-blocked", "ranks-frozen", "clients-waiting"] as const;
+export const NOTICE_KINDS = [
+  "replacement-failed",
+  "move-blocked",
+  "ranks-frozen",
+  "clients-waiting",
+  "sidecar-missing",
+  "certificate-expiring",
+] as const;
 export type NoticeKind = (typeof NOTICE_KINDS)[number];
 
-/** `sinceMs` and `reason` belong to the first name. The reason can be empty. */
+/**
+ * `sinceMs` and `reason` belong to the first name. The reason can be empty. For a client, it is the ID of the sidecar's
+ * allocation. For certificates, `sinceMs` is the first expiry, and the reason has the flags that replace them.
+ */
 const noticeFields = { kind: text, ...namesFields, sinceMs: time, reason: text };
 export interface SignedNotice extends RecordOf<typeof noticeFields> {}
 

@@ -12,7 +12,7 @@ const EVICTED = [{ node: "web-1", job: "logs" }];
 async function cluster() {
   const [consul, clock] = [new KvStore(), manualClock()];
   await consul.kvPut(pinKey("dc1", "web-1"), "pin");
-  const allocation = { clientId: "id-1", createIndex: 1, isEvicted: true, evictorId: "other" };
+  const allocation = { id: "sidecar", clientId: "id-1", createIndex: 1, isEvicted: true, evictorId: "other" };
   const world = {
     withoutSidecar: ["web-1", "server"],
     allocations: [allocation],

@@ -1,13 +1,18 @@
 import { Registry } from "prom-client";
 import { ConsulError, type Member } from "../../../../src/agents/consul/api.js";
 import { CONTROLLER_NODE, pinKey, skippedNodesKey } from "../../../../src/beacon/records/consul-documents.js";
+import type { SignedNotice } from "../../../../src/beacon/records/codecs/watchdog-codec.js";
 import type { RecordDigest } from "../../../../src/beacon/records/record-digest.js";
 import { leaderLockKey } from "../../../../src/features/placement/leader/leader-lock.js";
 import {
   forgetWrittenPolicies,
   readWrittenPolicies,
 } from "../../../../src/features/steering/ranks/policies/written-policies.js";
-import { deleteStoredScope, storeSkippedNodes } from "../../../../src/features/placement/install/stored-scope.js";
+import {
+  deleteStoredScope,
+  storeSkippedNodes,
+  storeUnattendedScope,
+} from "../../../../src/features/placement/install/stored-scope.js";
 import { Watchdog } from "../../../../src/features/watchdog/watchdog.js";
 import { encodeLeaderProblem, leaderProblemKey } from "../../../../src/features/placement/leader/leader-problem.js";
 import { storePause } from "../../../../src/features/placement/leader/pause.js";
@@ -51,6 +56,11 @@ function cluster(sidecars = 3) {
     clientReads: 0,
     gauge: undefined as unknown,
     dead: new Set<string>(),
+    /** The IDs of the clients that have an allocation of the sidecar. */
+    allocated: [] as string[],
+    allocationReads: 0,
+    evicted: [] as { node: string; job: string }[],
+    certificateNotice: undefined as SignedNotice | undefined,
   };
   const members = names.map((name) => member(name));
   const consul: NewClientsDeps["consul"] & LeaderWatchDeps["consul"] = {
@@ -72,6 +82,12 @@ function cluster(sidecars = 3) {
   const nomad: NewClientsDeps["nomad"] = {
     clientsOnConsulNodes: async (wanted) =>
       clients.filter(({ consulNode = "" }) => wanted.includes(consulNode)).map(({ id }) => ({ id, modifyIndex: 1 })),
+    evictions: {
+      newestAllocations: async () => {
+        world.allocationReads += 1;
+        return world.allocated.map((clientId) => ({ id: "5f0c11aa-77", clientId, createIndex: 1, isEvicted: false }));
+      },
+    },
     clientDetails: async (id) => ((world.clientReads += 1), clients.find((one) => one.id === id)),
   };
   const addClient = (name: string, more: Partial<ClientDetails> = {}) => {
@@ -88,7 +104,8 @@ function cluster(sidecars = 3) {
       self: { nodeRef: { node, datacenter: "dc2" } },
       peerRecords: { nodes, members, isAlive: (name) => !world.dead.has(name) },
       leader: new LeaderWatch({ consul, clock, metrics }),
-      evictions: { sidecars: [], update: async () => {} },
+      evictions: { sidecars: world.evicted, update: async () => {} },
+      certificateNotice: () => world.certificateNotice,
     });
   const watchdog = watchdogOn("n0");
   const runFor = async (seconds: number) => {
@@ -219,6 +236,68 @@ describe("Watchdog", () => {
     expect((await runFor(300)).notices).toMatchObject([{ kind: "clients-waiting", ...waiting }]);
     nodes.set("new", { keyId: "f" } as RecordDigest);
     expect([await runFor(30), world.clientReads]).toEqual([{}, 6]);
+  });
+
+  test("takes a client under a pinned name for new, unless its sidecar has only stopped", async () => {
+    const { kv, world, addClient, runFor } = cluster();
+    await storeSkippedNodes(kv, "dc2", [], SCOPE);
+    for (const name of ["reused", "updating"]) {
+      addClient(name);
+      await kv.kvPut(pinKey("dc2", name), "pin");
+    }
+    world.allocated = ["id-updating", "id-predecessor"];
+    expect(await runFor(300)).toEqual({ newClients: { count: 1, first: ["reused"] } });
+    expect((await runFor(330)).notices).toMatchObject([
+      { kind: "clients-waiting", first: ["reused"] },
+      { kind: "sidecar-missing", first: ["updating"] },
+    ]);
+  });
+
+  test("signs the notice at once if half of the clients wait for an install, unless one is running", async () => {
+    const { kv, world, addClient, runFor } = cluster();
+    await storeSkippedNodes(kv, "dc2", [], SCOPE);
+    for (const name of ["a", "b"]) addClient(name);
+    expect((await runFor(60)).notices).toBeUndefined();
+    world.dead.add("n2");
+    expect((await runFor(30)).notices).toMatchObject([{ kind: "clients-waiting", count: 2 }]);
+    world.allocated = ["id-a", "id-b"];
+    expect((await runFor(60)).notices).toBeUndefined();
+  });
+
+  test.each([
+    { allocated: ["id-stuck"], reason: "5f0c11aa" },
+    { allocated: [], reason: "" },
+  ])(
+    "gives an unattended sidecar ten minutes to start, and then names the allocation $reason",
+    async ({ allocated, reason }) => {
+      const { kv, world, nodes, addClient, runFor } = cluster(1);
+      await storeUnattendedScope(kv, "dc2", SCOPE);
+      await kv.kvPut(pinKey("dc2", "stuck"), "pin");
+      for (const name of ["stuck", "excluded"]) addClient(name);
+      world.allocated = allocated;
+      expect([await runFor(300), world.allocationReads]).toEqual([{}, 0]);
+      addClient("starting");
+      expect(await runFor(300)).toEqual({});
+      expect(await runFor(30)).toEqual({
+        notices: [{ kind: "sidecar-missing", count: 1, first: ["stuck"], sinceMs: 0, reason }],
+      });
+      nodes.set("stuck", { keyId: "f" } as RecordDigest);
+      expect(await runFor(30)).toEqual({});
+    },
+  );
+
+  test("reports an evicted sidecar only as evicted", async () => {
+    const { kv, world, addClient, runFor } = cluster();
+    await storeSkippedNodes(kv, "dc2", [], SCOPE);
+    addClient("full");
+    world.evicted.push({ node: "full", job: "logs" });
+    expect(Object.keys(await runFor(900))).toEqual(["evictions"]);
+  });
+
+  test("signs the notice of a certificate in a cluster without placement", async () => {
+    const { world, runFor } = cluster();
+    world.certificateNotice = { kind: "certificate-expiring", count: 1, first: ["the CA"], sinceMs: 5, reason: "" };
+    expect(await runFor(30)).toEqual({ notices: [world.certificateNotice] });
   });
 
   test("does not let the URL of a download reach Consul with the install's scope", async () => {

@@ -38,6 +38,8 @@ describe("the status line with a watchdog's report", () => {
     ["move-blocked", "IBRL cannot move 5 jobs", "hypercore cluster explain"],
     ["ranks-frozen", "The ranks of 5 policies are frozen", "hypercore policy remove"],
     ["clients-waiting", "5 new Nomad clients have no sidecar", "hypercore install"],
+    ["sidecar-missing", "The sidecar does not start on 5 Nomad clients", "Nomad has placed no sidecar"],
+    ["certificate-expiring", "5 certificates of the install must be renewed", "hypercore install"],
   ])("shows the notice %s with its count, first names and fix, as degraded but as no fault", (kind, text, fix) => {
     const notices = [{ kind, count: 5, first: ["a", "b", "c"], sinceMs: NOW_MS, reason: "" }];
     expect(statusWith({ notices })).toMatchObject({
