@@ -171,6 +171,13 @@ export function agentCalls(transport: Transport): AgentCalls {
       return transport.call(options, { operation: "event.list", needs, request, decode });
     },
 
+    deregisterInCatalog: (node, serviceId, options) =>
+      transport.call(options, {
+        operation: "catalog.deregister",
+        needs: `service:write on "${serviceId}"`,
+        request: { method: "PUT", path: "/catalog/deregister", body: { Node: node, ServiceID: serviceId } },
+        decode: expectTrue,
+      }),
     registerNode: (node, options) =>
       transport.call(options, {
         operation: "catalog.register",

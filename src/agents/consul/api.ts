@@ -94,10 +94,12 @@ export interface ConsulDiagnostics {
   hasLeader(options?: CallOptions): Promise<boolean>;
 }
 
-/** Only an operator's command makes this call. */
+/** The calls that clean up after a dead node. */
 export interface ConsulOperator {
   /** Removes a member that is not alive from the gossip pool, like `consul force-leave -prune`. */
   forceLeave(node: string, options?: CallOptions): Promise<void>;
+  /** Removes one service of a node from the catalog. A live agent registers it again. */
+  deregisterInCatalog(node: string, serviceId: string, options?: CallOptions): Promise<void>;
 }
 
 export interface TtlCheck {

@@ -6,6 +6,7 @@ import type { HttpClient } from "../http.js";
 import type { OnSkipped } from "../json.js";
 import { clientCalls } from "./admin/clients.js";
 import { allocationCalls } from "./calls/allocations.js";
+import { drainCalls } from "./calls/drains.js";
 import { evictionCalls } from "./calls/evictions.js";
 import { jobCalls } from "./calls/jobs.js";
 import { nodeAllocationCalls } from "./calls/node-allocations.js";
@@ -35,6 +36,7 @@ export function connectNomad(
   return {
     ...nodeCalls(sender),
     ...clientCalls(sender.send),
+    ...drainCalls(sender),
     ...jobCalls(sender),
     ...allocationCalls(sender),
     ...nodeAllocationCalls(sender),

@@ -5,7 +5,9 @@ import { ROUND_INTERVAL_MS } from "../../beacon/incidents/waits.js";
 import type { Core, Feature } from "../../feature.js";
 import { onTick } from "../../runtime/loops.js";
 import { testTcpPort } from "../../sidecar/self/tcp-test.js";
+import { signedStateOf } from "../../sidecar/watch/records/state-store.js";
 import { incidentCalls } from "./calls.js";
+import { Departures } from "./departures.js";
 import { Lease, type Offer } from "./lease.js";
 import { createIncidentMetrics } from "./metrics.js";
 import { FailureNotices } from "./notify/failure-notices.js";
@@ -98,6 +100,7 @@ export function createIncidents(
     },
     onResult: logResult("consul incident writer"),
   });
+  const departures = createDepartures(core, lease);
   const gaps = new Gaps();
   const writer: Writer = new Writer({
     lease,
@@ -107,9 +110,13 @@ export function createIncidents(
     signing,
     observe: async (signal) => {
       const observation = await observe(signal);
-      return (
-        observation && { gap: await gaps.gapOf(lease.lapse, async () => (await view.peek()) ?? []), ...observation }
-      );
+      if (observation === undefined) return undefined;
+      const gap = await gaps.gapOf(lease.lapse, async () => (await view.peek()) ?? []);
+      return {
+        gap,
+        ...observation,
+        ...(await departures.unplanned(observation, self.nodeRef?.datacenter ?? "", signal)),
+      };
     },
     notifier,
   });
@@ -129,6 +136,10 @@ export function createIncidents(
       incidents: onTick(clock, intervalMs, round, { onResult: logResult("consul incidents") }),
       roster: onTick(clock, ROUND_INTERVAL_MS, rosterRound(core, lease), {
         onResult: logResult("consul roster"),
+      }),
+      departures: onTick(clock, intervalMs, (signal) => departures.round(signal), {
+        // The core reports an agent that is down. Meanwhile, each vanished client is reported.
+        onResult: (error) => error && logger.debug({ err: error }, "could not check for departed clients"),
       }),
       "own failures":
         notifier &&
@@ -151,18 +162,39 @@ function failuresRound(core: Core, notifier: Notifier): () => Promise<void> {
   return () => notices.round();
 }
 
-function rosterRound({ self, watch, agents: { consul, consulHealth }, runtime: { clock } }: Core, lease: Lease) {
+async function readCatalog({ self, watch, agents }: Core) {
+  const [datacenter, { sidecars }] = [self.nodeRef?.datacenter, watch.registry];
+  if (datacenter === undefined || sidecars === undefined || !agents.consulHealth.isCatalogCurrent) return undefined;
+  return { datacenter, sidecars, nodes: await watch.watcher.nodes() };
+}
+
+function createDepartures(core: Core, lease: Lease): Departures {
+  const { self, watch, agents, runtime } = core;
+  return new Departures({
+    consul: agents.consul,
+    nomad: agents.nomad,
+    clock: runtime.clock,
+    logger: runtime.logger,
+    lease,
+    readCatalog: () => readCatalog(core),
+    ownClientId: () => self.records?.state?.record.nomadNodeId,
+    lastStateOf: (node) => {
+      const state = signedStateOf(watch.states.get(node));
+      return state !== undefined && watch.registry.knowsKey(state) ? state : undefined;
+    },
+  });
+}
+
+function rosterRound(core: Core, lease: Lease) {
+  const { self, watch } = core;
+  const { consul, consulHealth } = core.agents;
+  const { clock } = core.runtime;
   const leaving = new LeavingServers({
     consul,
     self,
     isAgentRunning: async ({ address, port }) =>
       port !== undefined && (await testTcpPort({ address, port })).result === "connected",
   });
-  const readCatalog = async () => {
-    const [datacenter, { sidecars }] = [self.nodeRef?.datacenter, watch.registry];
-    if (datacenter === undefined || sidecars === undefined || !consulHealth.isCatalogCurrent) return undefined;
-    return { datacenter, sidecars, nodes: await watch.watcher.nodes() };
-  };
   const hasHadServersSince = (atMs: number) => consulHealth.hasHadServersSince(atMs);
   const keeper = new RosterKeeper({
     consul,
@@ -170,7 +202,7 @@ function rosterRound({ self, watch, agents: { consul, consulHealth }, runtime: {
     lease,
     trust: watch.trust,
     leaving,
-    readCatalog,
+    readCatalog: () => readCatalog(core),
     hasHadServersSince,
   });
   return async (signal: AbortSignal): Promise<void> => {

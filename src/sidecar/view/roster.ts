@@ -25,6 +25,17 @@ const entryFields = {
   isRetired: trueOrAbsent,
 };
 
+export type Drain = RecordOf<typeof drainFields>;
+const drainFields = {
+  node: json.text,
+  clientId: json.text,
+  startedAtMs: json.time,
+  /** The time in which the node may vanish without a message. Absent until the drain is complete. */
+  window: json.optional(json.object({ fromMs: json.time, untilMs: json.time })),
+  /** True if the client has been purged, replaced or made eligible since. */
+  isFinal: trueOrAbsent,
+};
+
 export type Roster = RecordOf<typeof rosterFields>;
 const rosterFields = {
   /** The number of servers that the cluster should have. */
@@ -32,6 +43,8 @@ const rosterFields = {
   /** The live servers, and those that have gone lately. */
   servers: json.array(json.object(entryFields)),
   missingClients: json.array(json.object(entryFields)),
+  /** The last day's drains (features/incidents/store/drain-log.ts). A writer of release 0.10 drops them. */
+  drains: json.lenient(json.array(json.object(drainFields))),
 };
 
 export function rosterKey(datacenter: string): string {

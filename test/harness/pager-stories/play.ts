@@ -120,9 +120,9 @@ class Stage {
     );
     const { loops } = createIncidents(core, { incidents: true, webhook }, { post, observe });
     const stop = new AbortController();
-    // The stories have no gossip members to keep a roster of, and no watchdog.
+    // The stories have no gossip members to keep a roster of, no Nomad and no watchdog.
     for (const [name, loop] of Object.entries(loops))
-      if (name !== "roster" && name !== "own failures") void loop?.(stop.signal);
+      if (!["roster", "departures", "own failures"].includes(name)) void loop?.(stop.signal);
     return stop;
   }
 
@@ -167,6 +167,7 @@ class Stage {
       },
       watch: {
         trust: { trustOf: () => ({ by: "pin" }) },
+        states: new Map(),
         peerRecords: { nodes: new Set(SENDERS) },
         demand: { keepAlive: () => {} },
       },

@@ -103,15 +103,11 @@ export function incidentMessage(due: DueMessage, from: Sender, nowMs: number): M
   const { incident, status } = due;
   const { id, finding, sinceMs, untilMs, isCutShort } = incident;
   const returns = untilMs === undefined ? returnsText({ ...incident, kind: finding.kind }, nowMs) : undefined;
-  const whyUnseen =
-    finding.hint?.type === "quorum"
-      ? "it was replaced or retired, or a day has passed"
-      : "its links are not probed any more";
   const lines = [
     ...headlines(heading(status, from), [due], textWithWorst(incident)),
     // The advice marks commands with backticks, which would be escaped.
     status === "firing" ? adviceOn(incident).replaceAll("`", "") : "",
-    status === "resolved" && isCutShort ? `No recovery was seen: ${whyUnseen}.` : "",
+    status === "resolved" && isCutShort ? `No recovery was seen: ${whyNoRecovery(incident)}.` : "",
     status === "resolved" && untilMs === undefined && incident.level !== "bad" ? "It is only degraded now." : "",
     `It began at ${formatUtcTime(sinceMs, nowMs)} UTC${returns ? ` (${returns})` : ""}. Details: hypercore cluster faults --id ${id}`,
   ];
@@ -124,6 +120,13 @@ function headlines(prefix: string, due: readonly DueMessage[], text: string): st
   const zones = [...new Set(outages.flatMap(({ zone }) => zone ?? []))].slice(0, MAX_SUMMARY_LINES).map(lostZoneWords);
   const [first, ...others] = [...zones.map((words) => `${words.text} ${words.proof} ${words.cure}`), text];
   return [`${prefix} ${first}`, ...others];
+}
+
+function whyNoRecovery({ finding, condition }: Incident): string {
+  if (finding.hint?.type === "quorum") return "it was replaced or retired, or a day has passed";
+  return condition === "down" || condition === "cut-off"
+    ? "it is not watched any more, as after its removal from Consul or Nomad"
+    : "its links are not probed any more";
 }
 
 function adviceOn({ finding, condition }: Incident): string {

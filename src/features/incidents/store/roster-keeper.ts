@@ -78,6 +78,7 @@ export class RosterKeeper {
     this.#seen = new Set([...stored.clients, ...running].filter((node) => this.#seen.has(node) || present.has(node)));
     const unseen = forgotten.filter((node) => !this.#seen.has(node));
     const roster = {
+      ...membership.roster,
       voters: this.#votersOf(servers, membership),
       servers: this.#entriesOf(servers).sort((a, b) => (a.node < b.node ? -1 : 1)),
       missingClients: await this.#withForgotten(missingClientsOf(membership), unseen, datacenter, signal),

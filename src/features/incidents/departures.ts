@@ -1,0 +1,174 @@
+/**
+ * Lets the writer tell a client that has departed from one that has failed. It signs off for a sidecar whose machine went
+ * without a shutdown, so that no reader misses the node any more. README.md has the reasons.
+ */
+import type { Logger } from "pino";
+import { undefinedOnError } from "../../agents/agent-error.js";
+import type { ConsulConnection } from "../../agents/consul/connect.js";
+import { applyInOrder, deleteOperations } from "../../agents/consul/kv-transactions.js";
+import type { NomadConnection } from "../../agents/nomad/connect.js";
+import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
+import { SERVICE_NAME } from "../../beacon/records/consul-documents.js";
+import { digestPrefix, parseDigests } from "../../beacon/records/record-digest.js";
+import type { NodeState } from "../../beacon/records/record.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Lease } from "./lease.js";
+import { DrainLog } from "./store/drain-log.js";
+import type { RosterKeeperDeps } from "./store/roster-keeper.js";
+import type { Observation } from "./tracker.js";
+
+/** A client that was purged by mistake, or that a restored snapshot lacks, registers again well within this time. */
+const FORGOTTEN_AFTER_MS = 300_000;
+/** While a node is down, the writer lists all of Nomad's clients at this interval. */
+const LIST_INTERVAL_MS = 30_000;
+/** The peers of a node that has returned sign the end of its outage within this time. */
+const RECOVERY_MS = 60_000;
+
+type Catalog = NonNullable<Awaited<ReturnType<RosterKeeperDeps["readCatalog"]>>>;
+type Faults = Pick<Observation, "present" | "ended">;
+
+export interface LastState {
+  record: Pick<NodeState, "nodeId" | "nomadNodeId" | "issuedAtMs" | "validityMs">;
+  key: { hex: string };
+}
+
+export interface DeparturesDeps extends Pick<RosterKeeperDeps, "readCatalog"> {
+  consul: Pick<
+    ConsulConnection,
+    "members" | "deregisterInCatalog" | "kvGet" | "kvKeys" | "kvPut" | "kvDelete" | "kvTxn"
+  >;
+  nomad: Pick<NomadConnection, "drainedClients" | "clients">;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
+  logger: Pick<Logger, "info">;
+  lease: Pick<Lease, "isHeld" | "term">;
+  ownClientId: () => string | undefined;
+  /** Returns the node's stored state if a trusted key has signed it, even if it has expired. */
+  lastStateOf: (node: string) => LastState | undefined;
+}
+
+export class Departures {
+  readonly #drains: DrainLog;
+  /** The nodes that the last observation has found down after a drain. */
+  #goneAfterDrain = new Set<string>();
+  /** The monotonic time since which each list of Nomad has lacked a client, by the client's ID. */
+  #unlistedSinceMs = new Map<string, number>();
+  #listedAtMs = Number.NEGATIVE_INFINITY;
+  /** The keys of the predecessors whose digests have been deleted. */
+  #clearedKeys = new Set<string>();
+
+  constructor(private readonly deps: DeparturesDeps) {
+    this.#drains = new DrainLog({ ...deps, readClientIds: (signal) => this.#readClientIds(signal) });
+  }
+
+  /** Returns the faults that no drain explains. Rejects with ConsulError. */
+  async unplanned({ present, ended }: Faults, datacenter: string, signal: AbortSignal): Promise<Faults> {
+    await this.#drains.load(datacenter, signal);
+    const planned = present.filter((fault) => this.#isPlanned(fault));
+    this.#goneAfterDrain = new Set(planned.filter(isNodeDown).flatMap(({ finding }) => finding.nodes));
+    return {
+      present: present.filter((fault) => !planned.includes(fault)),
+      ended: ended.filter((fault) => !this.#drains.explains(fault, fault.sinceMs)),
+    };
+  }
+
+  /** Does nothing unless this sidecar is the writer. Rejects with ConsulError or NomadError. */
+  async round(signal: AbortSignal): Promise<void> {
+    const { lease, readCatalog, lastStateOf } = this.deps;
+    const catalog = lease.isHeld ? await readCatalog() : undefined;
+    if (catalog === undefined) {
+      this.#goneAfterDrain.clear();
+      return this.#unlistedSinceMs.clear();
+    }
+    const clientIds = new Map<string, string>();
+    for (const node of catalog.sidecars.keys()) {
+      const clientId = lastStateOf(node)?.record.nomadNodeId;
+      if (clientId !== undefined) clientIds.set(node, clientId);
+    }
+    if (clientIds.size === 0) return;
+    await this.#drains.update(catalog.datacenter, clientIds, signal);
+    const failed = new Map([...clientIds].filter(([node]) => catalog.sidecars.get(node)?.what === "node-down"));
+    const drained = [...failed.keys()].filter((node) => this.#goneAfterDrain.has(node));
+    await this.#signOff(new Set([...drained, ...(await this.#findForgotten(failed, clientIds, signal))]), signal);
+    await this.#clearPredecessors(catalog, signal);
+  }
+
+  /** If the node has stayed, as behind a new firewall, its outage counts once the node is eligible again or an hour is over. */
+  #isPlanned(fault: Fault): boolean {
+    const sinceMs = this.#beginningOf(fault);
+    const untilMs = isNodeDown(fault) ? sinceMs : Math.max(sinceMs, this.deps.clock.nowMs() - RECOVERY_MS);
+    return this.#drains.explains(fault, sinceMs, untilMs);
+  }
+
+  /** A new writer may not know when an old outage began. It began before the node's last state expired. */
+  #beginningOf({ finding: { sinceMs, nodes } }: Fault): number {
+    if (sinceMs !== undefined) return sinceMs;
+    const states = nodes.flatMap((node) => this.deps.lastStateOf(node)?.record ?? []);
+    return Math.min(this.deps.clock.nowMs(), ...states.map(({ issuedAtMs, validityMs }) => issuedAtMs + validityMs));
+  }
+
+  /** Servers that have lost their data do not list the writer's own client either. */
+  async #readClientIds(signal: AbortSignal): Promise<Set<string> | undefined> {
+    const ownId = this.deps.ownClientId();
+    if (ownId === undefined) return undefined;
+    const ids = new Set((await this.deps.nomad.clients({ signal })).map(({ id }) => id));
+    return ids.has(ownId) ? ids : undefined;
+  }
+
+  /** Both maps have the client IDs by node name. */
+  async #findForgotten(
+    failed: ReadonlyMap<string, string>,
+    all: ReadonlyMap<string, string>,
+    signal: AbortSignal,
+  ): Promise<string[]> {
+    const monoMs = this.deps.clock.monoMs();
+    if (failed.size === 0) this.#unlistedSinceMs.clear();
+    if (failed.size === 0 || monoMs - this.#listedAtMs < LIST_INTERVAL_MS) return [];
+    this.#listedAtMs = monoMs;
+    const listed = await this.#readClientIds(signal);
+    if (listed === undefined) return [];
+    const unlisted = [...failed].filter(([, id]) => !listed.has(id));
+    this.#unlistedSinceMs = new Map(unlisted.map(([, id]) => [id, this.#unlistedSinceMs.get(id) ?? monoMs]));
+    // A live client that Nomad does not list belongs to another Nomad cluster or region, and so could the failed ones.
+    if ([...all].some(([node, id]) => !failed.has(node) && !listed.has(id))) return [];
+    return unlisted
+      .filter(([, id]) => monoMs - (this.#unlistedSinceMs.get(id) ?? monoMs) >= FORGOTTEN_AFTER_MS)
+      .map(([node]) => node);
+  }
+
+  /** If such a node returns after all, its agent and its sidecar write everything again. */
+  async #signOff(nodes: ReadonlySet<string>, signal: AbortSignal): Promise<void> {
+    const { consul, logger, lastStateOf } = this.deps;
+    if (nodes.size === 0) return;
+    for (const { name: node, status, serverId } of await consul.members({ signal })) {
+      const state = nodes.has(node) ? lastStateOf(node) : undefined;
+      if (state === undefined || status !== "failed" || serverId !== undefined) continue;
+      await this.#deleteDigests(node, state, signal);
+      await consul.deregisterInCatalog(node, SERVICE_NAME, { signal });
+      logger.info({ departed: node }, "signed off for a client that has departed");
+    }
+  }
+
+  /** A new machine under a vanished one's name would seem to have a sidecar, so the watchdog would not report it. */
+  async #clearPredecessors({ nodes, sidecars }: Catalog, signal: AbortSignal): Promise<void> {
+    const cleared = new Set<string>();
+    for (const { node, nodeId } of nodes) {
+      const state = sidecars.has(node) ? undefined : this.deps.lastStateOf(node);
+      if (state === undefined || state.record.nodeId === nodeId) continue;
+      if (!this.#clearedKeys.has(state.key.hex)) await this.#deleteDigests(node, state, signal);
+      cleared.add(state.key.hex);
+    }
+    this.#clearedKeys = cleared;
+  }
+
+  /** Peers probe a node while it has a digest. A token for one node may not delete those of others. */
+  async #deleteDigests(node: string, { key }: LastState, signal: AbortSignal): Promise<void> {
+    const { consul } = this.deps;
+    const { value: names } = await consul.kvKeys(digestPrefix(node), { signal });
+    const notOfSuccessor = names.filter((name) => key.hex.startsWith(parseDigests([name]).get(node)?.keyId ?? ""));
+    await undefinedOnError("permission", applyInOrder(consul, deleteOperations(notOfSuccessor), { signal }));
+  }
+}
+
+function isNodeDown({ condition }: Fault): boolean {
+  return condition === "down" || condition === "cut-off";
+}
