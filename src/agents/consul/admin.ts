@@ -12,6 +12,9 @@ export type ConsulAdmin = ReturnType<typeof connectConsulAdmin>;
 export interface ConsulAgentConfig {
   httpPort: number | undefined;
   httpsPort: number | undefined;
+  /** The IP addresses on which the agent listens, if it names them. */
+  httpHosts: readonly string[];
+  httpsHosts: readonly string[];
   wantsClientCertificate: boolean;
   usesConnectCa: boolean;
 }
@@ -80,6 +83,10 @@ const listedToken = json.object({
 
 /** A port that is turned off is -1. */
 const port = json.field((value) => (typeof value === "number" && value > 0 ? value : undefined));
+/** A listener has a form such as tcp://10.0.0.7:8500, tcp://[::]:8500 or unix:///run/consul.sock. */
+const tcpHosts = json.mapped(json.lenient(json.array(json.string)), (listeners = []) =>
+  listeners.flatMap((listener) => /^tcp:\/\/\[?(.+?)\]?:\d+$/.exec(listener)?.[1] ?? []),
+);
 const isSet = (path: string) => json.at(path, json.equals(true));
 
 /** Consul does not promise to keep the fields of DebugConfig, so none of them is required. */
@@ -89,6 +96,8 @@ const agentConfig = json.mapped(
     json.object({
       httpPort: json.at("HTTPPort", port),
       httpsPort: json.at("HTTPSPort", port),
+      httpHosts: json.at("HTTPAddrs", tcpHosts),
+      httpsHosts: json.at("HTTPSAddrs", tcpHosts),
       verifiesHttps: isSet("TLS.HTTPS.VerifyIncoming"),
       // Consul before 1.12 has these two.
       verifiedHttps: isSet("VerifyIncomingHTTPS"),
@@ -102,6 +111,8 @@ const agentConfig = json.mapped(
   (config): ConsulAgentConfig => ({
     httpPort: config.httpPort,
     httpsPort: config.httpsPort,
+    httpHosts: config.httpHosts,
+    httpsHosts: config.httpsHosts,
     wantsClientCertificate: config.verifiesHttps || config.verifiedHttps || config.verifiedAll,
     usesConnectCa:
       config.signsClients || config.isSignedClient || config.configuresClients || config.isConfiguredClient,

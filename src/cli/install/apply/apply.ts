@@ -5,6 +5,7 @@
 import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
 import { storeSkippedNodes, storeUnattendedScope } from "../../../features/placement/install/stored-scope.js";
 import { systemClock } from "../../../runtime/clock.js";
+import { consulAdvice } from "../../views/install/agent-advice.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, TOKEN_ROLES } from "../names.js";
 import { type JobFiles, jobFilesOf } from "../plan/job-files.js";
@@ -99,7 +100,7 @@ export function createRollout(
   const onUpload = (client: string, sizeBytes: number) =>
     onStep(`Uploading ${Math.round(sizeBytes / 1e6)} MB to ${client}`);
   const onProblem = (client: string, problem: string) =>
-    onStep(`The sidecar on ${client} is not healthy yet: ${problem}`);
+    onStep(`The sidecar on ${client} is not healthy yet: ${problem}. ${consulAdvice(plan, problem) ?? ""}`.trimEnd());
   const supply = new Supply(connections.nomad, plan, uploads, onUpload, working);
   return { supply, rollout: new Rollout({ connections, plan, supply, clock: systemClock, onProblem, ...options }) };
 }

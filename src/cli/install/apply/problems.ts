@@ -1,6 +1,7 @@
 /** Says for each client and controller why a rollout did not finish there. */
 import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
 import { listText } from "../../../beacon/text/figure-text.js";
+import { consulAdvice } from "../../views/install/agent-advice.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
 import type { Plan } from "../plan/plan.js";
@@ -80,9 +81,7 @@ async function taskReason(
       return "The task waits for the program.";
     return `${what}. See ${log}. If the client is only slow, raise --timeout.`;
   }
-  const address = plan.choices.settings["CONSUL_HTTP_ADDR"] ?? "";
-  const isAboutConsul = problem.includes("cannot reach Consul") || (address !== "" && problem.includes(address));
-  return `${what}: ${problem}. ${isAboutConsul ? "Correct --client-consul-addr or --client-consul-ca." : `See ${log}.`}`;
+  return `${what}: ${problem}. ${consulAdvice(plan, problem) ?? `See ${log}.`}`;
 }
 
 async function placementReason({ connections }: Context, jobId: string): Promise<string> {

@@ -8,6 +8,7 @@ import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { isPattern, matchesPattern } from "../../../features/steering/ranks/policies/ranked-names.js";
 import { parseRankStatuses } from "../../../features/steering/ranks/rank-status.js";
 import { CommandError } from "../../command/command-error.js";
+import { execAdvice } from "../../views/install/agent-advice.js";
 import { someNames } from "../../views/install/names.js";
 import { installedRelease } from "../installed.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
@@ -122,10 +123,12 @@ function* clusterRefusals({ survey, choices, nomadVersion }: Plan): Generator<st
     yield "--create-volumes needs --url, because a new client cannot get an uploaded program by itself.";
 }
 
-function* clientRefusals({ clients: { wanted, leftOut } }: Plan): Generator<string> {
+function* clientRefusals(plan: Plan): Generator<string> {
+  const { wanted, leftOut } = plan.clients;
   if (wanted.length === 0) {
     const reasons = leftOut.map(({ client, reason }) => `${client.name} ${reason}`);
     yield `No Nomad client can run the sidecar${reasons.length === 0 ? "" : `: ${someNames(reasons)}`}.`;
+    yield* execAdvice(plan);
   }
 }
 

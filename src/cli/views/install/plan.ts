@@ -10,6 +10,7 @@ import type { Plan } from "../../install/plan/plan.js";
 import { portConflicts } from "../../install/plan/ports.js";
 import { FILE_ITEMS, nameOf } from "../../install/plan/settings.js";
 import { pluralize } from "../../terminal/format-values.js";
+import { execAdvice, loopbackRisks } from "./agent-advice.js";
 import { changeLines, settingText } from "./changes.js";
 import { diskLines, memoryLines, timeLines } from "./costs.js";
 import { byReason, someNames } from "./names.js";
@@ -39,7 +40,7 @@ function planSections(plan: Plan, details: PlanDetails) {
     Cluster: [clusterLine(plan)],
     Release: [releaseLine(plan)],
     Jobs: jobLines(plan, details),
-    "Left out": byReason(leftOut).map(([reason, names]) => `${names}: ${reason}`),
+    "Left out": [...byReason(leftOut).map(([reason, names]) => `${names}: ${reason}`), ...execAdvice(plan)],
     Program: programLines(plan, details),
     Joining: newClientLines(plan),
     Memory: memoryLines(plan),
@@ -50,6 +51,7 @@ function planSections(plan: Plan, details: PlanDetails) {
     Changes: changeLines(plan),
     Access: accessLines(plan),
     Risks: [
+      ...loopbackRisks(plan),
       ...tokenRisks(plan),
       ...portRisks(plan),
       ...interfaceRisks(plan),

@@ -14,6 +14,7 @@ export const installScope = json.object({
 export type InstallScope = ReturnType<typeof installScope.read>;
 
 export const STATE_VOLUME = "hypercore-ibrl-state";
+export const LACKS_EXEC = "lacks the driver exec";
 const UPLOADED_ARCHITECTURES = ["amd64", "arm64"];
 
 /** `otherSidecars` has the Consul nodes whose sidecar is not the install's. */
@@ -26,7 +27,7 @@ export function reasonOutOfScope(client: ClientDetails, scope: InstallScope, oth
 }
 
 export function reasonIncapable(client: ClientDetails, datacenter: string, { downloads, state }: InstallScope) {
-  if (!client.hasExecDriver) return "lacks the driver exec";
+  if (!client.hasExecDriver) return LACKS_EXEC;
   if (client.consulDatacenter === undefined) return "has no Consul agent";
   if (client.consulDatacenter !== datacenter) return `is in the Consul datacenter ${client.consulDatacenter}`;
   const isUploaded = downloads.length === 0;

@@ -1,6 +1,7 @@
 /** Tests what the plan and the messages of an install tell the operator to do. */
 import { resolveDownloads } from "../../../../src/cli/install/program.js";
 import type { Survey } from "../../../../src/cli/install/survey.js";
+import { consulAdvice } from "../../../../src/cli/views/install/agent-advice.js";
 import { adviceText } from "../../../../src/cli/views/install/outcome.js";
 import {
   client,
@@ -10,6 +11,7 @@ import {
   onNomad,
   planned,
   STATIC_VOLUME,
+  surveyOf,
 } from "../../../harness/install-plans.js";
 import { keyOf } from "../../../harness/links.js";
 
@@ -91,5 +93,38 @@ describe("adviceText", () => {
     ["no-working-version", false],
   ] as const)("after a revert with the result %s, the advice to wait is %s", (result, waits) => {
     expect(adviceText(planned(installed()), false, { result, problems: [] }).includes("Wait two minutes")).toBe(waits);
+  });
+});
+
+describe("the advice on the clients' agents", () => {
+  const withoutExec = client("docker", { hasExecDriver: false });
+  const listeningOn = (httpHosts: string[]) => ({
+    consulAgent: { ...surveyOf().consulAgent, httpPort: 18_500, httpHosts },
+  });
+  const hostAddress = "http://${attr.unique.network.ip-address}:18500";
+
+  test("names the setting that allows exec, unless the client is not wanted", () => {
+    const clients = [client("a"), withoutExec];
+    expect(planned({ clients: [withoutExec] }).refusals).toMatch(/driver\.allowlist.*Debian package/);
+    expect(planned({ clients }).text).toContain("driver.allowlist");
+    expect(planned({ clients }, { exclude: ["docker"] }).text).not.toContain("driver.allowlist");
+  });
+
+  test("warns of a Consul without loopback, until the operator has followed the advice", () => {
+    const facts = listeningOn(["10.4.0.9"]);
+    expect(planned(facts).text).toContain(`--client-consul-addr '${hostAddress}'`);
+    expect(planned(facts, { set: { "consul-http-addr": hostAddress } }).text).not.toContain("loopback");
+  });
+
+  test.each([[["::"]], [["172.17.0.1", "127.0.0.1"]], [[]]])("does not warn of a Consul on %j", (hosts) => {
+    expect(planned(listeningOn(hosts)).text).not.toContain("loopback");
+  });
+
+  test("names the host's address only if a task's connection to Consul is refused", () => {
+    const plan = planned(listeningOn([]));
+    const adviceFor = (cause: string) => consulAdvice(plan, `cannot reach Consul at http://127.0.0.1:18500: ${cause}`);
+    expect(adviceFor("connect ECONNREFUSED")).toContain(hostAddress);
+    expect(adviceFor("socket hang up")).toBe("Correct --client-consul-addr or --client-consul-ca.");
+    expect(consulAdvice(plan, "gzip: not found")).toBeUndefined();
   });
 });
