@@ -101,8 +101,13 @@ export function createRollout(
     onStep(`Uploading ${Math.round(sizeBytes / 1e6)} MB to ${client}`);
   const onProblem = (client: string, problem: string) =>
     onStep(`The sidecar on ${client} is not healthy yet: ${problem}. ${consulAdvice(plan, problem) ?? ""}`.trimEnd());
+  const onClosedPort = (finding: string) =>
+    onStep(`${finding} Open UDP port ${plan.listeners.ports["probe"]} between the clients. The command keeps waiting.`);
   const supply = new Supply(connections.nomad, plan, uploads, onUpload, working);
-  return { supply, rollout: new Rollout({ connections, plan, supply, clock: systemClock, onProblem, ...options }) };
+  return {
+    supply,
+    rollout: new Rollout({ connections, plan, supply, clock: systemClock, onProblem, onClosedPort, ...options }),
+  };
 }
 
 /** Tells the watchdog and the placement leader which of the clients that appear later should get a sidecar. */

@@ -6,6 +6,9 @@ import { AgentError } from "../../../agents/agent-error.js";
 import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
+import { clusterHealthOf } from "../../../beacon/diagnosis/verdict.js";
+import { findingText } from "../../../beacon/diagnosis/wording.js";
+import { measuredLinks } from "../../../beacon/quality/links.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { leaderLockKey } from "../../../features/placement/leader/leader-lock.js";
 import { parseRankStatuses } from "../../../features/steering/ranks/rank-status.js";
@@ -31,6 +34,8 @@ export interface RolloutDeps {
   onProgress: (stages: readonly Stage[]) => void;
   /** The rollout reports a sidecar's problem once, while it still waits for that sidecar. */
   onProblem: (client: string, problem: string) => void;
+  /** Called once, with a sentence that says where probes are blocked. */
+  onClosedPort: (finding: string) => void;
 }
 
 export interface ClientProgress {
@@ -72,6 +77,7 @@ export class Rollout {
   readonly #problemCounts = new Map<string, number>();
   #evaluatedAtMs = 0;
   #diagnosedAtMs = 0;
+  #hasReportedPort = false;
 
   constructor(private readonly deps: RolloutDeps) {
     this.#phases = new TaskPhases(deps.connections.nomad);
@@ -124,6 +130,7 @@ export class Rollout {
         const stages = result.clients.map(({ stage }) => stage);
         onProgress(stages);
         if (stages.every((stage) => stage === "done") && result.missingTasks.length === 0) return result;
+        this.#reportClosedPort(result.clients);
         const hasLastingProblem = await this.#diagnose(result.clients);
         // A minute after a sidecar has failed, the write of its client's rank would carry the update to the next client.
         if (hasLastingProblem && result.canSpread && isFailedUpdate(plan, result)) return result;
@@ -133,6 +140,18 @@ export class Rollout {
       }
       await clock.sleep(Math.max(POLL_INTERVAL_MS, POLL_INTERVAL_PER_CLIENT_MS * plan.clients.wanted.length));
     }
+  }
+
+  /** Rank 5 would prove nothing, because each client has it until its first measurements. */
+  #reportClosedPort(clients: readonly ClientProgress[]): void {
+    if (this.#hasReportedPort || !clients.some(({ stage }) => stage === "rank")) return;
+    const nodes = clients.flatMap(({ state }) => state.view ?? []);
+    const nowMs = this.deps.clock.nowMs();
+    const { findings } = clusterHealthOf({ nodes, links: measuredLinks(nodes, nowMs), silent: [], nowMs });
+    const finding = findings.find(({ kind }) => kind === "probe-port");
+    if (finding === undefined) return;
+    this.#hasReportedPort = true;
+    this.deps.onClosedPort(findingText(finding));
   }
 
   /** Returns true if a sidecar has had a problem in two diagnoses. */

@@ -122,6 +122,7 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
     timeoutMs: TIMEOUT_MS,
     readNodes: async () => views,
     onProgress: () => {},
+    onClosedPort: (text) => reported.push({ text, atMs: clock.ms }),
     onProblem: (name, problem) => reported.push({ text: `${name}: ${problem}`, atMs: clock.ms }),
   });
   await rollout.prepareClients();
