@@ -65,7 +65,7 @@ export function surveyOf(more: Partial<Survey> = {}): Survey {
     record: undefined,
     clients: [client("a"), client("b"), client("c")],
     portUses: [],
-    staticPorts: [],
+    registeredJobs: [],
     foreignVolumes: [],
     otherInstall: [],
     itemsInUse: new Map(),

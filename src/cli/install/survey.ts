@@ -6,7 +6,7 @@ import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
 import type { ClientDetails, HostVolume } from "../../agents/nomad/admin/clients.js";
 import type { NomadAdmin } from "../../agents/nomad/admin/connect.js";
 import type { SubmittedJob, TaskAllocation } from "../../agents/nomad/admin/jobs.js";
-import type { PortUse, StaticPorts } from "../../agents/nomad/admin/ports.js";
+import type { PortUse, RegisteredJob } from "../../agents/nomad/admin/ports.js";
 import { nomadHas } from "../../agents/nomad/admin/versions.js";
 import { decodeJobMeta, JOB_PREFIX } from "../../agents/nomad/job-meta.js";
 import { CHECK_ID } from "../../beacon/records/consul-documents.js";
@@ -43,7 +43,7 @@ export interface Survey extends Pick<
   record: InstallRecord | undefined;
   clients: readonly ClientDetails[];
   portUses: readonly PortUse[];
-  staticPorts: readonly StaticPorts[];
+  registeredJobs: readonly RegisteredJob[];
   /** IBRL's volumes that belong to another Nomad namespace. */
   foreignVolumes: readonly HostVolume[];
   /** The allocations of the sidecar job, even if an operator submitted that job by hand. */
@@ -114,7 +114,7 @@ export async function surveyCluster(connections: Connections): Promise<Survey> {
     record,
     clients,
     portUses: await nomad.portUses(),
-    staticPorts: await nomad.staticPorts(),
+    registeredJobs: await nomad.registeredJobs(),
     foreignVolumes: volumes.filter(
       (one) => one.namespace !== namespace && [STATE_VOLUME, PROGRAM_VOLUME].includes(one.name),
     ),

@@ -1,4 +1,4 @@
-/** Reads which ports and how much memory the allocations of a Nomad region have, and which ports its jobs ask for. */
+/** Reads the ports and memory of a Nomad region's allocations, and what an install must know about its other jobs. */
 import * as json from "../../../beacon/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { forEachConcurrently } from "../../for-each-concurrently.js";
@@ -12,12 +12,15 @@ export interface PortUse {
   memoryMb: number;
 }
 
-export interface StaticPorts {
+export interface RegisteredJob {
   namespace: string;
   jobId: string;
   pool: string;
   datacenters: readonly string[];
+  /** The static ports of all groups. */
   ports: readonly number[];
+  /** True for a running system job with a rolling update that Nomad would not revert. */
+  needsAutoRevert: boolean;
 }
 
 const MAX_CONCURRENT_READS = 8;
@@ -32,15 +35,15 @@ export function portCalls(send: SendNomadCall) {
     },
 
     /** Reads every registered job, including stopped ones. A periodic or parameterized job stands for its children. */
-    staticPorts: async (): Promise<StaticPorts[]> => {
+    registeredJobs: async (): Promise<RegisteredJob[]> => {
       const names = await send({ ...JOB_LIST, query: { namespace: "*", filter: 'ParentID == ""' } }, (value) =>
         jobNames(value, (job) => !job["ParentID"]),
       );
-      const found: StaticPorts[] = [];
+      const found: RegisteredJob[] = [];
       await forEachConcurrently(names, MAX_CONCURRENT_READS, async ({ namespace, jobId }) => {
         const job = await undefinedOnError(
           "not-found",
-          send(jobRead("job", jobPath(jobId), { namespace }), jobPorts.read),
+          send(jobRead("job", jobPath(jobId), { namespace }), registeredJob.read),
         );
         if (job !== undefined) found.push({ namespace, jobId, ...job });
       });
@@ -64,20 +67,25 @@ const portUse = json.object({
 const networks = json.arrayOrEmpty(
   json.property("ReservedPorts", json.arrayOrEmpty(json.property("Value", json.count))),
 );
-/** Older job files declare the network in a task's resources. */
 const group = json.object({
+  maxParallel: json.at("Update.MaxParallel", json.withDefault(json.count, 0)),
+  hasAutoRevert: json.at("Update.AutoRevert", json.equals(true)),
   Networks: networks,
+  // Older job files declare the network in a task's resources.
   Tasks: json.arrayOrEmpty(json.object({ networks: json.at("Resources.Networks", networks) })),
 });
-const jobPorts = json.mapped(
+const registeredJob = json.mapped(
   json.object({
+    Type: json.stringOrEmpty,
+    Stop: json.equals(true),
     NodePool: json.stringOrEmpty,
     Datacenters: json.arrayOrEmpty(json.string),
     TaskGroups: json.arrayOrEmpty(group),
   }),
-  ({ NodePool, Datacenters, TaskGroups }) => ({
+  ({ Type, Stop, NodePool, Datacenters, TaskGroups }) => ({
     pool: NodePool || "default",
     datacenters: Datacenters,
     ports: TaskGroups.flatMap(({ Networks, Tasks }) => [...Networks, ...Tasks.flatMap((task) => task.networks)]).flat(),
+    needsAutoRevert: Type === "system" && !Stop && TaskGroups.some((one) => one.maxParallel > 0 && !one.hasAutoRevert),
   }),
 );

@@ -1,8 +1,7 @@
 /** Finds the jobs and clients that need one of the sidecar's ports. */
-import type { StaticPorts } from "../../../agents/nomad/admin/ports.js";
-import { matchesGlob } from "../../sources/volumes/state-volumes.js";
 import { someNames } from "../../views/install/names.js";
 import { SIDECAR_JOB } from "../names.js";
+import { otherJobs } from "./other-jobs.js";
 import type { Plan } from "./plan.js";
 
 export interface PortConflict {
@@ -13,7 +12,7 @@ export interface PortConflict {
 
 export function portConflicts(plan: Plan): PortConflict[] {
   const { survey, listeners } = plan;
-  const own = survey.staticPorts.find(
+  const own = survey.registeredJobs.find(
     ({ namespace, jobId }) => namespace === survey.namespace && jobId === SIDECAR_JOB,
   );
   return Object.entries(listeners.ports).flatMap(([listener, port]) => {
@@ -37,16 +36,8 @@ function conflictOnClients({ survey, clients: { wanted } }: Plan, port: number):
   return taken.length === 0 ? undefined : `Port ${port} is taken on ${someNames(taken)}.`;
 }
 
-function conflictWithJobs({ survey, clients: { capable } }: Plan, port: number): string | undefined {
-  const sharesClient = ({ pool, datacenters }: StaticPorts) =>
-    capable.some(
-      (client) =>
-        (pool === "all" || pool === client.pool) &&
-        datacenters.some((pattern) => matchesGlob(client.datacenter, pattern)),
-    );
-  const jobs = survey.staticPorts
-    .filter((job) => job.jobId !== SIDECAR_JOB && job.ports.includes(port) && sharesClient(job))
-    .map(({ namespace, jobId }) => (namespace === survey.namespace ? jobId : `${namespace}/${jobId}`));
+function conflictWithJobs(plan: Plan, port: number): string | undefined {
+  const jobs = otherJobs(plan, plan.clients.capable, ({ ports }) => ports.includes(port));
   if (jobs.length === 0) return undefined;
-  return `Port ${port} is a static port of the ${jobs.length === 1 ? "job" : "jobs"} ${someNames(jobs.sort())}.`;
+  return `Port ${port} is a static port of the ${jobs.length === 1 ? "job" : "jobs"} ${someNames(jobs)}.`;
 }

@@ -6,6 +6,7 @@ import { installedRelease } from "../../install/installed.js";
 import { CONTROLLER_JOB, SIDECAR_JOB, type TokenRole } from "../../install/names.js";
 import { NODE_JS } from "../../install/node-js.js";
 import { clientsWithoutDeployments } from "../../install/plan/clients.js";
+import { otherJobs } from "../../install/plan/other-jobs.js";
 import type { Plan } from "../../install/plan/plan.js";
 import { portConflicts } from "../../install/plan/ports.js";
 import { FILE_ITEMS, nameOf } from "../../install/plan/settings.js";
@@ -55,6 +56,7 @@ function planSections(plan: Plan, details: PlanDetails) {
       ...tokenRisks(plan),
       ...portRisks(plan),
       ...interfaceRisks(plan),
+      ...systemJobRisks(plan),
       ...updateRisks(plan),
       ...otherRisks(plan),
     ],
@@ -225,6 +227,19 @@ function interfaceRisks({ survey, clients }: Plan): string[] {
     `On ${someNames(affected.map(({ name }) => name))}, Nomad gives jobs another address than Consul's, such as ${first.example}. ` +
       "IBRL does not measure a job's network if that is on another interface than Consul's, and can move jobs to a " +
       "client on which that interface is broken.",
+  ];
+}
+
+/** A client without a sidecar gets a rank too. */
+function systemJobRisks(plan: Plan): string[] {
+  const { survey, controllers, parsed } = plan;
+  const writesMetadata = controllers > 0 || parsed.nomadMetadata;
+  const hasDeployments = survey.serverVersions.some((version) => nomadHas("systemDeployments", version));
+  const jobs = otherJobs(plan, survey.clients, ({ needsAutoRevert }) => needsAutoRevert);
+  if (!writesMetadata || !hasDeployments || jobs.length === 0) return [];
+  return [
+    `Set auto_revert = true in the update block of the system ${jobs.length === 1 ? "job" : "jobs"} ${listText(jobs)}. ` +
+      "IBRL writes to the clients' metadata, and each write makes Nomad roll out a failed update to more clients.",
   ];
 }
 

@@ -128,3 +128,21 @@ describe("the advice on the clients' agents", () => {
     expect(consulAdvice(plan, "gzip: not found")).toBeUndefined();
   });
 });
+
+describe("planText: system jobs", () => {
+  const job = { namespace: "default", pool: "all", datacenters: ["*"], ports: [], needsAutoRevert: true };
+  const registeredJobs = [
+    { ...job, jobId: "ingress", namespace: "shop" },
+    { ...job, jobId: "logs" },
+    { ...job, jobId: "careful", needsAutoRevert: false },
+  ];
+
+  test("names those that need auto_revert", () => {
+    expect(planned({ registeredJobs }).text).toContain("update block of the system jobs logs and shop/ingress.");
+  });
+
+  test("names none without ranks, or on a Nomad without deployments for them", () => {
+    expect(planned({ registeredJobs }, { hasPlacement: false }).text).not.toContain("auto_revert");
+    expect(planned({ registeredJobs, ...onNomad("1.10.5") }).text).not.toContain("auto_revert");
+  });
+});

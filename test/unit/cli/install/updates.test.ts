@@ -156,13 +156,20 @@ describe("planInstall: releases", () => {
 });
 
 describe("refusalsOf: the rest of the cluster", () => {
-  const job = { namespace: "shop", jobId: "nightly", pool: "default", datacenters: ["lis-*"], ports: [8_001] };
+  const job = {
+    namespace: "shop",
+    jobId: "nightly",
+    pool: "default",
+    datacenters: ["lis-*"],
+    ports: [8_001],
+    needsAutoRevert: false,
+  };
 
   test.each([
-    { facts: { staticPorts: [job] }, refusal: /8001 .* shop\/nightly.*--http-port/ },
+    { facts: { registeredJobs: [job] }, refusal: /8001 .* shop\/nightly.*--http-port/ },
     {
       facts: {
-        staticPorts: [
+        registeredJobs: [
           { ...job, pool: "edge" },
           { ...job, datacenters: ["opo"] },
         ],
@@ -178,7 +185,7 @@ describe("refusalsOf: the rest of the cluster", () => {
     expect(planned(facts).refusals).toMatch(refusal);
     const cluster = installed(facts);
     const own = { ...job, namespace: "default", jobId: SIDECAR_JOB };
-    expect(planned({ ...cluster, staticPorts: [...cluster.staticPorts, own] }).refusals).toBe("");
+    expect(planned({ ...cluster, registeredJobs: [...cluster.registeredJobs, own] }).refusals).toBe("");
   });
 });
 
