@@ -299,6 +299,9 @@ locals {
     local.installed ? [{ name = "config", path = local.config, read_only = true }] : [],
   )
 
+  # A sticky disk carries local/ into the next allocation, where the task could not delete the previous release's files.
+  program_dir = var.state == "sticky" ? "tmp/ibrl" : "local/ibrl"
+
   # This script is /local/hypercore in each task, also for `nomad alloc exec`.
   script = join("\n", compact([
     "#!/bin/sh",
@@ -306,7 +309,7 @@ locals {
     var.state == "host" ? "" : "[ -e \"$CONSUL_HTTP_TOKEN_FILE\" ] || unset CONSUL_HTTP_TOKEN_FILE",
     "[ \"$1\" = sidecar ] || export IBRL_GRPC_ADDR=\"$IBRL_GRPC_BIND_ADDR\" IBRL_API_TOKEN_FILE=${local.state_dir}/api.token",
     # The shell finds the tarball's directory, whose name contains the version.
-    local.installed ? "exec '${var.node_program}' '${var.hypercore}' \"$@\"" : "cd / && exec local/ibrl/*/bin/node local/ibrl/*/bin/run.js \"$@\"",
+    local.installed ? "exec '${var.node_program}' '${var.hypercore}' \"$@\"" : "cd / && exec ${local.program_dir}/*/bin/node ${local.program_dir}/*/bin/run.js \"$@\"",
   ]))
   program = local.installed ? [var.node_program, var.hypercore] : ["/bin/sh", "/local/hypercore"]
 
@@ -462,7 +465,7 @@ job "hypercore-ibrl" {
           for_each = local.installed ? [] : [group.value]
           content {
             source      = artifact.value.url
-            destination = "local/ibrl"
+            destination = local.program_dir
             options {
               # Nomad refuses a job whose checksum is empty.
               checksum = "sha256:${artifact.value.sha256}"
@@ -595,7 +598,7 @@ job "hypercore-ibrl" {
           for_each = local.installed ? [] : [group.value]
           content {
             source      = artifact.value.url
-            destination = "local/ibrl"
+            destination = local.program_dir
             options {
               checksum = "sha256:${artifact.value.sha256}"
               archive  = "tar.gz"

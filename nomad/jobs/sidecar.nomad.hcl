@@ -76,6 +76,9 @@ locals {
   volumes     = merge(var.state == "sticky" ? {} : { state = local.state_dir }, local.is_uploaded ? { program = "/program" } : {})
   variable    = "nomad/jobs/hypercore-ibrl/sidecar"
 
+  # A sticky disk carries local/ into the next allocation, where the task could not delete the previous release's files.
+  program_dir = var.state == "sticky" ? "tmp" : "local"
+
   # Each value is a template that reads one item. Nomad itself writes secrets/consul_token and secrets/nomad_token, so
   # the Consul token's file has another name, and the Nomad token has no file.
   secrets = merge(
@@ -216,7 +219,7 @@ job "hypercore-ibrl" {
         for_each = { for arch, tarball in var.tarballs : arch => tarball if !local.is_uploaded }
         content {
           source      = artifact.value.url
-          destination = "local/${artifact.key}"
+          destination = "${local.program_dir}/${artifact.key}"
           options {
             checksum = "sha256:${artifact.value.sha256}"
             archive  = "tar.gz"
@@ -224,14 +227,14 @@ job "hypercore-ibrl" {
         }
       }
 
-      # This script is also the command for `nomad alloc exec`. `hypercore install` follows its progress by the files in /local.
+      # This script is also the command for `nomad alloc exec`. `hypercore install` follows its progress by the files that it creates.
       template {
         destination = "local/hypercore"
         perms       = "0755"
         data        = <<-EOT
           #!/bin/sh
           set -e
-          cd /local
+          cd /${local.program_dir}
           if [ ! -d "$ARCH" ]; then
             eval "sha256=\$SHA256_$ARCH"
             [ -e "/program/$sha256" ] || echo "Waiting for hypercore install to upload the program." >&2

@@ -60,9 +60,9 @@ export function jobFileCalls(send: SendNomadCall) {
         send(jobRead("allocation", `/v1/allocation/${id}`), json.property("Job", submittedJob).read),
       ),
     /** Lists the names in the task's directory /local. */
-    localFiles: ({ id, task }: TaskAllocation) =>
+    taskFiles: ({ id, task }: TaskAllocation, directory: "local" | "tmp") =>
       send(
-        jobRead("task files", `/v1/client/fs/ls/${id}`, { path: `${task}/local` }),
+        jobRead("task files", `/v1/client/fs/ls/${id}`, { path: `${task}/${directory}` }),
         json.arrayOrEmpty(json.property("Name", json.string)).read,
       ),
     /** Lists the jobs of all namespaces that are not stopped, and whose ID starts with the prefix. */

@@ -80,7 +80,7 @@ export class Rollout {
   #hasReportedPort = false;
 
   constructor(private readonly deps: RolloutDeps) {
-    this.#phases = new TaskPhases(deps.connections.nomad);
+    this.#phases = new TaskPhases(deps.connections.nomad, deps.plan.choices.state === "sticky");
   }
 
   /** Creates the volumes, and uploads to the running sidecars, so that an update does not have to wait for either. */

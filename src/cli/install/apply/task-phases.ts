@@ -6,7 +6,7 @@ import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
 /** A task that is `waiting` waits for the upload of the program. */
 export type TaskPhase = "waiting" | "verifying" | "unpacking" | "starting" | "healthy";
 
-/** The start script in nomad/jobs/ creates these names in /local. The first match decides. */
+/** The start script in nomad/jobs/ creates these names in /local, or with a sticky disk in /tmp. The first match decides. */
 const PHASE_OF_FILE: readonly (readonly [string, TaskPhase])[] = [
   ["amd64", "starting"],
   ["arm64", "starting"],
@@ -19,7 +19,10 @@ const MAX_CONCURRENT_READS = 8;
 export class TaskPhases {
   readonly #phases = new Map<string, TaskPhase | undefined>();
 
-  constructor(private readonly nomad: Pick<NomadAdmin, "localFiles" | "passesChecks">) {}
+  constructor(
+    private readonly nomad: Pick<NomadAdmin, "taskFiles" | "passesChecks">,
+    private readonly hasStickyDisk: boolean,
+  ) {}
 
   /** Returns undefined if the task's script has not begun, or if its client does not answer. */
   of(allocation: TaskAllocation | undefined): TaskPhase | undefined {
@@ -35,9 +38,18 @@ export class TaskPhases {
   }
 
   async #phaseOf(allocation: TaskAllocation): Promise<TaskPhase | undefined> {
-    const files = await this.nomad.localFiles(allocation);
-    const [, phase] = PHASE_OF_FILE.find(([file]) => files.includes(file)) ?? [];
+    const phase = await this.#scriptPhase(allocation);
     const mayBeHealthy = phase === "starting" && allocation.isTaskRunning;
     return mayBeHealthy && (await this.nomad.passesChecks(allocation.id)) ? "healthy" : phase;
+  }
+
+  /** Up to release 0.10, the script used /local on a sticky disk too. Those files are there before a later task starts. */
+  async #scriptPhase(allocation: TaskAllocation): Promise<TaskPhase | undefined> {
+    const phaseIn = async (directory: "local" | "tmp") => {
+      const files = await this.nomad.taskFiles(allocation, directory);
+      return PHASE_OF_FILE.find(([file]) => files.includes(file))?.[1];
+    };
+    if (!this.hasStickyDisk || allocation.group !== "sidecar") return phaseIn("local");
+    return (await phaseIn("tmp")) ?? (allocation.isTaskRunning ? phaseIn("local") : undefined);
   }
 }

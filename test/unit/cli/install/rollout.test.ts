@@ -63,7 +63,7 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
           ...(hostOf(name).crashes && { events: restarts(), restartedAtMs: clock.ms }),
         }),
       ),
-    localFiles: async ({ id }: { id: string }) => [
+    taskFiles: async ({ id }: { id: string }) => [
       stepOf(id) < 0 ? "waiting" : (["program.tar", "unpacked"][stepOf(id)] ?? "amd64"),
     ],
     passesChecks: async (id: string) => stepOf(id) >= 3 && !hostOf(id).crashes && !hostOf(id).consulError,
