@@ -8,7 +8,6 @@ import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
 import { clusterHealthOf } from "../../../beacon/diagnosis/verdict.js";
 import { findingText } from "../../../beacon/diagnosis/wording.js";
-import { measuredLinks } from "../../../beacon/quality/links.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { leaderLockKey } from "../../../features/placement/leader/leader-lock.js";
 import { parseRankStatuses } from "../../../features/steering/ranks/rank-status.js";
@@ -147,7 +146,7 @@ export class Rollout {
     if (this.#hasReportedPort || !clients.some(({ stage }) => stage === "rank")) return;
     const nodes = clients.flatMap(({ state }) => state.view ?? []);
     const nowMs = this.deps.clock.nowMs();
-    const { findings } = clusterHealthOf({ nodes, links: measuredLinks(nodes, nowMs), silent: [], nowMs });
+    const { findings } = clusterHealthOf({ nodes, silent: [], nowMs });
     const finding = findings.find(({ kind }) => kind === "probe-port");
     if (finding === undefined) return;
     this.#hasReportedPort = true;

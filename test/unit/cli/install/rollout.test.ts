@@ -8,14 +8,16 @@ import { Supply } from "../../../../src/cli/install/apply/supply.js";
 import type { Connections } from "../../../../src/cli/install/connections.js";
 import { SIDECAR_JOB, UPLOAD_VARIABLE } from "../../../../src/cli/install/names.js";
 import { allocation, client, installed, planned, variableCalls } from "../../../harness/install-plans.js";
-import { linkedView } from "../../../harness/links.js";
+import { linkedView, linkReportAbout } from "../../../harness/links.js";
 import { skippingClock } from "../../../harness/manual-clock.js";
+import { NOW_MS } from "../../../harness/records.js";
 
 const TIMEOUT_MS = 180_000;
 
 interface Host {
   stepMs?: number;
   hasProgram?: boolean;
+  blocksProbes?: boolean;
   crashes?: boolean;
   refusesExec?: boolean;
   hasCgroupV1?: boolean;
@@ -33,7 +35,7 @@ interface Host {
 }
 
 async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1, hasFailed: false }) {
-  const clock = skippingClock();
+  const clock = skippingClock(NOW_MS);
   const names = Object.keys(hosts);
   const nameIn = (id: string) => id.split("-").at(-1) ?? "";
   const hostOf = (id: string) => ({ stepMs: 2_000, rank: 1, ...hosts[nameIn(id)] });
@@ -60,7 +62,7 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
         allocation(name, {
           jobVersion: hostOf(name).isOutdated ? 0 : 1,
           ...(jobId !== SIDECAR_JOB && { group: "controller", isMarkedUnhealthy: isLate(name) }),
-          ...(hostOf(name).crashes && { events: restarts(), restartedAtMs: clock.ms }),
+          ...(hostOf(name).crashes && { events: restarts(), restartedAtMs: clock.nowMs() }),
         }),
       ),
     taskFiles: async ({ id }: { id: string }) => [
@@ -110,8 +112,13 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
     compressed: async () => ({ bytes: Buffer.alloc(1), sha256: "b" }),
   };
   const supply = new Supply(nomad, plan, [upload], () => {});
+  const faults = [{ what: "no-answer", sinceMs: NOW_MS - 15_000, lossRatio: 1, tcpPasses: true }] as const;
+  const blockedLinks = (node: string) =>
+    names.flatMap((peer, index) =>
+      peer !== node && hostOf(peer).blocksProbes ? linkReportAbout(index + 1, { peer, received: 0, faults }) : [],
+    );
   const views = names.map((node, index) =>
-    linkedView(index + 1, [], { node, nomadNodeId: node }, { trust: hostOf(node).trust ?? "pinned" }),
+    linkedView(index + 1, blockedLinks(node), { node, nomadNodeId: node }, { trust: hostOf(node).trust ?? "pinned" }),
   );
   const reported: { text: string; atMs: number }[] = [];
   const rollout = new Rollout({
@@ -175,6 +182,14 @@ describe("Rollout", () => {
     },
   ])("$title", async ({ hosts, problems }) => {
     expect((await rollOut(hosts)).problems).toMatch(problems);
+  });
+
+  test("reports a closed probe port once, long before the timeout, and not for rank 5 alone", async () => {
+    const blocked = { rank: 5, blocksProbes: true };
+    const { reported } = await rollOut({ a: blocked, b: blocked });
+    expect(reported).toMatchObject([{ text: expect.stringContaining("probe") }]);
+    expect(reported[0]?.atMs).toBeLessThan(30_000);
+    expect((await rollOut({ a: { rank: 5 }, b: { rank: 5 } })).reported).toEqual([]);
   });
 
   const BAD_UPDATE = { a: { consulError: "unknown authority" }, b: { isOutdated: true } };

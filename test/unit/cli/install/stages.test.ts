@@ -1,5 +1,6 @@
 import type { TaskAllocation } from "../../../../src/agents/nomad/admin/jobs.js";
 import { type ClientState, needsEvaluation, stageOf } from "../../../../src/cli/install/apply/stages.js";
+import { TaskPhases } from "../../../../src/cli/install/apply/task-phases.js";
 import { taskProblem } from "../../../../src/cli/install/apply/task-problem.js";
 
 const withEvents = (...events: [type: string, message: string][]) =>
@@ -128,4 +129,24 @@ describe("needsEvaluation", () => {
   ])("$title", ({ clients, isUpdating, isNeeded }) => {
     expect(needsEvaluation(clients, isUpdating)).toBe(isNeeded);
   });
+});
+
+describe("TaskPhases, on a sticky disk with the program of release 0.10", () => {
+  test.each([
+    { tmp: [], isTaskRunning: false, phase: undefined },
+    { tmp: ["waiting"], isTaskRunning: true, phase: "waiting" },
+    { tmp: [], isTaskRunning: true, phase: "healthy" },
+  ])(
+    "with $tmp in /tmp and isTaskRunning=$isTaskRunning, the phase is $phase",
+    async ({ tmp, isTaskRunning, phase }) => {
+      const allocation = { id: "a", group: "sidecar", isTaskRunning } as TaskAllocation;
+      const files = { tmp, local: ["amd64", "hypercore"] };
+      const phases = new TaskPhases(
+        { taskFiles: async (_, directory) => files[directory], passesChecks: async () => true },
+        true,
+      );
+      await phases.read([allocation]);
+      expect(phases.of(allocation)).toBe(phase);
+    },
+  );
 });
