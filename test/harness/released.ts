@@ -34,6 +34,8 @@ export const RELEASE_0_6 = "2faa1a6fe5fa02c04dd43758925ce55983e0c01a";
 export const RELEASE_0_7 = "44b8d0160e6fb041c6ad5a99f64da57dd21de562";
 /** Release 0.8 is the only release whose install changes the files of running tasks. */
 export const RELEASE_0_8 = "359b834237b69712f1be078fc85e9d83721850cc";
+/** Release 0.10 is the last release that keeps its program on a sticky disk. */
+export const RELEASE_0_10 = "f0b41a38f7d903d9e5da45d7d6083188faa0e515";
 /** CI and bench/against-release.ts run beside this release, from which users update. */
 export const LAST_RELEASE = "f0b41a38";
 const run = promisify(execFile);

@@ -1,4 +1,6 @@
 /** Runs `hypercore install` over the job file of release 0.7, without ACLs, and on Nomad 1.6.3. journey.test.ts has the rest. */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { packTarball } from "../../src/dev/agents/job-tarball.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
@@ -9,7 +11,7 @@ import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab
 import { fromJobPage, WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { builtRelease, RELEASE_0_7, whyNoRelease } from "../harness/released.js";
+import { builtRelease, RELEASE_0_7, RELEASE_0_10, whyNoRelease } from "../harness/released.js";
 
 const TIMEOUT_MS = 900_000;
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoRelease(RELEASE_0_7) ?? missing("/usr/bin/python3", "jq", "curl");
@@ -133,5 +135,37 @@ describe("on Nomad 1.6.3", () => {
     );
     await lab.run("hypercore uninstall --purge --yes");
     expect(await lab.inventory()).toEqual(before);
+  });
+});
+
+describe("without volumes", () => {
+  useLab(2, { isNewer: false, secured: false });
+
+  /** Like `npm run package`, the function gives each tarball's directory a name of its own. */
+  async function publishAs(name: string, project: string): Promise<void> {
+    lab.publish(await packTarball(project));
+    await lab.run(
+      `tar -xzf www/$SHA256.tar.gz; mv hypercore-ibrl ${name}; tar -c --remove-files ${name} | gzip -1 > next.tgz`,
+    );
+    lab.publish(readFileSync(join(lab.folder.path, "next.tgz")));
+  }
+
+  step("keeps its keys through two updates of release 0.10, and the way back", async () => {
+    const release = await builtRelease(scratch, RELEASE_0_10);
+    await publishAs("hypercore-ibrl-1", release);
+    const oldInstall = `${release}/bin/run.js install --yes --no-placement --url ${lab.env["URL"]}`;
+    await lab.run(oldInstall);
+    const keys = await lab.keysWith("exec", 2);
+    for (const name of ["hypercore-ibrl-2", "hypercore-ibrl-3"]) {
+      await publishAs(name, builtProject());
+      expect(await lab.install("--url $URL --set allow-name-reuse=true")).toContain("IBRL runs on 2 clients");
+      const [id] = await lab.sidecarIds();
+      expect(await lab.run(`nomad alloc exec ${id} /bin/sh -c 'echo /*/$ARCH/*'`)).toMatch(
+        new RegExp(`^/local/\\w+/hypercore-ibrl-1 /tmp/\\w+/${name}\n$`),
+      );
+      expect(await lab.run(`nomad alloc exec ${id} /local/hypercore identity show`)).toContain(keys[0]);
+    }
+    expect(await lab.run(`${oldInstall} --downgrade`)).toContain("IBRL runs on 2 clients");
+    expect(await lab.keysWith("exec", 2)).toEqual(keys);
   });
 });
