@@ -16,10 +16,17 @@ export class KvStore implements Kv {
   readonly entries = new Map<string, KvEntry>();
   /** Each entry is one Raft write, with the keys that it set and deleted. */
   readonly writes: { set: string[]; deleted: string[] }[] = [];
+  /** The node IDs in the catalog, by name, against which readers check pins. */
+  readonly nodeIds = new Map<string, string>();
   lists = 0;
   /** This hook runs after each Raft write. If it throws, the call fails although the write has been applied. */
   afterWrite: () => void = () => {};
   #index = 0;
+
+  async nodeEntry(node: string): ReturnType<ConsulApi["nodeEntry"]> {
+    const nodeId = this.nodeIds.get(node);
+    return nodeId === undefined ? null : { node, nodeId, datacenter: "dc1", address: "", modifyIndex: 0 };
+  }
 
   async kvGet(key: string): Promise<ReadResult<KvEntry | null>> {
     return this.#read(this.entries.get(key) ?? null);

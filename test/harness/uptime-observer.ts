@@ -15,6 +15,8 @@ const REACH = { replies: { answeredAtMs: 1 }, silent: { silentSinceMs: 1 }, none
 const HEALTHY = {
   key: keyOf(1),
   formerKeys: [] as string[],
+  isKeyRead: true,
+  tookNameAtMs: undefined as number | undefined,
   probe: "replies" as keyof typeof REACH,
   status: "alive" as Member["status"] | undefined,
   hasRecord: true,
@@ -62,12 +64,17 @@ export class SimulatedObserver {
       clock: { nowMs: () => this.nowMs, monoMs: () => this.elapsedMs },
       intervalMs: this.intervalMs,
       peerRecords: this.#peerRecords,
-      peers: { all: () => [peer(this.#now.key)], get: peer, observes: () => this.#now.isSampled },
+      peers: {
+        all: () => (this.#now.isKeyRead ? [peer(this.#now.key)] : []),
+        get: peer,
+        observes: () => this.#now.isSampled,
+      },
       reach: () =>
         new Map<string, PeerReach>()
           .set(this.#now.key, REACH[this.#now.probe])
           .set("other", this.#now.isObserverCutOff ? REACH.silent : REACH.replies),
       formerKeysOf: () => this.#now.formerKeys,
+      tookNameAtMs: () => this.#now.tookNameAtMs,
       canJudge: () => this.#now.isConsulUp,
     });
     this.#observer.observe();

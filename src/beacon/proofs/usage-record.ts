@@ -27,7 +27,7 @@ import {
   time,
   compareStrings,
 } from "../records/fields.js";
-import { KEY_BYTES } from "../records/keys.js";
+import { KEY_BYTES, keyIdOf } from "../records/keys.js";
 import { TRAFFIC_ENDS } from "../records/prices.js";
 import { HASH_BYTES } from "../merkle.js";
 
@@ -210,9 +210,18 @@ export function usageKey(record: Pick<UsageStatement, "node" | "datacenter" | "p
   return usagePrefix(record.datacenter, record.node) + statementName(record);
 }
 
+/** Returns the KV key to which a report moves when a new machine takes its node's name. Release 0.10 ignores that key. */
+export function inheritedUsageKey(key: string, signerHex: string): string {
+  return `${key}.${keyIdOf(signerHex)}`;
+}
+
+export function isInheritedUsageKey(key: string): boolean {
+  return /\/\d+-\d+\.[0-9a-f]{16}$/.test(key);
+}
+
 /** Parses a traffic report's KV key into its node and period start. Returns undefined for any other key. */
 export function parseUsageKey(key: string): { node: string; periodStartMs: number } | undefined {
-  const [, node, start] = /([^/]+)\/(\d{1,16})-\d{1,6}$/.exec(key) ?? [];
+  const [, node, start] = /([^/]+)\/(\d{1,16})-\d{1,6}(?:\.[0-9a-f]{16})?$/.exec(key) ?? [];
   return node === undefined || start === undefined ? undefined : { node, periodStartMs: Number(start) };
 }
 

@@ -15,6 +15,7 @@ import {
   type UsageStatement,
 } from "./usage-record.js";
 import { compareStrings } from "../records/fields.js";
+import type { PinTerms, Predecessor } from "../trust/pin-terms.js";
 
 /**
  * The byte counts of two nodes for the same traffic may differ by this much. One node might count packets on the wire
@@ -37,13 +38,24 @@ interface MeteredByteCounts extends ByteCounts {
   meteredMs: number;
 }
 
+/** A verified traffic report or monthly total. */
+export interface Billed<R> extends Signed<R> {
+  /** The earlier machine that signed the record, and the terms that name it. Absent for the name's present owner. */
+  readonly predecessor?: Predecessor & { terms: Signed<PinTerms> };
+}
+
+/** Tells apart the machines that have had one name. A machine keeps its ID when it rotates its key. */
+export function machineId({ record, predecessor }: Billed<{ node: string; datacenter: string }>): string {
+  return `${record.datacenter}/${record.node}/${predecessor?.publicKey ?? ""}`;
+}
+
 export type AllocationUsage = ReturnType<typeof summarizeUsage>[number];
 
 /**
  * Sums signed traffic reports into each allocation's usage, sorted by period, node and allocation. A report that the
  * node later replaced with a more complete one is ignored. With `nowMs`, the missing end of an overdue report is a gap.
  */
-export function summarizeUsage(statements: readonly Signed<UsageStatement>[], nowMs = 0) {
+export function summarizeUsage(statements: readonly Billed<UsageStatement>[], nowMs = 0) {
   const newest = dropSupersededReports(statements);
   const latest = new Map<string, number>();
   for (const { record, key } of newest) latest.set(key.hex, Math.max(latest.get(key.hex) ?? 0, record.periodStartMs));
@@ -149,14 +161,14 @@ function sumAllocationRows(parts: readonly [ReportRow, ...ReportRow[]]) {
 }
 
 /**
- * Drops the traffic reports that a node has replaced with a more complete one for the same period and part, even if it
- * signed that one with another key.
+ * Drops the traffic reports that a machine has replaced with a more complete one for the same period and part, even if
+ * it signed that one with another key.
  */
-export function dropSupersededReports(statements: readonly Signed<UsageStatement>[]): Signed<UsageStatement>[] {
-  const newest = new Map<string, Signed<UsageStatement>>();
+export function dropSupersededReports(statements: readonly Billed<UsageStatement>[]): Billed<UsageStatement>[] {
+  const newest = new Map<string, Billed<UsageStatement>>();
   for (const one of [...statements].sort((a, b) => compareStatements(a.record, b.record))) {
-    const { datacenter, node, periodStartMs, periodMs, part } = one.record;
-    newest.set(JSON.stringify([datacenter, node, periodStartMs, periodMs, part]), one);
+    const { periodStartMs, periodMs, part } = one.record;
+    newest.set(JSON.stringify([machineId(one), periodStartMs, periodMs, part]), one);
   }
   return [...newest.values()];
 }

@@ -5,15 +5,16 @@
  * pin has been read could pin an attacker's key for good.
  *
  * Consul's ACLs have no create-only permission, so any token that can write a pin can also change it. The pins on the
- * reader's own disk therefore take precedence over KV. A pin changes only through the node's own key rotations
- * (records/rotation.ts) and remembers the former keys, of which the first is the node's identity. This file does no
- * I/O: the caller stores the pins.
+ * reader's own disk therefore take precedence over KV. A pin follows the node's own key rotations
+ * (records/rotation.ts) and remembers the former keys, of which the first is the node's identity. It passes to another
+ * machine only if its signed terms allow that (pin-terms.ts). This file does no I/O: the caller stores the pins.
  */
 import * as json from "../json/json-fields.js";
 import { matching, name } from "../records/fields.js";
 import { keyIdOf } from "../records/keys.js";
 import type { Rotation } from "../records/rotation.js";
 import type { RejectReason } from "../records/rejection.js";
+import { verifyPinTerms } from "./pin-terms.js";
 import { type TrustDecision, trustStateForRejection } from "./trust-state.js";
 import { rotationsByNode, followRotations, findRotationFork, findEarlierKeys } from "./rotation-chain.js";
 
@@ -28,6 +29,17 @@ export interface Pin {
   origin: PinOrigin;
   /** The node used these keys before its rotations. The oldest is first. */
   formerKeys?: readonly string[];
+  /** The envelope of the pin's terms, in base64. It is unverified, so read it only through pin-terms.ts. */
+  terms?: string | undefined;
+}
+
+/** A pin as KV has it. */
+export type KvPin = Omit<Pin, "origin" | "formerKeys">;
+
+/** `next` has new terms for the stored key, or the key of the machine that has taken the name. */
+export interface PinUpdate {
+  stored: Pin;
+  next: Pin;
 }
 
 export interface RotationResult {
@@ -94,6 +106,9 @@ export class PinStore {
   readonly #keysTrustedOnFirstUse = new Set<string>();
   /** For each datacenter whose pins were read, whether the token may read all of them. */
   readonly #canReadAllPins = new Map<string, boolean>();
+  /** The nodes on the allow-list, as `DATACENTER/NODE`. Their names never pass to another machine. */
+  #listedNodes = new Set<string>();
+  readonly #successionListeners: ((update: PinUpdate) => void)[] = [];
   #version = 0;
 
   /** `onLearned` is called with all pins after each change, so that the caller can store them. */
@@ -178,10 +193,42 @@ export class PinStore {
       else if (pin.origin === "first-use") this.#keysTrustedOnFirstUse.add(pin.publicKey);
       if (storedPin !== undefined && !(isSameKey && storedPin.origin === "first-use" && pin.origin === "cluster"))
         continue;
-      this.#storePin({ ...pin, ...storedPin, origin: pin.origin });
+      this.#storePin({ ...(storedPin ?? pin), origin: pin.origin });
       learned = true;
     }
     if (learned) this.onLearned(this.all());
+  }
+
+  /** Applies the updates that Consul's catalog has confirmed, except to pins that have changed in the meantime. */
+  update(updates: readonly PinUpdate[]): void {
+    const versionBefore = this.#version;
+    for (const { stored, next } of updates) {
+      const entry = this.#entryOf(stored);
+      const at = nodeKey(stored.node, stored.datacenter);
+      if (entry?.pin !== stored) continue;
+      if (next.publicKey === stored.publicKey) {
+        if (next.terms !== stored.terms) this.#storePin(next);
+      } else if (!this.#listedNodes.has(at)) {
+        this.#entryByNode.delete(at);
+        this.#storePin(next);
+        this.applyRotations(entry.rotations);
+        for (const listener of this.#successionListeners) listener({ stored, next });
+      }
+    }
+    if (this.#version !== versionBefore) this.onLearned(this.all());
+  }
+
+  /** Takes the pin that this sidecar has just written. It replaces that of an earlier machine with the same name. */
+  setOwnPin(next: Pin): void {
+    const stored = this.#entryOf(next)?.pin;
+    const replaced = verifyPinTerms(next)?.record.predecessors.at(-1);
+    if (stored !== undefined && stored.publicKey === replaced?.publicKey) this.update([{ stored, next }]);
+    else this.addMissingPins([next]);
+  }
+
+  /** Calls `listener` whenever a name has passed to another machine. */
+  onSuccession(listener: (update: PinUpdate) => void): void {
+    this.#successionListeners.push(listener);
   }
 
   /**
@@ -189,6 +236,7 @@ export class PinStore {
    * key.
    */
   overrideFromAllowList(datacenter: string, named: readonly Pick<Pin, "node" | "publicKey">[]): void {
+    this.#listedNodes = new Set(named.map(({ node }) => nodeKey(node, datacenter)));
     let corrected = false;
     for (const { node, publicKey } of named) {
       const entry = this.#entryOf({ node, datacenter });
@@ -242,6 +290,15 @@ export class PinStore {
     }
     if (changed) this.onLearned(this.all());
     return followed;
+  }
+
+  pinOf(node: string, datacenter: string): Pin | undefined {
+    return this.#entryOf({ node, datacenter })?.pin;
+  }
+
+  /** Returns the rotations that were read for the name, including those of earlier machines. */
+  allRotationsOf(node: string, datacenter: string): readonly Rotation[] {
+    return this.#entryOf({ node, datacenter })?.rotations ?? [];
   }
 
   /** Returns the keys that the node has rotated away from. Unlike its rotations, they are known right after a restart. */
@@ -359,16 +416,21 @@ export class PinStore {
   }
 }
 
-/** Returns the JSON document in which the pin is stored in KV and on disk. */
-export function formatPin(pin: Pin): string {
-  return JSON.stringify({ v: 1, node: pin.node, datacenter: pin.datacenter, publicKey: pin.publicKey });
+/** Returns the JSON document in which the pin is stored in KV. */
+export function formatPin({ node, datacenter, publicKey, terms }: Pin): string {
+  return JSON.stringify({ v: 1, node, datacenter, publicKey, terms });
 }
 
-export const pinFields = { node: name, datacenter: name, publicKey: matching(/^[0-9a-f]{64}$/) };
+export const pinFields = {
+  node: name,
+  datacenter: name,
+  publicKey: matching(/^[0-9a-f]{64}$/),
+  terms: json.lenient(matching(/^[A-Za-z0-9+/=]{1,4096}$/)),
+};
 const storedPin = json.versioned(json.object(pinFields));
 
 /** Returns null if the text is not a pin of the expected node. */
-export function parsePin(text: string, expected: { node: string; datacenter: string }): Omit<Pin, "origin"> | null {
+export function parsePin(text: string, expected: { node: string; datacenter: string }): KvPin | null {
   const pin = json.parse(text, storedPin);
   return pin?.node === expected.node && pin.datacenter === expected.datacenter ? pin : null;
 }

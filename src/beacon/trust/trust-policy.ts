@@ -61,6 +61,11 @@ export class TrustPolicy {
       this.pins.overrideFromAllowList(list.datacenter, list.nodes);
   }
 
+  /** Returns true if a valid allow-list has a key for the node. */
+  isListed(node: string, datacenter: string): boolean {
+    return this.#listedKey(node, datacenter) !== undefined;
+  }
+
   howToAccept(node: string, publicKeyHex: string): string {
     const [allow, pin] = [
       `\`hypercore trust allow ${node}=${publicKeyHex}\``,

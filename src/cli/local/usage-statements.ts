@@ -2,13 +2,14 @@
  * Reads traffic reports from a sidecar's state directory or from saved `cluster usage --json` output. Each report is
  * verified against its node's key, and those that fail are listed as rejected.
  */
-import { type VerifiedStatement, verifyStatement, type Signed } from "../../beacon/records/envelope.js";
+import { type VerifiedStatement, verifyStatement } from "../../beacon/records/envelope.js";
 import { groupBy } from "../../beacon/group-by.js";
 import { stringEnum, time } from "../../beacon/records/fields.js";
 import { verifyRotation, type Rotation } from "../../beacon/records/rotation.js";
+import { PIN_TERMS } from "../../beacon/trust/pin-terms.js";
 import { createFirstKeyLookup } from "../../beacon/trust/rotation-chain.js";
 import { isWithinQuery, MONTHLY_TOTAL, type MonthlyTotal, monthlyTotalKey } from "../../beacon/proofs/monthly-total.js";
-import { dropSupersededReports } from "../../beacon/proofs/usage.js";
+import { type Billed, dropSupersededReports, machineId } from "../../beacon/proofs/usage.js";
 import {
   compareStatements,
   matchesUsageQuery,
@@ -92,23 +93,29 @@ export async function readStatementsFromFile(
   trusted: ReadonlySet<string>,
   query: UsageQuery & Partial<BillQuery>,
 ): Promise<CheckedStatements> {
-  const { statements, months = [], scope, rotations: listed } = parseUsageFile(path);
+  const { statements, months = [], scope, rotations: listed, pinTerms = [] } = parseUsageFile(path);
   const rotations = listed.map(([byOld, byNew], i) => {
     const opened = verifyRotation({ byOld: Buffer.from(byOld, "base64"), byNew: Buffer.from(byNew, "base64") });
     if (!opened.ok) throw new UsageError(`${path}: key rotation ${i + 1}: ${opened.reason}: ${opened.detail}`);
     return opened.rotation;
   });
+  const terms = pinTerms.map((sealed, i) => {
+    const opened = verifyStatement(PIN_TERMS, Buffer.from(sealed, "base64"));
+    if (!opened.ok) throw new UsageError(`${path}: pin terms ${i + 1}: ${opened.reason}: ${opened.detail}`);
+    return opened.signed;
+  });
+  const trust = { trusted, rotations, terms };
   const verified = new VerifiedUsage();
   const reports = statements.map(({ sealed }) => verifyStatement(USAGE, Buffer.from(sealed, "base64")));
   for (const [i, opened] of reports.entries()) {
     if (opened.ok && !matchesUsageQuery(query, opened.signed.record)) continue;
     const name = opened.ok ? usageKey(opened.signed.record) : `statement ${i + 1} of ${path}`;
-    verified.add(verified.statements, name, opened, () => ({ trusted, rotations }));
+    verified.add(verified.statements, name, opened, () => trust);
   }
   for (const [i, { sealed }] of months.entries()) {
     const opened = verifyStatement(MONTHLY_TOTAL, Buffer.from(sealed, "base64"));
     if (query.monthlyTotals === "never" || (opened.ok && !isWithinQuery(opened.signed.record, query))) continue;
-    verified.add(verified.months, `monthly total ${i + 1} of ${path}`, opened, () => ({ trusted, rotations }));
+    verified.add(verified.months, `monthly total ${i + 1} of ${path}`, opened, () => trust);
   }
   rejectAmbiguousSigners(verified, rotations);
   const saved = scope ?? scopeOfReports(query, reports);
@@ -124,11 +131,14 @@ export async function readStatementsFromFile(
 
 /**
  * Rejects the reports of a key that signs for two nodes, and of a node that two unrelated keys sign for. This check is
- * needed because the keys given with --trust are not bound to node names.
+ * needed because the keys given with --trust are not bound to node names. A predecessor counts as the key that names it.
  */
 function rejectAmbiguousSigners(verified: VerifiedUsage, rotations: readonly Rotation[]): void {
   const first = createFirstKeyLookup(rotations);
-  const namesOf = ({ record, key }: Signed<UsageStatement | MonthlyTotal>) => [nodeId(record), first(key.hex)];
+  const namesOf = (one: Billed<UsageStatement | MonthlyTotal>) => [
+    nodeId(one.record),
+    first((one.predecessor?.terms ?? one).key.hex),
+  ];
   const records = [...verified.statements, ...verified.months];
   const names = groupBy(records.map(namesOf), String).flatMap(([pair]) => pair);
   const doubted = new Set(
@@ -136,7 +146,7 @@ function rejectAmbiguousSigners(verified: VerifiedUsage, rotations: readonly Rot
       .filter((uses) => uses.length > 1)
       .flat(),
   );
-  const isClear = (one: Signed<UsageStatement | MonthlyTotal>) => !namesOf(one).some((name) => doubted.has(name));
+  const isClear = (one: Billed<UsageStatement | MonthlyTotal>) => !namesOf(one).some((name) => doubted.has(name));
   for (const { record, key } of records.filter((one) => !isClear(one)))
     verified.rejected.push({
       name: "coverage" in record ? monthlyTotalKey(record, key.hex) : usageKey(record),
@@ -147,17 +157,17 @@ function rejectAmbiguousSigners(verified: VerifiedUsage, rotations: readonly Rot
 }
 
 /**
- * Returns the traffic reports whose `previousHash` is not the hash of the node's preceding report. A mismatch means
+ * Returns the traffic reports whose `previousHash` is not the hash of the machine's preceding report. A mismatch means
  * that the preceding report was replaced.
  */
 export function hashChainBreaks(
-  statements: readonly Signed<UsageStatement>[],
+  statements: readonly Billed<UsageStatement>[],
 ): { node: string; datacenter: string; periodStartMs: number }[] {
   const lastHashes = new Map<string, string>();
-  return dropSupersededReports(statements).flatMap(({ record, hash }) => {
-    const { node, datacenter, periodStartMs, previousHash } = record;
-    const before = lastHashes.get(nodeId(record));
-    lastHashes.set(nodeId(record), hash);
+  return dropSupersededReports(statements).flatMap((report) => {
+    const { node, datacenter, periodStartMs, previousHash } = report.record;
+    const before = lastHashes.get(machineId(report));
+    lastHashes.set(machineId(report), report.hash);
     return before === undefined || before === previousHash ? [] : [{ node, datacenter, periodStartMs }];
   });
 }
@@ -167,6 +177,7 @@ const billedNode = object({ node: string, datacenter: string, state: stringEnum(
 const usageFile = object({
   statements: lenient(array(object({ sealed: string }))),
   rotations: lenient(array(textPair)),
+  pinTerms: optional(array(string)),
   months: optional(array(object({ sealed: string }))),
   scope: lenient(
     object({

@@ -8,9 +8,11 @@ import { BillsDefinition } from "../../api/messages/service-definition.js";
 import { groupByKey } from "../../beacon/group-by.js";
 import { isWithinQuery } from "../../beacon/proofs/monthly-total.js";
 import { USAGE_PREFIX } from "../../beacon/records/consul-documents.js";
+import { verifyStatement } from "../../beacon/records/envelope.js";
 import { type Rotation, verifyRotation } from "../../beacon/records/rotation.js";
 import { AllowListStore } from "../../beacon/trust/allow-list.js";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
+import { PIN_TERMS } from "../../beacon/trust/pin-terms.js";
 import { storedRecordsViaSidecar } from "../../features/placement/api/policy-client.js";
 import { type BillQuery, readStoredUsage } from "../../features/traffic/bill/stored-usage.js";
 import {
@@ -43,7 +45,14 @@ export function readStatementsFromCluster(flags: SourceFlags, query: BillQuery):
       endpoint.kind === "consul"
         ? readFromConsul(endpoint.consul, flags, query)
         : readFromSidecar(endpoint.options, query, readViews);
-    for await (const { documents, trustedKey, rotations: pinnedRotations, isAssumedJobless, ...node } of stored) {
+    for await (const {
+      documents,
+      trustedKey,
+      rotations: pinnedRotations,
+      terms,
+      isAssumedJobless,
+      ...node
+    } of stored) {
       if (isAssumedJobless) {
         assumedJobless.push(node.node);
         continue;
@@ -51,7 +60,7 @@ export function readStatementsFromCluster(flags: SourceFlags, query: BillQuery):
       // A token that may not read the pins trusts a running node on first use.
       const needsBeacon = trustedKey === undefined && documents.length > 0;
       const keys = needsBeacon ? keysOfBeacon(node, await readViews()) : { trustedKey, rotations: pinnedRotations };
-      verified.addNode({ documents, ...node, ...keys });
+      verified.addNode({ documents, terms, ...node, ...keys });
       nodes.push(node);
       rotations.push(...keys.rotations);
     }
@@ -94,6 +103,7 @@ async function* readFromSidecar(
 
 function decodeNodeUsage(message: ibrl.v1.NodeUsage.$Properties): NodeUsage {
   const none = new Uint8Array();
+  const terms = verifyStatement(PIN_TERMS, message.pin_terms ?? none);
   return {
     node: message.node ?? "",
     datacenter: message.datacenter ?? "",
@@ -104,6 +114,7 @@ function decodeNodeUsage(message: ibrl.v1.NodeUsage.$Properties): NodeUsage {
       const opened = verifyRotation({ byOld: sealed.by_old ?? none, byNew: sealed.by_new ?? none });
       return opened.ok ? opened.rotation : [];
     }),
+    terms: terms.ok ? terms.signed : undefined,
     documents: (message.documents ?? []).map(({ name, value }) => ({ name: name ?? "", value: value ?? none })),
   };
 }

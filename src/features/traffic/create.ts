@@ -19,6 +19,7 @@ import { HostNetworkReader } from "./meter/host-network.js";
 import { MeterLog } from "./meter/meter-log.js";
 import { NftTable } from "./meter/nft-table.js";
 import { TrafficMeter } from "./meter/traffic-meter.js";
+import { InheritedReports } from "./reports/inherited-reports.js";
 import { TrafficLedger } from "./reports/traffic-ledger.js";
 import { TrafficReportPublisher } from "./reports/traffic-report-publisher.js";
 
@@ -63,6 +64,7 @@ function createTrafficMeter(core: Core, settings: TrafficSettings, metrics: Traf
   const { clock, logger } = runtime;
   const periodsInKv = () => self.cadence.usagePeriods;
   const directory = new SeriesDirectory(core.settings.stateDir, TRAFFIC_REPORTS);
+  const isClockWrong = () => self.problems.has("clock");
   const publisher = new TrafficReportPublisher({
     consul: agents.consul,
     clock,
@@ -74,9 +76,10 @@ function createTrafficMeter(core: Core, settings: TrafficSettings, metrics: Traf
       directory,
       self,
       clock,
-      isClockWrong: () => self.problems.has("clock"),
+      isClockWrong,
       onLeftOut: (item, error) => agents.leftOut.add("traffic-reports", item, error),
     }),
+    inherited: new InheritedReports({ consul: agents.consul, clock, self, isClockWrong }),
     health: agents.consulHealth.health("usage statements"),
   });
   const ranges = core.inputs.addressRanges;

@@ -2,6 +2,7 @@
 import { observerSeeds } from "../../beacon/quality/draw.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
+import type { PinUpdate } from "../../beacon/trust/pins.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { type Loops, onTick } from "../../runtime/loops.js";
 import type { Runtime } from "../../runtime/runtime.js";
@@ -38,6 +39,8 @@ export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "recentPr
   probing: Probing;
   /** The history covers the last day of each link, and gives the link's usual round-trip time. */
   history: LinkHistory;
+  /** Forgets the links of a machine whose name has passed to another, which can be in a different zone. */
+  forgetMachine: (succession: PinUpdate) => void;
   /** Returns the states of the trusted nodes that this node probes or is probed by. */
   peers: () => readonly Verified<NodeState>[];
   /** Returns the public keys of the nodes that this node has a link with. */
@@ -179,6 +182,10 @@ export function createProbe(
   return {
     onDemand: asked,
     history,
+    forgetMachine: ({ stored, next }) => {
+      history.forget(stored.node);
+      links.forgetMachine(stored.node, stored.publicKey, next.publicKey);
+    },
     probing,
     pairs: { port, peers, prober },
     summary: () => links.summary(),

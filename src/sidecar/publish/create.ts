@@ -23,6 +23,7 @@ import { KeyRotator } from "./own-key/key-rotator.js";
 import { InvalidFaultFilter } from "./invalid-faults.js";
 import { NodeMetadataWriter } from "./node-metadata.js";
 import { OwnPin } from "./own-key/own-pin.js";
+import { OwnTerms } from "./own-key/own-terms.js";
 import { Publisher } from "./publisher.js";
 import { type ContributedStateFields, RecordSigner } from "./record-signer.js";
 import { RecordWrites } from "./record-writes.js";
@@ -101,7 +102,14 @@ export function createPublishing(
     stateDir: settings.stateDir,
     trustMode: settings.trustMode,
   });
-  const pin = new OwnPin({ consul, self, trust: watch.trust, recoverKey: recovery.recoverKey, job: recovery.job });
+  const pin = new OwnPin({
+    consul,
+    self,
+    trust: watch.trust,
+    terms: new OwnTerms({ consul, clock, self, isListed: watch.isListed, allowNameReuse: settings.allowNameReuse }),
+    recoverKey: recovery.recoverKey,
+    job: recovery.job,
+  });
   const { address: consulAddress } = consulSettingsFrom({ ...settings.consulEnv, CONSUL_DATACENTER: undefined });
   const ownAddress = new AddressWatch(self.problems);
   const proofOf = (allocationId: string) => contributions.map((each) => each.proofOf?.(allocationId)).find(Boolean);

@@ -30,7 +30,7 @@ export interface RecordWritesDeps {
   consul: ConsulApi;
   self: Self;
   pin: Pick<OwnPin, "publish">;
-  pins: Pick<PinStore, "addMissingPins">;
+  pins: Pick<PinStore, "setOwnPin">;
   diagnosis: Pick<OwnDiagnosis, "current">;
   limits: CadenceLimits;
   observer: Pick<PublishTelemetry, "startupDelayed" | "wrote" | "eventTooLarge">;
@@ -236,7 +236,7 @@ export class RecordWrites {
     if (nodeRef === undefined || clock.monoMs() < this.#nextPinCheckMs) return;
     await this.#writeAndReportOutcome("pin", signal, async () => {
       const own = await pin.publish(nodeRef, signal);
-      if (own !== undefined) pins.addMissingPins([own]);
+      if (own !== undefined) pins.setOwnPin(own);
       // The pin is checked periodically, because an operator can accept a new key or restore Consul from a backup.
       this.#nextPinCheckMs = clock.monoMs() + Math.min(PIN_CHECK_INTERVAL_MS, self.cadence.publishIntervalMs);
       return own === undefined ? "not-due" : "written";

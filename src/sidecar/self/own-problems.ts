@@ -22,6 +22,9 @@ const PROBLEM_MESSAGES = {
   "job-key": (howToAccept: string) =>
     `${NOT_IN_CLUSTER_PREFIX} the others expect its former key. If that key is gone, run ${howToAccept}. ` +
     "If a manual run has it and the job has a static host volume, run that program's `identity adopt` as root.",
+  "name-in-use": (node: string) =>
+    `${NOT_IN_CLUSTER_PREFIX} Consul has not yet passed the name ${node} from an earlier machine to this one. ` +
+    "If this lasts for over a minute, make sure that the earlier machine is off, then restart this host's Consul agent.",
   copied: (node: string) =>
     `${NOT_IN_CLUSTER_PREFIX} its state directory is a copy of ${node}'s. Stop the sidecar, delete the directory, then start it.`,
   "other-host": (node: string) =>

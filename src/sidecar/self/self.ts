@@ -48,7 +48,7 @@ export type Membership =
 
 export class Self {
   membership: Membership = { state: "starting" };
-  /** True while the sidecar waits for `identity adopt` to hand over this host's former key. */
+  /** True while the sidecar waits for `identity adopt` to hand over this host's former key, or for a reused name. */
   awaitsKey = false;
   /**
    * The records that were signed last, even if they must not be published. Use `records` for anything that leaves this

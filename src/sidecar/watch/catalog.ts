@@ -31,10 +31,11 @@ import {
   BoundedList,
   filteredByAclError,
 } from "../../agents/consul/complete-read.js";
+import { followNameReuse } from "./trust/name-reuse.js";
 import type { RotationReader } from "./trust/rotation-reader.js";
 import type { NodeRef } from "../self/self.js";
 
-/** A pin has about 200 bytes; a larger value is not one. */
+/** A pin has about 200 bytes, or 400 with its terms. Each predecessor adds about 60. */
 const MAX_PIN_BYTES = 4_096;
 
 /**
@@ -130,7 +131,7 @@ interface PinScope {
  * may not read all pins. Only in that case is a node's key trusted on first use. Rejects with ConsulError.
  */
 export async function syncPins(
-  consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys">,
+  consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys" | "nodeEntry">,
   datacenter: string,
   { pins, rotations, ...scope }: { pins: PinStore; rotations: RotationReader } & PinScope,
   options: ReadOptions = {},
@@ -150,7 +151,12 @@ export async function syncPins(
   // A pin that the token may not read must not count as deleted.
   if (read.lacks === undefined) pins.reconcileAll(datacenter, read.pins, known);
   else pins.reconcileVisible(datacenter, read.pins);
-  return { followed: pins.applyRotations(steps), ...(read.lacks === undefined ? {} : { lacks: read.lacks }) };
+  const followed = pins.applyRotations(steps);
+  // The catalog can confirm nothing about a departed node, so asking for each of them again and again would be in vain.
+  const needed = scope.nodes && new Set(scope.nodes);
+  const neededPins = read.pins.filter(({ node }) => needed?.has(node) !== false);
+  await followNameReuse(consul, pins, neededPins, options);
+  return { followed, ...(read.lacks === undefined ? {} : { lacks: read.lacks }) };
 }
 
 /**
@@ -158,7 +164,7 @@ export async function syncPins(
  * local one. Rejects with ConsulError.
  */
 export async function syncNodePin(
-  consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys">,
+  consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys" | "nodeEntry">,
   { node, datacenter }: { node: string; datacenter: string },
   { pins, rotations }: { pins: PinStore; rotations: RotationReader },
   options: ReadOptions = {},
@@ -168,15 +174,22 @@ export async function syncNodePin(
     const pin = value === null ? null : parsePin(Buffer.from(value.value).toString("utf8"), { node, datacenter });
     return pin === null ? null : { origin: "cluster", ...pin };
   };
+  let inCluster: Pin | null = null;
   try {
     // A stale server may lack a new pin, so only the leader can confirm that there is none.
-    pins.reconcileOne(node, datacenter, (await read("stale")) ?? (await read("consistent")));
+    inCluster = (await read("stale")) ?? (await read("consistent"));
+    pins.reconcileOne(node, datacenter, inCluster);
   } catch (error) {
     if (!(error instanceof ConsulError) || error.fields.permission === undefined) throw error;
     pins.reconcileVisible(datacenter, []);
   }
-  if (pins.describeKvConflict(node, datacenter) === undefined) return { moved: [], forks: [] };
-  return pins.applyRotations(await catchMissingPermission(rotations.read(consul, datacenter, options, node), () => []));
+  const steps =
+    pins.describeKvConflict(node, datacenter) === undefined
+      ? []
+      : await catchMissingPermission(rotations.read(consul, datacenter, options, node), () => []);
+  const followed = pins.applyRotations(steps);
+  if (inCluster !== null) await followNameReuse(consul, pins, [inCluster], options);
+  return followed;
 }
 
 /** Returns the result of `otherwise` if the token lacks a permission. It still rejects if the token is unknown. */

@@ -42,6 +42,8 @@ export interface WatchParts {
   registry: Registry;
   pins: PinStore;
   trust: TrustPolicy;
+  /** Reads the allow-list, and returns true if it has the node. Rejects with ConsulError. */
+  isListed: (node: NodeRef, signal: AbortSignal) => Promise<boolean>;
   states: StateStore;
   demand: OnDemandWatch;
   peerRecords: PeerRecords;
@@ -76,6 +78,12 @@ export function createWatch(
   // These parts decide which keys are trusted.
   const savedPins = new SavedPins(new PinFile(stateDir, fs), logger);
   const pins = savedPins.store;
+  pins.onSuccession(({ stored, next }) =>
+    logger.info(
+      { node: next.node, from: stored.publicKey, to: next.publicKey },
+      "a new machine has taken a node's name: its key is pinned",
+    ),
+  );
   const lists = new AllowListStore(inputs.operatorKeys);
   if (settings.allowListFile !== "" && !lists.hasOperator)
     logger.warn({ file: settings.allowListFile }, "--allow-list has no effect without --operator-key");
@@ -216,6 +224,10 @@ export function createWatch(
     registry,
     pins,
     trust,
+    isListed: async ({ node, datacenter }, until) => {
+      if (lists.hasOperator) await allowList.refresh(datacenter, until);
+      return trust.isListed(node, datacenter);
+    },
     states,
     demand,
     peerRecords,

@@ -26,7 +26,8 @@ export function newKeyWords(node: string): CauseWords {
       `First compare the key: \`hypercore identity show\` on ${node}, or its sidecar's log, must have the key that ` +
       "`hypercore trust list` shows on another node. " +
       `If it does, run \`hypercore trust allow ${node}=KEY\`, or without an operator key the command that the list gives. ` +
-      `If it does not, replace the Consul token of ${node}, because another host uses it.`,
+      `If it does not, replace the Consul token of ${node}, because another host uses it. ` +
+      "If new machines often take old names, turn on the sidecars' setting `allow-name-reuse`.",
   };
 }
 

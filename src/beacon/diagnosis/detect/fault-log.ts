@@ -86,6 +86,11 @@ export class FaultLog {
       .slice(0, MAX_FAULTS_OUTSIDE_LINK_REPORTS);
   }
 
+  /** Forgets the link's faults and its baseline. */
+  forget(peer: string): void {
+    this.#links.delete(peer);
+  }
+
   isUndecided(peer: string): boolean {
     return this.#links.get(peer)?.isUndecided === true;
   }

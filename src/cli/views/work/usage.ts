@@ -56,6 +56,7 @@ export function usageDocument(
   const used = selected.filter(({ kind }) => withRemainder || kind !== "remainder");
   const missing = [...findMissing(read, scope), ...(workloads.length > 0 ? totalsWithUnnamedJobs(months) : [])];
   const incomplete = findIncomplete(missing, read.rejected);
+  const terms = new Set([...read.statements, ...months].flatMap(({ predecessor }) => predecessor?.terms ?? []));
   return {
     schemaVersion: 1,
     by,
@@ -103,6 +104,8 @@ export function usageDocument(
       sealed: toBase64(sealed),
     })),
     rotations: read.rotations.map(({ sealed }) => [toBase64(sealed.byOld), toBase64(sealed.byNew)]),
+    /** With these, the key of a name's present owner also verifies the reports of earlier machines. */
+    ...(terms.size > 0 && { pinTerms: [...terms].map(({ sealed }) => toBase64(sealed)) }),
     rejected: read.rejected,
     /** Lists the reports whose hash link to the preceding report is broken. */
     broken: hashChainBreaks(read.statements).map(({ periodStartMs, ...place }) => ({

@@ -33,12 +33,13 @@ export function billCalls(openStore: () => UsageStore | undefined): FeatureCalls
       for (;;) {
         const next = await mutex.run(() => nodes.next());
         if (next.done === true) return;
-        const { trustedKey = "", rotations, documents, isAssumedJobless = false, ...node } = next.value;
+        const { trustedKey = "", rotations, terms, documents, isAssumedJobless = false, ...node } = next.value;
         // A command up to release 0.8 would take such a node for one whose reports are missing.
         if (isAssumedJobless && request.with_assumed_jobless !== true) continue;
         await send({
           trusted_key: trustedKey,
           rotations: rotations.map(({ sealed }) => ({ by_old: sealed.byOld, by_new: sealed.byNew })),
+          ...(terms && { pin_terms: terms.sealed }),
           documents: [...documents],
           assumed_jobless: isAssumedJobless,
           ...node,

@@ -1,5 +1,5 @@
 /** Finds the times and nodes of a range that the reports and monthly totals do not cover. Pure. */
-import { groupBy } from "../../../beacon/group-by.js";
+import { groupBy, groupByKey } from "../../../beacon/group-by.js";
 import type { Coverage, Gap } from "../../../beacon/proofs/monthly-total.js";
 import { REPORT_DUE_MS } from "../../../beacon/proofs/usage.js";
 import { floorToPeriodStart, type UsageStatement } from "../../../beacon/proofs/usage-record.js";
@@ -7,7 +7,7 @@ import { USAGE_PREFIX } from "../../../beacon/records/consul-documents.js";
 import type { Signed } from "../../../beacon/records/envelope.js";
 import { compareStrings } from "../../../beacon/records/fields.js";
 import { HOUR_MS } from "../../../beacon/text/time-text.js";
-import { nodeId, recordsByNode, type UsageRecords } from "./rows.js";
+import { type MachineRecords, nodeId, recordsByMachine, type UsageRecords } from "./rows.js";
 import type { BilledNode, VerifiedUsage } from "./verify.js";
 
 /** Counters are read a little after a period's end, so a period's metered time can be this much too short. */
@@ -70,7 +70,7 @@ export function joinCoverage(earlier: Coverage, later: Coverage): Coverage {
 
 /** Without a lower limit, the range begins with the oldest record of any node. */
 export function findMissing(records: UsageRecords, scope: BillScope): Missing[] {
-  const byNode = recordsByNode(records);
+  const byNode = groupByKey(recordsByMachine(records), nodeId);
   const signers = [...records.statements, ...(records.months ?? [])].map(({ record }) => record);
   const nodes = new Map<string, BilledNode>();
   for (const { node, datacenter } of signers)
@@ -82,7 +82,7 @@ export function findMissing(records: UsageRecords, scope: BillScope): Missing[] 
   );
   return [...nodes.values()]
     .sort((a, b) => compareStrings(a.node, b.node))
-    .flatMap((node) => missingOfNode(node, byNode.get(nodeId(node)), scope, scope.fromMs || oldestMs));
+    .flatMap((node) => missingOfNode(node, byNode.get(nodeId(node)) ?? [], scope, scope.fromMs || oldestMs));
 }
 
 /** Says which amounts are incomplete for lack of records: the total, and the rows of which nodes. */
@@ -100,35 +100,51 @@ export function findIncomplete(missing: readonly Missing[], rejected: VerifiedUs
 
 function missingOfNode(
   { node, datacenter, state }: BilledNode,
-  records: Required<UsageRecords> | undefined,
+  records: readonly MachineRecords[],
   scope: BillScope,
   fromMs: number,
 ): Missing[] {
   const missing = (reason: MissingReason, gaps: readonly Gap[]) =>
     gaps.map((gap) => ({ node, datacenter, reason, ...gap }));
   const untilMs = Math.min(scope.toMs || Infinity, scope.readAtMs);
-  if (records === undefined) return missing("no-reports", gapBetween(fromMs, untilMs));
-  const { statements, months } = records;
+  const [first, ...successors] = records.map(coverageOfMachine).sort((a, b) => a.fromMs - b.fromMs);
+  if (first === undefined) return missing("no-reports", gapBetween(fromMs, untilMs));
+
+  // A query selects the periods that begin in its range.
+  const before = gapBetween(Math.ceil(fromMs / first.periodMs) * first.periodMs, first.fromMs);
+  const whyBefore = first.isFirst ? "not-started" : first.hasOnlyHours ? "hours-only" : "not-stored";
+  const found = [
+    ...missing(whyBefore, first.isFirst && scope.fromMs === 0 ? [] : before),
+    ...missing("gap", first.gaps),
+  ];
+
+  let last = first;
+  for (const next of successors) {
+    found.push(...missing(next.isFirst ? "left" : "not-stored", gapBetween(last.untilMs, next.fromMs)));
+    found.push(...missing("gap", next.gaps));
+    if (next.untilMs > last.untilMs) last = next;
+  }
+
+  // The name's present owner owes no reports for the time before it took the name.
+  const owedFromMs = Math.max(last.untilMs, last.replacedAtMs ?? 0);
+  // A running node that has little traffic publishes its report only when the period ends.
+  const dueMs = floorToPeriodStart(owedFromMs, last.periodMs) + last.periodMs + REPORT_DUE_MS;
+  const after = state === "running" && scope.readAtMs < dueMs ? [] : gapBetween(owedFromMs, untilMs);
+  return [
+    ...found,
+    ...missing("left", gapBetween(last.untilMs, Math.min(owedFromMs, untilMs))),
+    ...missing(state === "running" ? "not-stored" : state, after),
+  ];
+}
+
+function coverageOfMachine({ statements, months, replacedAtMs }: MachineRecords) {
   const periods = groupBy(statements, ({ record }) => record.periodStartMs).map(coverageOfPeriod);
   const covered = [...months.map(({ record }) => record.coverage), ...periods]
     .sort((a, b) => a.fromMs - b.fromMs)
     .reduce(joinCoverage);
   const newest = statements.at(-1)?.record;
-  const periodMs = newest?.periodMs ?? HOUR_MS;
-
-  // A query selects the periods that begin in its range.
-  const before = gapBetween(Math.ceil(fromMs / periodMs) * periodMs, covered.fromMs);
   const hasOnlyHours = months.length === 0 && newest?.uplinkMeteredMs === undefined;
-  const whyBefore = covered.isFirst ? "not-started" : hasOnlyHours ? "hours-only" : "not-stored";
-
-  // A running node that has little traffic publishes its report only when the period ends.
-  const dueMs = floorToPeriodStart(covered.untilMs, periodMs) + periodMs + REPORT_DUE_MS;
-  const after = state === "running" && scope.readAtMs < dueMs ? [] : gapBetween(covered.untilMs, untilMs);
-  return [
-    ...missing(whyBefore, covered.isFirst && scope.fromMs === 0 ? [] : before),
-    ...missing("gap", covered.gaps),
-    ...missing(state === "running" ? "not-stored" : state, after),
-  ];
+  return { periodMs: newest?.periodMs ?? HOUR_MS, hasOnlyHours, replacedAtMs, ...covered };
 }
 
 function gapBetween(fromMs: number, untilMs: number): Gap[] {

@@ -2,16 +2,12 @@
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { readKeys } from "../../../agents/consul/complete-read.js";
 import { applyInOrder, deleteOperations } from "../../../agents/consul/kv-transactions.js";
-import { containsPeriod, MONTHLY_TOTAL, parseMonthStart } from "../../../beacon/proofs/monthly-total.js";
-import { extractSignedUsageBytes, parseUsageKey } from "../../../beacon/proofs/usage-record.js";
-import { verifyStatement } from "../../../beacon/records/envelope.js";
-import { DAY_MS, startOfMonth } from "../../../beacon/text/time-text.js";
 import {
-  DEAD_AFTER_DAYS,
   type DeadRecordsOptions,
   MAX_NODES_PER_CLEANUP,
   readMemberNames,
 } from "../../../sidecar/watch/records/dead-records.js";
+import { findSpareReports, isBeforeLastMonth, mayHaveSpareReports } from "./expiry.js";
 import { listUsageKeys, periodStarts } from "./stored-usage.js";
 
 type Kv = Pick<ConsulApi, "nodes" | "kvGet" | "kvKeys" | "kvPut" | "kvDelete" | "kvTxn">;
@@ -19,10 +15,10 @@ type Kv = Pick<ConsulApi, "nodes" | "kvGet" | "kvKeys" | "kvPut" | "kvDelete" | 
 /** Returns the names of the nodes that had expired data. Rejects with ConsulError. */
 export async function removeExpiredUsage(
   consul: Kv,
-  { datacenter, nowMs, dryRun = false }: DeadRecordsOptions,
+  { nowMs, dryRun = false, ...call }: DeadRecordsOptions,
 ): Promise<string[]> {
-  const options = { datacenter, consistency: "consistent" } as const;
-  const keysByNode = await listUsageKeys(consul, datacenter, undefined, options);
+  const options = { ...call, consistency: "consistent" } as const;
+  const keysByNode = await listUsageKeys(consul, call.datacenter, undefined, options);
   if (keysByNode.size === 0) return [];
   const members = await readMemberNames(consul, options);
   const pruned: string[] = [];
@@ -30,7 +26,7 @@ export async function removeExpiredUsage(
     if (pruned.length === MAX_NODES_PER_CLEANUP) break;
     const expired = members.has(node) ? [] : await findExpiredKeys(consul, keys, nowMs, options);
     if (expired.length === 0) continue;
-    if (!dryRun) await applyInOrder(consul, deleteOperations(expired));
+    if (!dryRun) await applyInOrder(consul, deleteOperations(expired), call);
     pruned.push(node);
   }
   return pruned;
@@ -43,19 +39,7 @@ async function findExpiredKeys(
   nowMs: number,
   options: ReadOptions,
 ): Promise<string[]> {
-  const starts = periodStarts(keys);
-  const newestMs = Math.max(...starts);
-  const hasSpareReports = starts.length > 1 && nowMs - newestMs > DEAD_AFTER_DAYS * DAY_MS;
-  const monthKeys = hasSpareReports ? keys.filter((key) => parseMonthStart(key) !== undefined) : [];
-  const totals = (await readKeys(consul, monthKeys, options)).flatMap(({ value }) => {
-    const opened = verifyStatement(MONTHLY_TOTAL, extractSignedUsageBytes(value) ?? new Uint8Array());
-    return opened.ok ? opened.signed.record : [];
-  });
-  const lastMonthMs = startOfMonth(nowMs, -1);
-  return keys.filter((key) => {
-    const startMs = parseUsageKey(key)?.periodStartMs;
-    if (startMs === undefined) return (parseMonthStart(key) ?? nowMs) < lastMonthMs;
-    // The newest report stays, because it tells readers when the node left.
-    return startMs < lastMonthMs || (startMs < newestMs && totals.some((total) => containsPeriod(total, startMs)));
-  });
+  const documents = mayHaveSpareReports(periodStarts(keys), nowMs) ? await readKeys(consul, keys, options) : [];
+  const spare = findSpareReports(documents, nowMs);
+  return keys.filter((key) => spare.has(key) || isBeforeLastMonth(key, nowMs));
 }

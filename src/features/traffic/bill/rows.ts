@@ -10,7 +10,13 @@ import {
   sumChargesByDestination,
   unpricedBytesOf,
 } from "../../../beacon/proofs/charges.js";
-import { type AllocationUsage, dropSupersededReports, summarizeUsage } from "../../../beacon/proofs/usage.js";
+import {
+  type AllocationUsage,
+  type Billed,
+  dropSupersededReports,
+  machineId,
+  summarizeUsage,
+} from "../../../beacon/proofs/usage.js";
 import type { UsageStatement } from "../../../beacon/proofs/usage-record.js";
 import type { Signed } from "../../../beacon/records/envelope.js";
 
@@ -18,8 +24,8 @@ import type { Signed } from "../../../beacon/records/envelope.js";
 const RUN_SUFFIX = /(\/periodic-\d+|\/dispatch-(?:[^/]+-)?\d+-[0-9a-f]{8})+$/;
 
 export interface UsageRecords {
-  statements: readonly Signed<UsageStatement>[];
-  months?: readonly Signed<MonthlyTotal>[];
+  statements: readonly Billed<UsageStatement>[];
+  months?: readonly Billed<MonthlyTotal>[];
 }
 
 export interface BillRow extends MonthlyRow {
@@ -33,21 +39,33 @@ export interface BillRow extends MonthlyRow {
   usage?: AllocationUsage;
 }
 
-/** Groups the records by node, and leaves out each one whose traffic is also in another. */
-export function recordsByNode({ statements, months = [] }: UsageRecords): Map<string, Required<UsageRecords>> {
-  const byNode = new Map<string, { statements: Signed<UsageStatement>[]; months: Signed<MonthlyTotal>[] }>();
-  const recordsOf = (node: UsageStatement | MonthlyTotal) => {
-    const own = byNode.get(nodeId(node)) ?? { statements: [], months: [] };
-    byNode.set(nodeId(node), own);
+/** The records of one machine. A name that was reused has several machines. */
+export interface MachineRecords {
+  node: string;
+  datacenter: string;
+  /** The time at which the next machine took the name. Undefined for the name's present owner. */
+  replacedAtMs: number | undefined;
+  statements: Billed<UsageStatement>[];
+  months: Billed<MonthlyTotal>[];
+}
+
+/** Groups the records by machine, and leaves out each one whose traffic is also in another. */
+export function recordsByMachine({ statements, months = [] }: UsageRecords): MachineRecords[] {
+  const byMachine = new Map<string, MachineRecords>();
+  const recordsOf = (one: Billed<UsageStatement | MonthlyTotal>): MachineRecords => {
+    const { node, datacenter } = one.record;
+    const replacedAtMs = one.predecessor?.untilMs;
+    const own = byMachine.get(machineId(one)) ?? { node, datacenter, replacedAtMs, statements: [], months: [] };
+    byMachine.set(machineId(one), own);
     return own;
   };
-  const isNew = (node: UsageStatement | MonthlyTotal, periodStartMs: number) =>
-    !recordsOf(node).months.some(({ record }) => containsPeriod(record, periodStartMs));
+  const isNew = (one: Billed<UsageStatement | MonthlyTotal>, periodStartMs: number) =>
+    !recordsOf(one).months.some(({ record }) => containsPeriod(record, periodStartMs));
   for (const total of months.toSorted((a, b) => b.record.lastPeriodMs - a.record.lastPeriodMs))
-    if (isNew(total.record, total.record.lastPeriodMs)) recordsOf(total.record).months.push(total);
+    if (isNew(total, total.record.lastPeriodMs)) recordsOf(total).months.push(total);
   for (const report of dropSupersededReports(statements))
-    if (isNew(report.record, report.record.periodStartMs)) recordsOf(report.record).statements.push(report);
-  return byNode;
+    if (isNew(report, report.record.periodStartMs)) recordsOf(report).statements.push(report);
+  return [...byMachine.values()];
 }
 
 export function nodeId({ datacenter, node }: { datacenter: string; node: string }): string {
@@ -56,10 +74,10 @@ export function nodeId({ datacenter, node }: { datacenter: string; node: string 
 
 /** Returns the rows in the order of their periods. With `nowMs`, the missing end of an overdue report is a gap. */
 export function billRows(records: UsageRecords, nowMs: number): BillRow[] {
-  const nodes = [...recordsByNode(records).values()];
-  const reports = nodes.flatMap(({ statements }) => statements);
+  const machines = recordsByMachine(records);
+  const reports = machines.flatMap(({ statements }) => statements);
   return [
-    ...nodes.flatMap(({ months }) => months).flatMap(rowsOfTotal),
+    ...machines.flatMap(({ months }) => months).flatMap(rowsOfTotal),
     ...summarizeUsage(reports, nowMs).map(rowOfAllocation),
     ...reports.flatMap(remainderOf),
   ].sort((a, b) => a.periodStartMs - b.periodStartMs);

@@ -7,10 +7,16 @@ import { listKeys, readKeys } from "../../../agents/consul/complete-read.js";
 import { groupByKey } from "../../../beacon/group-by.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { containsPeriod, isWithinQuery, parseMonthStart } from "../../../beacon/proofs/monthly-total.js";
-import { matchesUsageQuery, parseUsageKey, type UsageQuery } from "../../../beacon/proofs/usage-record.js";
+import {
+  isInheritedUsageKey,
+  matchesUsageQuery,
+  parseUsageKey,
+  type UsageQuery,
+} from "../../../beacon/proofs/usage-record.js";
 import { usagePrefix } from "../../../beacon/records/consul-documents.js";
 import type { AllowListStore } from "../../../beacon/trust/allow-list.js";
 import { isTrusted } from "../../../beacon/trust/node-view.js";
+import { verifyPinTerms } from "../../../beacon/trust/pin-terms.js";
 import { type Pin, PinStore } from "../../../beacon/trust/pins.js";
 import { type TrustMode, TrustPolicy } from "../../../beacon/trust/trust-policy.js";
 import { readInstances, syncPins } from "../../../sidecar/watch/catalog.js";
@@ -25,7 +31,7 @@ export interface BillQuery extends UsageQuery {
 }
 
 export interface UsageStore {
-  consul: Pick<ConsulApi, "nodes" | "members" | "serviceInstances" | "kvGet" | "kvList" | "kvKeys">;
+  consul: Pick<ConsulApi, "nodes" | "nodeEntry" | "members" | "serviceInstances" | "kvGet" | "kvList" | "kvKeys">;
   datacenter: string;
   trust: { mode: TrustMode; lists: AllowListStore };
   /** The reader's own pins take precedence over those in KV. */
@@ -103,7 +109,9 @@ async function readDocuments(
     (await readKeys(consul, wanted, options)).map(({ key, value }) => ({ name: key, value }));
   const isInRange = (periodStartMs: number | undefined): periodStartMs is number =>
     periodStartMs !== undefined && matchesUsageQuery(query, { node: usage.node, periodStartMs });
-  const oldestMs = query.monthlyTotals === "always" ? Infinity : Math.min(...periodStarts(keys));
+  // Under a reused name, one machine's total replaces no report of another, so only the reader can tell what is spare.
+  const isReused = usage.terms !== undefined || keys.some(isInheritedUsageKey);
+  const oldestMs = query.monthlyTotals === "always" || isReused ? Infinity : Math.min(...periodStarts(keys));
   const monthKeys = query.monthlyTotals === "never" ? [] : keys.filter((key) => isInRange(parseMonthStart(key)));
   const totals = (await read(monthKeys))
     .map((document) => ({
@@ -114,7 +122,8 @@ async function readDocuments(
     .filter(({ total }) => total === undefined || (isWithinQuery(total, query) && total.coverage.fromMs < oldestMs));
   const reportKeys = keys.filter((key) => {
     const startMs = parseUsageKey(key)?.periodStartMs;
-    return isInRange(startMs) && !totals.some(({ total }) => total !== undefined && containsPeriod(total, startMs));
+    if (!isInRange(startMs)) return false;
+    return isReused || !totals.some(({ total }) => total !== undefined && containsPeriod(total, startMs));
   });
   return [...totals.map(({ document }) => document), ...(await read(reportKeys))];
 }
@@ -136,13 +145,16 @@ async function readNodeKeys(
       .filter((pin) => pin.datacenter === datacenter)
       .map((pin) => [pin.node, pin.publicKey]),
   );
-  const keysOf = (node: string): NodeKeys => ({
-    trustedKey: [pinned.get(node), trust.lists.keyOf(node)].find((hex) => {
+  const keysOf = (node: string): NodeKeys => {
+    const trustedKey = [pinned.get(node), trust.lists.keyOf(node)].find((hex) => {
       if (hex === undefined) return false;
       const decision = policy.trustOf({ record: { node, datacenter }, key: { hex } });
       return isTrusted(decision.trust) && decision.refused === undefined;
-    }),
-    rotations: pins.rotationsOf(node, datacenter),
-  });
+    });
+    const terms = verifyPinTerms(pins.pinOf(node, datacenter));
+    return terms !== undefined && terms.record.predecessors.length > 0
+      ? { trustedKey, terms, rotations: pins.allRotationsOf(node, datacenter) }
+      : { trustedKey, rotations: pins.rotationsOf(node, datacenter) };
+  };
   return { keysOf, isPinned: (node) => pinned.has(node) };
 }

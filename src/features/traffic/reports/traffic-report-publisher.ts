@@ -19,6 +19,7 @@ import type { ConsulApi } from "../../../agents/consul/api.js";
 import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
 import type { NodeRef } from "../../../sidecar/self/self.js";
 import type { MonthlyTotals } from "../bill/monthly-totals.js";
+import type { InheritedReports } from "./inherited-reports.js";
 
 /** This many periods stay whatever their size, because moves and the peers' cross-checks need a finished one. */
 const MIN_PERIODS = 2;
@@ -40,6 +41,7 @@ export interface TrafficReportPublisherDeps {
   /** Returns how many bytes the reports and the monthly totals may take in KV. */
   bytesInKv?: () => number;
   months?: Pick<MonthlyTotals, "restore" | "update" | "isExpired">;
+  inherited?: Pick<InheritedReports, "setAside">;
 }
 
 type Node = Pick<NodeRef, "node" | "datacenter">;
@@ -77,7 +79,7 @@ export class TrafficReportPublisher {
     const prefix = usagePrefix(datacenter, node);
     if (!isLast && clock.monoMs() - this.#listedAtMs >= RECONCILE_INTERVAL_MS) this.#documentsInKv = undefined;
     try {
-      const inKv = (this.#documentsInKv ??= await this.#listDocuments(prefix, signal));
+      const inKv = (this.#documentsInKv ??= await this.#listDocuments({ node, datacenter }, signal));
       const totals = (await months?.update(signal)) ?? [];
       const oldestMs = this.#dropOldReports(totals);
       // Older reports are written first, because each report contains the hash of its predecessor.
@@ -104,8 +106,9 @@ export class TrafficReportPublisher {
     }
   }
 
-  async #listDocuments(prefix: string, signal: AbortSignal): Promise<Map<string, string>> {
-    const { value: entries } = await this.deps.consul.kvList(prefix, { signal });
+  async #listDocuments(node: Node, signal: AbortSignal): Promise<Map<string, string>> {
+    const { value: stored } = await this.deps.consul.kvList(usagePrefix(node.datacenter, node.node), { signal });
+    const entries = (await this.deps.inherited?.setAside(node, stored, signal)) ?? stored;
     this.#listedAtMs = this.deps.clock.monoMs();
     const documents = new Map(entries.map(({ key, value }) => [key, Buffer.from(value).toString("utf8")]));
     for (const [key, document] of documents)
@@ -143,7 +146,8 @@ export class TrafficReportPublisher {
   #isDue(record: UsageStatement): boolean {
     if (coversWholePeriod(record)) return true;
     // A node's first report shows at once that it counts.
-    if (this.#documentsInKv?.size === 0 && record.remainder !== undefined) return true;
+    const isFirst = [...(this.#documentsInKv?.keys() ?? [])].every((key) => parseUsageKey(key) === undefined);
+    if (isFirst && record.remainder !== undefined) return true;
     return (
       this.#hasNews(record) && this.deps.clock.monoMs() - this.#openReportWrittenAtMs >= this.deps.publishIntervalMs()
     );

@@ -1,5 +1,6 @@
 /** Builds the loops that observe and save the other nodes' uptime. */
 import type { NodeState } from "../../../beacon/records/record.js";
+import { verifyPinTerms } from "../../../beacon/trust/pin-terms.js";
 import { type Loops, onTick } from "../../../runtime/loops.js";
 import type { SidecarContext } from "../../inputs.js";
 import type { WatchParts } from "../../watch/create.js";
@@ -27,6 +28,8 @@ export function createUptime(
     peers,
     reach: () => prober.reach.list(),
     formerKeysOf: (node) => pins.formerKeysOf(node, self.nodeRef?.datacenter ?? ""),
+    tookNameAtMs: (node) =>
+      verifyPinTerms(pins.pinOf(node, self.nodeRef?.datacenter ?? ""))?.record.predecessors.at(-1)?.untilMs,
     canJudge: () => consulHealth.isCatalogCurrent && !self.problems.has("clock"),
   });
   const diskHealth = consulHealth.health("uptime on disk");

@@ -130,6 +130,11 @@ export class LinkHistory {
     };
   }
 
+  /** Forgets all links of the node. */
+  forget(node: string): void {
+    for (const key of this.#links.keys()) if (key.split(" ").includes(node)) this.#links.delete(key);
+  }
+
   all(): SavedHistory {
     return { steps: this.#timeStepByRingIndex, links: this.#links };
   }

@@ -77,6 +77,8 @@ export class SignedLinks {
   /** Identifies the faults on disk and their end times, so that the file is rewritten only after a change. */
   #savedFaultsFingerprint: string | undefined;
   readonly #startedMonoMs: number;
+  /** The keys of replaced machines that are still being probed. Their probes must not count for their successors. */
+  #replacedKeys: readonly string[] = [];
   #rotationSlot = 0;
   #keyRefusedAtMs = Number.NEGATIVE_INFINITY;
   /** The last summary that had measured values, and when it was computed. */
@@ -236,7 +238,7 @@ export class SignedLinks {
     if (this.deps.isKeyRefused?.()) this.#keyRefusedAtMs = clock.monoMs();
     const links = [...linked, ...dead].flatMap((key) => {
       const peer = this.known.get(key)?.name;
-      if (peer === undefined || this.#isSilenceExpected(key)) return [];
+      if (peer === undefined || this.#isSilenceExpected(key) || this.#replacedKeys.includes(key)) return [];
       const probes = prober.reach.probes(key);
       return [{ peer, probes, scan: scans.get(key), isDead: dead.has(key), ...baselineOf(peer) }];
     });
@@ -246,6 +248,14 @@ export class SignedLinks {
     const kept = faults.map(({ peer, fault }) => `${peer} ${fault.what} ${fault.untilMs}`).join();
     if (kept !== (this.#savedFaultsFingerprint ?? kept)) this.#saveScoresAndFaults();
     this.#savedFaultsFingerprint = kept;
+  }
+
+  /** Forgets the link to a machine whose name has passed to the machine with `successorKey`. */
+  forgetMachine(name: string, key: string, successorKey: string): void {
+    this.#faults.forget(name);
+    this.#replacedKeys = [...this.#replacedKeys, key].filter(
+      (one) => one !== successorKey && this.known.get(one) !== undefined,
+    );
   }
 
   /** A drained peer may be gone, and no peer replies to a key that it refuses. Neither is a fault of the network. */

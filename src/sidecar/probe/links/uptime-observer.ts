@@ -7,6 +7,7 @@
  * sidecars still has the node, and then it counts from its start.
  */
 import { keyIdOf } from "../../../beacon/records/keys.js";
+import { DAY_MS } from "../../../beacon/text/time-text.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
 import type { KnownPeers } from "../peers/known-peers.js";
@@ -24,6 +25,8 @@ export interface UptimeObserverDeps {
   reach: () => ReadonlyMap<string, PeerReach>;
   /** Returns the public keys that the node has rotated away from. */
   formerKeysOf: (node: string) => readonly string[];
+  /** Returns the time at which the node took its name from an earlier machine, or undefined if it did not. */
+  tookNameAtMs: (node: string) => number | undefined;
   /** Returns false while Consul has an outage, or this node's clock is wrong. */
   canJudge: () => boolean;
 }
@@ -93,7 +96,7 @@ export class UptimeObserver {
   }
 
   #updateNodes(listing: Listing, nowMs: number): void {
-    const { log, peers, formerKeysOf } = this.deps;
+    const { log, peers, formerKeysOf, tookNameAtMs } = this.deps;
     for (const [name, { draws }] of listing) {
       const history = log.of(name);
       history.listedAtMs = nowMs;
@@ -103,6 +106,9 @@ export class UptimeObserver {
       const history = log.of(name);
       const { keyId } = history;
       history.keyId = keyIdOf(key);
+      // In a large cluster, this node can have watched an earlier machine through gossip, without ever reading its key.
+      const sinceMs = keyId === undefined ? tookNameAtMs(name) : undefined;
+      if (sinceMs !== undefined) history.days = history.days.filter(([day]) => day * DAY_MS >= sinceMs);
       if (keyId === undefined || keyId === history.keyId) continue;
       // A key that no rotation leads to belongs to a new installation, which inherits nothing.
       if (!formerKeysOf(name).map(keyIdOf).includes(keyId)) history.days = [];

@@ -1,7 +1,8 @@
 /**
  * Keeps this node's pin (its public key) and its key rotations in KV up to date. The pin is replaced only after the
- * node's own rotation, or if an operator has approved the node's key. Rotations are written first, so that a reader of
- * the new pin can verify it. If KV pins another key, the sidecar reports that and continues.
+ * node's own rotation, if an operator has approved the node's key, or if an earlier machine has allowed the reuse of its
+ * name. Rotations are written first, so that a reader of the new pin can verify it. If KV pins another key, the sidecar
+ * reports that and continues.
  */
 import { pinKey, rotationKey } from "../../../beacon/records/consul-documents.js";
 import { formatPin, type KeyTrustDecision, parsePin, type Pin } from "../../../beacon/trust/pins.js";
@@ -10,6 +11,7 @@ import { type Rotation, rotationDocument } from "../../../beacon/records/rotatio
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { CatalogNode, ConsulApi } from "../../../agents/consul/api.js";
 import type { NodeRef, Self } from "../../self/self.js";
+import type { OwnTerms } from "./own-terms.js";
 
 /**
  * A sidecar that runs as a Nomad job cannot read other state directories, so an operator must hand it the key of the
@@ -29,6 +31,7 @@ export interface OwnPinDeps {
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
   self: Pick<Self, "key" | "rotations" | "problems" | "isOwnKey">;
   trust: Pick<TrustPolicy, "trustOf" | "howToAccept">;
+  terms: Pick<OwnTerms, "successionTo" | "sign">;
   /** Switches to this key (lower-case hex) if another state directory on this host has it. */
   recoverKey?: (publicKeyHex: string) => Promise<void>;
   /** Set only if the sidecar runs as a Nomad job. */
@@ -44,17 +47,28 @@ export class OwnPin {
   /**
    * If KV pins another key for this node, tries to recover that key from an earlier sidecar on this host. Call it
    * before the first record is signed. Returns true if the sidecar must wait for an operator to run `hypercore identity
-   * adopt`; `wasWaiting` is the previous result. Rejects with ConsulError or StateError.
+   * adopt`, or for Consul to pass a reused name to this machine. `wasWaiting` is the previous result. Rejects with
+   * ConsulError or StateError.
    */
   async recover(node: CatalogNode, wasWaiting: boolean, signal: AbortSignal): Promise<boolean> {
-    const { self, recoverKey, job } = this.deps;
-    if (recoverKey === undefined || this.#sourceOfTrustInOwnKey(node) !== undefined) return false;
+    const { self, terms, job } = this.deps;
+    const other = await this.#recoverPinnedKey(node, signal);
+    const succession = other && (await terms.successionTo(other.pin, signal, node.nodeId));
+    self.problems.set("name-in-use", succession === "pending" ? node.node : undefined);
+    if (succession === "pending") return true;
+    if (other === undefined || succession === "confirmed" || job === undefined) return false;
+    this.#reportConflict(node.node, { key: other.key, pinned: other.pin.publicKey });
+    return wasWaiting || job.isUnchangedSince(node, other.modifyIndex, signal);
+  }
+
+  /** Returns the pin in KV if it has another key, and that key is not on this host. */
+  async #recoverPinnedKey(node: NodeRef, signal: AbortSignal) {
+    const { self, recoverKey } = this.deps;
+    if (recoverKey === undefined || this.#sourceOfTrustInOwnKey(node) !== undefined) return undefined;
     const { key = "", value, found } = (await undefinedOnError("permission", this.#readPin(node, signal))) ?? {};
-    if (!value || !found) return false;
+    if (!value || !found) return undefined;
     if (!self.isOwnKey(found.publicKey)) await recoverKey(found.publicKey);
-    if (job === undefined || self.isOwnKey(found.publicKey)) return false;
-    this.#reportConflict(node.node, { key, pinned: found.publicKey });
-    return wasWaiting || job.isUnchangedSince(node, value.modifyIndex, signal);
+    return self.isOwnKey(found.publicKey) ? undefined : { key, pin: found, modifyIndex: value.modifyIndex };
   }
 
   /** Returns true if this sidecar's key is already pinned for the node, locally or in KV. Rejects with ConsulError. */
@@ -65,11 +79,11 @@ export class OwnPin {
   }
 
   /**
-   * Writes the pin if it is missing or may be replaced, and returns it. Returns undefined if nothing was written.
-   * Rejects with ConsulError.
+   * Writes the pin if it is missing, has outdated terms or may be replaced, and returns it. Returns undefined if
+   * nothing was written. Rejects with ConsulError.
    */
   async publish({ node, datacenter }: NodeRef, signal: AbortSignal): Promise<Pin | undefined> {
-    const { consul, self } = this.deps;
+    const { consul, self, terms } = this.deps;
     const pin: Pin = { node, datacenter, publicKey: self.key, origin: "cluster" };
     const { key, value, found } = await this.#readPin(pin, signal);
     const isPinned = found?.publicKey === self.key;
@@ -77,12 +91,15 @@ export class OwnPin {
     const mayWrite =
       value === null ||
       own.some(({ oldKey }) => oldKey === found?.publicKey) ||
-      this.#sourceOfTrustInOwnKey(pin) === "operator";
+      this.#sourceOfTrustInOwnKey(pin) === "operator" ||
+      (found !== null && (await terms.successionTo(found, signal)) === "confirmed");
     if (this.#rotationsWrittenFor !== key + self.key || (!isPinned && mayWrite))
       for (const rotation of own) await this.publishRotation(rotation, signal);
     this.#rotationsWrittenFor = key + self.key;
     this.#reportConflict(node, isPinned || mayWrite ? undefined : { key, pinned: found?.publicKey });
-    if (isPinned || !mayWrite) return undefined;
+    if (!isPinned && !mayWrite) return undefined;
+    pin.terms = await terms.sign(pin, found, signal);
+    if (isPinned && found.terms === pin.terms) return undefined;
     return (await consul.kvPut(key, formatPin(pin), { cas: value?.modifyIndex ?? "0", signal })) ? pin : undefined;
   }
 

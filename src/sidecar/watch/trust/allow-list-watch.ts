@@ -61,6 +61,15 @@ export class AllowListWatch {
     )(signal);
   }
 
+  /** Reads all sources once, for a decision that cannot wait for the watch. Rejects with ConsulError. */
+  async refresh(datacenter: string, signal: AbortSignal): Promise<void> {
+    const { consul, disk, file } = this.deps;
+    this.#readAndApplyList("disk", () => encodeUtf8(disk.read()), datacenter);
+    this.#readAndApplyList("file", file, datacenter);
+    const { value } = await consul.kvGet(allowListKey(datacenter), { signal });
+    this.#applyListIfNewer("kv", value?.value ?? null, datacenter);
+  }
+
   #readAndApplyList(source: ListSource, read: () => Uint8Array | null, datacenter: string): void {
     try {
       this.#applyListIfNewer(source, read(), datacenter);

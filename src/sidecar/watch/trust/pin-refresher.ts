@@ -12,7 +12,7 @@ import type { WatchTelemetry } from "../watch-telemetry.js";
 const MIN_RETRY_INTERVAL_MS = 1_000;
 
 export interface PinRefresherDeps {
-  consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys">;
+  consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys" | "nodeEntry">;
   clock: Pick<Clock, "monoMs">;
   pins: PinStore;
   rotations: RotationReader;

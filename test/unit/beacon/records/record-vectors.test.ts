@@ -9,6 +9,7 @@ import { BEACON, type Purpose, STATE } from "../../../../src/beacon/records/enve
 import { ROTATION } from "../../../../src/beacon/records/rotation.js";
 import { ALLOW_LIST } from "../../../../src/beacon/trust/allow-list.js";
 import { ATTESTATION } from "../../../../src/beacon/trust/attestation.js";
+import { PIN_TERMS } from "../../../../src/beacon/trust/pin-terms.js";
 import { FEDERATION_ROOT } from "../../../../src/features/federation/record.js";
 import { DECISION } from "../../../../src/policy/decision/decision-codec.js";
 import { POLICY } from "../../../../src/policy/stored-policy.js";
@@ -25,6 +26,7 @@ const PURPOSES = [
   PROOF_AGGREGATE,
   USAGE,
   MONTHLY_TOTAL,
+  PIN_TERMS,
   FEDERATION_ROOT,
 ] as readonly Purpose<unknown>[];
 

@@ -9,6 +9,7 @@ import { keyHex } from "../../../harness/rotations.js";
 import { type AgentSelf, ConsulError } from "../../../../src/agents/consul/api.js";
 import { identity, verifiedState } from "../../../harness/records.js";
 import { tempDir } from "../../../harness/temp-dir.js";
+import { NO_TERMS } from "../../../harness/pins.js";
 
 const HERE = { nodeName: "web-1", nodeId: "a", datacenter: "dc1", address: "10.0.0.1" } as AgentSelf;
 const ELSEWHERE = { nodeName: "server-1", nodeId: "b", datacenter: "dc1", address: "10.0.0.2" } as AgentSelf;
@@ -17,7 +18,7 @@ function sidecar(advertiseAddr?: string) {
   const stateDir = tempDir("ibrl-state-");
   const self = loadSelf({ stateDir, ...DEFAULT_LIMITS }, { logger: {} as never });
   const [consul, trust] = [new KvStore(), new PinStore([])];
-  const pin = new OwnPin({ consul, self, trust });
+  const pin = new OwnPin({ terms: NO_TERMS, consul, self, trust });
   const isConsulHere = async (member: string) => member === HERE.address;
   const pinOf = (publicKey: string) => ({ node: "server-1", datacenter: "dc1", publicKey, origin: "cluster" }) as const;
   return {

@@ -19,6 +19,7 @@ import { ModelConsul } from "../../../harness/model-consul.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
 import { tempDir } from "../../../harness/temp-dir.js";
 import { silentLogger as logger } from "../../../harness/loggers.js";
+import { NO_TERMS } from "../../../harness/pins.js";
 
 const nothing = () => {};
 const ending = new AbortController();
@@ -60,7 +61,7 @@ class WritingNode {
     const verified = duplicates.observe.bind(duplicates);
     const intake = new RecordIntake(registry, clock, { accepted: nothing, rejected: nothing, verified });
     const { measureIntervalMs } = DEFAULT_LIMITS;
-    const pin = new OwnPin({ consul, self, trust: pins });
+    const pin = new OwnPin({ terms: NO_TERMS, consul, self, trust: pins });
     const writes = new RecordWrites({
       consul,
       clock,

@@ -11,6 +11,7 @@ import { ModelConsul } from "../../../harness/model-consul.js";
 import { NOW_MS, state } from "../../../harness/records.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
 import { tempDir } from "../../../harness/temp-dir.js";
+import { NO_TERMS } from "../../../harness/pins.js";
 
 let stateDir: string;
 beforeEach(() => (stateDir = tempDir("ibrl-writes-")));
@@ -33,7 +34,7 @@ function fixture(limits = DEFAULT_LIMITS) {
     backoff: () => new Backoff(random),
     consul,
     self,
-    pin: new OwnPin({ consul, self, trust: pins }),
+    pin: new OwnPin({ terms: NO_TERMS, consul, self, trust: pins }),
     pins,
     diagnosis: { current: undefined },
     limits,

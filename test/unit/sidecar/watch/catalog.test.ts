@@ -43,7 +43,10 @@ test("syncPins: reports a deleted pin, and not one that was written during the r
   expect(conflicts).toEqual(["its pin is gone from KV", undefined]);
 });
 
-type Sync = (consul: Record<"kvGet" | "kvList" | "kvKeys", () => Promise<never>>, pins: PinStore) => Promise<unknown>;
+type Sync = (
+  consul: Record<"kvGet" | "kvList" | "kvKeys" | "nodeEntry", () => Promise<never>>,
+  pins: PinStore,
+) => Promise<unknown>;
 const NODE = { node: "n1", datacenter: "dc1" };
 
 describe.each<[string, Sync]>([
@@ -52,7 +55,7 @@ describe.each<[string, Sync]>([
 ])("%s", (_, sync) => {
   const failingWith = (error: ConsulError) => {
     const fail = () => Promise.reject(error);
-    return { kvGet: fail, kvList: fail, kvKeys: fail };
+    return { kvGet: fail, kvList: fail, kvKeys: fail, nodeEntry: fail };
   };
   const claim = { record: NODE, key: { hex: keyHex(1) } };
 

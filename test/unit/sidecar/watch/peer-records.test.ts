@@ -33,6 +33,7 @@ function cluster() {
   const consul = {
     kvKeys: (prefix: string, options = {}) => store.kvKeys(prefix, options),
     kvGet: store.kvGet.bind(store),
+    nodeEntry: store.nodeEntry.bind(store),
     kvList: (prefix: string, options = {}) => (reads.push(prefix), store.kvList(prefix, options)),
   };
   const rotations = new RotationReader();

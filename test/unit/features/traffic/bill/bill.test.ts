@@ -30,10 +30,12 @@ import {
 } from "../../../../../src/features/traffic/bill/stored-usage.js";
 import { type NodeUsage, VerifiedUsage } from "../../../../../src/features/traffic/bill/verify.js";
 import { signAndVerify } from "../../../../../src/features/signed-series.js";
+import { InheritedReports } from "../../../../../src/features/traffic/reports/inherited-reports.js";
 import { TrafficReportPublisher } from "../../../../../src/features/traffic/reports/traffic-report-publisher.js";
 import { removeDeadPins } from "../../../../../src/sidecar/watch/records/dead-records.js";
 import { grpcOptions } from "../../../../harness/api-options.js";
 import { KvStore } from "../../../../harness/kv-store.js";
+import { pinWithTerms } from "../../../../harness/pins.js";
 import { identity } from "../../../../harness/records.js";
 import { keyHex, rotation } from "../../../../harness/rotations.js";
 import { row, statement } from "../../../../harness/usage.js";
@@ -126,6 +128,7 @@ class Node {
       periodsInKv: () => 4,
       bytesInKv: () => this.bytesInKv,
       health: { up: () => {}, down: fail },
+      inherited: new InheritedReports({ consul, clock, self: this, isClockWrong: () => false }),
       ...(!this.isOld && {
         months: new MonthlyTotals({ directory, self: this, clock, isClockWrong: () => false, onLeftOut: fail }),
       }),
@@ -509,6 +512,96 @@ describe("readStoredUsage", () => {
       total: { amountUsd: "0.18", incomplete: true },
       rejected: [{ name: expect.stringContaining("month.202703") as string }],
     });
+  });
+});
+
+describe("a bill with a reused name", () => {
+  /** Starts the machine with this seed as node a. Each predecessor is a seed and the hour of its replacement. */
+  async function takeName(seed: number, ...earlier: [seed: number, hour: number][]): Promise<Node> {
+    const node = new Node("a", seed);
+    const predecessors = earlier.map(([one, n]) => ({ publicKey: keyHex(one), untilMs: hour(n) }));
+    await consul.kvPut(pinKey("dc1", "a"), formatPin(pinWithTerms("a", seed, { nodeId: `id-${seed}`, predecessors })));
+    return node;
+  }
+
+  /** The first machine uploads in 7 hours and the second in 8. They share the hour 6. */
+  async function replaceWithinAnHour(): Promise<Node> {
+    const first = await (await takeName(1)).report(0, 6);
+    await first.report(6, 7, { untilMs: hour(6.25), uplinkMeteredMs: HOUR_MS / 4 });
+    await first.publisher.flush(first.signing);
+    const second = await takeName(2, [1, 6.5]);
+    await second.report(6, 7, { uplinkSinceMs: hour(6.5), uplinkMeteredMs: HOUR_MS / 2 });
+    return second.report(7, 14);
+  }
+  const BOTH = { total: { bytesOut: 15 * GB }, rejected: [], broken: [] };
+
+  test("adds up both machines, also in the hour that they share", async () => {
+    await replaceWithinAnHour();
+    const missing = [{ nodes: ["a"], from: iso(6.25), until: iso(6.5), reason: "left" }];
+    expect(await bill(["node"])).toMatchObject({ ...BOTH, missing });
+    expect((await summarizeMonth(store())).jobs).toMatchObject([{ bytes: 15 * GB }]);
+  });
+
+  test("adds up three machines within one hour", async () => {
+    await (await takeName(1)).report(0, 1);
+    await (await takeName(2, [1, 0.3])).report(0, 1);
+    await (await takeName(3, [1, 0.3], [2, 0.6])).report(0, 1);
+    expect(await bill(["period"])).toMatchObject({ rows: [{ bytesOut: 3 * GB }], rejected: [], broken: [] });
+  });
+
+  test("is the same through a sidecar, and from a file with the present owner's key", async () => {
+    await replaceWithinAnHour();
+    const api = new GrpcApi(grpcOptions({ calls: [billCalls(store)] }));
+    const flags = { "grpc-addr": `127.0.0.1:${(await api.start()).port}` } as SourceFlags;
+    const query: BillQuery = { fromMs: MARCH, toMs: 0, monthlyTotals: "if-needed" };
+    const document = usageDocument(await readStatementsFromCluster(flags, query).finally(() => api.close(0)), [], []);
+    const path = join(tempDir("bill-"), "bill.json");
+    writeFileSync(path, JSON.stringify(document));
+    const saved = async (...seeds: number[]) =>
+      usageDocument(await readStatementsFromFile(path, new Set(seeds.map((seed) => keyHex(seed))), query), [], []);
+    expect([document, await saved(2), await saved(1, 2)]).toMatchObject([BOTH, BOTH, BOTH]);
+    expect((await saved(3)).rows).toEqual([]);
+  });
+
+  test("counts a predecessor that rotated its key, and keeps last month complete", async () => {
+    const first = await (await takeName(1)).report(-9, -5);
+    const step = rotation(1, 2, 2, "a");
+    await consul.kvPut(rotationKey(step), JSON.stringify(rotationDocument(step)));
+    first.seed = 2;
+    first.restart();
+    await first.report(-5, -3);
+    await (await takeName(3, [2, 50])).report(50, 56);
+    expect(await bill(["job"], { fromMs: FEBRUARY, toMs: MARCH })).toMatchObject({
+      total: { bytesOut: 6 * GB, incomplete: false },
+      rejected: [],
+    });
+  });
+
+  test("rejects a key that the owner does not name, and a predecessor's later periods", async () => {
+    await (await takeName(1)).report(0, 1);
+    await (await takeName(2)).report(3, 4);
+    await (await takeName(3, [2, 2])).report(4, 5);
+    expect(await bill(["job"])).toMatchObject({ total: { bytesOut: GB, incomplete: true }, rejected: { length: 2 } });
+  });
+
+  test("stays whole while the successor expires the inherited reports", async () => {
+    const second = await replaceWithinAnHour();
+    const inheritedAfter = async (days: number) => {
+      await second.report(days * 24, days * 24 + 1, { rows: [] });
+      return second.stored.filter(({ key }) => key.includes("-0.")).length;
+    };
+    expect([await inheritedAfter(6), await inheritedAfter(8)]).toEqual([4, 1]);
+    expect(await bill(["job"])).toMatchObject(BOTH);
+    expect(await inheritedAfter(61)).toBe(0);
+  });
+
+  test("stays whole when both machines have left and are pruned", async () => {
+    const second = await replaceWithinAnHour();
+    second.leave();
+    consul.catalog.add("server");
+    await removeExpiredUsage(consul, { datacenter: "dc1", nowMs: MARCH + 9 * DAY_MS });
+    expect(second.stored).toHaveLength(4);
+    expect(await bill(["job"])).toMatchObject(BOTH);
   });
 });
 

@@ -56,6 +56,12 @@ describe("UptimeObserver", () => {
     expect(withNewKey([]).report).toMatchObject({ keyId: keyIdOf(keyOf(2)), observedS: 50 });
   });
 
+  test("passes no outage to a successor, even if it never read the predecessor's key", () => {
+    const observer = new SimulatedObserver().pass(MINUTE_MS, { ...DEAD, isKeyRead: false });
+    observer.pass(MINUTE_MS, { key: keyOf(2), tookNameAtMs: observer.nowMs });
+    expect(observer.report).toMatchObject({ keyId: keyIdOf(keyOf(2)), downPpm: 0 });
+  });
+
   test("signs nothing about a node until it is drawn as its observer, and then all that it has seen", () => {
     const observer = new SimulatedObserver().pass(MINUTE_MS, { isSampled: false });
     expect(observer.report).toBeUndefined();

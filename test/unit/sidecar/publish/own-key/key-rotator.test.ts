@@ -19,6 +19,7 @@ import {
 import { tempDir } from "../../../../harness/temp-dir.js";
 import { manualClock } from "../../../../harness/manual-clock.js";
 import { KvStore } from "../../../../harness/kv-store.js";
+import { NO_TERMS } from "../../../../harness/pins.js";
 
 const place = { node: "n1", datacenter: "dc1" };
 const hex = ({ publicKey }: { publicKey: Uint8Array }) => Buffer.from(publicKey).toString("hex");
@@ -46,7 +47,7 @@ async function start(
     { write: (line: string) => void problems.push((JSON.parse(line) as { reason: string }).reason) },
   );
   const clock = { ...manualClock(1_795_000_000_000), sleep: async () => void (--looks > 0 ? (at = {}) : stop.abort()) };
-  const pin = new OwnPin({ consul: kv, self, trust: pins });
+  const pin = new OwnPin({ terms: NO_TERMS, consul: kv, self, trust: pins });
   const announce = pin.publishRotation.bind(pin);
   pin.publishRotation = async (...args) => {
     at.announce?.();

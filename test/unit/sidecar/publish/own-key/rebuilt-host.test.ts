@@ -10,6 +10,7 @@ import { OwnPin } from "../../../../../src/sidecar/publish/own-key/own-pin.js";
 import { KvStore } from "../../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedBeacon } from "../../../../harness/records.js";
 import { keyHex, rotation } from "../../../../harness/rotations.js";
+import { NO_TERMS } from "../../../../harness/pins.js";
 import { ConsulError } from "../../../../../src/agents/consul/api.js";
 
 const OPERATOR = 200;
@@ -95,7 +96,12 @@ describe("TrustPolicy with a reinstalled node", () => {
 
 describe("OwnPin", () => {
   const own = (trust: TrustPolicy, kv: KvStore, problems = new OwnProblems()) =>
-    new OwnPin({ consul: kv, self: { key: keyHex(2), rotations: [], problems, isOwnKey: () => false }, trust });
+    new OwnPin({
+      terms: NO_TERMS,
+      consul: kv,
+      self: { key: keyHex(2), rotations: [], problems, isOwnKey: () => false },
+      trust,
+    });
   const stored = (kv: KvStore) => Buffer.from(kv.entries.get(pinKey("dc1", "n1"))?.value ?? "").toString();
 
   test("replaces the pin only after an operator has approved the node's key", async () => {
@@ -119,6 +125,7 @@ describe("OwnPin", () => {
       await kv.kvPut(pinKey("dc1", "n1"), formatPin(pin(1)));
       const awaited: (string | undefined)[] = [];
       const ownPin = new OwnPin({
+        terms: NO_TERMS,
         consul: kv,
         self: { key: keyHex(2), rotations: [], problems, isOwnKey: () => false },
         trust,
@@ -154,6 +161,7 @@ describe("OwnPin", () => {
     function recovering(kv: KvStore, { isKeyFound = false } = {}) {
       const [requested, problems] = [new Array<string>(), new OwnProblems()];
       const ownPin = new OwnPin({
+        terms: NO_TERMS,
         consul: kv,
         self: { key: keyHex(2), rotations: [], problems, isOwnKey: (key) => isKeyFound && requested.includes(key) },
         trust: reader().trust,

@@ -52,7 +52,8 @@ describe("syncPins", () => {
       const value = options.consistency === "consistent" ? consistent : stale;
       return { ...consulRead(value), oversized: [], ...(filteredByAcl === undefined ? {} : { filteredByAcl }) };
     };
-    return { asked, api: { ...listing(() => []), kvList, kvGet: () => Promise.reject(new Error("not expected")) } };
+    const unexpected = () => Promise.reject(new Error("not expected"));
+    return { asked, api: { ...listing(() => []), kvList, kvGet: unexpected, nodeEntry: unexpected } };
   }
   const book = () => new PinStore([clusterPin("n1", 1)]);
   const read = async (pins: PinStore, { api }: ReturnType<typeof consul>) => {
