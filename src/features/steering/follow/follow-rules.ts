@@ -3,6 +3,7 @@ import type { GroupAllocation } from "../../../agents/nomad/steering/allocations
 import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { FOLLOW_META_KEY } from "../../../agents/nomad/steering/move-keys.js";
 import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
+import { groupByKey } from "../../../beacon/group-by.js";
 import { ALL_POOLS } from "../../../policy/file/among.js";
 import { DEFAULT_MIN_HEALTHY, riskOfMoving, tieToNode } from "../moves/allocation-rules.js";
 import type { GroupObstacle, Verdict } from "../moves/stay-reason.js";
@@ -165,10 +166,16 @@ export function targetsOf(
   if (preferred.length === 0) return { stay: { code: "ranks-not-preferred" } };
   // Beside several best nodes, rank 2 is nearly as good, and Nomad often puts the replacement there again.
   if (isSingle(ranked) && ranked.rank === RANK.runnerUp && better.length > 1) return { stay: { code: "small-gain" } };
-  // The runner-up exists so that a lone best node does not get all allocations.
-  const needsOwnNode = ranked.group.hasDistinctHosts || ranked.rank === RANK.runnerUp;
-  const taken = new Set(allRanked.filter(({ group }) => group === ranked.group).map(({ client }) => client.id));
-  const targets = preferred.map(({ id }) => id).filter((id) => !needsOwnNode || !taken.has(id));
+  const members = groupByKey(
+    allRanked.filter(({ group }) => group === ranked.group),
+    ({ client }) => client.id,
+  );
+  const countOn = (id: string) => members.get(id)?.length ?? 0;
+  const targets = preferred
+    .map(({ id }) => id)
+    .filter((id) => !ranked.group.hasDistinctHosts || countOn(id) === 0)
+    // The runner-up exists so that a lone best node does not get all allocations.
+    .filter((id) => ranked.rank !== RANK.runnerUp || countOn(id) < countOn(ranked.client.id));
   return targets.length === 0 ? { stay: { code: "better-nodes-taken" } } : { targets };
 }
 

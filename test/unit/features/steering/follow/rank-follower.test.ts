@@ -150,6 +150,21 @@ describe("RankFollower", () => {
     expect(await model.stayCodes()).toEqual(codes);
   });
 
+  test.each([
+    { onNodes: [1, 2, 2], stops: 1 },
+    { onNodes: [2, 2, 2], stops: 2 },
+    { onNodes: [1, 1, 2, 2, 3], stops: 0 },
+    { onNodes: [1, 1, 2, 3, 3, 3], stops: 1 },
+  ])(
+    "leaves rank 2 while the best node has fewer of the group: $stops stops from $onNodes",
+    async ({ onNodes, stops }) => {
+      const { model, pass } = following({ ranks: [1, 2, 2], onNodes });
+      await pass(9);
+      expect(model.calls).toHaveLength(stops);
+      expect(await model.stayCodes()).toEqual(["better-nodes-taken"]);
+    },
+  );
+
   test("leaves a job whose owner has just withdrawn the request", async () => {
     const { model, job, pass } = following({ ranks: [1, 1, 3], onNodes: [1, 2, 3] });
     await model.pass(295);
