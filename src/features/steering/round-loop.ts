@@ -11,6 +11,7 @@ import { ledgerKey } from "../placement/leader/ledger-key.js";
 import { EligibilityKeeper, type EligibilityOutcome } from "./eligibility/eligibility-keeper.js";
 import type { EligibilityMode } from "./eligibility/eligibility-rules.js";
 import { addObservation, NO_CONDITIONS, type NodeCondition } from "./eligibility/node-conditions.js";
+import type { RankFollower } from "./follow/rank-follower.js";
 import { appendToHistory, encodeLedger, type Ledger, readLedger, withRefusals } from "./ledger.js";
 import type { SteeringMetrics } from "./metrics.js";
 import { Mover, type MoverDeps } from "./moves/mover.js";
@@ -19,6 +20,7 @@ import type { Round } from "./round.js";
 
 export interface RoundLoopDeps extends Omit<MoverDeps, "onStay"> {
   mode: Exclude<EligibilityMode, "stopping">;
+  follower?: RankFollower | undefined;
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
   metrics: Pick<SteeringMetrics, "setStays">;
   clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;

@@ -1,20 +1,18 @@
-/**
- * Finds the next allocation to move to a node with a better rank, among the jobs that ask for it. It only reads from
- * Nomad. moves/mover.ts records the move in the ledger and stops the allocation, and Nomad places the new one.
- */
+/** Finds the next allocation to move to a node with a better rank, among the jobs with ibrl_follow_ranks. */
 import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "pino";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
-import type { MoveStep } from "../moves/move-step.js";
+import type { MoveSearch, MoveStep } from "../moves/move-step.js";
 import { failedCall, type Stay } from "../moves/stay.js";
 import { type StayReason, stayText, type Verdict } from "../moves/stay-reason.js";
 import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
 import { type SafeStop, StopGuard } from "../moves/stop-guard.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { JobTurns } from "../moves/job-turns.js";
-import type { AllocationMove, FollowAttempt, Ledger } from "../ledger.js";
+import type { AllocationMove, FollowAttempt } from "../ledger.js";
 import type { RankedClient, RankScope } from "../ranks/rank.js";
+import type { Round } from "../round.js";
 import { type FollowedJob, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
 import { ClientCache } from "../client-cache.js";
 import {
@@ -85,7 +83,7 @@ interface AllowedStop extends SafeStop {
 const MAX_ATTEMPTS = 500;
 const MAX_STAYS = 200;
 
-export class RankFollower {
+export class RankFollower implements MoveSearch {
   readonly #turns: JobTurns;
   readonly #waits: Waits;
   readonly #room: Room;
@@ -109,13 +107,11 @@ export class RankFollower {
     this.#waits.pauseAll();
   }
 
-  /** Skips the job for `forMs`, because one of its allocations could not be stopped. */
   postpone(name: JobName, forMs: number, reason: StayReason): void {
     this.#turns.postpone(name, forMs);
     this.#noteFailure(name, reason);
   }
 
-  /** Returns why each allocation that has a better node has not moved. */
   stays(): Stay[] {
     return this.#jobs.names.flatMap((name) => this.#waits.stays(name));
   }
@@ -125,12 +121,8 @@ export class RankFollower {
     return this.#jobs;
   }
 
-  /** Picks the next allocation to move. The `avoided` clients are bad or unresponsive. Rejects with NomadError. */
-  async findNextMove(
-    { following: stored, ...moves }: Pick<Ledger, "following"> & PastMoves,
-    avoided: ReadonlySet<string>,
-    signal: AbortSignal,
-  ): Promise<MoveStep> {
+  async findNextMove({ ledger, signal }: Round, avoided: ReadonlySet<string>): Promise<MoveStep> {
+    const { following: stored, ...moves } = ledger;
     const clients = this.deps.ranks();
     if (clients === undefined) {
       this.pauseWaits();

@@ -1,7 +1,4 @@
-/**
- * Finds the next allocation to move off an ineligible node, among the jobs with ibrl_leave_bad_hosts. It only reads.
- * mover.ts records the move in the ledger and stops the allocation.
- */
+/** Finds the next allocation to move off an ineligible node, among the jobs with ibrl_leave_bad_hosts. */
 import { isRefusal } from "../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
@@ -11,9 +8,10 @@ import { LEAVE_BAD_HOSTS_META_KEY } from "../../../agents/nomad/steering/move-ke
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthReader } from "../health/health-reader.js";
 import type { AllocationMove, LedgerEntry } from "../ledger.js";
+import type { Round } from "../round.js";
 import { DEFAULT_MIN_HEALTHY, type ProposedStop, reasonToStay } from "./allocation-rules.js";
 import { JobTurns, retainJobs } from "./job-turns.js";
-import { actionOf, type MoveStep } from "./move-step.js";
+import { actionOf, type MoveSearch, type MoveStep } from "./move-step.js";
 import { failedCall, type Stay } from "./stay.js";
 import { type StayReason, stayText } from "./stay-reason.js";
 import { StopGuard } from "./stop-guard.js";
@@ -32,7 +30,7 @@ export interface StayOnBadNode extends Stay {
   group: string;
 }
 
-export class Evacuator {
+export class Evacuator implements MoveSearch {
   readonly #turns: JobTurns;
   /** A dry run reports each allocation only once, so it keeps their IDs here. */
   readonly #reportedInDryRun = new Set<string>();
@@ -46,20 +44,15 @@ export class Evacuator {
     });
   }
 
-  /** Returns why allocations stay on the nodes that the last call of findNextMove() was given. */
   stays(): StayOnBadNode[] {
     return [...this.#staysByJob.values()].flat();
   }
 
-  /**
-   * Picks the next allocation to move off the ineligible nodes in `notes`. Allocations on the `avoided` Nomad clients
-   * do not count as healthy. Rejects with NomadError.
-   */
-  async findNextMove(
-    notes: readonly LedgerEntry[],
-    avoided: ReadonlySet<string>,
-    signal: AbortSignal,
-  ): Promise<MoveStep> {
+  async findNextMove({ mode, ledger, conditions, signal }: Round, avoided: ReadonlySet<string>): Promise<MoveStep> {
+    // Allocations are not moved off a node whose network has recovered.
+    const notes = ledger.notes.filter(
+      ({ node, phase }) => mode !== "off" && phase === "ineligible" && conditions.nodes.get(node)?.condition === "bad",
+    );
     if (notes.length === 0) this.#reportedInDryRun.clear();
     const movable = notes.length === 0 ? [] : await this.deps.nomad.movableJobs({ signal });
     retainJobs(this.#staysByJob, movable);
@@ -71,7 +64,6 @@ export class Evacuator {
     return (await this.#turns.find(movable, (name) => this.#nextMoveInJob(name, notes, avoided, signal))) ?? {};
   }
 
-  /** Skips the job for `forMs`, because the move's allocation could not be stopped. */
   postpone(move: AllocationMove, forMs: number, reason: StayReason): void {
     this.#turns.postpone(move, forMs);
     if (move.kind === "evacuation") this.#staysByJob.get(jobKey(move))?.push({ reason, ...move });

@@ -1,6 +1,19 @@
-/** Declares the result of a search for the next move, or of a check of the move in progress. */
+/** Declares a search for the next move, and the step that results from it or from a check of the move in progress. */
 import type { JobName } from "../../../agents/nomad/job-name.js";
 import type { AllocationMove, Ledger, LedgerAction } from "../ledger.js";
+import type { Round } from "../round.js";
+import type { StayReason } from "./stay-reason.js";
+import type { Stay } from "./stay.js";
+
+/** A search only reads. mover.ts records its move in the ledger, and stops the allocation. */
+export interface MoveSearch {
+  /** The `avoided` clients are bad or unresponsive. Rejects with NomadError. */
+  findNextMove(round: Round, avoided: ReadonlySet<string>): Promise<MoveStep>;
+  /** Skips the move's job for `forMs`, because its allocation could not be stopped. */
+  postpone(move: AllocationMove, forMs: number, reason: StayReason): void;
+  /** Returns why each allocation that should move has stayed. */
+  stays(): Stay[];
+}
 
 /** Each part of the ledger that is present replaces the stored one. Without `move`, no move is in progress. */
 export interface MoveStep extends Pick<Ledger, "move" | "replacing" | "lastFailure" | "following"> {

@@ -4,18 +4,17 @@
  */
 import type { Logger } from "pino";
 import type { PauseReader } from "../../placement/leader/pause.js";
-import type { RankFollower } from "../follow/rank-follower.js";
 import { type AllocationMove, CALL_LOST_AFTER_MS } from "../ledger.js";
 import type { Round } from "../round.js";
 import { Evacuator, type EvacuatorDeps } from "./evacuator.js";
-import { allocationText, type MoveStep } from "./move-step.js";
+import { allocationText, type MoveSearch, type MoveStep } from "./move-step.js";
 import { MoveTracker } from "./move-tracker.js";
 import { failedCall, type Stay } from "./stay.js";
 import { stayText } from "./stay-reason.js";
 
 export interface MoverDeps extends EvacuatorDeps {
   /** The follower is absent without --nomad-policies. */
-  follower?: RankFollower | undefined;
+  follower?: MoveSearch | undefined;
   pause: Pick<PauseReader, "isPaused" | "allowsMoves">;
   logger: Pick<Logger, "warn">;
 }
@@ -26,10 +25,12 @@ const RETRY_REFUSED_STOP_AFTER_MS = 5 * CALL_LOST_AFTER_MS;
 
 export class Mover {
   readonly #evacuator: Evacuator;
+  readonly #searches: readonly MoveSearch[];
   readonly #tracker: MoveTracker;
 
   constructor(private readonly deps: MoverDeps) {
     this.#evacuator = new Evacuator(deps);
+    this.#searches = [this.#evacuator, deps.follower ?? []].flat();
     this.#tracker = new MoveTracker(deps);
   }
 
@@ -57,32 +58,33 @@ export class Mover {
       .map((stay) => ({ node: stay.node, reason: `${allocationText(stay)} ${stayText(stay.reason, nowMs)}` }));
   }
 
-  /** Returns each allocation that stays on a bad or a worse node. */
+  /** Returns each allocation that stays on a bad or a worse node, with the reason of the first search that has one. */
   stays(): Stay[] {
-    const stays = [...(this.deps.follower?.stays() ?? []), ...this.#evacuator.stays()];
+    const stays = this.#searches.toReversed().flatMap((search) => search.stays());
     return [...new Map(stays.map((stay) => [stay.allocationId, stay])).values()];
   }
 
-  async #nextStep({ mode, ledger, conditions, signal }: Round): Promise<MoveStep> {
-    const { notes, move } = ledger;
+  async #nextStep(round: Round): Promise<MoveStep> {
+    const { mode, ledger, conditions, signal } = round;
+    const { move } = ledger;
     const { follower } = this.deps;
     const isOff = mode === "off" && follower === undefined;
     if (move !== undefined) return isOff && move.isStopped ? {} : this.#tracker.checkProgress(move, ledger, signal);
     const { state, nodes } = conditions;
     if (state !== "fresh") return {};
-    // Allocations are not moved off a node whose network has recovered.
-    const leaving = notes.filter(
-      ({ node, phase }) => mode !== "off" && phase === "ineligible" && nodes.get(node)?.condition === "bad",
-    );
     const avoided = new Set(
       [...nodes.values()].flatMap(({ condition, clientId }) =>
         condition === "bad" || condition === "unresponsive" ? (clientId ?? []) : [],
       ),
     );
-    const step = await this.#evacuator.findNextMove(leaving, avoided, signal);
-    if (step.move !== undefined || step.actions !== undefined) return step;
+    const evacuation = await this.#evacuator.findNextMove(round, avoided);
+    if (evacuation.move !== undefined || evacuation.actions !== undefined) return evacuation;
+    // Only moves for a rank wait for earlier replacements, so a failed read of those must not hold up an evacuation.
     const progress = await this.#tracker.checkReplacing(ledger, signal);
-    return { ...progress, ...(await follower?.findNextMove({ ...ledger, ...progress }, avoided, signal)) };
+    return {
+      ...progress,
+      ...(await follower?.findNextMove({ ...round, ledger: { ...ledger, ...progress } }, avoided)),
+    };
   }
 
   /** If the stop does not happen, the recorded move ends like one whose call was lost. */
@@ -99,9 +101,7 @@ export class Mover {
       await nomad.stopAllocation(move.namespace, move.allocationId, { signal: round.signal });
       round.confirmSoon();
     } catch (error) {
-      const reason = failedCall(move, error);
-      this.#evacuator.postpone(move, RETRY_REFUSED_STOP_AFTER_MS, reason);
-      follower?.postpone(move, RETRY_REFUSED_STOP_AFTER_MS, reason);
+      for (const search of this.#searches) search.postpone(move, RETRY_REFUSED_STOP_AFTER_MS, failedCall(move, error));
       throw error;
     }
   }
