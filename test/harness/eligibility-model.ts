@@ -12,7 +12,7 @@ import { RankFollower } from "../../src/features/steering/follow/rank-follower.j
 import { HealthReader } from "../../src/features/steering/health/health-reader.js";
 import { type Rank, type RankScope, WITHIN_EACH_POOL } from "../../src/features/steering/ranks/rank.js";
 import type { TargetState } from "../../src/features/steering/ranks/target-moves.js";
-import type { NodeCondition } from "../../src/features/steering/eligibility/node-conditions.js";
+import type { NodeCondition } from "../../src/features/steering/round/node-conditions.js";
 import { readLedger } from "../../src/features/steering/ledger.js";
 import { createSteeringMetrics } from "../../src/features/steering/metrics.js";
 import { KvStore } from "./kv-store.js";

@@ -5,7 +5,7 @@ import type { Loops } from "../../runtime/loops.js";
 import { RoundLoop } from "./round-loop.js";
 import { RankFollower } from "./follow/rank-follower.js";
 import { HealthReader } from "./health/health-reader.js";
-import { classifyNodes } from "./eligibility/node-conditions.js";
+import { classifyNodes } from "./round/node-conditions.js";
 import { ClientMetadata } from "./ranks/client-metadata.js";
 import { FailingClients } from "./ranks/failing-clients.js";
 import { NamedPolicies } from "./ranks/policies/named-policies.js";
@@ -20,7 +20,7 @@ import { rankingRoutes } from "./api/ranking-routes.js";
 import { RANKED_JOB_DOCUMENT, type RankedJob, RankedJobReader, readClientRanks } from "./explain/ranked-job.js";
 import { createSteeringMetrics } from "./metrics.js";
 import { noticeLoops } from "./notices/create.js";
-import { jobKey } from "./moves/job-turns.js";
+import { jobKey } from "../../agents/nomad/job-name.js";
 
 export type Steering = Feature & SteeringReports;
 

@@ -9,14 +9,13 @@ import type { Clock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
 import { ledgerKey } from "../placement/leader/ledger-key.js";
 import { EligibilityKeeper, type EligibilityOutcome } from "./eligibility/eligibility-keeper.js";
-import type { EligibilityMode } from "./eligibility/eligibility-rules.js";
-import { addObservation, NO_CONDITIONS, type NodeCondition } from "./eligibility/node-conditions.js";
+import type { EligibilityMode, Round } from "./round/round.js";
+import { addObservation, NO_CONDITIONS, type NodeCondition } from "./round/node-conditions.js";
 import type { RankFollower } from "./follow/rank-follower.js";
 import { appendToHistory, encodeLedger, type Ledger, readLedger, withRefusals } from "./ledger.js";
 import type { SteeringMetrics } from "./metrics.js";
 import { Mover, type MoverDeps } from "./moves/mover.js";
 import type { Stay } from "./moves/stay.js";
-import type { Round } from "./round.js";
 
 export interface RoundLoopDeps extends Omit<MoverDeps, "onStay"> {
   mode: Exclude<EligibilityMode, "stopping">;

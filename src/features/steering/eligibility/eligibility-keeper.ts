@@ -9,7 +9,7 @@ import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { NomadClient } from "../../../agents/nomad/steering/clients.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { CALL_LOST_AFTER_MS } from "../ledger.js";
-import type { Round } from "../round.js";
+import type { Round } from "../round/round.js";
 import { clientsToRead, decideEligibility } from "./eligibility-rules.js";
 
 export interface EligibilityKeeperDeps {

@@ -9,14 +9,9 @@
  * same path as a call that succeeds.
  */
 import type { ListedClient, NomadClient } from "../../../agents/nomad/steering/clients.js";
-import type { TimedNodeCondition } from "./node-conditions.js";
+import type { EligibilityMode } from "../round/round.js";
+import type { TimedNodeCondition } from "../round/node-conditions.js";
 import { type LedgerAction, CALL_LOST_AFTER_MS, type Ledger, type LedgerEntry } from "../ledger.js";
-
-/**
- * The mode is the value of --nomad-eligibility, or `stopping` while the leader's sidecar shuts down and cannot know
- * whether another sidecar will take over.
- */
-export type EligibilityMode = "off" | "dry-run" | "on" | "stopping";
 
 export interface EligibilityInput {
   mode: EligibilityMode;

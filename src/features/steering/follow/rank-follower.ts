@@ -12,7 +12,7 @@ import type { HealthReader } from "../health/health-reader.js";
 import { JobTurns } from "../moves/job-turns.js";
 import type { AllocationMove, FollowAttempt } from "../ledger.js";
 import type { RankedClient, RankScope } from "../ranks/rank.js";
-import type { Round } from "../round.js";
+import type { Round } from "../round/round.js";
 import { type FollowedJob, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
 import { ClientCache } from "../client-cache.js";
 import {

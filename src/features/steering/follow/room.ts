@@ -50,7 +50,7 @@ export class Room {
     const needed = ranked.isOnFaultyNode ? 1 : betterNodesNeeded(reachable);
     const hasEnough = needed === 1 || (needed <= targets.length && (await plan(needed)).length === 0);
     if (hasEnough || !(await this.#isSampled(question, signal))) return undefined;
-    return { code: "too-few-better-nodes", needed };
+    return { code: "too-few-better-nodes", needed, sampled: NOMAD_SAMPLE_SIZE };
   }
 
   /** Returns false if constraints and full nodes leave so few nodes that Nomad scores them all. */

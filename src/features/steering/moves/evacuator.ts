@@ -8,7 +8,7 @@ import { LEAVE_BAD_HOSTS_META_KEY } from "../../../agents/nomad/steering/move-ke
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthReader } from "../health/health-reader.js";
 import type { AllocationMove, LedgerEntry } from "../ledger.js";
-import type { Round } from "../round.js";
+import type { Round } from "../round/round.js";
 import { DEFAULT_MIN_HEALTHY, type ProposedStop, reasonToStay } from "./allocation-rules.js";
 import { JobTurns, retainJobs } from "./job-turns.js";
 import { actionOf, type MoveSearch, type MoveStep } from "./move-step.js";

@@ -72,5 +72,3 @@ export function retainJobs(byJob: Map<string, unknown>, names: readonly JobName[
   const keys = new Set(names.map(jobKey));
   for (const key of byJob.keys()) if (!keys.has(key)) byJob.delete(key);
 }
-
-export { jobKey };

@@ -1,7 +1,7 @@
 /** Declares a search for the next move, and the step that results from it or from a check of the move in progress. */
 import type { JobName } from "../../../agents/nomad/job-name.js";
 import type { AllocationMove, Ledger, LedgerAction } from "../ledger.js";
-import type { Round } from "../round.js";
+import type { Round } from "../round/round.js";
 import type { StayReason } from "./stay-reason.js";
 import type { Stay } from "./stay.js";
 

@@ -5,7 +5,7 @@
 import type { Logger } from "pino";
 import type { PauseReader } from "../../placement/leader/pause.js";
 import { type AllocationMove, CALL_LOST_AFTER_MS } from "../ledger.js";
-import type { Round } from "../round.js";
+import type { Round } from "../round/round.js";
 import { Evacuator, type EvacuatorDeps } from "./evacuator.js";
 import { allocationText, type MoveSearch, type MoveStep } from "./move-step.js";
 import { MoveTracker } from "./move-tracker.js";

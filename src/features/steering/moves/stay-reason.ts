@@ -10,7 +10,6 @@ import {
 import { quoteForShell } from "../../../beacon/text/shell-word.js";
 import { formatTimeSpan, formatUtcTime } from "../../../beacon/text/time-text.js";
 import { healthText, type Shortfall, shortfallText, type UnhealthyAllocation } from "../health/health-text.js";
-import { NOMAD_SAMPLE_SIZE } from "../ranks/bands.js";
 
 const REASONS = {
   /** The job file keeps all allocations of the group in place. */
@@ -53,8 +52,8 @@ const REASONS = {
       `No node has room for another allocation: ${obstacles.join(", ")}.`,
     "no-room-on-better-nodes": ({ obstacles }: { obstacles: readonly string[] }) =>
       `No better node has room for it: ${obstacles.join(", ")}.`,
-    "too-few-better-nodes": ({ needed }: { needed: number }) =>
-      `Fewer than ${needed} better nodes have room for it. Nomad scores only ${NOMAD_SAMPLE_SIZE} nodes, and could miss them.`,
+    "too-few-better-nodes": ({ needed, sampled }: { needed: number; sampled: number }) =>
+      `Fewer than ${needed} better nodes have room for it. Nomad scores only ${sampled} nodes, and could miss them.`,
     "too-many-misses": ({ moves }: { moves: number }) =>
       `${moves === 1 ? "The last move" : `${moves} moves`} gained nothing, so the group stays until the ranks or the job's placement rules change.`,
     "no-lasting-gain": ({ moves }: { moves: number }) =>

@@ -5,7 +5,7 @@ import type { Silence } from "../../../../../src/beacon/silence.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { nodeStates } from "../../../../../src/cli/views/nodes/node-state.js";
 import { statusLineOf } from "../../../../../src/cli/views/nodes/status-line.js";
-import { classifyNodes } from "../../../../../src/features/steering/eligibility/node-conditions.js";
+import { classifyNodes } from "../../../../../src/features/steering/round/node-conditions.js";
 import { nodesWithWarnings } from "../../../../../src/policy/node-warnings.js";
 import { NOW_MS } from "../../../../harness/records.js";
 import { DOWN, type PlacedFault, silence, silencedCluster } from "../../../../harness/silenced-cluster.js";

@@ -3,7 +3,7 @@ import { type ClusterHealth, clusterHealthOf } from "../../../../../src/beacon/d
 import { omitUndefined } from "../../../../../src/beacon/omit-undefined.js";
 import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { maxIneligibleNodes } from "../../../../../src/features/steering/eligibility/eligibility-rules.js";
-import { classifyNodes } from "../../../../../src/features/steering/eligibility/node-conditions.js";
+import { classifyNodes } from "../../../../../src/features/steering/round/node-conditions.js";
 import {} from "../../../../../src/features/steering/ledger.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 import { SimulatedNetwork } from "../../../../harness/simulated-network.js";

@@ -1,7 +1,12 @@
 /** Declares what round-loop.ts gives to the parts that act in a round. */
-import type { EligibilityMode } from "./eligibility/eligibility-rules.js";
-import type { ObservedConditions } from "./eligibility/node-conditions.js";
-import type { Ledger, LedgerAction } from "./ledger.js";
+import type { ObservedConditions } from "./node-conditions.js";
+import type { Ledger, LedgerAction } from "../ledger.js";
+
+/**
+ * The mode is the value of --nomad-eligibility, or `stopping` while the leader's sidecar shuts down and cannot know
+ * whether another sidecar will take over.
+ */
+export type EligibilityMode = "off" | "dry-run" | "on" | "stopping";
 
 export interface Round {
   mode: EligibilityMode;
