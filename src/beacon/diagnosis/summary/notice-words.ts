@@ -18,11 +18,11 @@ type Words = Record<"text" | "proof" | "fix" | "resolvedText", string>;
 export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Words>> = {
   "replacement-failed": ({ names, count, oldest, since }) => ({
     text: `A replacement has failed in ${count === 1 ? "1 job" : `${count} jobs`}: ${names}.`,
-    proof: `IBRL stopped an allocation of ${oldest} to move it, and no replacement has become healthy ${since}.`,
+    proof: `IBRL stopped an allocation of ${oldest} to move it, and no replacement has taken over its work ${since}.`,
     fix:
-      "Find the allocation with `hypercore cluster explain`, and fix the cause that `nomad alloc status` shows. " +
+      "Find the allocation with `hypercore cluster explain`, and fix the check that it names, or the cause that `nomad alloc status` shows. " +
       "If Nomad has stopped trying, run `nomad job eval -force-reschedule` for the job.",
-    resolvedText: "Each failed replacement is healthy now, or is no longer needed.",
+    resolvedText: "Each failed replacement works now, or is no longer needed.",
   }),
   "move-blocked": ({ names, count, oldest, since, reason }) => ({
     text: `IBRL cannot move ${count === 1 ? "1 job" : `${count} jobs`}: ${names}.`,
