@@ -37,7 +37,7 @@ let observed: Promise<void>;
 let progress = "";
 let excusedFailures = 0;
 let purgedAtMs = 0;
-/** The bytes that jobs have sent, by the KV key of each traffic report that was ever seen. */
+/** The bytes that jobs have sent, by the first KV key of each traffic report. A successor appends a key ID to it. */
 const publishedBytes = new Map<string, number>();
 
 const step = (title: string, body: () => Promise<void>) =>
@@ -106,7 +106,10 @@ async function collectReports(): Promise<void> {
     .node(0)
     .consul.getJson<{ Key: string; Value: string }[]>(`/v1/kv/${usagePrefix("dc1")}?recurse`);
   for (const { Key, Value } of entries.filter((entry) => parseUsageKey(entry.Key) !== undefined))
-    publishedBytes.set(Key, (JSON.parse(Buffer.from(Value, "base64").toString()) as { bytesOut: number }).bytesOut);
+    publishedBytes.set(
+      Key.replace(/\.\w+$/, ""),
+      (JSON.parse(Buffer.from(Value, "base64").toString()) as { bytesOut: number }).bytesOut,
+    );
 }
 
 /** Calls can fail from an undrained departure until Consul has taken the node's instances out. */
