@@ -92,6 +92,7 @@ export async function createCore(
     const reconcilers = {
       "state directory": () => lock.reconcile(),
       "certificates for Consul": async () => agents.consul.reloadTls(),
+      "certificates for Nomad": async () => agents.nomad.reloadTls(),
       ...watch.reconcilers,
       ...publish.reconcilers,
     };

@@ -46,5 +46,7 @@ export function connectNomad(
     userJobs: userJobCalls(sender.send),
     volumes: volumeCalls(sender.send),
     permissionTests: permissionTests(sender.send),
+    /** Reads the certificate files again if they have changed. Throws SettingsError, and then keeps the old ones. */
+    reloadTls: sender.reloadTls,
   };
 }

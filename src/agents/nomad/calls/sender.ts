@@ -67,6 +67,7 @@ export function createSender(
   return {
     onSkipped,
     send,
+    reloadTls: () => http.reloadTls(),
     /** Decodes a long list while it arrives. `skipped` counts the entries that were malformed or too large. */
     sendForList: <T>(call: NomadCall, entryField: Field<T>, options: BlockingCallOptions) => {
       let skipped = 0;
