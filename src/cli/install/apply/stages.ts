@@ -28,6 +28,8 @@ export function stageOf({ hasVolumes, allocation, hasProgram, phase, view, ranks
   if (!hasProgram && phase === "waiting") return "program";
   if (phase !== "healthy") return "start";
   if (view === undefined || !isTrusted(view.trust)) return "pin";
+  // Under a reused name, the earlier machine's records stay trusted until the new sidecar has written its pin.
+  if (view.id !== "" && view.state !== undefined && view.state.record.nodeId !== view.id) return "pin";
   if (view.state?.record.nomadNodeId === undefined) return "nomad";
   return ranks === undefined || ranks.some((rank) => rank !== RANK.noData) ? "done" : "rank";
 }

@@ -118,7 +118,12 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
       peer !== node && hostOf(peer).blocksProbes ? linkReportAbout(index + 1, { peer, received: 0, faults }) : [],
     );
   const views = names.map((node, index) =>
-    linkedView(index + 1, blockedLinks(node), { node, nomadNodeId: node }, { trust: hostOf(node).trust ?? "pinned" }),
+    linkedView(
+      index + 1,
+      blockedLinks(node),
+      { node, nodeId: node, nomadNodeId: node },
+      { id: node, trust: hostOf(node).trust ?? "pinned" },
+    ),
   );
   const reported: { text: string; atMs: number }[] = [];
   const rollout = new Rollout({

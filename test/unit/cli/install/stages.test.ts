@@ -2,6 +2,7 @@ import type { TaskAllocation } from "../../../../src/agents/nomad/admin/jobs.js"
 import { type ClientState, needsEvaluation, stageOf } from "../../../../src/cli/install/apply/stages.js";
 import { TaskPhases } from "../../../../src/cli/install/apply/task-phases.js";
 import { taskProblem } from "../../../../src/cli/install/apply/task-problem.js";
+import { linkedView } from "../../../harness/links.js";
 
 const withEvents = (...events: [type: string, message: string][]) =>
   ({ events: events.map(([type, message]) => ({ type, message })) }) as unknown as TaskAllocation;
@@ -77,6 +78,17 @@ describe("taskProblem", () => {
     { title: "nothing, if only routine events are known", allocation: RESTARTING, log: "", problem: undefined },
   ])("names $title", ({ allocation, log, problem }) => {
     expect(taskProblem(allocation, log)).toBe(problem);
+  });
+});
+
+describe("stageOf", () => {
+  test.each([
+    ["earlier", "pin"],
+    ["present", "done"],
+  ])("with the trusted record of the %s machine of a name, is %s", (nodeId, stage) => {
+    const view = linkedView(1, [], { nodeId, nomadNodeId: "client" }, { id: "present" });
+    const state = { hasVolumes: true, hasProgram: true, allocation: { isWanted: true }, phase: "healthy", view };
+    expect(stageOf(state as ClientState)).toBe(stage);
   });
 });
 
