@@ -51,6 +51,7 @@ export async function createCore(
   const attestor = new Attestor({ self, clock, onSigned: metrics.attested });
   const watch = createWatch(context, { onDuplicateKey: telemetry.onDuplicateKey, signal });
   const probe = createProbe(context, watch.peerRecords, loadProbeHost(settings.stateDir));
+  watch.pins.onSuccession(probe.forgetMachine);
   const uptime = createUptime(context, watch, probe.pairs);
   const {
     view,

@@ -8,6 +8,7 @@ import { ConsulError, type Member } from "../../src/agents/consul/api.js";
 import { stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import { digestKey, digestPrefix } from "../../src/beacon/records/record-digest.js";
 import type { KnownPeers, ProbePeer } from "../../src/sidecar/probe/peers/known-peers.js";
+import type { LinkHistory } from "../../src/sidecar/probe/links/link-history.js";
 import { ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
 import type { SignedLinks } from "../../src/sidecar/probe/links/signed-links.js";
 import type { ProbePort } from "../../src/sidecar/probe/probe-port.js";
@@ -23,6 +24,7 @@ import type { SavedObservations } from "../../src/sidecar/disk/observation-file.
 import { PeerRecords } from "../../src/sidecar/watch/peer-records.js";
 import { StateStore } from "../../src/sidecar/watch/records/state-store.js";
 import { KvStore } from "./kv-store.js";
+import { clusterPin } from "./pins.js";
 import { ManualProbeClock } from "./probe-clock.js";
 import { firstUsePins, identity, verifiedState } from "./records.js";
 import { wiredProbe } from "./wired-probe.js";
@@ -57,10 +59,12 @@ export class ProbingNode {
   kept: SavedObservations = { observations: [], faults: [] };
   /** This provides the node's summary, link reports and faults. */
   readonly probing: SignedLinks;
+  readonly history: LinkHistory;
   readonly port: ProbePort;
   readonly peers: KnownPeers;
   readonly #time = new ManualProbeClock(BigInt(STARTS_AT_MS) * 1_000_000n);
   readonly #store = new KvStore();
+  readonly #pins = firstUsePins();
   #members: Member[] = [];
   readonly #ending = new AbortController();
   #sleeping: { untilMs: number; wake: () => void } | undefined;
@@ -94,7 +98,7 @@ export class ProbingNode {
       sleep: (ms: number): Promise<void> =>
         new Promise((wake) => (this.#sleeping = { untilMs: this.#monoMs() + ms, wake })),
     };
-    const { probing } = wiredProbe({
+    const { probing, history, forgetMachine } = wiredProbe({
       prober: this.#prober(),
       keys: OWN_PROBE_KEYS,
       peerRecords: new PeerRecords({
@@ -111,7 +115,7 @@ export class ProbingNode {
           },
           clock,
         ),
-        trust: firstUsePins(),
+        trust: this.#pins,
         syncPin: async () => {},
       }),
       clock,
@@ -120,6 +124,8 @@ export class ProbingNode {
       saved: { ...kept, write: (all) => (this.kept = all) },
     });
     this.probing = probing.links;
+    this.history = history;
+    this.#pins.onSuccession(forgetMachine);
     this.port = probing.port;
     this.peers = probing.peers;
     this.#running = probing.run(this.#ending.signal);
@@ -146,6 +152,12 @@ export class ProbingNode {
       { set: stateKey(state.record.node), value: stateDocument(state) },
       { set: digestKey(state), value: "" },
     ]);
+  }
+
+  /** Passes the name of peer `n` to a machine with the key `by`, which has yet to publish its record. */
+  pinSuccessor(n: number, by: number): void {
+    const next = clusterPin(`node-${n}`, by);
+    this.#pins.update([{ stored: this.#pins.pinOf(next.node, next.datacenter)!, next }]);
   }
 
   /** Adds a node that runs with a copy of this node's state directory. */

@@ -276,6 +276,20 @@ describe("Probing", () => {
     }
   });
 
+  test("does not judge a successor in a farther zone by its predecessor's round trips", async () => {
+    await started(3);
+    const usual = { p50Us: 4_000, p95Us: 4_000, toLossRatio: 0, fromLossRatio: 0 };
+    for (const peer of ["node-1", "node-2"])
+      for (const step of [1, 2, 3]) node.history.add(step * 300_000, [["node-0", peer, usual]]);
+    node.pinSuccessor(2, 20);
+    await node.pass(3_000);
+    node.slow.add(peerAddress(2));
+    node.publish(2, 20);
+    await node.pass(180_000);
+    expect(probed().find(({ peer }) => peer === "node-2")).toMatchObject({ rtt: { p50Us: 44_000 }, faults: [] });
+    expect([...node.history.all().links.keys()]).toEqual(["node-0 node-1"]);
+  });
+
   test("prefers the first of two nodes with the same key, until that one is dead", async () => {
     node = new ProbingNode(4);
     node.publish(4, 2);
