@@ -14,6 +14,7 @@ const LAYERS = [
   "settings.ts",
   // These are the optional features, and the policy library that only they use.
   "features/earlier-releases.ts",
+  "features/pruning.ts",
   "features/incidents/",
   "features/federation/",
   "features/bandwidth/",

@@ -11,6 +11,7 @@ import { checkTemplateDirectory, createPinnedWorkloads } from "./features/pinned
 import { createPlacement } from "./features/placement/create.js";
 import { loadPlacementConfig, type PlacementConfig } from "./features/placement/config.js";
 import { createControllerMembership, joinAsViewer } from "./features/placement/leader/controller.js";
+import { createPruning } from "./features/pruning.js";
 import { createRunRecords } from "./features/run-records/create.js";
 import { createSteering, type Steering } from "./features/steering/create.js";
 import { createHandshakes } from "./features/steering/hosts/create.js";
@@ -44,8 +45,10 @@ export async function runSidecar(
   const effectiveSettings = withEarlierDefaults(settings, logger);
   const traffic = createTraffic(core, effectiveSettings);
   const placement = createPlacementFeatures(core, placementConfig);
+  const incidents = createIncidents(core, settings);
   await core.run([
-    createIncidents(core, settings),
+    incidents,
+    createPruning(core, incidents.isWriter),
     ...placement,
     createWatchdog(core),
     createHandshakes(core),

@@ -225,6 +225,18 @@ export function consulApiContract(subject: () => ConsulApi): void {
       expect(text((await api.kvGet(key("cas"))).value?.value)).toBe("third");
     });
 
+    it("kvDelete with a check-and-set keeps a key that has changed", async () => {
+      const write = async (value: string) => {
+        await api.kvPut(key("cas-delete"), value);
+        return { cas: (await api.kvGet(key("cas-delete"))).value?.modifyIndex ?? "" };
+      };
+      const [outdated, current] = [await write("first"), await write("second")];
+      await expect(api.kvDelete(key("cas-delete"), outdated)).rejects.toMatchObject({ code: "rejected" });
+      expect(text((await api.kvGet(key("cas-delete"))).value?.value)).toBe("second");
+      await api.kvDelete(key("cas-delete"), current);
+      expect((await api.kvGet(key("cas-delete"))).value).toBeNull();
+    });
+
     it("kvList returns the entries under a prefix, and empties oversized values", async () => {
       await api.kvPut(key("list/small"), "s".repeat(100));
       await api.kvPut(key("list/large"), new Uint8Array(512 * 1024));

@@ -77,7 +77,9 @@ export class KvStore implements Kv {
     return true;
   }
 
-  async kvDelete(key: string): Promise<void> {
+  async kvDelete(key: string, { cas }: { cas?: string } = {}): Promise<void> {
+    if (cas !== undefined && cas !== (this.entries.get(key)?.modifyIndex ?? cas))
+      throw new ConsulError("rejected", "kv.delete", `kv.delete: ${key} has changed since it was read`);
     this.#apply([{ delete: key }]);
   }
 

@@ -278,7 +278,8 @@ export interface ConsulApi {
    * Returns false if the check-and-set (`cas`) failed. With `cas: "0"`, the key is written only if it does not exist.
    */
   kvPut(key: string, value: string | Uint8Array, options?: CallOptions & { cas?: string }): Promise<boolean>;
-  kvDelete(key: string, options?: CallOptions): Promise<void>;
+  /** With `cas`, the call fails with `rejected` if the key has another modify index. */
+  kvDelete(key: string, options?: CallOptions & { cas?: string }): Promise<void>;
   /**
    * Applies the operations atomically, in one Raft write. Consul accepts 128 operations (64 before 1.14) and a request
    * of 512 KiB. A larger transaction fails with `rejected`; kv-transactions.ts splits it into several.

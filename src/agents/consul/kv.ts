@@ -2,7 +2,7 @@
 import * as json from "../../beacon/json/json-fields.js";
 import { ShapeError, base64 } from "../json.js";
 import { expectTrue } from "./agent.js";
-import type { ConsulApi, ConsulSessions, KvEntry, KvOperation } from "./api.js";
+import { type ConsulApi, ConsulError, type ConsulSessions, type KvEntry, type KvOperation } from "./api.js";
 import { type ConsulResponse, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
 
 type KvCalls = Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys" | "kvPut" | "kvDelete" | "kvTxn"> &
@@ -71,13 +71,19 @@ export function kvCalls(transport: Transport): KvCalls {
           return done;
         },
       }),
-    kvDelete: (key, options) =>
-      transport.call(options, {
+    kvDelete: async (key, { cas, ...options } = {}) => {
+      const isDeleted = await transport.call(options, {
         operation: "kv.delete",
         needs: `key:write on "${key}"`,
         request: requests.kv.del(key),
-        decode: expectTrue,
-      }),
+        query: cas === undefined ? {} : { cas },
+        decode: (response) => {
+          if (cas === undefined) expectTrue(response);
+          return decodeWriteResult(response);
+        },
+      });
+      if (!isDeleted) throw new ConsulError("rejected", "kv.delete", `kv.delete: ${key} has changed since it was read`);
+    },
     kvTxn: async (operations, options) => {
       if (operations.length === 0) return; // Consul would treat an empty transaction as a read.
       const request = { method: "PUT", path: "/txn", body: operations.map(encodeTxnOperation) };

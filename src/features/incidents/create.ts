@@ -36,7 +36,7 @@ export function createIncidents(
   core: Core,
   settings: { incidents: boolean; webhook: Webhook | undefined },
   { post, observe } = { post: postMessage, observe: clusterObserver(core) },
-): Feature {
+): Feature & { isWriter: () => boolean } {
   const { self, watch, view } = core;
   const { clock, random, logger, metrics } = core.runtime;
   const { consul, consulHealth } = core.agents;
@@ -44,7 +44,7 @@ export function createIncidents(
   const { isIncidentWriter, unsentAge } = createIncidentMetrics(metrics.registry);
   if (!settings.incidents && settings.webhook !== undefined)
     logger.warn({}, "this sidecar sends no notifications, because it runs with --no-incidents");
-  if (!settings.incidents) return { loops: {}, calls };
+  if (!settings.incidents) return { loops: {}, calls, isWriter: () => false };
 
   const signing = () => {
     const state = self.records?.state;
@@ -130,6 +130,7 @@ export function createIncidents(
   const intervalMs = (): number => ROUND_INTERVAL_MS * (sidecars() > LARGE_CLUSTER_NODES ? 2 : 1);
   return {
     calls,
+    isWriter: () => lease.isHeld,
     publishes: { stateFields: () => (unsentAgeMs() > OVERDUE_AFTER_MS ? { hasOverdueMessage: true } : {}) },
     loops: {
       "incident writer": (signal) => lease.run(signal),

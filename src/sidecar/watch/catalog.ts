@@ -36,7 +36,7 @@ import type { RotationReader } from "./trust/rotation-reader.js";
 import type { NodeRef } from "../self/self.js";
 
 /** A pin has about 200 bytes, or 400 with its terms. Each predecessor adds about 60. */
-const MAX_PIN_BYTES = 4_096;
+export const MAX_PIN_BYTES = 4_096;
 
 /**
  * Reads the sidecars' service instances. It filters by service ID, because anyone who may write the service can

@@ -33,8 +33,7 @@ export async function removeDeadRecords(
 ): Promise<string[]> {
   const consistent = { ...options, consistency: "consistent" } as const;
   const storedNodes = await listSubPrefixes(consul, NODES_PREFIX, consistent);
-  const { value: nodes } = await rejectIfFilteredByAcl(consul.nodes(consistent), "catalog.nodes", "node:read");
-  const inCatalog = new Set(nodes.map(({ node }) => node));
+  const inCatalog = await readMemberNames(consul, consistent);
   const removed: string[] = [];
   for (const node of storedNodes.filter((name) => !inCatalog.has(name))) {
     if (removed.length === MAX_NODES_PER_CLEANUP) break;
@@ -68,13 +67,23 @@ export async function removeDeadPins(
   const { value: keys } = await consul.kvKeys(prefix, consistent);
   const remaining = new Set([
     ...(await readMemberNames(consul, consistent)),
-    ...(await listSubPrefixes(consul, NODES_PREFIX, consistent)),
-    ...(await listSubPrefixes(consul, usagePrefix(datacenter), consistent)),
+    ...(await readNamesWithData(consul, consistent)),
   ]);
   const removed = keys.map((key) => key.slice(prefix.length)).filter((node) => !remaining.has(node));
   const deletions = removed.map((node) => ({ delete: pinKey(datacenter, node) }));
   if (!dryRun) await applyInOrder(consul, deletions);
   return { removed, remaining };
+}
+
+/** Returns the names of the nodes that have a record or traffic data in KV. Rejects with ConsulError. */
+export async function readNamesWithData(
+  consul: Pick<ConsulApi, "kvKeys">,
+  options: ReadOptions & { datacenter: string },
+): Promise<Set<string>> {
+  return new Set([
+    ...(await listSubPrefixes(consul, NODES_PREFIX, options)),
+    ...(await listSubPrefixes(consul, usagePrefix(options.datacenter), options)),
+  ]);
 }
 
 /** Rejects with ConsulError, also if ACLs hide nodes. */
@@ -99,8 +108,9 @@ export interface DeadRecordsCleanupDeps {
 }
 
 /**
- * Deletes dead records if this sidecar is the placement leader. It does nothing if Consul has ACLs, because only an
- * operator's token may delete them, or if the local clock is wrong, because all records could seem old. Never rejects.
+ * Deletes dead records if this sidecar is the placement leader, for a cluster in which no sidecar records incidents
+ * (features/pruning.ts). It does nothing if Consul has ACLs, because a leader's token may not delete them, or if the
+ * local clock is wrong, because all records could seem old. Never rejects.
  */
 export async function removeDeadRecordsIfLeader(deps: DeadRecordsCleanupDeps, signal: AbortSignal): Promise<void> {
   const { consul, clock, self, leader, logger } = deps;

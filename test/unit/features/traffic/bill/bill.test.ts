@@ -554,7 +554,8 @@ describe("a bill with a reused name", () => {
     const api = new GrpcApi(grpcOptions({ calls: [billCalls(store)] }));
     const flags = { "grpc-addr": `127.0.0.1:${(await api.start()).port}` } as SourceFlags;
     const query: BillQuery = { fromMs: MARCH, toMs: 0, monthlyTotals: "if-needed" };
-    const document = usageDocument(await readStatementsFromCluster(flags, query).finally(() => api.close(0)), [], []);
+    const document = usageDocument(await readStatementsFromCluster(flags, query), [], []);
+    await api.close(0);
     const path = join(tempDir("bill-"), "bill.json");
     writeFileSync(path, JSON.stringify(document));
     const saved = async (...seeds: number[]) =>

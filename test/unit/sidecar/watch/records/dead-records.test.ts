@@ -21,7 +21,8 @@ import { consulRead } from "../../../../harness/consul-reads.js";
 
 const DAY_MS = 86_400_000;
 const catalog = (...nodes: string[]) => ({
-  nodes: async () => consulRead(nodes.map((node) => ({ node, nodeId: "", address: "", datacenter: "dc1" }))),
+  nodes: async () =>
+    consulRead(["server", ...nodes].map((node) => ({ node, nodeId: "", address: "", datacenter: "dc1" }))),
 });
 
 /** Stores the records of a node whose state expired `days` ago. */
