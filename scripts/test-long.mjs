@@ -69,6 +69,8 @@ const SUITES = [
   // This suite starts its own Docker engines, systemd and an OpenTelemetry Collector. It needs root, Go, and Debian's
   // docker.io, debootstrap and systemd-container.
   { name: "deployed", command: test("test/long/deployed") },
+  // This suite passes a name from machine to machine, with ACLs and beside release 0.10. It needs root and nftables.
+  { name: "reused-names", command: long("reused-names") },
   // This suite checks two months' bills beside release 0.5. It needs root, nftables and Chromium.
   { name: "monthly-bill", command: long("monthly-bill") },
   // This suite checks the cost of known traffic. It needs root, nftables, Docker, micromamba and the CNI plug-ins.
