@@ -26,7 +26,7 @@ const FLAGS =
   "--url $URL --sha256 $SHA256 --traffic-meter nft --set usage-period=20s --beacon-price-to same-zone=0,other-zone=0.02";
 const DOWN = /^firing no-answer: .*node-2 is down/;
 const SIGNED_OFF = /^resolved no-answer: .*node-2 was down.*No recovery was seen: .*Nomad/;
-const NOT_STARTED = /^firing sidecar-missing: .*node-2.*nomad alloc status [0-9a-f]{8}/;
+const NOT_STARTED = /^firing sidecar-missing: .*node-3.*nomad alloc status [0-9a-f]{8}/;
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "nft");
 const scratch = testRunFolder();
@@ -46,7 +46,6 @@ const step = (title: string, body: () => Promise<void>) =>
     async () => {
       await body();
       expect(failedCalls().slice(excusedFailures)).toEqual([]);
-      lab.note(`passed: ${title}`);
     },
     TIMEOUT_MS,
   );
@@ -102,14 +101,14 @@ async function observe(): Promise<void> {
 
 /** KV keeps only the last 24 periods, so the bill must take the earlier ones from its monthly totals. */
 async function collectReports(): Promise<void> {
-  const entries = await lab
-    .node(0)
-    .consul.getJson<{ Key: string; Value: string }[]>(`/v1/kv/${usagePrefix("dc1")}?recurse`);
-  for (const { Key, Value } of entries.filter((entry) => parseUsageKey(entry.Key) !== undefined))
-    publishedBytes.set(
-      Key.replace(/\.\w+$/, ""),
-      (JSON.parse(Buffer.from(Value, "base64").toString()) as { bytesOut: number }).bytesOut,
-    );
+  const entries = JSON.parse(await lab.run(`consul kv export ${usagePrefix("dc1")}`)) as Record<
+    "key" | "value",
+    string
+  >[];
+  for (const { key, value } of entries.filter((entry) => parseUsageKey(entry.key) !== undefined)) {
+    const { bytesOut } = JSON.parse(Buffer.from(value, "base64").toString()) as { bytesOut: number };
+    publishedBytes.set(key.replace(/\.\w+$/, ""), bytesOut);
+  }
 }
 
 /** Calls can fail from an undrained departure until Consul has taken the node's instances out. */
@@ -156,13 +155,22 @@ step("the job stays beside its database while that zone's clients are replaced u
   for (const [added, removed, kept] of [
     [2, 3, 6],
     [3, 6, 2],
-    [6, 2, 3],
   ] as const) {
     await lab.launch(added);
     await lab.scaleIn(removed);
     await expectJobOn(added, kept);
     await awaitSidecar(added);
   }
+  expectMessages(DOWN, SIGNED_OFF);
+});
+
+step("a client that is drained, powered off and purged without a pause leaves quietly", async () => {
+  await lab.launch(6);
+  await lab.drain(2, "-ignore-system");
+  await lab.powerOff(2);
+  await lab.purge(2);
+  await expectJobOn(3, 6);
+  await awaitSidecar(6);
   expectMessages(DOWN, SIGNED_OFF);
 });
 
@@ -204,12 +212,15 @@ step("the bill has every period that a machine has published", async () => {
 
 step("a client under an old name that cannot download the program is reported after ten minutes", async () => {
   rmSync(join(lab.folder.path, "www", `${lab.env["SHA256"]}.tar.gz`));
+  // This machine leaves its records behind, as if its successor had a sidecar.
+  await lab.powerOff(3);
+  await lab.expectMessage(/node-3 is down/);
   const launchedAtMs = Date.now();
-  await lab.launch(2);
+  await lab.launch(3);
   await sleep(150_000);
   expect(await lab.statusLine()).toMatch(/^good: (?!.*hypercore install)/);
   await eventually(() => expect(lab.messages().join()).toContain("sidecar-missing"), PATIENTLY);
   lab.note(lab.messages().join("\n"));
   expect(Date.now() - launchedAtMs).toBeGreaterThan(600_000);
-  expectMessages(DOWN, SIGNED_OFF, NOT_STARTED);
+  expectMessages(DOWN, SIGNED_OFF, /^firing .*node-3 is down/, /^resolved .*node-3 was down.*No recovery/, NOT_STARTED);
 });
