@@ -70,9 +70,10 @@ export abstract class PlainCommand extends BaseCommand {
     const retry = await this.#adviceForDevCluster(error);
     if (retry !== undefined) failure.message = retry;
     const isUnexpected = failure.code === "error" && !("oclif" in error) && error.name !== "WasmPolicyError";
+    const hasLineToPaste = retry !== undefined || error.message.includes("\n  hypercore ");
     if (this.jsonEnabled()) this.logJson({ schemaVersion: 1, error: failure });
     else if (isUnexpected) throw error; // An unexpected error keeps its stack.
-    else if (retry !== undefined) this.logToStderr(`Error: ${retry}`); // oclif would wrap the line to paste.
+    else if (hasLineToPaste) this.logToStderr(`Error: ${failure.message}`); // oclif would wrap that line.
     else this.error(failure.message, { exit: failure.exitCode });
   }
 
