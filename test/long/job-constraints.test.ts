@@ -107,7 +107,7 @@ describe("cluster explain", () => {
     expect(await hostsOf("gateway")).toContain("host-6");
     await hostsOf("shop");
     const overview = await explain();
-    expect(overview).toMatch(/^gateway .* [0-2] of 3\nrender .* [01] of 2\nshop .* 3 of 3\n\n/m);
+    expect(overview).toMatch(/^gateway .* [0-2] of 3 +no\nrender .* [01] of 2 +no\nshop .* 3 of 3 +yes\n\n/m);
     expect(overview).toMatch(/^gateway: The job may use all node pools.*\nrender: .*\$\{node.class\} = worker/m);
     expect(overview).not.toContain("filler");
   });
@@ -144,7 +144,10 @@ describe("cluster explain", () => {
     await hostsOf("shop");
     const { groups } = JSON.parse(await explain("shop --json")) as JobExplanation;
     expect(groups).toMatchObject([{ deploymentWait: null, copies: Array(3).fill({ isCanary: false }) }]);
-    expect(await explain()).toMatch(/3 of 3\n.* 2 of 2\n.* 3 of 3\n$/);
+    await eventually(
+      async () => expect(await explain()).toMatch(/3 of 3 +yes\n.* 2 of 2 +no\n.* 3 of 3 +yes\n$/),
+      PATIENTLY,
+    );
   });
 });
 

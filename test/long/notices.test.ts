@@ -92,6 +92,7 @@ step("cluster explain warns of a missing delay, a restarting template and a name
   const [all, api, shop] = [await explain(), await explain("api"), await explain("shop --namespace prod")];
   report([all, api, shop].join("\n"));
   for (const text of [all, api]) expect(text).toContain('Add shutdown_delay = "10s" to the task "main"');
+  for (const text of [all, api]) expect(text).toMatch(/Warning: .*Add a check.*Note: Nomad's registry/s);
   expect(all).toMatch(/restarts the job front, .*change_mode = "signal"/);
   expect(shop).toContain("hypercore install --follow-namespace prod");
   expect(shop).not.toContain(FOLLOWS);

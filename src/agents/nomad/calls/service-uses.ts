@@ -33,7 +33,7 @@ const serviceFields = {
 const levelFields = {
   name,
   services: json.at("Services", json.arrayOrEmpty(json.object(serviceFields))),
-  hasDelay: json.at("ShutdownDelay", json.field(Boolean)),
+  delayNs: json.at("ShutdownDelay", json.withDefault(json.number, 0)),
 };
 const template = json.object({
   text: json.at("EmbeddedTmpl", json.stringOrEmpty),
@@ -46,6 +46,7 @@ const taskFields = {
   ...levelFields,
   hook: json.at("Lifecycle.Hook", json.stringOrEmpty),
   isSidecar: json.at("Lifecycle.Sidecar", flag),
+  isLeader: json.at("Leader", flag),
   templates: json.at("Templates", json.arrayOrEmpty(template)),
 };
 const groupFields = { ...levelFields, tasks: json.at("Tasks", json.arrayOrEmpty(json.object(taskFields))) };
@@ -59,11 +60,11 @@ export function servicesOfGroup(document: json.JsonObject, groupName: string): G
   const { name: jobName, groups } = job.read(document);
   const group = groups.find((one) => one.name === groupName);
   if (group === undefined) return [];
-  const hasShutdownDelay = group.hasDelay || group.tasks.every(({ hook, hasDelay }) => hasDelay || hook !== "");
+  const hasShutdownDelay = group.delayNs > 0 || group.tasks.every(({ hook, delayNs }) => delayNs > 0 || hook !== "");
   const services: GroupService[] = [
     ...group.services.map((service) => ({ hasShutdownDelay, ...service })),
     ...group.tasks.flatMap((task) =>
-      task.services.map((service) => ({ task: task.name, hasShutdownDelay: task.hasDelay, ...service })),
+      task.services.map((service) => ({ task: task.name, hasShutdownDelay: task.delayNs > 0, ...service })),
     ),
   ];
   return services.map((service) => {
@@ -71,6 +72,28 @@ export function servicesOfGroup(document: json.JsonObject, groupName: string): G
     const valueOf = (variable: string, level: string) => values[level] ?? variable;
     return { ...service, name: service.name.replace(/\$\{NOMAD_(JOB|GROUP|TASK)_NAME\}/g, valueOf) };
   });
+}
+
+/** A main task that ends while another task, which might be its proxy, still takes requests. */
+export interface EarlyEnd {
+  task: string;
+  proxy: string;
+  /** The delay with which both would end together. Undefined if Nomad stops the proxy only after the task has ended. */
+  neededDelayS: number | undefined;
+}
+
+/** Nomad stops the leader task first, then the other tasks side by side, and the sidecars last. */
+export function earlyEnds(document: json.JsonObject, groupName: string): EarlyEnd[] {
+  const tasks = job.read(document).groups.find((one) => one.name === groupName)?.tasks ?? [];
+  const proxies = tasks.filter(({ services, isLeader }) => services.length > 0 && !isLeader);
+  return proxies.flatMap((proxy) =>
+    tasks.flatMap((task): EarlyEnd[] => {
+      if (task === proxy || task.hook !== "") return [];
+      const names = { task: task.name, proxy: proxy.name };
+      if (task.isLeader || proxy.isSidecar) return [{ ...names, neededDelayS: undefined }];
+      return task.delayNs < proxy.delayNs ? [{ ...names, neededDelayS: proxy.delayNs / 1e9 }] : [];
+    }),
+  );
 }
 
 /** A function of consul-template with a literal query. `nomadService` can take a count and a hash key first. */

@@ -4,8 +4,9 @@ import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
 import { NomadError } from "../../../agents/nomad/api.js";
 import { servicesThatRestart } from "../../../agents/nomad/calls/service-uses.js";
 import { connectNomad, type NomadConnection } from "../../../agents/nomad/connect.js";
-import type { JobName } from "../../../agents/nomad/job-name.js";
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import { nomadSettingsFrom } from "../../../agents/nomad/settings.js";
+import { readMoveKeys } from "../../../agents/nomad/steering/move-keys.js";
 import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { fetchRankedJob } from "../../../features/placement/api/policy-client.js";
@@ -84,14 +85,17 @@ export async function listRankedJobs({ endpoint }: PlacementSource, namespace = 
   const reader = createReader(nomad, endpoint.kind === "consul" ? endpoint.consul : undefined);
   const jobs: RankedJob[] = [];
   const dependents: DependentJob[] = [];
+  const optedIn: JobName[] = [];
   try {
     const names = await nomad.userJobs.jobsNaming(`\${meta.${RANK_KEY_PREFIX}`, { namespace }, (name, job) => {
       const services = servicesThatRestart(job);
       if (services.length > 0) dependents.push({ services, ...name });
+      if (readMoveKeys(job).followsRanks) optedIn.push(name);
     });
-    await forEachConcurrently(names, MAX_CONCURRENT_READS, async (name) => {
+    const byKey = new Map([...names, ...optedIn].map((name) => [jobKey(name), name]));
+    await forEachConcurrently([...byKey.values()], MAX_CONCURRENT_READS, async (name) => {
       const job = await reader.read(name, dependents);
-      if (job !== undefined && job.rankings.length > 0) jobs.push(job);
+      if (job !== undefined && (job.rankings.length > 0 || job.hasOptedIn)) jobs.push(job);
     });
   } catch (error) {
     if (!(error instanceof NomadError)) throw error;

@@ -39,12 +39,17 @@ export function paragraphsText(paragraphs: readonly (readonly string[])[]): stri
 function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, options: TableOptions): string[][] {
   const { policy } = group;
   const title = `Job ${job}, group ${group.group}`;
-  if (policy === null) return [[`${title}: it names no policy.`]];
+  if (policy === null) return [[`${title}: it names no policy.`], adviceLines(group, [])];
   const notes = [group.problems, group.reasonNotSteered ?? [], group.deploymentWait ?? [], group.notes].flat();
+  const advice = adviceLines(group, [...notes, followingText(group)]);
   if (group.copies.length === 0)
     return [
-      [`${title}: it names the policy ${policy}, and no allocation runs.`, ...notes],
-      warningLines(group, []),
+      [
+        `${title}: it names the policy ${policy}, and no allocation runs.`,
+        ...notes,
+        ...(group.hasOptedIn ? [followingText(group)] : []),
+      ],
+      advice,
       group.cure,
     ];
   const allocations = group.copies.toSorted(
@@ -61,14 +66,18 @@ function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, optio
           : `${shortId(allocationId)}: ${reasonToStay}`,
       ),
     ],
-    warningLines(group, [followingText(group)]),
+    advice,
     group.cure,
   ];
 }
 
-/** Leaves out the warnings that are part of the `shown` lines. */
-export function warningLines({ warnings }: GroupExplanation, shown: readonly string[]): string[] {
-  return warnings.filter((warning) => !shown.some((line) => line.includes(warning))).map((one) => `Warning: ${one}`);
+/** Leaves out the warnings and notes that are part of the `shown` lines. */
+export function adviceLines({ warnings, moveNotes }: GroupExplanation, shown: readonly string[]): string[] {
+  const isNew = (text: string) => !shown.some((line) => line.includes(text));
+  return [
+    ...warnings.filter(isNew).map((one) => `Warning: ${one}`),
+    ...moveNotes.filter(isNew).map((one) => `Note: ${one}`),
+  ];
 }
 
 /** Counts missing allocations too, but no canaries. `best` is undefined if the group's nodes cannot be compared. */
@@ -91,12 +100,12 @@ function summaryText(group: GroupExplanation): string {
     : `not steered by ${policy}, with ${best} of ${allocations} on the best nodes that it may use`;
 }
 
-function followingText(group: GroupExplanation): string {
+export function followingText(group: GroupExplanation): string {
   if (group.reasonNotToFollow !== null) return `Running allocations are not moved. ${group.reasonNotToFollow}`;
   if (group.reasonNotSteered !== null) return "The job asks to follow the ranks, but those do not fit it.";
   if (!group.areRanksCurrent) return "The job asks to follow the ranks, but those are frozen.";
   return group.reasonToWait === null
-    ? "Running allocations follow the ranks."
+    ? `Running allocations follow the ranks${group.staysInDatacenter ? " within their datacenter" : ""}.`
     : `The job asks to follow the ranks, but ${group.reasonToWait}.`;
 }
 

@@ -3,7 +3,7 @@ import { groupByKey } from "../../../beacon/group-by.js";
 import { groupLabel, obstacleLines } from "../../../features/steering/explain/group-summary.js";
 import type { GroupExplanation, JobExplanation } from "../../../features/steering/explain/job-explanation.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
-import { countAllocations, paragraphsText, warningLines } from "./job-explanation.js";
+import { adviceLines, countAllocations, followingText, paragraphsText } from "./job-explanation.js";
 
 interface Row {
   job: JobExplanation;
@@ -16,18 +16,22 @@ const COLUMNS: Columns<Row> = {
   group: { isLeftAligned: true, shrinkOrder: 2, cell: ({ group }) => group.group },
   policy: { isLeftAligned: true, shrinkOrder: 4, cell: ({ group }) => group.policy ?? undefined },
   copies: { heading: "ON BEST NODES", isLeftAligned: true, cell: countText },
+  follows: { isLeftAligned: true, cell: followsText },
 };
 
 const NO_JOBS =
   "No job has the affinities of `hypercore policy render`. With ACLs, Nomad shows only the jobs that NOMAD_TOKEN may read.";
 
 export function jobOverviewText(jobs: readonly JobExplanation[], options: TableOptions): string {
-  const rows = jobs.flatMap((job) => job.groups.flatMap((group) => (group.policy === null ? [] : { job, group })));
+  const rows = jobs.flatMap((job) =>
+    job.groups.flatMap((group) => (group.policy === null && !group.hasOptedIn ? [] : { job, group })),
+  );
   if (rows.length === 0) return NO_JOBS;
   const hidden = rows.every(({ job }) => job.namespace === "default") ? ["namespace"] : [];
   const reasons = rows.flatMap(({ job, group }) => {
     const obstacles = obstacleLines(group);
-    return [...obstacles, ...warningLines(group, obstacles)].map((reason) => ({
+    if (obstacles.length === 0 && group.reasonToWait !== null) obstacles.push(followingText(group));
+    return [...obstacles, ...adviceLines(group, obstacles)].map((reason) => ({
       reason,
       label: groupLabel(job, group),
     }));
@@ -36,7 +40,7 @@ export function jobOverviewText(jobs: readonly JobExplanation[], options: TableO
   return paragraphsText([
     layOutTable(COLUMNS, rows, options, hidden).lines,
     [...groupByKey(reasons, ({ reason }) => reason)].map(
-      ([reason, same]) => `${same.map(({ label }) => label).join(", ")}: ${reason}`,
+      ([reason, same]) => `${[...new Set(same.map(({ label }) => label))].join(", ")}: ${reason}`,
     ),
     isFixable
       ? ["If the ranks do not fit a job, `hypercore cluster explain JOB` prints the commands that fix it."]
@@ -44,7 +48,14 @@ export function jobOverviewText(jobs: readonly JobExplanation[], options: TableO
   ]);
 }
 
-function countText({ job, group }: Row): string {
+function followsText({ group }: Row): string {
+  if (!group.follows || group.reasonNotSteered !== null) return "no";
+  if (!group.areRanksCurrent || group.reasonToWait !== null) return "not now";
+  return group.staysInDatacenter ? "in its datacenter" : "yes";
+}
+
+function countText({ job, group }: Row): string | undefined {
+  if (group.policy === null) return undefined;
   if (job.launchesJobs) return "launches jobs";
   const { best, total } = countAllocations(group);
   return total === 0 ? "no allocation runs" : `${best ?? "?"} of ${total}`;

@@ -1,5 +1,7 @@
 /** Says whether the leader can move a task group's allocations, now and at the next failover. It is pure. */
+import { quoteForShell } from "../../../beacon/text/shell-word.js";
 import type { NamespacePermission } from "../../placement/leader/leader-report.js";
+import { ONE_TARGET_ADVICE } from "../../placement/targets/one-target.js";
 import type { Following } from "../ledger.js";
 import { permissionInRefusal } from "../moves/earlier-releases.js";
 import { classOf, failedCallText } from "../moves/stay-reason.js";
@@ -14,6 +16,7 @@ export interface FollowingInputs {
 }
 
 export interface GroupFollowing {
+  hasOptedIn: boolean;
   follows: boolean;
   reasonNotToFollow: string | null;
   /** A clause that says what holds back a group that follows, such as `moves are paused`. */
@@ -24,18 +27,25 @@ export interface GroupFollowing {
 
 export function followingOf(job: RankedJob, group: RankedGroup, inputs: FollowingInputs): GroupFollowing {
   const permission = inputs.namespaces?.find(({ name }) => name === job.namespace);
-  const hasOptedIn = job.hasOptedIn ?? group.reasonNotToFollow === undefined;
+  const hasOptedIn = group.hasOptedIn ?? job.hasOptedIn ?? group.reasonNotToFollow === undefined;
   const refusal = permission && hasOptedIn ? refusalText(permission) : undefined;
   const reasonNotToFollow = group.reasonNotToFollow ?? refusal ?? null;
   const warnings = (group.warnings ?? []).concat(group.callerWarning ?? [], refusal ?? []);
-  if (reasonNotToFollow !== null) return { follows: false, reasonNotToFollow, reasonToWait: null, warnings };
+  if (hasOptedIn && group.policies.length > 1) warnings.push(severalPoliciesText(group.policies));
+  if (reasonNotToFollow !== null)
+    return { hasOptedIn, follows: false, reasonNotToFollow, reasonToWait: null, warnings };
   const isUntested = inputs.namespaces !== undefined && permission === undefined;
   if (isUntested)
     warnings.push(
       `The leader has yet to test its permissions in the namespace ${job.namespace}. Ask again in a minute.`,
     );
   const wait = isUntested ? "the leader might not be allowed to move it" : reasonToWait(job, group, inputs);
-  return { follows: true, reasonNotToFollow, reasonToWait: wait, warnings };
+  return { hasOptedIn, follows: true, reasonNotToFollow, reasonToWait: wait, warnings };
+}
+
+function severalPoliciesText(policies: readonly string[]): string {
+  const commands = policies.map((policy) => `\`hypercore policy render ${quoteForShell(policy)}\``);
+  return `${ONE_TARGET_ADVICE} Keep only the affinities of ${commands.join(" or of ")}.`;
 }
 
 function refusalText({ name: namespace, refusal: error, permission }: NamespacePermission): string | undefined {

@@ -23,11 +23,31 @@ export function rankNotes(allowed: readonly ClientRank[], ranking: GroupRanking)
   if (better.length > 0) notes.push(...group.ownRules.map((rule) => `The job's own ${rule} competes with the ranks.`));
   const isBetterElsewhere =
     !isByDatacenter && better.some(({ own, other }) => own.rank !== RANK.poor && own.datacenter !== other.datacenter);
-  if (isBetterElsewhere && !job.crossesDatacenters && group.reasonNotToFollow === undefined)
-    notes.push(
-      `Healthy allocations leave for a better datacenter only with ${CROSS_DATACENTERS_META_KEY} = "true" in the job's meta.`,
-    );
+  if (isBetterElsewhere && followsWithoutCrossing(ranking)) notes.push(datacenterNote(job));
   return notes;
+}
+
+/** Says what to expect of the next moves, although nothing in the job file is wrong. */
+export function moveOutlook(allowed: readonly ClientRank[], ranking: GroupRanking) {
+  const { job, group, isByDatacenter } = ranking;
+  const spansDatacenters = new Set(allowed.map(({ datacenter }) => datacenter)).size > 1;
+  const staysInDatacenter = spansDatacenters && !isByDatacenter && followsWithoutCrossing(ranking);
+  const moveNotes = staysInDatacenter ? [datacenterNote(job)] : [];
+  if (group.usesNomadRegistry && group.reasonNotToFollow === undefined)
+    moveNotes.push(
+      "Nomad's registry lists a replacement before it listens, so callers need retries or checks of their own.",
+    );
+  return { staysInDatacenter, moveNotes };
+}
+
+function followsWithoutCrossing({ job, group }: GroupRanking): boolean {
+  return group.reasonNotToFollow === undefined && !(group.crossesDatacenters ?? job.crossesDatacenters);
+}
+
+function datacenterNote(job: RankedJob): string {
+  return job.crossesDatacenters
+    ? `Healthy allocations do not leave for a better datacenter, because the group's meta turns ${CROSS_DATACENTERS_META_KEY} off.`
+    : `Healthy allocations leave for a better datacenter only with ${CROSS_DATACENTERS_META_KEY} = "true" in the job's meta.`;
 }
 
 /** Returns the notes that hold whatever the ranks are. */

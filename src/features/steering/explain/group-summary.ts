@@ -16,11 +16,13 @@ export function obstacleLines(group: GroupExplanation): string[] {
 /** Returns the first obstacle, because the later ones matter only once it is gone. */
 function reasonsOf(group: GroupExplanation): string[] {
   if (group.reasonNotSteered !== null) return [group.reasonNotSteered];
-  if (!group.areRanksCurrent) return [`The ranks of ${group.policy} are frozen.`];
+  if (group.policy !== null && !group.areRanksCurrent) return [`The ranks of ${group.policy} are frozen.`];
   if (group.deploymentWait !== null) return [group.deploymentWait];
   const others = group.copies.filter(({ isOnBestNode }) => !isOnBestNode);
+  // The owner of a group that has opted in must learn of an obstacle before the failover.
+  if (group.reasonNotToFollow !== null && (group.hasOptedIn || others.length > 0))
+    return [`Running allocations are not moved. ${group.reasonNotToFollow}`];
   if (others.length === 0) return [];
-  if (group.reasonNotToFollow !== null) return [`Running allocations are not moved. ${group.reasonNotToFollow}`];
   const given = new Set(others.flatMap(({ reasonToStay }) => reasonToStay ?? []));
   if (given.size > 0) return [...given];
   return group.notes.length > 0 ? group.notes : ["The placement leader has found no better node so far."];

@@ -17,7 +17,7 @@ import {
 import { allowedClients, alternativesTo, findMismatch, type GroupRanking } from "./allowed-nodes.js";
 import { type FixContext, fixLines } from "./fix.js";
 import { type FollowingInputs, followingOf, type GroupFollowing } from "./following.js";
-import { deploymentWait, rankNotes, jobFileNotes } from "./group-notes.js";
+import { deploymentWait, jobFileNotes, moveOutlook, rankNotes } from "./group-notes.js";
 import type { ClientRank, RankedJob } from "./ranked-job.js";
 
 /** The JSON of `cluster explain` for a job. A group has one entry for each policy that it names. */
@@ -43,6 +43,10 @@ export interface GroupExplanation extends GroupFollowing {
   deploymentWait: string | null;
   /** The lines that say what else works against the ranks. */
   notes: string[];
+  /** The lines that say what to expect of the next moves. */
+  moveNotes: string[];
+  /** True if the group may run in several Nomad datacenters, but does not follow the ranks from one to another. */
+  staysInDatacenter: boolean;
   /** The group's `count`. It is null unless the job is a running service, or if a sidecar of 0.8 read the job. */
   count: number | null;
   /** Each line names a missing or an unhealthy allocation. */
@@ -135,6 +139,7 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
     cure: fixable === undefined ? [] : fixLines(fixable, ranking, inputs),
     deploymentWait: deploymentWait(job, group) ?? null,
     notes: [...(fixable === undefined ? rankNotes(allowed, ranking) : []), ...jobFileNotes(group)],
+    ...moveOutlook(allowed, ranking),
     count: group.count ?? null,
     problems: group.problems,
     targets: inputs.targets?.get(policy) ?? [],

@@ -1,8 +1,17 @@
 /** Says what would go wrong when a task group is moved, and how to prevent it. It is pure. */
-import { type GroupService, type ServiceName, servicesOfGroup } from "../../../agents/nomad/calls/service-uses.js";
-import type { JobName } from "../../../agents/nomad/job-name.js";
+import {
+  type EarlyEnd,
+  earlyEnds,
+  type GroupService,
+  type ServiceName,
+  servicesOfGroup,
+  servicesThatRestart,
+} from "../../../agents/nomad/calls/service-uses.js";
+import { taskGroups } from "../../../agents/nomad/decode.js";
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { firstNamesText } from "../../../beacon/diagnosis/summary/own-failures.js";
+import { formatTimeSpan } from "../../../beacon/text/time-text.js";
 import type { Health } from "../health/health.js";
 import { lackOfStandIns, outageOf, type Sibling } from "../moves/caller-rules.js";
 import { jobText } from "../moves/move-step.js";
@@ -15,14 +24,28 @@ export interface DependentJob extends JobName {
 
 const MAX_NAMED_JOBS = 10;
 
-export function moveWarnings(job: MovableJob, group: string, dependents: readonly DependentJob[]): string[] {
-  if (!job.followsRanks || !job.isService) return [];
-  const services = servicesOfGroup(job.document, group);
-  // A delay would only lengthen the outage of a group of one.
-  const isSingle = job.groups.get(group)?.count === 1;
-  const abrupt = services.filter(({ hasShutdownDelay }) => !hasShutdownDelay && !isSingle);
-  const restarts = services.flatMap((service) => templateWarning(service, job, dependents) ?? []);
-  return [...new Set([...abrupt.map(delayWarning), ...restarts])];
+export function moveWarnings(job: MovableJob, name: string, dependents: readonly DependentJob[]): string[] {
+  const group = job.groups.get(name);
+  if (!group?.followsRanks || !job.isService) return [];
+  const services = servicesOfGroup(job.document, name);
+  const restarted = [otherGroupsOf(job, name), ...dependents.filter((one) => jobKey(one) !== jobKey(job))];
+  const delays = [
+    ...services.filter(({ hasShutdownDelay }) => !hasShutdownDelay).map(delayWarning),
+    ...earlyEnds(job.document, name).map(earlyEndWarning),
+  ];
+  const warnings = [
+    // A delay would only lengthen the outage of a group of one.
+    ...(group.count === 1 ? [] : delays),
+    ...(group.health.isUnchecked ? [uncheckedWarning(group.health.minHealthyMs)] : []),
+    ...services.flatMap((service) => templateWarning(service, job, restarted) ?? []),
+  ];
+  return [...new Set(warnings)];
+}
+
+/** A template of the group itself is a reason to stay, and needs no warning. */
+function otherGroupsOf({ namespace, jobId, document }: MovableJob, name: string): DependentJob {
+  const TaskGroups = taskGroups.read(document).filter(({ Name }) => Name !== name);
+  return { namespace, jobId, services: servicesThatRestart({ TaskGroups }) };
 }
 
 /** Applies the leader's last check to a healthy group, to find an active instance beside standbys before a failover does. */
@@ -39,6 +62,21 @@ function delayWarning({ name, task }: GroupService): string {
   return (
     `The service ${name} has no effective shutdown_delay, so a move can make requests fail. ` +
     `Add shutdown_delay = "10s" to ${place}.`
+  );
+}
+
+function earlyEndWarning({ task, proxy, neededDelayS }: EarlyEnd): string {
+  const fix =
+    neededDelayS === undefined
+      ? "move that service into the group, and give the group a shutdown_delay"
+      : `add shutdown_delay = "${neededDelayS}s" to the task "${task}"`;
+  return `The task "${task}" ends before the task "${proxy}", which has a service. If requests need both tasks, ${fix}.`;
+}
+
+function uncheckedWarning(waitMs: number): string {
+  return (
+    "None of the group's services has a check, so callers get a replacement before it listens, " +
+    `and it counts as healthy only after ${formatTimeSpan(waitMs)}. Add a check to the service that takes the requests.`
   );
 }
 

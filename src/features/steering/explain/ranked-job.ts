@@ -5,6 +5,7 @@
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import { isRefusal, type NomadCallOptions } from "../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import { servicesOfGroup } from "../../../agents/nomad/calls/service-uses.js";
 import type { JobName } from "../../../agents/nomad/job-name.js";
 import { type NodeRequirement, requirementsByGroup } from "../../../agents/nomad/node-filters.js";
 import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
@@ -30,6 +31,7 @@ import { stayText } from "../moves/stay-reason.js";
 import { canCancelRanks, ownRulesOf } from "../follow/own-rules.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { groupHealth } from "./group-health.js";
+import { keyWarnings } from "./key-warnings.js";
 import { callerWarning, type DependentJob, moveWarnings } from "./move-warnings.js";
 
 /** No policy can have this name. That matters because a sidecar of release 0.5 responds with its policies. */
@@ -72,6 +74,10 @@ const groupFields = {
   warnings: optional(array(text)),
   /** Present if the group's callers could not do without one of its allocations. */
   callerWarning: optional(string),
+  /** A sidecar of release 0.10 omits the following fields. The job's values of the first two then apply. */
+  hasOptedIn: optional(boolean),
+  crossesDatacenters: optional(boolean),
+  usesNomadRegistry: optional(boolean),
 };
 
 export type RankedJob = RecordOf<typeof jobFields>;
@@ -136,7 +142,10 @@ export class RankedJobReader {
         }),
         ...(isJudged && { count: group.count }),
         ...groupHealth(isJudged ? group.count : 0, judged, (one) => healthOf(one).problem),
-        warnings: moveWarnings(job, groupName, dependents),
+        warnings: [...keyWarnings(job.document, groupName), ...moveWarnings(job, groupName, dependents)],
+        hasOptedIn: group.followsRanks,
+        crossesDatacenters: group.crossesDatacenters,
+        usesNomadRegistry: servicesOfGroup(job.document, groupName).some(({ provider }) => provider === "nomad"),
         ownRules: ownRulesOf(group),
         canCancelRanks: canCancelRanks(group),
         requirements: policies.length === 0 ? [] : await this.#judge(requirements.get(groupName) ?? []),

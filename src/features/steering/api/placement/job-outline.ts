@@ -22,6 +22,7 @@ export function outlineOf(job: MovableJob, nowMs: number): RankedJob | undefined
       policies: policiesOf(group),
       ...(obstacle && { reasonNotToFollow: obstacleText(obstacle, nowMs) }),
       ...(job.isService && { count: group.count }),
+      crossesDatacenters: group.crossesDatacenters,
       copies: [],
       ownRules: [],
       requirements: [],

@@ -58,7 +58,7 @@ describe("jobExplanationText", () => {
     expect((await explained([1, 4, 5])).split("\n")).toEqual([
       "Job api, group web: 1 of 3 allocations on the best nodes by policy near.",
       "All 2 good nodes that the job may use tie, so the ranks do not choose between them.",
-      "Running allocations follow the ranks.",
+      "Running allocations follow the ranks within their datacenter.",
       "",
       "ALLOCATION  NODE     RANK",
       "api-0       node-1   1 (best)",
@@ -69,6 +69,8 @@ describe("jobExplanationText", () => {
       "node-4 is worse than node-1, node-2 (rank 1): it loses packets",
       "api-2: Nothing is moved off a node with rank 5.",
       "api-1: No better node has room for it.",
+      "",
+      `Note: Healthy allocations leave for a better datacenter only with ibrl_cross_datacenters = "true" in the job's meta.`,
     ]);
   });
 
@@ -108,8 +110,8 @@ describe("jobExplanationText", () => {
 
   test("says where the leader has located the target", async () => {
     const places = [{ node: "db-1", zone: "b", how: "label" as const, standIns: [] }];
-    const targets = new Map([["near", [{ selector: "pg", places, warnings: [] }]]]);
-    expect(await explained([1], {}, true, { targets })).toContain("\npg is on db-1, in b by its label.\n");
+    const targets = new Map([["near", [{ selector: "pg[tag=rw]", places, warnings: [] }]]]);
+    expect(await explained([1], {}, true, { targets })).toContain("\nrw.pg is on db-1, in b by its label.\n");
   });
 
   test("names a pause, and the job whose failed starts gave a node rank 5", async () => {

@@ -242,6 +242,57 @@ describe("explainJob, during a deployment", () => {
   });
 });
 
+describe("both forms of cluster explain, before a failover", () => {
+  const served = (Provider: string) => ({ ShutdownDelay: 5e9, Services: [{ Name: "api", Provider, Checks: [{}] }] });
+  const Templates = [{ EmbeddedTmpl: '{{ service "api" }}', ChangeMode: "restart" }];
+  const web = { Name: "web", Count: 3, Affinities: rankAffinities("fast"), ...served("consul") };
+  test.each<Partial<Setting> & { follows: string; says: string }>([
+    { group: { Count: 2 }, on: [1, 2], follows: "no", says: 'add ibrl_min_healthy = "1"' },
+    { group: { Count: 1 }, on: [], follows: "no", says: 'add ibrl_min_healthy = "0"' },
+    { group: { Volumes: { logs: { Type: "host", Source: "logs" } } }, follows: "no", says: 'host volume "logs"' },
+    { group: { ...served("consul"), Tasks: [{ Templates }] }, follows: "no", says: "lists its own service" },
+    { job: { Meta: { ibrl_folow_ranks: "true" } }, follows: "no", says: "Did you mean ibrl_follow_ranks?" },
+    {
+      job: { Meta: { ibrl_follow_ranks: "true" } },
+      follows: "in its datacenter",
+      says: "Note: Healthy allocations leave",
+    },
+    {
+      group: { Meta: { ibrl_cross_datacenters: "false" } },
+      follows: "in its datacenter",
+      says: "the group's meta turns",
+    },
+    { group: served("nomad"), on: [], follows: "not now", says: "Note: Nomad's registry lists a replacement" },
+    { deployment: { Status: "running", TaskGroups: {} }, follows: "not now", says: "its deployment must end first" },
+    {
+      job: { TaskGroups: [web, { Name: "front", Count: 0, Tasks: [{ Templates }] }] },
+      follows: "yes",
+      says: "Warning: Each move restarts the job api",
+    },
+    {
+      group: { Affinities: [...rankAffinities("fast"), ...rankAffinities("cache")] },
+      follows: "no",
+      says: "round trips. Keep only the affinities of `hypercore policy render fast` or of `hypercore policy render cache`.",
+    },
+  ])("say: $says", async ({ follows, says, ...setting }) => {
+    const job = await explanationOf({ on: [1, 1, 2], ...setting });
+    expect(jobExplanationText(job, PLAIN)).toContain(says);
+    const list = jobOverviewText([job], PLAIN);
+    expect(list).toMatch(new RegExp(`^api +web .*  ${follows}$`, "m"));
+    expect(list.split(says)).toHaveLength(2);
+  });
+
+  test.each<Partial<Setting>>([
+    { job: { Meta: {} }, group: { Count: 2 }, on: [1, 2] },
+    { group: { Meta: { ibrl_follow_ranks: "false" } } },
+    { job: { Meta: { ibrl_follow_ranks: "true" }, Datacenters: ["east"] } },
+  ])("have no remark on a group that is as its owner wants it: %j", async (setting) => {
+    const job = await explanationOf({ on: [1, 1, 2], ...setting });
+    expect(jobOverviewText([job], PLAIN).split("\n")).toHaveLength(2);
+    expect(jobExplanationText(job, PLAIN)).not.toMatch(/Warning|Note/);
+  });
+});
+
 describe("RankedJobReader", () => {
   test("lists the clients once for all jobs with the same policy and constraint", async () => {
     const { reader, filters } = scriptedNomad({ on: [5], ...ON_WORKERS });
@@ -261,12 +312,12 @@ describe("jobOverviewText", () => {
       named("encode", { on: [5, 5, 5], ...ON_WORKERS }),
     ]);
     expect(jobOverviewText(jobs, PLAIN).split("\n")).toEqual([
-      "JOB     GROUP  POLICY  ON BEST NODES",
-      "api     web    fast    2 of 3",
-      "blog    web    fast    2 of 3",
-      "cart    web    fast    3 of 3",
-      "docs    web    fast    0 of 3",
-      "encode  web    fast    0 of 3",
+      "JOB     GROUP  POLICY  ON BEST NODES  FOLLOWS",
+      "api     web    fast    2 of 3         yes",
+      "blog    web    fast    2 of 3         no",
+      "cart    web    fast    3 of 3         yes",
+      "docs    web    fast    0 of 3         no",
+      "encode  web    fast    0 of 3         no",
       "",
       "api: It can move after 12:05 UTC.",
       `blog, docs: Running allocations are not moved. The job's meta lacks ibrl_follow_ranks = "true".`,

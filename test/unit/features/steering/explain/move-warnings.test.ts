@@ -8,7 +8,8 @@ import { LEVEL } from "../../../../../src/features/steering/health/health.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 
 const DELAY = { ShutdownDelay: 10e9 };
-const SERVICE = { Services: [{ Name: "api" }] };
+const Checks = [{ Name: "ready" }];
+const SERVICE = { Services: [{ Name: "api", Checks }] };
 const main = (fields: object = {}) => ({ Name: "main", ...fields });
 
 async function warningsFor(group: object, dependents: DependentJob[] = [], on = [1, 2, 3]): Promise<string[]> {
@@ -38,6 +39,27 @@ describe("moveWarnings", () => {
     expect(await warningsFor(group, [], [1])).toEqual([]);
   });
 
+  const nginx = { Name: "nginx", ...SERVICE, ShutdownDelay: 20e9 };
+  test.each([
+    { Tasks: [nginx, main()], fixes: ['add shutdown_delay = "20s" to the task "main"'] },
+    { Tasks: [nginx, main(DELAY)], fixes: ['add shutdown_delay = "20s" to the task "main"'] },
+    { Tasks: [nginx, main({ ShutdownDelay: 20e9 })], fixes: [] },
+    { Tasks: [{ ...nginx, Leader: true }, main()], fixes: [] },
+    { Tasks: [nginx, proxy], fixes: [] },
+    { Tasks: [nginx, main({ ShutdownDelay: 20e9, Leader: true })], fixes: ["move that service into the group"] },
+    { Tasks: [{ ...nginx, ...proxy }, main({ ShutdownDelay: 20e9 })], fixes: ["move that service into the group"] },
+  ])("advises $fixes for an application behind a proxy task (case %#)", async ({ Tasks, fixes }) => {
+    expect(await warningsFor({ Tasks })).toEqual(fixes.map((fix) => expect.stringContaining(fix)));
+  });
+
+  test("asks for a check, unless another service has one, or the group is single or has opted out", async () => {
+    const group = { ...DELAY, Services: [{ Name: "metrics" }], Update: { MinHealthyTime: 180e9 } };
+    expect(await warningsFor(group)).toEqual([expect.stringMatching(/only after 3 min.* Add a check/)]);
+    expect(await warningsFor({ ...group, Tasks: [nginx] })).toEqual([]);
+    expect(await warningsFor(group, [], [1])).toEqual([]);
+    expect(await warningsFor({ ...group, Meta: { ibrl_follow_ranks: "false" } })).toEqual([]);
+  });
+
   const LISTING = '{{ range service "api" }}{{ .Address }}{{ end }}';
   test.each([
     { text: LISTING, options: { namespace: "shop" }, names: ["shop/front"] },
@@ -53,7 +75,7 @@ describe("moveWarnings", () => {
     { text: LISTING, options: { template: { Once: true } }, names: [] },
     { text: LISTING, options: { task: { Lifecycle: { Hook: "prestart" } } }, names: [] },
   ])("names $names for the template $text (case %#)", async ({ text, Provider, options, names }) => {
-    const group = { ...DELAY, Services: [{ Name: "${NOMAD_JOB_NAME}", Provider }] };
+    const group = { ...DELAY, Services: [{ Name: "${NOMAD_JOB_NAME}", Provider, Checks }] };
     expect(await warningsFor(group, [dependent(text, options)])).toEqual(
       names.map((name) => expect.stringMatching(`restarts the job ${name}, .*change_mode = "signal"`)),
     );

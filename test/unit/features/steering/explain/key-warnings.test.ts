@@ -1,0 +1,36 @@
+import { keyWarnings } from "../../../../../src/features/steering/explain/key-warnings.js";
+
+type Metas = Partial<Record<"job" | "group" | "task", object>>;
+
+function warningsFor({ job, group, task }: Metas): string[] {
+  const other = { Name: "other", Meta: { ibrl_typo: "true" } };
+  return keyWarnings(
+    { Meta: job, TaskGroups: [other, { Name: "web", Meta: group, Tasks: [{ Name: "main", Meta: task }] }] },
+    "web",
+  );
+}
+
+describe("keyWarnings", () => {
+  test.each<[Metas, string]>([
+    [
+      { job: { ibrl_follow_rank: "true" } },
+      "ibrl_follow_rank in the job's meta is unknown. Did you mean ibrl_follow_ranks?",
+    ],
+    [{ group: { "IRBL-MIN-HEALTHY": "1" } }, "Did you mean ibrl_min_healthy?"],
+    [{ job: { ibrl_move: "true" } }, "is unknown. The keys for moves are ibrl_follow_ranks, "],
+    [{ job: { ibrl_min_healthy: "3" } }, "in the job's meta has no effect. Move it to the group's meta."],
+    [{ group: { ibrl_bandwidth_mbit: "10" } }, "has no effect. Move it to the job's meta."],
+    [{ group: { ibrl_leave_bad_hosts: "true" } }, `has no effect. Set it to "true" in the job's meta`],
+    [{ task: { ibrl_follow_ranks: "false" } }, `the task "main" has no effect. Move it to the group's meta.`],
+    [{ job: { ibrl_cross_datacenters: "yes" } }, 'counts as "false"'],
+  ])("for %j, says: %s", (metas, warning) => {
+    expect(warningsFor(metas)).toEqual([expect.stringContaining(warning)]);
+  });
+
+  test("accepts each key in its place, and the keys of other programs", () => {
+    const optIns = { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" };
+    const job = { ...optIns, ibrl_bandwidth_mbit: "5", ibrl_policy: "", ibrl_policy_sha256: "", acl_policy: "ops" };
+    const group = { ...optIns, ibrl_follow_ranks: "false", ibrl_leave_data: "true", ibrl_min_healthy: "1" };
+    expect(warningsFor({ job, group, task: { owner: "shop" } })).toEqual([]);
+  });
+});
