@@ -55,7 +55,8 @@ const REASONS = {
     "too-few-better-nodes": ({ needed, sampled }: { needed: number; sampled: number }) =>
       `Fewer than ${needed} better nodes have room for it. Nomad scores only ${sampled} nodes, and could miss them.`,
     "too-many-misses": ({ moves }: { moves: number }) =>
-      `${moves === 1 ? "The last move" : `${moves} moves`} gained nothing, so the group stays until the ranks or the job's placement rules change.`,
+      `${moves === 1 ? "The last move" : `${moves} moves`} gained nothing, ` +
+      "so the group stays until the ranks or the job's placement rules change.",
     "no-lasting-gain": ({ moves }: { moves: number }) =>
       `The allocation moved ${moves} times without a lasting gain, so it stays. Its own traffic might spoil the ranks.`,
   },
