@@ -20,7 +20,8 @@ export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Wor
     text: `A replacement has failed in ${count === 1 ? "1 job" : `${count} jobs`}: ${names}.`,
     proof: `IBRL stopped an allocation of ${oldest} to move it, and no replacement has taken over its work ${since}.`,
     fix:
-      "Find the allocation with `hypercore cluster explain`, and fix the check that it names, or the cause that `nomad alloc status` shows. " +
+      "Find the allocation with `hypercore cluster explain`, and fix the check that it names, " +
+      "or the cause that `nomad alloc status` shows. " +
       "If Nomad has stopped trying, run `nomad job eval -force-reschedule` for the job.",
     resolvedText: "Each failed replacement works now, or is no longer needed.",
   }),

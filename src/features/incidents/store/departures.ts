@@ -1,21 +1,21 @@
 /**
  * Lets the writer tell a client that has departed from one that has failed. It signs off for a sidecar whose machine went
- * without a shutdown, so that no reader misses the node any more. README.md has the reasons.
+ * without a shutdown, so that no reader misses the node any more. ../README.md has the reasons.
  */
 import type { Logger } from "pino";
-import { undefinedOnError } from "../../agents/agent-error.js";
-import type { ConsulConnection } from "../../agents/consul/connect.js";
-import { applyInOrder, deleteOperations } from "../../agents/consul/kv-transactions.js";
-import type { NomadConnection } from "../../agents/nomad/connect.js";
-import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
-import { SERVICE_NAME } from "../../beacon/records/consul-documents.js";
-import { digestPrefix, parseDigests } from "../../beacon/records/record-digest.js";
-import type { NodeState } from "../../beacon/records/record.js";
-import type { Clock } from "../../runtime/clock.js";
-import type { Lease } from "./lease.js";
-import { DrainLog } from "./store/drain-log.js";
-import type { RosterKeeperDeps } from "./store/roster-keeper.js";
-import type { Observation } from "./tracker.js";
+import { undefinedOnError } from "../../../agents/agent-error.js";
+import type { ConsulConnection } from "../../../agents/consul/connect.js";
+import { applyInOrder, deleteOperations } from "../../../agents/consul/kv-transactions.js";
+import type { NomadConnection } from "../../../agents/nomad/connect.js";
+import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
+import { SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
+import { digestPrefix, parseDigests } from "../../../beacon/records/record-digest.js";
+import type { NodeState } from "../../../beacon/records/record.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { Lease } from "../lease.js";
+import { DrainLog } from "./drain-log.js";
+import type { RosterKeeperDeps } from "./roster-keeper.js";
+import type { Observation } from "../tracker.js";
 
 /** A client that was purged by mistake, or that a restored snapshot lacks, registers again well within this time. */
 const FORGOTTEN_AFTER_MS = 300_000;

@@ -1,13 +1,13 @@
-import type { Member } from "../../../../src/agents/consul/api.js";
-import type { EndedFault, Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
-import { digestPrefix } from "../../../../src/beacon/records/record-digest.js";
-import { DAY_MS } from "../../../../src/beacon/text/time-text.js";
-import type { NodeFault } from "../../../../src/beacon/trust/node-view.js";
-import { Departures, type LastState } from "../../../../src/features/incidents/departures.js";
-import { readRoster, rosterKey } from "../../../../src/sidecar/view/roster.js";
-import { KvStore } from "../../../harness/kv-store.js";
-import { silentLogger } from "../../../harness/loggers.js";
-import { manualClock } from "../../../harness/manual-clock.js";
+import type { Member } from "../../../../../src/agents/consul/api.js";
+import type { EndedFault, Fault } from "../../../../../src/beacon/diagnosis/summary/faults.js";
+import { digestPrefix } from "../../../../../src/beacon/records/record-digest.js";
+import { DAY_MS } from "../../../../../src/beacon/text/time-text.js";
+import type { NodeFault } from "../../../../../src/beacon/trust/node-view.js";
+import { Departures, type LastState } from "../../../../../src/features/incidents/store/departures.js";
+import { readRoster, rosterKey } from "../../../../../src/sidecar/view/roster.js";
+import { KvStore } from "../../../../harness/kv-store.js";
+import { silentLogger } from "../../../../harness/loggers.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 
 const { signal } = new AbortController();
 const NAMES = ["writer", "peer", "web"];
