@@ -1,19 +1,21 @@
 /**
  * Plays generated runs of two controllers, and counts those in which a property fails (test/harness/controller-runs).
- * Seeds below 100,000 are for development. With `--runs 1`, it prints the run's timeline.
+ * Seeds below 100,000 are for development. With `--runs 1`, it prints the run's timeline. With `--turnover 1`, clients
+ * come and go.
  */
 import { generateScenario, MINUTE_MS } from "../test/harness/controller-runs/generate.js";
 import { playScenario, type Run } from "../test/harness/controller-runs/play.js";
 import { PROPERTIES } from "../test/harness/controller-runs/properties/judge.js";
+import { generateTurnover } from "../test/harness/controller-runs/turnover.js";
 import { runBench } from "./report.js";
 
-await runBench({ first: 580_000, runs: 200 }, async ({ first, runs: count }, signal) => {
+await runBench({ first: 580_000, runs: 200, turnover: 0 }, async ({ first, runs: count, turnover }, signal) => {
   const runs: Omit<Run, "timeline">[] = [];
   // Each aborted signal creates an error, and their stack traces take a tenth of the time.
   if (count > 1) Error.stackTraceLimit = 0;
   const cpuBefore = process.cpuUsage();
   for (let seed = first; seed < first + count && !signal.aborted; seed += 1) {
-    const { timeline, ...run } = await playScenario(generateScenario(seed));
+    const { timeline, ...run } = await playScenario(turnover ? generateTurnover(seed) : generateScenario(seed));
     runs.push(run);
     if (count === 1) console.error(timeline.join("\n"));
     else if (seed % 20 === 0) console.error(`At seed ${seed}`);
@@ -34,6 +36,7 @@ await runBench({ first: 580_000, runs: 200 }, async ({ first, runs: count }, sig
         figure: `runs that fail "${property}"`,
         value: runs.filter(({ violations }) => violations.some((one) => one.property === property)).length,
       })),
+      { figure: "loans", value: runs.reduce((sum, { loans }) => sum + loans, 0) },
       { figure: "stops", value: runs.reduce((sum, { stops }) => sum + stops, 0) },
       { figure: "stops whose replacement failed", value: runs.reduce((sum, { failedMoves }) => sum + failedMoves, 0) },
       {

@@ -1,6 +1,6 @@
 /** Runs a RankKeeper in virtual time, on nodes in zones and a model of Nomad's client metadata. */
 import { Registry } from "prom-client";
-import type { ConsulError, ServiceInstance } from "../../src/agents/consul/api.js";
+import type { ConsulApi, ConsulError, ServiceInstance } from "../../src/agents/consul/api.js";
 import { steeringCalls } from "../../src/agents/nomad/steering/calls.js";
 import { type FailedUpdate, userJobCalls } from "../../src/agents/nomad/user-jobs.js";
 import type { ClientDetails } from "../../src/agents/nomad/admin/clients.js";
@@ -117,10 +117,7 @@ export class RankedCluster {
   }
 
   async store(name: string, policy: object): Promise<void> {
-    const bytes = Buffer.from(JSON.stringify({ version: 2, name, mode: "enforce", ...policy }));
-    const record = { name, hash: policyHash(bytes), sizeBytes: bytes.length, putAtMs: NOW_MS, putBy: "test" };
-    await this.kv.kvPut(policyBytesKey(record.hash), bytes);
-    await this.kv.kvPut(policyNameKey(name), signStoredPolicy({ kind: "file", ...record }, identity(1)));
+    await storePolicy(this.kv, name, policy);
   }
 
   /** Replaces the leader with a new one that ranks by these policies. */
@@ -264,6 +261,13 @@ export class RankedCluster {
       },
     };
   }
+}
+
+export async function storePolicy(kv: Pick<ConsulApi, "kvPut">, name: string, policy: object): Promise<void> {
+  const bytes = Buffer.from(JSON.stringify({ version: 2, name, mode: "enforce", ...policy }));
+  const record = { name, hash: policyHash(bytes), sizeBytes: bytes.length, putAtMs: NOW_MS, putBy: "test" };
+  await kv.kvPut(policyBytesKey(record.hash), bytes);
+  await kv.kvPut(policyNameKey(name), signStoredPolicy({ kind: "file", ...record }, identity(1)));
 }
 
 function createHost(spec: HostSpec, key: number, nomadIndex: number): Host {

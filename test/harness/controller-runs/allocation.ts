@@ -19,6 +19,7 @@ export interface Placement {
   /** The number in the allocation's name, which its replacement inherits. */
   index: number;
   client: number;
+  clientId: string;
   version: number;
   createdAtMs: number;
   previous: Allocation | undefined;

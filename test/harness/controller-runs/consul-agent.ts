@@ -6,6 +6,7 @@ import { ConsulError } from "../../../src/agents/consul/api.js";
 import { connectConsul, type ConsulConnection } from "../../../src/agents/consul/connect.js";
 import { consulSettingsFrom } from "../../../src/agents/consul/settings.js";
 import type { HttpCall } from "../../../src/agents/http.js";
+import { zoneOf } from "./generate.js";
 import type { Process } from "./process.js";
 import { registrationsOf } from "./registry.js";
 import type { World } from "./world.js";
@@ -60,6 +61,7 @@ export function connectModelConsul(process: Process, onPut: (key: string) => voi
     self: read(async () => ({ hasAcls: true as const, ...(await api.self()) }), false),
     deniedWrites: read(async () => []),
     nodes: read(api.nodes),
+    members: read(api.members, false),
     failedNodes: read(api.failedNodes),
     kvGet: read(api.kvGet),
     kvList: read(api.kvList),
@@ -79,16 +81,19 @@ function respond(world: World, { path }: HttpCall): unknown {
   const name = path.slice(path.lastIndexOf("/") + 1);
   if (path === `/v1/catalog/node/${name}`) {
     const services = servicesOn(world, name).map((one) => [one.id, { ID: one.id, Service: one.name }]);
-    return { Node: nodeJson(name), Services: Object.fromEntries(services) };
+    return { Node: nodeJson(world, name), Services: Object.fromEntries(services) };
   }
   if (path === `/v1/health/node/${name}`) return nodeChecksJson(world, name);
   if (path !== `/v1/health/service/${name}`) throw new Error(`The model of Consul lacks ${path}`);
   const Service = { ID: "db", Service: "db", Address: "", Port: 5_432, Tags: [], Meta: {} };
-  return name === "db" ? [{ Node: nodeJson(`node-${world.database + 1}`), Service, Checks: [SERF_CHECK] }] : [];
+  return name === "db" ? [{ Node: nodeJson(world, `node-${world.database + 1}`), Service, Checks: [SERF_CHECK] }] : [];
 }
 
-function nodeJson(name: string) {
-  return { ID: "", Node: name, Datacenter: "dc1", Address: `${name}.invalid`, Meta: null, ModifyIndex: 1 };
+function nodeJson({ scenario, consul }: World, name: string) {
+  const Meta = scenario.turnover
+    ? { zone: `zone-${zoneOf(consul.agents.findIndex((one) => one.name === name))}` }
+    : null;
+  return { ID: "", Node: name, Datacenter: "dc1", Address: `${name}.invalid`, Meta, ModifyIndex: 1 };
 }
 
 /** Consul omits the services and checks that a token may not read. */

@@ -20,6 +20,7 @@ import { connectModelConsul } from "./consul-agent.js";
 import { POLICY } from "./model-nomad.js";
 import { connectModelNomad } from "./nomad-agent.js";
 import { Process } from "./process.js";
+import { PRICE_POLICY } from "./turnover.js";
 import type { World } from "./world.js";
 
 export class Controller {
@@ -44,7 +45,7 @@ export class Controller {
     const { world } = this;
     const env = {
       IBRL_STATE_DIR: this.stateDir,
-      IBRL_NOMAD_POLICIES: POLICY,
+      IBRL_NOMAD_POLICIES: world.scenario.turnover ? `${POLICY},${PRICE_POLICY}` : POLICY,
       IBRL_NOMAD_ELIGIBILITY: world.scenario.eligibility,
     };
     const settings = resolveControllerSettings({ flags: {}, env, hostname: process.name, isRoot: false });

@@ -1,6 +1,7 @@
 /** Generates the scenario of a run: a small cluster, its jobs, and what happens to them. A seed always gives the same. */
 import type { SchedulerConfig } from "../generated-clusters/scheduler.js";
 import { pick, type Random, seededRandom, shuffled } from "../seeded-random.js";
+import type { Turnover } from "./turnover.js";
 
 export const MINUTE_MS = 60_000;
 export const MAX_COUNT = 5;
@@ -96,6 +97,7 @@ export interface Scenario extends SchedulerConfig {
   faults: readonly Fault[];
   /** Nothing begins or ends after this time. */
   quietAtMs: number;
+  turnover?: Turnover;
 }
 
 export const zoneOf = (node: number): number => node % 2;
@@ -191,6 +193,6 @@ function drawFaults(failoversMs: readonly number[], random: Random): Fault[] {
 }
 
 /** Returns whole seconds, so that the timers of a run share few wake-ups. */
-function between(minMs: number, maxMs: number, random: Random): number {
+export function between(minMs: number, maxMs: number, random: Random): number {
   return 1_000 * Math.round((minMs + (maxMs - minMs) * random()) / 1_000);
 }

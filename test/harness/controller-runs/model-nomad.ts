@@ -23,7 +23,11 @@ export interface ModelClient {
   id: string;
   index: number;
   meta: Map<string, string>;
+  createIndex: number;
   modifyIndex: number;
+  /** True until the first machine of this name joins. */
+  isSpare?: boolean;
+  isOff?: boolean;
   heartbeatAtMs: number;
   isDown: boolean;
   isEligible: boolean;
@@ -44,29 +48,20 @@ export interface ModelGroup {
 }
 
 export class ModelNomad {
-  readonly clients: readonly ModelClient[];
+  readonly clients: ModelClient[];
   readonly groups: ModelGroup[] = [];
   readonly allocations: Allocation[] = [];
   /** The latest deployment of each job. */
   readonly deployments = new Map<JobSpec, Deployment>();
   readonly #scheduler: Scheduler;
+  #raftIndex = 1;
 
   constructor(
     scenario: Scenario,
     private readonly faults: ActiveFaults,
     private readonly timeline: Timeline,
   ) {
-    this.clients = Array.from({ length: scenario.nodes }, (_, index) => ({
-      id: uuid("c", index + 1),
-      index,
-      meta: new Map(),
-      modifyIndex: 1,
-      heartbeatAtMs: 0,
-      isDown: false,
-      isEligible: true,
-      isDraining: false,
-      eligibilityEvents: [],
-    }));
+    this.clients = Array.from({ length: scenario.nodes }, (_, index) => createClient(uuid("c", index + 1), index, 1));
     this.#scheduler = new Scheduler(scenario, this.#schedulerClients(), seededRandom(-scenario.seed));
   }
 
@@ -111,8 +106,16 @@ export class ModelNomad {
   }
 
   changeClient(client: ModelClient, change: Partial<ModelClient>): void {
-    Object.assign(client, change).modifyIndex += 1;
+    Object.assign(client, change).modifyIndex = ++this.#raftIndex;
     this.#scheduler.clients = this.#schedulerClients();
+  }
+
+  /** Purges a client that is down, and registers another machine under its name. */
+  replaceClient(index: number, id: string, meta: Map<string, string>): ModelClient {
+    for (const one of this.allocations) if (one.isLive && one.placed.client === index) this.stop(one, "lost");
+    const client = (this.clients[index] = createClient(id, index, ++this.#raftIndex));
+    this.changeClient(client, { meta });
+    return client;
   }
 
   live({ newest }: ModelGroup): Allocation[] {
@@ -198,7 +201,7 @@ export class ModelNomad {
 
   #checkHeartbeat(client: ModelClient): void {
     const { nowMs } = this.timeline;
-    if (!this.faults.has("dead Nomad agent", client.index)) client.heartbeatAtMs = nowMs;
+    if (!client.isOff && !this.faults.has("dead Nomad agent", client.index)) client.heartbeatAtMs = nowMs;
     const isDown = nowMs - client.heartbeatAtMs >= CLIENT_DOWN_AFTER_MS;
     if (isDown !== client.isDown) this.changeClient(client, { isDown });
   }
@@ -226,6 +229,7 @@ export class ModelNomad {
       group: spec,
       index,
       client,
+      clientId: this.clients[client]!.id,
       version,
       createdAtMs: this.timeline.nowMs,
       previous,
@@ -262,6 +266,11 @@ export class ModelNomad {
   }
 }
 
-function uuid(prefix: string, serial: number): string {
+function createClient(id: string, index: number, createIndex: number): ModelClient {
+  const state = { heartbeatAtMs: 0, isDown: false, isEligible: true, isDraining: false, eligibilityEvents: [] };
+  return { id, index, meta: new Map(), createIndex, modifyIndex: createIndex, ...state };
+}
+
+export function uuid(prefix: string, serial: number): string {
   return `${prefix}${String(serial).padStart(7, "0")}-0000-4000-8000-000000000000`;
 }

@@ -61,7 +61,7 @@ class NomadRequest {
       case "GET /v1/agent/members":
         return { ServerRegion: "global", Members: [{ Status: "alive", Tags: { region: "global", build: "1.11.3" } }] };
       case "GET /v1/nodes":
-        return nomad.clients.map(listedClientJson);
+        return nomad.clients.filter(({ isSpare }) => !isSpare).map(listedClientJson);
       case "GET /v1/node/ID":
         return clientJson(this.#client(id));
       case "POST /v1/node/ID/eligibility":

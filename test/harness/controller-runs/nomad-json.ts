@@ -23,6 +23,7 @@ export function listedClientJson(client: ModelClient) {
     Status: client.isDown ? "down" : "ready",
     SchedulingEligibility: client.isEligible ? "eligible" : "ineligible",
     Drain: client.isDraining,
+    CreateIndex: client.createIndex,
     ModifyIndex: client.modifyIndex,
   };
 }
@@ -31,9 +32,14 @@ export function clientJson(client: ModelClient) {
   const { index, meta, isDraining, lastDrainAtMs, eligibilityEvents } = client;
   const drain = { StartedAt: timestamp(lastDrainAtMs), Status: isDraining ? "draining" : "complete" };
   return {
-    Attributes: { "unique.consul.name": `node-${index + 1}`, "consul.datacenter": "dc1" },
+    Attributes: {
+      "unique.consul.name": `node-${index + 1}`,
+      "consul.datacenter": "dc1",
+      "cpu.arch": "amd64",
+      "plugins.host_volume.mkdir.version": "0.0.1",
+    },
     Meta: Object.fromEntries(meta),
-    Drivers: {},
+    Drivers: { exec: { Detected: true, Healthy: true } },
     StatusUpdatedAt: Math.floor(NOW_MS / 1_000),
     LastDrain: lastDrainAtMs === undefined ? null : drain,
     Events: eligibilityEvents.slice(-10).map((event) => ({
@@ -141,7 +147,7 @@ export function allocationJson(allocation: Allocation, nomad: ModelNomad, hasTas
     JobType: "service",
     JobVersion: allocation.version,
     TaskGroup: placed.group.name,
-    NodeID: nomad.clients[placed.client]?.id,
+    NodeID: placed.clientId,
     NodeName: clientName(placed.client),
     DesiredStatus: allocation.isStopped ? "stop" : "run",
     DesiredTransition: { Migrate: null },

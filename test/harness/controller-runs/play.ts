@@ -3,11 +3,14 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ledgerKey } from "../../../src/features/placement/leader/ledger-key.js";
+import { LOAN_KEY } from "../../../src/features/steering/ranks/loans/mark.js";
+import { Autoscaler } from "./autoscaler.js";
 import { Controller } from "./controller.js";
 import { beginFault } from "./faults.js";
 import { JOBS_START_AT_MS, MINUTE_MS, type Scenario } from "./generate.js";
 import { failureTimeOf } from "./properties/harm.js";
 import { Judge } from "./properties/judge.js";
+import { Loans } from "./properties/loans.js";
 import { Recovery } from "./properties/recovery.js";
 import { World } from "./world.js";
 
@@ -21,12 +24,15 @@ export type Run = Awaited<ReturnType<typeof playScenario>>;
 /** Rejects if a controller crashes, or makes a call that the models lack. */
 export async function playScenario(scenario: Scenario) {
   const world = new World(scenario);
-  const judge = new Judge(world);
+  const autoscaler = scenario.turnover && new Autoscaler(world, scenario.turnover);
+  const loans = autoscaler && new Loans(world, autoscaler);
+  const judge = new Judge(world, loans);
   world.onStop = (allocation) => judge.judgeStop(allocation);
   world.onFailedReplacement = (jobId) => judge.judgeFailure(jobId);
   const directory = mkdtempSync(join(tmpdir(), "controller-run-"));
   const controllers = [0, 1].map((node) => new Controller(world, node, join(directory, String(node))));
   try {
+    await autoscaler?.start();
     schedule(world, controllers);
     startTicking(world, judge);
     for (const controller of controllers) controller.start();
@@ -37,6 +43,7 @@ export async function playScenario(scenario: Scenario) {
       timeline: world.timeline.lines,
       stops: judge.stops.length,
       failedMoves: judge.stops.filter((stop) => failureTimeOf(stop) !== undefined).length,
+      loans: loans?.borrowers.size ?? 0,
       maxOpenMoves: judge.maxOpenMoves,
       /** The time is undefined if the cluster has not recovered. */
       recoveryMs,
@@ -67,7 +74,9 @@ function startTicking(world: World, judge: Judge): void {
     world.advance();
     judge.observe();
     const { nomad, leader } = world;
-    const ranks = nomad.clients.map(({ index }) => nomad.rankOf(index) ?? "-").join(" ");
+    const ranks = nomad.clients
+      .map(({ index, meta }) => `${nomad.rankOf(index) ?? "-"}${meta.has(LOAN_KEY) ? "*" : ""}`)
+      .join(" ");
     const state = `ranks ${ranks}, ${leader === undefined ? "nobody" : `controller-${leader + 1}`} has the lock`;
     if (state !== lastState) world.timeline.add("cluster", state);
     lastState = state;

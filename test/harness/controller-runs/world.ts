@@ -5,7 +5,7 @@ import type { NodeView } from "../../../src/beacon/trust/node-view.js";
 import { leaderLockKey } from "../../../src/features/placement/leader/leader-lock.js";
 import { storePause } from "../../../src/features/placement/leader/pause.js";
 import { ModelConsul } from "../model-consul.js";
-import { RankedCluster } from "../ranked-cluster.js";
+import { type HostSpec, RankedCluster } from "../ranked-cluster.js";
 import { NOW_MS } from "../records.js";
 import { VirtualTime } from "../virtual-time.js";
 import { ActiveFaults } from "./active-faults.js";
@@ -33,6 +33,7 @@ export class World {
   onFailedReplacement: (jobId: string) => void = () => {};
   pause = { sinceMs: 0, untilMs: 0 };
   readonly #network: RankedCluster;
+  readonly #viewOverrides = new Map<number, Partial<NodeView>>();
   #views: NodeView[] | undefined;
 
   constructor(readonly scenario: Scenario) {
@@ -57,6 +58,13 @@ export class World {
     return (this.#views ??= this.#measure());
   }
 
+  /** `view` is what readers see of the node while it lacks a sidecar. */
+  changeNode(node: number, host: HostSpec, view: Partial<NodeView>): void {
+    this.#network.change(node, host);
+    this.#viewOverrides.set(node, view);
+    this.#views = undefined;
+  }
+
   /** Does what `hypercore cluster pause` does. */
   pauseMoves(forMs: number): void {
     const { consul, timeline, time } = this;
@@ -79,7 +87,8 @@ export class World {
 
   #measure(): NodeView[] {
     const views = this.#network.resample(this.scenario.seed).map((view, node) => {
-      const { state } = view as Required<NodeView>;
+      const { state } = view;
+      if (state === undefined) return { ...view, ...this.#viewOverrides.get(node) };
       const nomadNodeId = this.nomad.clients[node]?.id ?? "";
       return { ...view, state: { ...state, record: { ...state.record, nomadNodeId, validityMs: RECORD_VALIDITY_MS } } };
     });

@@ -8,7 +8,7 @@ const EVIDENCE = { failures: 2, withinMs: 10 * MINUTE_MS };
 /** This allows for a change of leader, the list of failures, a round and the write of the rank. */
 const MARKED_WITHIN_MS = 2 * MINUTE_MS;
 /** During these faults, no leader might be able to write a rank. */
-const OUTAGES: readonly FaultKind[] = [
+export const OUTAGES: readonly FaultKind[] = [
   "refused writes",
   "no Consul leader",
   "no Nomad leader",
@@ -28,11 +28,15 @@ export class FailingClients {
   violation(client: number): string | undefined {
     const { nomad, timeline } = this.world;
     const failed = nomad.allocations
-      .filter(({ placed, status }) => placed.client === client && status === "failed")
+      .filter(({ placed, status }) => placed.clientId === nomad.clients[client]?.id && status === "failed")
       .filter((one) => !nomad.groupOf(one).brokenVersions.has(one.version));
-    if (nomad.rankOf(client) === MARKED_RANK && failed.length < EVIDENCE.failures)
+    // If clients come and go, that rank can also mean missing data.
+    if (!this.world.scenario.turnover && nomad.rankOf(client) === MARKED_RANK && failed.length < EVIDENCE.failures)
       return `node-${client + 1} has rank ${MARKED_RANK} after ${failed.length} failures of working jobs`;
-    const isDue = failed.filter((one) => this.#isEvidence(one)).length >= EVIDENCE.failures && this.#canMark();
+    const isDue =
+      failed.filter((one) => this.#isEvidence(one)).length >= EVIDENCE.failures &&
+      !nomad.clients[client]?.isOff &&
+      this.#canMark();
     const sinceMs = isDue ? (this.#dueSinceMs.get(client) ?? timeline.nowMs) : timeline.nowMs;
     this.#dueSinceMs.set(client, sinceMs);
     if (timeline.nowMs - sinceMs <= MARKED_WITHIN_MS) return undefined;

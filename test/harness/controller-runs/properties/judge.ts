@@ -7,9 +7,10 @@ import { timeText } from "../timeline.js";
 import type { World } from "../world.js";
 import { FailingClients } from "./failing-clients.js";
 import { falseFailure, harmViolation, openMoves } from "./harm.js";
+import type { Loans } from "./loans.js";
 import { Safety, type Stop, UNNOTICED_MS } from "./safety.js";
 
-export const PROPERTIES = ["safety", "bounded harm", "recovery"] as const;
+export const PROPERTIES = ["safety", "bounded harm", "recovery", "borrowed ranks"] as const;
 
 interface Violation {
   property: (typeof PROPERTIES)[number];
@@ -26,7 +27,10 @@ export class Judge {
   readonly #failingClients: FailingClients;
   readonly #safety: Safety;
 
-  constructor(private readonly world: World) {
+  constructor(
+    private readonly world: World,
+    private readonly loans?: Loans,
+  ) {
     this.#failingClients = new FailingClients(world);
     this.#safety = new Safety(world);
   }
@@ -35,6 +39,8 @@ export class Judge {
   observe(): void {
     const { nomad, faults, timeline } = this.world;
     this.#safety.observe();
+    this.report("borrowed ranks", this.loans?.violations()[0]);
+    if (timeline.nowMs % 10_000 === 0) void this.loans?.falseMiss().then((text) => this.report("borrowed ranks", text));
     for (const { index } of nomad.clients) {
       if (faults.has("lossy node", index)) this.#lossyAtMs.set(index, timeline.nowMs);
       if (timeline.nowMs % 10_000 === 0) this.report("bounded harm", this.#failingClients.violation(index));
@@ -48,6 +54,7 @@ export class Judge {
     const stop = { allocation, atMs, isForRank };
     this.report("safety", this.#safety.violation(stop, stops));
     this.report("bounded harm", harmViolation(stop, stops, world));
+    this.report("borrowed ranks", this.loans?.stopViolation(stop));
     stops.push(stop);
     this.maxOpenMoves = Math.max(this.maxOpenMoves, openMoves(stops, world).length);
   }
