@@ -3,7 +3,6 @@ import { percentText } from "../text/figure-text.js";
 import { agentWords } from "./causes/agent-causes.js";
 import { clockWords } from "./causes/clocks.js";
 import { BOTH_PORTS_TEXT, groupWords } from "./causes/closed-group.js";
-import { labelText } from "./causes/lost-zones.js";
 import { ALL_OVERDUE_WORDS, newKeyWords, nomadClientWords } from "./causes/node-causes.js";
 import { busyText, type CauseWords, causesText, noCauseText } from "./causes/words.js";
 import type { Finding } from "./findings.js";
@@ -162,3 +161,8 @@ function boundarySideText({ label, nodes }: BoundarySide): string {
 
 export const STALLED_NODE_NOTE =
   "The sidecar stalls, so Consul's tags and Nomad's metadata have no latency or loss for this node. Look at its CPU load.";
+
+/** Returns `zone c` for the name `c`, and does not repeat the word for a name such as `zone-c`. */
+export function labelText(type: string, name: string): string {
+  return name.toLowerCase().startsWith(type.toLowerCase()) ? name : `${type} ${name}`;
+}

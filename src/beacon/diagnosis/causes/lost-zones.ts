@@ -3,6 +3,7 @@ import { groupByKey } from "../../group-by.js";
 import { listText } from "../../text/figure-text.js";
 import type { NodeView } from "../../trust/node-view.js";
 import type { NodeCondition, PresentFault } from "../summary/faults.js";
+import { labelText } from "../wording.js";
 
 export interface LostZone {
   zone: string;
@@ -40,9 +41,4 @@ export function lostZoneWords({ zone, nodes }: LostZone) {
     proof: `${names} do not answer.`,
     cure: `Look at the power and the uplinks of ${labelText("zone", zone)}, or at your provider's status page.`,
   };
-}
-
-/** Returns `zone c` for the name `c`, and does not repeat the word for a name such as `zone-c`. */
-export function labelText(type: string, name: string): string {
-  return name.toLowerCase().startsWith(type.toLowerCase()) ? name : `${type} ${name}`;
 }
