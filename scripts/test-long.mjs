@@ -62,6 +62,7 @@ const SUITES = [
   { name: "switchovers", command: long("switchovers") },
   { name: "close-zones", command: long("close-zones") },
   { name: "database-hosts", command: long("database-hosts") },
+  { name: "first-policy", command: long("first-policy") },
   { name: "shape-table", command: long("shape-table") },
   { name: "safe-moves", command: long("safe-moves") },
   // This suite places 200 workloads beside a lossy node.

@@ -1,0 +1,153 @@
+/**
+ * Makes the usual mistakes of a first policy on three clients, and does what each message says. It runs after
+ * `hypercore install` on Nomad 1.11.3, with ACLs and the shipped waits. The tests continue from one another.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { eventually, failureDiagnostics, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
+import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
+import { whyNoLab } from "../harness/lab.js";
+import { missing, testUnless } from "../harness/needs.js";
+import { type LabAllocation, taskBlock } from "../harness/zoned-lab.js";
+
+const TIMEOUT_MS = 900_000;
+const WAIT = { timeoutMs: 420_000, everyMs: 10_000 };
+/** The leader would have made a second stop within this time. */
+const QUIET_MS = 120_000;
+const ONE_SERVICE = "the most round trips";
+
+const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl");
+const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const scratch = testRunFolder();
+let lab: InstallLab;
+
+beforeAll(async () => {
+  if (whyNot !== null) return;
+  const layout = { nodes: 3, servers: 1, rules: SHIPPED_RULES, lacksPrices: true } as const;
+  lab = new InstallLab(await newerNomad(scratch), true, layout);
+  await lab.start();
+  await lab.install(CERTIFICATE_FLAGS);
+  failureDiagnostics.add(() => hypercore("cluster explain"));
+  await promote("node-1");
+  await register(1, "cache");
+  for (const index of [0, 1, 2]) await register(index, "proxy");
+}, TIMEOUT_MS);
+afterAll(async () => {
+  await lab?.end();
+  await scratch.remove();
+}, TIMEOUT_MS);
+
+async function register(index: number, Name: string, ...Tags: string[]): Promise<void> {
+  const body = JSON.stringify({ Name, Tags });
+  const response = await lab.node(index).consul.request("/v1/agent/service/register", { method: "PUT", body });
+  expect(response.status).toBe(200);
+}
+
+async function promote(primary: string): Promise<void> {
+  for (const { index, name } of lab.cluster.nodes)
+    await register(index, "postgres", name === primary ? "primary" : "replica");
+}
+
+async function hypercore(args: string, expectedCode = 0): Promise<string> {
+  const { code, stdout } = await lab.attempt(`hypercore ${args} 2>&1`);
+  expect({ code, stdout }).toMatchObject({ code: expectedCode });
+  return stdout;
+}
+
+/** Returns the first command in the text that begins with these words. */
+function advised(text: string, start: string): string {
+  const [command] = new RegExp(`${start}[^\`\n]*`).exec(text) ?? [];
+  if (command === undefined) throw new Error(`No command begins with "${start}":\n${text}`);
+  process.stderr.write(text);
+  return command;
+}
+
+function tieWarning(policy: string): Promise<string> {
+  return eventually(async () => {
+    const { stderr } = await lab.attempt(`hypercore policy render ${policy}`);
+    expect(stderr).toContain("All healthy nodes tie");
+    return stderr;
+  }, WAIT);
+}
+
+async function runJob(name: string, inJob: string, inGroup: string): Promise<void> {
+  const group = `group "${name}" {\n${inGroup}\n${taskBlock(["/bin/sleep", "86400"])}\n}`;
+  await lab.run(`nomad job run - <<'END'\njob "${name}" {\n${inJob}\n${group}\n}\nEND`);
+}
+
+const runFollower = (name: string, affinities: string) =>
+  runJob(name, `${affinities}\nmeta { ibrl_follow_ranks = "true" }`, "count = 3");
+const expectBest = (policy: string, ranks: RegExp) =>
+  eventually(async () => expect(await lab.ranks(policy)).toMatch(ranks), WAIT);
+const ONLY_FIRST = /^1[2-4]{2}$/;
+
+step("a second --near gets a command for each service", async () => {
+  const refusal = await hypercore(
+    "policy put near-pg --near primary.postgres --near cache --consul --datacenter dc1",
+    2,
+  );
+  expect(await lab.run(advised(refusal, "hypercore policy put"))).toContain("primary.postgres is on node-1");
+});
+
+step("one label in Nomad ends a tie of the zones, and serves the zone constraint too", async () => {
+  const command = advised(await tieWarning("near-pg"), "nomad node meta apply");
+  for (const n of [1, 2, 3]) await lab.run(command.replace("ID", `$ID${n}`).replace("NAME", `zone-${n}`));
+  await expectBest("near-pg", ONLY_FIRST);
+  await eventually(async () => expect(await hypercore("policy render near-pg")).toContain("${meta.zone}"), WAIT);
+});
+
+step("a policy whose two targets tie the zones gets a command for one", async () => {
+  await lab.run(
+    `hypercore policy get near-pg | jq '.name = "near-both" | .rules.links += [{service: "cache", max_latency_ms: 400}]' > both.json`,
+    "hypercore policy put both.json",
+  );
+  const warning = await tieWarning("near-both");
+  expect(warning).toContain(ONE_SERVICE);
+  expect(warning).not.toContain("meta");
+  await lab.run(advised(warning, "hypercore policy put"));
+  await expectBest("near-only-postgres", ONLY_FIRST);
+});
+
+step("a proxy in every zone gets the advice to name its database", async () => {
+  const warning = await hypercore("policy put near-proxy --near proxy");
+  expect(warning).not.toMatch(/meta|Its tags/);
+  await lab.run(
+    advised(warning, "hypercore policy put").replace("NAME", "behind-proxy").replace("TAG.SERVICE", "primary.postgres"),
+  );
+  await expectBest("behind-proxy", ONLY_FIRST);
+});
+
+step("a service in Nomad's registry gets the flag to add, and needs no --force", async () => {
+  const onThird = 'constraint {\nattribute = "${node.unique.name}"\nvalue = "node-3"\n}';
+  await runJob("redis", onThird, 'service {\nname = "redis"\nprovider = "nomad"\n}');
+  const command = "policy put near-redis --near redis";
+  expect(await hypercore(`${command} --json`, 1)).toContain("Add --provider nomad.");
+  await hypercore(`${command} --provider nomad`);
+  await expectBest("near-redis", /^[2-4]{2}1$/);
+});
+
+step("a job with two policies follows once it has only one", async () => {
+  await runFollower("shop", await lab.run("hypercore policy render near-pg; hypercore policy render near-redis"));
+  expect(await hypercore("cluster explain shop")).toContain(ONE_SERVICE);
+  await runFollower("shop", await lab.run(advised(await hypercore("cluster explain"), "hypercore policy render")));
+  await eventually(
+    async () => expect(await hypercore("cluster explain shop")).toContain("Running allocations follow the ranks."),
+    WAIT,
+  );
+  await lab.run("nomad job stop -detach -purge shop redis");
+});
+
+step("with one client in each zone, one stop brings two of three allocations near again", async () => {
+  await runFollower("api", await lab.run("hypercore policy render near-pg"));
+  const [first, second, third = ""] = (await lab.running("api")).map(({ NodeName }) => NodeName);
+  expect([first, second, third]).toEqual(["node-1", "node-1", expect.not.stringMatching("node-1")]);
+  await promote(third);
+  await lab.expectRunsOn("api", "node-1", third, third);
+  await sleep(QUIET_MS);
+  const all = await lab.readNomad<LabAllocation[]>("/v1/job/api/allocations");
+  expect(all.map(({ DesiredStatus }) => DesiredStatus).sort()).toEqual(["run", "run", "run", "stop"]);
+  const text = await hypercore("cluster explain api");
+  process.stderr.write(text);
+  expect(text).toMatch(/2 of 3 allocations on the best nodes.*node-1 +2 \(runner-up\)/s);
+  expect(text).toContain(`primary.postgres is on ${third}`);
+});
