@@ -15,6 +15,7 @@ const WRITE_TIMEOUT_MS = 10_000;
 /** A slow write just meets its timeout. */
 const SLOW_WRITE_MS = 9_000;
 const SERF_CHECK = { CheckID: "serfHealth", Name: "Serf Health Status", Status: "passing", ServiceID: "" };
+const DISK_WARNING = { CheckID: "disk", Name: "Disk", Status: "warning", ServiceID: "" };
 
 type Call<Args extends unknown[], Result> = (...args: Args) => Promise<Result>;
 
@@ -105,7 +106,9 @@ function servicesOn({ consul, nomad, faults, timeline }: World, name: string) {
 }
 
 function nodeChecksJson(world: World, name: string) {
-  if (!world.consul.agents.some((agent) => agent.name === name)) return [];
+  const node = world.consul.agents.findIndex((agent) => agent.name === name);
+  if (node < 0) return [];
+  const warnings = world.faults.has("warnings near the database", node) ? [DISK_WARNING] : [];
   const checks = servicesOn(world, name).flatMap((service) =>
     service.checks.map((check) => ({
       CheckID: check.id,
@@ -115,5 +118,5 @@ function nodeChecksJson(world: World, name: string) {
       ServiceName: service.name,
     })),
   );
-  return [SERF_CHECK, ...checks].map((check) => ({ Node: name, ...check }));
+  return [SERF_CHECK, ...warnings, ...checks].map((check) => ({ Node: name, ...check }));
 }

@@ -5,7 +5,7 @@
 import { pick, type Random, seededRandom, shuffled } from "../seeded-random.js";
 import type { Victim } from "./active-faults.js";
 import type { Controller } from "./controller.js";
-import { type Fault, MAX_COUNT } from "./generate.js";
+import { type Fault, MAX_COUNT, MINUTE_MS, zoneOf } from "./generate.js";
 import type { ModelGroup } from "./model-nomad.js";
 import type { World } from "./world.js";
 
@@ -68,6 +68,19 @@ function apply({ kind, seed, atMs, forMs = 0 }: Fault, world: World, controllers
     case "killed leader":
       leader.process?.kill();
       return { undo: () => leader.start(), ...onNode(leader.node) };
+    case "leader killed in a move":
+      world.afterStop = () => {
+        world.afterStop = undefined;
+        const mover = controllers.find(({ node }) => node === world.leader);
+        world.timeline.add("FAULT", "the leader is killed before it has recorded its stop");
+        mover?.process?.kill();
+        world.time.after(MINUTE_MS, () => mover?.start());
+      };
+      // The controller must be back by the end of the fault.
+      world.time.after(forMs - MINUTE_MS, () => (world.afterStop = undefined));
+      return {};
+    case "warnings near the database":
+      return { victims: [...nomad.clients.keys()].filter((node) => zoneOf(node) === zoneOf(world.database)) };
     case "operator's pause":
       world.pauseMoves(forMs);
       return {};

@@ -76,7 +76,9 @@ const FAULT_KINDS = [
   "scaling",
   "drain",
 ] as const;
-export type FaultKind = (typeof FAULT_KINDS)[number];
+/** With these faults, Nomad calls a replacement healthy although it does not serve. */
+const HIDDEN_FAULTS = ["new allocations fail ignored checks", "warnings near the database"] as const;
+export type FaultKind = (typeof FAULT_KINDS | typeof HIDDEN_FAULTS)[number] | "leader killed in a move";
 
 export interface Fault {
   kind: FaultKind;
@@ -91,7 +93,7 @@ export interface Scenario extends SchedulerConfig {
   seed: number;
   /** The nodes take turns in two zones. The database begins on the first node. */
   nodes: number;
-  eligibility: "on" | "off";
+  eligibility: "on" | "dry-run" | "off";
   groups: readonly GroupSpec[];
   failovers: readonly { atMs: number; node: number }[];
   faults: readonly Fault[];
@@ -109,7 +111,7 @@ export function generateScenario(seed: number): Scenario {
   const times = [FIRST_FAILOVER_AT_MS + between(0, 30_000, random)];
   for (let more = pick([0, 0, 1, 1, 2, 3], random); more > 0; more--)
     times.push(Math.max(...times) + between(30_000, 9 * MINUTE_MS, random));
-  const faults = drawFaults(times, random);
+  const faults = [...drawFaults(times, random), ...drawFaultsOfMoves(times, seededRandom(-55 * seed))];
   const quietAtMs = Math.max(...times, ...faults.map(({ atMs, forMs = 0 }) => atMs + forMs)) + 1_000;
   // A last failover gives work to a controller that has stalled. It also erases the count of moves, which can hide a bug.
   if (random() < 0.5) times.push(quietAtMs);
@@ -119,7 +121,7 @@ export function generateScenario(seed: number): Scenario {
     nodes,
     algorithm: random() < 0.7 ? "binpack" : "spread",
     countsZeroAffinity: random() < 0.5,
-    eligibility: random() < 0.5 ? "on" : "off",
+    eligibility: pick(["on", "on", "on", "dry-run", "off", "off"] as const, random),
     groups,
     failovers: times.map((atMs, i) => ({ atMs, node: pick(nodesIn((i + 1) % 2), random) })),
     faults,
@@ -190,6 +192,16 @@ function drawFaults(failoversMs: readonly number[], random: Random): Fault[] {
       };
     })
     .sort((a, b) => a.atMs - b.atMs);
+}
+
+/** These faults begin just after a failover. A hidden one outlasts a move's deadline and the pause that follows. */
+function drawFaultsOfMoves(failoversMs: readonly number[], random: Random): Fault[] {
+  const atMs = pick(failoversMs, random) + 1_000;
+  const faults: Fault[] = [
+    { kind: pick(HIDDEN_FAULTS, random), atMs, forMs: between(15 * MINUTE_MS, 20 * MINUTE_MS, random), seed: 0 },
+    { kind: "leader killed in a move", atMs, forMs: between(3 * MINUTE_MS, 8 * MINUTE_MS, random), seed: 0 },
+  ];
+  return faults.filter(() => random() < 0.25);
 }
 
 /** Returns whole seconds, so that the timers of a run share few wake-ups. */

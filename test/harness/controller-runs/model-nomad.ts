@@ -190,7 +190,9 @@ export class ModelNomad {
       hasBrokenProxy: faults.has("broken proxies", allocation),
       isToldToRestart: faults.has("ordered restarts", allocation),
       failsChecks:
-        faults.has("failing checks", allocation) || faults.has("new allocations fail their checks", allocation),
+        faults.has("failing checks", allocation) ||
+        faults.has("new allocations fail ignored checks", allocation) ||
+        faults.has("new allocations fail their checks", allocation),
     });
     if (allocation.status === "failed") {
       this.#free(allocation);
@@ -243,6 +245,7 @@ export class ModelNomad {
     this.allocations.push(allocation);
     this.faults.addVictim("ordered restarts", allocation);
     this.faults.addVictim("new allocations crash", allocation);
+    if (spec.onUpdate === "ignore") this.faults.addVictim("new allocations fail ignored checks", allocation);
     if (spec.checks !== "none") this.faults.addVictim("new allocations fail their checks", allocation);
     this.timeline.add("nomad", `${allocation.label} is placed, in version ${version}`);
   }

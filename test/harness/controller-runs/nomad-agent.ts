@@ -109,6 +109,7 @@ class NomadRequest {
     if (allocation.isLive) onStop(allocation);
     nomad.stop(allocation);
     nomad.reconcile(nomad.groupOf(allocation));
+    this.world.afterStop?.();
     return {};
   }
 

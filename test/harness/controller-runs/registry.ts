@@ -26,7 +26,7 @@ export function registrationsOf(allocation: Allocation, nowMs: number): Registra
   return [service, { id: proxyId, name: `${name}-sidecar-proxy`, checks: proxyChecks }];
 }
 
-/** Returns true if a query for passing instances returns the allocation, and its task is there to respond. */
+/** Returns true if the registry has the allocation with passing checks of its own, and its task is there to respond. */
 export function servesCallers(allocation: Allocation, nowMs: number): boolean {
   // With Connect, a caller looks up the proxy.
   const found = registrationsOf(allocation, nowMs).at(-1);

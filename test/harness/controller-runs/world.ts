@@ -29,6 +29,7 @@ export class World {
   database = 0;
   /** Runs just before a controller's stop takes effect. */
   onStop: (allocation: Allocation) => void = () => {};
+  afterStop: (() => void) | undefined;
   /** The callback for each replacement that a controller calls failed. */
   onFailedReplacement: (jobId: string) => void = () => {};
   pause = { sinceMs: 0, untilMs: 0 };

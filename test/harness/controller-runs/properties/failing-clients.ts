@@ -17,6 +17,7 @@ export const OUTAGES: readonly FaultKind[] = [
   "revoked Nomad token",
   "paused leader",
   "killed leader",
+  "leader killed in a move",
 ];
 
 export class FailingClients {

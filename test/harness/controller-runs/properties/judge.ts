@@ -8,6 +8,7 @@ import type { World } from "../world.js";
 import { FailingClients } from "./failing-clients.js";
 import { falseFailure, harmViolation, openMoves } from "./harm.js";
 import type { Loans } from "./loans.js";
+import { OneAtATime } from "./one-at-a-time.js";
 import { Safety, type Stop, UNNOTICED_MS } from "./safety.js";
 
 export const PROPERTIES = ["safety", "bounded harm", "recovery", "borrowed ranks"] as const;
@@ -26,6 +27,7 @@ export class Judge {
   readonly #lossyAtMs = new Map<number, number>();
   readonly #failingClients: FailingClients;
   readonly #safety: Safety;
+  readonly #oneAtATime: OneAtATime;
 
   constructor(
     private readonly world: World,
@@ -33,12 +35,14 @@ export class Judge {
   ) {
     this.#failingClients = new FailingClients(world);
     this.#safety = new Safety(world);
+    this.#oneAtATime = new OneAtATime(world);
   }
 
   /** Call this once a second. */
   observe(): void {
     const { nomad, faults, timeline } = this.world;
     this.#safety.observe();
+    this.#oneAtATime.observe();
     this.report("borrowed ranks", this.loans?.violations()[0]);
     if (timeline.nowMs % 10_000 === 0) void this.loans?.falseMiss().then((text) => this.report("borrowed ranks", text));
     for (const { index } of nomad.clients) {
@@ -53,6 +57,7 @@ export class Judge {
     const isForRank = atMs - (this.#lossyAtMs.get(allocation.placed.client) ?? -Infinity) > UNNOTICED_MS;
     const stop = { allocation, atMs, isForRank };
     this.report("safety", this.#safety.violation(stop, stops));
+    this.report("safety", this.#oneAtATime.violation(stop));
     this.report("bounded harm", harmViolation(stop, stops, world));
     this.report("borrowed ranks", this.loans?.stopViolation(stop));
     stops.push(stop);

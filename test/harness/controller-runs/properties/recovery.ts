@@ -57,13 +57,14 @@ export class Recovery {
     return healthy.filter((one) => this.#canFollow(one, healthy)).map(({ label }) => `${label} has not followed`);
   }
 
-  /** A far allocation can follow if Nomad would place its replacement near. From rank 2, it needs a node for itself. */
+  /** A far allocation can follow if Nomad would place its replacement near. From rank 2, it needs a node with fewer of its group. */
   #canFollow(allocation: Allocation, group: readonly Allocation[]): boolean {
     const { nomad } = this.world;
     const { client, index } = allocation.placed;
     const servesAlone = allocation.placed.group.hasStandbys && index === 0 && group.length > 1;
     if (this.#isNear(client) || servesAlone) return false;
-    const taken = nomad.rankOf(client) === 2 ? group.map(({ placed }) => placed.client) : [];
-    return nomad.likelyReplacements(allocation).every((node) => this.#isNear(node) && !taken.includes(node));
+    const countOn = (node: number) => group.filter(({ placed }) => placed.client === node).length;
+    const isTaken = (node: number) => nomad.rankOf(client) === 2 && countOn(node) >= countOn(client);
+    return nomad.likelyReplacements(allocation).every((node) => this.#isNear(node) && !isTaken(node));
   }
 }
