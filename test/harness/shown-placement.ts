@@ -34,6 +34,8 @@ export interface ShownPlacement {
   jobs: readonly ShownJob[];
   /** The ranks of host 1 and the following ones, by every policy. */
   ranks: readonly number[];
+  /** The hosts with the mark of a loan. */
+  borrowers?: readonly number[];
   statuses: readonly RankStatus[];
   ledger?: Partial<Ledger>;
   pausedUntilMs?: number;
@@ -103,13 +105,15 @@ export function placementSources(current: () => ShownPlacement | undefined) {
   };
 }
 
-function nomadResponse({ jobs, ranks }: ShownPlacement, path: string, filter: string): unknown {
+function nomadResponse({ jobs, ranks, borrowers }: ShownPlacement, path: string, filter: string): unknown {
   if (path === "/v1/jobs") return jobs.map(jobDocument);
   if (path !== "/v1/nodes")
     return jobs.filter(({ id }) => path === `/v1/job/${encodeURIComponent(id)}`).map(jobDocument)[0];
   const client = { Status: "ready", SchedulingEligibility: "eligible", Datacenter: "dc1" };
   return ranks.flatMap((rank, i) =>
-    filter.endsWith(`"${rank}"`) ? { ...client, ID: clientId(i + 1), Name: `node-${i + 1}` } : [],
+    (filter.endsWith("in Meta") ? borrowers?.includes(i + 1) : filter.endsWith(`"${rank}"`))
+      ? { ...client, ID: clientId(i + 1), Name: `node-${i + 1}` }
+      : [],
   );
 }
 

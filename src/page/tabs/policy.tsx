@@ -112,12 +112,12 @@ function RankingTable({ nodes }: Pick<PageRanking, "nodes">) {
           </tr>
         </thead>
         <tbody>
-          {nodes.slice(0, maxRows).map(({ node, place, score, rank, lacks }) => (
+          {nodes.slice(0, maxRows).map(({ node, place, score, rank, isBorrowed, lacks }) => (
             <tr key={node}>
               <td>{place ?? "-"}</td>
               <td>{node}</td>
               <td>{score?.toFixed(2) ?? "-"}</td>
-              {hasRanks && <td>{rankText(rank)}</td>}
+              {hasRanks && <td>{rankText(rank, isBorrowed)}</td>}
               <td>{lacks}</td>
             </tr>
           ))}

@@ -56,9 +56,11 @@ export function steeringCalls(send: SendNomadCall) {
   };
   return {
     clients: (options?: NomadCallOptions) => send(NODE_LIST, decodeClientList, options),
-    /** Lists the clients whose metadata has this value. Nomad's list omits the metadata, but can be filtered by it. */
-    clientsWithMeta: (key: string, wanted: string, options?: NomadCallOptions) => {
-      const filter = `${JSON.stringify(key)} in Meta and Meta[${JSON.stringify(key)}] == ${JSON.stringify(wanted)}`;
+    /** Lists the clients whose metadata has this value, or any. Nomad's list omits the metadata, but can be filtered by it. */
+    clientsWithMeta: (key: string, wanted: string | undefined, options?: NomadCallOptions) => {
+      const hasKey = `${JSON.stringify(key)} in Meta`;
+      const filter =
+        wanted === undefined ? hasKey : `${hasKey} and Meta[${JSON.stringify(key)}] == ${JSON.stringify(wanted)}`;
       return send({ ...NODE_LIST, query: { filter } }, namedClients.read, options);
     },
     /** Rejects with `not-found` if the client was purged. */

@@ -19,7 +19,7 @@ const COLUMNS: Columns<AllocationExplanation> = {
     cell: ({ allocationId, isCanary }) => shortId(allocationId) + (isCanary ? " (canary)" : ""),
   },
   node: { isLeftAligned: true, cell: nodeOf },
-  rank: { isLeftAligned: true, cell: ({ rank }) => rankText(rank) },
+  rank: { isLeftAligned: true, cell: ({ rank, isBorrowed }) => rankText(rank, isBorrowed) },
 };
 
 export function jobExplanationText(job: JobExplanation, options: TableOptions): string {
@@ -59,6 +59,7 @@ function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, optio
     [`${title}: ${summaryText(group)}.`, ...placeTexts(group.targets), ...notes, followingText(group), ...group.pauses],
     layOutTable(COLUMNS, allocations, options).lines,
     [
+      ...(allocations.some(showsLoan) ? ["A new client has a borrowed rank until its sidecar has measured it."] : []),
       ...new Set(allocations.flatMap(comparisonLines)),
       ...allocations.flatMap(({ allocationId, reasonToStay }) =>
         reasonToStay === null || !group.follows || group.pauses.includes(reasonToStay)
@@ -109,13 +110,17 @@ export function followingText(group: GroupExplanation): string {
     : `The job asks to follow the ranks, but ${group.reasonToWait}.`;
 }
 
+function showsLoan(allocation: AllocationExplanation): boolean {
+  return [allocation, ...allocation.betterNodes].some(({ isBorrowed }) => isBorrowed);
+}
+
 /** Nodes that are better for the same reasons share a line. */
 function comparisonLines(allocation: AllocationExplanation): string[] {
   if (allocation.fault !== null && allocation.betterNodes.length === 0)
     return [`${nodeOf(allocation)} has a fault: ${allocation.fault}`];
   const nodesByReason = new Map<string, string[]>();
-  for (const { node, rank, why } of allocation.betterNodes) {
-    const reason = `(rank ${rank})${why.length === 0 ? "" : `: ${why.join("; ")}`}`;
+  for (const { node, rank, isBorrowed, why } of allocation.betterNodes) {
+    const reason = `(rank ${rank}${isBorrowed ? ", borrowed" : ""})${why.length === 0 ? "" : `: ${why.join("; ")}`}`;
     nodesByReason.set(reason, [...(nodesByReason.get(reason) ?? []), node]);
   }
   return [...nodesByReason].map(

@@ -1,7 +1,7 @@
 /** Words a node's rank, for `cluster explain` and the web UI. */
 import { RANK, type Rank } from "../../../features/steering/ranks/rank.js";
 
-export const RANK_WORDS: Readonly<Record<Rank, string>> = {
+const RANK_WORDS: Readonly<Record<Rank, string>> = {
   [RANK.best]: "best",
   [RANK.runnerUp]: "runner-up",
   [RANK.next]: "next best",
@@ -11,6 +11,10 @@ export const RANK_WORDS: Readonly<Record<Rank, string>> = {
   [RANK.refused]: "refused",
 };
 
-export function rankText(rank: Rank | null): string {
-  return rank === null ? "-" : `${rank} (${RANK_WORDS[rank]})`;
+export function rankWords(rank: Rank, isBorrowed = false): string {
+  return RANK_WORDS[rank] + (isBorrowed ? ", borrowed" : "");
+}
+
+export function rankText(rank: Rank | null, isBorrowed = false): string {
+  return rank === null ? "-" : `${rank} (${rankWords(rank, isBorrowed)})`;
 }

@@ -16,6 +16,7 @@ export interface PageRanking {
     node: string;
     place: number | null;
     rank: Rank | null;
+    isBorrowed?: boolean | undefined;
     status: string;
     score: number | null;
     lacks: string;

@@ -107,11 +107,11 @@ async function rankBy(
   const nodes = await reader.list({ signal });
   const targets = await readTargets(deps, selectorsOf(policies), { nodes, signal }).catch(explainPermission);
   const decision = await decide({ nodes, policies, services: servicesOf(targets), nowMs });
-  const ranksById = new Map(inNomad.map(({ id, rank }) => [id, rank]));
+  const ranksById = new Map(inNomad.map(({ id, rank, isBorrowed }) => [id, { rank, isBorrowed }]));
   const ranks = new Map(nodes.map(({ name, state }) => [name, ranksById.get(state?.record.nomadNodeId ?? "")]));
   return {
     problems: [problemsOf(targets), decision.priceWarning ?? []].flat(),
-    nodes: rowsOf(decision).map((row) => ({ rank: ranks.get(row.node) ?? null, ...row })),
+    nodes: rowsOf(decision).map((row) => ({ rank: null, ...ranks.get(row.node), ...row })),
   };
 }
 

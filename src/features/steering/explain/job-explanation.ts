@@ -66,11 +66,13 @@ export interface AllocationExplanation {
   /** A rank shows the node's network fault only after a minute, and only if a good node can take work. */
   fault: string | null;
   rank: Rank | null;
+  /** True if the client is new, and its rank is not from its own measurements yet. */
+  isBorrowed: boolean;
   isCanary: boolean;
   /** Only the nodes that the group may use count. It is null if neither ranks nor scores compare them. */
   isOnBestNode: boolean | null;
   /** `why` has the values in which the allocation's node is worse now. */
-  betterNodes: { node: string; rank: Rank; why: string[] }[];
+  betterNodes: { node: string; rank: Rank; isBorrowed: boolean; why: string[] }[];
   reasonToStay: string | null;
 }
 
@@ -182,9 +184,11 @@ function explainAllocation(
   const isLeftOut = ownRanks === undefined && node !== null && own?.rank === RANK.noData && ranking.among.length > 0;
   const leftOutText = `it lacks data, or does not match ${formatAmong(ranking.among)}`;
   const failedJob = own?.rank === RANK.noData ? failedJobs.get(clientId) : undefined;
-  const whyWorseThan = (other: string) => {
+  const whyWorseThan = (other: string, isOtherBorrowed: boolean) => {
     if (failedJob !== undefined) return [`allocations of job ${failedJob} failed to start there`];
-    return isLeftOut ? [leftOutText] : whyWorse(node, other, decision, warned);
+    if (isLeftOut) return [leftOutText];
+    // A borrower has no values to compare.
+    return own?.isBorrowed ? [] : whyWorse(node, other, isOtherBorrowed ? undefined : decision, warned);
   };
   const leadersReason = stays.find((stay) => stay.allocationId === allocationId)?.reason;
   return {
@@ -194,11 +198,12 @@ function explainAllocation(
     clientName: own?.name ?? null,
     fault,
     rank: own?.rank ?? null,
+    isBorrowed: own?.isBorrowed === true,
     isCanary: ranking.group.canaries?.ids.includes(allocationId) === true,
     isOnBestNode: isMismatched && ownRanks === undefined ? null : isBest,
-    betterNodes: better.map(({ id, name, rank }) => {
+    betterNodes: better.map(({ id, name, rank, isBorrowed = false }) => {
       const other = names.get(id) ?? name ?? id;
-      return { node: other, rank, why: whyWorseThan(other) };
+      return { node: other, rank, isBorrowed, why: whyWorseThan(other, isBorrowed) };
     }),
     reasonToStay: (own && reasonToStay(own, leadersReason, comparison)) ?? null,
   };
@@ -219,8 +224,12 @@ function reasonToStay(own: ClientRank, leadersReason: string | undefined, compar
   if (own.rank === RANK.noData) return isMismatched ? undefined : "Nothing is moved off a node with rank 5.";
   // The leader learns of constraints only from its plan, so it also waits for nodes that the allocation can never reach.
   const worstTarget = isMismatched && own.rank < RANK.poor ? RANK.runnerUp : RANK.rest;
-  const hasTarget = allowed.some(({ rank }) => rank <= worstTarget && isClearlyWorse(own.rank, rank));
-  return hasTarget ? leadersReason : undefined;
+  const targets = allowed.filter(({ rank }) => rank <= worstTarget && isClearlyWorse(own.rank, rank));
+  if (targets.length === 0) return undefined;
+  if (own.isBorrowed) return "Nothing is moved off a node with a borrowed rank.";
+  return targets.every(({ isBorrowed }) => isBorrowed)
+    ? "Nothing is moved for a borrowed rank, and all better ranks are borrowed."
+    : leadersReason;
 }
 
 function whyWorse(

@@ -25,7 +25,8 @@ import {
 import { flag, type RecordOf } from "../../../beacon/records/fields.js";
 import { omitUndefined } from "../../../beacon/omit-undefined.js";
 import { parseObject } from "../../../beacon/json/read-json.js";
-import { RANK, type Rank, rankKey } from "../ranks/rank.js";
+import { LOAN_KEY } from "../ranks/loans/mark.js";
+import { isGood, RANK, type Rank, rankKey } from "../ranks/rank.js";
 import { policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
 import { stayText } from "../moves/stay-reason.js";
 import { canCancelRanks, ownRulesOf } from "../follow/own-rules.js";
@@ -45,6 +46,8 @@ const clientFields = {
   datacenter: string,
   isSchedulable: flag,
   rank: checked<Rank>("a rank", Number.isInteger),
+  /** A sidecar of release 0.10 omits this field. */
+  isBorrowed: optional(boolean),
 };
 
 const requirementFields = {
@@ -198,17 +201,26 @@ function cached<T>(cache: Map<string, T>, key: string, create: () => T): T {
   return value;
 }
 
-/** Lists the clients that have a rank, the best first. It takes one call for each rank, at any size of the cluster. */
+/** Lists the clients that have a rank, the best first. It takes one call for each rank, and one for the loans. */
 export async function readClientRanks(
   nomad: Pick<NomadSteering, "clientsWithMeta">,
   policy: string,
   options?: NomadCallOptions,
 ): Promise<ClientRank[]> {
   const ranked: ClientRank[] = [];
+  const borrowers = new Set((await nomad.clientsWithMeta(LOAN_KEY, undefined, options)).map(({ id }) => id));
   for (const rank of Object.values(RANK)) {
     const clients = await nomad.clientsWithMeta(rankKey(policy), String(rank), options);
     for (const { id, name, pool, datacenter, isReady, isEligible } of clients)
-      ranked.push({ id, name, pool, datacenter, isSchedulable: isReady && isEligible, rank });
+      ranked.push({
+        id,
+        name,
+        pool,
+        datacenter,
+        isSchedulable: isReady && isEligible,
+        rank,
+        ...(isGood(rank) && borrowers.has(id) && { isBorrowed: true }),
+      });
   }
   return ranked;
 }

@@ -3,14 +3,14 @@ import { useState } from "preact/hooks";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { groupBy } from "../../../beacon/group-by.js";
 import { listText } from "../../../beacon/text/figure-text.js";
-import { RANK_WORDS } from "../../../cli/views/work/rank-text.js";
+import { rankWords } from "../../../cli/views/work/rank-text.js";
 import type {
   PageAllocation,
   PageZone,
   PolicyPicture,
   RankedNode,
 } from "../../../features/steering/api/placement/fields.js";
-import { RANK, type Rank } from "../../../features/steering/ranks/rank.js";
+import { RANK } from "../../../features/steering/ranks/rank.js";
 import { cluster } from "../../state.js";
 import { compactLatencyText } from "../../words.js";
 import { MoveArrows } from "./arrows.js";
@@ -98,11 +98,12 @@ function HostFaults({ targetHosts, nodes }: PageZone) {
     ));
 }
 
-function Node({ name, rank, value, fault, allocations }: RankedNode) {
+function Node({ name, rank, isBorrowed, value, fault, allocations }: RankedNode) {
   return (
     <li class="node">
       <p>
-        <strong>{name}</strong> <RankWords rank={rank} /> {value !== undefined && <span>{value}</span>}
+        <strong>{name}</strong> <RankWords rank={rank} isBorrowed={isBorrowed} />{" "}
+        {value !== undefined && <span>{value}</span>}
       </p>
       <Allocations allocations={allocations} />
       {fault !== undefined && (
@@ -116,16 +117,17 @@ function Node({ name, rank, value, fault, allocations }: RankedNode) {
 
 function RankCounts({ nodes }: Pick<PageZone, "nodes">) {
   const bestFirst = nodes.toSorted((a, b) => (a.rank ?? RANK.noData) - (b.rank ?? RANK.noData));
-  return groupBy(bestFirst, ({ rank }) => rank).map((same) => {
+  const keyOf = ({ rank, isBorrowed }: RankedNode) => `${rank} ${isBorrowed}`;
+  return groupBy(bestFirst, keyOf).map((same) => {
     const allocations = same.flatMap((node) => node.allocations);
     const faulty = same.filter(({ fault }) => fault !== undefined);
     return (
-      <li key={same[0].rank ?? 0} class="node">
+      <li key={keyOf(same[0])} class="node">
         <p>
           <strong>
             {countText(same, "node")}, {countText(allocations, "allocation")}
           </strong>{" "}
-          <RankWords rank={same[0].rank} />
+          <RankWords rank={same[0].rank} isBorrowed={same[0].isBorrowed} />
         </p>
         <Allocations allocations={allocations} maxJobs={MAX_FOLDED_JOBS} />
         {faulty.length > 0 && <p class="bad">{countText(faulty, "node")} with a fault</p>}
@@ -134,8 +136,8 @@ function RankCounts({ nodes }: Pick<PageZone, "nodes">) {
   });
 }
 
-function RankWords({ rank }: { rank: Rank | undefined }) {
-  return <span>{rank === undefined ? "no known rank" : `rank ${rank}: ${RANK_WORDS[rank]}`}</span>;
+function RankWords({ rank, isBorrowed }: Pick<RankedNode, "rank" | "isBorrowed">) {
+  return <span>{rank === undefined ? "no known rank" : `rank ${rank}: ${rankWords(rank, isBorrowed)}`}</span>;
 }
 
 function Allocations({ allocations, maxJobs = Infinity }: { allocations: PageAllocation[]; maxJobs?: number }) {

@@ -41,6 +41,7 @@ export interface PageZone {
 export interface RankedNode {
   name: string;
   rank: Rank | undefined;
+  isBorrowed?: boolean | undefined;
   /** The value that decides in a policy without a database, such as `price $0.01/GB`. */
   value: string | undefined;
   /** Why the node is unfit for work. */

@@ -16,6 +16,7 @@ interface Setting extends Partial<ExplanationInputs> {
   /** The allocations run on these nodes. */
   on: number[];
   ranks?: number[];
+  borrowers?: number[];
   job?: object;
   group?: object;
   /** Nomad says that these nodes fail a filter that contains the key. */
@@ -38,7 +39,15 @@ const CLIENTS = LATENCIES_MS.map((_, i) => ({
 const where = (LTarget: string, Operand: string, RTarget = "") => ({ Constraints: [{ LTarget, Operand, RTarget }] });
 const ON_WORKERS = { group: where("${node.class}", "=", "worker"), failing: { worker: [1, 2] } };
 
-function scriptedNomad({ on, ranks = [1, 1, 3, 3, 4, 1], job, group, failing = {}, deployment }: Setting) {
+function scriptedNomad({
+  on,
+  ranks = [1, 1, 3, 3, 4, 1],
+  borrowers = [],
+  job,
+  group,
+  failing = {},
+  deployment,
+}: Setting) {
   const filters: string[] = [];
   const TaskGroups = [{ Name: "web", Count: 3, Affinities: rankAffinities("fast"), ...group }];
   const Meta = { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" };
@@ -51,6 +60,7 @@ function scriptedNomad({ on, ranks = [1, 1, 3, 3, 4, 1], job, group, failing = {
   };
   const listClients = (filter: string) => {
     filters.push(filter);
+    if (filter.includes("borrowed_until")) return CLIENTS.filter((_, i) => borrowers.includes(i + 1));
     if (!filter.startsWith("not (")) return CLIENTS.filter((_, i) => filter.endsWith(`"${ranks[i]}"`));
     const [, failed = []] = Object.entries(failing).find(([text]) => filter.includes(text)) ?? [];
     if (failed === "refused") throw new NomadError("rejected", "nodes", "failed to read filter expression");
@@ -95,6 +105,23 @@ async function explanationOf(setting: Setting, name = { namespace: "default", jo
 }
 
 const explained = async (setting: Setting) => jobExplanationText(await explanationOf(setting), PLAIN);
+
+test("explainJob says which ranks are borrowed, and that nothing moves for them", async () => {
+  const text = await explained({ on: [3, 4, 1], borrowers: [1, 2, 4] });
+  expect(text).toContain(
+    [
+      "alloc-2     node-1  1 (best, borrowed)",
+      "alloc-0     node-3  3 (next best)",
+      "alloc-1     node-4  3 (next best, borrowed)",
+      "",
+      "A new client has a borrowed rank until its sidecar has measured it.",
+      "node-3 is worse than node-1, node-2 (rank 1, borrowed)",
+      "node-4 is worse than node-1, node-2 (rank 1, borrowed)",
+      "alloc-0: Nothing is moved for a borrowed rank, and all better ranks are borrowed.",
+      "alloc-1: Nothing is moved off a node with a borrowed rank.",
+    ].join("\n"),
+  );
+});
 
 describe("explainJob, if the ranks do not fit the group", () => {
   test("compares only the allowed nodes, names the constraint, and prints the fix", async () => {
@@ -297,7 +324,7 @@ describe("RankedJobReader", () => {
   test("lists the clients once for all jobs with the same policy and constraint", async () => {
     const { reader, filters } = scriptedNomad({ on: [5], ...ON_WORKERS });
     await Promise.all(["a", "b", "c"].map((jobId) => reader.read({ namespace: "default", jobId })));
-    expect(filters).toHaveLength(8);
+    expect(filters).toHaveLength(9);
   });
 });
 

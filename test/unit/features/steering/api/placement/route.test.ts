@@ -129,6 +129,11 @@ describe("PlacementReader", () => {
     expect((await setUp(given).read()).gaps).toEqual([gap]);
   });
 
+  test("calls a marked client's rank borrowed, unless the policy has lent it nothing", async () => {
+    const nodes = nodesOf(await setUp({ ranks: [3, 3, 1, 1, 1, 5], borrowers: [2, 5, 6] }).read());
+    expect(nodes.filter(({ isBorrowed }) => isBorrowed).map(({ name }) => name)).toEqual(["node-5", "node-2"]);
+  });
+
   test("reads a job again only after it has changed", async () => {
     const { placement, clock, calls, read } = setUp();
     for (; clock.ms < 200_000; clock.ms += 10_000) await read();
