@@ -36,7 +36,7 @@ export interface HostSpec {
   label?: string;
   /** The zone in the metadata of the Nomad client. */
   nomadLabel?: string;
-  /** The number of probes on each of its links so far. */
+  /** The number of answered probes on each of its links so far. */
   probes?: number;
   /** Overrides of what the Nomad client reports. */
   details?: Partial<ClientDetails>;
@@ -194,7 +194,7 @@ export class RankedCluster {
           const probes = Math.min(host.probes ?? Infinity, peer.probes ?? Infinity);
           return {
             ...(isLossy || peer.isLossy ? lossy : report),
-            ...(probes < report.sent && { sent: probes, received: probes }),
+            ...(probes < report.sent && { sent: isLossy || peer.isLossy ? 2 * probes : probes, received: probes }),
             peer: peer.name,
             peerKey: peer.signed.state.key.hex,
             rtt,

@@ -1,6 +1,7 @@
 /** Plays many generated runs of two controllers. test/README.md says how to replay a seed. */
 import { generateScenario } from "../harness/controller-runs/generate.js";
 import { playScenario } from "../harness/controller-runs/play.js";
+import { generateTurnover } from "../harness/controller-runs/turnover.js";
 
 const SEEDS = Array.from({ length: 200 }, (_, i) => i + 1);
 
@@ -8,3 +9,12 @@ test.each(SEEDS)("two controllers: safety, bounded harm and recovery hold in run
   const { violations } = await playScenario(generateScenario(seed));
   expect(violations).toEqual([]);
 });
+
+test.each(SEEDS.slice(0, 40))(
+  "two controllers: all properties hold in run %i, while clients come and go",
+  async (seed) => {
+    const { violations, loans } = await playScenario(generateTurnover(seed));
+    expect(violations).toEqual([]);
+    expect(loans).toBeGreaterThan(0);
+  },
+);

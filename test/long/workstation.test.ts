@@ -7,6 +7,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
+import { LOAN_KEY } from "../../src/features/steering/ranks/loans/mark.js";
 import { rankKey } from "../../src/features/steering/ranks/rank.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, failureDiagnostics, policyOf, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
@@ -88,10 +89,13 @@ async function startSidecar(index: number): Promise<void> {
 
 const listedClients = () => lab.readNomad<{ ID: string; Name: string }[]>("/v1/nodes");
 
+/** A borrowed rank is followed by an asterisk. */
 async function shownRanks(policy: string): Promise<string> {
   const clients = (await listedClients()).sort((a, b) => a.Name.localeCompare(b.Name));
   const nodes = clients.map(({ ID }) => lab.readNomad<{ Meta: Record<string, string> }>(`/v1/node/${ID}`));
-  return (await Promise.all(nodes)).map(({ Meta }) => Meta[rankKey(policy)] ?? "-").join("");
+  return (await Promise.all(nodes))
+    .map(({ Meta }) => (Meta[rankKey(policy)] ?? "-") + (LOAN_KEY in Meta ? "*" : ""))
+    .join("");
 }
 
 const waitForRanks = (policy: string, expected: RegExp, wait = WAIT) =>

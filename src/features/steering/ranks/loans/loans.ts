@@ -4,14 +4,13 @@ import { forEachConcurrently } from "../../../../agents/for-each-concurrently.js
 import type { ClientDetails } from "../../../../agents/nomad/admin/clients.js";
 import type { NomadConnection } from "../../../../agents/nomad/connect.js";
 import type { LinkView } from "../../../../beacon/quality/links.js";
+import { MIN_PROBES_TO_JUDGE_LINK } from "../../../../beacon/quality/peer-measurements.js";
 import { isInService, isRejected, type NodeView } from "../../../../beacon/trust/node-view.js";
 import { type InstallScope, reasonIncapable, reasonOutOfScope } from "../../../placement/install/scope.js";
 import { readStoredScope } from "../../../placement/install/stored-scope.js";
 import type { ClientMetadata } from "../client-metadata.js";
 import type { RankedClient } from "../rank.js";
 
-/** Fewer round trips can put a node into the wrong band. */
-const MIN_PROBES = 20;
 const MAX_LOAN_MS = { afterFirstRecord: 300_000, withoutInstall: 600_000 };
 /** Nomad can start before Consul, and a reused name is in conflict until its new key is pinned. */
 const IDENTITY_GRACE_MS = 60_000;
@@ -127,7 +126,7 @@ function isMeasured(node: NodeView, { nodes, links }: LoanView): boolean {
   if (!nodes.some((other) => other !== node && other.state !== undefined && isInService(other))) return true;
   const timed = links().filter(({ a, b, rtt }) => rtt !== undefined && (a.name === node.name || b.name === node.name));
   const settled = timed.filter(({ fromA, fromB }) =>
-    [fromA, fromB].every((end) => end?.report.rtt === undefined || end.report.received >= MIN_PROBES),
+    [fromA, fromB].every((end) => end?.report.rtt === undefined || end.report.received >= MIN_PROBES_TO_JUDGE_LINK),
   );
   return settled.length >= Math.max(1, timed.length / 2);
 }
