@@ -154,17 +154,30 @@ function resolveTaskName({ tasks, id }: JobAllocation, wanted: string | undefine
 
 /** Merges the sources in the order in which their items arrive. It buffers at most one item per source. */
 export async function* mergeStreams<T>(sources: readonly AsyncGenerator<T>[]): AsyncGenerator<T> {
-  const next = (source: AsyncGenerator<T>) => source.next().then((result) => ({ source, result }));
-  const waiting = new Map(sources.map((source) => [source, next(source)]));
+  const waiting = new Map<AsyncGenerator<T>, Promise<IteratorResult<T>>>();
+  // With Promise.race(), the pending read of a quiet source would keep every item of the others in memory.
+  const settled: { source: AsyncGenerator<T>; item: Promise<IteratorResult<T>> }[] = [];
+  let wake: (() => void) | undefined;
+  const readNext = (source: AsyncGenerator<T>): void => {
+    const item = source.next();
+    const onSettled = (): void => {
+      settled.push({ source, item });
+      wake?.();
+    };
+    waiting.set(source, item);
+    item.then(onSettled, onSettled);
+  };
+  for (const source of sources) readNext(source);
   try {
     while (waiting.size > 0) {
-      const { source, result } = await Promise.race(waiting.values());
-      if (result.done === true) waiting.delete(source);
-      else {
-        const item = next(source);
-        item.catch(() => {}); // The read can fail while the consumer is slow. The race above then throws the error.
-        waiting.set(source, item);
-        yield result.value;
+      if (settled.length === 0) await new Promise<void>((resolve) => (wake = resolve));
+      for (const { source, item } of settled.splice(0)) {
+        const result = await item;
+        if (result.done === true) waiting.delete(source);
+        else {
+          readNext(source);
+          yield result.value;
+        }
       }
     }
   } finally {

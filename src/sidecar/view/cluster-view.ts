@@ -23,7 +23,8 @@ import type { OnDemandWatch } from "../watch/cluster/on-demand-watch.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import type { Watcher } from "../watch/cluster/watcher.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
-import { type Clock, waitAtMost } from "../../runtime/clock.js";
+import { childController } from "../../runtime/child-signal.js";
+import type { Clock } from "../../runtime/clock.js";
 import type { Cadence } from "../self/cadence.js";
 import type { Self } from "../self/self.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
@@ -106,7 +107,8 @@ export class ClusterView {
   readonly cache = new ClusterCache();
   #snapshot = NO_SNAPSHOT;
   readonly #formerStates = new FormerStates();
-  #pendingRead: Promise<void> | undefined;
+  /** Aborts when the read ends. The first read can last as long as an outage, and a promise would keep every waiter. */
+  #pendingRead: AbortSignal | undefined;
   /** A listing has waited for the first read, and had to go on without it. */
   #isFirstReadOverdue = false;
   /** All states were last read at this monotonic time. */
@@ -179,11 +181,9 @@ export class ClusterView {
   }
 
   async #refresh(datacenter: string): Promise<void> {
-    const { clock, self, onRead } = this.deps;
+    const { clock, self } = this.deps;
     if (clock.monoMs() - this.#snapshot.atMs < self.cadence.catalogReadMs) return;
-    this.#pendingRead ??= this.#read(datacenter)
-      .then(() => onRead(undefined), onRead)
-      .finally(() => (this.#pendingRead = undefined));
+    this.#pendingRead ??= this.#startRead(datacenter);
     const { consulHealth, signal } = this.deps;
     const isInVain = consulHealth.outages().some((outage) => this.#isFirstReadOverdue || isCutOff(outage));
     const firstWaitMs = isInVain ? CUT_OFF_TIMEOUT_MS : FIRST_READ_TIMEOUT_MS;
@@ -195,8 +195,20 @@ export class ClusterView {
           : 0;
     // Consul's health is polled in parallel, so that a request that times out can name the dependency that is down.
     void consulHealth.poll(signal);
-    await waitAtMost(clock, waitMs, this.#pendingRead);
+    await clock.sleep(waitMs, this.#pendingRead);
     this.#isFirstReadOverdue = this.#snapshot === NO_SNAPSHOT;
+  }
+
+  #startRead(datacenter: string): AbortSignal {
+    const { onRead } = this.deps;
+    const ended = childController(undefined);
+    void this.#read(datacenter)
+      .then(() => onRead(undefined), onRead)
+      .finally(() => {
+        this.#pendingRead = undefined;
+        ended.abort();
+      });
+    return ended.signal;
   }
 
   /** Returns a node's state. For this node it prefers the one in memory, which is newer and does not need Consul. */

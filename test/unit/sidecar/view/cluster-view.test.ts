@@ -7,6 +7,7 @@ import type { CatalogNode, Member, ServiceInstance } from "../../../../src/agent
 import type { MissingNode } from "../../../../src/sidecar/view/missing-nodes.js";
 import type { PeerReach } from "../../../../src/sidecar/probe/links/reach-history.js";
 import { StateStore } from "../../../../src/sidecar/watch/records/state-store.js";
+import { retainedPromises } from "../../../harness/heap.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { firstUsePins, identity, NOW_MS, verifiedBeacon, verifiedState } from "../../../harness/records.js";
 import { keyHex, rotation } from "../../../harness/rotations.js";
@@ -117,6 +118,25 @@ describe("ClusterView", () => {
     state.outages = [{ source, reason, forMs, sinceMs: NOW_MS - forMs }];
     expect(await shown()).toHaveLength(1);
     expect(clock.ms).toBe(waitMs);
+  });
+
+  test("keeps nothing of the listings that have given up on the first read", async () => {
+    const { state, shown } = fixture();
+    state.answer = () => new Promise(() => {});
+    const retained = await retainedPromises(async () => {
+      for (let listing = 0; listing < 300; listing++) await shown();
+    });
+    expect(retained).toBeLessThan(50);
+    expect(await shown()).toHaveLength(1);
+  });
+
+  test("presumes a zone from an expired state, or else from Consul's node metadata", async () => {
+    const { clock, kv, state, view, probed } = fixture();
+    probed("n2", {});
+    await kv.kvPut(stateKey("n2"), stateDocument(verifiedState({ node: "n2", zone: "signed" }, identity(2))));
+    state.answer = async () => ["n2", "n3"].map((name) => ({ ...node(name), nodeMeta: { zone: "labelled" } }));
+    clock.ms = 7_200_000;
+    expect((await view.list()).map(({ presumedZone }) => presumedZone)).toEqual([undefined, "signed", "labelled"]);
   });
 
   test("lets only one listing wait for a first read that an outage of Consul holds up", async () => {

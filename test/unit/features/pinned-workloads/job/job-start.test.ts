@@ -4,6 +4,7 @@ import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import { systemClock } from "../../../../../src/runtime/clock.js";
 import { followLogs, mergeStreams } from "../../../../../src/features/pinned-workloads/log-reading.js";
 import { startStateOf, waitForStart } from "../../../../../src/features/pinned-workloads/job/job-start.js";
+import { retainedPromises } from "../../../../harness/heap.js";
 import { jobAllocation } from "../../../../harness/workload-parts.js";
 
 type Event = [type: string, message?: string, exitCode?: number];
@@ -115,6 +116,18 @@ describe("mergeStreams", () => {
     expect(made.a).toBeLessThanOrEqual(5);
     expect(made.b).toBeLessThanOrEqual(5);
     expect(ended.sort()).toEqual(["a", "b"]);
+  });
+
+  test("does not keep the items of one source while the other is quiet", async () => {
+    async function* repeating(item: Promise<string>): AsyncGenerator<string> {
+      for (;;) yield await item;
+    }
+    const merged = mergeStreams([repeating(Promise.resolve("line")), repeating(new Promise(() => {}))]);
+    const retained = await retainedPromises(async () => {
+      for (let line = 0; line < 300; line++) await merged.next();
+    });
+    expect(retained).toBeLessThan(50);
+    expect((await merged.next()).value).toBe("line");
   });
 
   test("throws the error of a source that fails", async () => {
