@@ -83,7 +83,7 @@ const SUITES = [
   { name: "notices", command: long("notices") },
   // This suite follows `hypercore install` and `uninstall`. It needs root, micromamba and Patroni.
   { name: "journey", command: long("journey", "install-again", "install-elsewhere") },
-  { name: "replaced-clients", command: long("replaced-clients") },
+  { name: "replaced-clients", command: long("replaced-clients", "replaced-clients-default") },
   { name: "failed-updates", command: long("failed-updates") },
   { name: "job-file", command: long("job-file", "reboot", "failed-deployment") },
   // These suites follow the page of the Nomad job, and need root and micromamba. Both write to packages/.

@@ -522,6 +522,15 @@ describe("web UI, tab Placement", () => {
     }
   }
 
+  test("says which ranks are borrowed", async () => {
+    await withPage(inTwoZones({ jobs: [api], ranks: [3, 3, 1, 1, 1], borrowers: [3, 5] }), async (page, { url }) => {
+      await page.goto(`${url}#placement`);
+      await page.locator(".node").first().waitFor();
+      const borrowers = page.locator(".node", { hasText: "rank 1: best, borrowed" }).locator("strong");
+      expect((await borrowers.allInnerTexts()).sort()).toEqual(["node-3", "node-5"]);
+    });
+  });
+
   test("opens by its address, and shows a move while it happens", async () => {
     const shop = { id: "shop", hosts: [3, 4, 4] };
     await withPage(
