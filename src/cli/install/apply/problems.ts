@@ -47,7 +47,10 @@ async function clientReason(context: Context, { client, stage, state }: ClientPr
   if (stage === "volumes")
     return `Its volume is not ready: ${supply.problems.get(client.id) ?? "the client does not report it"}.`;
   if (stage === "program")
-    return `It lacks the program: ${supply.problems.get(client.id) ?? "the upload has not begun"}. Without \`nomad alloc exec\`, use --url.`;
+    return (
+      `It lacks the program: ${supply.problems.get(client.id) ?? "the upload has not begun"}. ` +
+      "Without `nomad alloc exec`, use --url."
+    );
   if (allocation === undefined) {
     if (!state.runsEarlierVersion) return placementReason(context, SIDECAR_JOB);
     return `It still runs the previous version${isUpdateHeld ? ", because the update stops at an unhealthy sidecar" : ""}.`;
@@ -66,7 +69,8 @@ async function clientReason(context: Context, { client, stage, state }: ClientPr
     return taskReason(context, allocation, stage === "nomad" ? "Its sidecar cannot read Nomad" : undefined);
   return state.ranks?.length === 0
     ? "It has no rank. `hypercore policy list` and the controllers' logs can say why."
-    : `Its rank is 5 or borrowed, because it has no measurements. Open UDP port ${plan.listeners.ports["probe"] ?? 8_862} between the clients.`;
+    : "Its rank is 5 or borrowed, because it has no measurements. " +
+        `Open UDP port ${plan.listeners.ports["probe"] ?? 8_862} between the clients.`;
 }
 
 async function taskReason(

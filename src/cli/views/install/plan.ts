@@ -180,7 +180,8 @@ function accessLines({ survey, choices, parsed, controllers, volumeTask, unserve
     unservedNamespaces.length > 0 &&
       `Jobs in ${listText(unservedNamespaces)} ask to be moved, and stay unless you add --follow-namespace.`,
     volumeTask !== "none" &&
-      `The helper task: read and evaluate the jobs in the namespace ${survey.namespace}${volumeTask === "creates" ? ", and create volumes" : ""}.`,
+      `The helper task: read and evaluate the jobs in the namespace ${survey.namespace}` +
+        (volumeTask === "creates" ? ", and create volumes." : "."),
   ];
 }
 
