@@ -124,7 +124,7 @@ beforeAll(async () => {
   lab = await Lab.start(0, { folder, spare: 3, consul: { acl: { enabled: true, default_policy: "deny", tokens } } });
   [reader, other, reused] = lab.hosts as [Host, Host, Host];
   for (const host of lab.hosts) await host.agent.start();
-  consulAddress = await reader.space.forward(8_500);
+  consulAddress = await reader.space.placement.forward!(reader.agent.httpAddr);
   await eventually(() => consul("acl/token/self", { token: MANAGEMENT }), WAIT);
   await createToken(SHARED, "shared", policyOf("shared"));
   await createToken(OF_ONE_NODE, "one-node", policyOf("sidecar", reader.name));
