@@ -29,6 +29,8 @@ const SUITES = [
   },
   // This suite restarts agents and leaders in quick succession, and looks for leaks.
   { name: "restarts", command: long("restarts") },
+  // This suite compares heap snapshots of a sidecar and a leader. It needs root.
+  { name: "leaks", command: long("leaks") },
   // This suite tests placement under random faults. HYPERCORE_TEST_SEED repeats a run.
   { name: "churn", command: long("churn"), env: { HYPERCORE_TEST_CHURN_MINUTES: "10" } },
   // This suite tests failover after a drain, a revert and scaling.
