@@ -35,7 +35,7 @@ let lab: AutoscaledLab;
 let caller: Caller;
 let observed: Promise<void>;
 let progress = "";
-let excusedFailures = 0;
+let takenFailures = 0;
 let purgedAtMs = 0;
 /** The bytes that jobs have sent, by the first KV key of each traffic report. A successor appends a key ID to it. */
 const publishedBytes = new Map<string, number>();
@@ -45,7 +45,7 @@ const step = (title: string, body: () => Promise<void>) =>
     title,
     async () => {
       await body();
-      expect(failedCalls().slice(excusedFailures)).toEqual([]);
+      expect(takeFailedCalls()).toEqual([]);
     },
     TIMEOUT_MS,
   );
@@ -111,18 +111,27 @@ async function collectReports(): Promise<void> {
   }
 }
 
-/** Calls can fail from an undrained departure until Consul has taken the node's instances out. */
-async function departUndrained(number: number, how: "powerOff" | "shutDown"): Promise<void> {
-  expect(failedCalls().slice(excusedFailures)).toEqual([]);
-  await lab[how](number);
+function takeFailedCalls(): string[] {
+  const failed = failedCalls().slice(takenFailures);
+  takenFailures += failed.length;
+  return failed;
+}
+
+/**
+ * Consul offers the instances of an undrained client until it misses the node. If a new machine takes the name of one
+ * that was powered off, they pass again until the new agent's first sync. Only then may calls fail.
+ */
+async function withStaleInstances(action: "powerOff" | "shutDown" | "launch", number: number): Promise<void> {
+  expect(takeFailedCalls()).toEqual([]);
+  await lab[action](number);
   await eventually(async () => expect(await passingNodes(JOB.name)).not.toContain(`node-${number}`), MINUTES);
-  await sleep(6_000); // A call times out after 5 s.
-  excusedFailures = failedCalls().length;
+  if (action !== "launch") await sleep(6_000); // A call to a dead address times out after 5 s.
+  takeFailedCalls();
 }
 
 step("a client that is powered off without a drain is reported", async () => {
   await lab.launch(6);
-  await departUndrained(2, "powerOff");
+  await withStaleInstances("powerOff", 2);
   await lab.expectMessage(DOWN);
   purgedAtMs = Date.now();
   await lab.purge(2);
@@ -140,7 +149,7 @@ step("drains and shutdowns are quiet, also if a drained client vanishes with its
   );
   await lab.purge(4);
   await lab.launch(4);
-  await departUndrained(5, "shutDown");
+  await withStaleInstances("shutDown", 5);
   await awaitSidecar(4);
   expect(lab.messages().filter((text) => !text.includes("node-2"))).toEqual([]);
 });
@@ -152,15 +161,14 @@ step("the purged client is signed off after five minutes", async () => {
 });
 
 step("the job stays beside its database while that zone's clients are replaced under old names", async () => {
-  for (const [added, removed, kept] of [
-    [2, 3, 6],
-    [3, 6, 2],
-  ] as const) {
-    await lab.launch(added);
-    await lab.scaleIn(removed);
-    await expectJobOn(added, kept);
-    await awaitSidecar(added);
-  }
+  await withStaleInstances("launch", 2);
+  await lab.scaleIn(3);
+  await expectJobOn(2, 6);
+  await awaitSidecar(2);
+  await lab.launch(3);
+  await lab.scaleIn(6);
+  await expectJobOn(2, 3);
+  await awaitSidecar(3);
   expectMessages(DOWN, SIGNED_OFF);
 });
 
