@@ -13,6 +13,7 @@ const SCENARIOS: readonly [name: string, differences: Partial<Failovers>][] = [
   ["1 job of two allocations", { jobs: 1, count: 2 }],
   ["1 single allocation", { jobs: 1, count: 1 }],
   ["10 single allocations", { count: 1 }],
+  ["3 nodes, 5 jobs", { nodes: 3, jobs: 5, staysMinutes: [15] }],
   ["back after 45 s", { staysMinutes: [0.75, 30] }],
   ["back after 3 minutes", { staysMinutes: [3, 30] }],
   ["6 failovers, 10 minutes apart", { staysMinutes: [10, 10, 10, 10, 10, 45] }],

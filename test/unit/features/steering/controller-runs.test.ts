@@ -10,6 +10,8 @@ const RUNS = [
   { seed: 2, fault: "an operator pauses the moves" },
   { seed: 610_028, fault: "the leader freezes just before it makes a node ineligible" },
   { seed: 743_001, fault: "a best node is out until a group has used up its tries" },
+  { seed: 158_545, fault: "replacements fail an ignored check, and the leader dies in a move" },
+  { seed: 5_512_547, fault: "the near nodes have a warning, and the leader dies in a move" },
 ];
 
 describe("two controllers in generated runs", () => {
