@@ -65,6 +65,8 @@ export class EligibilityModel {
   readonly jobs = new Map<string, ModelJob>();
   /** Node `n` has the rank at index `n - 1` by the policy "near". The list is undefined while the view is stale. */
   ranks: Rank[] | undefined;
+  /** The nodes with a borrowed rank, which is 5 in `ranks`. */
+  borrowers: number[] = [];
   scope: Partial<RankScope> = {};
   /** The target of the policy "near" is undefined while it is missing. */
   target: TargetState | undefined = { id: "first", isFollowedQuickly: false };
@@ -194,7 +196,16 @@ export class EligibilityModel {
     const ranks = () =>
       this.ranks?.map((rank, i) => {
         const { id, consulNode: node, pool, datacenter, isEligible } = this.client(i + 1);
-        return { id, node, pool, datacenter, isSchedulable: isEligible, ranks: new Map([["near", rank]]) };
+        const borrowedPolicies = this.borrowers.includes(i + 1) ? ["near"] : [];
+        return {
+          id,
+          node,
+          pool,
+          datacenter,
+          isSchedulable: isEligible,
+          borrowedPolicies,
+          ranks: new Map([["near", rank]]),
+        };
       });
     const logger = { warn: (_: unknown, message?: string) => void this.log.push(String(message)) };
     const follower = new RankFollower({

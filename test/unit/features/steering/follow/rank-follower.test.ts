@@ -416,6 +416,17 @@ describe("RankFollower", () => {
     expect(model.calls).toHaveLength(4);
   });
 
+  test.each([
+    { borrowers: [5], stops: 3 },
+    { borrowers: [], stops: 1 },
+  ])("counts landing on an unmeasured client as a miss, unless it has a loan: %j", async ({ borrowers, stops }) => {
+    const { model, job, pass } = following({ ranks: [3, 3, 3, 1, 5], onNodes: [1, 2, 3] });
+    model.borrowers = borrowers;
+    job.replacesOn = 5;
+    await pass(12);
+    expect(model.calls).toHaveLength(stops);
+  });
+
   test("tries five times to leave a faulty node", async () => {
     const { model, job, pass } = following({ ranks: [3, 3, 6], onNodes: [1, 2, 3] });
     model.set(3, "bad");

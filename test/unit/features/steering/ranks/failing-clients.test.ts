@@ -61,6 +61,17 @@ describe("FailingClients", () => {
     expect(await ranksAfter(45)).toBe(ranks);
   });
 
+  test("ends a new client's loan for good", async () => {
+    const { cluster, ranksAfter } = await rankedCluster();
+    cluster.join({});
+    expect(await ranksAfter(20)).toBe("11331");
+    cluster.allocations = [healthy("api", 1), ...failed("api", [5, 5])];
+    expect(await ranksAfter(45)).toBe("11335");
+    cluster.allocations = [];
+    cluster.lead(POLICY);
+    expect([await ranksAfter(90), cluster.loans()]).toEqual(["11335", []]);
+  });
+
   test("names the client and the job, and lifts the mark after an hour", async () => {
     const { cluster, keeper, ranksAfter } = await rankedCluster();
     cluster.allocations = [healthy("api", 3), ...failed("api", [2, 2])];

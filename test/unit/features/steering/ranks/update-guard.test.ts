@@ -40,6 +40,14 @@ describe("UpdateGuard", () => {
     expect(await ranksAfter(20_000)).toBe("11133");
   });
 
+  test("begins and ends a loan meanwhile, because an install waits for that end", async () => {
+    const { cluster, ranksAfter } = await changedDuring();
+    cluster.join({ usdPerGb: 0.01 });
+    expect([await ranksAfter(), cluster.loans().length]).toEqual(["113351", 1]);
+    cluster.change(5, { lacksSidecar: false });
+    expect([await ranksAfter(), cluster.loans().length]).toEqual(["113351", 0]);
+  });
+
   test.each([
     { update: { pool: "gpu" }, expected: "11135" },
     { update: { datacenters: ["eu-*"] }, expected: "11135" },
