@@ -1,8 +1,9 @@
 /** Runs the short form of test/long/journey.test.ts, on two nodes with ACLs. The tests continue from one another. */
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import { SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS, fromInstallPage, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
+import { WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 
@@ -23,6 +24,20 @@ afterAll(async () => {
   await lab?.end();
   await scratch?.remove();
 }, TIMEOUT_MS);
+
+async function storedRecord() {
+  const { Items } = await lab.readNomad<{ Items: { record: string } }>("/v1/var/hypercore-ibrl/install");
+  const { choices, fallback } = JSON.parse(Items.record) as { choices: { settings: object }; fallback?: object };
+  return { choices, hasFallback: fallback !== undefined };
+}
+
+/** Nomad's deployment ends about ten seconds after the command. */
+function awaitDeployment(): Promise<void> {
+  return eventually(async () => {
+    const deployment = await lab.readNomad<{ Status: string } | null>("/v1/job/hypercore-ibrl/deployment");
+    expect(deployment?.Status).not.toBe("running");
+  }, WAIT);
+}
 
 step("install: asks once, uploads the program, and ends with ranks and the listing", async () => {
   const [command = ""] = fromInstallPage("install --beacon-price");
@@ -45,6 +60,32 @@ step("install: a second run changes nothing", async () => {
   const [inventory, sidecars] = [await lab.inventory(), await lab.sidecarIds()];
   expect(await lab.install()).not.toMatch(/Uploading|Submitting/);
   expect([await lab.inventory(), await lab.sidecarIds()]).toEqual([inventory, sidecars]);
+});
+
+step("install: an update replaces each sidecar, and keeps the keys and the other choices", async () => {
+  const [keys, { choices }] = [await lab.keysWith("exec", 2), await storedRecord()];
+  await awaitDeployment();
+  expect(await lab.install("--set capability=updated --sidecar-memory 256")).toContain("IBRL runs on 2 clients");
+  expect(await lab.keysWith("updated", 2)).toEqual(keys);
+  const settings = { ...choices.settings, IBRL_CAPABILITIES: "updated" };
+  expect(await storedRecord()).toEqual({ choices: { ...choices, settings, sidecarMemoryMb: 256 }, hasFallback: false });
+});
+
+step("install: an update that crashes reaches one client, and is reverted with its choices", async () => {
+  const [keys, sidecars, { choices }] = [
+    await lab.keysWith("updated", 2),
+    await lab.sidecarIds(),
+    await storedRecord(),
+  ];
+  await awaitDeployment();
+  // Consul has this port, which Nomad does not know. The command gives up on a crash sooner than on a slow start.
+  const { code, stdout } = await lab.attempt("hypercore install --yes --http-port 8500 2>&1");
+  expect(stdout).toMatch(
+    /is not complete[^]*has reverted the jobs.*\nThe sidecars are healthy again.\nWait two minutes/,
+  );
+  expect(code).toBe(1);
+  expect((await lab.sidecarIds()).filter((id) => sidecars.includes(id))).toHaveLength(1);
+  expect([await lab.keysWith("updated", 2), (await storedRecord()).choices]).toEqual([keys, choices]);
 });
 
 step("uninstall: removes the ranks, and keeps the keys and their pins", async () => {
