@@ -65,13 +65,36 @@ function createReader(nomad: NomadConnection, consul = NO_CONSUL) {
   return new RankedJobReader({ ...nomad, health });
 }
 
+async function askSidecar({ namespace, jobId }: JobName, options: CallOptions): Promise<RankedJob | undefined> {
+  const document = (await fetchRankedJob({ namespace, jobId }, options)).find(
+    ({ name }) => name === RANKED_JOB_DOCUMENT,
+  );
+  return document && parseRankedJob(document.value);
+}
+
 async function readThroughSidecar(name: JobName, options: CallOptions): Promise<RankedJob | undefined> {
   try {
-    const document = (await fetchRankedJob(name, options)).find((one) => one.name === RANKED_JOB_DOCUMENT);
-    return document && parseRankedJob(document.value);
+    return await askSidecar(name, options);
   } catch (error) {
     // The sidecar of an ordinary client often may not read users' jobs, but its operator may.
     if (error instanceof ApiError && process.env["NOMAD_ADDR"]) return readFromNomad(name);
+    throw error;
+  }
+}
+
+/** Whether a group will follow depends on its checks in Consul. They stay unread if the sidecar may not read the job. */
+async function withChecksFromSidecar(job: RankedJob, options: CallOptions): Promise<RankedJob> {
+  if (!job.groups.some(({ hasOptedIn, hasUnreadChecks }) => hasOptedIn && hasUnreadChecks)) return job;
+  try {
+    const checked = await askSidecar(job, options);
+    const groups = job.groups.map((group) => {
+      const { problems, hasUnreadChecks, callerWarning } =
+        checked?.groups.find(({ name }) => name === group.name) ?? group;
+      return { ...group, problems, hasUnreadChecks, ...(callerWarning !== undefined && { callerWarning }) };
+    });
+    return { ...job, groups };
+  } catch (error) {
+    if (error instanceof ApiError) return job;
     throw error;
   }
 }
@@ -95,7 +118,8 @@ export async function listRankedJobs({ endpoint }: PlacementSource, namespace = 
     const byKey = new Map([...names, ...optedIn].map((name) => [jobKey(name), name]));
     await forEachConcurrently([...byKey.values()], MAX_CONCURRENT_READS, async (name) => {
       const job = await reader.read(name, dependents);
-      if (job !== undefined && (job.rankings.length > 0 || job.hasOptedIn)) jobs.push(job);
+      if (job === undefined || (job.rankings.length === 0 && !job.hasOptedIn)) return;
+      jobs.push(endpoint.kind === "sidecar" ? await withChecksFromSidecar(job, endpoint.options) : job);
     });
   } catch (error) {
     if (!(error instanceof NomadError)) throw error;

@@ -5,6 +5,9 @@ import { isClearlyWorse, RANK } from "../ranks/rank.js";
 import { alternativesTo, type GroupRanking } from "./allowed-nodes.js";
 import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
 
+const UNREAD_CHECKS_NOTE =
+  "This command cannot see all of the group's checks. Use --consul, with tokens that may read the job and its services.";
+
 /** Returns the notes for a group whose `allowed` clients the ranks do compare. */
 export function rankNotes(allowed: readonly ClientRank[], ranking: GroupRanking): string[] {
   const { job, group, clients, isByDatacenter } = ranking;
@@ -37,6 +40,7 @@ export function moveOutlook(allowed: readonly ClientRank[], ranking: GroupRankin
     moveNotes.push(
       "Nomad's registry lists a replacement before it listens, so callers need retries or checks of their own.",
     );
+  if (group.hasUnreadChecks && group.reasonNotToFollow === undefined) moveNotes.push(UNREAD_CHECKS_NOTE);
   return { staysInDatacenter, moveNotes };
 }
 
@@ -55,10 +59,7 @@ export function jobFileNotes({ requirements, hasUnreadChecks, canCancelRanks }: 
   const notes = requirements
     .filter(({ excludedIds }) => excludedIds === undefined)
     .map(({ name }) => `This command cannot judge the job's ${name}, which might rule out some nodes.`);
-  if (hasUnreadChecks)
-    notes.push(
-      "This command cannot see all of the group's checks. Use --consul, with tokens that may read the job and its services.",
-    );
+  if (hasUnreadChecks) notes.push(UNREAD_CHECKS_NOTE);
   if (canCancelRanks)
     notes.push(
       "Warning: the job's own affinities can cancel the weights of the ranks exactly. Nomad before 1.10.2 then prefers the " +

@@ -290,6 +290,7 @@ describe("both forms of cluster explain, before a failover", () => {
       says: "the group's meta turns",
     },
     { group: served("nomad"), on: [], follows: "not now", says: "Note: Nomad's registry lists a replacement" },
+    { group: served("consul"), follows: "yes", says: "cannot see all of the group's checks" },
     { deployment: { Status: "running", TaskGroups: {} }, follows: "not now", says: "its deployment must end first" },
     {
       job: { TaskGroups: [web, { Name: "front", Count: 0, Tasks: [{ Templates }] }] },
