@@ -117,9 +117,11 @@ export class Loans {
     const { records, client } = machine;
     const peers = this.#peersOf(machine);
     const isLossy = (one: Machine) => this.world.faults.has("lossy node", one.client.index);
+    // The diagnosis blames a node only if peers with good links of their own confirm its fault.
+    const canBlame = peers.filter((one) => one.records === "enough").length >= 3 && !peers.some(isLossy);
     const events: [string, boolean, number][] = [
       ["20 probes", [machine, ...peers].every((one) => one.records === "enough"), 0],
-      ["a fault", hasRecords(machine) && isLossy(machine) && peers.length >= 3 && !peers.some(isLossy), 0],
+      ["a fault", hasRecords(machine) && isLossy(machine) && canBlame, 0],
       ["a refused key", records === "refused", MINUTE_MS],
       ["five minutes with records", hasRecords(machine), 5 * MINUTE_MS],
       ["ten minutes without an install", !this.autoscaler.turnover.isInstalled, 10 * MINUTE_MS],
