@@ -165,7 +165,7 @@ function summaryOf(whole: Diagnosis, { ended, outageStartsMs }: History, inputs:
   const findings = withAgentHints(withOwnFinding(rest.findings, own), hints);
   const flapping = flappingFindings(rest).filter((finding) => silenceOf(finding) === undefined);
   const faults = joinFaults(rest, findings, flapping.map(explained));
-  const lostZones = lostZonesOf(faults, nodes);
+  const lostZones = lostZonesOf(faults, nodes, watched.hosts);
 
   const { present, links: _links, faults: _faults, judged, ...diagnosis } = rest;
   const facts: HealthFacts = {

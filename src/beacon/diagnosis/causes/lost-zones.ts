@@ -3,6 +3,7 @@ import { groupByKey } from "../../group-by.js";
 import { listText } from "../../text/figure-text.js";
 import type { NodeView } from "../../trust/node-view.js";
 import type { NodeCondition, PresentFault } from "../summary/faults.js";
+import type { WatchedHost } from "../summary/watched-hosts.js";
 import { labelText } from "../wording.js";
 
 export interface LostZone {
@@ -16,11 +17,15 @@ const VANISHED: ReadonlySet<NodeCondition | undefined> = new Set(["down", "cut-o
 const MAX_NAMED_NODES = 4;
 
 /** Returns the zones in which several nodes have vanished and none is up, if another zone has a node that is up. */
-export function lostZonesOf(faults: readonly PresentFault[], views: readonly NodeView[]): LostZone[] {
-  const vanished = new Set(
-    faults.filter(({ condition, silence }) => VANISHED.has(condition) && !silence).map(({ node }) => node),
-  );
-  const isUp = ({ alive, fault }: NodeView) => alive === true || fault?.what === "agent-down";
+export function lostZonesOf(
+  faults: readonly PresentFault[],
+  views: readonly NodeView[],
+  watched: readonly WatchedHost[],
+): LostZone[] {
+  const vanished = new Set(faults.filter(hasVanished).map(({ node }) => node));
+  const answering = new Set(watched.flatMap(({ node, isMeasured }) => (isMeasured && !vanished.has(node) ? node : [])));
+  const isUp = ({ name, alive, fault }: NodeView) =>
+    alive === true || fault?.what === "agent-down" || answering.has(name);
   const local = views.filter(({ trust }) => trust !== "federated");
   const liveZones = new Set(local.filter(isUp).flatMap((view) => zoneOf(view) ?? []));
   if (liveZones.size === 0) return [];
@@ -28,6 +33,11 @@ export function lostZonesOf(faults: readonly PresentFault[], views: readonly Nod
   return [...groupByKey(lost, zoneOf)].flatMap(([zone, nodes]) =>
     zone === undefined || liveZones.has(zone) || nodes.length < 2 ? [] : { zone, nodes: nodes.map(({ name }) => name) },
   );
+}
+
+/** A host without a sidecar fails its handshakes for a while before it counts as down. */
+function hasVanished({ condition, finding: { kind, hint }, silence }: PresentFault): boolean {
+  return silence === undefined && (VANISHED.has(condition) || (kind === "no-answer" && hint?.type === "target-host"));
 }
 
 function zoneOf({ state, presumedZone }: NodeView): string | undefined {

@@ -58,7 +58,9 @@ export const TRUST_LIST_ADVICE = "`hypercore trust list` says why.";
 export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
   const { silent, refused } = verdict;
   const isConsulSilent = silent[0] !== undefined && silent[0].source !== "this-host" && !isOwnAgentFaulty(silent[0]);
-  const unsilenced = verdict.faults.filter(({ silence }) => silence === undefined);
+  const lostZones = isConsulSilent ? [] : (verdict.lostZones ?? []);
+  const inLostZones = new Set<string | undefined>(lostZones.flatMap(({ nodes }) => nodes));
+  const unsilenced = verdict.faults.filter(({ silence, node }) => silence === undefined && !inLostZones.has(node));
   const loud = unsilenced.filter(({ finding }) => causeWordsOf(finding) === undefined);
   // A node that flaps is down, silent and well by turns, and the line must not change with each turn.
   const steady = loud.filter(({ flapping }) => flapping === undefined);
@@ -69,7 +71,8 @@ export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
   ];
   const problems = [
     ...silent.slice(0, 1).map((outage) => outageProblem(outage, isConsulSilent ? unexplained : [], verdict, nowMs)),
-    ...(isConsulSilent ? [] : lostProblems(unexplained, verdict, nowMs)),
+    ...lostZones.map((zone) => lostZoneProblem(zone, verdict, nowMs)),
+    ...groupBy(isConsulSilent ? [] : unexplained, conditionOf).map((hosts) => lostHostsProblem(hosts, verdict, nowMs)),
     ...unsilenced.flatMap((fault) => causeProblem(fault, verdict, nowMs) ?? []),
     ...groupBy(found, cureOf).map((group) => findingsProblem(group, verdict, nowMs)),
     ...(refused.length === 0 ? [] : [refusedHostsProblem(verdict)]),
@@ -236,17 +239,6 @@ export function deadServersText(
   return tolerance === undefined ? undefined : failureToleranceText(names, tolerance);
 }
 
-/** Returns a problem for each lost zone, and then one for each condition of the other nodes. */
-function lostProblems(hosts: readonly UnresponsiveHost[], verdict: ClusterHealth, nowMs: number): Problem[] {
-  const { lostZones = [] } = verdict;
-  const inZones = new Set(lostZones.flatMap(({ nodes }) => nodes));
-  const others = hosts.filter(({ node }) => !inZones.has(node));
-  return [
-    ...lostZones.map((zone) => lostZoneProblem(zone, verdict, nowMs)),
-    ...groupBy(others, conditionOf).map((alike) => lostHostsProblem(alike, verdict, nowMs)),
-  ];
-}
-
 function lostZoneProblem(zone: LostZone, verdict: ClusterHealth, nowMs: number): Problem {
   const { text, proof, cure } = lostZoneWords(zone);
   const hosts = verdict.missed.filter(({ node }) => zone.nodes.includes(node));
@@ -254,7 +246,7 @@ function lostZoneProblem(zone: LostZone, verdict: ClusterHealth, nowMs: number):
   return {
     level: "bad",
     text,
-    proof: [proof, witnessesText(hosts, nowMs), servers, otherLinksText(verdict)],
+    proof: [proof, hosts.length > 0 ? witnessesText(hosts, nowMs) : undefined, servers, otherLinksText(verdict)],
     brief: servers ?? lostSinceText(hosts, nowMs),
     cure: ownNetworkOr(cure, verdict),
     workloads: workloadsText(hosts, "ran"),

@@ -384,6 +384,17 @@ describe("statusLineOf: a zone that fails", () => {
     });
   });
 
+  test.each([
+    [0, "node-3 and node-4 are cut off from here."],
+    [30, "Zone b is down or cut off."],
+  ])("goes by the handshakes of its database host, which loses %i of 30", (lostHandshakes, suspect) => {
+    const fault = lostHandshakes > 0 ? { sinceMs: SINCE_MS, lossRatio: 1 } : undefined;
+    const handshakes = [{ node: "node-5", nodeId: "node-5", service: "db", sent: 30, lost: lostHandshakes, fault }];
+    const measurer = signed({ zone: "a", issuedAtMs: NOW_MS, handshakes });
+    const database = { trust: "no-sidecar", alive: undefined, presumedZone: "b" } as unknown as NodeView;
+    expect(lineFor({ nodes: { ...failedZone("b"), 1: measurer, 2: measurer, 5: database } }).suspect).toBe(suspect);
+  });
+
   test("names a dead node of another zone after it", () => {
     const nodes = { ...failedZone("b"), 2: { ...down("02:00:00"), ...inZone("c") } };
     expect(lineFor({ nodes }).suspect).toBe("Zone b is down or cut off. node-2 is down.");
@@ -391,7 +402,6 @@ describe("statusLineOf: a zone that fails", () => {
 
   test.each<[string, Cluster["nodes"]]>([
     ["one of its sidecars is up", { 2: inZone("b") }],
-    ["its host without a sidecar is up", { 5: { trust: "no-sidecar", presumedZone: "b" } }],
     [
       "one of its nodes has lost only its agent",
       { 5: { alive: false, fault: { what: "agent-down" }, ...inZone("b") } },
