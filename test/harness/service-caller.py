@@ -1,8 +1,12 @@
-"""Calls each service in its arguments $CALLS_PER_S times a second, without retries, and prints the outcome of each call.
+"""Calls each service in its arguments $CALLS_PER_S times a second, and prints the outcome of each call.
 
-Before each call, it reads which instances pass their checks, and takes the next one. A service whose name ends in
-"-nomad" is in Nomad's registry, and any other is in Consul. If the name ends in "-mesh", the calls go to its Connect
-proxies. The usual CONSUL_* and NOMAD_* variables apply.
+It knows only what the registry returns. Before each call, it asks Consul for the passing instances, and takes the next one,
+without retries. The usual CONSUL_* and NOMAD_* variables apply. The ending of a service's name changes that:
+
+  mesh       The calls go to the service's Connect proxies.
+  proxied    The list of instances is up to 5 s old, as in a load balancer.
+  unchecked  Consul cannot tell which instances work, so a failed call is retried on the others.
+  nomad      The service is in Nomad's registry, which lists failing instances too. A call needs /healthy, and is retried.
 """
 import functools
 import http.client
@@ -30,22 +34,19 @@ class Agent:
             context.load_cert_chain(os.environ[f"{name}_CLIENT_CERT"], os.environ[f"{name}_CLIENT_KEY"])
             self.connection = http.client.HTTPSConnection(address, context=context)
 
-    def get(self, path, may_fail=False):
+    def get(self, path):
         self.connection.request("GET", path, headers=self.headers)
         response = self.connection.getresponse()
         body = response.read()
-        if response.status != 200 and not may_fail:
+        if response.status != 200:
             raise RuntimeError(f"the lookup got status {response.status}")
-        return json.loads(body) if response.status == 200 else {}
+        return json.loads(body)
 
 
-def passing_in_consul(consul, service, call):
+def urls_in_consul(consul, service):
     kind = "connect" if service.endswith("-mesh") else "service"
     instances = consul.get(f"/v1/health/{kind}/{service}?passing")
-    if not instances:
-        raise LookupError("no instance passes")
-    instance = instances[call % len(instances)]
-    return instance["Node"]["Address"], instance["Service"]["Port"]
+    return [f"http://{one['Node']['Address']}:{one['Service']['Port']}/" for one in instances]
 
 
 @functools.cache
@@ -54,26 +55,34 @@ def client_address(nomad, client_id):
     return nomad.get(f"/v1/node/{client_id}")["HTTPAddr"].split(":")[0]
 
 
-def passing_in_nomad(nomad, service, call):
+def urls_in_nomad(nomad, service):
     instances = nomad.get(f"/v1/service/{service}")
-    for offset in range(len(instances)):
-        instance = instances[(call + offset) % len(instances)]
-        checks = nomad.get(f"/v1/client/allocation/{instance['AllocID']}/checks", may_fail=True)
-        if {check["Status"] for check in checks.values()} == {"success"}:
-            return client_address(nomad, instance["NodeID"]), instance["Port"]
-    raise LookupError("no instance passes")
+    return [f"http://{client_address(nomad, one['NodeID'])}:{one['Port']}/healthy" for one in instances]
+
+
+def request(urls, call, retries):
+    tries = len(urls) if retries else min(1, len(urls))
+    errors = []
+    for offset in range(tries):
+        try:
+            with opener.open(urls[(call + offset) % len(urls)], timeout=5) as response:
+                response.read()
+            return "retried ok" if errors else "ok"
+        except Exception as error:
+            errors.append(error)
+    return f"failed {', '.join(map(repr, errors or [LookupError('no instance passes')]))}"
 
 
 def keep_calling(service):
     in_nomad = service.endswith("-nomad")
     agent = Agent("NOMAD", "NOMAD") if in_nomad else Agent("CONSUL", "CONSUL_HTTP")
+    urls = []
     for call in itertools.count():
         began = time.monotonic()
         try:
-            host, port = (passing_in_nomad if in_nomad else passing_in_consul)(agent, service, call)
-            with opener.open(f"http://{host}:{port}/", timeout=5) as response:
-                response.read()
-            outcome = "ok"
+            if not service.endswith("proxied") or call % (5 * CALLS_PER_S) == 0:
+                urls = (urls_in_nomad if in_nomad else urls_in_consul)(agent, service)
+            outcome = request(urls, call, retries=in_nomad or service.endswith("unchecked"))
         except Exception as error:
             agent.connection.close()
             outcome = f"failed {error!r}"

@@ -27,6 +27,7 @@ testUnless(whyNoLab ?? missing("/usr/bin/python3", "jq", "curl"))(
     const explained = await lab.run("hypercore cluster explain default/standby");
     expect(explained).toContain("would stay behind after a failover");
     expect(explained).not.toContain("Running allocations follow the ranks");
+    await lab.expectWarnings();
     await lab.failOver();
     for (const shape of SHAPES) await lab.expectOutcome(shape);
     expect((await lab.ledger()).lastFailure).toBeUndefined();

@@ -3,6 +3,7 @@
  * with the shipped waits. The tests of each lab continue from one another.
  */
 import { rmSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
@@ -33,13 +34,22 @@ describe("all shapes side by side", () => {
   beforeAll(async () => {
     lab = new ShapeLab(await newerNomad(scratch), false, SHAPES);
     await lab.prepare("");
-    await lab.failOver();
   }, TIMEOUT_MS);
   afterAll(endLab, TIMEOUT_MS);
 
+  step("cluster explain gives each job its warnings, and names those that will not follow", async () => {
+    await lab.expectWarnings();
+    const list = await lab.run("hypercore cluster explain");
+    process.stderr.write(list);
+    expect(list).toMatch(/^plain .* yes$/m);
+    expect(list.match(/^\S+(?= +app .* no$)/gm)).toEqual(["never-rescheduled", "opted-out", "peers-nomad"]);
+  });
+
+  step("the database fails over", () => lab.failOver());
+
   for (const shape of SHAPES) step(`${shape.name}: ${shape.stays?.[0] ?? "follows"}`, () => lab.expectOutcome(shape));
 
-  step("neither a standby nor a restart for a template is a failed replacement", async () => {
+  step("a standby, a long shutdown and a restart for a template are not failed replacements", async () => {
     expect((await lab.live("templated")).map(({ TaskStates }) => TaskStates?.["main"]?.Restarts)).toEqual([1, 1]);
     expect((await lab.ledger()).lastFailure).toBeUndefined();
   });
@@ -50,6 +60,8 @@ describe("all shapes side by side", () => {
       unready: 'No allocation on a good node serves "unready"',
       "never-rescheduled": "Nomad would not reschedule a failed replacement",
       deploying: "until the job's deployment has ended",
+      "peers-nomad": "change_mode",
+      "opted-out": "turns ibrl_follow_ranks off",
     };
     for (const [job, reason] of Object.entries(reasons))
       expect((await lab.run(`hypercore cluster explain ${job}`)).replaceAll(/\s+/g, " ")).toContain(reason);
@@ -61,6 +73,17 @@ describe("all shapes side by side", () => {
     for (const shape of shapesNamed("deploying")) await lab.expectOutcome({ ...shape, stays: [] });
   });
 
+  step("cluster explain names the check of a replacement that never serves", async () => {
+    await lab.run("nomad job promote -detach never-ready");
+    await eventually(
+      async () =>
+        expect(await lab.run("hypercore cluster explain never-ready")).toMatch(
+          /on node-[23] does not pass its check .*never-ready/,
+        ),
+      { timeoutMs: 240_000, everyMs: 10_000 },
+    );
+  });
+
   step("a restart by check_restart fails a replacement before its deadline", async () => {
     for (const allocation of await lab.live("unready")) rmSync(lab.fileOf(allocation, "not-ready"));
     await eventually(async () => expect((await lab.ledger()).lastFailure?.jobId).toBe("unready"), PATIENTLY);
@@ -68,10 +91,26 @@ describe("all shapes side by side", () => {
     const move = replacing.find(({ jobId }) => jobId === "unready");
     expect(lastFailure!.atMs - move!.atMs).toBeLessThan(300_000);
   });
+
+  step("the replacement that never serves leads to a notice", async () => {
+    await eventually(async () => expect((await lab.ledger()).lastFailure?.jobId).toBe("never-ready"), PATIENTLY);
+    await eventually(
+      async () =>
+        expect(await lab.run("hypercore cluster top --consul --json")).toMatch(/failed in 2 jobs: [^.]*never-ready/),
+      { timeoutMs: 180_000, everyMs: 10_000 },
+    );
+  });
+
+  step("its group gets no second stop once the pause has ended", async () => {
+    await sleep((await lab.ledger()).lastFailure!.atMs + 330_000 - Date.now());
+    for (const shape of shapesNamed("never-ready"))
+      await lab.expectOutcome({ ...shape, stays: Array<"too-few-serving">(4).fill("too-few-serving") });
+  });
 });
 
 describe("with a token that lacks service:read for the jobs", () => {
-  const hidden = shapesNamed("broken-readiness", "unchecked");
+  // These jobs have no callers by the time that they move.
+  const hidden = shapesNamed("broken-readiness", "unchecked").map((shape) => ({ ...shape, harm: undefined }));
   const others = shapesNamed("worker", "broken-readiness-nomad");
   let policy: { ID: string; Rules: string };
 

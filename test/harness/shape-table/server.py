@@ -1,6 +1,7 @@
-"""Answers HTTP on the port in its argument. Files in the allocation's directory break it.
+"""Answers HTTP on the port in its first argument. With a second port, it is a proxy for the server there.
 
-With the file "not-ready", a request for /ready gets 503, and likewise for other paths. With "crash", the server exits.
+Files in the allocation's directory break it. With "not-alive", a request for /alive gets 503, and with "not-ready", any
+other request does. With "crash", the server exits.
 With "deaf-proxy", the stand-in for a Connect proxy keeps running, but stops listening.
 """
 import os
@@ -10,11 +11,20 @@ import threading
 import time
 
 
+def ask_upstream(request):
+    with socket.create_connection(("127.0.0.1", int(sys.argv[2]))) as upstream:
+        upstream.sendall(request)
+        return upstream.recv(4096)
+
+
 def answer(connection):
     with connection:
-        request = connection.recv(4096).decode().split()
-        if request:
-            status = "503 Unavailable" if os.path.exists(f"not-{request[1][1:]}") else "200 OK"
+        request = connection.recv(4096)
+        if request and len(sys.argv) > 2:
+            connection.sendall(ask_upstream(request))
+        elif request:
+            is_broken = os.path.exists("not-alive" if request.split()[1] == b"/alive" else "not-ready")
+            status = "503 Unavailable" if is_broken else "200 OK"
             connection.sendall(f"HTTP/1.0 {status}\r\nContent-Length: 0\r\n\r\n".encode())
 
 

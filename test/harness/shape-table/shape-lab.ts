@@ -5,6 +5,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Program } from "../../../src/dev/binaries/program.js";
+import type { JobExplanation } from "../../../src/features/steering/explain/job-explanation.js";
 import { parseLedger } from "../../../src/features/steering/ledger.js";
 import { eventually, failureDiagnostics, SHIPPED_RULES } from "../cluster.js";
 import { InstallLab } from "../install-lab.js";
@@ -62,6 +63,20 @@ export class ShapeLab extends InstallLab {
     await this.expectRanks(POLICY, "122");
   }
 
+  /** Expects that `cluster explain` gives each job exactly its warnings and notes. */
+  async expectWarnings(): Promise<void> {
+    const matching = (patterns: RegExp[] = []) => patterns.map((pattern): unknown => expect.stringMatching(pattern));
+    const expected = this.shapes.map(({ name, warnings, notes }) => [name, [matching(warnings), matching(notes)]]);
+    await eventually(
+      async () => {
+        const { jobs } = JSON.parse(await this.run("hypercore cluster explain --json")) as { jobs: JobExplanation[] };
+        const found = jobs.map(({ job, groups: [app] }) => [job, [app?.warnings, app?.moveNotes]]);
+        expect(Object.fromEntries(found)).toEqual(Object.fromEntries(expected));
+      },
+      { timeoutMs: 180_000, everyMs: 10_000 },
+    );
+  }
+
   async failOver(): Promise<void> {
     const called = this.shapes.filter(({ hasNoCallers }) => !hasNoCallers);
     this.#caller = await startCaller(this, called, 1);
@@ -113,8 +128,8 @@ export class ShapeLab extends InstallLab {
     );
   }
 
-  /** Waits until each allocation is healthy in zone b or stays for its reason, and expects that no request has failed. */
-  async expectOutcome({ name, count = 2, stays = [], hasNoCallers }: Shape): Promise<void> {
+  /** Waits until each allocation is healthy in zone b or stays for its reason, and judges the requests. */
+  async expectOutcome({ name, count = 2, stays = [], hasNoCallers, harm }: Shape): Promise<void> {
     const expected = [...stays, ...Array<string>(count - stays.length).fill("followed")].sort();
     await eventually(async () => {
       const { following } = await this.ledger();
@@ -126,6 +141,8 @@ export class ShapeLab extends InstallLab {
     }, PATIENTLY);
     if (hasNoCallers) return;
     const requests = this.requests().filter((line) => line.startsWith(`${name} `));
+    if (harm !== undefined) expect(requests).toContainEqual(expect.stringContaining(`${name} ${harm}`));
+    if (harm === "failed") return;
     // A stopped allocation refuses a request at once, so a timeout shows only that the machine is busy.
     expect(requests.filter((line) => !line.endsWith(" ok") && !line.includes("timed out"))).toEqual([]);
     expect(requests.filter((line) => line.endsWith(" ok")).length).toBeGreaterThan(10);
@@ -135,14 +152,21 @@ export class ShapeLab extends InstallLab {
     return this.#caller?.outcomes() ?? [];
   }
 
-  async #submit({ name, group, count = 2, isDeploying }: Shape, affinities: string, release: number): Promise<void> {
+  async #submit(
+    { name, group, count = 2, meta = "", isDeploying }: Shape,
+    affinities: string,
+    release: number,
+  ): Promise<void> {
     const task = taskBlock(["/bin/sleep", String(86_400 + release)]);
     const job = `job "${name}" {
       ${affinities}
       ${FOLLOW_ANYWHERE}
       group "app" {
         count = ${count}
-        meta { ibrl_min_healthy = "${count - 1}" }
+        meta {
+          ibrl_min_healthy = "${Math.min(2, count - 1)}"
+          ${meta}
+        }
         ${group}
       }
       ${isDeploying ? `group "other" {\nupdate { canary = 1 }\n${task}\n}` : ""}

@@ -5,19 +5,26 @@ import { projectRoot } from "../../../src/runtime/project-root.js";
 import { ANY_CNI_VERSION, taskBlock } from "../zoned-lab.js";
 
 export interface Shape {
-  /** The name of the job and of its service. Its ending tells service-caller.py where to look the service up. */
+  /** The name of the job and of its service. Its ending tells service-caller.py how to call the service. */
   name: string;
   /** The contents of the group `app`. */
   group: string;
   count?: number;
+  /** More lines for the group's meta. */
+  meta?: string;
   /** The file by which server.py breaks in one allocation before the failover. */
   brokenBy?: string;
   /** True if a second group has a canary that awaits its promotion. */
   isDeploying?: boolean;
   /** True if no service of the job's name could stay up through a move. */
   hasNoCallers?: boolean;
-  /** The reason of each allocation that must not move. */
-  stays?: StayReason["code"][];
+  /** What some requests must suffer during a move. By default, none may fail. */
+  harm?: "retried" | "failed" | undefined;
+  /** The leader's reason for each allocation that must not move. It gives none to a group that has opted out. */
+  stays?: (StayReason["code"] | "no reason")[];
+  /** All warnings and notes of `cluster explain` before the failover, in their order. */
+  warnings?: RegExp[];
+  notes?: RegExp[];
 }
 
 const SERVE = `exec /usr/bin/python3 -IS ${join(projectRoot(), "test/harness/shape-table/server.py")}`;
@@ -28,14 +35,20 @@ const IN_NOMAD = 'provider = "nomad"';
 /** The timeout is long, so that a busy machine fails no check. */
 const TIMES = 'interval = "5s"\ntimeout = "30s"';
 
+const NO_CHECK = /^None of the group's services has a check.* Add a check/;
+const LISTED_EARLY = /^Nomad's registry lists a replacement before it listens/;
+const ENDS_EARLY = /^The task "main" ends before .* add shutdown_delay = "10s" to the task "main"/;
+const staysBehind = (reason: string) => new RegExp(`^At least one allocation would stay behind.* ${reason}`);
+const SERVES_ALONE = staysBehind("No other allocation on a good node serves");
+
 const check = (path: string, more = "") => `check {\ntype = "http"\npath = "/${path}"\n${TIMES}\n${more}\n}`;
 const READINESS = check("ready", 'on_update = "ignore"');
 const TCP_CHECK = `check {\nname = "alive"\ntype = "tcp"\n${TIMES}\n}`;
 
 const service = (body: string, name = "${NOMAD_JOB_NAME}") => `service {\nname = "${name}"\nport = "http"\n${body}\n}`;
-const server = ({ before = "true", more = "" } = {}) =>
-  taskBlock(["/bin/sh", "-c", `cd $NOMAD_ALLOC_DIR; ${before}; ${SERVE} $NOMAD_PORT_http`], {
-    cpu: 50,
+const server = ({ before = "true", more = "", ports = "$NOMAD_PORT_http" } = {}) =>
+  taskBlock(["/bin/sh", "-c", `cd $NOMAD_ALLOC_DIR; ${before}; ${SERVE} ${ports}`], {
+    cpu: 30,
     memory: 64,
     more,
   });
@@ -45,10 +58,14 @@ const named = (name: string, task: string) => task.replace('"main"', `"${name}"`
 /** Neither Debian nor conda-forge has Envoy, so a second server listens in its place. Its service and checks are real. */
 function mesh(name: string, checks = ""): Shape {
   const command = `${SERVE} $NOMAD_PORT_connect_proxy_${name.replaceAll("-", "_")}`;
-  const proxy = taskBlock(["/bin/sh", "-c", command], { cpu: 50, memory: 64 }).replace('task "main"', "sidecar_task");
+  const proxy = taskBlock(["/bin/sh", "-c", command], { cpu: 30, memory: 64 }).replace('task "main"', "sidecar_task");
   const connected = service(`${checks}\nconnect {\nsidecar_service {}\n${proxy}\n}`, name);
   const network = 'network {\nmode = "bridge"\nport "http" {}\n}';
-  return { name, group: [...ANY_CNI_VERSION, network, DELAY, connected, server()].join("\n") };
+  return {
+    name,
+    group: [...ANY_CNI_VERSION, network, DELAY, connected, server()].join("\n"),
+    warnings: checks === "" ? [NO_CHECK] : [],
+  };
 }
 
 const POSTSTART = 'lifecycle { hook = "poststart" }';
@@ -69,6 +86,22 @@ const RESTARTED_BY_TEMPLATE = server({
   }`,
 });
 
+const LISTS_PEERS = server({
+  more: `template {
+    data        = "{{ range nomadService \\"peers-nomad\\" }}{{ .Port }} {{ end }}"
+    destination = "local/peers"
+  }`,
+});
+
+/** The task `proxy` declares the service, and passes each request on to the task `main`. */
+function behindProxy(inApplication: string): string {
+  const proxy = server({ ports: "$NOMAD_PORT_http $NOMAD_PORT_app", more: `${DELAY}\n${service(check("ready"))}` });
+  const application = server({ ports: "$NOMAD_PORT_app", more: inApplication });
+  return ['network {\nport "http" {}\nport "app" {}\n}', named("proxy", proxy), application].join("\n");
+}
+
+const inReplacement = (command: string) => `[ $NOMAD_DC = a ] || ${command}`;
+const CHECKED_IN_NOMAD = service(`${IN_NOMAD}\n${check("ready")}`);
 const PLAIN = web(service(check("ready")));
 const STANDBYS = "[ $NOMAD_ALLOC_INDEX = 0 ] || touch not-ready";
 
@@ -77,24 +110,41 @@ export const SHAPES: readonly Shape[] = [
   { name: "broken-plain", group: PLAIN, brokenBy: "not-ready" },
   { name: "in-task", group: `${PORTS}\n${server({ more: `${DELAY}\n${service(check("ready"))}` })}` },
   // Without a check, Consul returns a new instance before it listens.
-  { name: "unchecked", group: web(service("")), hasNoCallers: true },
+  { name: "unchecked", group: web(service(""), inReplacement("sleep 45")), harm: "retried", warnings: [NO_CHECK] },
   { name: "readiness", group: web(service(READINESS)) },
-  { name: "broken-readiness", group: web(service(READINESS)), brokenBy: "not-ready" },
-  { name: "poststart", group: POSTSTART_SERVER },
-  { name: "broken-poststart", group: POSTSTART_SERVER, brokenBy: "crash" },
+  { name: "broken-readiness", group: web(service(READINESS)), brokenBy: "not-ready", warnings: [SERVES_ALONE] },
+  { name: "poststart", group: POSTSTART_SERVER, warnings: [ENDS_EARLY] },
+  { name: "broken-poststart", group: POSTSTART_SERVER, brokenBy: "crash", warnings: [ENDS_EARLY] },
   mesh("bare-mesh"),
   { ...mesh("broken-bare-mesh"), brokenBy: "deaf-proxy" },
   { ...mesh("broken-checked-mesh", check("ready")), brokenBy: "deaf-proxy" },
   {
     name: "twin-checks-nomad",
     group: web(`${service(`${IN_NOMAD}\n${TCP_CHECK}`)}\n${service(`${IN_NOMAD}\n${TCP_CHECK}`, "twin")}`),
+    notes: [LISTED_EARLY],
   },
-  { name: "broken-readiness-nomad", group: web(service(`${IN_NOMAD}\n${READINESS}`)), brokenBy: "not-ready" },
+  {
+    name: "broken-readiness-nomad",
+    group: web(service(`${IN_NOMAD}\n${READINESS}`)),
+    brokenBy: "not-ready",
+    warnings: [SERVES_ALONE],
+    notes: [LISTED_EARLY],
+  },
+  {
+    name: "slow-start-nomad",
+    group: web(CHECKED_IN_NOMAD, inReplacement("sleep 15")),
+    harm: "retried",
+    notes: [LISTED_EARLY],
+  },
+  { name: "badly-proxied", group: behindProxy(""), harm: "failed", warnings: [ENDS_EARLY] },
+  { name: "proxied", group: behindProxy(DELAY) },
+  // The leader takes jobs in the order of their names, so this one's long moves overlap with the others.
+  { name: "a-long-shutdown", group: PLAIN.replace(DELAY, 'shutdown_delay = "5m"') },
   { name: "worker", group: taskBlock(SLEEP), hasNoCallers: true },
   { name: "by-index", group: web(service(check("ready"), "shard-${NOMAD_ALLOC_INDEX}")), hasNoCallers: true },
   { name: "single", group: PLAIN, count: 1, hasNoCallers: true },
   { name: "templated", group: `${PORTS}\n${RESTARTED_BY_TEMPLATE}`, hasNoCallers: true },
-  { name: "standby", group: web(service(READINESS), STANDBYS), stays: ["serves-alone"] },
+  { name: "standby", group: web(service(READINESS), STANDBYS), stays: ["serves-alone"], warnings: [SERVES_ALONE] },
   {
     name: "unready",
     // If a test lets this job move after all, `check_restart` ends its replacement.
@@ -104,6 +154,7 @@ export const SHAPES: readonly Shape[] = [
     ),
     hasNoCallers: true,
     stays: ["none-serving", "none-serving"],
+    warnings: [staysBehind("No allocation on a good node serves")],
   },
   {
     name: "never-rescheduled",
@@ -111,6 +162,21 @@ export const SHAPES: readonly Shape[] = [
     stays: ["not-rescheduled", "not-rescheduled"],
   },
   { name: "deploying", group: PLAIN, isDeploying: true, stays: ["deploying", "deploying"] },
+  {
+    name: "peers-nomad",
+    group: [PORTS, DELAY, CHECKED_IN_NOMAD, LISTS_PEERS].join("\n"),
+    count: 3,
+    stays: ["restarts-itself", "restarts-itself", "restarts-itself"],
+  },
+  {
+    name: "never-ready",
+    group: web(service(READINESS), inReplacement("touch not-ready")),
+    count: 5,
+    // Its failed replacement would pause the moves of all jobs, so a deployment holds it back until those have moved.
+    isDeploying: true,
+    stays: Array<"deploying">(5).fill("deploying"),
+  },
+  { name: "opted-out", group: PLAIN, meta: 'ibrl_follow_ranks = "false"', stays: ["no reason", "no reason"] },
 ];
 
 export function shapesNamed(...names: string[]): Shape[] {
