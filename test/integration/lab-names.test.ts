@@ -141,10 +141,13 @@ test(
   async () => {
     const [one] = hosts;
     const gone = verifiedState({ node: "gone", issuedAtMs: Date.now() - 8 * 86_400_000 }, identity(9));
-    await kv(one, stateKey("gone"), "-X", "PUT", "--data-binary", stateDocument(gone));
-    await kv(one, pinKey("dc1", "gone"), "-X", "PUT", "-d", "its key");
-    expect((await trustSeenBy(one))["gone"]).toBeUndefined();
-    expect(await json(one, "cluster", "prune")).toMatchObject({ nodes: ["gone"], deleted: true });
+    // A sidecar that has just become the incident writer prunes too, and can be faster than the command.
+    await eventually(async () => {
+      await kv(one, stateKey("gone"), "-X", "PUT", "--data-binary", stateDocument(gone));
+      await kv(one, pinKey("dc1", "gone"), "-X", "PUT", "-d", "its key");
+      expect((await trustSeenBy(one))["gone"]).toBeUndefined();
+      expect(await json(one, "cluster", "prune")).toMatchObject({ nodes: ["gone"], deleted: true });
+    }, WITHIN);
     const keys = async () => JSON.parse(await kv(one, "ibrl/v1/?keys")) as string[];
     expect(await keys()).toContain(pinKey("dc1", "gone"));
     expect(await keys()).not.toContain(stateKey("gone"));

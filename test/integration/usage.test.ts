@@ -439,8 +439,16 @@ test(
   "traffic meter: a killed sidecar leaves no nftables table, and continues its chain of reports after a restart",
   async () => {
     const { id, url } = await eventually(() => spawnServer(28_081), { timeoutMs: 60_000 });
-    await eventually(() => get(1, url, MB));
     const statement = async () => (await usage("--workload", id, "--by", "workload")).total.bytesOut;
+    // The server can respond before the sidecar has begun to count its traffic.
+    await eventually(
+      async () => {
+        await get(1, url, 1);
+        expect(await statement()).toBeGreaterThan(0);
+      },
+      { timeoutMs: 60_000 },
+    );
+    await get(1, url, MB);
     await eventually(async () => expect(await statement()).toBeGreaterThan(MB), { timeoutMs: 60_000 });
     sidecarOf(node(0)).kill("SIGKILL");
     await eventually(async () => expect(await tables(0)).not.toContain("ibrl_"));
@@ -467,5 +475,5 @@ test(
     expect(await tables(0)).not.toContain("ibrl_");
     await sidecarOf(node(0)).start();
   },
-  TEST_TIMEOUT_MS,
+  2 * TEST_TIMEOUT_MS,
 );
