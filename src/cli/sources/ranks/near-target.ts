@@ -11,10 +11,10 @@ import type { PlacementReader } from "../placement-source.js";
 /** Patroni cuts a service's name to the length of a DNS label. */
 const MAX_LABEL_LENGTH = 63;
 
-/** Replaces oclif's refusal of a repeated --near, which has no advice. Throws UsageError. */
+/** Refuses a repeated --near, for which oclif has no advice, and a list in one. Throws UsageError. */
 export function rejectSecondNear(argv: readonly string[]): void {
   const words = argv.flatMap((word) => /^(--near)=(.*)$/s.exec(word)?.slice(1) ?? word);
-  const targets = words.filter((_, i) => words[i - 1] === "--near");
+  const targets = words.filter((_, i) => words[i - 1] === "--near").flatMap(splitList);
   if (targets.length < 2) return;
   const others = words.filter((word, i) => word !== "--near" && words[i - 1] !== "--near");
   // Anything but a plain name can be a connection string with a password.
@@ -22,9 +22,11 @@ export function rejectSecondNear(argv: readonly string[]): void {
   const commands = [...names].map(
     (name) => `  hypercore policy put ${[...others, "--near", name].map(quoteForShell).join(" ")}`,
   );
-  throw new UsageError(
-    [`--near can be given only once. ${ONE_TARGET_ADVICE} Run one of these:`, ...commands].join("\n"),
-  );
+  throw new UsageError([`--near takes one name. ${ONE_TARGET_ADVICE} Run one of these:`, ...commands].join("\n"));
+}
+
+function splitList(value: string): string[] {
+  return /^[\w.-]+(, *[\w.-]+)+$/.test(value) ? value.split(/, */) : [value];
 }
 
 /** Accepts a TAG.SERVICE that does not run yet. `policy` is the policy's name. Rejects with CommandError. */

@@ -29,7 +29,7 @@ function whyNoInstance(selector: string, all: readonly Instance[]): string {
   if (all.length > 0) return `no healthy instance has the tag "${tag}". Its tags: ${tagsOf(all)}.`;
   if (tag?.includes(".")) return `it has no instance. If ${tag}.${service} is a DNS name, the policy needs --subnets.`;
   return namespace === undefined
-    ? "Consul knows no healthy instance of it. With ACLs, the token needs service:read. " +
+    ? "Consul knows no healthy instance of it. Check its spelling. With ACLs, the token needs service:read. " +
         "If the service is in Nomad's registry, repeat `policy put --near` with --provider nomad --force, " +
         'or set "provider" in the policy file.'
     : `Nomad knows no instance of it in the namespace ${namespace}.`;

@@ -40,6 +40,10 @@ describe("rejectSecondNear", () => {
     expect(() => rejectSecondNear(["p", "--near", "redis"])).not.toThrow();
   });
 
+  test.each(["rw.mysql,redis", "rw.mysql, redis"])("gives the same advice for the list %j", (list) => {
+    expect(() => rejectSecondNear(["p", "--near", list])).toThrow(/round trips.*--near rw.mysql\n.*--near redis$/s);
+  });
+
   test("does not repeat a connection string", () => {
     expect(() => rejectSecondNear(["p", "--near", "db", "--near", "redis://:secret@cache"])).toThrow(/TAG\.SERVICE$/);
   });
