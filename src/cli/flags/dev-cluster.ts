@@ -47,7 +47,7 @@ export async function lineWithDevToken(
   argv: readonly string[],
 ): Promise<string | undefined> {
   if (argv.some((word) => word.startsWith("--api-token-file"))) return undefined;
-  const { apiTokenFileAt } = await import("../../dev/api-token.js");
+  const { apiTokenFileAt } = await import("../../dev/agents/api-token.js");
   const file = apiTokenFileAt(address);
   return (
     file && [programAsTyped(), ...words.split(" "), "--api-token-file", file, ...argv].map(quoteForShell).join(" ")

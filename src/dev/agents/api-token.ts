@@ -1,7 +1,7 @@
 /** Finds the API token of a local cluster's sidecar, for the advice of a command that the sidecar has refused. */
 import { join } from "node:path";
-import { identifyProcess } from "./agents/process-identity.js";
-import { DEV_FOLDER_PREFIX, RunFolder } from "./run-folder.js";
+import { identifyProcess } from "./process-identity.js";
+import { DEV_FOLDER_PREFIX, RunFolder } from "../run-folder.js";
 
 /**
  * Returns undefined unless a sidecar of this user's `hypercore dev` listens at the address. The server is not asked for
