@@ -63,7 +63,8 @@ const REASONS = {
   /** The allocation is where the ranks and the job's own rules want it. */
   wellPlaced: {
     "small-gain": () => "The node is nearly as good as the best ones, so a move is not worth the outage.",
-    "better-nodes-taken": () => "No better node runs fewer of the group's allocations than this node.",
+    "better-nodes-taken": () =>
+      "No better node with a measured rank runs fewer of the group's allocations than this node.",
     "own-rules": ({ rules }: { rules: readonly string[] }) =>
       `A move would go against the job's ${rules.join(" or ")}.`,
   },
