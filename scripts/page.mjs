@@ -14,6 +14,17 @@ const nodeOnly = {
   },
 };
 
+/** The modules of beacon/ have no side effects. Unless told so, esbuild keeps the field tables of unused ones. */
+const pureSharedModules = {
+  name: "pure-shared-modules",
+  setup({ onResolve }) {
+    onResolve({ filter: /^\..*\.js$/ }, ({ path, resolveDir }) => {
+      const source = join(resolveDir, path).replace(/\.js$/, ".ts");
+      return source.startsWith(join(root, "src/beacon/")) ? { path: source, sideEffects: false } : undefined;
+    });
+  },
+};
+
 /** Returns esbuild's metafile. */
 export async function buildPage(directory) {
   const { metafile } = await build({
@@ -27,7 +38,7 @@ export async function buildPage(directory) {
     platform: "browser",
     target: ["chrome110", "firefox110", "safari16"],
     legalComments: "eof",
-    plugins: [nodeOnly],
+    plugins: [nodeOnly, pureSharedModules],
     metafile: true,
     logLevel: "warning",
   });
