@@ -11,6 +11,7 @@ import { missing, testUnless } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
 import { FOLLOW_ANYWHERE } from "../harness/zoned-lab.js";
 
+const PROVOKED = ["replacement-failed", "move-blocked", "ranks-frozen", "clients-waiting"];
 const TIMEOUT_MS = 2_400_000;
 const PATIENTLY = { ...MINUTES, timeoutMs: 1_800_000 };
 /** A notice that had vanished would have sent its resolution within this time. */
@@ -133,14 +134,14 @@ step("a pause and a new leader resolve nothing", async () => {
   await sleep(QUIET_MS);
   report(await lab.statusLine());
   await lab.run("hypercore cluster resume");
-  expect([notices("firing"), notices("resolved")]).toEqual([NOTICE_KINDS, []]);
+  expect([notices("firing"), notices("resolved")]).toEqual([PROVOKED, []]);
 });
 
 step("each fix resolves its notice", async () => {
   await lab.run(PUT_SECRET);
   await lab.putDatabase("stock", "a");
   await lab.install("--follow-namespace prod");
-  await eventually(() => expect(notices("resolved")).toEqual(NOTICE_KINDS), PATIENTLY);
+  await eventually(() => expect(notices("resolved")).toEqual(PROVOKED), PATIENTLY);
   report(lab.messages().join("\n"));
   expect(await lab.statusLine()).not.toMatch(/replacement|cannot move|frozen|no sidecar/);
   expect(await explain("shop --namespace prod")).toContain(`${FOLLOWS}.`);
