@@ -475,5 +475,5 @@ test(
     expect(await tables(0)).not.toContain("ibrl_");
     await sidecarOf(node(0)).start();
   },
-  2 * TEST_TIMEOUT_MS,
+  TEST_TIMEOUT_MS,
 );
