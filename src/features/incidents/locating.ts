@@ -6,7 +6,7 @@ import { BAD_LINK_LOSS_RATIO } from "../../beacon/diagnosis/detect/loss.js";
 import { FAR_WORSE_FACTOR, sizeOf } from "../../beacon/diagnosis/evidence/link-state.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { KINDS } from "../../beacon/diagnosis/kinds.js";
-import { type LinkIssue, linkIssuesOf } from "../../beacon/diagnosis/link-issue.js";
+import { isOutage, type LinkIssue, linkIssuesOf } from "../../beacon/diagnosis/link-issue.js";
 import type { Incident } from "../../beacon/incidents/incident.js";
 import { relationOf } from "../../beacon/incidents/relation.js";
 import { LINK_WAIT_MS } from "../../beacon/incidents/waits.js";
@@ -20,7 +20,7 @@ const SUSPICIOUS_LOSS_RATIO = 0.002;
 const RECOVERED_LINKS_RATIO = 0.25;
 
 export interface LinkEvidence {
-  links: readonly Pick<LinkView, "a" | "b" | "lossRatio" | "fiveMinutes">[];
+  links: readonly Pick<LinkView, "a" | "b" | "lossRatio" | "fiveMinutes" | "fromA" | "fromB">[];
   /** The present findings of single links. */
   findings: readonly Finding[];
   /** The ends of this many links are confirming a fault. */
@@ -56,7 +56,17 @@ export function waitForNodeMs(finding: Finding, { links, findings, undecided }: 
   if (finding.kind === "some-paths") return LINK_WAIT_MS.scan;
   // The other links of a lossy node look clean until one of their ends publishes a new record.
   if (finding.kind === "loss") return LINK_WAIT_MS.short;
+  // A node that returns from a short outage leaves one dead link, until that peer too has published the recovery.
+  if (isOutage(finding) && sharedItsOutage(finding, links)) return LINK_WAIT_MS.short;
   return undecided > 0 || others.length > 0 || KINDS[finding.kind].test === "scan" ? LINK_WAIT_MS.short : 0;
+}
+
+/** Returns whether another link of one of the two ends has recovered from an outage since this link's began. */
+function sharedItsOutage({ nodes, sinceMs = Infinity }: Finding, links: LinkEvidence["links"]): boolean {
+  return links
+    .filter(({ a, b }) => nodes.includes(a.name) !== nodes.includes(b.name))
+    .flatMap(({ fromA, fromB }) => [...(fromA?.report.faults ?? []), ...(fromB?.report.faults ?? [])])
+    .some(({ what, untilMs = 0 }) => what === "no-answer" && untilMs > sinceMs);
 }
 
 /** The status is `unknown` if no link can show the fault. */

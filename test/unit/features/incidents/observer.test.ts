@@ -162,6 +162,43 @@ describe("clusterObserver with trackIncidents, on a simulated network", () => {
   });
 });
 
+describe("a writer that takes over as host-3 returns before Consul has missed it", () => {
+  /** Returns the places of its incidents. For `lagS`, Consul still has the earlier record of host-1. */
+  async function placesOfIncidents(hosts: number, lagS: number, staysCut = false): Promise<string[]> {
+    const network = new SimulatedNetwork(hosts, 1);
+    const { time } = network;
+    await time.pass(60_000);
+    network.host(3).sidecar = "stopped";
+    await time.pass(20_000);
+    const outdated = [network.host(1).view()];
+    network.host(3).restart();
+    network.impairment = ({ from, to }) => (staysCut && [1, 3].every((n) => n === from || n === to) ? undefined : 0);
+    const views = () => network.views().map((view) => outdated.find(({ name }) => name === view.name) ?? view);
+    const observe = observerOf(views, time);
+    let [incidents, previous]: [Incident[], readonly Fault[]] = [[], []];
+    for (let atS = 0; atS < 120; atS += 5) {
+      if (atS > lagS) outdated.length = 0;
+      const observation = (await observe(new AbortController().signal))!;
+      incidents = trackIncidents(incidents, { ...observation, previous }, time.nowMs());
+      previous = observation.present;
+      await time.pass(5_000);
+    }
+    return incidents.map(({ finding }) => finding.nodes.toSorted().join(" "));
+  }
+
+  test.each([
+    [3, 10],
+    [4, 10],
+    [5, 15],
+  ])("among %i nodes, blames the node although one link's recovery shows %i s later", async (hosts, lagS) => {
+    expect(await placesOfIncidents(hosts, lagS)).toEqual(["host-3"]);
+  });
+
+  test("still reports a link that stays dead", async () => {
+    expect(await placesOfIncidents(4, 10, true)).toContain("host-1 host-3");
+  });
+});
+
 describe("the outage of node-4 among five nodes", () => {
   const SEEDS = [1, 2, 3, 4, 5];
   const allBut = (seed: number) => SEEDS.filter((peer) => peer !== seed);
