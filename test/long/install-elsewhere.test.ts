@@ -145,7 +145,8 @@ describe("without volumes", () => {
   async function publishAs(name: string, project: string): Promise<void> {
     lab.publish(await packTarball(project));
     await lab.run(
-      `tar -xzf www/$SHA256.tar.gz; mv hypercore-ibrl ${name}; tar -c --remove-files ${name} | gzip -1 > next.tgz`,
+      `mkdir ${name}; tar -xzf www/$SHA256.tar.gz --strip-components=1 -C ${name}`,
+      `tar -c --remove-files ${name} | gzip -1 > next.tgz`,
     );
     lab.publish(readFileSync(join(lab.folder.path, "next.tgz")));
   }
