@@ -28,7 +28,7 @@ type Catalog = NonNullable<Awaited<ReturnType<RosterKeeperDeps["readCatalog"]>>>
 type Faults = Pick<Observation, "present" | "ended">;
 
 export interface LastState {
-  record: Pick<NodeState, "nodeId" | "nomadNodeId" | "issuedAtMs" | "validityMs">;
+  record: Pick<NodeState, "nodeId" | "nomadNodeId" | "issuedAtMs" | "validityMs" | "isDrained">;
   key: { hex: string };
 }
 

@@ -7,6 +7,7 @@ import type { ConsulApi } from "../../../agents/consul/api.js";
 import type { NomadConnection } from "../../../agents/nomad/connect.js";
 import { isOutage } from "../../../beacon/diagnosis/link-issue.js";
 import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
+import type { NodeState } from "../../../beacon/records/record.js";
 import { DAY_MS, HOUR_MS } from "../../../beacon/text/time-text.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { decodeRoster, type Drain, readRoster, rosterKey } from "../../../sidecar/view/roster.js";
@@ -18,6 +19,8 @@ const DEPARTURE_WINDOW_MS = HOUR_MS;
 const DATING_ERROR_MS = 10_000;
 /** A purge is noticed this late if the purged client was the writer. */
 const PURGE_NOTICE_MS = 60_000;
+/** A sidecar that keeps running signs the end of its client's drain within this time. */
+const SIGNED_WITHIN_MS = 90_000;
 /** This many drains add about 30 kB to the roster. */
 const MAX_DRAINS = 200;
 
@@ -26,6 +29,7 @@ export interface DrainLogDeps {
   nomad: Pick<NomadConnection, "drainedClients">;
   clock: Pick<Clock, "nowMs">;
   lease: Pick<Lease, "term">;
+  lastStateOf: (node: string) => { record: Pick<NodeState, "nomadNodeId" | "issuedAtMs" | "isDrained"> } | undefined;
   /** Lists the IDs of all Nomad clients. Resolves with undefined if the list cannot be relied on. */
   readClientIds: (signal: AbortSignal) => Promise<ReadonlySet<string> | undefined>;
 }
@@ -58,10 +62,15 @@ export class DrainLog {
     return finding.scope !== "cluster" && finding.nodes.some(wasDrained);
   }
 
-  /** Takes the client ID that each node signs. Rejects with ConsulError or NomadError, and then changes nothing. */
+  /** Takes the client ID that each node signs. Rejects with ConsulError or NomadError. */
   async update(datacenter: string, clientIds: ReadonlyMap<string, string>, signal: AbortSignal): Promise<void> {
     const { clock, readClientIds } = this.deps;
     await this.load(datacenter, signal);
+    await this.#store(
+      datacenter,
+      this.#drains.map((drain) => this.#closedIfBackInService(drain)),
+      signal,
+    );
     const shown = await this.#readShownDrains(clientIds, signal);
     const isMissing = (drain: Drain) => !drain.isFinal && !shown.has(idOf(drain));
     const listed = this.#drains.some(isMissing) ? await readClientIds(signal) : undefined;
@@ -82,6 +91,14 @@ export class DrainLog {
     );
     recent.sort((a, b) => b.startedAtMs - a.startedAtMs || a.clientId.localeCompare(b.clientId));
     await this.#store(datacenter, recent.slice(0, MAX_DRAINS), signal);
+  }
+
+  /** The writer can miss that a client is eligible again, as while its own Nomad agent is down. The client's sidecar cannot. */
+  #closedIfBackInService(drain: Drain): Drain {
+    const state = this.deps.lastStateOf(drain.node)?.record;
+    if (drain.isFinal || drain.window === undefined || state?.nomadNodeId !== drain.clientId) return drain;
+    const isBack = !state.isDrained && state.issuedAtMs > drain.window.fromMs + SIGNED_WITHIN_MS;
+    return isBack ? closed(drain, state.issuedAtMs - DATING_ERROR_MS) : drain;
   }
 
   async #readShownDrains(clientIds: ReadonlyMap<string, string>, signal: AbortSignal): Promise<Map<string, Drain>> {

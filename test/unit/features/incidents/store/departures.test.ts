@@ -27,6 +27,7 @@ async function cluster() {
     member: { name: "web", address: "192.0.2.1", status: "alive" } as Member,
     nodeId: "web",
     signedClientId: "web" as string | undefined,
+    signed: {} as Partial<LastState["record"]>,
     present: [] as Fault[],
     ended: [] as EndedFault[],
     lease: { isHeld: true, term: 1 },
@@ -36,7 +37,7 @@ async function cluster() {
   const lastStateOf = (node: string): LastState => {
     const nomadNodeId = node === "web" ? world.signedClientId : node;
     const record = { nodeId: node, issuedAtMs: DAY_MS, validityMs: 180_000, ...(nomadNodeId && { nomadNodeId }) };
-    return { record, key: { hex: "a".repeat(64) } };
+    return { record: { ...record, ...(node === "web" && world.signed) }, key: { hex: "a".repeat(64) } };
   };
   const newWriter = () =>
     new Departures({
@@ -148,6 +149,23 @@ describe("Departures, after a drain", () => {
     }
     vanish();
     expect(await runFor(60)).toEqual(MISSED);
+  });
+
+  test.each([
+    { afterS: 300, signs: {}, isNomadBack: true, outcome: MISSED },
+    { afterS: 1_800, signs: {}, isNomadBack: false, outcome: MISSED },
+    { afterS: 300, signs: { isDrained: true } as const, isNomadBack: true, outcome: DEPARTED },
+    { afterS: 20, signs: {}, isNomadBack: true, outcome: DEPARTED },
+  ])("without Nomad, believes a sidecar that signs $signs after $afterS s", async (given) => {
+    const { world, clock, drain, vanish, runFor } = await cluster();
+    drain();
+    await runFor(5);
+    world.isNomadDown = true;
+    await runFor(given.afterS);
+    world.signed = { issuedAtMs: clock.ms, ...given.signs };
+    world.isNomadDown = !given.isNomadBack;
+    vanish();
+    expect(await runFor(60)).toEqual(given.outcome);
   });
 
   test("reports the outage of a client that has stayed, once it is eligible again", async () => {
