@@ -142,7 +142,7 @@ step("a client that is powered off without a drain is reported", async () => {
 step("drains and shutdowns are quiet, also if a drained client vanishes with its sidecar", async () => {
   await lab.launch(7);
   // If the sidecar got to publish its drain, the node would be listed as drained, and nobody would need to sign it off.
-  lab.node(3).consul.kill("SIGSTOP");
+  lab.node(3).consul.pause();
   await lab.drain(4, "-ignore-system");
   await lab.powerOff(4);
   await eventually(
