@@ -98,7 +98,7 @@ function apply({ kind, seed, atMs, forMs = 0 }: Fault, world: World, controllers
       return { text: group.spec.name, undo: deploy };
     case "scaling": {
       // With `distinct_hosts`, the group must still fit beside a dead client.
-      const maxCount = group.spec.hasDistinctHosts ? nomad.clients.length - 1 : MAX_COUNT;
+      const maxCount = group.spec.hasDistinctHosts ? Math.min(nomad.clients.length - 1, MAX_COUNT) : MAX_COUNT;
       nomad.scale(group, 1 + Math.floor(maxCount * random()));
       return { text: `${group.spec.name} to ${group.count}` };
     }
