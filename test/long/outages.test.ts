@@ -233,6 +233,28 @@ describe("with Nomad as a service on each host", () => {
   );
 
   test(
+    "a purged client is signed off by a writer that has joined after its death",
+    async () => {
+      await startWithNomad(3);
+      const [server, [dead, ...others]] = [cluster.host(1), cluster.clients as [Host, Host, Host]];
+      const self = await dead.space.exec("curl", "-fsS", "127.0.0.1:4646/v1/agent/self");
+      const { stats } = JSON.parse(self) as { stats: { client: { node_id: string } } };
+      await powerOff(dead);
+      await expectMessage(/^FIRING.*host-2 is down/);
+      const newcomers = cluster.lab.hosts.slice(4);
+      await Promise.all(newcomers.map((host) => host.start()));
+      for (const { agent } of newcomers) expect(await agent.getText("/v1/agent/members")).not.toContain(dead.name);
+      await Promise.all(others.map(({ sidecar }) => sidecar.stop()));
+      await server.space.exec("curl", "-fsS", "-XPOST", `127.0.0.1:4646/v1/node/${stats.client.node_id}/purge`);
+      await sleep(300_000);
+      await expectMessage(/^RESOLVED.*host-2 was down[^]*No recovery was seen/);
+      expect(await server.agent.getText(`/v1/catalog/node/${dead.name}`)).not.toContain("ibrl-beacon");
+      expect(texts()).toHaveLength(2);
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
     "a pruned client, and a cluster that was drained to zero, are not missed",
     async () => {
       const nomad = await startWithNomad(3);

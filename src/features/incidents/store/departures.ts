@@ -12,6 +12,7 @@ import { SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
 import { digestPrefix, parseDigests } from "../../../beacon/records/record-digest.js";
 import type { NodeState } from "../../../beacon/records/record.js";
 import type { Clock } from "../../../runtime/clock.js";
+import { readRoster } from "../../../sidecar/view/roster.js";
 import type { Lease } from "../lease.js";
 import { DrainLog } from "./drain-log.js";
 import type { RosterKeeperDeps } from "./roster-keeper.js";
@@ -88,7 +89,8 @@ export class Departures {
     await this.#drains.update(catalog.datacenter, clientIds, signal);
     const failed = new Map([...clientIds].filter(([node]) => catalog.sidecars.get(node)?.what === "node-down"));
     const drained = [...failed.keys()].filter((node) => this.#goneAfterDrain.has(node));
-    await this.#signOff(new Set([...drained, ...(await this.#findForgotten(failed, clientIds, signal))]), signal);
+    const forgotten = await this.#findForgotten(failed, clientIds, signal);
+    await this.#signOff(new Set([...drained, ...forgotten]), catalog.datacenter, signal);
     await this.#clearPredecessors(catalog, signal);
   }
 
@@ -136,12 +138,18 @@ export class Departures {
   }
 
   /** If such a node returns after all, its agent and its sidecar write everything again. */
-  async #signOff(nodes: ReadonlySet<string>, signal: AbortSignal): Promise<void> {
+  async #signOff(nodes: ReadonlySet<string>, datacenter: string, signal: AbortSignal): Promise<void> {
     const { consul, logger, lastStateOf } = this.deps;
     if (nodes.size === 0) return;
-    for (const { name: node, status, serverId } of await consul.members({ signal })) {
-      const state = nodes.has(node) ? lastStateOf(node) : undefined;
-      if (state === undefined || status !== "failed" || serverId !== undefined) continue;
+    const members = new Map((await consul.members({ signal })).map((member) => [member.name, member]));
+    const roster = await readRoster(consul, datacenter, { signal });
+    for (const node of nodes) {
+      const [state, member] = [lastStateOf(node), members.get(node)];
+      // An agent never learns of a member that had failed before it joined. Only the catalog has that node's failure then.
+      const isFailedClient = member
+        ? member.status === "failed" && member.serverId === undefined
+        : roster?.servers.every((server) => server.node !== node);
+      if (state === undefined || !isFailedClient) continue;
       await this.#deleteDigests(node, state, signal);
       await consul.deregisterInCatalog(node, SERVICE_NAME, { signal });
       logger.info({ departed: node }, "signed off for a client that has departed");

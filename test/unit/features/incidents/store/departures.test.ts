@@ -239,6 +239,19 @@ describe("Departures, without a drain", () => {
     expect([await runFor(900), kv.entries.has(digestOf("a"))]).toEqual([MISSED, true]);
   });
 
+  test.each([
+    ["client", "server-1", true],
+    ["server", "web", false],
+  ])("judges a %s that failed before the writer's agent joined by the roster", async (_, server, isSignedOff) => {
+    const { kv, world, vanish, runFor } = await cluster();
+    const servers = [{ node: server, nodeId: "6019f926-cbfc-f0a4-4e47-65f2cd685e5f", address: "192.0.2.7" }];
+    await kv.kvPut(rosterKey("dc2"), JSON.stringify({ voters: 3, servers, missingClients: [] }));
+    vanish();
+    world.member = { name: "writer", address: "192.0.2.2", status: "alive" } as Member;
+    world.clients.delete("web");
+    expect(await runFor(360)).toEqual({ isReported: true, isSignedOff });
+  });
+
   test("deletes the digest of a vanished machine once another has its name, and keeps the successor's", async () => {
     const { kv, world, runFor } = await cluster();
     const digests = async () => (await kv.kvKeys(digestPrefix("web"))).value;
