@@ -56,9 +56,9 @@ export function waitForNodeMs(finding: Finding, { links, findings, undecided }: 
   if (finding.kind === "some-paths") return LINK_WAIT_MS.scan;
   // The other links of a lossy node look clean until one of their ends publishes a new record.
   if (finding.kind === "loss") return LINK_WAIT_MS.short;
+  if (undecided > 0 || others.length > 0 || KINDS[finding.kind].test === "scan") return LINK_WAIT_MS.short;
   // A node that returns from a short outage leaves one dead link, until that peer too has published the recovery.
-  if (isOutage(finding) && sharedItsOutage(finding, links)) return LINK_WAIT_MS.short;
-  return undecided > 0 || others.length > 0 || KINDS[finding.kind].test === "scan" ? LINK_WAIT_MS.short : 0;
+  return isOutage(finding) && sharedItsOutage(finding, links) ? LINK_WAIT_MS.short : 0;
 }
 
 /** Returns whether another link of one of the two ends has recovered from an outage since this link's began. */
