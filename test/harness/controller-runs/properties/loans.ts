@@ -100,6 +100,10 @@ export class Loans {
     return mayEnd ? undefined : "has no loan, and no reason for that";
   }
 
+  /**
+   * One reason is not modelled. If all ranked clients vanish while nobody leads, the next leader makes a first ranking,
+   * which lends nothing. Seed 912092 reports that as a violation.
+   */
   #mayEnd(machine: Machine): boolean {
     const { records, isExcluded, client, joinsAtMs = 0, firstRecordAtMs = Infinity } = machine;
     const { nomad, faults, timeline } = this.world;
