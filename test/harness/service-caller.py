@@ -45,7 +45,8 @@ class Agent:
 
 def urls_in_consul(consul, service):
     kind = "connect" if service.endswith("-mesh") else "service"
-    instances = consul.get(f"/v1/health/{kind}/{service}?passing")
+    # A restarted server can lead while it still replays its Raft log. A default read then returns an old catalog.
+    instances = consul.get(f"/v1/health/{kind}/{service}?passing&consistent")
     return [f"http://{one['Node']['Address']}:{one['Service']['Port']}/" for one in instances]
 
 
