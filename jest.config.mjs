@@ -22,7 +22,7 @@ const project = (displayName, setup, testMatch) => ({
 });
 const testsIn = (...directories) => directories.map((directory) => `<rootDir>/test/${directory}/**/*.test.ts`);
 /** These unit tests start `hypercore`, so they wait for its bundle. */
-const ON_COMMAND = ["bin/entry", "cli/flags/secrets", "runtime/settings/setting-values"].map(
+const ON_COMMAND = ["bin/entry", "cli/command/flags/secrets", "runtime/settings/setting-values"].map(
   (name) => `**/test/unit/${name}.test.ts`,
 );
 /** The long tests take hours, so they run only if their path is given. */

@@ -14,7 +14,7 @@ import { FAULT_CLASSIFICATION } from "../src/beacon/diagnosis/kinds.js";
 import { median, percentile, type ProbeSample } from "../src/beacon/quality/statistics.js";
 import type { LinkFault } from "../src/beacon/records/record.js";
 import { HISTORY_STEP_MS, LinkHistory } from "../src/sidecar/probe/links/link-history.js";
-import { ReachHistory } from "../src/sidecar/probe/links/reach-history.js";
+import { ReachHistory } from "../src/sidecar/probe/thread/reach-history.js";
 import { type Recording, TRACES } from "./traces/formats.js";
 import { LinkIncidents } from "./traces/incidents.js";
 

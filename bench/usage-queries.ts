@@ -14,7 +14,7 @@ import { pinKey, usagePrefix } from "../src/beacon/records/consul-documents.js";
 import { signRecord } from "../src/beacon/records/envelope.js";
 import { HOUR_MS, startOfMonth } from "../src/beacon/text/time-text.js";
 import { formatPin } from "../src/beacon/trust/pins.js";
-import type { UsageDocument } from "../src/cli/views/work/usage.js";
+import type { UsageDocument } from "../src/cli/usage/usage.js";
 import { addPeriod, monthlyDocument } from "../src/features/traffic/bill/monthly-totals.js";
 import { TrafficReportPublisher } from "../src/features/traffic/reports/traffic-report-publisher.js";
 import { systemClock } from "../src/runtime/clock.js";

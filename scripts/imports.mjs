@@ -8,7 +8,23 @@ const LAYERS = [
   "page/",
   "index.ts",
   "commands/",
-  "cli/",
+  // The command's subjects come first, and then the folders that they share.
+  "cli/program.ts",
+  "cli/install/",
+  "cli/doctor/",
+  "cli/probe/",
+  "cli/placement/",
+  "cli/usage/",
+  "cli/proofs/",
+  "cli/trust/",
+  "cli/identity/",
+  "cli/silences/",
+  "cli/listings/",
+  "cli/sources/",
+  "cli/faults/",
+  "cli/command/",
+  "cli/terminal/",
+  "cli/earlier-releases.ts",
   "dev/",
   "main.ts",
   "settings.ts",
@@ -96,7 +112,7 @@ function layerProblems() {
 /** The installer runs against production clusters, so it must not depend on the code of the local test cluster. */
 function installerProblems() {
   return [...imports]
-    .filter(([file]) => /^cli\/(views\/)?install\//.test(file))
+    .filter(([file]) => file.startsWith("cli/install/"))
     .flatMap(([file, targets]) =>
       targets
         .filter((target) => target.startsWith("dev/"))

@@ -18,7 +18,7 @@ const [
   [
     "settings.js",
     "runtime/telemetry/metrics.js",
-    "cli/views/trust/trust-list.js",
+    "cli/trust/trust-list.js",
     "policy/file/policy-schema.js",
     "policy/file/policy-fields.js",
     "policy/file/field-spec.js",

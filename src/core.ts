@@ -9,7 +9,7 @@ import type { CoreSettings } from "./runtime/settings/settings.js";
 import { StateDirLock } from "./sidecar/disk/state-dir-lock.js";
 import { readKeysAndPrices } from "./sidecar/inputs.js";
 import { createProbe, loadProbeHost } from "./sidecar/probe/create.js";
-import { createUptime } from "./sidecar/probe/links/create-uptime.js";
+import { createUptime } from "./sidecar/probe/create-uptime.js";
 import { createPublishing, NO_PUBLISHING } from "./sidecar/publish/create.js";
 import type { FormerKeySource } from "./sidecar/publish/own-key/key-recovery.js";
 import { PublishTelemetry } from "./sidecar/publish/publish-telemetry.js";

@@ -9,7 +9,7 @@ import { extendCompletion } from "./command/completion.js";
 import { UsageError } from "./command/failure.js";
 import { showHelp } from "./command/help.js";
 import { earlyFlagText } from "./command/not-found.js";
-import { hasHelpFlag } from "./flags/go-style.js";
+import { hasHelpFlag } from "./command/flags/go-style.js";
 import { withLocaleSafeOutput } from "./terminal/ascii.js";
 
 type CommandExport = Record<"target" | "identifier", string>;

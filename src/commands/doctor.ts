@@ -2,8 +2,8 @@ import { Args, Flags } from "@oclif/core";
 import { runUntilInterrupted } from "../cli/command/daemon.js";
 import { EXIT, UsageError } from "../cli/command/failure.js";
 import { PlainCommand } from "../cli/command/plain-command.js";
-import { failsOn } from "../cli/command/listing.js";
-import { repeatable } from "../cli/flags/flags.js";
+import { failsOn } from "../cli/listings/listing.js";
+import { repeatable } from "../cli/command/flags/flags.js";
 import { openConsul } from "../cli/sources/source.js";
 import { stdoutTableOptions } from "../cli/terminal/columns.js";
 import { progressLine } from "../cli/terminal/progress.js";
@@ -65,7 +65,7 @@ export default class Doctor extends PlainCommand {
     const [{ examine }, { readKeyring }, view, { connectNomad }, { nomadSettingsFrom }] = await Promise.all([
       import("../cli/doctor/examine.js"),
       import("../cli/doctor/gossip/keyring.js"),
-      import("../cli/views/doctor/output.js"),
+      import("../cli/doctor/output.js"),
       import("../agents/nomad/connect.js"),
       import("../agents/nomad/settings.js"),
     ]);

@@ -1,8 +1,8 @@
 import { Flags, type Interfaces } from "@oclif/core";
 import { UsageError } from "../cli/command/failure.js";
 import { PlainCommand } from "../cli/command/plain-command.js";
-import { repeatable } from "../cli/flags/flags.js";
-import { CHOICE_FLAGS, choicesIn, list, splitNames, text, toggle } from "../cli/flags/install-choices.js";
+import { repeatable } from "../cli/command/flags/flags.js";
+import { CHOICE_FLAGS, choicesIn, list, splitNames, text, toggle } from "../cli/install/install-choices.js";
 import type { InstallRequest } from "../cli/install/plan/choices.js";
 
 /** Each of these flags is short for `--set SETTING=VALUE`. */

@@ -14,16 +14,10 @@ import { describeFailure, UsageError } from "../cli/command/failure.js";
 import { PlainCommand } from "../cli/command/plain-command.js";
 import type { CallOptions } from "../api/client/grpc-call.js";
 import type { ProbedHost } from "../api/client/probe-client.js";
-import { parseProbeAddress, resolveProbeAddress } from "../cli/flags/probe-address.js";
-import { callOptionsFromFlags, apiTokenFlags, sidecarFlags } from "../cli/flags/sidecar-flags.js";
+import { parseProbeAddress, resolveProbeAddress } from "../cli/probe/probe-address.js";
+import { callOptionsFromFlags, apiTokenFlags, sidecarFlags } from "../cli/command/flags/sidecar-flags.js";
 import { safeJson } from "../cli/terminal/printable.js";
-import {
-  probeDocument,
-  probeHeaderLine,
-  probeLine,
-  probeSummary,
-  summaryDocument,
-} from "../cli/views/probe/probe-output.js";
+import { probeDocument, probeHeaderLine, probeLine, probeSummary, summaryDocument } from "../cli/probe/probe-output.js";
 import {
   notesBeforeProbing,
   overLimitsText,
@@ -32,9 +26,9 @@ import {
   whySidecarDidNotProbe,
   type SidecarReport,
   wasAnswered,
-} from "../cli/views/probe/probe-problem.js";
+} from "../cli/probe/probe-problem.js";
 import { sidecarCannotProbeText } from "../cli/earlier-releases.js";
-import { SIDECAR_TASK_HELP } from "../cli/views/task-advice.js";
+import { SIDECAR_TASK_HELP } from "../cli/command/task-advice.js";
 
 const DURATION_LIMITS_MS = { min: 10, max: 60_000 };
 /** Without --count, the command gives up if this many probes get no reply. */
@@ -75,7 +69,7 @@ async function doSmallProbesPass(
 ): Promise<boolean> {
   const small = { port, count: QUICK_CHECK_PROBES, intervalMs: ON_DEMAND_LIMITS.intervalMs.min, timeoutMs };
   if (sidecar === undefined) {
-    const { ping } = await import("../sidecar/probe/ping.js");
+    const { ping } = await import("../sidecar/probe/thread/ping.js");
     return wasAnswered(await ping(omitUndefined({ address, key, packetBytes: 0, ...small }), () => {}, signal));
   }
   const { requestProbes } = await import("../api/client/probe-client.js");
@@ -217,8 +211,7 @@ export default class Probe extends PlainCommand {
   /** Asks the sidecar to scan, since the command cannot do so itself. `port` is 0 if the user gave none. */
   async #scan(host: string, port: number, sidecar: SidecarCallOptions) {
     const { requestScan } = await import("../api/client/probe-client.js");
-    const { scanDocument, scanHeaderLine, scanRefusalText, scanText } =
-      await import("../cli/views/probe/scan-output.js");
+    const { scanDocument, scanHeaderLine, scanRefusalText, scanText } = await import("../cli/probe/scan-output.js");
     const { address: at, signal } = sidecar;
     const onHost = (found: ProbedHost): void => {
       for (const line of [scanHeaderLine(found, at), ...(found.isGuest ? notesBeforeProbing(found) : [])])
@@ -288,7 +281,7 @@ export default class Probe extends PlainCommand {
     sidecar: SidecarCallOptions,
   ): Promise<{ sidecarReport: SidecarReport; measured?: ProbeRunResult }> {
     const { requestProbes } = await import("../api/client/probe-client.js");
-    const { summarizePing } = await import("../sidecar/probe/ping.js");
+    const { summarizePing } = await import("../sidecar/probe/thread/ping.js");
     const { address: at, signal } = sidecar;
     const startMs = Date.now();
     let target: ProbedTarget | undefined;
@@ -333,7 +326,7 @@ export default class Probe extends PlainCommand {
     key?: Uint8Array,
   ): Promise<ProbeRunResult> {
     const { address, port, sizeBytes: packetBytes } = target;
-    const { ping } = await import("../sidecar/probe/ping.js");
+    const { ping } = await import("../sidecar/probe/thread/ping.js");
     this.log(probeHeaderLine(target));
     const giveUpAfter = count === undefined ? MAX_UNANSWERED_PROBES : undefined;
     const options = omitUndefined({ address, port, intervalMs, timeoutMs, packetBytes, giveUpAfter, count, key });

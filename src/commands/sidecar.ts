@@ -1,8 +1,8 @@
 import type { Interfaces } from "@oclif/core";
 import { BaseCommand } from "../cli/command/base-command.js";
 import { configFlag, runDaemon, settingFlags, settingSources } from "../cli/command/daemon.js";
-import { copyFormerKey } from "../cli/local/adopt-state.js";
-import { prepareHandover, runWithHandover } from "../cli/local/key-handover.js";
+import { copyFormerKey } from "../cli/identity/adopt-state.js";
+import { prepareHandover, runWithHandover } from "../cli/identity/key-handover.js";
 import { resolveSettings, type SettingName, SETTINGS } from "../settings.js";
 import { RUN_AS_OWNER_ADVICE, StateError } from "../sidecar/disk/atomic-file.js";
 

@@ -5,7 +5,7 @@ import { Flags } from "@oclif/core";
 import { runUntilInterrupted, settingSources } from "../cli/command/daemon.js";
 import { UsageError } from "../cli/command/failure.js";
 import { PlainCommand } from "../cli/command/plain-command.js";
-import { type TrustFlags, trustFlags } from "../cli/flags/flags.js";
+import { type TrustFlags, trustFlags } from "../cli/command/flags/flags.js";
 import { openConsul, readerTrustFromFlags } from "../cli/sources/source.js";
 import { printable } from "../cli/terminal/printable.js";
 import { resolveViewerSettings } from "../settings.js";

@@ -28,8 +28,8 @@ export default class Uninstall extends PlainCommand {
     ] = await Promise.all([
       import("../cli/install/connections.js"),
       import("../cli/install/remove/uninstall.js"),
-      import("../cli/views/install/outcome.js"),
-      import("../cli/terminal/confirm.js"),
+      import("../cli/install/views/outcome.js"),
+      import("../cli/command/confirm.js"),
     ]);
     requireAnswerForJson(flags);
     return withConnections(async (connections) => {

@@ -12,7 +12,7 @@ import { linkIssueText } from "../beacon/diagnosis/wording.js";
 import { percentText } from "../beacon/text/figure-text.js";
 import { DAY_MS, HOUR_MS, formatDuration, formatUtcTime } from "../beacon/text/time-text.js";
 import { formatMs } from "../cli/terminal/format-values.js";
-import type { ListedFault } from "../cli/views/nodes/fault-list.js";
+import type { ListedFault } from "../cli/faults/fault-list.js";
 import type { LinkStepStats } from "../sidecar/probe/links/link-history.js";
 import { SelectedFaultFacts } from "./tabs/faults.js";
 import { chartPeriod, leadingFault, selectedFault, selection } from "./incidents.js";

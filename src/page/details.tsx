@@ -4,8 +4,8 @@ import { STALLED_NODE_NOTE, linkIssueText, linkNameText } from "../beacon/diagno
 import { percentText } from "../beacon/text/figure-text.js";
 import { formatUtcTime, formatSinceUtc } from "../beacon/text/time-text.js";
 import { formatDuration, formatMs, formatUptime } from "../cli/terminal/format-values.js";
-import { INVALID_KNOWN_DATE_WARNING } from "../cli/views/nodes/outages.js";
-import { presentFaultText } from "../cli/views/nodes/problems.js";
+import { INVALID_KNOWN_DATE_WARNING } from "../cli/faults/outages.js";
+import { presentFaultText } from "../cli/faults/problems.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
 import {
   chartScaleOf,

@@ -5,7 +5,7 @@
 import { useEffect } from "preact/hooks";
 import { formatUtcTime } from "../beacon/text/time-text.js";
 import { formatDuration } from "../cli/terminal/format-values.js";
-import { displayedStatusLineOf, type StatusLine } from "../cli/views/nodes/status-line.js";
+import { displayedStatusLineOf, type StatusLine } from "../cli/faults/status-line.js";
 import type { PageState } from "../sidecar/view/live-state.js";
 import { stateAgeMs, cluster, isStale, isViewer, nowMs, shortName } from "./state.js";
 

@@ -1,7 +1,7 @@
 /** Holds the faults with the stored incidents, and the one that the user or the page's address has selected. */
 import { computed, effect, signal } from "@preact/signals";
 import { isSettled } from "../beacon/incidents/incident.js";
-import { type ListedFault, listFaults } from "../cli/views/nodes/fault-list.js";
+import { type ListedFault, listFaults } from "../cli/faults/fault-list.js";
 import type { IncidentListing } from "../features/incidents/listing.js";
 import { activeTab, cluster, detailsTarget, fetchJson, poll, RECENT_FAULT_MS } from "./state.js";
 

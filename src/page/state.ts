@@ -2,7 +2,7 @@
 import { computed, type Signal, signal } from "@preact/signals";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
 import { type EndedFault, isBadFault, isInterruption } from "../beacon/diagnosis/summary/faults.js";
-import { sharedNamePrefix } from "../cli/views/nodes/matrix-bands.js";
+import { sharedNamePrefix } from "./matrix-bands.js";
 import type { PageLink, PageNode, PageState } from "../sidecar/view/live-state.js";
 
 export const cluster = signal<PageState | undefined>(undefined);

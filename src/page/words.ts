@@ -1,6 +1,6 @@
 /** Formats the page's values and host states. */
 import { formatMbit, formatMs } from "../cli/terminal/format-values.js";
-import { nodeFaultWords } from "../cli/views/nodes/outages.js";
+import { nodeFaultWords } from "../cli/faults/outages.js";
 import { KINDS } from "../beacon/diagnosis/kinds.js";
 import { percentText } from "../beacon/text/figure-text.js";
 import type { ClusterHealth } from "../beacon/diagnosis/verdict.js";

@@ -5,7 +5,7 @@
  */
 import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { aclPolicy, type AclRole } from "../../src/cli/local/acl-policy.js";
+import { aclPolicy, type AclRole } from "../../src/cli/install/plan/acl-policy.js";
 import { type LocalCluster, type LocalClusterOptions, startLocalCluster } from "../../src/dev/local-cluster.js";
 import type { Progress } from "../../src/dev/progress.js";
 import { RunFolder } from "../../src/dev/run-folder.js";

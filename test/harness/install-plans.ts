@@ -1,7 +1,7 @@
 /** Plans an install for a cluster that exists only as data. */
 import type { ClientDetails } from "../../src/agents/nomad/admin/clients.js";
 import type { SubmittedJob, TaskAllocation } from "../../src/agents/nomad/admin/jobs.js";
-import { installedFiles } from "../../src/cli/install/installed.js";
+import { installedFiles } from "../../src/cli/install/plan/installed.js";
 import { SECRETS_VARIABLES, TOKEN_ROLES, type TokenRole } from "../../src/cli/install/names.js";
 import { applyRequest, defaultChoices, type InstallRequest } from "../../src/cli/install/plan/choices.js";
 import { jobFilesOf } from "../../src/cli/install/plan/job-files.js";
@@ -9,7 +9,7 @@ import { planInstall } from "../../src/cli/install/plan/plan.js";
 import { refusalsOf } from "../../src/cli/install/plan/refusals.js";
 import { readTakeover } from "../../src/cli/install/plan/takeover.js";
 import type { Survey } from "../../src/cli/install/survey.js";
-import { type PlanDetails, planText } from "../../src/cli/views/install/plan.js";
+import { type PlanDetails, planText } from "../../src/cli/install/views/plan.js";
 
 export const DOWNLOAD = {
   architecture: "amd64",

@@ -1,9 +1,9 @@
 /** Reads latency and loss from every output of a lab host at the same time, and checks that the outputs agree. */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
-import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
-import type { linksDocument } from "../../src/cli/views/nodes/link-document.js";
-import type { metricsDocument } from "../../src/cli/views/nodes/documents.js";
+import type { VerdictJson } from "../../src/cli/faults/verdict-json.js";
+import type { ListedFault } from "../../src/cli/faults/fault-list.js";
+import type { linksDocument } from "../../src/cli/listings/link-document.js";
+import type { metricsDocument } from "../../src/cli/listings/documents.js";
 import { formatMs, formatPercent } from "../../src/cli/terminal/format-values.js";
 import type { PageState } from "../../src/sidecar/view/live-state.js";
 import type { Host } from "./lab.js";

@@ -1,7 +1,7 @@
 /** Reads the cluster's health from each output of a lab host: the web UI, the commands and /metrics. */
-import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
+import type { VerdictJson } from "../../src/cli/faults/verdict-json.js";
 import type { PageState } from "../../src/sidecar/view/live-state.js";
-import { statusLineOf } from "../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../src/cli/faults/status-line.js";
 import type { Host } from "./lab.js";
 import { listed, metric, stateIn } from "./observe.js";
 

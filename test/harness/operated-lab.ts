@@ -4,7 +4,7 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { LeaderStatus } from "../../src/cli/sources/ranks/leader.js";
+import type { LeaderStatus } from "../../src/cli/placement/jobs/leader.js";
 import type { Program } from "../../src/dev/binaries/program.js";
 import { eventually, SHIPPED_RULES } from "./cluster.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "./install-lab.js";

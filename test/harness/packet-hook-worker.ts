@@ -3,7 +3,7 @@
  * and an open STAMP reflector, and posts their endpoints. It then runs a ping for each message and posts the result.
  */
 import { parentPort } from "node:worker_threads";
-import { ping, type PingOptions } from "../../src/sidecar/probe/ping.js";
+import { ping, type PingOptions } from "../../src/sidecar/probe/thread/ping.js";
 import { ProbeEngine } from "../../src/sidecar/probe/thread/probe-engine.js";
 import { DEFAULT_PROBE_SETTINGS } from "../../src/sidecar/probe/probe-settings.js";
 import { UdpSocket } from "../../src/sidecar/probe/stamp/udp-socket.js";

@@ -9,7 +9,7 @@ import { stateDocument, stateKey } from "../../src/beacon/records/consul-documen
 import { digestKey, digestPrefix } from "../../src/beacon/records/record-digest.js";
 import type { KnownPeers, ProbePeer } from "../../src/sidecar/probe/peers/known-peers.js";
 import type { LinkHistory } from "../../src/sidecar/probe/links/link-history.js";
-import { ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
+import { ReachHistory } from "../../src/sidecar/probe/thread/reach-history.js";
 import type { SignedLinks } from "../../src/sidecar/probe/links/signed-links.js";
 import type { ProbePort } from "../../src/sidecar/probe/probe-port.js";
 import { DEFAULT_PROBE_SETTINGS } from "../../src/sidecar/probe/probe-settings.js";

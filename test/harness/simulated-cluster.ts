@@ -14,7 +14,7 @@ import { readCoordinate } from "../../src/sidecar/measure/coordinates.js";
 import type { Readings } from "../../src/sidecar/measure/reading.js";
 import { choosePeers, DEFAULT_PEER_COUNT } from "../../src/sidecar/probe/peers/choose-peers.js";
 import { DEFAULT_PROBE_SETTINGS } from "../../src/sidecar/probe/probe-settings.js";
-import type { PeerReach, ReachHistory } from "../../src/sidecar/probe/links/reach-history.js";
+import type { PeerReach, ReachHistory } from "../../src/sidecar/probe/thread/reach-history.js";
 import type { ProbeReport } from "../../src/sidecar/probe/thread/probe-report.js";
 import type { Probing, ProbingDeps } from "../../src/sidecar/probe/probing.js";
 import { STARTUP_SPREAD_PER_NODE_MS } from "../../src/sidecar/publish/first-write.js";

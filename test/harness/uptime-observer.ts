@@ -3,7 +3,7 @@ import type { Member } from "../../src/agents/consul/api.js";
 import type { UptimeReport } from "../../src/beacon/records/record.js";
 import type { RecordDigest } from "../../src/beacon/records/record-digest.js";
 import type { ProbePeer } from "../../src/sidecar/probe/peers/known-peers.js";
-import type { PeerReach } from "../../src/sidecar/probe/links/reach-history.js";
+import type { PeerReach } from "../../src/sidecar/probe/thread/reach-history.js";
 import { UptimeLog } from "../../src/sidecar/probe/links/uptime-log.js";
 import { UptimeObserver } from "../../src/sidecar/probe/links/uptime-observer.js";
 import { keyOf } from "./links.js";

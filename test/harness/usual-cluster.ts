@@ -4,7 +4,7 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { type StatusLine, statusLineOf } from "../../src/cli/views/nodes/status-line.js";
+import { type StatusLine, statusLineOf } from "../../src/cli/faults/status-line.js";
 import { pageOf } from "./lab-outputs.js";
 import { type Host, Lab, type LabOptions } from "./lab.js";
 import { type Received, WEBHOOK } from "./notified-cluster.js";

@@ -1,7 +1,7 @@
 /** Tests measured use and reservations of bandwidth, on three nodes in network namespaces with a real Nomad. */
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { metricsTable } from "../../src/cli/terminal/metrics-table.js";
+import { metricsTable } from "../../src/cli/listings/metrics-table.js";
 import { listCluster } from "../../src/api/client/client.js";
 import { eventually } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";

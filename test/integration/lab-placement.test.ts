@@ -5,8 +5,8 @@
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
-import type { SpawnDocument } from "../../src/cli/views/work/spawn-view.js";
+import type { VerdictJson } from "../../src/cli/faults/verdict-json.js";
+import type { SpawnDocument } from "../../src/cli/placement/spawn/spawn-view.js";
 import { jobIdOf } from "../../src/features/pinned-workloads/job/job.js";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Ajv2020 } from "ajv/dist/2020.js";
-import type { UsageDocument } from "../../src/cli/views/work/usage.js";
+import type { UsageDocument } from "../../src/cli/usage/usage.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/runtime/project-root.js";
 import { readIdentity } from "../../src/sidecar/disk/identity.js";

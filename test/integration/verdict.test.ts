@@ -1,6 +1,6 @@
 /** Tests the status line on real agents. The web UI and every command must show the same, correct sentence. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { statusLineOf } from "../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../src/cli/faults/status-line.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { PageState } from "../../src/sidecar/view/live-state.js";
 import { runCli } from "../harness/built-cli.js";

@@ -5,7 +5,7 @@
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { statusLineOf } from "../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../src/cli/faults/status-line.js";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { pageOf } from "../harness/lab-outputs.js";

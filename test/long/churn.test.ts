@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { storedRecordsViaSidecar } from "../../src/features/placement/api/policy-client.js";
 import { WorkloadClient, fetchWorkloadStatuses } from "../../src/features/pinned-workloads/api/workload-client.js";
-import { findDecision } from "../../src/cli/sources/stored-decision.js";
+import { findDecision } from "../../src/cli/placement/decisions/stored-decision.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { killChurnedNode, applyDisruptions, disruptionsOf } from "../harness/churn.js";
 import { eventually } from "../harness/cluster.js";

@@ -7,7 +7,7 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { availableParallelism, loadavg } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { LeaderStatus } from "../../src/cli/sources/ranks/leader.js";
+import type { LeaderStatus } from "../../src/cli/placement/jobs/leader.js";
 import type { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import type { Program } from "../../src/dev/binaries/program.js";
 import { killNode } from "../../src/dev/faults/disturb-node.js";

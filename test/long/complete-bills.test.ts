@@ -5,7 +5,7 @@
 import { randomUUID } from "node:crypto";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { UsageDocument } from "../../src/cli/views/work/usage.js";
+import type { UsageDocument } from "../../src/cli/usage/usage.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import { eventually, quiet } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";

@@ -5,7 +5,7 @@
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { doctorDocument } from "../../src/cli/views/doctor/output.js";
+import type { doctorDocument } from "../../src/cli/doctor/output.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { TestCa } from "../harness/certificates.js";

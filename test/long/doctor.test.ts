@@ -5,7 +5,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { doctorDocument } from "../../src/cli/views/doctor/output.js";
+import type { doctorDocument } from "../../src/cli/doctor/output.js";
 import { repair } from "../harness/lab-faults.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";

@@ -1,6 +1,6 @@
 /** Checks the bill of a short bridge job that uses IPv6, which needs Nomad 1.9 or newer. */
-import { readStatementsFromStateDir } from "../../src/cli/local/usage-statements.js";
-import { usageDocument } from "../../src/cli/views/work/usage.js";
+import { readStatementsFromStateDir } from "../../src/cli/usage/usage-statements.js";
+import { usageDocument } from "../../src/cli/usage/usage.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { eventually } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";

@@ -5,8 +5,8 @@
 import { createHash } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { proofVerifyDocument } from "../../src/cli/views/work/proofs.js";
-import type { UsageDocument } from "../../src/cli/views/work/usage.js";
+import type { proofVerifyDocument } from "../../src/cli/proofs/proofs.js";
+import type { UsageDocument } from "../../src/cli/usage/usage.js";
 import { execChroot, nodeJsLibraries } from "../../src/dev/agents/exec-chroot.js";
 import { packTarball } from "../../src/dev/agents/job-tarball.js";
 import type { ManagedProcess } from "../../src/dev/agents/managed-process.js";

@@ -2,7 +2,7 @@
  * Takes one cluster through all states, with real loss and delay in its network. Every node and every output must show
  * the same status line and the same, correct values.
  */
-import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
+import type { ListedFault } from "../../src/cli/faults/fault-list.js";
 import type { IncidentListing } from "../../src/features/incidents/listing.js";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";

@@ -30,7 +30,7 @@ const LIMITED = [
   {
     step: "ReachHistory.#byTarget",
     limit: "MAX_PROBES_PER_TARGET = 300",
-    file: "sidecar/probe/links/reach-history.ts",
+    file: "sidecar/probe/thread/reach-history.ts",
   },
   { step: "ProbeWindow.samples", limit: "MAX_SAMPLES = 8192", file: "beacon/quality/window.ts" },
   {

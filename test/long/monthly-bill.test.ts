@@ -6,7 +6,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { HOUR_MS, startOfMonth } from "../../src/beacon/text/time-text.js";
-import type { UsageDocument } from "../../src/cli/views/work/usage.js";
+import type { UsageDocument } from "../../src/cli/usage/usage.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { launchBrowser } from "../harness/browser.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";

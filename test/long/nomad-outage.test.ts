@@ -1,6 +1,6 @@
 /** Stops Nomad's only server until the clients have stopped their workloads. node-1 runs it, and node-2 is the cheapest. */
 import { setTimeout as delay } from "node:timers/promises";
-import type { SpawnDocument } from "../../src/cli/views/work/spawn-view.js";
+import type { SpawnDocument } from "../../src/cli/placement/spawn/spawn-view.js";
 import { pidsWithVariable } from "../../src/dev/agents/process-identity.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { runCli } from "../harness/built-cli.js";

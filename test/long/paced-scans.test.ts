@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Finding } from "../../src/beacon/diagnosis/findings.js";
 import { isBadFault } from "../../src/beacon/diagnosis/summary/faults.js";
-import type { ScanDocument } from "../../src/cli/views/probe/scan-output.js";
+import type { ScanDocument } from "../../src/cli/probe/scan-output.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";

@@ -1,7 +1,7 @@
 /** Tests placement by price with a real delay, beside a placer of release 0.4. Each test builds on the one before. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { SpawnDocument } from "../../src/cli/views/work/spawn-view.js";
+import type { SpawnDocument } from "../../src/cli/placement/spawn/spawn-view.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import type { WorkloadStatus } from "../../src/features/pinned-workloads/workload-status.js";
 import { builtProject } from "../harness/built-cli.js";

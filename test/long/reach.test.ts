@@ -5,9 +5,9 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Finding } from "../../src/beacon/diagnosis/findings.js";
-import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
-import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
-import { statusLineOf } from "../../src/cli/views/nodes/status-line.js";
+import type { ListedFault } from "../../src/cli/faults/fault-list.js";
+import type { VerdictJson } from "../../src/cli/faults/verdict-json.js";
+import { statusLineOf } from "../../src/cli/faults/status-line.js";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, type LabOptions, whyNoLab } from "../harness/lab.js";
 import * as faults from "../harness/lab-faults.js";

@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import type { SpawnDocument } from "../../src/cli/views/work/spawn-view.js";
+import type { SpawnDocument } from "../../src/cli/placement/spawn/spawn-view.js";
 import { pidsWithVariable } from "../../src/dev/agents/process-identity.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import { killNode } from "../../src/dev/faults/disturb-node.js";

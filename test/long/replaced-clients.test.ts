@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseUsageKey } from "../../src/beacon/proofs/usage-record.js";
 import { usagePrefix } from "../../src/beacon/records/consul-documents.js";
-import type { UsageDocument } from "../../src/cli/views/work/usage.js";
+import type { UsageDocument } from "../../src/cli/usage/usage.js";
 import { systemClock } from "../../src/runtime/clock.js";
 import { every } from "../../src/runtime/loops.js";
 import { AutoscaledLab } from "../harness/autoscaled-lab.js";

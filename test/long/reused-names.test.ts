@@ -11,7 +11,7 @@ import { toBase64, toHex } from "../../src/beacon/records/fields.js";
 import { DAY_MS, HOUR_MS, startOfMonth } from "../../src/beacon/text/time-text.js";
 import { boundNodeIdOf } from "../../src/beacon/trust/pin-terms.js";
 import { formatPin, type Pin } from "../../src/beacon/trust/pins.js";
-import type { UsageDocument } from "../../src/cli/views/work/usage.js";
+import type { UsageDocument } from "../../src/cli/usage/usage.js";
 import { readIdentity } from "../../src/sidecar/disk/identity.js";
 import { readPins } from "../../src/sidecar/disk/pin-file.js";
 import { builtProject, runCli } from "../harness/built-cli.js";

@@ -3,9 +3,9 @@
  * client runs release 0.6.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { doctorDocument } from "../../src/cli/views/doctor/output.js";
-import type { ListedFault } from "../../src/cli/views/nodes/fault-list.js";
-import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
+import type { doctorDocument } from "../../src/cli/doctor/output.js";
+import type { ListedFault } from "../../src/cli/faults/fault-list.js";
+import type { VerdictJson } from "../../src/cli/faults/verdict-json.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { type Host, whyNoLab } from "../harness/lab.js";

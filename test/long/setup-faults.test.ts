@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { clockFindings } from "../../src/beacon/diagnosis/causes/clocks.js";
 import { groupHintOf } from "../../src/beacon/diagnosis/causes/closed-group.js";
 import type { Fault } from "../../src/beacon/diagnosis/summary/faults.js";
-import { statusLineOf } from "../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../src/cli/faults/status-line.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import * as documents from "../../src/features/incidents/store/documents.js";
 import * as tracker from "../../src/features/incidents/tracker.js";

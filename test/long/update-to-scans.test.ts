@@ -1,6 +1,6 @@
 /** Tests a rolling update from release 0.2, whose sidecars do not scan, and the rollback of one node. */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { VerdictJson } from "../../src/cli/views/nodes/faults.js";
+import type { VerdictJson } from "../../src/cli/faults/verdict-json.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";

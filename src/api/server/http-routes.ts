@@ -4,7 +4,7 @@
  */
 import { join } from "node:path";
 import { readFile } from "node:fs/promises";
-import { protobufRoute } from "../earlier-releases.js";
+import { protobufRoute } from "./earlier-releases.js";
 import { buildListResponse } from "../messages/contract.js";
 import { legacyJson } from "../messages/legacy-json.js";
 import { type ClusterReader, listCall, ListDefinition } from "./cluster-reader.js";

@@ -5,8 +5,8 @@
 import { stripVTControlCharacters } from "node:util";
 import { Command, type Interfaces, loadHelpClass } from "@oclif/core";
 import type { UsageError } from "./failure.js";
-import { type FlagShape, hasHelpFlag, normalizeArgv } from "../flags/go-style.js";
-import { withoutSecrets } from "../flags/secrets.js";
+import { type FlagShape, hasHelpFlag, normalizeArgv } from "./flags/go-style.js";
+import { withoutSecrets } from "./flags/secrets.js";
 import { withLocaleSafeOutput } from "../terminal/ascii.js";
 import { printableLines } from "../terminal/printable.js";
 

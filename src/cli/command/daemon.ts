@@ -13,7 +13,7 @@ import { systemClock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
 import { readConfigFile, type SettingSources } from "../../runtime/settings/setting-values.js";
 import type { CoreSettings, RawSettings, SettingSpec } from "../../runtime/settings/settings.js";
-import { withoutSecrets } from "../flags/secrets.js";
+import { withoutSecrets } from "./flags/secrets.js";
 import { withProgramName } from "./program-name.js";
 
 export const SHUTDOWN_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;

@@ -6,9 +6,9 @@ import { type Command, Errors } from "@oclif/core";
 import { connectionAdvice } from "../../agents/consul/advice.js";
 import type { ConsulError, ConsulErrorCode } from "../../agents/consul/api.js";
 import type { ApiError, ApiErrorCode } from "../../api/messages/api-error.js";
-import { DEFAULT_SIDECAR_ADDRESS, isWorkstation } from "../flags/other-host.js";
+import { DEFAULT_SIDECAR_ADDRESS, isWorkstation } from "./other-host.js";
 import { printableLines } from "../terminal/printable.js";
-import { taskAdvice } from "../views/task-advice.js";
+import { taskAdvice } from "./task-advice.js";
 
 export interface CommandFailure {
   code: string;

@@ -5,7 +5,7 @@
 import type { Command, Interfaces } from "@oclif/core";
 import { Config } from "@oclif/core/config";
 import { Help, standardizeIDFromArgv } from "@oclif/core/help";
-import { isHelpFlag } from "../flags/go-style.js";
+import { isHelpFlag } from "./flags/go-style.js";
 
 const MAIN_COMMANDS = [
   "install",

@@ -3,9 +3,9 @@
  * was probably meant, with the separator that the user typed.
  */
 import type { Hook } from "@oclif/core";
-import { didYouMean, similarNames } from "../flags/guess.js";
+import { didYouMean, similarNames } from "./flags/guess.js";
 import { printable } from "../terminal/printable.js";
-import { withoutSecrets } from "../flags/secrets.js";
+import { withoutSecrets } from "./flags/secrets.js";
 
 /** Maps the command names of Consul, Nomad and other tools to our equivalents. */
 const SYNONYMS: readonly [RegExp, ...string[]][] = [

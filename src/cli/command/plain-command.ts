@@ -7,15 +7,15 @@ import { isDeepStrictEqual } from "node:util";
 import type { Interfaces } from "@oclif/core";
 import { messageWithSource, parsePathSetting, SettingsError } from "../../agents/setting-text.js";
 import { ApiError } from "../../api/messages/api-error.js";
-import { fallsBackToConsul } from "../sources/consul-fallback.js";
+import { fallsBackToConsul } from "./consul-fallback.js";
 import { safeJson } from "../terminal/printable.js";
 import { BaseCommand, type FlagValues } from "./base-command.js";
 import { describeFailure, UsageError } from "./failure.js";
 import { withProgramName } from "./program-name.js";
-import { devClusterWarning, lineWithDevToken, refuseDevCluster } from "../flags/dev-cluster.js";
-import { isWorkstation } from "../flags/other-host.js";
-import { withoutSecrets } from "../flags/secrets.js";
-import type { SidecarFlags } from "../flags/sidecar-flags.js";
+import { devClusterWarning, lineWithDevToken, refuseDevCluster } from "./flags/dev-cluster.js";
+import { isWorkstation } from "./other-host.js";
+import { withoutSecrets } from "./flags/secrets.js";
+import type { SidecarFlags } from "./flags/sidecar-flags.js";
 
 export abstract class PlainCommand extends BaseCommand {
   static override enableJsonFlag = true;

@@ -1,5 +1,5 @@
 /** Names what an install creates. The files in nomad/jobs/ have the same names. */
-import { JOB_ID, VOLUME_NAME } from "../sources/volumes/state-volumes.js";
+import { JOB_ID, VOLUME_NAME } from "./volumes/state-volumes.js";
 
 export const SIDECAR_JOB = JOB_ID;
 export const CONTROLLER_JOB = `${JOB_ID}-controller`;

@@ -4,7 +4,7 @@ import { NomadError } from "../../agents/nomad/call.js";
 import * as json from "../../beacon/json/json-fields.js";
 import { type RecordOf, stringEnum } from "../../beacon/records/fields.js";
 import { CommandError } from "../command/command-error.js";
-import { CHOICE_FIELDS } from "../flags/install-choices.js";
+import { CHOICE_FIELDS } from "./install-choices.js";
 
 /** The path is outside nomad/jobs/, so no task can read it. */
 export const RECORD_VARIABLE = "hypercore-ibrl/install";

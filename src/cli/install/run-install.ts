@@ -1,21 +1,21 @@
 /** Takes `hypercore install` from its plan, through its question, to its result. */
 import { listText } from "../../beacon/text/figure-text.js";
-import { createOperatorKey, defaultOperatorFile } from "../local/operator-file.js";
+import { createOperatorKey, defaultOperatorFile } from "../trust/operator-file.js";
 import { readCluster } from "../sources/consul-reader.js";
 import { stdoutTableOptions } from "../terminal/columns.js";
-import { confirm, requireAnswerForJson } from "../terminal/confirm.js";
+import { confirm, requireAnswerForJson } from "../command/confirm.js";
 import { pluralize } from "../terminal/format-values.js";
 import { printable } from "../terminal/printable.js";
-import { listingText } from "../views/install/listing.js";
-import { adviceText, leftoversText, problemsText, progressText } from "../views/install/outcome.js";
-import { planText } from "../views/install/plan.js";
+import { listingText } from "./views/listing.js";
+import { adviceText, leftoversText, problemsText, progressText } from "./views/outcome.js";
+import { planText } from "./views/plan.js";
 import { type ApplyOptions, applyPlan } from "./apply/apply.js";
 import type { Problem } from "./apply/problems.js";
 import { isReverted, revertUpdate } from "./apply/revert.js";
 import type { Stage } from "./apply/stages.js";
 import { type Connections, withConnections } from "./connections.js";
-import { writeFilesForGit } from "./files-for-git.js";
-import { programOf } from "./installed.js";
+import { writeFilesForGit } from "./views/files-for-git.js";
+import { programOf } from "./plan/installed.js";
 import type { InstallRequest } from "./plan/choices.js";
 import { jobFilesOf } from "./plan/job-files.js";
 import { type Plan, trustOf } from "./plan/plan.js";

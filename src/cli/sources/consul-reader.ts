@@ -17,7 +17,7 @@ import { type ConsulApi, ConsulError, type ReadOptions } from "../../agents/cons
 import { RecordIntake } from "../../sidecar/watch/records/record-intake.js";
 import { RotationReader } from "../../sidecar/watch/trust/rotation-reader.js";
 import { StateStore } from "../../sidecar/watch/records/state-store.js";
-import { readAllowListDocument } from "./trust-records.js";
+import { readAllowListDocument } from "./allow-list-document.js";
 import { buildNodeViews, isConfirmed, unlistedNodes } from "../../sidecar/view/cluster-view.js";
 import { MissingReader } from "../../sidecar/view/missing-reader.js";
 import { attachSilences, readSilences } from "../../sidecar/view/silence-reader.js";

@@ -10,7 +10,7 @@ import type { StoredDocument, StoredRecords } from "../../features/placement/sto
 import type { WorkloadStatus } from "../../features/pinned-workloads/workload-status.js";
 import type { NodeAvailability } from "../../policy/evaluate/candidates.js";
 import type { Instances } from "../../features/placement/targets/instance.js";
-import type { SourceFlags } from "../flags/flags.js";
+import type { SourceFlags } from "../command/flags/flags.js";
 import { type ClusterSource, withSource } from "./source.js";
 
 /** This timeout is short because the nodes can be listed without Nomad if it is slow or down. */

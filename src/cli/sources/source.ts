@@ -9,11 +9,11 @@ import type { Listing } from "../../api/client/client.js";
 import type { CallOptions } from "../../api/client/grpc-call.js";
 import type { DeniedPart, ReaderTrust } from "./consul-reader.js";
 import type { ConsulConnection } from "../../agents/consul/connect.js";
-import { outageLines } from "../views/nodes/outages.js";
+import { outageLines } from "../faults/outages.js";
 import { UsageError } from "../command/failure.js";
-import type { SourceFlags, TrustFlags } from "../flags/flags.js";
-import { warnIfTokenLeavesHost } from "../flags/other-host.js";
-import { type SidecarAddress, sidecarFromFlags } from "../flags/sidecar-flags.js";
+import type { SourceFlags, TrustFlags } from "../command/flags/flags.js";
+import { warnIfTokenLeavesHost } from "../command/other-host.js";
+import { type SidecarAddress, sidecarFromFlags } from "../command/flags/sidecar-flags.js";
 import { MAX_SMALL_FILE_BYTES, readFileUpTo } from "../../agents/read-file.js";
 
 export interface ClusterSource {
@@ -97,7 +97,7 @@ export async function withSource<T>(flags: SourceFlags, use: (source: ClusterSou
 /** Consul says "No path to datacenter" of a wrong name too, so this rejects with an error that has the known names. */
 async function rejectUnknownDatacenter(error: unknown, { endpoint }: ClusterSource, name: string | undefined) {
   if (name === undefined || endpoint.kind !== "consul" || (error as { code?: unknown }).code !== "server") return;
-  const { chooseDatacenters } = await import("../datacenters/wan-reader.js");
+  const { chooseDatacenters } = await import("./wan-reader.js");
   const known = await endpoint.consul.datacenters().catch(() => undefined);
   if (known !== undefined) chooseDatacenters(name, known);
 }

@@ -2,7 +2,7 @@
 import { WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
 import { isTrusted } from "../../beacon/trust/node-view.js";
 import { UsageError } from "../command/failure.js";
-import type { SourceFlags } from "../flags/flags.js";
+import type { SourceFlags } from "../command/flags/flags.js";
 import { withPlacementSource } from "./placement-source.js";
 
 export const UNKNOWN_NAME_HINT = "A name works while the sidecar answers and Nomad has the job. Otherwise use the ID.";

@@ -1,6 +1,6 @@
 import { Flags } from "@oclif/core";
 import { BaseCommand } from "../../cli/command/base-command.js";
-import { ACL_ROLES, aclPolicy } from "../../cli/local/acl-policy.js";
+import { ACL_ROLES, aclPolicy } from "../../cli/install/plan/acl-policy.js";
 
 export default class AclRender extends BaseCommand {
   static override summary = "Print a Consul ACL policy.";

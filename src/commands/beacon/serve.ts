@@ -4,7 +4,7 @@ import { BaseCommand } from "../../cli/command/base-command.js";
 import { defaultStateDir } from "../../runtime/settings/settings.js";
 import { resolveSettings, SETTINGS } from "../../settings.js";
 import { runDaemon, settingFlags } from "../../cli/command/daemon.js";
-import { repeatable } from "../../cli/flags/flags.js";
+import { repeatable } from "../../cli/command/flags/flags.js";
 
 /** The federation server accepts these sidecar settings too. */
 const SHARED_SETTING_NAMES: ReadonlySet<string> = new Set([

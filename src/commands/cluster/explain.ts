@@ -1,18 +1,18 @@
 import { Args, Flags } from "@oclif/core";
-import { findAndReplayDecision, NotPlacedError } from "../../cli/sources/stored-decision.js";
-import { type SourceFlags, sourceFlags } from "../../cli/flags/flags.js";
+import { findAndReplayDecision, NotPlacedError } from "../../cli/placement/decisions/stored-decision.js";
+import { type SourceFlags, sourceFlags } from "../../cli/command/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { type PlacementSource, withPlacementSource } from "../../cli/sources/placement-source.js";
 import { readNodes } from "../../cli/sources/source.js";
-import { explanationText, decisionDocument, decisionDetailsText } from "../../cli/views/work/stored-decision.js";
+import { explanationText, decisionDocument, decisionDetailsText } from "../../cli/placement/decisions/decision-view.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { type ExplainContext, explainJobs } from "../../cli/sources/ranks/explain-jobs.js";
-import { findRankedJob, listRankedJobs } from "../../cli/sources/ranks/ranked-job.js";
+import { type ExplainContext, explainJobs } from "../../cli/placement/jobs/explain-jobs.js";
+import { findRankedJob, listRankedJobs } from "../../cli/placement/jobs/ranked-job.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { jobExplanationText } from "../../cli/views/work/job-explanation.js";
-import { jobOverviewText } from "../../cli/views/work/job-overview.js";
+import { jobExplanationText } from "../../cli/placement/jobs/job-explanation.js";
+import { jobOverviewText } from "../../cli/placement/jobs/job-overview.js";
 import type { RankedJob } from "../../features/steering/explain/ranked-job.js";
 
 export default class ClusterExplain extends PlainCommand {

@@ -1,9 +1,9 @@
 import { Flags } from "@oclif/core";
-import { TrustCommand } from "../../cli/command/trust-command.js";
-import { readLeaderStatus } from "../../cli/sources/ranks/leader.js";
-import { leaderText } from "../../cli/views/leader.js";
+import { ConsulCommand } from "../../cli/sources/consul-command.js";
+import { readLeaderStatus } from "../../cli/placement/jobs/leader.js";
+import { leaderText } from "../../cli/placement/jobs/leader-view.js";
 
-export default class ClusterLeader extends TrustCommand {
+export default class ClusterLeader extends ConsulCommand {
   static override summary = "Show which controller is the placement leader.";
   static override description =
     "The placement leader ranks the clients and moves allocations. The command also shows a pause. " +

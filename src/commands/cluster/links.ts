@@ -3,13 +3,13 @@ import { linksIncludingDownNodes, markUnresponsiveNodeLinks } from "../../beacon
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import { countPairs, linksOf, linksOfNode, type LinkView, measuredLinks } from "../../beacon/quality/links.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
-import { ReadingCommand } from "../../cli/command/reading-command.js";
-import { selectNodes } from "../../cli/flags/choose-nodes.js";
-import { linksDocument } from "../../cli/views/nodes/link-document.js";
-import { linkTable, sortLinksWorstFirst } from "../../cli/views/nodes/link-list.js";
-import { linkMatrix } from "../../cli/views/nodes/link-matrix.js";
+import { ReadingCommand } from "../../cli/listings/reading-command.js";
+import { selectNodes } from "../../cli/sources/choose-nodes.js";
+import { linksDocument } from "../../cli/listings/link-document.js";
+import { linkTable, sortLinksWorstFirst } from "../../cli/listings/link-list.js";
+import { linkMatrix } from "../../cli/listings/link-matrix.js";
 import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
-import { withNomadName } from "../../cli/flags/nomad-names.js";
+import { withNomadName } from "../../cli/sources/nomad-names.js";
 
 /** In a larger cluster, unprobed pairs are counted instead of listed, unless the user asks for them. */
 const MAX_NODES_FOR_ALL_PAIRS = 100;

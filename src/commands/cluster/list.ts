@@ -1,12 +1,13 @@
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
-import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
-import { datacentersFlag, formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
-import { ReadingCommand } from "../../cli/command/reading-command.js";
+import { FILTER_HELP } from "../../cli/sources/choose-nodes.js";
+import { datacentersFlag } from "../../cli/command/flags/flags.js";
+import { formatFlag, rendererForFormat, nodesArgument } from "../../cli/listings/listing-flags.js";
+import { ReadingCommand } from "../../cli/listings/reading-command.js";
 import { toPlacementSource } from "../../cli/sources/placement-source.js";
-import { listDocument } from "../../cli/views/nodes/documents.js";
-import { nodeList } from "../../cli/views/nodes/node-list.js";
-import { type NotRunningWorkloads, workloadListing } from "../../cli/views/nodes/workload-listing.js";
-import { EligibilityActions } from "../../cli/views/work/eligibility-actions.js";
+import { listDocument } from "../../cli/listings/documents.js";
+import { nodeList } from "../../cli/listings/node-list.js";
+import { type NotRunningWorkloads, workloadListing } from "../../cli/listings/workload-listing.js";
+import { EligibilityActions } from "../../cli/faults/eligibility-actions.js";
 
 export default class ClusterList extends ReadingCommand {
   static override summary = "List the nodes and their workloads.";

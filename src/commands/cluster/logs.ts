@@ -2,8 +2,8 @@ import { Flags } from "@oclif/core";
 import type { LogsRequest } from "../../features/pinned-workloads/api/workload-client.js";
 import { ResumableLogPrinter, LogWriter } from "../../cli/terminal/printable.js";
 import { runUntilInterrupted } from "../../cli/command/daemon.js";
-import { WorkloadCommand, workloadIdArgument } from "../../cli/command/workload-command.js";
-import { CONTROLLER_TASK_HELP } from "../../cli/views/task-advice.js";
+import { WorkloadCommand, workloadIdArgument } from "../../cli/placement/spawn/workload-command.js";
+import { CONTROLLER_TASK_HELP } from "../../cli/command/task-advice.js";
 
 export default class ClusterLogs extends WorkloadCommand {
   static override summary = "Print the output of a workload.";

@@ -1,9 +1,10 @@
-import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
-import { datacentersFlag, formatFlag, rendererForFormat, nodesArgument } from "../../cli/flags/flags.js";
-import { ReadingCommand } from "../../cli/command/reading-command.js";
-import { metricsDocument } from "../../cli/views/nodes/documents.js";
-import { defaultPriceNote, metricsListing } from "../../cli/views/nodes/metrics-listing.js";
-import { metricsTable } from "../../cli/terminal/metrics-table.js";
+import { FILTER_HELP } from "../../cli/sources/choose-nodes.js";
+import { datacentersFlag } from "../../cli/command/flags/flags.js";
+import { formatFlag, rendererForFormat, nodesArgument } from "../../cli/listings/listing-flags.js";
+import { ReadingCommand } from "../../cli/listings/reading-command.js";
+import { metricsDocument } from "../../cli/listings/documents.js";
+import { defaultPriceNote, metricsListing } from "../../cli/listings/metrics-listing.js";
+import { metricsTable } from "../../cli/listings/metrics-table.js";
 
 export default class ClusterMetrics extends ReadingCommand {
   static override summary = "Compare nodes by signed latency, loss, price and reputation.";

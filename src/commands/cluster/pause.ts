@@ -3,8 +3,8 @@ import { trimAndUnquote } from "../../agents/setting-text.js";
 import { pauseText } from "../../beacon/diagnosis/summary/pause-status.js";
 import { DAY_MS } from "../../beacon/text/time-text.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { consulFlags, TrustCommand } from "../../cli/command/trust-command.js";
-import { pauseMoves } from "../../cli/sources/ranks/leader.js";
+import { consulFlags, ConsulCommand } from "../../cli/sources/consul-command.js";
+import { pauseMoves } from "../../cli/placement/jobs/leader.js";
 import { systemClock } from "../../runtime/clock.js";
 import { parseDuration } from "../../runtime/settings/setting-values.js";
 
@@ -12,7 +12,7 @@ import { parseDuration } from "../../runtime/settings/setting-values.js";
 const MIN_PAUSE_MS = 30_000;
 const MAX_PAUSE_MS = 7 * DAY_MS;
 
-export default class ClusterPause extends TrustCommand {
+export default class ClusterPause extends ConsulCommand {
   static override summary = "Stop IBRL from moving allocations for a while.";
   static override description =
     "During the pause, IBRL moves no allocation to a better node or off a bad node. " +

@@ -1,8 +1,9 @@
 import { Flags, type Interfaces } from "@oclif/core";
 import { UsageError } from "../../cli/command/failure.js";
 import type { Pin } from "../../beacon/trust/pins.js";
-import { pruneLocalPins, stateDirForPins } from "../../cli/local/local-pins.js";
-import { pinFlags, TrustCommand } from "../../cli/command/trust-command.js";
+import { pruneLocalPins, stateDirForPins } from "../../cli/trust/local-pins.js";
+import { pinFlags } from "../../cli/trust/trust-command.js";
+import { ConsulCommand } from "../../cli/sources/consul-command.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { pluralize } from "../../cli/terminal/format-values.js";
 import { removeExpiredUsage } from "../../features/traffic/bill/prune.js";
@@ -13,7 +14,7 @@ import {
   removeDeadRecords,
 } from "../../sidecar/watch/records/dead-records.js";
 
-export default class ClusterPrune extends TrustCommand {
+export default class ClusterPrune extends ConsulCommand {
   static override summary = "Delete the records of nodes that have left the cluster.";
   static override description =
     "The command deletes a node's data under ibrl/v1/nodes/ in Consul KV if the node is " +

@@ -3,10 +3,10 @@ import { type Incident, INCIDENT_ID_RULE } from "../../beacon/incidents/incident
 import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { sourceFlags } from "../../cli/flags/flags.js";
+import { sourceFlags } from "../../cli/command/flags/flags.js";
 import { readIncidents } from "../../cli/sources/incident-source.js";
 import { type ClusterSource, withSource, readWithVerdict } from "../../cli/sources/source.js";
-import { reportDocument } from "../../cli/views/incidents/report-document.js";
+import { reportDocument } from "../../cli/faults/report-document.js";
 
 export default class ClusterReport extends PlainCommand {
   static override summary = "Write a report on an incident or the present faults, for a ticket.";

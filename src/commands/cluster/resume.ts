@@ -1,7 +1,7 @@
-import { consulFlags, TrustCommand } from "../../cli/command/trust-command.js";
-import { resumeMoves } from "../../cli/sources/ranks/leader.js";
+import { consulFlags, ConsulCommand } from "../../cli/sources/consul-command.js";
+import { resumeMoves } from "../../cli/placement/jobs/leader.js";
 
-export default class ClusterResume extends TrustCommand {
+export default class ClusterResume extends ConsulCommand {
   static override summary = "End a pause, so that IBRL moves allocations again.";
   static override description =
     "Moves that are due can begin within seconds. " +

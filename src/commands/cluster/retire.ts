@@ -2,16 +2,17 @@ import { Args } from "@oclif/core";
 import { AgentError } from "../../agents/agent-error.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { parseNodeName, TrustCommand } from "../../cli/command/trust-command.js";
+import { parseNodeName } from "../../cli/trust/trust-command.js";
+import { ConsulCommand } from "../../cli/sources/consul-command.js";
 import { retireNode } from "../../sidecar/view/retire-node.js";
-import { consulNameOf } from "../../cli/flags/nomad-names.js";
+import { consulNameOf } from "../../cli/sources/nomad-names.js";
 
 /** The operator's policy lacks these rules on purpose: they also allow removing Raft peers and any node's records. */
 const TOKEN_ADVICE =
   "If Consul has ACLs, use a management token. Another token needs the reader's policy, " +
   'operator = "write", and write access to ibrl/v1/nodes/ and ibrl/v1/incidents/.';
 
-export default class ClusterRetire extends TrustCommand {
+export default class ClusterRetire extends ConsulCommand {
   static override summary = "Stop reporting a node that is gone for good.";
   static override description =
     "The command removes a dead node from Consul's members, as `consul force-leave -prune` does. " +

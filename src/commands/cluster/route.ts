@@ -5,11 +5,11 @@ import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { describeFailure } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { parseIntervalMs, sourceFlags, watchFlags } from "../../cli/flags/flags.js";
-import { openInstanceSource } from "../../cli/sources/instances.js";
-import { clusterPolicyFlag, policyFlag, withLiveDecisionSource } from "../../cli/sources/live-decision.js";
+import { parseIntervalMs, sourceFlags, watchFlags } from "../../cli/command/flags/flags.js";
+import { openInstanceSource } from "../../cli/placement/decisions/instances.js";
+import { clusterPolicyFlag, policyFlag, withLiveDecisionSource } from "../../cli/placement/decisions/live-decision.js";
 import { safeJson } from "../../cli/terminal/printable.js";
-import { routeDocument, routeLine } from "../../cli/views/work/ranking.js";
+import { routeDocument, routeLine } from "../../cli/placement/decisions/ranking.js";
 
 export default class ClusterRoute extends PlainCommand {
   static override summary = "Print the addresses of a Consul service, best node first.";

@@ -1,14 +1,14 @@
 import type { WorkloadClient } from "../../features/pinned-workloads/api/workload-client.js";
 import { runUntilInterrupted } from "../../cli/command/daemon.js";
-import { WorkloadCommand } from "../../cli/command/workload-command.js";
-import { spawnRequest, workloadFlags } from "../../cli/flags/workload-flags.js";
-import { explainSpawn } from "../../cli/sources/stored-decision.js";
+import { WorkloadCommand } from "../../cli/placement/spawn/workload-command.js";
+import { spawnRequest, workloadFlags } from "../../cli/placement/spawn/workload-flags.js";
+import { explainSpawn } from "../../cli/placement/decisions/stored-decision.js";
 import { undefinedToNull, ResumableLogPrinter, pick, printable } from "../../cli/terminal/printable.js";
-import { printSpawnWarnings } from "../../cli/views/work/spawn-view.js";
-import { workloadStatusText } from "../../cli/views/work/stored-decision.js";
+import { printSpawnWarnings } from "../../cli/placement/spawn/spawn-view.js";
+import { workloadStatusText } from "../../cli/placement/decisions/decision-view.js";
 import { systemClock } from "../../runtime/clock.js";
 import type { WorkloadStatus } from "../../features/pinned-workloads/workload-status.js";
-import { CONTROLLER_TASK_HELP } from "../../cli/views/task-advice.js";
+import { CONTROLLER_TASK_HELP } from "../../cli/command/task-advice.js";
 
 const STATUS_POLL_INTERVAL_MS = 500;
 /**

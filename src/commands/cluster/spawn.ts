@@ -1,9 +1,9 @@
 import { Flags } from "@oclif/core";
-import { WorkloadCommand } from "../../cli/command/workload-command.js";
-import { spawnRequest, workloadFlags } from "../../cli/flags/workload-flags.js";
-import { explainSpawn } from "../../cli/sources/stored-decision.js";
-import { printSpawnWarnings, spawnDocument, spawnLines } from "../../cli/views/work/spawn-view.js";
-import { CONTROLLER_TASK_HELP } from "../../cli/views/task-advice.js";
+import { WorkloadCommand } from "../../cli/placement/spawn/workload-command.js";
+import { spawnRequest, workloadFlags } from "../../cli/placement/spawn/workload-flags.js";
+import { explainSpawn } from "../../cli/placement/decisions/stored-decision.js";
+import { printSpawnWarnings, spawnDocument, spawnLines } from "../../cli/placement/spawn/spawn-view.js";
+import { CONTROLLER_TASK_HELP } from "../../cli/command/task-advice.js";
 
 export default class ClusterSpawn extends WorkloadCommand {
   static override summary = "Run a workload on the best node, as a Nomad job.";

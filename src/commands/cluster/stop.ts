@@ -1,6 +1,6 @@
 import { printable } from "../../cli/terminal/printable.js";
-import { WorkloadCommand, workloadIdArgument } from "../../cli/command/workload-command.js";
-import { CONTROLLER_TASK_HELP } from "../../cli/views/task-advice.js";
+import { WorkloadCommand, workloadIdArgument } from "../../cli/placement/spawn/workload-command.js";
+import { CONTROLLER_TASK_HELP } from "../../cli/command/task-advice.js";
 
 export default class ClusterStop extends WorkloadCommand {
   static override summary = "Stop a workload.";

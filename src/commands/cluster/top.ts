@@ -5,17 +5,17 @@ import { DAY_MS } from "../../beacon/text/time-text.js";
 import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
 import { EXIT, describeFailure } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { failOnReasons } from "../../cli/command/listing.js";
-import { failOnFlag, parseIntervalMs, sourceFlags } from "../../cli/flags/flags.js";
+import { failOnReasons } from "../../cli/listings/listing.js";
+import { failOnFlag, parseIntervalMs, sourceFlags } from "../../cli/command/flags/flags.js";
 import { readIncidents } from "../../cli/sources/incident-source.js";
-import { findAndReplayDecision } from "../../cli/sources/stored-decision.js";
+import { findAndReplayDecision } from "../../cli/placement/decisions/stored-decision.js";
 import { toPlacementSource } from "../../cli/sources/placement-source.js";
 import { type ClusterSource, withSource, readWithVerdict } from "../../cli/sources/source.js";
 import { Screen } from "../../cli/terminal/screen.js";
-import { invalidKnownDateWarnings } from "../../cli/views/nodes/outages.js";
-import { INITIAL_TOP_STATE, handleKey, topDocument, topFrame, topText } from "../../cli/views/nodes/top.js";
-import { explanationText } from "../../cli/views/work/stored-decision.js";
-import type { ClusterSnapshot } from "../../cli/views/nodes/status-line.js";
+import { invalidKnownDateWarnings } from "../../cli/faults/outages.js";
+import { INITIAL_TOP_STATE, handleKey, topDocument, topFrame, topText } from "../../cli/listings/top.js";
+import { explanationText } from "../../cli/placement/decisions/decision-view.js";
+import type { ClusterSnapshot } from "../../cli/faults/status-line.js";
 
 /** Incidents are read less often than nodes, because with --consul each read fetches those of 30 days. */
 const INCIDENTS_INTERVAL_MS = 30_000;

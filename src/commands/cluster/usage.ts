@@ -4,19 +4,19 @@ import { readPublicKeys } from "../../runtime/settings/key-files.js";
 import { EXIT, UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
-import { repeatable, type SourceFlags, sourceFlags } from "../../cli/flags/flags.js";
-import { parseSinceFlag, parseTimeFlag } from "../../cli/flags/time-flag.js";
-import { readStatementsFromCluster } from "../../cli/sources/usage-source.js";
-import { readStatementsFromFile, readStatementsFromStateDir } from "../../cli/local/usage-statements.js";
+import { repeatable, type SourceFlags, sourceFlags } from "../../cli/command/flags/flags.js";
+import { parseSinceFlag, parseTimeFlag } from "../../cli/command/flags/time-flag.js";
+import { readStatementsFromCluster } from "../../cli/usage/usage-source.js";
+import { readStatementsFromFile, readStatementsFromStateDir } from "../../cli/usage/usage-statements.js";
 import { UNKNOWN_NAME_HINT, resolveWorkloadName } from "../../cli/sources/workload-id.js";
 import { jsonChunks } from "../../cli/terminal/json-chunks.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { type Dimension, DIMENSIONS, isOfWorkload, usageDocument } from "../../cli/views/work/usage.js";
-import { usageCsv } from "../../cli/views/work/usage-csv.js";
-import { missingLines, rejectedReportLine, usageTable } from "../../cli/views/work/usage-table.js";
+import { type Dimension, DIMENSIONS, isOfWorkload, usageDocument } from "../../cli/usage/usage.js";
+import { usageCsv } from "../../cli/usage/usage-csv.js";
+import { missingLines, rejectedReportLine, usageTable } from "../../cli/usage/usage-table.js";
 import { type BillRow, billRows } from "../../features/traffic/bill/rows.js";
 import type { BillQuery } from "../../features/traffic/bill/stored-usage.js";
-import { consulNameOf } from "../../cli/flags/nomad-names.js";
+import { consulNameOf } from "../../cli/sources/nomad-names.js";
 
 export default class ClusterUsage extends PlainCommand {
   static override summary = "Show network traffic and its cost for each workload.";

@@ -4,17 +4,17 @@ import type { Decision } from "../../policy/decide.js";
 import { DECISION_ID_RULE } from "../../policy/decision/decision-document.js";
 import { whyNot } from "../../policy/explain/why-not.js";
 import { CommandError } from "../../cli/command/command-error.js";
-import { findAndReplayDecision } from "../../cli/sources/stored-decision.js";
-import { policyEvaluationFlags, policyFlag, withLiveDecision } from "../../cli/sources/live-decision.js";
+import { findAndReplayDecision } from "../../cli/placement/decisions/stored-decision.js";
+import { policyEvaluationFlags, policyFlag, withLiveDecision } from "../../cli/placement/decisions/live-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import { readNodes } from "../../cli/sources/source.js";
-import { findNodeName } from "../../cli/flags/choose-nodes.js";
+import { findNodeName } from "../../cli/sources/choose-nodes.js";
 import { UsageError } from "../../cli/command/failure.js";
-import type { SourceFlags } from "../../cli/flags/flags.js";
+import type { SourceFlags } from "../../cli/command/flags/flags.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { storedValuesText, whyNotDocument, whyNotText } from "../../cli/views/work/ranking.js";
-import { consulNameOf } from "../../cli/flags/nomad-names.js";
+import { storedValuesText, whyNotDocument, whyNotText } from "../../cli/placement/decisions/ranking.js";
+import { consulNameOf } from "../../cli/sources/nomad-names.js";
 
 export default class ClusterWhyNot extends PlainCommand {
   static override summary = "Explain why a node is not the first choice, and what would change that.";

@@ -3,23 +3,23 @@ import { Args, Flags } from "@oclif/core";
 import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { stateDirFlag } from "../../cli/command/state-command.js";
-import { moveState, chownState } from "../../cli/local/adopt-state.js";
-import { handOver } from "../../cli/local/key-handover.js";
+import { stateDirFlag } from "../../cli/identity/state-command.js";
+import { moveState, chownState } from "../../cli/identity/adopt-state.js";
+import { handOver } from "../../cli/identity/key-handover.js";
 import {
   sudoCallerStateDirs,
   hasState,
   SERVICE_STATE_DIR,
   serviceStateDir,
   manualRunStateDirs,
-} from "../../cli/local/find-state-dir.js";
-import { runAsDirectoryOwner, type HostUser, hostUsers, userName } from "../../cli/local/host-users.js";
+} from "../../cli/identity/find-state-dir.js";
+import { runAsDirectoryOwner, type HostUser, hostUsers, userName } from "../../cli/identity/host-users.js";
 import { SettingsError } from "../../runtime/settings/settings.js";
 import { makeStateDir } from "../../sidecar/disk/atomic-file.js";
 import { StateDirLock } from "../../sidecar/disk/state-dir-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
-import { noIdentityError, type OwnIdentity, readOwnIdentity } from "../../cli/local/own-identity.js";
-import { adoptionDocument, adoptionText } from "../../cli/views/trust/identity.js";
+import { noIdentityError, type OwnIdentity, readOwnIdentity } from "../../cli/identity/own-identity.js";
+import { adoptionDocument, adoptionText } from "../../cli/identity/identity-view.js";
 
 const SERVICE_USER = "hypercore-ibrl";
 

@@ -1,7 +1,7 @@
-import { StateCommand } from "../../cli/command/state-command.js";
-import { readOwnIdentity } from "../../cli/local/own-identity.js";
-import { publicKeyFormats } from "../../cli/views/trust/identity.js";
-import { SIDECAR_TASK_HELP } from "../../cli/views/task-advice.js";
+import { StateCommand } from "../../cli/identity/state-command.js";
+import { readOwnIdentity } from "../../cli/identity/own-identity.js";
+import { publicKeyFormats } from "../../cli/identity/identity-view.js";
+import { SIDECAR_TASK_HELP } from "../../cli/command/task-advice.js";
 
 export default class IdentityExport extends StateCommand {
   static override summary = "Print this node's public key (PEM).";

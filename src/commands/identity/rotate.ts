@@ -1,7 +1,7 @@
-import { StateCommand } from "../../cli/command/state-command.js";
-import { publicKeyFormats } from "../../cli/views/trust/identity.js";
+import { StateCommand } from "../../cli/identity/state-command.js";
+import { publicKeyFormats } from "../../cli/identity/identity-view.js";
 import { prepareNextKey } from "../../sidecar/disk/rotation-files.js";
-import { SIDECAR_TASK_HELP } from "../../cli/views/task-advice.js";
+import { SIDECAR_TASK_HELP } from "../../cli/command/task-advice.js";
 
 export default class IdentityRotate extends StateCommand {
   static override summary = "Replace this node's key with a new one.";

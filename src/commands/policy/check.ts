@@ -1,10 +1,10 @@
 import { Args } from "@oclif/core";
-import { findWideScales } from "../../policy/file/wide-scales.js";
+import { findWideScales } from "../../policy/explain/wide-scales.js";
 import { problemText } from "../../policy/wording.js";
 import { resolvePolicyPath } from "../../features/placement/packaged-files.js";
 import { describeFailure } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { checkPolicy, readPolicyFromStdin } from "../../cli/sources/policy-source.js";
+import { checkPolicy, readPolicyFromStdin } from "../../cli/placement/policies/policy-source.js";
 import { printable } from "../../cli/terminal/printable.js";
 
 export default class PolicyCheck extends PlainCommand {

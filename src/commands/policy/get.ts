@@ -2,12 +2,12 @@ import { writeFileSync } from "node:fs";
 import { Args, Flags } from "@oclif/core";
 import { policyHash } from "../../policy/stored-policy.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { sourceFlags } from "../../cli/flags/flags.js";
+import { sourceFlags } from "../../cli/command/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { fetchStoredPolicy } from "../../cli/sources/policy-source.js";
+import { fetchStoredPolicy } from "../../cli/placement/policies/policy-source.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import { LogWriter } from "../../cli/terminal/printable.js";
-import { storedPolicyDocument } from "../../cli/views/work/stored-policies.js";
+import { storedPolicyDocument } from "../../cli/placement/policies/stored-policies.js";
 
 export default class PolicyGet extends PlainCommand {
   static override summary = "Print or save a stored or shipped policy.";

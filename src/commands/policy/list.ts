@@ -2,19 +2,19 @@ import { isTrusted } from "../../beacon/trust/node-view.js";
 import { verifyStoredPolicy } from "../../policy/stored-policy.js";
 import { printable } from "../../cli/terminal/printable.js";
 import { shippedPolicies } from "../../features/placement/packaged-files.js";
-import { sourceFlags } from "../../cli/flags/flags.js";
+import { sourceFlags } from "../../cli/command/flags/flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
-import { readPolicySummaries, readRankStatuses } from "../../cli/sources/ranks/policy-summaries.js";
+import { readPolicySummaries, readRankStatuses } from "../../cli/placement/policies/policy-summaries.js";
 import { readNodes } from "../../cli/sources/source.js";
-import { policySummaryList } from "../../cli/views/policy-summary.js";
+import { policySummaryList } from "../../cli/placement/policies/summary-view.js";
 import {
   type ListedPolicy,
   listedPolicyDocument,
   policyTable,
   shippedPoliciesText,
-} from "../../cli/views/work/stored-policies.js";
+} from "../../cli/placement/policies/stored-policies.js";
 
 export default class PolicyList extends PlainCommand {
   static override summary = "List the policies that are stored in the cluster, and the shipped ones.";

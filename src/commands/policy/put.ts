@@ -2,32 +2,32 @@ import { statSync } from "node:fs";
 import { Args, Flags, type Interfaces } from "@oclif/core";
 import { verifyStoredPolicy, POLICY_HASH_RULE, POLICY_NAME_RULE, policyHash } from "../../policy/stored-policy.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { repeatable, type SourceFlags, sourceFlags } from "../../cli/flags/flags.js";
-import { apiTokenFlags } from "../../cli/flags/sidecar-flags.js";
-import type { ChangeFlags } from "../../cli/sources/ranks/change-policy.js";
-import { withLiveDecision } from "../../cli/sources/live-decision.js";
+import { repeatable, type SourceFlags, sourceFlags } from "../../cli/command/flags/flags.js";
+import { apiTokenFlags } from "../../cli/command/flags/sidecar-flags.js";
+import type { ChangeFlags } from "../../cli/placement/policies/change-policy.js";
+import { withLiveDecision } from "../../cli/placement/decisions/live-decision.js";
 import { printable, printableLines } from "../../cli/terminal/printable.js";
 import { NoMatchError, requireMatch } from "../../policy/explain/no-match.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { checkPolicy, singleProblemError } from "../../cli/sources/policy-source.js";
+import { checkPolicy, singleProblemError } from "../../cli/placement/policies/policy-source.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
-import { awaitRanks } from "../../cli/sources/ranks/await-ranks.js";
+import { awaitRanks } from "../../cli/placement/policies/await-ranks.js";
 import {
   keepExisting,
   likePolicy,
   nearPolicy,
   parseAmong,
   withZoneRule,
-} from "../../cli/sources/ranks/derived-policy.js";
-import { parseNear } from "../../cli/flags/near-flag.js";
-import { rejectMisreadName, rejectSecondNear } from "../../cli/sources/ranks/near-target.js";
-import { purposeOf, readPolicySummaries } from "../../cli/sources/ranks/policy-summaries.js";
-import { steeringText } from "../../cli/views/policy-summary.js";
+} from "../../cli/placement/policies/derived-policy.js";
+import { parseNear } from "../../cli/placement/policies/near-flag.js";
+import { rejectMisreadName, rejectSecondNear } from "../../cli/placement/policies/near-target.js";
+import { purposeOf, readPolicySummaries } from "../../cli/placement/policies/policy-summaries.js";
+import { steeringText } from "../../cli/placement/policies/summary-view.js";
 import type { StoredRecords } from "../../features/placement/stored-records.js";
 import { placeTexts } from "../../features/placement/targets/place-text.js";
 import { formatAmong } from "../../policy/file/among.js";
 import { systemClock } from "../../runtime/clock.js";
-import { storedPolicyDocument, storedPolicyText } from "../../cli/views/work/stored-policies.js";
+import { storedPolicyDocument, storedPolicyText } from "../../cli/placement/policies/stored-policies.js";
 
 export default class PolicyPut extends PlainCommand {
   static override summary = "Store a policy in the cluster.";
@@ -177,7 +177,7 @@ export default class PolicyPut extends PlainCommand {
   }
 
   async #store(name: string, bytes: Uint8Array, flags: ChangeFlags) {
-    const { storeNamedPolicy } = await import("../../cli/sources/ranks/change-policy.js");
+    const { storeNamedPolicy } = await import("../../cli/placement/policies/change-policy.js");
     const { value } = await storeNamedPolicy(name, bytes, flags);
     const opened = verifyStoredPolicy(name, value);
     if (!opened.ok || opened.signed.record.hash !== policyHash(bytes)) {

@@ -1,18 +1,18 @@
 import { Args, Flags } from "@oclif/core";
-import { rankingHeaderLines, wanJson } from "../../cli/datacenters/wan-view.js";
-import { datacentersFlag } from "../../cli/flags/flags.js";
-import { apiTokenFlags } from "../../cli/flags/sidecar-flags.js";
-import { policyLookupByHash, recordDecision, withReplay } from "../../cli/sources/stored-decision.js";
+import { rankingHeaderLines, wanJson } from "../../cli/listings/wan-view.js";
+import { datacentersFlag } from "../../cli/command/flags/flags.js";
+import { apiTokenFlags } from "../../cli/command/flags/sidecar-flags.js";
+import { policyLookupByHash, recordDecision, withReplay } from "../../cli/placement/decisions/stored-decision.js";
 import {
   policyEvaluationFlags,
   policyFlag,
   warnOfUnsetPrices,
   withLiveDecision,
-} from "../../cli/sources/live-decision.js";
+} from "../../cli/placement/decisions/live-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
-import { decisionDocument, decisionDetailsText } from "../../cli/views/work/stored-decision.js";
-import { rankingDocument, rankingTable } from "../../cli/views/work/ranking.js";
+import { decisionDocument, decisionDetailsText } from "../../cli/placement/decisions/decision-view.js";
+import { rankingDocument, rankingTable } from "../../cli/placement/decisions/ranking.js";
 
 export default class PolicyRank extends PlainCommand {
   static override summary = "Rank the nodes by a policy, without starting a workload.";

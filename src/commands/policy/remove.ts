@@ -2,8 +2,8 @@ import { Args } from "@oclif/core";
 import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { sourceFlags } from "../../cli/flags/flags.js";
-import { apiTokenFlags } from "../../cli/flags/sidecar-flags.js";
+import { sourceFlags } from "../../cli/command/flags/flags.js";
+import { apiTokenFlags } from "../../cli/command/flags/sidecar-flags.js";
 import { shippedPolicies } from "../../features/placement/packaged-files.js";
 
 export default class PolicyRemove extends PlainCommand {
@@ -25,7 +25,7 @@ export default class PolicyRemove extends PlainCommand {
     const { name } = args;
     if (!POLICY_NAME_RULE.test(name))
       throw new UsageError(`${JSON.stringify(name)} is not a policy name. See \`hypercore policy list\`.`);
-    const { removeNamedPolicy } = await import("../../cli/sources/ranks/change-policy.js");
+    const { removeNamedPolicy } = await import("../../cli/placement/policies/change-policy.js");
     await removeNamedPolicy(name, flags);
     this.log(`Removed ${name}.${shippedPolicies().has(name) ? " The name now means the shipped policy." : ""}`);
     return { schemaVersion: 1, name };

@@ -1,8 +1,8 @@
 import { Args, Flags } from "@oclif/core";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { sourceFlags } from "../../cli/flags/flags.js";
-import { readRenderFacts } from "../../cli/sources/ranks/rank-warnings.js";
+import { sourceFlags } from "../../cli/command/flags/flags.js";
+import { readRenderFacts } from "../../cli/placement/policies/render-warnings.js";
 import { printable } from "../../cli/terminal/printable.js";
 import {
   escapeForTemplatefile,

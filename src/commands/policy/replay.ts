@@ -2,10 +2,10 @@ import { Args, Flags } from "@oclif/core";
 import { readFileUpTo } from "../../agents/read-file.js";
 import { unpackIfBundle } from "../../policy/wasm/opa-bundle.js";
 import { WASM_LIMITS } from "../../policy/wasm/wasm-module.js";
-import { policyLookupByHash, readDecisionFile, withReplay } from "../../cli/sources/stored-decision.js";
+import { policyLookupByHash, readDecisionFile, withReplay } from "../../cli/placement/decisions/stored-decision.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { repeatable } from "../../cli/flags/flags.js";
-import { decisionDocument, decisionDetailsText } from "../../cli/views/work/stored-decision.js";
+import { repeatable } from "../../cli/command/flags/flags.js";
+import { decisionDocument, decisionDetailsText } from "../../cli/placement/decisions/decision-view.js";
 
 export default class PolicyReplay extends PlainCommand {
   static override summary = "Recompute a placement decision offline and check that it is the same.";

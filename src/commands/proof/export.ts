@@ -1,13 +1,13 @@
 import { Args } from "@oclif/core";
 import { serializeProofFile } from "../../beacon/proofs/proof-file.js";
-import { exportProofs } from "../../cli/local/run-logs.js";
-import { StateCommand } from "../../cli/command/state-command.js";
-import { optionalOutputFlag } from "../../cli/flags/flags.js";
+import { exportProofs } from "../../cli/proofs/run-logs.js";
+import { StateCommand } from "../../cli/identity/state-command.js";
+import { optionalOutputFlag } from "../../cli/command/flags/flags.js";
 import { CommandError } from "../../cli/command/command-error.js";
-import { sidecarFlags } from "../../cli/flags/sidecar-flags.js";
+import { sidecarFlags } from "../../cli/command/flags/sidecar-flags.js";
 import { UNKNOWN_NAME_HINT, resolveWorkloadName } from "../../cli/sources/workload-id.js";
 import { pluralize } from "../../cli/terminal/format-values.js";
-import { SIDECAR_TASK_HELP } from "../../cli/views/task-advice.js";
+import { SIDECAR_TASK_HELP } from "../../cli/command/task-advice.js";
 
 export default class ProofExport extends StateCommand {
   static override summary = "Save the run records of a workload that ran on this node.";

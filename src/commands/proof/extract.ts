@@ -2,9 +2,9 @@ import { writeFile } from "node:fs/promises";
 import { Args } from "@oclif/core";
 import { extractProof, serializeMergedProofs } from "../../beacon/proofs/proof-merge.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { requiredOutputFlag } from "../../cli/flags/flags.js";
+import { requiredOutputFlag } from "../../cli/command/flags/flags.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
-import { proofMergeDocument, proofMergeText } from "../../cli/views/work/proofs.js";
+import { proofMergeDocument, proofMergeText } from "../../cli/proofs/proofs.js";
 
 export default class ProofExtract extends PlainCommand {
   static override summary = "Extract the run records of one allocation from a merged file.";

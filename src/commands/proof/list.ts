@@ -1,7 +1,7 @@
-import { readRunLogs } from "../../cli/local/run-logs.js";
-import { StateCommand } from "../../cli/command/state-command.js";
-import { proofListDocument, proofListText } from "../../cli/views/work/proofs.js";
-import { SIDECAR_TASK_HELP } from "../../cli/views/task-advice.js";
+import { readRunLogs } from "../../cli/proofs/run-logs.js";
+import { StateCommand } from "../../cli/identity/state-command.js";
+import { proofListDocument, proofListText } from "../../cli/proofs/proofs.js";
+import { SIDECAR_TASK_HELP } from "../../cli/command/task-advice.js";
 
 export default class ProofList extends StateCommand {
   static override summary = "List the run records of this node's Nomad allocations.";

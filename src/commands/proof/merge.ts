@@ -3,10 +3,10 @@ import { Args } from "@oclif/core";
 import { serializeMergedProofs, mergeProofs } from "../../beacon/proofs/proof-merge.js";
 import { verifyAndSummarizeDecision } from "../../policy/decision/decision-document.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { requiredOutputFlag, trustedKeysFlag } from "../../cli/flags/flags.js";
+import { requiredOutputFlag, trustedKeysFlag } from "../../cli/command/flags/flags.js";
 import { readPublicKeys } from "../../runtime/settings/key-files.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
-import { proofMergeDocument, proofMergeText } from "../../cli/views/work/proofs.js";
+import { proofMergeDocument, proofMergeText } from "../../cli/proofs/proofs.js";
 
 export default class ProofMerge extends PlainCommand {
   static override summary = "Merge exported run records into one file with one hash.";

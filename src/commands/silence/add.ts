@@ -2,13 +2,14 @@ import { Args, Flags } from "@oclif/core";
 import { FINDING_KINDS } from "../../beacon/diagnosis/kinds.js";
 import { findingText } from "../../beacon/diagnosis/wording.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { consulFlags, TrustCommand } from "../../cli/command/trust-command.js";
-import { parseFor, parseKind, parseMeta, parseReason, parseUpTo } from "../../cli/flags/silence-flags.js";
+import { consulFlags, ConsulCommand } from "../../cli/sources/consul-command.js";
+import { parseFor, parseKind, parseMeta, parseReason, parseUpTo } from "../../cli/silences/silence-flags.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { addedSilenceText, silenceJson } from "../../cli/views/silences.js";
-import { repeatable } from "../../cli/flags/flags.js";
+import { addedSilenceText } from "../../cli/silences/silence-view.js";
+import { silenceJson } from "../../cli/faults/verdict-json.js";
+import { repeatable } from "../../cli/command/flags/flags.js";
 
-export default class SilenceAdd extends TrustCommand {
+export default class SilenceAdd extends ConsulCommand {
   static override summary = "Stop the alerts for one kind of fault on a node, link or group.";
   static override description =
     "Name one node or both ends of a link, or use --meta or --cluster. " +
@@ -69,7 +70,7 @@ export default class SilenceAdd extends TrustCommand {
     } as const;
     // A wrong figure is reported before Consul is asked.
     if (kind !== undefined && request.upTo !== undefined) parseUpTo(request.upTo, kind);
-    const { addSilence } = await import("../../cli/sources/add-silence.js");
+    const { addSilence } = await import("../../cli/silences/add-silence.js");
     const { silence, ...effect } = await this.withConsul(flags.datacenter, (consul, datacenter) =>
       addSilence(consul, datacenter, request),
     );

@@ -1,11 +1,12 @@
 import { isActive } from "../../beacon/silence.js";
-import { consulFlags, TrustCommand } from "../../cli/command/trust-command.js";
+import { consulFlags, ConsulCommand } from "../../cli/sources/consul-command.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { silenceJson, silenceTable } from "../../cli/views/silences.js";
+import { silenceTable } from "../../cli/silences/silence-view.js";
+import { silenceJson } from "../../cli/faults/verdict-json.js";
 import { readSilences } from "../../sidecar/view/silence-reader.js";
 
-export default class SilenceList extends TrustCommand {
+export default class SilenceList extends ConsulCommand {
   static override summary = "List the silences that have not ended.";
   static override description = "To end a silence early, give its ID to `silence remove`.";
   static override examples = this.examplesWith("", "--json");

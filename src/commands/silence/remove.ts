@@ -1,11 +1,12 @@
 import { Args } from "@oclif/core";
 import { silencesPrefix } from "../../beacon/silence-codec.js";
 import { CommandError } from "../../cli/command/command-error.js";
-import { consulFlags, TrustCommand } from "../../cli/command/trust-command.js";
-import { silenceJson, silenceSummary } from "../../cli/views/silences.js";
+import { consulFlags, ConsulCommand } from "../../cli/sources/consul-command.js";
+import { silenceSummary } from "../../cli/silences/silence-view.js";
+import { silenceJson } from "../../cli/faults/verdict-json.js";
 import { readSilences } from "../../sidecar/view/silence-reader.js";
 
-export default class SilenceRemove extends TrustCommand {
+export default class SilenceRemove extends ConsulCommand {
   static override summary = "End a silence now.";
   static override description = "If the fault is still there, its alerts return within seconds.";
   static override examples = this.examplesWith("3f2a9c01");

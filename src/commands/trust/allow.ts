@@ -4,10 +4,12 @@ import { allowListKey } from "../../beacon/records/consul-documents.js";
 import { DAY_MS } from "../../beacon/text/time-text.js";
 import { readPins } from "../../sidecar/watch/catalog.js";
 import { readOperatorKeys } from "../../runtime/settings/key-files.js";
-import { repeatable } from "../../cli/flags/flags.js";
-import { putAllowListDocument, readAllowListDocument, readCurrentKeys } from "../../cli/sources/trust-records.js";
-import { nodesToAllow, signAllowList } from "../../cli/local/allow-list-signing.js";
-import { consulFlags, parseNodeName, TrustCommand } from "../../cli/command/trust-command.js";
+import { repeatable } from "../../cli/command/flags/flags.js";
+import { putAllowListDocument, readCurrentKeys } from "../../cli/trust/trust-records.js";
+import { readAllowListDocument } from "../../cli/sources/allow-list-document.js";
+import { nodesToAllow, signAllowList } from "../../cli/trust/allow-list-signing.js";
+import { parseNodeName } from "../../cli/trust/trust-command.js";
+import { consulFlags, ConsulCommand } from "../../cli/sources/consul-command.js";
 import { UsageError } from "../../cli/command/failure.js";
 import {
   createOperatorKey,
@@ -15,11 +17,11 @@ import {
   readLastAllowList,
   readOperatorKey,
   writeLastAllowList,
-} from "../../cli/local/operator-file.js";
-import { catchStateError } from "../../cli/local/local-pins.js";
-import { allowListChangeDocument, allowListChangeText } from "../../cli/views/trust/allow-list-change.js";
+} from "../../cli/trust/operator-file.js";
+import { catchStateError } from "../../cli/trust/local-pins.js";
+import { allowListChangeDocument, allowListChangeText } from "../../cli/trust/allow-list-change.js";
 
-export default class TrustAllow extends TrustCommand {
+export default class TrustAllow extends ConsulCommand {
   static override summary = "Approve a node's key cluster-wide, for example after a reinstall.";
   static override description =
     "The command signs the allow-list and stores it in Consul KV. " +

@@ -9,10 +9,10 @@ import {
 import { omitUndefined } from "../../beacon/omit-undefined.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { sidecarFromFlags, sidecarFlags } from "../../cli/flags/sidecar-flags.js";
+import { sidecarFromFlags, sidecarFlags } from "../../cli/command/flags/sidecar-flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { attestationDocument, attestationText } from "../../cli/views/trust/attestation.js";
-import { SIDECAR_TASK_HELP } from "../../cli/views/task-advice.js";
+import { attestationDocument, attestationText } from "../../cli/trust/attestation.js";
+import { SIDECAR_TASK_HELP } from "../../cli/command/task-advice.js";
 
 /**
  * The attestation is requested again if the node signs a newer state record before the command has read the one that

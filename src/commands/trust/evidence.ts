@@ -1,10 +1,10 @@
 import { Args } from "@oclif/core";
 import { EXIT } from "../../cli/command/failure.js";
-import { StateCommand } from "../../cli/command/state-command.js";
-import { isSameNodeName } from "../../cli/flags/choose-nodes.js";
+import { StateCommand } from "../../cli/identity/state-command.js";
+import { isSameNodeName } from "../../cli/sources/choose-nodes.js";
 import { EVIDENCE_FILE, readEvidence } from "../../sidecar/disk/evidence-file.js";
-import { evidenceListDocument, evidenceText } from "../../cli/views/trust/evidence.js";
-import { SIDECAR_TASK_HELP } from "../../cli/views/task-advice.js";
+import { evidenceListDocument, evidenceText } from "../../cli/trust/evidence.js";
+import { SIDECAR_TASK_HELP } from "../../cli/command/task-advice.js";
 
 export default class TrustEvidence extends StateCommand {
   static override summary = "Show conflicting signed records that this node's sidecar has stored.";

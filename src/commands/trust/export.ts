@@ -1,7 +1,7 @@
 import { buildRecordExport } from "../../beacon/quality/reputation-document.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { optionalOutputFlag, sourceFlags } from "../../cli/flags/flags.js";
-import { readReputationInput } from "../../cli/sources/reputation-input.js";
+import { optionalOutputFlag, sourceFlags } from "../../cli/command/flags/flags.js";
+import { readReputationInput } from "../../cli/trust/reputation-input.js";
 
 export default class TrustExport extends PlainCommand {
   static override summary = "Save the signed records of trusted nodes, for `trust recompute` on another machine.";

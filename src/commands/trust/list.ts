@@ -1,7 +1,7 @@
-import { FILTER_HELP } from "../../cli/flags/choose-nodes.js";
-import { nodesArgument } from "../../cli/flags/flags.js";
-import { ReadingCommand } from "../../cli/command/reading-command.js";
-import { trustTable, trustListDocument } from "../../cli/views/trust/trust-list.js";
+import { FILTER_HELP } from "../../cli/sources/choose-nodes.js";
+import { nodesArgument } from "../../cli/listings/listing-flags.js";
+import { ReadingCommand } from "../../cli/listings/reading-command.js";
+import { trustTable, trustListDocument } from "../../cli/trust/trust-list.js";
 
 export default class TrustList extends ReadingCommand {
   static override summary = "Show each node's trust state and the reason for it.";

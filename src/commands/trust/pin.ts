@@ -1,9 +1,9 @@
 import { Args, Flags } from "@oclif/core";
 import { type ConsulApi, ConsulError } from "../../agents/consul/api.js";
 import type { Pin } from "../../beacon/trust/pins.js";
-import { putPin, readCurrentKeys } from "../../cli/sources/trust-records.js";
-import { parseNodeName, pinFlags, TrustCommand, parsePublicKeyArgument } from "../../cli/command/trust-command.js";
-import { changeLocalPin } from "../../cli/local/local-pins.js";
+import { putPin, readCurrentKeys } from "../../cli/trust/trust-records.js";
+import { parseNodeName, pinFlags, TrustCommand, parsePublicKeyArgument } from "../../cli/trust/trust-command.js";
+import { changeLocalPin } from "../../cli/trust/local-pins.js";
 
 export default class TrustPin extends TrustCommand {
   static override summary = "Set a node's pinned key, in Consul KV and on this node.";

@@ -4,10 +4,10 @@ import { ExportError, parseExport, verifyExport, reputationBytes } from "../../b
 import { reputationsFrom } from "../../beacon/quality/reputation.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { EXIT } from "../../cli/command/failure.js";
-import { sourceFlags } from "../../cli/flags/flags.js";
-import { readReputationInput, type ReputationInput } from "../../cli/sources/reputation-input.js";
+import { sourceFlags } from "../../cli/command/flags/flags.js";
+import { readReputationInput, type ReputationInput } from "../../cli/trust/reputation-input.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
-import { recomputeDocument, recomputeLines } from "../../cli/views/trust/recompute.js";
+import { recomputeDocument, recomputeLines } from "../../cli/trust/recompute.js";
 
 export default class TrustRecompute extends PlainCommand {
   static override summary = "Recompute all reputation scores, and compare them with the sidecar's.";

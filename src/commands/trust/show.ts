@@ -1,14 +1,15 @@
 import { Args } from "@oclif/core";
 import { verifyAllowList } from "../../beacon/trust/allow-list.js";
-import { readAllowListDocument, readPin } from "../../cli/sources/trust-records.js";
-import { sourceFlags } from "../../cli/flags/flags.js";
-import { selectNodes } from "../../cli/flags/choose-nodes.js";
+import { readPin } from "../../cli/trust/trust-records.js";
+import { readAllowListDocument } from "../../cli/sources/allow-list-document.js";
+import { sourceFlags } from "../../cli/command/flags/flags.js";
+import { selectNodes } from "../../cli/sources/choose-nodes.js";
 import { readNodes, withSource } from "../../cli/sources/source.js";
-import { TrustCommand } from "../../cli/command/trust-command.js";
-import { type TrustRecords, trustShowText, trustShowDocument } from "../../cli/views/trust/trust-list.js";
-import { withNomadName } from "../../cli/flags/nomad-names.js";
+import { ConsulCommand } from "../../cli/sources/consul-command.js";
+import { type TrustRecords, trustShowText, trustShowDocument } from "../../cli/trust/trust-list.js";
+import { withNomadName } from "../../cli/sources/nomad-names.js";
 
-export default class TrustShow extends TrustCommand {
+export default class TrustShow extends ConsulCommand {
   static override summary = "Show a node's trust state and keys, and how to fix any problem.";
   static override examples = this.examplesWith("node-3", "node-3 --consul --json");
   static override args = {

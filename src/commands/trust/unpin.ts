@@ -1,8 +1,8 @@
 import { Args } from "@oclif/core";
 import { CommandError } from "../../cli/command/command-error.js";
-import { deletePin } from "../../cli/sources/trust-records.js";
-import { parseNodeName, pinFlags, TrustCommand } from "../../cli/command/trust-command.js";
-import { changeLocalPin } from "../../cli/local/local-pins.js";
+import { deletePin } from "../../cli/trust/trust-records.js";
+import { parseNodeName, pinFlags, TrustCommand } from "../../cli/trust/trust-command.js";
+import { changeLocalPin } from "../../cli/trust/local-pins.js";
 
 export default class TrustUnpin extends TrustCommand {
   static override summary = "Delete a node's pinned key, in Consul KV and on this node.";

@@ -1,10 +1,10 @@
 import { Flags } from "@oclif/core";
 import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
 import { describeFailure } from "../../cli/command/failure.js";
-import { VolumeCommand } from "../../cli/command/volume-command.js";
-import { repeatable } from "../../cli/flags/flags.js";
-import { createStateVolumes, type VolumeChanges, waitUntilReady } from "../../cli/sources/volumes/state-volumes.js";
-import { SidecarRestorer } from "../../cli/sources/volumes/sidecar-restorer.js";
+import { VolumeCommand } from "../../cli/install/volumes/volume-command.js";
+import { repeatable } from "../../cli/command/flags/flags.js";
+import { createStateVolumes, type VolumeChanges, waitUntilReady } from "../../cli/install/volumes/state-volumes.js";
+import { SidecarRestorer } from "../../cli/install/volumes/sidecar-restorer.js";
 import { pluralize } from "../../cli/terminal/format-values.js";
 import { systemClock } from "../../runtime/clock.js";
 

@@ -1,7 +1,7 @@
 import { Flags } from "@oclif/core";
 import { CommandError } from "../../cli/command/command-error.js";
-import { VolumeCommand } from "../../cli/command/volume-command.js";
-import { deleteVolumes, JOB_ID, VOLUME_NAME } from "../../cli/sources/volumes/state-volumes.js";
+import { VolumeCommand } from "../../cli/install/volumes/volume-command.js";
+import { deleteVolumes, JOB_ID, VOLUME_NAME } from "../../cli/install/volumes/state-volumes.js";
 import { systemClock } from "../../runtime/clock.js";
 
 export default class VolumeDelete extends VolumeCommand {

@@ -4,7 +4,7 @@ import type { Core, Feature } from "../../feature.js";
 import { every, type Loops } from "../../runtime/loops.js";
 import { hasControllerNode } from "../../sidecar/self/controller-sessions.js";
 import { policyApi } from "./api/calls.js";
-import { createPolicyComponents } from "./policies/create.js";
+import { createPolicyComponents } from "./create-policies.js";
 import type { PlacementConfig } from "./config.js";
 import { Election } from "./leader/election.js";
 import { LeaderLock } from "./leader/leader-lock.js";

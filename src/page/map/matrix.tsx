@@ -7,7 +7,7 @@ import { computed, signal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { endsOf } from "../../beacon/diagnosis/link-issue.js";
 import { formatMbit } from "../../cli/terminal/format-values.js";
-import { type MatrixBand, buildMatrixBands } from "../../cli/views/nodes/matrix-bands.js";
+import { type MatrixBand, buildMatrixBands } from "../matrix-bands.js";
 import { type Cell, computeMatrixCells, SHADE_THRESHOLDS } from "./cells.js";
 import {
   openDetails,

@@ -4,7 +4,7 @@ import { useRef } from "preact/hooks";
 import { percentText } from "../../beacon/text/figure-text.js";
 import type { PageNode } from "../../sidecar/view/live-state.js";
 import { formatDollars, formatDuration, formatUptime, formatMbit } from "../../cli/terminal/format-values.js";
-import { countedNames } from "../../cli/views/nodes/problems.js";
+import { countedNames } from "../../cli/faults/problems.js";
 import { nomadStateOf } from "./nomad.js";
 import { openDetails, cluster, verdictKey } from "../state.js";
 import { compactLatencyText, hostStateText } from "../words.js";

@@ -1,6 +1,6 @@
 /** Shows how a policy ranks the nodes now. */
 import { useEffect, useState } from "preact/hooks";
-import { rankText } from "../../cli/views/work/rank-text.js";
+import { rankText } from "../../cli/placement/jobs/rank-text.js";
 import type { ListedPolicy, PageRanking } from "../../features/steering/api/ranking-fields.js";
 import { fetchJson } from "../state.js";
 

@@ -7,7 +7,7 @@ import {
   missingEntries,
   missingText,
   ROW_LABELS,
-} from "../../cli/views/work/usage-notes.js";
+} from "../../cli/usage/usage-notes.js";
 import type { MonthSummary } from "../../features/traffic/bill/month-summary.js";
 import { fetchJson } from "../state.js";
 

@@ -13,7 +13,7 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 import type { PeerRecords } from "../watch/peer-records.js";
 import type { KnownPeers, ProbePeer } from "./peers/known-peers.js";
-import type { PingOptions, PingResult } from "./ping.js";
+import type { PingOptions, PingResult } from "./thread/ping.js";
 import type { AgreedKeys } from "./probe-keys.js";
 import type { ProbePort } from "./probe-port.js";
 import { ON_DEMAND_LIMITS, DEFAULT_PROBE_PORT } from "./probe-settings.js";

@@ -30,7 +30,7 @@ import type { Self } from "../self/self.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
 import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
 import { signedStateOf, type StateResult, type StateStore } from "../watch/records/state-store.js";
-import type { PeerReach } from "../probe/links/reach-history.js";
+import type { PeerReach } from "../probe/thread/reach-history.js";
 import type { ConsulHealth } from "../self/consul-health.js";
 import type { FailedAgents } from "./failed-agents.js";
 import { FormerStates } from "./former-states.js";

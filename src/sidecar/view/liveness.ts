@@ -4,7 +4,7 @@
  */
 import type { NodeFault, NodeView } from "../../beacon/trust/node-view.js";
 import type { SidecarNodes } from "../../beacon/trust/registry.js";
-import type { PeerReach } from "../probe/links/reach-history.js";
+import type { PeerReach } from "../probe/thread/reach-history.js";
 import type { MissingNode } from "./missing-nodes.js";
 
 type Liveness = Pick<NodeView, "alive" | "fault">;

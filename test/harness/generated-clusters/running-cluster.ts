@@ -2,7 +2,7 @@
 import { withNetworkValues } from "../../../src/beacon/quality/peer-measurements.js";
 import type { SignedLinkReport } from "../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../src/beacon/trust/node-view.js";
-import { likePolicy, nearPolicy, parseAmong } from "../../../src/cli/sources/ranks/derived-policy.js";
+import { likePolicy, nearPolicy, parseAmong } from "../../../src/cli/placement/policies/derived-policy.js";
 import { storedRecordsInConsul } from "../../../src/features/placement/stored-records.js";
 import { ranksInMeta } from "../../../src/features/steering/ranks/rank.js";
 import type { RankKeeper } from "../../../src/features/steering/ranks/rank-keeper.js";

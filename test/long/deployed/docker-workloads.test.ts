@@ -4,7 +4,7 @@
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { UsageDocument } from "../../../src/cli/views/work/usage.js";
+import type { UsageDocument } from "../../../src/cli/usage/usage.js";
 import type { LocalCluster, LocalNode } from "../../../src/dev/local-cluster.js";
 import { detectHostRuntimes } from "../../../src/sidecar/measure/host.js";
 import { runCli } from "../../harness/built-cli.js";

@@ -13,8 +13,8 @@ import { signRecord, verifyStatement } from "../../../src/beacon/records/envelop
 import { ALLOW_LIST, allowListDocument, AllowListStore } from "../../../src/beacon/trust/allow-list.js";
 import { describeFailure } from "../../../src/cli/command/failure.js";
 import type { PlainCommand } from "../../../src/cli/command/plain-command.js";
-import { checkPolicy } from "../../../src/cli/sources/policy-source.js";
-import { usageDocument } from "../../../src/cli/views/work/usage.js";
+import { checkPolicy } from "../../../src/cli/placement/policies/policy-source.js";
+import { usageDocument } from "../../../src/cli/usage/usage.js";
 import ClusterUsage from "../../../src/commands/cluster/usage.js";
 import PolicyCheck from "../../../src/commands/policy/check.js";
 import PolicyReplay from "../../../src/commands/policy/replay.js";

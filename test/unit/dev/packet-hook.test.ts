@@ -14,7 +14,7 @@ import {
   faultDirectory,
   type PacketFault,
 } from "../../../src/dev/faults/packet-faults.js";
-import { ping, type PingResult } from "../../../src/sidecar/probe/ping.js";
+import { ping, type PingResult } from "../../../src/sidecar/probe/thread/ping.js";
 import type { ProbeEndpoint } from "../../../src/sidecar/probe/probe-settings.js";
 import { UdpSocket } from "../../../src/sidecar/probe/stamp/udp-socket.js";
 import { eventually } from "../../harness/cluster.js";

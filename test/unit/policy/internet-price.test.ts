@@ -1,7 +1,7 @@
 /** Tests which price the policies and the table use on nodes that have the tariffs of the manual. */
 import { readFileSync } from "node:fs";
 import { UNLIMITED_WIDTH } from "../../../src/cli/terminal/columns.js";
-import { metricsTable } from "../../../src/cli/terminal/metrics-table.js";
+import { metricsTable } from "../../../src/cli/listings/metrics-table.js";
 import { shippedPolicies } from "../../../src/features/placement/packaged-files.js";
 import { decide, type DecideInput, type Decision, type Policies } from "../../../src/policy/decide.js";
 import { DECISION } from "../../../src/policy/decision/decision-codec.js";

@@ -5,7 +5,7 @@ import { withNetworkValues } from "../../../src/beacon/quality/peer-measurements
 import { clusterHealthOf } from "../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../src/beacon/trust/node-view.js";
-import { statusLineOf } from "../../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../../src/cli/faults/status-line.js";
 import { decide, type DecideInput } from "../../../src/policy/decide.js";
 import { route } from "../../../src/policy/route.js";
 import { nodesWithWarnings } from "../../../src/policy/node-warnings.js";

@@ -1,5 +1,5 @@
 /** Tests that the instances of a service are ordered by a policy. */
-import { routeDocument, routeLine } from "../../../src/cli/views/work/ranking.js";
+import { routeDocument, routeLine } from "../../../src/cli/placement/decisions/ranking.js";
 import { type Instance, route } from "../../../src/policy/route.js";
 import { evaluator } from "../../harness/candidates.js";
 import { bareView, fullView } from "../../harness/node-views.js";

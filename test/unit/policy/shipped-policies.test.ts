@@ -9,7 +9,7 @@ import { replay } from "../../../src/policy/decision/replay.js";
 import { defaultPolicy } from "../../../src/policy/default-policy.js";
 import type { Candidate } from "../../../src/policy/evaluate/candidate.js";
 import { CandidateTable } from "../../../src/policy/evaluate/candidate-table.js";
-import { findWideScales } from "../../../src/policy/file/wide-scales.js";
+import { findWideScales } from "../../../src/policy/explain/wide-scales.js";
 import { areEquallyGood, reasonsRankedLower } from "../../../src/policy/explain/why.js";
 import { candidate, decideOver, evaluator, policyFile } from "../../harness/candidates.js";
 import { fullView } from "../../harness/node-views.js";

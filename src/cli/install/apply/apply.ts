@@ -5,14 +5,14 @@
 import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
 import { storeSkippedNodes, storeUnattendedScope } from "../../../features/placement/install/stored-scope.js";
 import { systemClock } from "../../../runtime/clock.js";
-import { consulAdvice } from "../../views/install/agent-advice.js";
+import { consulAdvice } from "../plan/agent-advice.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, TOKEN_ROLES } from "../names.js";
 import { type JobFiles, jobFilesOf } from "../plan/job-files.js";
 import type { Plan } from "../plan/plan.js";
 import type { Upload } from "../program.js";
-import { endPlacement, type Leftover } from "../remove/end-placement.js";
-import { purgeJob } from "../remove/purge-job.js";
+import { endPlacement, type Leftover } from "./end-placement.js";
+import { purgeJob } from "./purge-job.js";
 import type { Tokens } from "../stored-secrets.js";
 import { grantAccess, revokeAccess } from "./access.js";
 import { problemsOf } from "./problems.js";

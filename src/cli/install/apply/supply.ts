@@ -4,7 +4,7 @@ import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import type { NomadAdmin } from "../../../agents/nomad/admin/connect.js";
 import type { SubmittedJob, TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
 import { NomadError } from "../../../agents/nomad/call.js";
-import { programOf } from "../installed.js";
+import { programOf } from "../plan/installed.js";
 import { PROGRAM_VOLUME, STATE_VOLUME, UPLOAD_VARIABLE } from "../names.js";
 import type { Plan } from "../plan/plan.js";
 import type { Upload } from "../program.js";

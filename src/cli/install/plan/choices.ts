@@ -1,6 +1,6 @@
 /** Applies the flags of `hypercore install` to the choices of the earlier run, or to the defaults of a new install. */
 import { UsageError } from "../../command/failure.js";
-import { INITIAL_CHOICES } from "../../flags/install-choices.js";
+import { INITIAL_CHOICES } from "../install-choices.js";
 import { STATE_VOLUME } from "../names.js";
 import type { Choices } from "../record.js";
 import type { Survey } from "../survey.js";

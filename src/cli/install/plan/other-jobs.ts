@@ -1,7 +1,7 @@
 /** Finds the operator's jobs that an install can affect. */
 import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import type { RegisteredJob } from "../../../agents/nomad/admin/ports.js";
-import { matchesGlob } from "../../sources/volumes/state-volumes.js";
+import { matchesGlob } from "../volumes/state-volumes.js";
 import { SIDECAR_JOB } from "../names.js";
 import type { Plan } from "./plan.js";
 

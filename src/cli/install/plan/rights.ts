@@ -1,7 +1,7 @@
 /** Lists the ACL policies of an install. SECURITY.md says what each right allows. */
 import type { NomadAclPolicy } from "../../../agents/nomad/admin/access.js";
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
-import { aclPolicy } from "../../local/acl-policy.js";
+import { aclPolicy } from "./acl-policy.js";
 import { aclName, CONTROLLER_JOB, SIDECAR_JOB, type TokenRole } from "../names.js";
 
 export interface Rights {

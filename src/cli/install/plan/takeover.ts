@@ -3,7 +3,7 @@ import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
 import { listText } from "../../../beacon/text/figure-text.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { parseBoolean } from "../../../runtime/settings/setting-values.js";
-import { INITIAL_CHOICES } from "../../flags/install-choices.js";
+import { INITIAL_CHOICES } from "../install-choices.js";
 import { MANUAL_VARIABLES, STATE_VOLUME } from "../names.js";
 import type { Choices } from "../record.js";
 import type { Survey } from "../survey.js";

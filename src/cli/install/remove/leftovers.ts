@@ -2,7 +2,7 @@
 import type { Connections } from "../connections.js";
 import { MANUAL_VARIABLES } from "../names.js";
 import type { Survey } from "../survey.js";
-import type { Leftover } from "./end-placement.js";
+import type { Leftover } from "../apply/end-placement.js";
 
 /** The manual has operators give their ACL policies such names. */
 const isManualPolicy = (name: string) => /^ibrl-[\w-]+$/.test(name);

@@ -7,8 +7,8 @@ import { deleteStoredScope } from "../../../features/placement/install/stored-sc
 import { systemClock } from "../../../runtime/clock.js";
 import { readInstances } from "../../../sidecar/watch/catalog.js";
 import { CommandError } from "../../command/command-error.js";
-import { deleteVolumes } from "../../sources/volumes/state-volumes.js";
-import { someNames } from "../../views/install/names.js";
+import { deleteVolumes } from "../volumes/state-volumes.js";
+import { someNames } from "../plan/some-names.js";
 import { revokeAccess } from "../apply/access.js";
 import { deleteTaskVariables } from "../apply/secrets.js";
 import type { Connections } from "../connections.js";
@@ -16,9 +16,9 @@ import { CONTROLLER_JOB, PROGRAM_VOLUME, SIDECAR_JOB, STATE_VOLUME } from "../na
 import { refuseFor, spawnedWorkloadRefusal } from "../plan/refusals.js";
 import { type InstallRecord, RECORD_VARIABLE, writeRecord } from "../record.js";
 import { type Survey, surveyAgain, surveyCluster } from "../survey.js";
-import { endPlacement, type Leftover } from "./end-placement.js";
+import { endPlacement, type Leftover } from "../apply/end-placement.js";
 import { manualLeftovers } from "./leftovers.js";
-import { purgeJob } from "./purge-job.js";
+import { purgeJob } from "../apply/purge-job.js";
 
 export interface Removal {
   survey: Survey;

@@ -3,7 +3,7 @@ import { legacyJson } from "../../../api/messages/legacy-json.js";
 import type { Caller } from "../../../api/guard/caller.js";
 import { grpcService } from "../../../api/server/calls.js";
 import type { FeatureCalls } from "../../../api/server/feature-calls.js";
-import { protobufRoute } from "../../../api/earlier-releases.js";
+import { protobufRoute } from "../../../api/server/earlier-releases.js";
 import {
   type ChangeHandler,
   type HttpRequest,

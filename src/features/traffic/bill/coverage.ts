@@ -26,7 +26,7 @@ export interface BillScope {
   assumedJobless?: readonly string[];
 }
 
-/** cli/views/work/usage-notes.ts has the meaning of each reason. */
+/** cli/usage/usage-notes.ts has the meaning of each reason. */
 export type MissingReason =
   | "no-reports"
   | "not-started"

@@ -1,6 +1,6 @@
 /** Shows where the jobs of one policy run, what moves, and why the rest stays. */
 import { useEffect, useLayoutEffect, useState } from "preact/hooks";
-import { rankStatusWarnings } from "../../../cli/views/work/rank-warnings.js";
+import { rankStatusWarnings } from "../../../cli/placement/policies/rank-warnings.js";
 import type { PagePlacement, PolicyPicture } from "../../../features/steering/api/placement/fields.js";
 import { RANK } from "../../../features/steering/ranks/rank.js";
 import { activeTab, fetchJson } from "../../state.js";

@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { groupBy } from "../../../beacon/group-by.js";
 import { listText } from "../../../beacon/text/figure-text.js";
-import { rankWords } from "../../../cli/views/work/rank-text.js";
+import { rankWords } from "../../../cli/placement/jobs/rank-text.js";
 import type {
   PageAllocation,
   PageZone,

@@ -23,7 +23,7 @@ import type { KnownPeers, ProbePeer } from "../peers/known-peers.js";
 import type { Prober } from "../thread/prober.js";
 import type { OutgoingLink } from "../thread/probe-report.js";
 import { Observations } from "./observations.js";
-import type { PeerReach } from "./reach-history.js";
+import type { PeerReach } from "../thread/reach-history.js";
 import { type StallFields, StallMonitor } from "./stall-monitor.js";
 
 export interface SignedLinksDeps {

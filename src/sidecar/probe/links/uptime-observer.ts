@@ -11,7 +11,7 @@ import { DAY_MS } from "../../../beacon/text/time-text.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
 import type { KnownPeers } from "../peers/known-peers.js";
-import type { PeerReach } from "./reach-history.js";
+import type { PeerReach } from "../thread/reach-history.js";
 import { addTime, type NodeHistory, type UptimeLog } from "./uptime-log.js";
 
 export interface UptimeObserverDeps {

@@ -1,6 +1,6 @@
 /** Defines the messages between the Prober and its worker thread. All of them can be structured-cloned. */
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
-import type { PingOptions, PingResult } from "../ping.js";
+import type { PingOptions, PingResult } from "./ping.js";
 import type { ProbePeers } from "./probe-engine.js";
 import type { ProbeReport, TargetSample } from "./probe-report.js";
 import type { ProbeEndpoint, ProbeSettings } from "../probe-settings.js";

@@ -5,7 +5,7 @@
  */
 import { parentPort, workerData } from "node:worker_threads";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
-import { ping } from "../ping.js";
+import { ping } from "./ping.js";
 import { ProbeEngine } from "./probe-engine.js";
 import type { TargetSample } from "./probe-report.js";
 import type { FromWorker, ToWorker, WorkerStart } from "./prober-messages.js";

@@ -13,11 +13,11 @@ import type { JobKeyHandover } from "./own-pin.js";
  * such keys are kept.
  */
 export interface FormerKeySource {
-  /** Copies the key into the state directory. Resolves to undefined if it finds none (cli/local/adopt-state.ts). */
+  /** Copies the key into the state directory. Resolves to undefined if it finds none (cli/identity/adopt-state.ts). */
   copy: (publicKeyHex: string, stateDir: string) => Promise<{ from: string; epoch: number } | undefined>;
   /**
    * Tells the command `hypercore identity adopt` which key this sidecar waits for. The function is set only if the
-   * sidecar runs as a Nomad job (cli/local/key-handover.ts).
+   * sidecar runs as a Nomad job (cli/identity/key-handover.ts).
    */
   awaitKey?: (publicKeyHex: string | undefined) => void;
 }

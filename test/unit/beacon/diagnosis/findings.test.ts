@@ -9,7 +9,7 @@ import type {
   SignedLinkReport,
 } from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
-import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
+import { verdictJson } from "../../../../src/cli/faults/verdict-json.js";
 import { nodesWithWarnings } from "../../../../src/policy/node-warnings.js";
 
 const NOW_MS = 1_795_464_000_000;

@@ -1,5 +1,5 @@
 /** Tests the whole path from packets to findings on a simulated network, in virtual time and with a fixed seed. */
-import { statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../../../src/cli/faults/status-line.js";
 import {
   GRAY_FAULTS,
   type GrayFault,

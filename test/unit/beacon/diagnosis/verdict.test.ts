@@ -4,8 +4,8 @@ import type { LinkView } from "../../../../src/beacon/quality/links.js";
 import { type ClusterHealthInputs, clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
 import type { NodeView, DependencyOutage } from "../../../../src/beacon/trust/node-view.js";
-import { verdictJson } from "../../../../src/cli/views/nodes/faults.js";
-import { statusHeaderLines, statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
+import { verdictJson } from "../../../../src/cli/faults/verdict-json.js";
+import { statusHeaderLines, statusLineOf } from "../../../../src/cli/faults/status-line.js";
 
 const NOW_MS = Date.UTC(2026, 0, 2, 3, 12, 40);
 const at = (time: string, day = 2): number => Date.parse(`2026-01-0${String(day)}T${time}Z`);

@@ -11,7 +11,7 @@ import {
   serializeProofFile,
   verifyProofFile,
 } from "../../../../src/beacon/proofs/proof-file.js";
-import { proofVerifyDocument, proofVerifyText } from "../../../../src/cli/views/work/proofs.js";
+import { proofVerifyDocument, proofVerifyText } from "../../../../src/cli/proofs/proofs.js";
 import { decide } from "../../../../src/policy/decide.js";
 import { signDecision } from "../../../../src/policy/decision/decision-document.js";
 import { verifyAndSummarizeDecision } from "../../../../src/policy/decision/decision-document.js";

@@ -15,7 +15,7 @@ import {
 } from "../../../../src/beacon/proofs/proof-merge.js";
 import { signRotation } from "../../../../src/beacon/records/rotation.js";
 import { merkleRoot } from "../../../../src/beacon/merkle.js";
-import { proofVerifyDocument, proofVerifyText } from "../../../../src/cli/views/work/proofs.js";
+import { proofVerifyDocument, proofVerifyText } from "../../../../src/cli/proofs/proofs.js";
 import { verifyAndSummarizeDecision } from "../../../../src/policy/decision/decision-document.js";
 import { base64, fileOf, rootOver, segmentAfter } from "../../../harness/proofs.js";
 import { identity, NOW_MS } from "../../../harness/records.js";

@@ -1,8 +1,8 @@
 /** Tests what the plan and the messages of an install tell the operator to do. */
 import { resolveDownloads } from "../../../../src/cli/install/program.js";
 import type { Survey } from "../../../../src/cli/install/survey.js";
-import { consulAdvice } from "../../../../src/cli/views/install/agent-advice.js";
-import { adviceText } from "../../../../src/cli/views/install/outcome.js";
+import { consulAdvice } from "../../../../src/cli/install/plan/agent-advice.js";
+import { adviceText } from "../../../../src/cli/install/views/outcome.js";
 import {
   client,
   DOWNLOAD,

@@ -1,6 +1,6 @@
 /** Tests which clients an uninstall makes eligible, with the ledger that a real leader left when it died. */
 import type { Connections } from "../../../../src/cli/install/connections.js";
-import { endPlacement } from "../../../../src/cli/install/remove/end-placement.js";
+import { endPlacement } from "../../../../src/cli/install/apply/end-placement.js";
 import { EligibilityModel } from "../../../harness/eligibility-model.js";
 
 const UNTIL_INELIGIBLE_S = 150;

@@ -1,6 +1,6 @@
 /** Tests the list of nodes with which an install ends. */
 import { withPeerMeasurements } from "../../../../src/beacon/quality/peer-measurements.js";
-import { listingText } from "../../../../src/cli/views/install/listing.js";
+import { listingText } from "../../../../src/cli/install/views/listing.js";
 import { linkedView, linkReportAbout } from "../../../harness/links.js";
 import { NOW_MS } from "../../../harness/records.js";
 

@@ -12,7 +12,7 @@ import {
 import { leaseKey } from "../../../../src/features/incidents/store/documents.js";
 import { decisionKey } from "../../../../src/policy/decision/decision-document.js";
 import { policyBytesKey, policyNameKey } from "../../../../src/policy/stored-policy.js";
-import { ACL_ROLES, aclPolicy } from "../../../../src/cli/local/acl-policy.js";
+import { ACL_ROLES, aclPolicy } from "../../../../src/cli/install/plan/acl-policy.js";
 import { policyOf } from "../../../harness/cluster.js";
 import { silencesPrefix } from "../../../../src/beacon/silence-codec.js";
 

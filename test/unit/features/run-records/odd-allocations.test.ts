@@ -13,7 +13,7 @@ import { decodeNodeAllocation, decodeUsage } from "../../../../src/agents/nomad/
 import { checkChain } from "../../../../src/beacon/proofs/proof-chain.js";
 import type { MarkedTraffic } from "../../../../src/beacon/proofs/proof-record.js";
 import type { UsageStatement } from "../../../../src/beacon/proofs/usage-record.js";
-import { exportProofs, readRunLogs } from "../../../../src/cli/local/run-logs.js";
+import { exportProofs, readRunLogs } from "../../../../src/cli/proofs/run-logs.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import { verifyOwnRecord, RUN_LOGS, SeriesDirectory } from "../../../../src/features/signed-series.js";
 import { measured } from "../../../../src/sidecar/measure/reading.js";

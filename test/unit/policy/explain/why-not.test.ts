@@ -5,7 +5,7 @@ import fc from "fast-check";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { WasmEvaluator } from "../../../../src/policy/wasm/wasm-evaluator.js";
 import { whyNot } from "../../../../src/policy/explain/why-not.js";
-import { whyNotDocument, whyNotText } from "../../../../src/cli/views/work/ranking.js";
+import { whyNotDocument, whyNotText } from "../../../../src/cli/placement/decisions/ranking.js";
 import type { Candidate } from "../../../../src/policy/evaluate/candidate.js";
 import { bareCandidate, candidate, decideOver, evaluator } from "../../../harness/candidates.js";
 

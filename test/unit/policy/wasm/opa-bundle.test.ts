@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
-import { checkPolicy } from "../../../../src/cli/sources/policy-source.js";
+import { checkPolicy } from "../../../../src/cli/placement/policies/policy-source.js";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { unpackIfBundle } from "../../../../src/policy/wasm/opa-bundle.js";
 import { WasmEvaluator } from "../../../../src/policy/wasm/wasm-evaluator.js";

@@ -7,7 +7,7 @@ import { consulSettingsFrom } from "../../../../src/agents/consul/settings.js";
 import { signRecord, verifyStatement } from "../../../../src/beacon/records/envelope.js";
 import { publicKeyPem } from "../../../../src/beacon/records/keys.js";
 import { ALLOW_LIST, allowListDocument } from "../../../../src/beacon/trust/allow-list.js";
-import { callerTokens } from "../../../../src/cli/flags/sidecar-flags.js";
+import { callerTokens } from "../../../../src/cli/command/flags/sidecar-flags.js";
 import { readPublicKeys } from "../../../../src/runtime/settings/key-files.js";
 import { parseQuantity, readConfigFile } from "../../../../src/runtime/settings/setting-values.js";
 import { type RawSettings, SettingsError } from "../../../../src/runtime/settings/settings.js";

@@ -6,7 +6,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { jest } from "@jest/globals";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
 import type { ProbePeer } from "../../../../src/sidecar/probe/peers/known-peers.js";
-import { ReachHistory } from "../../../../src/sidecar/probe/links/reach-history.js";
+import { ReachHistory } from "../../../../src/sidecar/probe/thread/reach-history.js";
 import {
   OnDemandProbes,
   type OnDemandEvent,
@@ -14,7 +14,7 @@ import {
   type OnDemandProbesDeps,
   type OnDemandScanRequest,
 } from "../../../../src/sidecar/probe/on-demand-probes.js";
-import type { PingOptions } from "../../../../src/sidecar/probe/ping.js";
+import type { PingOptions } from "../../../../src/sidecar/probe/thread/ping.js";
 import type { AgreedKeys } from "../../../../src/sidecar/probe/probe-keys.js";
 import { skippingClock } from "../../../harness/manual-clock.js";
 import { peerAddress, ProbingNode } from "../../../harness/probing-node.js";

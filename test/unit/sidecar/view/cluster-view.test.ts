@@ -5,7 +5,7 @@ import { sidecarFaultsByNode } from "../../../../src/sidecar/watch/catalog.js";
 import { ClusterView } from "../../../../src/sidecar/view/cluster-view.js";
 import type { CatalogNode, Member, ServiceInstance } from "../../../../src/agents/consul/api.js";
 import type { MissingNode } from "../../../../src/sidecar/view/missing-nodes.js";
-import type { PeerReach } from "../../../../src/sidecar/probe/links/reach-history.js";
+import type { PeerReach } from "../../../../src/sidecar/probe/thread/reach-history.js";
 import { StateStore } from "../../../../src/sidecar/watch/records/state-store.js";
 import { retainedPromises } from "../../../harness/heap.js";
 import { KvStore } from "../../../harness/kv-store.js";

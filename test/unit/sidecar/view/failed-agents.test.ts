@@ -1,5 +1,5 @@
 import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
-import { statusLineOf } from "../../../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../../../src/cli/faults/status-line.js";
 import type { TcpResult } from "../../../../src/sidecar/self/tcp-test.js";
 import { FailedAgents } from "../../../../src/sidecar/view/failed-agents.js";
 import { NOW_MS } from "../../../harness/records.js";

@@ -3,7 +3,7 @@ import { clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js"
 import { adviceText, findingText } from "../../../../../src/beacon/diagnosis/wording.js";
 import type { LinkFault, NodeState } from "../../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
-import { nodeStates } from "../../../../../src/cli/views/nodes/node-state.js";
+import { nodeStates } from "../../../../../src/cli/listings/node-state.js";
 import { NOW_MS, state } from "../../../../harness/records.js";
 import { asVerified } from "../../../../harness/simulated-sidecar.js";
 

@@ -8,9 +8,9 @@ import { linksOf } from "../../../../../src/beacon/quality/links.js";
 import { hasFaultSeverityChanged, currentValuesOf } from "../../../../../src/beacon/diagnosis/detect/present.js";
 import type { LinkFault, CurrentLinkValues, SignedLinkReport } from "../../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
-import { linksDocument } from "../../../../../src/cli/views/nodes/link-document.js";
-import { linkTable } from "../../../../../src/cli/views/nodes/link-list.js";
-import { statusLineOf } from "../../../../../src/cli/views/nodes/status-line.js";
+import { linksDocument } from "../../../../../src/cli/listings/link-document.js";
+import { linkTable } from "../../../../../src/cli/listings/link-list.js";
+import { statusLineOf } from "../../../../../src/cli/faults/status-line.js";
 import { linkReportAbout, linkedView } from "../../../../harness/links.js";
 import { NOW_MS } from "../../../../harness/records.js";
 

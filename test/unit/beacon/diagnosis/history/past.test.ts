@@ -11,8 +11,8 @@ import { MAX_FAULTS, MAX_FAULTS_OUTSIDE_LINK_REPORTS } from "../../../../../src/
 import type { LinkFault, NodeState, PeerFault } from "../../../../../src/beacon/records/record.js";
 import { decodeState, encodeState } from "../../../../../src/beacon/records/codecs/state-codec.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
-import { listFaults } from "../../../../../src/cli/views/nodes/fault-list.js";
-import { verdictJson } from "../../../../../src/cli/views/nodes/faults.js";
+import { listFaults } from "../../../../../src/cli/faults/fault-list.js";
+import { verdictJson } from "../../../../../src/cli/faults/verdict-json.js";
 import { readObservations, writeObservations } from "../../../../../src/sidecar/disk/observation-file.js";
 import { hasStateChanged } from "../../../../../src/sidecar/publish/significance.js";
 import { FaultTelemetry } from "../../../../../src/sidecar/probe/links/fault-telemetry.js";

@@ -3,8 +3,8 @@ import { silenceCommandOf } from "../../../../../src/beacon/diagnosis/silences/w
 import { clusterHealthOf, healthForWorkOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { Silence } from "../../../../../src/beacon/silence.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
-import { nodeStates } from "../../../../../src/cli/views/nodes/node-state.js";
-import { statusLineOf } from "../../../../../src/cli/views/nodes/status-line.js";
+import { nodeStates } from "../../../../../src/cli/listings/node-state.js";
+import { statusLineOf } from "../../../../../src/cli/faults/status-line.js";
 import { classifyNodes } from "../../../../../src/features/steering/round/node-conditions.js";
 import { nodesWithWarnings } from "../../../../../src/policy/node-warnings.js";
 import { NOW_MS } from "../../../../harness/records.js";

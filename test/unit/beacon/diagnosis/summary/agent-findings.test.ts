@@ -1,7 +1,7 @@
 import { AGENT_CAUSE_NAMES } from "../../../../../src/beacon/diagnosis/causes/agent-causes.js";
 import { clusterHealthOf, healthForWorkOf } from "../../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
-import { statusLineOf } from "../../../../../src/cli/views/nodes/status-line.js";
+import { statusLineOf } from "../../../../../src/cli/faults/status-line.js";
 import { linkedView } from "../../../../harness/links.js";
 import { NOW_MS } from "../../../../harness/records.js";
 import { DOWN, type PlacedFault, silencedCluster } from "../../../../harness/silenced-cluster.js";

@@ -2,8 +2,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { decodeState, encodeState } from "../../../../../src/beacon/records/codecs/state-codec.js";
-import { metricsDocument, listDocument } from "../../../../../src/cli/views/nodes/documents.js";
-import { workloadListing } from "../../../../../src/cli/views/nodes/workload-listing.js";
+import { metricsDocument, listDocument } from "../../../../../src/cli/listings/documents.js";
+import { workloadListing } from "../../../../../src/cli/listings/workload-listing.js";
 import { readPolicy } from "../../../../../src/policy/file/policy-file.js";
 import { policyHash } from "../../../../../src/policy/stored-policy.js";
 import { ibrl } from "../../../../../src/proto/messages.js";

@@ -1,7 +1,7 @@
 /** Tests how a sidecar signs its decisions, stores them under their IDs, and prunes old ones. */
 import { verifyDecision } from "../../../../../src/policy/decision/decision-document.js";
 import { verifyStoredPolicy } from "../../../../../src/policy/stored-policy.js";
-import { createPolicyComponents } from "../../../../../src/features/placement/policies/create.js";
+import { createPolicyComponents } from "../../../../../src/features/placement/create-policies.js";
 import { Decisions, MAX_RECENT_DECISIONS } from "../../../../../src/features/placement/policies/decisions.js";
 import { ConsulError } from "../../../../../src/agents/consul/api.js";
 import { readDecisionList, writeDecisionList } from "../../../../../src/features/placement/policies/decision-list.js";

@@ -1,6 +1,6 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
-import { nearPolicy } from "../../../../../src/cli/sources/ranks/derived-policy.js";
+import { nearPolicy } from "../../../../../src/cli/placement/policies/derived-policy.js";
 import { placeTexts } from "../../../../../src/features/placement/targets/place-text.js";
 import { DnsNames, resolveInDns } from "../../../../../src/features/placement/targets/ways/dns-name.js";
 import { formatSelector } from "../../../../../src/policy/file/service-selector.js";

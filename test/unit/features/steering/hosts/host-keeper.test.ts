@@ -1,8 +1,8 @@
 import { jest } from "@jest/globals";
 import type { MemberStatus } from "../../../../../src/agents/consul/api.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
-import { awaitRanks } from "../../../../../src/cli/sources/ranks/await-ranks.js";
-import { nearPolicy } from "../../../../../src/cli/sources/ranks/derived-policy.js";
+import { awaitRanks } from "../../../../../src/cli/placement/policies/await-ranks.js";
+import { nearPolicy } from "../../../../../src/cli/placement/policies/derived-policy.js";
 import type { RankKeeper } from "../../../../../src/features/steering/ranks/rank-keeper.js";
 import { MissingReader } from "../../../../../src/sidecar/view/missing-reader.js";
 import { type HostList, readTargetHosts } from "../../../../../src/sidecar/view/target-hosts.js";

@@ -1,5 +1,5 @@
 import { ConsulError } from "../../../../../src/agents/consul/api.js";
-import { nearPolicy } from "../../../../../src/cli/sources/ranks/derived-policy.js";
+import { nearPolicy } from "../../../../../src/cli/placement/policies/derived-policy.js";
 import type { ServiceFields } from "../../../../../src/policy/file/service-selector.js";
 import { type HostSpec, RankedCluster } from "../../../../harness/ranked-cluster.js";
 

@@ -1,4 +1,4 @@
-import { nearPolicy, withZoneRule } from "../../../../../src/cli/sources/ranks/derived-policy.js";
+import { nearPolicy, withZoneRule } from "../../../../../src/cli/placement/policies/derived-policy.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { type HostSpec, RankedCluster } from "../../../../harness/ranked-cluster.js";
 

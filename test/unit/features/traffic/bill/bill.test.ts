@@ -13,12 +13,12 @@ import { rotationDocument } from "../../../../../src/beacon/records/rotation.js"
 import { DAY_MS, HOUR_MS } from "../../../../../src/beacon/text/time-text.js";
 import { ALLOW_LIST, allowListDocument, AllowListStore } from "../../../../../src/beacon/trust/allow-list.js";
 import { formatPin } from "../../../../../src/beacon/trust/pins.js";
-import { readStatementsFromFile } from "../../../../../src/cli/local/usage-statements.js";
-import type { SourceFlags } from "../../../../../src/cli/flags/flags.js";
-import { readStatementsFromCluster } from "../../../../../src/cli/sources/usage-source.js";
-import { type Dimension, usageDocument } from "../../../../../src/cli/views/work/usage.js";
-import { usageCsv } from "../../../../../src/cli/views/work/usage-csv.js";
-import { usageTable } from "../../../../../src/cli/views/work/usage-table.js";
+import { readStatementsFromFile } from "../../../../../src/cli/usage/usage-statements.js";
+import type { SourceFlags } from "../../../../../src/cli/command/flags/flags.js";
+import { readStatementsFromCluster } from "../../../../../src/cli/usage/usage-source.js";
+import { type Dimension, usageDocument } from "../../../../../src/cli/usage/usage.js";
+import { usageCsv } from "../../../../../src/cli/usage/usage-csv.js";
+import { usageTable } from "../../../../../src/cli/usage/usage-table.js";
 import { billCalls } from "../../../../../src/features/traffic/bill/calls.js";
 import { summarizeMonth } from "../../../../../src/features/traffic/bill/month-summary.js";
 import { MonthlyTotals } from "../../../../../src/features/traffic/bill/monthly-totals.js";

@@ -1,7 +1,7 @@
 import { type ProbeSample, summarizeProbes } from "../../../../../src/beacon/quality/statistics.js";
 import type { ProbeReport } from "../../../../../src/sidecar/probe/thread/probe-report.js";
 import type { KnownPeers } from "../../../../../src/sidecar/probe/peers/known-peers.js";
-import { ReachHistory } from "../../../../../src/sidecar/probe/links/reach-history.js";
+import { ReachHistory } from "../../../../../src/sidecar/probe/thread/reach-history.js";
 import { SignedLinks } from "../../../../../src/sidecar/probe/links/signed-links.js";
 import { NOW_MS } from "../../../../harness/records.js";
 import { manualClock } from "../../../../harness/manual-clock.js";

@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import { SCAN_FIGURES_CODEC } from "../../../../../src/api/messages/message-codecs.js";
-import { scanDocument, scanRefusalText, scanText } from "../../../../../src/cli/views/probe/scan-output.js";
+import { scanDocument, scanRefusalText, scanText } from "../../../../../src/cli/probe/scan-output.js";
 import { projectRoot } from "../../../../../src/runtime/project-root.js";
 import { ibrl } from "../../../../../src/proto/messages.js";
 import { type ScanFigures, scanNow } from "../../../../../src/sidecar/probe/scan/on-demand-scan.js";

@@ -3,7 +3,7 @@ import { verifyNodeMessage } from "../../../../../src/api/client/view-of.js";
 import { buildNodeMessage } from "../../../../../src/api/messages/contract.js";
 import { acknowledgementKey } from "../../../../../src/beacon/records/consul-documents.js";
 import { INVALID_ACKNOWLEDGEMENT_DATE } from "../../../../../src/beacon/trust/node-view.js";
-import { nodeWarnings } from "../../../../../src/cli/views/nodes/outages.js";
+import { nodeWarnings } from "../../../../../src/cli/faults/outages.js";
 import { cluster } from "../../../../../src/proto/messages.js";
 import { systemClock } from "../../../../../src/runtime/clock.js";
 import { StateWriter } from "../../../../../src/sidecar/publish/state-writer.js";

@@ -1,0 +1,63 @@
+/**
+ * A workstation can have two clusters: the real one at CONSUL_HTTP_ADDR, and the local one of `npm start` at the default
+ * address of a sidecar. These functions keep the user from mistaking one for the other, and help with the
+ * local one's token.
+ */
+import { basename, delimiter, dirname, relative } from "node:path";
+import type { ApiError } from "../../../api/messages/api-error.js";
+import { quoteForShell } from "../../../beacon/text/shell-word.js";
+import { UsageError } from "../failure.js";
+import { consulHostOf } from "../other-host.js";
+import { type SidecarFlags, sidecarFromFlags } from "./sidecar-flags.js";
+
+/** Returns a function that prints the warning at its first call. */
+export function devClusterWarning(hasConsulFlag: boolean): () => void {
+  let hasWarned = false;
+  return () => {
+    if (hasWarned) return;
+    hasWarned = true;
+    const advice = hasConsulFlag ? ` To read the cluster at ${consulHostOf(process.env)}, add --consul.` : "";
+    process.stderr.write(
+      `warning: reading the local cluster of \`npm start\` or \`hypercore dev\`, and not the one of CONSUL_HTTP_ADDR.${advice}\n`,
+    );
+  };
+}
+
+/** Rejects with UsageError if the change would go to the local cluster. */
+export async function refuseDevCluster(flags: SidecarFlags, hasConsulFlag: boolean): Promise<void> {
+  const { isDevCluster } = await import("../../../api/client/client.js");
+  const sidecar = sidecarFromFlags(flags);
+  if (!(await isDevCluster({ ...sidecar, quiet: true }))) return;
+  const host = consulHostOf(process.env);
+  const lines = [
+    `The local cluster of \`npm start\` or \`hypercore dev\` is running, but CONSUL_HTTP_ADDR names ${host}. Nothing was changed.`,
+    ...(hasConsulFlag ? [`To change the cluster at ${host}, add --consul.`] : []),
+    `To change the local cluster, add --grpc-addr ${sidecar.address}.`,
+  ];
+  throw new UsageError(lines.join("\n"));
+}
+
+/**
+ * If the local cluster has refused the command for lack of a token, returns the command line with that token. `words`
+ * name the command, and `argv` is the rest of its line.
+ */
+export async function lineWithDevToken(
+  { address }: ApiError,
+  words: string,
+  argv: readonly string[],
+): Promise<string | undefined> {
+  if (argv.some((word) => word.startsWith("--api-token-file"))) return undefined;
+  const { apiTokenFileAt } = await import("../../../dev/agents/api-token.js");
+  const file = apiTokenFileAt(address);
+  return (
+    file && [programAsTyped(), ...words.split(" "), "--api-token-file", file, ...argv].map(quoteForShell).join(" ")
+  );
+}
+
+/** Node.js has made the path absolute. */
+function programAsTyped(): string {
+  const [, path = ""] = process.argv;
+  if (process.env["PATH"]?.split(delimiter).includes(dirname(path))) return basename(path);
+  const fromHere = relative(process.cwd(), path);
+  return fromHere.includes("/") && !fromHere.startsWith("..") ? fromHere : path;
+}

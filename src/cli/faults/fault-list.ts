@@ -1,0 +1,123 @@
+/**
+ * Builds the one list of ongoing and ended faults, and its two forms: the full one of `cluster faults` and the web UI
+ * (schemas/cluster-faults.schema.json), and the short one of `cluster top` and of `verdict.faults` in every listing.
+ */
+import { KINDS } from "../../beacon/diagnosis/kinds.js";
+import { silenceText } from "../../beacon/diagnosis/silences/words.js";
+import { isInterruption, type PresentFault } from "../../beacon/diagnosis/summary/faults.js";
+import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
+import { linkIssueText } from "../../beacon/diagnosis/wording.js";
+import { faultMeasurementsJson, faultSidesJson } from "../../beacon/incidents/figures-json.js";
+import { type Incident, isSettled } from "../../beacon/incidents/incident.js";
+import { accountsFor, relationOf, signedEndOf, endedFaultsOf } from "../../beacon/incidents/relation.js";
+import { incidentText, listedKindOf } from "../../beacon/incidents/wording.js";
+import { omitUndefined } from "../../beacon/omit-undefined.js";
+import type { DependencyOutage } from "../../beacon/trust/node-view.js";
+import { printable } from "../terminal/printable.js";
+import { outageText, presentFaultText } from "./problems.js";
+
+/** Describes one fault in the JSON output. Unknown values are null. */
+export type ListedFault = ReturnType<typeof listedFault>;
+
+/** An entry has the fields of its incident, if one is stored. */
+type Entry = PresentFault & Partial<Incident>;
+
+/**
+ * Returns the ongoing faults, worst first, followed by the ended faults, newest first. The verdict decides what is
+ * ongoing. Of the past, it supplies only what no stored incident accounts for.
+ */
+function entriesOf(verdict: ClusterHealth, stored: readonly Incident[]): Entry[] {
+  const unlisted = new Set(stored.filter(({ partOf }) => partOf === undefined));
+  const ongoing = verdict.faults.map((fault) => {
+    const incident = [...unlisted].find(
+      (one) => !isSettled(one, fault.finding.sinceMs ?? Date.now()) && relationOf(fault, one) === "same",
+    );
+    if (incident === undefined) return fault;
+    unlisted.delete(incident);
+    const { id, sinceMs, occurrences, lastSinceMs, actions } = incident;
+    return { id, sinceMs, occurrences, lastSinceMs, actions, ...fault };
+  });
+  const signed = endedFaultsOf(verdict);
+  const recorded = [...unlisted].map((incident) => {
+    // The writer stores the end of an incident some seconds after the verdict shows it.
+    const end = incident.untilMs === undefined ? signedEndOf(incident, signed) : undefined;
+    return { ...incident, ...omitUndefined({ untilMs: end?.untilMs, isCutShort: end?.isCutShort }) };
+  });
+  const unrecorded = verdict.ended.filter((fault) => !stored.some((incident) => accountsFor(incident, fault)));
+  const endMs = ({ untilMs }: Entry): number => untilMs ?? Number.MAX_VALUE;
+  return [...ongoing, ...[...recorded, ...unrecorded].sort((a, b) => endMs(b) - endMs(a))];
+}
+
+/** The outages of Consul come first. */
+export function listFaults(verdict: ClusterHealth, stored: readonly Incident[] = []): ListedFault[] {
+  return [...verdict.silent.map(listedOutage), ...entriesOf(verdict, stored).map(listedFault)];
+}
+
+export function listedFault(entry: Entry) {
+  const { finding, silence } = entry;
+  const { scope, nodes, links } = finding;
+  // Of a past loss, the nodes keep only their highest estimate, which can be several times the real loss.
+  const isPeakEstimate = entry.id === undefined && entry.untilMs !== undefined && finding.kind === "loss";
+  const worst = isPeakEstimate ? undefined : finding.worst;
+  const isBrief = isInterruption(entry);
+  const kind: string = isBrief ? "interruption" : listedKindOf(entry);
+  return {
+    kind,
+    scope,
+    /** The level is `info` for a brief interruption that needed no action. */
+    level: isBrief ? ("info" as const) : finding.level,
+    nodes,
+    sinceMs: entry.sinceMs ?? finding.sinceMs ?? null,
+    links,
+    text: printable(incidentText(entry)),
+    sides: faultSidesJson(finding.sides),
+    /** The end time is null while the fault is ongoing. */
+    untilMs: entry.untilMs ?? null,
+    /** True if the fault was still ongoing at `untilMs`, when its links were last probed. */
+    cutShort: entry.isCutShort ?? false,
+    figures: faultMeasurementsJson(isBrief ? undefined : worst, finding.shareRatio),
+    /** Describes the measurements of the fault's worst link in words. It is empty if there are none. */
+    worst: worst === undefined || worst.kind === "no-answer" ? "" : linkIssueText(worst),
+    /** The ID is null without an incident: in a fault's first seconds, for an interruption, or without a writer. */
+    id: entry.id ?? null,
+    /** The fault has begun this many times, most recently at `lastSinceMs`. That time is null without an incident. */
+    occurrences: entry.occurrences ?? 1,
+    lastSinceMs: entry.lastSinceMs ?? null,
+    silence: silence === undefined ? null : { untilMs: null, ...silence, text: printable(silenceText(silence)) },
+    actions: entry.actions ?? [],
+  };
+}
+
+function listedOutage(outage: DependencyOutage): ListedFault {
+  const { source, reason, sinceMs } = outage;
+  return {
+    ...listedFault({ finding: { kind: "no-answer", scope: "cluster", level: "bad", nodes: [], links: 0 }, sinceMs }),
+    kind: source === "this-host" ? source : `consul-${reason}`,
+    text: printable(outageText(outage)),
+  };
+}
+
+/**
+ * Returns the list in its short form, with the kinds that release 0.2 knows. `hosts` is empty if the fault is in Consul
+ * or the whole network.
+ */
+export function briefFaults(verdict: ClusterHealth, stored: readonly Incident[], isShown?: (entry: Entry) => boolean) {
+  const outages = verdict.silent.map(listedOutage);
+  const entries = entriesOf(verdict, stored).filter((entry) => isShown?.(entry) ?? true);
+  return [
+    ...outages.map(({ kind, sinceMs, untilMs, text, id }) => ({ what: kind, hosts: [], sinceMs, untilMs, text, id })),
+    ...entries.map((entry) => ({
+      what: entry.lost?.what ?? KINDS[entry.finding.kind].release02,
+      hosts: entry.finding.nodes,
+      sinceMs: entry.sinceMs ?? (entry.lost && !entry.silence ? entry.lost : entry.finding).sinceMs ?? null,
+      untilMs: entry.untilMs ?? null,
+      text: printable(entry.untilMs === undefined ? presentFaultText(entry) : incidentText(entry)),
+      id: entry.id ?? null,
+    })),
+  ];
+}
+
+/** Returns true if the fault involves this node or one of its links. A cluster-wide fault involves every node. */
+export function involvesNode({ scope, nodes }: ListedFault, node: string): boolean {
+  return scope === "cluster" || nodes.includes(node);
+}

@@ -1,0 +1,44 @@
+/** Puts what --nomad-eligibility does into words, for the commands and the web page. */
+import { formatSinceUtc } from "../../beacon/text/time-text.js";
+import type { NomadStatus } from "../../features/steering/eligibility/nomad-status-fields.js";
+import { printable } from "../terminal/printable.js";
+
+const ACTION_TEXTS: ReadonlyMap<string, readonly [done: string, dryRun?: string]> = new Map([
+  ["ineligible", ["made ineligible", "would make ineligible"]],
+  ["eligible", ["made eligible", "would make eligible"]],
+  ["moved", ["moved off", "would move off"]],
+  ["followed", ["moved off for a better rank"]],
+  ["left-to-operator", ["left to the operator", "would leave to the operator"]],
+  ["stays-eligible", ["left eligible", "would leave eligible"]],
+  ["stays", ["did not move off", "would not move off"]],
+]);
+
+const MAX_DECLINED_LINES = 5;
+
+/** Returns a text such as `made ineligible`. */
+export function actionText({ what, isDryRun }: { what: string; isDryRun: boolean }): string {
+  return ACTION_TEXTS.get(what)?.[isDryRun ? 1 : 0] ?? printable(what);
+}
+
+/** Returns no lines for a cluster that does not use --nomad-eligibility. */
+export function nomadStatusLines({ leader, mode, ineligible, declined }: NomadStatus, nowMs: number): string[] {
+  if (mode === null && ineligible.length === 0) return [];
+  const more = declined.length - MAX_DECLINED_LINES;
+  return [
+    leader === null
+      ? "Nomad: no placement leader is known. Without one, no node becomes eligible again."
+      : `Nomad: ${leader} is the placement leader${mode === null ? "" : `, with --nomad-eligibility ${mode}`}.`,
+    ...ineligible.map(
+      ({ node, sinceMs, reason, isDryRun }) =>
+        `${node} ${isDryRun ? "would be" : "is"} held ineligible ${formatSinceUtc(sinceMs, nowMs)}: ${reason}`,
+    ),
+    ...declined
+      .slice(0, MAX_DECLINED_LINES)
+      .map(({ node, what, reason }) =>
+        what === "stays-eligible"
+          ? `${node} is bad, but stays eligible: ${reason}`
+          : `Work stays on ${node}: ${reason}`,
+      ),
+    ...(more > 0 ? [`The leader has declined ${more} more changes. See \`hypercore cluster faults\`.`] : []),
+  ].map(printable);
+}

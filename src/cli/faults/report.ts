@@ -1,0 +1,272 @@
+/**
+ * Writes faults as one page of plain text for a reader who does not know this product, such as a network team. It names
+ * every node with its address, and gives whole times in UTC.
+ */
+import { causeWords, noCauseText } from "../../beacon/diagnosis/causes/words.js";
+import type { Finding } from "../../beacon/diagnosis/findings.js";
+import { type FindingKind, KINDS } from "../../beacon/diagnosis/kinds.js";
+import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
+import { endsEarly, lastHopText, traceLines } from "../../beacon/diagnosis/summary/hops.js";
+import { endpointText, tcpFailureText } from "../../beacon/diagnosis/summary/servers.js";
+import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
+import { adviceText, causeWordsOf, linkIssueText } from "../../beacon/diagnosis/wording.js";
+import { bytesText, percentText } from "../../beacon/text/figure-text.js";
+import type { Incident } from "../../beacon/incidents/incident.js";
+import { faultText, incidentText } from "../../beacon/incidents/wording.js";
+import { formatTimeSpan } from "../../beacon/text/time-text.js";
+import type { DependencyOutage, NodeView } from "../../beacon/trust/node-view.js";
+import { formatIsoTime, pluralize } from "../terminal/format-values.js";
+import { printable } from "../terminal/printable.js";
+import { consulAdvice } from "./outages.js";
+import { outageText } from "./problems.js";
+import { statusLineOf } from "./status-line.js";
+import { wrapWords } from "../terminal/width.js";
+
+export interface ReportInputs {
+  nodes: readonly NodeView[];
+  verdict: ClusterHealth;
+  /** The present faults, or one incident. */
+  faults: readonly (Fault | Incident)[];
+  nowMs: number;
+}
+
+/** Each row is a heading with its lines. A row without lines is left out. */
+type Rows = Record<string, readonly (string | false | undefined)[]>;
+
+const COLUMNS = 100;
+const HEADING_COLUMNS = 13;
+const MAX_FAULTS = 3;
+const MAX_LISTED_NODES = 6;
+/** A node can have signed a record this long after an outage began, as its clock shows it. */
+const CLOCK_SKEW_MS = 15_000;
+
+/** For each kind whose name does not explain it, this says what was seen, and what that rules out. */
+const EXPLANATIONS: Partial<Record<FindingKind, { seen: string; ruledOut?: string }>> = {
+  "some-paths": {
+    seen: "Whether a flow passes depends on its source port, as if one of several parallel routes or cables were broken.",
+    ruledOut: "An outage of the whole connection or of a node: flows from other source ports pass.",
+  },
+  "no-answer": { seen: "No UDP test packet gets a reply." },
+  "probe-port": { seen: "No UDP test packet gets a reply.", ruledOut: "An outage of the node: it accepts TCP." },
+  "new-flows": { seen: "Flows from new source ports fail.", ruledOut: "A broken link: an established flow passes." },
+  loss: {
+    seen: "A part of the small UDP test packets is lost.",
+    ruledOut: "An MTU problem: the lost packets are small.",
+  },
+  "large-packets": { seen: "Large UDP test packets are lost.", ruledOut: "General loss: small packets fare better." },
+  tcp: { seen: "TCP to Consul's gossip port (8301 by default) fails.", ruledOut: "A broken link: UDP passes." },
+  "consul-port": {
+    seen: "Its gossip port (8301 by default) is closed.",
+    ruledOut: "A broken link: test packets pass.",
+  },
+  "not-publishing": { seen: "Its results do not reach Consul.", ruledOut: "An outage of the node: it still responds." },
+  "nomad-servers": { seen: "Nomad is the scheduler, whose servers must hear from each node over TCP." },
+  flapping: { seen: "The link loses all packets for some seconds, again and again." },
+  slow: { seen: "The round-trip time is far above its usual value." },
+  "late-tail": { seen: "A part of the replies takes far longer than usual." },
+};
+
+const RULED_OUT_BY_SCOPE: Partial<Record<Finding["scope"], string>> = {
+  host: "A fault of the whole network: the node's peers do not have this fault among themselves.",
+  boundary: "A fault of a single node: it shows on several links between the two groups.",
+};
+
+export function reportText(inputs: ReportInputs): string {
+  const { nodes, verdict, faults, nowMs } = inputs;
+  const outages = faults.some((fault) => "id" in fault) ? [] : verdict.silent.slice(0, 1);
+  const sections = [
+    ...outages.map((outage) => section("FAULT", outageRows(outage, inputs))),
+    ...faults
+      .slice(0, MAX_FAULTS)
+      .map((fault) => section("id" in fault ? `FAULT (incident ${fault.id})` : "FAULT", faultRows(fault, inputs))),
+  ];
+  const { suspect, proof, basis } = statusLineOf(verdict, nowMs);
+  const more = faults.length - MAX_FAULTS;
+  const cluster = `the ${pluralize(nodes.length, "node")} (machines) of the Consul cluster ${nodes[0]?.datacenter ?? ""}`;
+  return [
+    ["NETWORK REPORT", ...wrapWords(printable(`Written at ${timeText(nowMs)} about ${cluster}.`), COLUMNS)].join("\n"),
+    ...(sections.length > 0 ? sections : [section("NO FAULT IS KNOWN", { State: [`${suspect} ${proof}`, basis] })]),
+    ...(more > 0 ? [`This page leaves out ${pluralize(more, "further fault")}.`] : []),
+    section("HOW IT WAS MEASURED", methodRows(inputs)),
+  ].join("\n\n");
+}
+
+function namedNode(nodes: readonly NodeView[], node: string): string {
+  const view = nodes.find(({ name }) => name === node);
+  return `${node} (${view?.state?.record.probe?.address ?? view?.address ?? "address unknown"})`;
+}
+
+function outageRows(outage: DependencyOutage, { nodes, nowMs }: ReportInputs): Rows {
+  // Without Consul, only the record of the reader's own node is still renewed.
+  const [own, other] = nodes.filter(({ state }) => (state?.record.issuedAtMs ?? 0) > outage.sinceMs + CLOCK_SKEW_MS);
+  const where = own && !other ? namedNode(nodes, own.name) : "the node on which the report was written";
+  return {
+    What: [outageText(outage)],
+    Where: [`This is seen from ${where}.`],
+    When: [whenText({ sinceMs: outage.sinceMs }, nowMs)],
+    "Next step": [outage.source !== "this-host" && consulAdvice(outage)],
+  };
+}
+
+function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInputs): Rows {
+  const { finding, condition } = fault;
+  const { kind, scope, worst, hint, traces = [] } = finding;
+  const incident = "id" in fault ? fault : undefined;
+  const named = (node: string): string => namedNode(nodes, node);
+  const isOfAgent =
+    hint?.type === "clock" ||
+    (hint?.type === "agent" && hint.cause !== "replaced") ||
+    ["agent-down", "gossip-lost", "sidecar-down"].includes(condition ?? "");
+  const { seen, ruledOut } = (isOfAgent || hint?.type === "target-host" ? undefined : EXPLANATIONS[kind]) ?? {};
+  const link = worst && `between ${named(worst.from.name)} and ${named(worst.to.name)}`;
+  return {
+    What: [`${incident === undefined ? faultText(fault) : incidentText(incident)} ${seen ?? ""}`],
+    Where: [whereText(finding, named), lastRoutersText(finding)],
+    When: [whenText(incident ?? finding, nowMs)],
+    Measured: [
+      worst && `${incident === undefined ? "Now" : "At worst"}, ${link}: ${linkIssueText(worst)}.`,
+      ...directionLines(finding, named),
+      incident && worst?.kind === "loss" && lossBasisText(incident),
+      worst?.kind === "some-paths" && "The share is a rough estimate from a sample of flows.",
+      causeWordsOf(finding)?.proof,
+      hint?.type === "server" && `A TCP connection to ${endpointText(hint)} ${tcpFailureText(hint.failure)}.`,
+    ],
+    Counters: isOfAgent ? [] : counterLines(finding, named),
+    Hops: traces.flatMap((trace) => [
+      lastHopText(named(trace.node), trace) ?? `From ${named(trace.node)}, no hop is known.`,
+      ...[`Tested towards ${named(trace.peer)} at ${timeText(trace.atMs)}`, ...traceLines(trace)].map(
+        (one) => `- ${one}`,
+      ),
+    ]),
+    "Ruled out": [
+      isOfAgent ? "An outage of the machine: it still responds." : ruledOut,
+      worst && RULED_OUT_BY_SCOPE[scope],
+      incident?.untilMs === undefined && otherLinksText(verdict),
+    ],
+    "Next step": nextStepLines(fault),
+  };
+}
+
+function lossBasisText({ finding: { worst, links } }: Incident): string {
+  if (worst?.isEarly !== false) return "This figure can rest on a few packets, so the real loss may be far lower.";
+  return `${links > 1 ? "This is the mean of the faulty links. " : ""}The loss was this high for a minute or more.`;
+}
+
+function lastRoutersText({ traces = [] }: Finding): string | false {
+  const ends = traces.filter(endsEarly).map(({ node, failing }) => `${failing?.hops.at(-1)} from ${node}`);
+  return ends.length > 0 && `Failing flows get as far as router ${ends.join(", and ")}.`;
+}
+
+function whereText({ scope, nodes, sides, links, hint }: Finding, named: (node: string) => string): string {
+  const list = (names: readonly string[]): string =>
+    names.slice(0, MAX_LISTED_NODES).map(named).join(", ") +
+    (names.length > MAX_LISTED_NODES ? ` and ${names.length - MAX_LISTED_NODES} more` : "");
+  const count = links === 0 ? "" : ` It shows on ${pluralize(links, "link")}.`;
+  if (sides !== undefined)
+    return `Between two groups of nodes. One has ${list(sides[0].nodes)}. The other has ${list(sides[1].nodes)}.${count}`;
+  if (hint?.type === "server")
+    return `On the way from ${list(nodes) || "several nodes"} to the server ${endpointText(hint)}, or at that server.`;
+  if (hint?.type === "clock") return `At ${list(nodes) || "several nodes"}, and not in the network.`;
+  if (hint?.type === "group") return `Between ${hint.size} nodes, among them ${list(hint.named)}.${count}`;
+  if (scope === "link") return `On the way between ${nodes.toSorted().map(named).join(" and ")}.`;
+  return scope === "host"
+    ? `At ${list(nodes)}, or on its way into the network.${count}`
+    : `All over the cluster.${count}`;
+}
+
+function whenText(times: Partial<Pick<Incident, "sinceMs" | "untilMs" | "isCutShort" | "occurrences">>, nowMs: number) {
+  const { sinceMs, untilMs, isCutShort, occurrences = 1 } = times;
+  if (sinceMs === undefined) return "Its beginning is unknown. It still lasts.";
+  const span = `${formatTimeSpan((untilMs ?? nowMs) - sinceMs)}${occurrences > 1 ? `, in which it began ${occurrences} times` : ""}`;
+  if (untilMs === undefined) return `Since ${timeText(sinceMs)} (${span}). It still lasts.`;
+  const end = isCutShort ? "The measurement ended then, and no recovery was seen." : "It is over.";
+  return `From ${timeText(sinceMs)} to ${timeText(untilMs)} (${span}). ${end}`;
+}
+
+function directionLines({ worst }: Finding, named: (node: string) => string): string[] {
+  if (worst === undefined) return [];
+  const { kind, from, to, forwardLossRatio, backwardLossRatio } = worst;
+  if (forwardLossRatio === undefined || backwardLossRatio === undefined)
+    return ["loss", "some-paths", "no-answer"].includes(kind) ? ["This counts round trips, not each direction."] : [];
+  return [
+    `Loss from ${named(from.name)} to ${named(to.name)}: ${percentText(forwardLossRatio)}`,
+    `Loss from ${named(to.name)} to ${named(from.name)}: ${percentText(backwardLossRatio)}`,
+  ];
+}
+
+function counterLines({ counters = [], worst }: Finding, named: (node: string) => string): (string | undefined)[] {
+  if (counters.length === 0) return worst === undefined ? [] : ["The kernel's error counters are unknown."];
+  const risen = counters.flatMap(({ node, causes }) =>
+    causes.map((cause) => {
+      const { fact } = causeWords(named(node), cause);
+      return `${fact} from ${timeText(cause.sinceMs)} to ${timeText(cause.untilMs)}.`;
+    }),
+  );
+  return [...risen, noCauseText(counters.filter(({ causes }) => causes.length === 0))];
+}
+
+/** A cause says where to look better than the general advice does. */
+function nextStepLines({ finding, condition }: Fault): string[] {
+  if (causeWordsOf(finding) !== undefined || finding.traces?.some(({ bridge }) => bridge)) return [adviceText(finding)];
+  const cures = (finding.counters ?? []).flatMap(({ node, causes }) =>
+    causes.flatMap((cause) => {
+      const { cure } = causeWords(node, cause);
+      return cure === "" ? [] : `${cause.device ? `${cause.device} of ${node}` : node}: ${cure}`;
+    }),
+  );
+  const isGeneral = finding.hint === undefined && KINDS[finding.kind].cure === undefined;
+  if (condition !== undefined || (isGeneral && cures.length > 0)) return cures;
+  return [...cures, adviceText({ ...finding, traces: [], counters: [] })];
+}
+
+function otherLinksText({ measured, bad, degraded, silencedLinks }: ClusterHealth): string | false {
+  const good = measured - bad.length - degraded.length - silencedLinks.length;
+  return (
+    good > 0 &&
+    `${good} of the cluster's ${pluralize(measured, "measured link")} ${good === 1 ? "has" : "have"} no fault now.`
+  );
+}
+
+function methodRows({ nodes, faults }: ReportInputs): Rows {
+  const states = nodes.flatMap(({ state }) => state?.record ?? []);
+  const distinct = (values: number[]): number[] => [...new Set(values)].sort((a, b) => a - b);
+  const ports = distinct(states.flatMap(({ probe }) => probe?.port ?? []));
+  const mtu = distinct(states.flatMap(({ scanMtu }) => scanMtu ?? [])).at(-1);
+  const port =
+    ports.length === 0 ? "" : ` to port ${ports.slice(0, 3).join(" or ")}${ports.length > 3 ? " or others" : ""}`;
+  return {
+    Method: [
+      `A monitoring program (IBRL, the "sidecar") on each node sends UDP test packets${port} of other nodes, ` +
+        "which reply (STAMP, RFC 8762). This report calls such a pair of nodes a link. By default it gets a packet a " +
+        "second, with 112 bytes of payload. Times come from the nodes' clocks. Their addresses are the present ones.",
+      mtu !== undefined &&
+        `Further tests use changing source ports (each is a flow), IP packets of up to ${bytesText(mtu)}, and TCP.`,
+      faults.some(({ finding }) => finding.counters) &&
+        "Counters come from the nodes' Linux kernels. One is listed if it rose with the fault, well above its usual rate.",
+      faults.some(({ finding }) => finding.traces?.some(({ failing }) => failing)) &&
+        "Hops come from traceroute with the ports of one flow. The target does not answer it, so even a passing flow " +
+          "ends at the last router. A hop that does not answer is *.",
+    ],
+    "Not tested": [
+      "Bandwidth, the ports of applications, containers' bridges, overlay networks and other datacenters.",
+    ],
+  };
+}
+
+function section(title: string, rows: Rows): string {
+  const lines = Object.entries(rows).flatMap(([heading, texts]) =>
+    texts
+      .flatMap((text) => (text ? wrapWords(plainText(text), COLUMNS - HEADING_COLUMNS) : []))
+      .map((line, i) => `  ${i === 0 ? heading : ""}`.padEnd(HEADING_COLUMNS) + line),
+  );
+  return [title, ...lines].join("\n");
+}
+
+/** Some ticket systems garble arrows. */
+function plainText(text: string): string {
+  return printable(text.trim()).replaceAll("↔", "<->").replaceAll("→", "->");
+}
+
+function timeText(ms: number): string {
+  return `${formatIsoTime(ms).slice(0, 19).replace("T", " ")} UTC`;
+}

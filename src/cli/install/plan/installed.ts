@@ -1,0 +1,35 @@
+/** Works out which release and which files an existing install has. It makes no call. */
+import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
+import { SECRETS_VARIABLES, TOKEN_ROLES, VARIABLES_OF_0_8 } from "../names.js";
+import type { Files } from "./settings.js";
+import { FIRST_RELEASE } from "../record.js";
+import type { Survey } from "../survey.js";
+
+/** Returns undefined if nothing is installed. */
+export function installedRelease(survey: Survey): string | undefined {
+  if (survey.record?.choices === undefined) return undefined;
+  return isFromFirstRelease(survey) ? FIRST_RELEASE : survey.record.release;
+}
+
+/** Returns the checksum of the program that the job runs on this architecture. */
+export function programOf(job: SubmittedJob | undefined, architecture: string): string | undefined {
+  return job?.groups[0]?.tasks[0]?.env.get(`SHA256_${architecture}`);
+}
+
+/** Returns the files and tokens that the last run has stored. */
+export function installedFiles(survey: Survey): Files {
+  const { record, variables } = survey;
+  const entries = TOKEN_ROLES.flatMap((role) => {
+    if (isFromFirstRelease(survey)) return [...(variables.get(VARIABLES_OF_0_8[role]) ?? [])];
+    return Object.entries(record?.items?.[role] ?? {}).flatMap(([name, item]): [string, string][] => {
+      const content = variables.get(SECRETS_VARIABLES[role])?.get(item);
+      return content === undefined ? [] : [[name, content]];
+    });
+  });
+  return new Map(entries);
+}
+
+/** The command of 0.8 rewrites the record only if a choice changes. Its job reveals the other runs. */
+function isFromFirstRelease({ record, sidecarJob }: Survey): boolean {
+  return record?.release === undefined || sidecarJob?.meta.has("secrets_version") === true;
+}

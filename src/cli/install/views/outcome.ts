@@ -1,0 +1,135 @@
+/** Words the progress and the result of `hypercore install` and `uninstall`. */
+import { listText } from "../../../beacon/text/figure-text.js";
+import type { Problem } from "../apply/problems.js";
+import { isReverted, type Revert, type RevertResult } from "../apply/revert.js";
+import { type Stage, STAGES } from "../apply/stages.js";
+import { installedRelease } from "../plan/installed.js";
+import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
+import type { Plan } from "../plan/plan.js";
+import { FIRST_RELEASE, RECORD_VARIABLE } from "../record.js";
+import type { Leftover } from "../apply/end-placement.js";
+import type { Removal } from "../remove/uninstall.js";
+import { joinLines } from "../../terminal/printable.js";
+import { changeLines } from "./changes.js";
+import { byReason, someNames } from "../plan/some-names.js";
+import { sectionsText } from "./sections.js";
+
+const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
+  volumes: "waiting for a volume",
+  allocation: "waiting for Nomad",
+  program: "getting the program",
+  start: "starting",
+  pin: "joining",
+  nomad: "joining",
+  rank: "waiting for a rank",
+  done: "ready",
+};
+
+const REVERT_TEXTS: Readonly<Record<RevertResult, string>> = {
+  all: "The command has reverted the jobs and your stored choices to the version that works.",
+  sidecars:
+    `The command has reverted the job ${SIDECAR_JOB}, but Nomad no longer has the earlier controllers or choices. ` +
+    "The next run uses the new values again, unless you change them.",
+  "no-working-version": "Nothing was reverted, because Nomad has no version of this install with a healthy sidecar.",
+  "files-deleted":
+    "Nothing was reverted, because the files of the healthy sidecars are no longer in their Nomad variable.",
+  overtaken: "Nothing was reverted, because another run of the command has begun.",
+};
+
+export function progressText(stages: readonly Stage[]): string {
+  const counts = [...new Set(STAGES.map((stage) => STAGE_TEXTS[stage]))].map(
+    (text) => [text, stages.filter((stage) => STAGE_TEXTS[stage] === text).length] as const,
+  );
+  return `Clients: ${counts.flatMap(([text, count]) => (count === 0 ? [] : `${count} ${text}`)).join(", ")}`;
+}
+
+/** `ready` names the clients that run the new job version, and are trusted and ranked. */
+export function problemsText(problems: readonly Problem[], ready: readonly string[]): string {
+  return joinLines(
+    "The install is not complete.",
+    ready.length === 0 ? [] : `${someNames(ready)}: Ready.`,
+    problemLines(problems),
+    "",
+  );
+}
+
+function problemLines(problems: readonly Problem[]): string[] {
+  return byReason(problems).map(([reason, names]) => `${names}: ${reason}`);
+}
+
+/** Says in which state a failed run has left the install, and what to do next. */
+export function adviceText(plan: Plan, canSpread: boolean, revert: Revert | undefined): string {
+  const changes = changeLines(plan).map((line) => `  ${line}`);
+  return joinLines(
+    revert === undefined ? [] : REVERT_TEXTS[revert.result],
+    revert && isReverted(revert.result) ? repairLines(revert) : unrevertedLines(plan, canSpread),
+    changes.length === 0 ? [] : ["", "The plan of this run had these changes:", ...changes],
+  );
+}
+
+function repairLines({ result, problems }: Revert): string[] {
+  return [
+    problems.length === 0 ? "The sidecars are healthy again." : "These have not recovered:",
+    ...problemLines(problems),
+    "Wait two minutes before the next run, because a rank that changes meanwhile could spread another bad update.",
+    `Fix the cause, and run \`hypercore install\` again${result === "all" ? " with all flags of your change" : ""}.`,
+  ];
+}
+
+function unrevertedLines(plan: Plan, canSpread: boolean): string[] {
+  return [
+    canSpread && "Nomad does not stop this update, so the update can reach every client.",
+    "The jobs stay registered and keep trying.",
+    "Fix the cause, and run `hypercore install` again.",
+    plan.survey.sidecarJob !== undefined && wayBackText(plan),
+    "To remove the jobs, run `hypercore uninstall`.",
+  ].filter((line) => line !== false);
+}
+
+export function wayBackText({ survey, release, takeover }: Plan): string {
+  if (takeover !== undefined) return "To go back, run your old job file again.";
+  const installed = installedRelease(survey) ?? release;
+  if (installed === release) return "To go back, run `hypercore install` with the previous values.";
+  const flag = installed === FIRST_RELEASE ? "" : " --downgrade";
+  return `To go back, run \`hypercore install${flag}\` of release ${installed} with the previous values.`;
+}
+
+export function leftoversText(leftovers: readonly Leftover[]): string {
+  return joinLines(
+    ...leftovers.map(({ what, commands }) => ["", `${what}, run:`, ...commands.map((one) => `  ${one}`)]),
+  );
+}
+
+export function removalText({ survey, record, purges, endsRanks, steeredJobs }: Removal, columns: number): string {
+  const jobs = [survey.ownsSidecarJob && SIDECAR_JOB, survey.ownsControllerJob && CONTROLLER_JOB].filter(
+    (id) => id !== false,
+  );
+  const data =
+    "nodes' keys, and everything below ibrl/v1/ in Consul KV: public keys, bills, incidents, silences and policies";
+  const isSticky = record.choices?.state === "sticky";
+  const steered = steeredJobs.map(({ namespace, jobId }) =>
+    namespace === survey.namespace ? jobId : `${namespace}/${jobId}`,
+  );
+  return sectionsText(
+    {
+      Removes: [
+        jobs.length > 0 && `The jobs ${listText(jobs)}.`,
+        `The tokens, policies, variables and uploaded programs of the install ${record.id}.`,
+        endsRanks && "All ranks. Clients that IBRL has made ineligible become eligible.",
+        purges && `For good, the ${data}.`,
+      ],
+      Keeps: [
+        !purges && `The ${data}. --purge deletes them, and the variable ${RECORD_VARIABLE}.`,
+        !purges &&
+          isSticky &&
+          "The keys have no volume, so they are lost all the same. Use --purge before you install again.",
+        "Your operator key, and everything that was made by hand.",
+      ],
+      Affects: [
+        steered.length > 0 &&
+          `These jobs name ranks, and are not steered any more: ${someNames(steered)}. Remove a constraint on a rank first.`,
+      ],
+    },
+    columns,
+  );
+}

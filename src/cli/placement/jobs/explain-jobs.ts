@@ -1,0 +1,92 @@
+/** Gathers what `cluster explain` needs besides the jobs: the leader's status, its reasons and the current scores. */
+import type { NodeView } from "../../../beacon/trust/node-view.js";
+import { PlacementError } from "../../../features/placement/placement-error.js";
+import { noneIfUnreadable, readTargets } from "../../../features/placement/targets/read-targets.js";
+import { problemsOf, selectorsOf, servicesOf } from "../../../features/placement/targets/target.js";
+import { explainJob, type JobExplanation } from "../../../features/steering/explain/job-explanation.js";
+import { leaderStateOf } from "../../../features/steering/explain/leader-state.js";
+import type { RankedJob } from "../../../features/steering/explain/ranked-job.js";
+import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
+import { decideForRanks, sitesOf } from "../../../features/steering/ranks/standings.js";
+import type { Decision } from "../../../policy/decide.js";
+import { nodesWithWarnings } from "../../../policy/node-warnings.js";
+import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
+import { rankStatusWarnings } from "../policies/rank-warnings.js";
+import { openClusterPolicy } from "../decisions/live-decision.js";
+import type { PlacementSource } from "../../sources/placement-source.js";
+
+export interface ExplainContext {
+  source: PlacementSource;
+  /** The nodes are verified. */
+  nodes: readonly NodeView[];
+  sourceArguments: readonly string[];
+}
+
+/** Rejects with ApiError or ConsulError. */
+export async function explainJobs(
+  jobs: readonly RankedJob[],
+  { source, nodes, sourceArguments }: ExplainContext,
+): Promise<{ jobs: JobExplanation[]; warnings: string[] }> {
+  const rankings = new Map(jobs.flatMap((job) => job.rankings.map(({ policy, clients }) => [policy, clients])));
+  const policies = [...rankings.keys()];
+  const nowMs = Date.now();
+  const { statusOf, inputs: fromLeader } = leaderStateOf(await source.stored.eligibility(), policies, nowMs);
+  const { currentPolicies } = fromLeader;
+  const { decisions, incomparable, failures } = await applyPolicies(rankings, source, nodes, nowMs);
+  const warnings = policies.flatMap((policy) => {
+    const [status, failure] = [statusOf(policy), failures.get(policy)];
+    // No setting of the leader helps a policy that is gone.
+    if (failure !== undefined && !currentPolicies.includes(policy)) return `The ranks are frozen, because ${failure}.`;
+    // The leader's warnings do not name their policy.
+    const prefix = policies.length > 1 && currentPolicies.includes(policy) ? `${policy}: ` : "";
+    return [
+      ...rankStatusWarnings(policy, status).map((warning) => prefix + warning),
+      ...(failure === undefined ? [] : [`Cannot compare the nodes: ${failure}`]),
+    ];
+  });
+  for (const policy of incomparable.filter((one) => currentPolicies.includes(one)))
+    warnings.push(
+      `Cannot read the service of policy ${policy}. To see why a node is worse, add --consul, with a token that may read it.`,
+    );
+  const warned = nodesWithWarnings(nodes, nowMs);
+  const inputs = { ...fromLeader, nodes, decisions, incomparable, warned, sourceArguments };
+  return { jobs: jobs.map((job) => explainJob(job, inputs)), warnings: [...new Set(warnings)] };
+}
+
+/** Applies each policy to the nodes as the leader does. `rankings` has the ranked clients by policy. */
+async function applyPolicies(
+  rankings: ReadonlyMap<string, RankedJob["rankings"][number]["clients"]>,
+  source: PlacementSource,
+  nodes: readonly NodeView[],
+  nowMs: number,
+) {
+  const named = new NamedPolicies({ stored: source.stored, wasm: {} });
+  const cluster = await openClusterPolicy(undefined, source);
+  const own = nodes.filter(({ trust }) => trust !== "federated");
+  const sites = sitesOf({ nodes: own, clients: [...rankings.values()].flat(), nowMs });
+  const decisions = new Map<string, Decision>();
+  const failures = new Map<string, string>();
+  const incomparable: string[] = [];
+  const decideBy = async (policy: string) => {
+    const policies = { cluster, spawn: await named.open(policy) };
+    const names = selectorsOf(policies);
+    // Often only the placers may read the service. Consul then refuses the request, or shows no instance.
+    const targets = await readTargets(source, names, { nodes: own, sites }).catch(noneIfUnreadable);
+    if (targets.length < names.length || problemsOf(targets).length > 0) incomparable.push(policy);
+    return decideForRanks({ nodes: own, policies, services: servicesOf(targets), sites, nowMs });
+  };
+  try {
+    for (const policy of rankings.keys()) {
+      try {
+        decisions.set(policy, await decideBy(policy));
+      } catch (error) {
+        if (!(error instanceof PlacementError || error instanceof WasmPolicyError)) throw error;
+        failures.set(policy, error.message);
+      }
+    }
+    return { decisions, incomparable, failures };
+  } finally {
+    await named.close();
+    await cluster?.close?.();
+  }
+}

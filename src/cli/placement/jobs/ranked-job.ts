@@ -1,0 +1,130 @@
+/** Finds the jobs that have the blocks of `policy render`, through a sidecar or with the user's own NOMAD_* variables. */
+import type { ConsulApi } from "../../../agents/consul/api.js";
+import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { NomadError } from "../../../agents/nomad/api.js";
+import { servicesThatRestart } from "../../../agents/nomad/calls/service-uses.js";
+import { connectNomad, type NomadConnection } from "../../../agents/nomad/connect.js";
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
+import { nomadSettingsFrom } from "../../../agents/nomad/settings.js";
+import { readMoveKeys } from "../../../agents/nomad/steering/move-keys.js";
+import type { CallOptions } from "../../../api/client/grpc-call.js";
+import { ApiError } from "../../../api/messages/api-error.js";
+import { fetchRankedJob } from "../../../features/placement/api/policy-client.js";
+import type { DependentJob } from "../../../features/steering/explain/move-warnings.js";
+import {
+  parseRankedJob,
+  RANKED_JOB_DOCUMENT,
+  type RankedJob,
+  RankedJobReader,
+} from "../../../features/steering/explain/ranked-job.js";
+import { HealthReader, type HealthReaderDeps } from "../../../features/steering/health/health-reader.js";
+import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
+import { systemClock } from "../../../runtime/clock.js";
+import { CommandError } from "../../command/command-error.js";
+import type { PlacementSource } from "../../sources/placement-source.js";
+import { nomadAdvice } from "../policies/nomad-advice.js";
+
+const MAX_CONCURRENT_READS = 4;
+
+/** Returns the job, or a sentence that says why it cannot be explained. Rejects with SettingsError. */
+export async function findRankedJob(
+  jobId: string,
+  namespace: string | undefined,
+  { endpoint }: PlacementSource,
+): Promise<RankedJob | string> {
+  if (endpoint.kind === "consul" && !process.env["NOMAD_ADDR"])
+    return "To explain a Nomad job without a sidecar, set NOMAD_ADDR, and with ACLs also NOMAD_TOKEN.";
+  const given = namespace ?? process.env["NOMAD_NAMESPACE"];
+  // Operators often set NOMAD_NAMESPACE to "*" for Nomad's listings.
+  const name = { jobId, namespace: given && given !== "*" ? given : "default" };
+  const read = (one: JobName) =>
+    endpoint.kind === "consul" ? readFromNomad(one, endpoint.consul) : readThroughSidecar(one, endpoint.options);
+  // Messages name a job as NAMESPACE/JOB, but an ID can have a slash too, as that of a dispatched job does.
+  const [, prefix, rest] = (namespace === undefined && /^([\w-]+)\/(.+)$/.exec(jobId)) || [];
+  let job: RankedJob | undefined;
+  try {
+    job = await read(name);
+    if (prefix !== undefined && rest !== undefined) job ??= await read({ namespace: prefix, jobId: rest });
+  } catch (error) {
+    if (!(error instanceof ApiError || error instanceof NomadError)) throw error;
+    return `Cannot ask Nomad for such a job: ${error.message}`;
+  }
+  if (job === undefined) return `No such Nomad job was found in the namespace ${name.namespace} (--namespace).`;
+  return job.rankings.length > 0 ? job : "The Nomad job of this name lacks the blocks of `hypercore policy render`.";
+}
+
+function readFromNomad(name: JobName, consul?: ConsulApi): Promise<RankedJob | undefined> {
+  return createReader(connectNomad(nomadSettingsFrom(process.env)), consul).read(name);
+}
+
+/** Without a connection to Consul, the checks there count as unread. */
+const NO_CONSUL: HealthReaderDeps["consul"] = { nodeChecks: async () => [], nodeServices: async () => [] };
+
+function createReader(nomad: NomadConnection, consul = NO_CONSUL) {
+  const health = new HealthReader({ consul, nomad: nomad.eligibility, clock: systemClock });
+  return new RankedJobReader({ ...nomad, health });
+}
+
+async function askSidecar({ namespace, jobId }: JobName, options: CallOptions): Promise<RankedJob | undefined> {
+  const document = (await fetchRankedJob({ namespace, jobId }, options)).find(
+    ({ name }) => name === RANKED_JOB_DOCUMENT,
+  );
+  return document && parseRankedJob(document.value);
+}
+
+async function readThroughSidecar(name: JobName, options: CallOptions): Promise<RankedJob | undefined> {
+  try {
+    return await askSidecar(name, options);
+  } catch (error) {
+    // The sidecar of an ordinary client often may not read users' jobs, but its operator may.
+    if (error instanceof ApiError && process.env["NOMAD_ADDR"]) return readFromNomad(name);
+    throw error;
+  }
+}
+
+/** Whether a group will follow depends on its checks in Consul. They stay unread if the sidecar may not read the job. */
+async function withChecksFromSidecar(job: RankedJob, options: CallOptions): Promise<RankedJob> {
+  if (!job.groups.some(({ hasOptedIn, hasUnreadChecks }) => hasOptedIn && hasUnreadChecks)) return job;
+  try {
+    const checked = await askSidecar(job, options);
+    const groups = job.groups.map((group) => {
+      const { problems, hasUnreadChecks, callerWarning } =
+        checked?.groups.find(({ name }) => name === group.name) ?? group;
+      return { ...group, problems, hasUnreadChecks, ...(callerWarning !== undefined && { callerWarning }) };
+    });
+    return { ...job, groups };
+  } catch (error) {
+    if (error instanceof ApiError) return job;
+    throw error;
+  }
+}
+
+/**
+ * Reads every job of the namespace, or of all, so no sidecar does this for a caller. Rejects with CommandError or
+ * SettingsError.
+ */
+export async function listRankedJobs({ endpoint }: PlacementSource, namespace = "*"): Promise<RankedJob[]> {
+  const nomad = connectNomad(nomadSettingsFrom(process.env));
+  const reader = createReader(nomad, endpoint.kind === "consul" ? endpoint.consul : undefined);
+  const jobs: RankedJob[] = [];
+  const dependents: DependentJob[] = [];
+  const optedIn: JobName[] = [];
+  try {
+    const names = await nomad.userJobs.jobsNaming(`\${meta.${RANK_KEY_PREFIX}`, { namespace }, (name, job) => {
+      const services = servicesThatRestart(job);
+      if (services.length > 0) dependents.push({ services, ...name });
+      if (readMoveKeys(job).followsRanks) optedIn.push(name);
+    });
+    const byKey = new Map([...names, ...optedIn].map((name) => [jobKey(name), name]));
+    await forEachConcurrently([...byKey.values()], MAX_CONCURRENT_READS, async (name) => {
+      const job = await reader.read(name, dependents);
+      if (job === undefined || (job.rankings.length === 0 && !job.hasOptedIn)) return;
+      jobs.push(endpoint.kind === "sidecar" ? await withChecksFromSidecar(job, endpoint.options) : job);
+    });
+  } catch (error) {
+    if (!(error instanceof NomadError)) throw error;
+    const advice = nomadAdvice(error, "this permission");
+    throw new CommandError(error.code, `Cannot list the jobs: ${error.message}\n${advice}`);
+  }
+  return jobs.sort((a, b) => a.namespace.localeCompare(b.namespace) || a.jobId.localeCompare(b.jobId));
+}

@@ -1,0 +1,28 @@
+import type { PlacementSource } from "../../../../../src/cli/sources/placement-source.js";
+import { explainJobs } from "../../../../../src/cli/placement/jobs/explain-jobs.js";
+import { leaderLockKey } from "../../../../../src/features/placement/leader/leader-lock.js";
+import type { RankedJob } from "../../../../../src/features/steering/explain/ranked-job.js";
+
+/** No policy is stored, and the leader's --nomad-policies has only the pattern `*`. */
+async function warningsFor(...policies: string[]): Promise<string[]> {
+  const lock = { name: leaderLockKey("dc1"), value: Buffer.from(JSON.stringify({ ranks: [{ policy: "*" }] })) };
+  const source = {
+    stored: { eligibility: async () => [lock], policy: async () => undefined },
+    clusterPolicy: async () => undefined,
+    services: async () => new Map(),
+  } as unknown as PlacementSource;
+  const jobs = policies.map((policy) => ({ groups: [], rankings: [{ policy, clients: [] }] }) as unknown as RankedJob);
+  return (await explainJobs(jobs, { source, nodes: [], sourceArguments: [] })).warnings;
+}
+
+describe("explainJobs", () => {
+  test("advises only to store a policy that is gone, once for all its jobs", async () => {
+    expect(await warningsFor("near-ledger", "near-ledger")).toEqual([
+      "The ranks are frozen, because the policy near-ledger is neither stored nor shipped. Store it with `hypercore policy put`.",
+    ]);
+  });
+
+  test("advises --nomad-policies for a policy that exists but is not ranked", async () => {
+    expect(await warningsFor("balanced")).toEqual([expect.stringContaining("add balanced to --nomad-policies")]);
+  });
+});
