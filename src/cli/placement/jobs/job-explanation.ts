@@ -29,14 +29,18 @@ export function jobExplanationText(job: JobExplanation, options: TableOptions): 
   return paragraphsText(paragraphs);
 }
 
-export function paragraphsText(paragraphs: readonly (readonly string[])[]): string {
+/** Lines of prose, or a table, whose cells are escaped already and whose headings can have colour codes. */
+type Paragraph = readonly string[] | { lines: readonly string[] };
+
+export function paragraphsText(paragraphs: readonly Paragraph[]): string {
   return paragraphs
+    .map((paragraph) => ("lines" in paragraph ? paragraph.lines : paragraph.map(printable)))
     .filter((lines) => lines.length > 0)
-    .map((lines) => lines.map(printable).join("\n"))
+    .map((lines) => lines.join("\n"))
     .join("\n\n");
 }
 
-function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, options: TableOptions): string[][] {
+function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, options: TableOptions): Paragraph[] {
   const { policy } = group;
   const title = `Job ${job}, group ${group.group}`;
   if (policy === null) return [[`${title}: it names no policy.`], adviceLines(group, [])];
@@ -57,7 +61,7 @@ function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, optio
   );
   return [
     [`${title}: ${summaryText(group)}.`, ...placeTexts(group.targets), ...notes, followingText(group), ...group.pauses],
-    layOutTable(COLUMNS, allocations, options).lines,
+    layOutTable(COLUMNS, allocations, options),
     [
       ...(allocations.some(showsLoan) ? ["A new client has a borrowed rank until its sidecar has measured it."] : []),
       ...new Set(allocations.flatMap(comparisonLines)),

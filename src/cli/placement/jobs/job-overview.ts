@@ -38,7 +38,7 @@ export function jobOverviewText(jobs: readonly JobExplanation[], options: TableO
   });
   const isFixable = rows.some(({ group }) => group.cure.length > 0);
   return paragraphsText([
-    layOutTable(COLUMNS, rows, options, hidden).lines,
+    layOutTable(COLUMNS, rows, options, hidden),
     [...groupByKey(reasons, ({ reason }) => reason)].map(
       ([reason, same]) => `${[...new Set(same.map(({ label }) => label))].join(", ")}: ${reason}`,
     ),

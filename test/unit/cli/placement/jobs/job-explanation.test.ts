@@ -10,6 +10,7 @@ import { EligibilityModel, type ModelAllocation } from "../../../../harness/elig
 interface Setting extends Partial<ExplanationInputs> {
   ranks?: Rank[];
   fields?: object;
+  color?: boolean;
   last?: Partial<ModelAllocation>;
 }
 
@@ -18,7 +19,7 @@ async function explained(
   on: number[],
   group: object = {},
   followsRanks = true,
-  { ranks = [1, 1, 1, 6, 5], fields = {}, last, ...inputs }: Setting = {},
+  { ranks = [1, 1, 1, 6, 5], fields = {}, last, color = false, ...inputs }: Setting = {},
 ): Promise<string> {
   const model = new EligibilityModel(5);
   model.ranks = ranks;
@@ -50,10 +51,17 @@ async function explained(
     sourceArguments: [],
     ...inputs,
   });
-  return jobExplanationText(explanation, { columns: Infinity, color: false });
+  return jobExplanationText(explanation, { columns: Infinity, color });
 }
 
 describe("jobExplanationText", () => {
+  test("keeps the table's colours, and escapes the codes in a node's text", async () => {
+    const text = await explained([4], {}, true, { color: true, warned: new Map([["node-4", "\u001b[2Jloss"]]) });
+    expect(text).toContain("\u001b[1mALLOCATION");
+    expect(text).toContain("\\u001b[2Jloss");
+    expect(text).not.toContain("\u001b[2J");
+  });
+
   test("shows each allocation's rank, the better nodes of its pool, and why it stays", async () => {
     expect((await explained([1, 4, 5])).split("\n")).toEqual([
       "Job api, group web: 1 of 3 allocations on the best nodes by policy near.",
