@@ -37,7 +37,7 @@ export const RELEASE_0_8 = "359b834237b69712f1be078fc85e9d83721850cc";
 /** Release 0.10 is the last release that keeps its program on a sticky disk. */
 export const RELEASE_0_10 = "f0b41a38f7d903d9e5da45d7d6083188faa0e515";
 /** CI and bench/against-release.ts run beside this release, from which users update. */
-export const LAST_RELEASE = "f0b41a38";
+export const LAST_RELEASE = "c6c93c8f";
 const run = promisify(execFile);
 
 /** Returns a skip reason for `testUnless` if the commit is missing, as in a shallow clone or an unpacked archive. */
