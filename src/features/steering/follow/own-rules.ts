@@ -6,6 +6,7 @@ import type { GroupAllocation } from "../../../agents/nomad/steering/allocations
 import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
 import { policyOfAttribute } from "../ranks/rank.js";
 import type { RankedAllocation } from "./follow-rules.js";
+import { isSideSpread } from "./sides.js";
 
 export interface JobLayout {
   /** The live allocations of all groups. */
@@ -19,10 +20,11 @@ const MATCHES_IF_EQUAL = new Map(Object.entries({ "=": true, "==": true, is: tru
 const nameOf = (kind: string, { attribute }: { attribute: string }) => `${kind} on ${attribute}`;
 
 /** Names the blocks that Nomad applies beside the ranks, as in `spread on ${meta.zone}`. */
-export function ownRulesOf({ distinctProperties, spreads, affinities }: MovableGroup): string[] {
+export function ownRulesOf(group: MovableGroup): string[] {
+  const { distinctProperties, spreads, affinities } = group;
   const names = [
     ...distinctProperties.map((one) => nameOf("distinct_property", one)),
-    ...spreads.map((one) => nameOf("spread", one)),
+    ...spreads.filter((one) => !isSideSpread(one, group)).map((one) => nameOf("spread", one)),
     ...affinities
       .filter(({ attribute }) => policyOfAttribute(attribute) === undefined)
       .map((one) => nameOf("affinity", one)),

@@ -3,6 +3,7 @@
  * The ledger stores the code, and a metric has it as a label, so a code keeps its name.
  */
 import {
+  CROSS_DATACENTERS_META_KEY,
   FOLLOW_META_KEY,
   LEAVE_DATA_META_KEY,
   MIN_HEALTHY_META_KEY,
@@ -52,6 +53,8 @@ const REASONS = {
       `No node has room for another allocation: ${obstacles.join(", ")}.`,
     "no-room-on-better-nodes": ({ obstacles }: { obstacles: readonly string[] }) =>
       `No better node has room for it: ${obstacles.join(", ")}.`,
+    "no-room-on-far-nodes": ({ obstacles }: { obstacles: readonly string[] }) =>
+      `No node outside the target's zone has room for it: ${obstacles.join(", ")}.`,
     "too-few-better-nodes": ({ needed, sampled }: { needed: number; sampled: number }) =>
       `Fewer than ${needed} better nodes have room for it. Nomad scores only ${sampled} nodes, and could miss them.`,
     "too-many-misses": ({ moves }: { moves: number }) =>
@@ -65,6 +68,12 @@ const REASONS = {
     "small-gain": () => "The node is nearly as good as the best ones, so a move is not worth the outage.",
     "better-nodes-taken": () =>
       "No better node with a measured rank runs fewer of the group's allocations than this node.",
+    "far-by-design": () => "The job's spread keeps up to half of the group outside the target's zone.",
+    "no-far-node": ({ needsToCross }: { needsToCross: boolean }) =>
+      needsToCross
+        ? "The other zones are other datacenters. To let the group spread out again, " +
+          `add ${CROSS_DATACENTERS_META_KEY} = "true" to the job's meta.`
+        : "The group cannot spread out, because it has no healthy node to move to outside the target's zone.",
     "own-rules": ({ rules }: { rules: readonly string[] }) =>
       `A move would go against the job's ${rules.join(" or ")}.`,
   },
@@ -81,6 +90,10 @@ const REASONS = {
     "ranks-not-written": () => "The move waits until the leader has written all changed ranks.",
     waiting: ({ untilMs }: { untilMs: number }, nowMs) =>
       `The allocation can move after ${formatUtcTime(untilMs, nowMs)} UTC, if its node stays worse.`,
+    "waiting-to-spread": ({ untilMs }: { untilMs: number }, nowMs) =>
+      `Too much of the group runs in the target's zone. It can spread out after ${formatUtcTime(untilMs, nowMs)} UTC.`,
+    "unresponsive-node": ({ node }: { node: string }) =>
+      `The group waits to spread out, because Nomad could still choose the unresponsive node ${node}.`,
     "retry-backoff": ({ backoffMs }: { backoffMs: number }) =>
       `The group's last move gained nothing. The leader tries again ${formatTimeSpan(backoffMs)} after that move.`,
     "target-flapping": ({ untilMs }: { untilMs: number }, nowMs) =>

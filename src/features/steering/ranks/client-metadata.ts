@@ -10,7 +10,7 @@ import type { ClientValues } from "../../../policy/file/among.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { TokenBucket } from "../../../runtime/limits/token-bucket.js";
 import { loanEndInMeta } from "./loans/mark.js";
-import { type RankedClient, ranksInMeta } from "./rank.js";
+import { type RankedClient, ranksInMeta, sidesInMeta } from "./rank.js";
 
 /** Each write makes Nomad evaluate every job on that client. */
 const WRITES_PER_S = 2;
@@ -67,7 +67,8 @@ export class ClientMetadata {
       const details = await undefinedOnError("not-found", nomad.node(id, { signal }));
       if (details === undefined) return;
       const node = details.attributes.get("unique.consul.name");
-      const written = { ranks: ranksInMeta(details.meta), loanEndsAtMs: loanEndInMeta(details.meta) };
+      const { meta } = details;
+      const written = { ranks: ranksInMeta(meta), sides: sidesInMeta(meta), loanEndsAtMs: loanEndInMeta(meta) };
       this.#known.set(id, {
         client: { id, node, pool, datacenter, isSchedulable: isReady && isEligible, ...written },
         values: clientValues(entry, details),

@@ -1,6 +1,6 @@
 /**
- * Defines the ranks that the placement leader writes into the metadata of Nomad's clients, and their keys. Users' job
- * files contain both, so neither can change. A rank compares a client with those of its node pool, unless the
+ * Defines the ranks and sides that the placement leader writes into the metadata of Nomad's clients, and their keys.
+ * Users' job files contain them, so they cannot change. A rank compares a client with those of its node pool, unless the
  * policy's selectors say otherwise.
  */
 
@@ -21,6 +21,13 @@ export const RANK = {
 } as const;
 export type Rank = (typeof RANK)[keyof typeof RANK];
 
+/**
+ * A client is far if it is known to be outside the zone of the policy's target. Only a client with a good rank has a side,
+ * because a spread attracts work to every client that has one.
+ */
+export type Side = (typeof SIDES)[number];
+export const SIDES = ["near", "far"] as const;
+
 export interface RankedClient {
   /** The Nomad client's ID. */
   id: string;
@@ -32,6 +39,8 @@ export interface RankedClient {
   isSchedulable: boolean;
   /** Keyed by the policy's name. */
   ranks: ReadonlyMap<string, Rank>;
+  /** The sides that Nomad shows, by policy. */
+  sides?: ReadonlyMap<string, Side>;
   /** Present while Nomad shows that the ranks are borrowed. */
   loanEndsAtMs?: number | undefined;
   /** The policies by which the client has borrowed a good rank. Only moves get these, together with rank 5 in `ranks`. */
@@ -50,10 +59,19 @@ export const WITHIN_EACH_POOL: RankScope = { isByDatacenter: false, isAcrossPool
 
 /** Nomad leaves keys below `unique.` out of the node class, by which it caches its feasibility checks. */
 export const RANK_KEY_PREFIX = "unique.ibrl.rank.";
+export const SIDE_KEY_PREFIX = "unique.ibrl.side.";
+
+export function rankKey(policy: string): string {
+  return RANK_KEY_PREFIX + escapeForKey(policy);
+}
+
+export function sideKey(policy: string): string {
+  return SIDE_KEY_PREFIX + escapeForKey(policy);
+}
 
 /** Nomad takes only dotted identifiers as keys, so an underscore escapes a dot, a leading digit and itself. */
-export function rankKey(policy: string): string {
-  return RANK_KEY_PREFIX + policy.replace(/^\d|[._]/g, (character) => `_${character === "." ? "-" : character}`);
+function escapeForKey(policy: string): string {
+  return policy.replace(/^\d|[._]/g, (character) => `_${character === "." ? "-" : character}`);
 }
 
 /** Returns the rank as an affinity or a constraint names it. */
@@ -61,25 +79,38 @@ export function rankAttribute(policy: string): string {
   return `\${meta.${rankKey(policy)}}`;
 }
 
-/** Returns the policy whose rank an affinity or a constraint names, or undefined for any other attribute. */
-export function policyOfAttribute(attribute: string): string | undefined {
-  return policyOfKey(/^\$\{meta\.(.+)\}$/.exec(attribute)?.[1] ?? "");
+/** Returns the side as a spread names it. */
+export function sideAttribute(policy: string): string {
+  return `\${meta.${sideKey(policy)}}`;
 }
 
-function policyOfKey(key: string): string | undefined {
-  if (!key.startsWith(RANK_KEY_PREFIX)) return undefined;
-  return key.slice(RANK_KEY_PREFIX.length).replace(/_(.)/g, (_, escaped: string) => (escaped === "-" ? "." : escaped));
+/** Returns the policy whose rank an affinity or a constraint names, or undefined for any other attribute. */
+export function policyOfAttribute(attribute: string): string | undefined {
+  return policyOfKey(/^\$\{meta\.(.+)\}$/.exec(attribute)?.[1] ?? "", RANK_KEY_PREFIX);
+}
+
+function policyOfKey(key: string, prefix: string): string | undefined {
+  if (!key.startsWith(prefix)) return undefined;
+  return key.slice(prefix.length).replace(/_(.)/g, (_, escaped: string) => (escaped === "-" ? "." : escaped));
 }
 
 /** Reads a client's ranks from its metadata, by policy. A value that is not a rank is left out. */
 export function ranksInMeta(meta: ReadonlyMap<string, string>): Map<string, Rank> {
-  const ranks = new Map<string, Rank>();
-  for (const [key, value] of meta) {
-    const policy = policyOfKey(key);
-    const rank = Object.values(RANK).find((one) => String(one) === value);
-    if (policy !== undefined && rank !== undefined) ranks.set(policy, rank);
+  return valuesByPolicy(meta, RANK_KEY_PREFIX, Object.values(RANK));
+}
+
+export function sidesInMeta(meta: ReadonlyMap<string, string>): Map<string, Side> {
+  return valuesByPolicy(meta, SIDE_KEY_PREFIX, SIDES);
+}
+
+function valuesByPolicy<T extends Rank | Side>(meta: ReadonlyMap<string, string>, prefix: string, valid: readonly T[]) {
+  const values = new Map<string, T>();
+  for (const [key, text] of meta) {
+    const policy = policyOfKey(key, prefix);
+    const value = valid.find((one) => String(one) === text);
+    if (policy !== undefined && value !== undefined) values.set(policy, value);
   }
-  return ranks;
+  return values;
 }
 
 export function isGood(rank: Rank | undefined): boolean {
