@@ -5,11 +5,12 @@ import { CERTIFICATE_FLAGS, fromInstallPage, InstallLab } from "../harness/insta
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
+import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 600_000;
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step } = scenario(whyNot, TIMEOUT_MS);
 let scratch: RunFolder;
 let lab: InstallLab;
 let before: string[];

@@ -15,9 +15,10 @@ import { eventually, failureDiagnostics, SHIPPED_RULES, testRunFolder } from "..
 import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { type Received, WEBHOOK } from "../harness/notified-cluster.js";
 import { Patroni, whyNoPatroni } from "../harness/patroni.js";
+import { scenario } from "../harness/scenario.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 import type { Zone } from "../harness/zoned-lab.js";
 
@@ -39,7 +40,7 @@ type Job = typeof API;
 
 const whyNoDnsmasq = existsSync(DNSMASQ) ? null : "needs the Debian package dnsmasq-base";
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoPatroni ?? whyNoDnsmasq ?? missing("/usr/bin/python3", "jq", "curl");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step, independentCase, safetyCheck } = scenario(whyNot, TIMEOUT_MS);
 const scratch = testRunFolder();
 const inScratch = (name: string) => join(scratch.path, name);
 const report = (text: string) => process.stderr.write(`${text} (load ${Math.round(loadavg()[0] ?? 0)})\n`);
@@ -163,7 +164,7 @@ step("places each job in its database's zone", async () => {
   report(await lab.run("hypercore cluster links --consul"));
 });
 
-step("names the zones' attribute in the constraint for a second zone", async () => {
+independentCase("names the zones' attribute in the constraint for a second zone", async () => {
   expect(await lab.run(`hypercore policy render ${API.policy}`)).toContain('attribute = "${node.datacenter}"');
 });
 
@@ -182,7 +183,7 @@ step("follows a DNS name whose answer flickers", async () => {
   await expectToFollow(SHOP);
 });
 
-step("has failed no request", async () => {
+safetyCheck("has failed no request", async () => {
   await caller.stop();
   report(`${caller.outcomes().length} requests`);
   expect(caller.outcomes().length).toBeGreaterThan(100);

@@ -27,13 +27,13 @@ import {
   testRunFolder,
 } from "../harness/cluster.js";
 import { securedBy } from "../harness/consul-security.js";
-import { testUnless } from "../harness/needs.js";
 import { metric } from "../harness/observe.js";
 import { waitForRanks } from "../harness/ranked-jobs.js";
 import { builtRelease, LAST_RELEASE, RELEASE_0_7, RELEASE_0_8, whyNoRelease } from "../harness/released.js";
+import { scenario } from "../harness/scenario.js";
 import { environmentWithRules, refusals } from "../harness/secured.js";
 
-const step = (title: string, run: () => Promise<void>) => testUnless(whyNoRelease(RELEASE_0_7))(title, run, 600_000);
+const { step } = scenario(whyNoRelease(RELEASE_0_7), 600_000);
 const PATIENTLY = { timeoutMs: 180_000, everyMs: 1_000 };
 const COST = "cost-optimized";
 const PLACEMENT_FLAGS = [`--nomad-policies=${COST}`, "--job-drivers=raw_exec"];

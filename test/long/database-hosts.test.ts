@@ -12,8 +12,9 @@ import { type HostList, targetHostsKey } from "../../src/sidecar/view/target-hos
 import { eventually, failureDiagnostics, testRunFolder } from "../harness/cluster.js";
 import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
+import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 1_200_000;
 const POLICY = "near-orders";
@@ -34,7 +35,7 @@ const scratch = testRunFolder();
 let lab: OperatedLab;
 let startMs = 0;
 
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step, safetyCheck } = scenario(whyNot, TIMEOUT_MS);
 const report = (text: string) => process.stderr.write(`${Math.round((Date.now() - startMs) / 1_000)} s: ${text}\n`);
 const nft = (index: number, commands: string) => lab.space(index).exec("nft", commands);
 const list = () => lab.node(0).consul.getJson<HostList>(`/v1/kv/${targetHostsKey("dc1")}?raw`);
@@ -143,7 +144,7 @@ step("a death is an incident, also behind a firewall, and ends with the host's r
   expect(lab.messages().join()).not.toContain("No recovery was seen");
 });
 
-step("nothing has connected to the database's port, and the uninstall removes the list", async () => {
+safetyCheck("nothing has connected to the database's port, and the uninstall removes the list", async () => {
   for (const index of [IN_A, IN_B, HIDDEN])
     expect(await nft(index, "list chain inet lab guard")).toContain("counter packets 0 ");
   report(JSON.stringify(await list()));

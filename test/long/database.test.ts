@@ -11,8 +11,9 @@ import { printedBlock, printedCommands } from "../harness/how-to-pages.js";
 import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { fromJobPage, Journey, WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { Patroni, whyNoPatroni } from "../harness/patroni.js";
+import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 900_000;
 const ZONES = ["a", "a", "b", "b", "c"].map((letter) => `us-east-1${letter}`);
@@ -20,7 +21,7 @@ const BETWEEN_ZONES_MS = 30;
 const fromPage = (text: string) => printedCommands("run-near-a-database.md", text);
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoPatroni ?? missing("/usr/bin/python3", "jq", "curl", "cc");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step } = scenario(whyNot, TIMEOUT_MS);
 let scratch: RunFolder;
 let lab: Journey;
 let patroni: Patroni;

@@ -20,6 +20,7 @@ import {
   stopTestCluster,
   testRunFolder,
 } from "../harness/cluster.js";
+import { scenario } from "../harness/scenario.js";
 import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 
 const MINUTE_MS = 60_000;
@@ -153,7 +154,7 @@ afterAll(async () => {
 }, 2 * MINUTE_MS);
 
 describe("--nomad-eligibility on, with node pools and volumes", () => {
-  const step = (title: string, run: () => Promise<void>) => test(title, run, 12 * MINUTE_MS);
+  const { step } = scenario(null, 12 * MINUTE_MS);
 
   step("makes a lossy node ineligible although Consul reports it as failed every minute", async () => {
     const consulReports = (status: string) =>

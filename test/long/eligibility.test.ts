@@ -21,6 +21,7 @@ import {
   testRunFolder,
   failureDiagnostics,
 } from "../harness/cluster.js";
+import { scenario } from "../harness/scenario.js";
 import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 
 const MINUTE_MS = 60_000;
@@ -174,7 +175,7 @@ afterAll(async () => {
 }, 2 * MINUTE_MS);
 
 describe("--nomad-eligibility on", () => {
-  const step = (title: string, run: () => Promise<void>) => test(title, run, 12 * MINUTE_MS);
+  const { step, safetyCheck } = scenario(null, 12 * MINUTE_MS);
 
   step("makes a node that loses packets ineligible, after at least two minutes", async () => {
     const sinceMs = Date.now();
@@ -243,7 +244,7 @@ describe("--nomad-eligibility on", () => {
     expect([await ineligible(), (await ledger()).notes]).toEqual([[], []]);
   });
 
-  step("kept two instances of each service and at most one ineligible node throughout", async () => {
+  safetyCheck("kept two instances of each service and at most one ineligible node throughout", async () => {
     watching.abort();
     await watched;
     expect(seen.samples).toBeGreaterThan(100);

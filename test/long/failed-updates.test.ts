@@ -7,13 +7,14 @@ import { SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
+import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 900_000;
 const wrongPort = (port: number) => `--client-consul-addr https://127.0.0.1:${port}`;
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoRelease(LAST_RELEASE) ?? missing("/usr/bin/python3", "jq", "curl");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step } = scenario(whyNot, TIMEOUT_MS);
 const scratch = testRunFolder();
 let lab: InstallLab;
 let oldCommand: string;

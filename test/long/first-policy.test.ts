@@ -7,7 +7,8 @@ import { eventually, failureDiagnostics, SHIPPED_RULES, testRunFolder } from "..
 import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
+import { scenario } from "../harness/scenario.js";
 import { type LabAllocation, taskBlock } from "../harness/zoned-lab.js";
 
 const TIMEOUT_MS = 900_000;
@@ -17,7 +18,7 @@ const QUIET_MS = 120_000;
 const ONE_SERVICE = "the most round trips";
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step } = scenario(whyNot, TIMEOUT_MS);
 const scratch = testRunFolder();
 let lab: InstallLab;
 

@@ -6,11 +6,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { JobExplanation } from "../../src/features/steering/explain/job-explanation.js";
 import { eventually, failureDiagnostics } from "../harness/cluster.js";
 import { whyNoLab } from "../harness/lab.js";
-import { testUnless } from "../harness/needs.js";
+import { scenario } from "../harness/scenario.js";
 import { FOLLOW_ANYWHERE, PATIENTLY, taskBlock, ZonedLab } from "../harness/zoned-lab.js";
 
 const STEP_MS = 600_000;
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNoLab)(title, body, STEP_MS);
+const { independentCase } = scenario(whyNoLab, STEP_MS);
 
 const POLICY = "cost-optimized";
 const FOLLOW = 'meta { ibrl_follow_ranks = "true" }';
@@ -60,14 +60,14 @@ beforeAll(async () => {
 afterAll(() => zoned?.lab.end(), 120_000);
 
 describe("following jobs", () => {
-  step("cross datacenters only with the second key, and only as far as their spread allows", async () => {
+  independentCase("cross datacenters only with the second key, and only as far as their spread allows", async () => {
     await eventually(async () => expect(await zonesOf("crossing")).toBe("bbb"), PATIENTLY);
     await staysBecause("spread", "against the job's spread");
     expect([await zonesOf("spread"), await stopsOf("spread")]).toEqual(["aabb", 2]);
     expect([await zonesOf("local"), await stopsOf("local"), await stopsOf("bound")]).toEqual(["aaa", 0, 0]);
   });
 
-  step("are explained", async () => {
+  independentCase("are explained", async () => {
     expect(await explain("local")).toMatch(
       /0 of 3 allocations.*ibrl_cross_datacenters.*price \$0\.11\d+\/GB instead of \$0\.08/s,
     );
@@ -77,7 +77,7 @@ describe("following jobs", () => {
     expect(await explain("crossing")).not.toMatch(/tie|competes|ibrl_cross/);
   });
 
-  step("do not follow with a driver's writable mount", async () => {
+  independentCase("do not follow with a driver's writable mount", async () => {
     const group = (name: string, config: string, meta = "") =>
       `group "${name}" {\ncount = 3\n${meta}\ntask "main" {\ndriver = "docker"\nconfig {\nimage = "none"\n${config}\n}\n}\n}`;
     const groups = [
@@ -94,7 +94,7 @@ describe("following jobs", () => {
     expect(explained.groups.map(({ follows }) => follows)).toEqual([false, false, true, true]);
   });
 
-  step("lose no copy to their distinct_property in any version", async () => {
+  independentCase("lose no copy to their distinct_property in any version", async () => {
     for (const version of [0, 1]) {
       await run("limited", 3, FOLLOW_ANYWHERE, zoneLimit, version);
       await staysBecause("limited", "against the job's distinct_property");
@@ -103,12 +103,12 @@ describe("following jobs", () => {
     expect([await zonesOf("limited"), await stopsOf("limited")]).toEqual(["abb", 0]);
   });
 
-  step("give up after three misses", async () => {
+  independentCase("give up after three misses", async () => {
     await staysBecause("stubborn", "3 moves gained nothing");
     expect([await zonesOf("stubborn"), await stopsOf("stubborn")]).toEqual(["aaa", 3]);
   });
 
-  step("leave a faulty node, also within a zone that the job's distinct_property fills", async () => {
+  independentCase("leave a faulty node, also within a zone that the job's distinct_property fills", async () => {
     await run("full", 4, `${FOLLOW}\n${zoneLimit}`);
     const lossy = zoned.host((await hostsOf("full")).at(-1) ?? "");
     await lossy.lose(0.12);

@@ -6,12 +6,13 @@ import { printedCommands } from "../harness/how-to-pages.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { builtRelease, RELEASE_0_8, whyNoRelease } from "../harness/released.js";
+import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 900_000;
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoRelease(RELEASE_0_8) ?? missing("/usr/bin/python3", "jq", "curl");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step } = scenario(whyNot, TIMEOUT_MS);
 const scratch = testRunFolder();
 let lab: InstallLab;
 let oldCommand: string;

@@ -10,12 +10,12 @@ import { InstallLab } from "../harness/install-lab.js";
 import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { fromJobPage, WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { builtRelease, RELEASE_0_7, RELEASE_0_10, whyNoRelease } from "../harness/released.js";
+import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 900_000;
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoRelease(RELEASE_0_7) ?? missing("/usr/bin/python3", "jq", "curl");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
 const scratch: RunFolder = testRunFolder();
 let lab: InstallLab;
 
@@ -32,6 +32,7 @@ function useLab(nodes: number, { isNewer, secured }: { isNewer: boolean; secured
 }
 
 describe("over the job file of the last release, with ACLs and placers", () => {
+  const { step } = scenario(whyNot, TIMEOUT_MS);
   useLab(3, { isNewer: true, secured: true });
   let keys: string[];
   let manual: string[];
@@ -77,6 +78,7 @@ describe("over the job file of the last release, with ACLs and placers", () => {
 });
 
 describe("on Nomad 1.11.3 without ACLs", () => {
+  const { step } = scenario(whyNot, TIMEOUT_MS);
   useLab(2, { isNewer: true, secured: false });
 
   let before: string[];
@@ -116,6 +118,7 @@ describe("on Nomad 1.11.3 without ACLs", () => {
 });
 
 describe("on Nomad 1.6.3", () => {
+  const { step } = scenario(whyNot, TIMEOUT_MS);
   useLab(2, { isNewer: false, secured: false });
 
   step("needs a URL, and then ranks, spawns and uninstalls", async () => {
@@ -139,6 +142,7 @@ describe("on Nomad 1.6.3", () => {
 });
 
 describe("without volumes", () => {
+  const { step } = scenario(whyNot, TIMEOUT_MS);
   useLab(2, { isNewer: false, secured: false });
 
   /** Like `npm run package`, the function gives each tarball's directory a name of its own. */

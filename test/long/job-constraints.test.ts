@@ -7,13 +7,13 @@ import { requirementsByGroup } from "../../src/agents/nomad/node-filters.js";
 import { eventually } from "../harness/cluster.js";
 import { whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { PricedLab } from "../harness/priced-lab.js";
+import { scenario } from "../harness/scenario.js";
 import { ANY_CNI_VERSION, onlyOn, PATIENTLY, taskBlock } from "../harness/zoned-lab.js";
 
 const STEP_MS = 600_000;
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/lib/cni/bridge");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, STEP_MS);
 
 const POLICY = "cost-optimized";
 const CLIENTS = [
@@ -102,7 +102,9 @@ beforeAll(async () => {
 afterAll(() => lab?.end(), 120_000);
 
 describe("cluster explain", () => {
-  step("lists the jobs with the affinities, and says which of them the ranks do not fit", async () => {
+  const { step, independentCase } = scenario(whyNot, STEP_MS);
+
+  independentCase("lists the jobs with the affinities, and says which of them the ranks do not fit", async () => {
     expect(await hostsOf("render")).toContain("host-5");
     expect(await hostsOf("gateway")).toContain("host-6");
     await hostsOf("shop");
@@ -152,6 +154,7 @@ describe("cluster explain", () => {
 });
 
 describe("requirementsByGroup", () => {
+  const { independentCase } = scenario(whyNot, STEP_MS);
   const where = (LTarget: string, Operand: string, RTarget = "") => ({ Constraints: [{ LTarget, Operand, RTarget }] });
   const CASES = [
     where("${node.class}", "!=", "archive"),
@@ -168,7 +171,7 @@ describe("requirementsByGroup", () => {
     { Tasks: [{ Name: "main", Driver: "java", Config: {} }] },
   ];
 
-  step("gives filters that match the clients on which Nomad's scheduler can place the group", async () => {
+  independentCase("gives filters that match the clients on which Nomad's scheduler can place the group", async () => {
     const { server } = lab.jobs;
     for (const fields of CASES) {
       const Tasks = [{ Name: "main", Driver: "raw_exec", Config: {}, Resources: { CPU: 10, MemoryMB: 16 } }];
@@ -193,6 +196,8 @@ describe("requirementsByGroup", () => {
 });
 
 describe("a job with Consul Connect", () => {
+  const { step } = scenario(whyNot, STEP_MS);
+
   step("starts on the nodes with the best rank, with its proxies in Consul's mesh", async () => {
     await submit("checkout", blocks);
     expect((await hostsOf("checkout")).join(" ")).toMatch(/^(host-[126] ){2}host-6$/);

@@ -12,8 +12,9 @@ import { printedCommands } from "../harness/how-to-pages.js";
 import { type Allocation, FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { fromJobPage, Journey, WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { WEBHOOK } from "../harness/notified-cluster.js";
+import { scenario } from "../harness/scenario.js";
 import { valueIn } from "../harness/soak/resource-usage.js";
 
 const TIMEOUT_MS = 900_000;
@@ -35,7 +36,7 @@ group "api" {
 `;
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "nft", "openssl");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step } = scenario(whyNot, TIMEOUT_MS);
 let scratch: RunFolder;
 let lab: Journey;
 let keys: string[];

@@ -6,11 +6,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { JobExplanation } from "../../src/features/steering/explain/job-explanation.js";
 import { eventually, failureDiagnostics } from "../harness/cluster.js";
 import { whyNoLab } from "../harness/lab.js";
-import { testUnless } from "../harness/needs.js";
+import { scenario } from "../harness/scenario.js";
 import { onlyOn, PATIENTLY, taskBlock, type Zone, ZonedLab } from "../harness/zoned-lab.js";
 
 const STEP_MS = 900_000;
-const step = (title: string, run: () => Promise<void>) => testUnless(whyNoLab)(title, run, STEP_MS);
+const { step, independentCase } = scenario(whyNoLab, STEP_MS);
 
 interface Shape {
   /** The job has a group of this size for each entry. */
@@ -140,7 +140,7 @@ describe("jobs with the blocks of near-db", () => {
     await expectNearDatabase();
   });
 
-  step("are explained by any sidecar, and without one", async () => {
+  independentCase("are explained by any sidecar, and without one", async () => {
     const text = await explain("distinct");
     expect(text).toContain("2 of 3 allocations on the best nodes by policy near-db");
     expect(text).toMatch(/host-[34] is worse than host-1.*\(rank 1\): latency to .* ms instead of/);

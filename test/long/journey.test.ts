@@ -13,17 +13,18 @@ import { CERTIFICATE_FLAGS, fromInstallPage, InstallLab } from "../harness/insta
 import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { WEBHOOK } from "../harness/notified-cluster.js";
 import { beaconIn, instances } from "../harness/observe.js";
 import { Patroni, whyNoPatroni } from "../harness/patroni.js";
+import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 900_000;
 const ZONES = ["b", "a", "b", "b", "a", "b"].map((letter) => `eu-west-1${letter}`);
 const FLAGS = `${CERTIFICATE_FLAGS} --beacon-price-to same-zone=0,other-zone=0.02 --http-port 8011`;
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoPatroni ?? missing("/usr/bin/python3", "jq", "curl", "openssl");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step } = scenario(whyNot, TIMEOUT_MS);
 let scratch: RunFolder;
 let lab: InstallLab;
 let patroni: Patroni;

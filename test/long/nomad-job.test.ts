@@ -15,8 +15,9 @@ import { printedCommands } from "../harness/how-to-pages.js";
 import { type Allocation, JobLab, newerNomad } from "../harness/job-lab.js";
 import { fromJobPage } from "../harness/journey.js";
 import { NOBODY, whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { builtRelease, RELEASE_0_4, RELEASE_0_5, whyNoRelease } from "../harness/released.js";
+import { scenario } from "../harness/scenario.js";
 import { valueIn } from "../harness/soak/resource-usage.js";
 
 const TIMEOUT_MS = 900_000;
@@ -25,7 +26,6 @@ const ONE_COMMAND = fromJobPage("-var state=dynamic");
 const SETTINGS = fromJobPage("--new-key");
 const ACLS = fromJobPage("--role shared");
 const whyNot = whyNoLab ?? missing("/usr/bin/python3", "jq") ?? whyNoRelease(RELEASE_0_4);
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
 
 const scratch = testRunFolder();
 let tarball: Buffer;
@@ -88,6 +88,7 @@ describe.each([
   ["sticky", "without"],
   ["sticky", "with"],
 ])("the job with state %s, %s ACLs", (state, acls) => {
+  const { step } = scenario(whyNot, TIMEOUT_MS);
   const isDynamic = state === "dynamic";
   const secured = acls === "with";
   const withState = (commands: string[]) => commands.map((command) => command.replace("dynamic", state));
@@ -183,6 +184,7 @@ describe.each([
 
 // The page advises this policy only from Nomad 2.0.1, which conda-forge does not have.
 describe("the job with the volume policy", () => {
+  const { step } = scenario(whyNot, TIMEOUT_MS);
   useLab(true, true, () => {});
 
   step("creates the volumes itself, and a sidecar does not get that policy", async () => {
@@ -202,6 +204,7 @@ describe.each([
   ["0.4", "pinned", RELEASE_0_4],
   ["0.5", "newer", RELEASE_0_5],
 ])("the job of release %s on the %s Nomad", (_, version, commit) => {
+  const { step } = scenario(whyNot, TIMEOUT_MS);
   let released: string;
   let releasedTarball: Buffer;
   beforeAll(async () => {

@@ -7,8 +7,9 @@ import { NOTICE_KINDS } from "../../src/beacon/records/codecs/watchdog-codec.js"
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
+import { scenario } from "../harness/scenario.js";
 import { FOLLOW_ANYWHERE } from "../harness/zoned-lab.js";
 
 const PROVOKED = ["replacement-failed", "move-blocked", "ranks-frozen", "clients-waiting"];
@@ -20,7 +21,7 @@ const FOLLOWS = "Running allocations follow the ranks";
 const PUT_SECRET = "nomad var put nomad/jobs/api secret=1";
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "prometheus");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step, independentCase } = scenario(whyNot, TIMEOUT_MS);
 const scratch = testRunFolder();
 let lab: OperatedLab;
 
@@ -118,7 +119,7 @@ step("a failed replacement, frozen ranks and a new client each send one message 
   await expectNotice("clients-waiting", "1 new Nomad client has no sidecar: node-5\\..*hypercore install");
 });
 
-step("Prometheus has the staying allocations, although it scrapes no controller", async () => {
+independentCase("Prometheus has the staying allocations, although it scrapes no controller", async () => {
   const query = 'max by (reason) (hypercore_ibrl_allocations_staying{reason="call-failed"})';
   await eventually(async () => expect(await lab.query(query)).toContain('"reason":"call-failed"'), MINUTES);
 });

@@ -6,8 +6,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
+import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 1_500_000;
 /** A failure would have sent its message within this time. */
@@ -25,7 +26,7 @@ const sleepingTask = (memoryMb: string) => `task "main" {
 }`;
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "prometheus");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step, independentCase } = scenario(whyNot, TIMEOUT_MS);
 const scratch = testRunFolder();
 let lab: OperatedLab;
 
@@ -94,7 +95,7 @@ const FAILURES = [
 ];
 
 for (const { title, cause, repair, kind, words } of FAILURES)
-  step(`${title} is reported, and the named fix resolves it`, async () => {
+  independentCase(`${title} is reported, and the named fix resolves it`, async () => {
     await lab.run(cause);
     try {
       await lab.expectStatus(new RegExp(`^(bad|degraded): .*${words}`));

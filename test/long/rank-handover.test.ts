@@ -6,11 +6,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { rankBlocks } from "../../src/features/steering/ranks/blocks.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { type Host, whyNoLab } from "../harness/lab.js";
-import { testUnless } from "../harness/needs.js";
 import { builtRelease, RELEASE_0_6 } from "../harness/released.js";
+import { scenario } from "../harness/scenario.js";
 import { FOLLOW_ANYWHERE, onlyOn, PATIENTLY, taskBlock, type Zone, ZonedLab } from "../harness/zoned-lab.js";
 
-const step = (title: string, run: () => Promise<void>) => testUnless(whyNoLab)(title, run, 900_000);
+const { step } = scenario(whyNoLab, 900_000);
 const FOLLOW_AFTER = "20s";
 /** The mover checks a job every 30 s, so it would have stopped a copy by then. */
 const MOVER_MS = 70_000;

@@ -11,18 +11,18 @@ import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { localEnvironment, runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
-import { testUnless } from "../harness/needs.js";
 import { metric } from "../harness/observe.js";
 import { shownRanks, waitForRanks } from "../harness/ranked-jobs.js";
 import { builtRelease, RELEASE_0_6 } from "../harness/released.js";
 import { nomadJob } from "../harness/nomad-job.js";
+import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 600_000;
 const WAIT = { timeoutMs: 180_000, everyMs: 2_000 };
 /** The leader has had two rounds by then, and Nomad's servers would show their writes. */
 const TWO_ROUNDS_MS = 35_000;
 const NAME = "near-pg";
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNoNewerNomad)(title, body, TIMEOUT_MS);
+const { step } = scenario(whyNoNewerNomad, TIMEOUT_MS);
 
 let folder: ReturnType<typeof testRunFolder>;
 let cluster: LocalCluster;

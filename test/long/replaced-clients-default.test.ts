@@ -9,8 +9,9 @@ import { AutoscaledLab } from "../harness/autoscaled-lab.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { MINUTES } from "../harness/operated-lab.js";
+import { scenario } from "../harness/scenario.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 
 const TIMEOUT_MS = 1_200_000;
@@ -23,7 +24,7 @@ const scratch = testRunFolder();
 let lab: AutoscaledLab;
 let caller: Caller;
 
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step } = scenario(whyNot, TIMEOUT_MS);
 
 beforeAll(async () => {
   if (whyNot !== null) return;

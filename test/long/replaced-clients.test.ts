@@ -14,8 +14,9 @@ import { AutoscaledLab } from "../harness/autoscaled-lab.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { MINUTES } from "../harness/operated-lab.js";
+import { scenario } from "../harness/scenario.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 
 const TIMEOUT_MS = 1_200_000;
@@ -40,15 +41,9 @@ let purgedAtMs = 0;
 /** The bytes that jobs have sent, by the first KV key of each traffic report. A successor appends a key ID to it. */
 const publishedBytes = new Map<string, number>();
 
-const step = (title: string, body: () => Promise<void>) =>
-  testUnless(whyNot)(
-    title,
-    async () => {
-      await body();
-      expect(takeFailedCalls()).toEqual([]);
-    },
-    TIMEOUT_MS,
-  );
+const { step } = scenario(whyNot, TIMEOUT_MS);
+
+afterEach(() => expect(takeFailedCalls()).toEqual([]));
 
 beforeAll(async () => {
   if (whyNot !== null) return;

@@ -11,7 +11,8 @@ import { eventually, failureDiagnostics, SHIPPED_RULES, testRunFolder } from "..
 import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
+import { scenario } from "../harness/scenario.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 
 const TIMEOUT_MS = 1_200_000;
@@ -25,7 +26,7 @@ const JOBS = [
 ];
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step } = scenario(whyNot, TIMEOUT_MS);
 const scratch = testRunFolder();
 let lab: InstallLab;
 let caller: Caller;

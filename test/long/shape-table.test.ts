@@ -8,14 +8,14 @@ import { eventually, testRunFolder } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
+import { scenario } from "../harness/scenario.js";
 import { PATIENTLY, ShapeLab } from "../harness/shape-table/shape-lab.js";
 import { SHAPES, shapesNamed } from "../harness/shape-table/shapes.js";
 
 const TIMEOUT_MS = 1_800_000;
 const whyNot =
   whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "iptables", "/usr/lib/cni/bridge");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
 const scratch = testRunFolder();
 let lab: ShapeLab;
 
@@ -31,13 +31,15 @@ async function endLab(): Promise<void> {
 }
 
 describe("all shapes side by side", () => {
+  const { step, independentCase } = scenario(whyNot, TIMEOUT_MS);
+
   beforeAll(async () => {
     lab = new ShapeLab(await newerNomad(scratch), false, SHAPES);
     await lab.prepare("");
   }, TIMEOUT_MS);
   afterAll(endLab, TIMEOUT_MS);
 
-  step("cluster explain gives each job its warnings, and names those that will not follow", async () => {
+  independentCase("cluster explain gives each job its warnings, and names those that will not follow", async () => {
     await lab.expectWarnings();
     const list = await lab.run("hypercore cluster explain");
     process.stderr.write(list);
@@ -47,14 +49,15 @@ describe("all shapes side by side", () => {
 
   step("the database fails over", () => lab.failOver());
 
-  for (const shape of SHAPES) step(`${shape.name}: ${shape.stays?.[0] ?? "follows"}`, () => lab.expectOutcome(shape));
+  for (const shape of SHAPES)
+    independentCase(`${shape.name}: ${shape.stays?.[0] ?? "follows"}`, () => lab.expectOutcome(shape));
 
-  step("a standby, a long shutdown and a restart for a template are not failed replacements", async () => {
+  independentCase("a standby, a long shutdown and a restart for a template are not failed replacements", async () => {
     expect((await lab.live("templated")).map(({ TaskStates }) => TaskStates?.["main"]?.Restarts)).toEqual([1, 1]);
     expect((await lab.ledger()).lastFailure).toBeUndefined();
   });
 
-  step("cluster explain gives the reasons", async () => {
+  independentCase("cluster explain gives the reasons", async () => {
     const reasons = {
       standby: 'No other allocation on a good node serves "standby"',
       unready: 'No allocation on a good node serves "unready"',
@@ -67,7 +70,7 @@ describe("all shapes side by side", () => {
       expect((await lab.run(`hypercore cluster explain ${job}`)).replaceAll(/\s+/g, " ")).toContain(reason);
   });
 
-  step("a job follows once its deployment has succeeded", async () => {
+  independentCase("a job follows once its deployment has succeeded", async () => {
     await lab.run("nomad job promote -detach deploying");
     await lab.expectDeployment("deploying", "successful");
     for (const shape of shapesNamed("deploying")) await lab.expectOutcome({ ...shape, stays: [] });
@@ -109,6 +112,7 @@ describe("all shapes side by side", () => {
 });
 
 describe("with a token that lacks service:read for the jobs", () => {
+  const { step } = scenario(whyNot, TIMEOUT_MS);
   // These jobs have no callers by the time that they move.
   const hidden = shapesNamed("broken-readiness", "unchecked").map((shape) => ({ ...shape, harm: undefined }));
   const others = shapesNamed("worker", "broken-readiness-nomad");

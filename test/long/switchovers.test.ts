@@ -8,9 +8,10 @@ import type { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { eventually, failureDiagnostics, testRunFolder } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
 import { Patroni, whyNoPatroni } from "../harness/patroni.js";
 import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
+import { scenario } from "../harness/scenario.js";
 import { FOLLOW_ANYWHERE, PATIENTLY, taskBlock, type Zone, ZonedLab } from "../harness/zoned-lab.js";
 
 const TIMEOUT_MS = 1_800_000;
@@ -26,7 +27,7 @@ const MEMBERS = { a: 1, b: 3 };
 
 const whyNot =
   whyNoLab ?? whyNoNewerNomad ?? whyNoPatroni ?? whyNoRelease(LAST_RELEASE) ?? missing("/usr/bin/python3", "curl");
-const step = (title: string, body: () => Promise<void>) => testUnless(whyNot)(title, body, TIMEOUT_MS);
+const { step } = scenario(whyNot, TIMEOUT_MS);
 const folder = testRunFolder();
 let zoned: ZonedLab;
 let patroni: Patroni;

@@ -14,7 +14,8 @@ import { eventually, failureDiagnostics, policyOf, SHIPPED_RULES, testRunFolder 
 import { printedCommands } from "../harness/how-to-pages.js";
 import { JobLab, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
-import { missing, testUnless } from "../harness/needs.js";
+import { missing } from "../harness/needs.js";
+import { scenario } from "../harness/scenario.js";
 import { environmentWithRules } from "../harness/secured.js";
 
 const TIMEOUT_MS = 400_000;
@@ -31,8 +32,7 @@ const CLIENTS = [
   { zone: "c", node_class: "compute", price: 0.002 },
 ];
 
-const step = (title: string, body: () => Promise<void>) =>
-  testUnless(whyNoLab ?? whyNoNewerNomad ?? missing("jq", "curl"))(title, body, TIMEOUT_MS);
+const { step } = scenario(whyNoLab ?? whyNoNewerNomad ?? missing("jq", "curl"), TIMEOUT_MS);
 const fromJobsPage = (text: string) => printedCommands("place-jobs.md", text);
 const sidecars = new Map<number, ManagedProcess>();
 let scratch: RunFolder;
