@@ -9,11 +9,25 @@ import { type FlagShape, hasHelpFlag, normalizeArgv } from "./flags/go-style.js"
 import { withoutSecrets } from "./flags/secrets.js";
 import { withLocaleSafeOutput } from "../terminal/ascii.js";
 import { printableLines } from "../terminal/printable.js";
+import { wrapFor } from "../terminal/wrap.js";
 
 export type FlagValues = Interfaces.OutputFlags<Interfaces.FlagInput>;
 
 export abstract class BaseCommand extends Command {
   #usageError: UsageError | undefined;
+
+  override log(message = "", ...more: unknown[]): void {
+    super.log(wrapFor(process.stdout, message), ...more);
+  }
+
+  override logToStderr(message = "", ...more: unknown[]): void {
+    super.logToStderr(wrapFor(process.stderr, message), ...more);
+  }
+
+  /** Prints text that a line break would spoil, such as HCL. */
+  protected logUnwrapped(text: string): void {
+    super.log(text);
+  }
 
   protected override async _run<T>(): Promise<T> {
     if (hasHelpFlag(this.argv)) return (await this.#showHelp()) as T;

@@ -8,6 +8,7 @@ import type { AgentSelf } from "../../agents/consul/api.js";
 import { parseHostAndPort } from "../../agents/setting-text.js";
 import type { Environment } from "../../agents/settings.js";
 import { consulHostOf, isOtherHost } from "./other-host.js";
+import { printNote } from "../terminal/wrap.js";
 
 const CONNECT_TIMEOUT_MS = 3_000;
 
@@ -26,9 +27,7 @@ export async function fallsBackToConsul(
   if (consulHost === undefined || !(await isRefused(sidecarAddress))) return false;
   if (isOtherHost(consulHost)) return true;
   if (!acceptsLocalAgent && !isElsewhere(await readAgent(env))) return false;
-  process.stderr.write(
-    `No sidecar runs at ${sidecarAddress}. Reading from Consul at ${consulHost}, as with --consul.\n`,
-  );
+  printNote(`No sidecar runs at ${sidecarAddress}. Reading from Consul at ${consulHost}, as with --consul.`);
   return true;
 }
 

@@ -2,6 +2,7 @@
 import { hostname, networkInterfaces } from "node:os";
 import { addressFromEnv, type Environment } from "../../agents/settings.js";
 import { isLoopback } from "../../runtime/loopback.js";
+import { printWarning } from "../terminal/wrap.js";
 
 export const DEFAULT_SIDECAR_ADDRESS = "127.0.0.1:8000";
 
@@ -29,7 +30,7 @@ export function isWorkstation(env: Environment = process.env): boolean {
 
 /** Call this for a connection without TLS. `token` names the token, and must not be its value. */
 export function warnIfTokenLeavesHost(token: string, host: string, advice: string): void {
-  if (isOtherHost(host)) process.stderr.write(`warning: ${token} is sent to ${host} unencrypted. ${advice}\n`);
+  if (isOtherHost(host)) printWarning(`${token} is sent to ${host} unencrypted. ${advice}`);
 }
 
 function ownAddresses(): string[] {

@@ -7,7 +7,7 @@ import { type Columns, layOutTable, renderTableWithNotes, type TableOptions } fr
 import { formatMs, formatOrDash, formatPercent, formatTimeSpan, pluralize } from "../terminal/format-values.js";
 import { printable } from "../terminal/printable.js";
 import { hostsText } from "../faults/problems.js";
-import { wrapWords } from "../terminal/width.js";
+import { wrapWords } from "../terminal/wrap.js";
 import { causeOf } from "./causes.js";
 import { doctorVerdict, sentences, wordsOf } from "./verdict.js";
 

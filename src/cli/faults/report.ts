@@ -20,7 +20,7 @@ import { printable } from "../terminal/printable.js";
 import { consulAdvice } from "./outages.js";
 import { outageText } from "./problems.js";
 import { statusLineOf } from "./status-line.js";
-import { wrapWords } from "../terminal/width.js";
+import { wrapWords } from "../terminal/wrap.js";
 
 export interface ReportInputs {
   nodes: readonly NodeView[];

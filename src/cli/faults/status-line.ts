@@ -19,7 +19,7 @@ import type { NodeView, DependencyOutage } from "../../beacon/trust/node-view.js
 import type { TableOptions } from "../terminal/columns.js";
 import { formatDuration, formatTimeSpan, pluralize, formatIsoTime } from "../terminal/format-values.js";
 import { printable } from "../terminal/printable.js";
-import { wrapWords } from "../terminal/width.js";
+import { wrapWords } from "../terminal/wrap.js";
 import { nodeFaultLines, outageLines } from "./outages.js";
 import {
   hostsText,

@@ -17,7 +17,7 @@ import { progressLine } from "../terminal/progress.js";
 import { verdictJson } from "../faults/verdict-json.js";
 import { nodeFaultLines, outageLines } from "../faults/outages.js";
 import { readFailureLines, statusHeaderLines } from "../faults/status-line.js";
-import { wrapWords } from "../terminal/width.js";
+import { wrapWords } from "../terminal/wrap.js";
 import { type parseFilters, selectNodes, sortNodes } from "../sources/choose-nodes.js";
 import type { ReadingFlags } from "./listing-flags.js";
 import type { Overview } from "./wan-overview.js";

@@ -8,6 +8,7 @@
 import { safeJson } from "../terminal/printable.js";
 import { Screen } from "../terminal/screen.js";
 import { formatIsoTime } from "../terminal/format-values.js";
+import { printNote } from "../terminal/wrap.js";
 import { nodeWarnings } from "../faults/outages.js";
 import { verdictText } from "../faults/status-line.js";
 import { runUntilInterrupted, watch } from "../command/daemon.js";
@@ -51,7 +52,7 @@ export abstract class ReadingCommand extends PlainCommand {
 
   async #showOnce(listing: Listing<object>): Promise<ClusterReadResult> {
     const result = await listing.read(new AbortController().signal);
-    if (this.jsonEnabled()) for (const line of result.unchecked) process.stderr.write(`${line}\n`);
+    if (this.jsonEnabled()) for (const line of result.unchecked) printNote(line);
     else this.#print(listing, result);
     return result;
   }
@@ -84,7 +85,7 @@ export abstract class ReadingCommand extends PlainCommand {
         else this.#print(listing, result);
       },
       showFailure: (message) =>
-        process.stderr.write(`warning: the read at ${formatIsoTime(Date.now())} failed, trying again: ${message}\n`),
+        printNote(`warning: the read at ${formatIsoTime(Date.now())} failed, trying again: ${message}`),
       close: () => {},
     };
   }

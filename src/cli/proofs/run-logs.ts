@@ -9,7 +9,7 @@ import { readRoot, RUN_LOGS, type RunLog, SeriesDirectory, type StoredRoot } fro
 import { parentJobOf } from "../../features/traffic/bill/rows.js";
 import { readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
-import { printable } from "../terminal/printable.js";
+import { printWarning } from "../terminal/wrap.js";
 import { toBase64, toHex } from "../../beacon/records/fields.js";
 
 export interface StoredRunLog {
@@ -39,7 +39,7 @@ export function readRunLogs(stateDir: string, needed?: string): StoredRunLog[] {
     }
   });
   if (kept.length === 0 && damaged[0] !== undefined) throw damaged[0];
-  for (const { message } of damaged) process.stderr.write(`warning: left out: ${printable(message)}\n`);
+  for (const { message } of damaged) printWarning(`left out: ${message}`);
   return kept;
 }
 

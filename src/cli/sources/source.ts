@@ -15,6 +15,7 @@ import type { SourceFlags, TrustFlags } from "../command/flags/flags.js";
 import { warnIfTokenLeavesHost } from "../command/other-host.js";
 import { type SidecarAddress, sidecarFromFlags } from "../command/flags/sidecar-flags.js";
 import { MAX_SMALL_FILE_BYTES, readFileUpTo } from "../../agents/read-file.js";
+import { printWarning } from "../terminal/wrap.js";
 
 export interface ClusterSource {
   /** Names the source in messages, for example "the sidecar at 127.0.0.1:8000". */
@@ -61,7 +62,7 @@ export async function readNodesAndOutages(
 ): Promise<Listing> {
   const listing = await source.read(signal, () => {});
   for (const line of [...outageLines(listing.silent, Date.now()), ...(listing.warnings ?? [])])
-    if (line !== "") process.stderr.write(`warning: ${line}\n`);
+    if (line !== "") printWarning(line);
   return listing;
 }
 

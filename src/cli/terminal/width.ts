@@ -1,4 +1,4 @@
-/** Measures, pads, wraps and truncates text by its width on a terminal. The text must not contain escape sequences. */
+/** Measures, pads and truncates text by its width on a terminal. The text must not contain escape sequences. */
 import { eastAsianWidth } from "get-east-asian-width";
 
 // This file replaces the npm package string-width, because loading that package would add 40 ms to every command.
@@ -45,14 +45,4 @@ export function truncate(text: string, columns: number): string {
     kept += segment;
   }
   return columns < 1 ? "" : `${kept}…`;
-}
-
-export function wrapWords(text: string, columns: number): string[] {
-  const lines = [""];
-  for (const word of text.split(" ")) {
-    const longer = `${lines.at(-1) ?? ""} ${word}`.trimStart();
-    if (displayWidth(longer) > columns && lines.at(-1) !== "") lines.push(word);
-    else lines[lines.length - 1] = longer;
-  }
-  return lines;
 }

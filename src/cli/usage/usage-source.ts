@@ -27,6 +27,7 @@ import type { SourceFlags } from "../command/flags/flags.js";
 import { type CheckedStatements, toCheckedStatements } from "./usage-statements.js";
 import { readerTrustFromFlags, readNodes, withSource } from "../sources/source.js";
 import { readAllowListDocument } from "../sources/allow-list-document.js";
+import { printWarning } from "../terminal/wrap.js";
 
 const FIRST_NODE_TIMEOUT_MS = 30_000;
 
@@ -125,7 +126,7 @@ async function* readFromEarlierSidecar(
   query: BillQuery,
   views: readonly NodeView[],
 ): AsyncGenerator<NodeUsage> {
-  process.stderr.write("warning: this sidecar is too old to serve monthly totals and stopped nodes. Add --consul.\n");
+  printWarning("this sidecar is too old to serve monthly totals and stopped nodes. Add --consul.");
   const reports = await storedRecordsViaSidecar(sidecar).usage(query);
   const byNode = groupByKey(reports, ({ name }) => name.slice(USAGE_PREFIX.length, name.lastIndexOf("/")));
   const members = views

@@ -33,7 +33,7 @@ export default class AclRender extends BaseCommand {
     const { flags, metadata } = await this.parse(AclRender);
     try {
       const policy = aclPolicy(flags.role, flags);
-      this.log(policy.trimEnd());
+      this.logUnwrapped(policy.trimEnd());
       // Consul accepts rules for the wrong datacenter, and only refuses the sidecar later.
       if (metadata.flags["datacenter"]?.setFromDefault === true && policy.includes(`/${flags.datacenter}/`))
         this.logToStderr(

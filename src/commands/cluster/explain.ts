@@ -10,7 +10,7 @@ import { UsageError } from "../../cli/command/failure.js";
 import { type ExplainContext, explainJobs } from "../../cli/placement/jobs/explain-jobs.js";
 import { findRankedJob, listRankedJobs } from "../../cli/placement/jobs/ranked-job.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
-import { printable } from "../../cli/terminal/printable.js";
+import { printWarning } from "../../cli/terminal/wrap.js";
 import { jobExplanationText } from "../../cli/placement/jobs/job-explanation.js";
 import { jobOverviewText } from "../../cli/placement/jobs/job-overview.js";
 import type { RankedJob } from "../../features/steering/explain/ranked-job.js";
@@ -75,7 +75,7 @@ export default class ClusterExplain extends PlainCommand {
 
   async #explainJobs(jobs: readonly RankedJob[], context: ExplainContext) {
     const explained = await explainJobs(jobs, context);
-    for (const warning of explained.warnings) process.stderr.write(`warning: ${printable(warning)}\n`);
+    for (const warning of explained.warnings) printWarning(warning);
     return explained;
   }
 

@@ -9,6 +9,7 @@ import { parseIntervalMs, sourceFlags, watchFlags } from "../../cli/command/flag
 import { openInstanceSource } from "../../cli/placement/decisions/instances.js";
 import { clusterPolicyFlag, policyFlag, withLiveDecisionSource } from "../../cli/placement/decisions/live-decision.js";
 import { safeJson } from "../../cli/terminal/printable.js";
+import { printNote } from "../../cli/terminal/wrap.js";
 import { routeDocument, routeLine } from "../../cli/placement/decisions/ranking.js";
 
 export default class ClusterRoute extends PlainCommand {
@@ -57,7 +58,7 @@ export default class ClusterRoute extends PlainCommand {
         if (found.decision.table.size === 0)
           throw new CommandError("no-instance", `service ${JSON.stringify(service)} has no live instance`);
         requireMatch(found.decision);
-        this.log(routeLine(found));
+        this.logUnwrapped(routeLine(found));
         return routeDocument(service, found);
       });
     } finally {
@@ -79,7 +80,7 @@ export default class ClusterRoute extends PlainCommand {
       last = line;
     };
     const failed = (error: unknown): unknown =>
-      process.stderr.write(`warning: the read failed, trying again: ${describeFailure(error, this.ctor).message}\n`);
+      printNote(`warning: the read failed, trying again: ${describeFailure(error, this.ctor).message}`);
     await runUntilInterrupted((signal) => watch({ intervalMs, read, wait, show, failed }, signal));
   }
 }

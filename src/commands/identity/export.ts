@@ -17,7 +17,7 @@ export default class IdentityExport extends StateCommand {
   async run() {
     const { flags } = await this.parse(IdentityExport);
     const forms = publicKeyFormats(this.withStateDir(flags, readOwnIdentity).publicKey);
-    this.log(forms.pem.trimEnd());
+    this.logUnwrapped(forms.pem.trimEnd());
     return { schemaVersion: 1, ...forms };
   }
 }

@@ -50,9 +50,9 @@ export default class PolicyRender extends PlainCommand {
     const { warnings, zoneAttribute } = await readRenderFacts(name, flags);
     const escaped = (text: string) => (flags.templatefile ? escapeForTemplatefile(text) : text);
     const hcl = escaped(rankBlocks(name, { count, hard }));
-    this.log(hcl);
-    this.log(escaped(followComment(count)));
-    if (count !== 1) this.log(escaped(zoneLimitComment(zoneAttribute, count)));
+    this.logUnwrapped(hcl);
+    this.logUnwrapped(escaped(followComment(count)));
+    if (count !== 1) this.logUnwrapped(escaped(zoneLimitComment(zoneAttribute, count)));
     for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
     const constraints = hard ? [rankConstraint(name)] : [];
     return { schemaVersion: 1, policy: name, hcl, affinities: rankAffinities(name, count), constraints, warnings };

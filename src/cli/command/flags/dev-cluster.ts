@@ -9,6 +9,7 @@ import { quoteForShell } from "../../../beacon/text/shell-word.js";
 import { UsageError } from "../failure.js";
 import { consulHostOf } from "../other-host.js";
 import { type SidecarFlags, sidecarFromFlags } from "./sidecar-flags.js";
+import { printWarning } from "../../terminal/wrap.js";
 
 /** Returns a function that prints the warning at its first call. */
 export function devClusterWarning(hasConsulFlag: boolean): () => void {
@@ -17,8 +18,8 @@ export function devClusterWarning(hasConsulFlag: boolean): () => void {
     if (hasWarned) return;
     hasWarned = true;
     const advice = hasConsulFlag ? ` To read the cluster at ${consulHostOf(process.env)}, add --consul.` : "";
-    process.stderr.write(
-      `warning: reading the local cluster of \`npm start\` or \`hypercore dev\`, and not the one of CONSUL_HTTP_ADDR.${advice}\n`,
+    printWarning(
+      `reading the local cluster of \`npm start\` or \`hypercore dev\`, and not the one of CONSUL_HTTP_ADDR.${advice}`,
     );
   };
 }

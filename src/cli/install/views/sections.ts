@@ -1,6 +1,6 @@
 /** Lays out a plan as labelled paragraphs. */
 import { printable } from "../../terminal/printable.js";
-import { wrapWords } from "../../terminal/width.js";
+import { wrapWords } from "../../terminal/wrap.js";
 
 const LABEL_COLUMNS = 10;
 const MAX_COLUMNS = 120;

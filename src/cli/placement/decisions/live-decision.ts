@@ -11,6 +11,7 @@ import { readTargets } from "../../../features/placement/targets/read-targets.js
 import { problemsOf, selectorsOf, servicesOf, type Target } from "../../../features/placement/targets/target.js";
 import { type SourceFlags, sourceFlags } from "../../command/flags/flags.js";
 import { printable } from "../../terminal/printable.js";
+import { printWarning } from "../../terminal/wrap.js";
 import { invalidPolicyError, loadPolicy } from "../policies/policy-source.js";
 import type { ServiceNodes } from "../../../policy/evaluate/target-ends.js";
 import { type PlacementSource, withPlacementSource } from "../../sources/placement-source.js";
@@ -128,13 +129,12 @@ export async function withLiveDecision<T>(
 }
 
 export function warnOfTargets(targets: readonly Target[]): void {
-  for (const warning of [...problemsOf(targets), ...targets.flatMap(({ warnings }) => warnings)])
-    process.stderr.write(`warning: ${printable(warning)}\n`);
+  for (const warning of [...problemsOf(targets), ...targets.flatMap(({ warnings }) => warnings)]) printWarning(warning);
 }
 
 /** Prints the warning about a partly priced cluster to standard error, also with --json. */
 export function warnOfUnsetPrices({ priceWarning }: Decision): void {
-  if (priceWarning !== undefined) process.stderr.write(`warning: ${printable(priceWarning)}\n`);
+  if (priceWarning !== undefined) printWarning(priceWarning);
 }
 
 /** Opens the cluster policy given on the command line, or else the sidecar's. Returns undefined if there is none. */
@@ -155,7 +155,7 @@ function warnOfClusterPolicy(policies: Policies, nodes: readonly NodeView[]): bo
   const missing = policies.cluster === undefined ? reportedClusterPolicyIds(nodes) : [];
   if (missing.length === 0) return false;
   const advice = "Ask a sidecar that has it, or add --cluster-policy FILE.";
-  process.stderr.write(`warning: the cluster's policy was not applied (${missing.join(", ")}). ${advice}\n`);
+  printWarning(`the cluster's policy was not applied (${missing.join(", ")}). ${advice}`);
   return true;
 }
 

@@ -14,7 +14,8 @@ import { areEquallyGood, lacksText, reasonsRankedLower } from "../../../policy/e
 import { formatDuration, formatIsoTime, pluralize } from "../../terminal/format-values.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { undefinedToNull, joinLines, pick, printable } from "../../terminal/printable.js";
-import { displayWidth, wrapWords } from "../../terminal/width.js";
+import { displayWidth } from "../../terminal/width.js";
+import { wrapWords } from "../../terminal/wrap.js";
 
 const COLUMNS: Columns<object> = {
   place: {},

@@ -19,6 +19,7 @@ import type { SourceFlags } from "../../command/flags/flags.js";
 import { type ApiTokenFlags, callOptionsFromFlags } from "../../command/flags/sidecar-flags.js";
 import { withSource } from "../../sources/source.js";
 import { nomadAdvice } from "./nomad-advice.js";
+import { printNote } from "../../terminal/wrap.js";
 
 export type ChangeFlags = SourceFlags & ApiTokenFlags;
 
@@ -59,7 +60,7 @@ async function change<T>(
     } catch (error) {
       // The sidecar of an ordinary client may not change policies, but its operator may.
       if (flags.fallsBackToConsul === undefined || flags["api-token-file"] || !isDenied(error)) throw error;
-      process.stderr.write(`${error.message}. Using Consul instead, as with --consul.\n`);
+      printNote(`${error.message}. Using Consul instead, as with --consul.`);
       return change({ ...flags, consul: true }, ways);
     }
   });

@@ -22,6 +22,7 @@ import type { StoredRecords } from "../../../features/placement/stored-records.j
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { UsageError } from "../../command/failure.js";
 import { printable } from "../../terminal/printable.js";
+import { printWarning } from "../../terminal/wrap.js";
 
 /** Builds the error for an invalid policy, with one line per problem. */
 export function invalidPolicyError(path: string, problems: readonly PolicyProblem[]): UsageError {
@@ -48,7 +49,7 @@ export async function loadPolicy(given: string, stored: StoredRecords): Promise<
   const among = formatAmong(amongOf(loaded.evaluator.policy));
   const ignored = `only the ranks in Nomad are limited to ${among}. This command compares all nodes.`;
   for (const warning of [...loaded.warnings.map(problemText), ...(among === "" ? [] : [ignored])])
-    process.stderr.write(`warning: ${printable(`${what}: ${warning}`)}\n`);
+    printWarning(`${what}: ${warning}`);
   return loaded;
 }
 

@@ -4,7 +4,7 @@ import { PUT_BY_COMMAND, type StoredPolicy, type verifyStoredPolicy } from "../.
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
 import { formatIsoTime } from "../../terminal/format-values.js";
-import { wrapWords } from "../../terminal/width.js";
+import { wrapWords } from "../../terminal/wrap.js";
 
 export interface ListedPolicy {
   name: string;

@@ -5,7 +5,7 @@ import { amongOf, formatAmong } from "../../../policy/file/among.js";
 import type { Policy } from "../../../policy/file/policy.js";
 import type { TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
-import { wrapWords } from "../../terminal/width.js";
+import { wrapWords } from "../../terminal/wrap.js";
 
 export type SteeringState =
   | { state: "steers" | "pending" | "not-ranked" | "no-leader" | "invalid" }

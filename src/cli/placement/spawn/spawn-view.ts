@@ -1,7 +1,8 @@
 /** Formats the output of `cluster spawn`: where the workload runs or would run, and which nodes were rejected. */
 import type { SpawnResponse } from "../../../features/pinned-workloads/api/workload-client.js";
 import { ONLY_NODE_TEXT } from "../../../policy/explain/why.js";
-import { labelledLines, joinLines, printable } from "../../terminal/printable.js";
+import { labelledLines, joinLines } from "../../terminal/printable.js";
+import { printWarning } from "../../terminal/wrap.js";
 import { parseObject } from "../../../beacon/json/read-json.js";
 
 export type SpawnDocument = ReturnType<typeof spawnDocument>;
@@ -61,5 +62,5 @@ function candidateOrderLines(decision: unknown): string[] {
 
 /** Prints the sidecar's warnings to stderr, also with --json. */
 export function printSpawnWarnings({ warnings }: SpawnResponse): void {
-  for (const warning of warnings ?? []) process.stderr.write(`warning: ${printable(warning)}\n`);
+  for (const warning of warnings ?? []) printWarning(warning);
 }
