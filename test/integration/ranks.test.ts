@@ -43,6 +43,18 @@ describe("policy render", () => {
   );
 
   test(
+    "prints a spread that blocks nothing while no client has a side, and warns of that",
+    async () => {
+      const { stdout, stderr } = await hypercore("policy", "render", "cost-optimized", "--spread");
+      expect(stdout.match(/^\w+/gm)).toEqual(["affinity", "affinity", "spread"]);
+      expect(stderr).toContain("The clients do not show both sides");
+      runJobFile(cluster, "spread", 2, stdout);
+      await runningOn(cluster, "spread", 2);
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
     "refuses an unknown policy",
     async () => {
       const stderr = expect.stringContaining("neither stored nor shipped");

@@ -2,15 +2,16 @@ import { Args, Flags } from "@oclif/core";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { sourceFlags } from "../../cli/command/flags/flags.js";
-import { readRenderFacts } from "../../cli/placement/policies/render-warnings.js";
+import { readRenderWarnings } from "../../cli/placement/policies/render-warnings.js";
 import { printable } from "../../cli/terminal/printable.js";
 import {
   escapeForTemplatefile,
   followComment,
+  ONE_ZONE_COMMENT,
   rankAffinities,
   rankBlocks,
   rankConstraint,
-  zoneLimitComment,
+  sideSpread,
 } from "../../features/steering/ranks/blocks.js";
 import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 
@@ -18,8 +19,10 @@ export default class PolicyRender extends PlainCommand {
   static override summary = "Print the affinities that place your Nomad job by a policy.";
   static override description =
     "Paste the affinities into a job or a group. Nomad then prefers the nodes that the policy ranks best. " +
-    "`hypercore policy list` shows which policies steer jobs. Warnings go to standard error.";
-  static override examples = this.examplesWith("cost-optimized", "near-db --count 3", "low-latency --hard");
+    "`hypercore policy list` shows which policies steer jobs. Warnings go to standard error.\n\n" +
+    "The command also works without access to the cluster, but cannot check the name then. " +
+    "Only --hard needs the cluster, unless the policy is a shipped one.";
+  static override examples = this.examplesWith("cost-optimized", "near-db --spread --count 3", "low-latency --hard");
   static override args = {
     name: Args.string({ description: "Name of a stored or shipped policy, such as cost-optimized.", required: true }),
   };
@@ -29,6 +32,9 @@ export default class PolicyRender extends PlainCommand {
       summary: "Number of allocations in the group, to tune the weights. Default: weights for any number.",
       helpValue: "N",
       min: 1,
+    }),
+    spread: Flags.boolean({
+      summary: "Add a spread that keeps up to half of each group outside the zone of the policy's target.",
     }),
     hard: Flags.boolean({
       summary: "Add a constraint against nodes that the policy refuses. If it refuses all nodes, the job cannot start.",
@@ -47,14 +53,24 @@ export default class PolicyRender extends PlainCommand {
       throw new UsageError(
         `${printable(name)} is not a policy name. Store a file with \`hypercore policy put\` first.`,
       );
-    const { warnings, zoneAttribute } = await readRenderFacts(name, flags);
-    const escaped = (text: string) => (flags.templatefile ? escapeForTemplatefile(text) : text);
-    const hcl = escaped(rankBlocks(name, { count, hard }));
+    // A spread would send the canary of a single allocation to the far side.
+    const spread = flags.spread && count !== 1;
+    const warnings = await readRenderWarnings({ name, hard, spread }, flags);
+    if (flags.spread && !spread) warnings.push("A single allocation cannot be spread, so the output has no spread.");
+    const blocks = rankBlocks(name, { count, hard, spread });
+    const hcl = flags.templatefile ? escapeForTemplatefile(blocks) : blocks;
     this.logUnwrapped(hcl);
-    this.logUnwrapped(escaped(followComment(count)));
-    if (count !== 1) this.logUnwrapped(escaped(zoneLimitComment(zoneAttribute, count)));
+    this.logUnwrapped(followComment(count));
+    if (!spread && count !== 1) this.logUnwrapped(ONE_ZONE_COMMENT);
     for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
-    const constraints = hard ? [rankConstraint(name)] : [];
-    return { schemaVersion: 1, policy: name, hcl, affinities: rankAffinities(name, count), constraints, warnings };
+    return {
+      schemaVersion: 1,
+      policy: name,
+      hcl,
+      affinities: rankAffinities(name, count),
+      spreads: spread ? [sideSpread(name)] : [],
+      constraints: hard ? [rankConstraint(name)] : [],
+      warnings,
+    };
   }
 }

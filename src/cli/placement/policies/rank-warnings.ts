@@ -15,6 +15,21 @@ export function rankStatusWarnings(name: string, status: RankStatus | undefined)
     : [`${notWritten} The placement leader says: ${status.problem}`];
 }
 
+/** Says why the block of --spread would leave a job in one zone. A WebAssembly module has no target. */
+export function spreadWarnings(policy: Policy | undefined, status: RankStatus | undefined): string[] {
+  if (status?.hasBothSides === true) return [];
+  const problem = "The clients do not show both sides, near and far, so the job can still gather in one zone.";
+  if (policy === undefined || policy.scoring.weights.link === 0)
+    return [
+      `${problem} Only a policy that scores the latency to a target has sides. Use a spread over your zones instead.`,
+    ];
+  // Another warning gives the reason.
+  if (status === undefined || status.problem !== undefined) return [problem];
+  return status.hasBothSides === undefined
+    ? [`${problem} Update the placement leader, which writes the sides since release 0.12.`]
+    : [`${problem} The spread needs healthy clients in the target's zone, and others that are known to be outside it.`];
+}
+
 /** All jobs share one rank, so it cannot express what depends on a job. A WebAssembly module has no such rules. */
 export function unsharedRuleWarnings(policy: Policy | undefined): string[] {
   if (policy === undefined) return [];

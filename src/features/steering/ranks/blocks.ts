@@ -7,8 +7,7 @@ import {
   FOLLOW_META_KEY,
   MIN_HEALTHY_META_KEY,
 } from "../../../agents/nomad/steering/move-keys.js";
-import { RANK, rankAttribute } from "./rank.js";
-import type { RankStatus } from "./rank-status.js";
+import { RANK, rankAttribute, sideAttribute } from "./rank.js";
 
 /**
  * Returns the penalties for a rank above 1, above 2 and above 3. Nomad divides them by their sum, so each step weakens
@@ -38,12 +37,18 @@ export function rankConstraint(policy: string) {
   return { LTarget: rankAttribute(policy), Operand: "!=", RTarget: String(RANK.refused) };
 }
 
+/** An even spread, whose ties the affinities decide for the near side. Unlike a constraint, it rules out no client. */
+export function sideSpread(policy: string) {
+  return { Attribute: sideAttribute(policy), Weight: 100 };
+}
+
 /** Returns the blocks as HCL, for a `job` or a `group`. With `hard`, the job never starts on a refused node. */
 export function rankBlocks(
   policy: string,
-  { count, hard }: { count?: number | undefined; hard?: boolean } = {},
+  { count, hard, spread }: { count?: number | undefined; hard?: boolean; spread?: boolean } = {},
 ): string {
   const blocks = rankAffinities(policy, count).map((affinity) => hclBlock("affinity", affinity));
+  if (spread === true) blocks.push(hclSpread(sideSpread(policy)));
   if (hard === true) blocks.push(hclBlock("constraint", rankConstraint(policy)));
   return blocks.join("\n");
 }
@@ -63,32 +68,18 @@ export function followComment(count: number | undefined): string {
     .replace(/^/gm, "# ");
 }
 
-/**
- * Returns a comment with the constraint that keeps an allocation in a second zone. It cannot be a default, because it also
- * limits scaling. A wrong attribute would block placement, so the constraint appears only with the leader's `attribute`.
- */
-export function zoneLimitComment(attribute: RankStatus["zoneAttribute"], count = 3): string {
-  const lines = ["All allocations can gather in one zone."];
-  if (attribute === undefined)
-    lines.push(
-      'docs/how-to/follow-ranks.md has a constraint against that, under "Keep an allocation in another zone".',
-    );
-  else if (attribute === "")
-    lines.push(
-      "No constraint can prevent that yet, because no attribute in Nomad tells the clients' zones apart.",
-      'If you have several zones, set "zone" in the meta block of every Nomad client, and run this command again.',
-    );
-  else
-    lines.push(
-      `To allow at most ${count - 1} of ${count} there, add this to the group. Canaries count too, so leave room for them.`,
-      hclBlock("constraint", { LTarget: attribute, Operand: "distinct_property", RTarget: String(count - 1) }),
-    );
-  return lines.join("\n").replace(/^/gm, "# ");
-}
+export const ONE_ZONE_COMMENT = [
+  "# If the policy has a target, such as a database, the job will run in one zone, and fail with that zone.",
+  "# To keep a part of the job in other zones, render these blocks with --spread.",
+].join("\n");
 
-/** Terraform's `templatefile` would take Nomad's attributes for its own variables, even in a comment. */
+/** Terraform's `templatefile` would take Nomad's attributes for its own variables. */
 export function escapeForTemplatefile(hcl: string): string {
   return hcl.replaceAll("${", () => "$${");
+}
+
+function hclSpread({ Attribute, Weight }: ReturnType<typeof sideSpread>): string {
+  return ["spread {", `  attribute = "${Attribute}"`, `  weight    = ${Weight}`, "}"].join("\n");
 }
 
 function hclBlock(type: string, block: ReturnType<typeof rankConstraint> & { Weight?: number }): string {

@@ -23,6 +23,8 @@ const rankStatus = json.object({
   targets: json.lenient(json.validItems(targetField)),
   /** The Nomad attribute that has the ranked clients' zones, or "" if none does. Release 0.9 does not report it. */
   zoneAttribute: json.lenient(stringEnum(["", ...ZONE_ATTRIBUTE_CHOICES])),
+  /** True if the clients that take work show both sides. Release 0.11 does not report it. */
+  hasBothSides: json.lenient(json.boolean),
   /** The leader cannot keep the ranks up to date, for this reason. */
   problem: json.lenient(json.string),
   /** Each sentence names something that makes the ranks less useful. */

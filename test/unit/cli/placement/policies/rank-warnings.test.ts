@@ -1,4 +1,8 @@
-import { rankStatusWarnings, unsharedRuleWarnings } from "../../../../../src/cli/placement/policies/rank-warnings.js";
+import {
+  rankStatusWarnings,
+  spreadWarnings,
+  unsharedRuleWarnings,
+} from "../../../../../src/cli/placement/policies/rank-warnings.js";
 import { parseRankStatus } from "../../../../../src/features/steering/ranks/rank-status.js";
 import { evaluator } from "../../../../harness/candidates.js";
 
@@ -12,6 +16,22 @@ describe("rankStatusWarnings", () => {
   ])("words a leader's lock with the ranks %j", (ranks, expected) => {
     const status = parseRankStatus(Buffer.from(JSON.stringify({ node: "node-1", ranks })), "cheap");
     expect(rankStatusWarnings("cheap", status).join()).toMatch(expected);
+  });
+});
+
+describe("spreadWarnings", () => {
+  const near = { rules: { links: [{ service: "pg" }] }, scoring: { link_weight: 1 } };
+
+  test.each([
+    [near, { hasBothSides: true }, /^$/],
+    [near, { hasBothSides: false }, /do not show both sides.*known to be outside/],
+    [near, {}, /do not show both sides.*Update the placement leader/],
+    [near, { policy: "other" }, /gather in one zone\.$/],
+    [{ scoring: { price_weight: 1 } }, { hasBothSides: false }, /Only a policy that scores the latency to a target/],
+  ])("judges the policy %j with the status %j", (fields, reported, expected) => {
+    const { policy } = evaluator({ version: 2, name: "own", ...fields });
+    const status = parseRankStatus(Buffer.from(JSON.stringify({ ranks: [{ policy: "own", ...reported }] })), "own");
+    expect(spreadWarnings(policy, status).join()).toMatch(expected);
   });
 });
 

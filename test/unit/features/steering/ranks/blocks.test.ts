@@ -1,12 +1,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { projectRoot } from "../../../../../src/runtime/project-root.js";
-import {
-  escapeForTemplatefile,
-  followComment,
-  rankBlocks,
-  zoneLimitComment,
-} from "../../../../../src/features/steering/ranks/blocks.js";
+import { escapeForTemplatefile, followComment, rankBlocks } from "../../../../../src/features/steering/ranks/blocks.js";
 
 const unindented = (text: string) => text.replace(/^ +/gm, "");
 
@@ -15,21 +10,16 @@ describe("rankBlocks", () => {
     const text = readFileSync(join(projectRoot(), path), "utf8");
     expect(unindented(text)).toContain(unindented(rankBlocks("cost-optimized")));
   });
-});
 
-describe("zoneLimitComment", () => {
-  test("names the zones' attribute", () => {
-    expect(zoneLimitComment("${meta.zone}", 5)).toMatch(/attribute = "\$\{meta.zone\}"\n.*distinct_property.*\n.*"4"/);
-  });
-
-  test.each([undefined, ""])("has no constraint to paste if the attribute is %j", (attribute) => {
-    expect(zoneLimitComment(attribute)).not.toContain("constraint {");
+  test("adds an even spread over the side to the same affinities", () => {
+    const spread = 'spread {\n  attribute = "${meta.unique.ibrl.side.pg_-eu}"\n  weight    = 100\n}';
+    expect(rankBlocks("pg.eu", { count: 4, spread: true })).toBe(`${rankBlocks("pg.eu", { count: 4 })}\n${spread}`);
   });
 });
 
 describe("escapeForTemplatefile", () => {
-  test("escapes every attribute, also in a comment", () => {
-    const escaped = escapeForTemplatefile(rankBlocks("near-pg", { hard: true }) + zoneLimitComment("${meta.zone}"));
+  test("escapes every attribute", () => {
+    const escaped = escapeForTemplatefile(rankBlocks("near-pg", { hard: true, spread: true }));
     expect(escaped.match(/\$+\{/g)).toEqual(Array(4).fill("$${"));
   });
 });
