@@ -27,7 +27,11 @@ export interface TargetContext {
   nodes: readonly NodeView[];
   services?: ServiceNodes | undefined;
   /** Sites divide the zones by latency. Without them, only the zones that the nodes have signed count. */
-  sites?: { of(node: string): { zone: string | undefined } | undefined; largestIn(zone: string): readonly string[] };
+  sites?: {
+    of(node: string): { zone: string | undefined } | undefined;
+    largestIn(zone: string): readonly string[];
+    guesses: ReadonlyMap<string, { isClear: boolean }>;
+  };
 }
 
 export interface TargetEnds {
@@ -78,12 +82,13 @@ export function locateInstance(selector: string, instance: TargetInstance, conte
 /** A slow node is a site of its own, so only the zone's largest site stands in. */
 function standInsOf({ zone, standIns = [] }: TargetInstance, context: TargetContext): string[] {
   const site = standIns.length > 0 || zone === undefined ? standIns : context.sites?.largestIn(zone);
-  return context.nodes
+  const usable = context.nodes
     .filter((view) => site?.includes(view.name) ?? zoneOf(view, context) === zone)
     .filter((view) => isTrusted(view.trust) && isInService(view))
-    .map(({ name }) => name)
-    .sort()
-    .slice(0, MAX_STAND_INS);
+    .map(({ name }) => name);
+  // One stand-in whose zone is an unclear guess would put the target's zone in doubt too.
+  const certain = usable.filter((name) => context.sites?.guesses.get(name)?.isClear !== false);
+  return (certain.length > 0 ? certain : usable).sort().slice(0, MAX_STAND_INS);
 }
 
 export function zoneOf({ name, state }: NodeView, { sites }: TargetContext): string | undefined {

@@ -43,7 +43,7 @@ export interface Standings {
 
 interface SitesInput extends Pick<DecideInput, "nodes" | "nowMs"> {
   /** A node that signs no zone has the Nomad datacenter of its client as its zone. */
-  clients?: readonly Pick<RankedClient, "id" | "datacenter">[];
+  clients?: readonly Pick<RankedClient, "id" | "node" | "datacenter" | "isSchedulable">[];
   /** Monotonic time, which only a series of calls needs. */
   atMs?: number;
 }
@@ -59,7 +59,18 @@ export function sitesOf(input: SitesInput, cache?: ClusterCache, before?: Sites)
     nodes.map(({ name, state }) => [name, state?.record.zone ?? datacenters.get(state?.record.nomadNodeId ?? "")]),
   );
   const labelled = new Set(nodes.filter(({ state }) => state?.record.zone !== undefined).map(({ name }) => name));
-  return findSites({ links, zones, labelled, atMs }, before);
+  return findSites({ links, zones, labelled, hasLostZone: hasLostZone(input), atMs }, before);
+}
+
+/** Consul's view counts too, because Nomad calls a dead client ready for five minutes after an election. */
+function hasLostZone({ nodes, clients = [] }: SitesInput): boolean {
+  const views = new Map(nodes.map((view) => [view.name, view]));
+  const located = clients.map(({ node = "", datacenter, isSchedulable }) => {
+    const { state, presumedZone, alive } = views.get(node) ?? {};
+    return { zone: state?.record.zone ?? presumedZone ?? datacenter, isUp: isSchedulable && alive !== false };
+  });
+  const remaining = new Set(located.filter(({ isUp }) => isUp).map(({ zone }) => zone));
+  return located.some(({ zone }) => !remaining.has(zone));
 }
 
 /** Like its other values, a link's minimum is the worse of its two ends'. */

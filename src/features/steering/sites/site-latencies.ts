@@ -59,6 +59,8 @@ export interface Sites {
   isInOtherZone(node: string, target: string): boolean;
   /** The guessed zones of the nodes that have none. */
   guesses: ReadonlyMap<string, Nearest>;
+  /** True if every client of some zone is down or ineligible. */
+  hasLostZone: boolean;
 }
 
 /** Maps a node and one of its peers to their round-trip time in microseconds. */
@@ -70,12 +72,13 @@ export interface SiteInputs {
   zones: ReadonlyMap<string, string | undefined>;
   /** The nodes whose zone is from a label or from the cloud, and not only their Nomad datacenter. */
   labelled: ReadonlySet<string>;
+  hasLostZone?: boolean;
   /** Monotonic time. */
   atMs: number;
 }
 
 /** `before` is the result of the previous call. */
-export function findSites({ links, zones, labelled, atMs }: SiteInputs, before?: Sites): Sites {
+export function findSites({ links, zones, labelled, hasLostZone = false, atMs }: SiteInputs, before?: Sites): Sites {
   const probed = pairsOf(links, "rttUs");
   const minUs = pairsOf(links, "minUs");
   const guesses = guessZones(minUs, zones, before?.guesses, atMs);
@@ -100,7 +103,9 @@ export function findSites({ links, zones, labelled, atMs }: SiteInputs, before?:
   return {
     of: (node) => byNode.get(node),
     largestIn: (zone) => {
-      const parts = sites.filter((site) => site.zone === zone);
+      const all = sites.filter((site) => site.zone === zone);
+      const certain = all.filter(({ nodes }) => nodes.some((node) => guesses.get(node)?.isClear !== false));
+      const parts = certain.length > 0 ? certain : all;
       const tied = parts.filter(({ nodes }) => nodes.length === parts[0]?.nodes.length);
       const limitUs = Math.min(...tied.map(fastestUs)) + LEAVE_RTT_US;
       return tied.filter((site) => fastestUs(site) <= limitUs).flatMap(({ nodes }) => nodes);
@@ -119,6 +124,7 @@ export function findSites({ links, zones, labelled, atMs }: SiteInputs, before?:
       return (own.isLabelled && home.isLabelled) || home.fartherZones.has(own.zone);
     },
     guesses,
+    hasLostZone,
   };
 }
 

@@ -32,11 +32,13 @@ export function findTargetZone(targets: readonly TargetEnds[], nodes: readonly s
   const countZones = (names: readonly string[]) => new Set(names.flatMap((name) => sites.of(name)?.zone ?? [])).size;
   const zones = countZones(nodes);
   const isInEveryZone = zones > 1 && located.some((ends) => countZones(ends) >= zones);
+  const lacksLabels = nodes.some((node) => sites.of(node)?.isLabelled === false);
   return {
     outsiders,
     withinUs: Math.max(0, ...located.flat().map((end) => sites.betweenUs(end, end) ?? 0)),
     hasOtherZones: zones > 1,
-    needsLabels: outsiders.size === 0 && !isInEveryZone && nodes.some((node) => sites.of(node)?.isLabelled === false),
+    // The survivors of a lost zone can tie, and no label would change that.
+    needsLabels: lacksLabels && outsiders.size === 0 && !isInEveryZone && !sites.hasLostZone,
   };
 }
 

@@ -66,6 +66,35 @@ describe("the zone rule", () => {
     expect(await ranks()).toBe("1322");
   });
 
+  test.each([
+    [1, 130],
+    [3, 130],
+    [3, 4_000],
+  ])("trusts the target's label beside %i servers of unclear zone, at a median of %i µs", async (servers, p50Us) => {
+    const server = { zone: "a", lacksClient: true, runsDatabase: false };
+    const rttOf = (a: HostSpec, b: HostSpec) => ({
+      ...apart(250)(a, b),
+      ...(a.lacksClient !== b.lacksClient && { p50Us }),
+    });
+    const { cluster, ranks } = await start([...Array<HostSpec>(servers).fill(server), ...labelled("aabb")], rttOf);
+    cluster.external = [{ node: "db", nodeZone: "a" }];
+    expect((await ranks()).slice(servers)).toBe("1133");
+  });
+
+  test.each([
+    ["down in Nomad", "aabb", { isDown: true }, {}, false],
+    ["dead, but still ready in Nomad", "aabb", {}, { alive: false }, false],
+    ["only without sidecars", "aabb", {}, {}, true],
+    ["down, but no whole zone", "aaaa", { isDown: true }, { alive: false }, true],
+  ])("decides whether to advise labels if the other clients are %s", async (_, zones, host, view, isAdvised) => {
+    const { cluster, warnings } = await start(inDatacenters(zones));
+    for (const index of [2, 3]) cluster.change(index, { lacksSidecar: true, ...host });
+    for (const lost of cluster.resample(0).slice(2)) Object.assign(lost, view);
+    await cluster.time.pass(SETTLE_MS);
+    expect(warnings()?.[0]).toContain("All healthy nodes tie");
+    expect(warnings()?.[0]?.includes('set "zone"')).toBe(isAdvised);
+  });
+
   test("applies max_latency_ms to the measured latency", async () => {
     const rules = { links: [{ service: "db", max_latency_ms: 0.6 }] };
     const { ranks } = await start(labelled("aabb"), apart(500), { ...NEAR, rules });
