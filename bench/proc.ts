@@ -43,6 +43,12 @@ export function privateMb(pid: number): number {
   return megabytes(readFileSync(`/proc/${String(pid)}/status`, "utf8"), "RssAnon") ?? Number.NaN;
 }
 
+/** Returns the resident part of malloc's main arena, including its free blocks. */
+export function mallocHeapMb(pid: number): number {
+  const [, ...mappings] = readFileSync(`/proc/${String(pid)}/smaps`, "utf8").split("[heap]");
+  return mappings.reduce((sum, fields) => sum + (megabytes(fields, "Rss") ?? 0), 0);
+}
+
 /** Parses one field. The kernel's "kB" means 1024 bytes. */
 function megabytes(text: string, name: string): number | undefined {
   const found = new RegExp(`^${name}:\\s+(\\d+) kB`, "m").exec(text)?.[1];

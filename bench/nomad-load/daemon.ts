@@ -10,8 +10,8 @@ import { clockTicksPerSecond, cpuTicks } from "../proc.js";
 import type { ImitatedCluster } from "./cluster.js";
 import { CountingProxy } from "./counting-proxy.js";
 
-const MEMORY_LIMITS_MIB = { sidecar: 192, controller: 384 };
-const INSTALLED_ENV = {
+export const MEMORY_LIMITS_MIB = { sidecar: 192, controller: 384 };
+export const INSTALLED_ENV = {
   NODE_ENV: "production",
   NODE_OPTIONS: "--max-semi-space-size=2 --v8-pool-size=1",
   MALLOC_ARENA_MAX: "1",
@@ -109,7 +109,7 @@ export class Daemon {
 }
 
 /** Creates a control group, of version 1 or 2, and returns the file to which its members are written. */
-function limitMemory(name: string, mib: number): string {
+export function limitMemory(name: string, mib: number): string {
   const isVersion2 = existsSync(join(CGROUP_ROOT, "cgroup.procs"));
   const group = join(CGROUP_ROOT, isVersion2 ? "" : "memory", name);
   mkdirSync(group);
