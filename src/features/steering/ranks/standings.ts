@@ -43,7 +43,7 @@ export interface Standings {
 
 interface SitesInput extends Pick<DecideInput, "nodes" | "nowMs"> {
   /** A node that signs no zone has the Nomad datacenter of its client as its zone. */
-  clients?: readonly Pick<RankedClient, "id" | "node" | "datacenter" | "isSchedulable">[];
+  clients?: readonly (Pick<RankedClient, "id" | "datacenter"> & Partial<RankedClient>)[];
   /** Monotonic time, which only a series of calls needs. */
   atMs?: number;
 }
@@ -65,7 +65,7 @@ export function sitesOf(input: SitesInput, cache?: ClusterCache, before?: Sites)
 /** Consul's view counts too, because Nomad calls a dead client ready for five minutes after an election. */
 function hasLostZone({ nodes, clients = [] }: SitesInput): boolean {
   const views = new Map(nodes.map((view) => [view.name, view]));
-  const located = clients.map(({ node = "", datacenter, isSchedulable }) => {
+  const located = clients.map(({ node = "", datacenter, isSchedulable = true }) => {
     const { state, presumedZone, alive } = views.get(node) ?? {};
     return { zone: state?.record.zone ?? presumedZone ?? datacenter, isUp: isSchedulable && alive !== false };
   });
