@@ -1,6 +1,11 @@
-/** Runs the short form of test/long/shape-table.test.ts: six shapes of jobs, and a wait of 10 s before a move. */
+/**
+ * Runs the short form of test/long/shape-table.test.ts: six shapes of jobs, and a wait of 10 s before a move.
+ * It uses Nomad 1.11.3. With HYPERCORE_TEST_PINNED_NOMAD=1, which the long suite `shape-table` sets, it uses 1.6.3.
+ */
 import { findBinary } from "../../src/dev/binaries/binaries.js";
-import { quiet } from "../harness/cluster.js";
+import type { RunFolder } from "../../src/dev/run-folder.js";
+import { quiet, testRunFolder } from "../harness/cluster.js";
+import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { ShapeLab } from "../harness/shape-table/shape-lab.js";
@@ -15,14 +20,19 @@ const SHAPES = shapesNamed(
   "standby",
   "deploying",
 );
+const isPinned = process.env["HYPERCORE_TEST_PINNED_NOMAD"] === "1";
+let scratch: RunFolder;
 let lab: ShapeLab;
 
 afterAll(() => lab?.end(), TIMEOUT_MS);
+afterAll(() => scratch?.remove(), TIMEOUT_MS);
 
-testUnless(whyNoLab ?? missing("/usr/bin/python3", "jq", "curl"))(
+testUnless(whyNoLab ?? (isPinned ? null : whyNoNewerNomad) ?? missing("/usr/bin/python3", "jq", "curl"))(
   "after a failover, each job follows without a failed request, or stays with its reason",
   async () => {
-    lab = new ShapeLab(await findBinary("nomad", { env: process.env, progress: quiet }), false, SHAPES);
+    scratch = testRunFolder();
+    const nomad = await (isPinned ? findBinary("nomad", { env: process.env, progress: quiet }) : newerNomad(scratch));
+    lab = new ShapeLab(nomad, false, SHAPES);
     await lab.prepare("--url $URL --set nomad-follow-after=10s");
     const explained = await lab.run("hypercore cluster explain default/standby");
     expect(explained).toContain("would stay behind after a failover");
