@@ -1,9 +1,10 @@
-// Generates the tables in docs/ that mirror the code, between `<!-- scripts/tables.mjs: NAME -->` and `<!-- end -->`.
+// Generates the tables that mirror the code, between `<!-- scripts/tables.mjs: NAME -->` and `<!-- end -->`.
 // It also writes schemas/policy.schema.json. `--check` fails if a file is out of date.
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { pathToFileURL } from "node:url";
 import { root } from "./children.mjs";
+import { LONG_SUITES } from "./long-suites.mjs";
 import { filesUnder } from "./sources.mjs";
 
 const load = (file) => import(pathToFileURL(join(root, "dist", file)));
@@ -46,6 +47,11 @@ const TABLES = {
     ),
   metrics: metricTables,
   permissions: permissionTable,
+  "long suites": () =>
+    table(
+      ["Suite", "What it does", "Needs", "Minutes"],
+      LONG_SUITES.map(({ name, purpose, needs, minutes }) => [`\`${name}\``, purpose, needs.join(", "), minutes]),
+    ),
 };
 
 /** Leaves out the limits that hardly any policy reaches. The schema and the error messages have them. */
@@ -160,7 +166,7 @@ async function filled(text) {
   return parts.join("");
 }
 
-const pages = filesUnder(join(root, "docs")).filter((file) => file.endsWith(".md"));
+const pages = [...filesUnder(join(root, "docs")), join(root, "test/README.md")].filter((file) => file.endsWith(".md"));
 const wanted = new Map([[join(root, "schemas/policy.schema.json"), `${JSON.stringify(policySchema(), null, 2)}\n`]]);
 for (const page of pages) wanted.set(page, await filled(readFileSync(page, "utf8")));
 

@@ -2,7 +2,7 @@
  * Tests a cluster with mixed releases. host-1 runs an earlier release and host-2 the current code. Both must follow the
  * key of host-3, which changes between these versions.
  *
- * The earlier release is the last one. With HYPERCORE_TEST_FIRST_RELEASE=1, which the long suite `first-release` sets,
+ * The earlier release is the last one. With HYPERCORE_TEST_FIRST_RELEASE=1, which the long suite `releases` sets,
  * it is release 0.1.
  */
 import { mkdirSync, renameSync, rmSync } from "node:fs";

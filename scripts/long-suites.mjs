@@ -1,0 +1,464 @@
+// Lists the suites of `npm run test:long`. `npm run generate` writes the table in test/README.md from this list.
+// A workflow reads it before `npm ci`, so it must import no package and no built file.
+
+const long = (...names) => names.map((name) => `test/long/${name}.test.ts`);
+
+/**
+ * A suite runs either the paths in `tests` or the script in `command`, with the variables in `env`. `needs` leaves out
+ * what `npm run test:setup` installs.
+ */
+export const LONG_SUITES = [
+  {
+    name: "rego",
+    purpose:
+      "Rebuilds the Rego policy module with the pinned Open Policy Agent, and compares the result with the " +
+      "committed module.",
+    needs: ["Go"],
+    minutes: 3,
+    command: ["scripts/wasm-policies.mjs", "--check", "--rego"],
+  },
+  {
+    name: "secured",
+    purpose:
+      "Repeats every cluster test on a Consul with ACLs and TLS. To do that for one file, set " +
+      "`HYPERCORE_TEST_SECURED=1` for `npm test`.",
+    needs: ["root", "micromamba"],
+    minutes: 70,
+    tests: ["test/integration", "test/e2e", ...long("churn", "placement-spread", "restarts")],
+    env: { HYPERCORE_TEST_SECURED: "1" },
+  },
+  {
+    name: "simulations",
+    purpose:
+      "Runs the unit tests with all cases of their simulations and property tests. Run it after a change of the " +
+      "diagnosis.",
+    needs: [],
+    minutes: 15,
+    tests: ["test/unit"],
+  },
+  {
+    name: "controller-runs",
+    purpose:
+      "Plays 200 [generated runs of two controllers](#generated-runs-of-two-controllers). Run it after a change of " +
+      "steering or of the leader's lock.",
+    needs: [],
+    minutes: 15,
+    tests: long("controller-runs"),
+  },
+  {
+    name: "states",
+    purpose: "Takes five nodes through loss, delay, deaths and a partition, and compares all outputs.",
+    needs: ["root"],
+    minutes: 10,
+    tests: long("lab-states", "lab-blame"),
+  },
+  {
+    name: "releases",
+    purpose:
+      "Tests moved, rebuilt, cloned and renamed nodes beside release 0.1, and rotates and replaces a key beside it.",
+    needs: ["root"],
+    minutes: 15,
+    tests: [...long("lab-releases"), "test/integration/keys-and-releases.test.ts"],
+    env: { HYPERCORE_TEST_FIRST_RELEASE: "1" },
+  },
+  {
+    name: "restarts",
+    purpose: "Restarts nodes, agents and leaders in quick succession, and looks for leaks.",
+    needs: [],
+    minutes: 2,
+    tests: long("restarts"),
+  },
+  {
+    name: "leaks",
+    purpose:
+      "Compares two heap snapshots of each thread of a sidecar and a leader. A retaining path that gains over 200 " +
+      "objects fails, unless the test lists its limit.",
+    needs: ["root"],
+    minutes: 15,
+    tests: long("leaks"),
+  },
+  {
+    name: "churn",
+    purpose: "Tests placement under random faults.",
+    needs: ["root"],
+    minutes: 10,
+    tests: long("churn"),
+    env: { HYPERCORE_TEST_CHURN_MINUTES: "10" },
+  },
+  {
+    name: "failover",
+    purpose: "Takes workloads through a drain, a revert, scaling, outages of Nomad and a node's death.",
+    needs: [],
+    minutes: 10,
+    tests: long("repeated-failover", "nomad-outage"),
+  },
+  {
+    name: "laptop",
+    purpose: "Runs commands on a host without agents.",
+    needs: ["root"],
+    minutes: 3,
+    tests: long("laptop"),
+  },
+  {
+    name: "how-to",
+    purpose: "Runs the code blocks of the how-to pages on a workstation, after `hypercore install` with ACLs and mTLS.",
+    needs: ["root", "micromamba"],
+    minutes: 15,
+    tests: long("how-to"),
+  },
+  {
+    name: "workstation",
+    purpose:
+      "Tests `policy put` and `remove` without a sidecar, `--among` and the ranks of new clients, under a " +
+      "controller and with ACLs.",
+    needs: ["root", "micromamba"],
+    minutes: 8,
+    tests: long("workstation"),
+  },
+  {
+    name: "prices",
+    purpose: "Tests placement by price and failover beside a placer of release 0.4.",
+    needs: ["root"],
+    minutes: 5,
+    tests: long("prices"),
+  },
+  {
+    name: "ranks",
+    purpose:
+      "Tests `--nomad-policies` with stored policies, leaders of releases 0.5 and 0.6, and without sidecars or " +
+      "Consul.",
+    needs: ["root"],
+    minutes: 15,
+    tests: long("ranks", "rank-handover"),
+  },
+  {
+    name: "rank-writes",
+    purpose:
+      "Tests that metadata writes spare a failed system job on Nomad 1.11.3, and that a leader of release 0.6 only " +
+      "freezes matched ranks.",
+    needs: ["micromamba"],
+    minutes: 8,
+    tests: long("rank-writes"),
+  },
+  {
+    name: "database",
+    purpose: "Lets a job follow Patroni's primary across datacenters, with ACLs.",
+    needs: ["root", "micromamba", "Patroni"],
+    minutes: 10,
+    tests: long("database"),
+  },
+  {
+    name: "database-hosts",
+    purpose:
+      "Takes a database's hosts without sidecars or labels through location, a failover, a firewall, loss, a " +
+      "silence and death, after `hypercore install`.",
+    needs: ["root", "micromamba"],
+    minutes: 15,
+    tests: long("database-hosts"),
+  },
+  {
+    name: "datacenters",
+    purpose: "Takes three datacenters with ACLs and a federation through a cut, its repair and a departure.",
+    needs: ["root"],
+    minutes: 5,
+    tests: long("datacenters"),
+  },
+  {
+    name: "uptime",
+    purpose: "Follows reputation and uptime through deaths, stops and new keys, beside release 0.5.",
+    needs: ["root"],
+    minutes: 25,
+    tests: long("uptime"),
+  },
+  {
+    name: "soak",
+    purpose:
+      "Runs `hypercore install` over the last release on a secured cluster, with jobs that follow a policy under a " +
+      "client's requests, and a fault every ten minutes. `HYPERCORE_TEST_SOAK_MINUTES=10080` makes it last a week.",
+    needs: ["root", "micromamba"],
+    minutes: 90,
+    tests: long("soak"),
+  },
+  {
+    name: "following",
+    purpose:
+      "Tests which allocations follow the ranks, with zones as Nomad datacenters, spreads, mounts and a faulty " +
+      "node.",
+    needs: ["root"],
+    minutes: 8,
+    tests: long("following"),
+  },
+  {
+    name: "job-constraints",
+    purpose:
+      "Runs the cures of `cluster explain` for classes and pools on Nomad 1.11.3, with a canary and a job with " +
+      "Consul Connect.",
+    needs: ["root", "micromamba"],
+    minutes: 8,
+    tests: long("job-constraints"),
+  },
+  {
+    name: "close-zones",
+    purpose:
+      "Lets jobs follow Patroni and a DNS name between zones 0.5 ms apart, with busy CPUs, and then powers off a " +
+      "zone. `HYPERCORE_TEST_BUSY_MINUTES` and `HYPERCORE_TEST_BUSY_LOOPS` set the load.",
+    needs: ["root", "micromamba", "Patroni", "dnsmasq-base"],
+    minutes: 45,
+    tests: long("close-zones"),
+  },
+  {
+    name: "safe-moves",
+    purpose:
+      "Breaks checks, a disk and the Nomad agent of the leader while jobs follow a database under requests, after " +
+      "`hypercore install`.",
+    needs: ["root", "micromamba"],
+    minutes: 30,
+    tests: long("safe-moves"),
+  },
+  {
+    name: "first-policy",
+    purpose:
+      "Makes the usual mistakes of a first policy, follows each piece of advice, and fails over with one client in " +
+      "each zone.",
+    needs: ["root", "micromamba"],
+    minutes: 15,
+    tests: long("first-policy"),
+  },
+  {
+    name: "shape-table",
+    purpose:
+      "Takes 28 shapes of jobs, some with a broken allocation, through one failover under requests, and checks the " +
+      "warnings of each. It repeats four with a token that lacks `service:read`. CI runs its short form on Nomad " +
+      "1.11.3, and this suite repeats that on 1.6.3.",
+    needs: ["root", "micromamba"],
+    minutes: 55,
+    tests: [...long("shape-table"), "test/integration/shape-table.test.ts"],
+    env: { HYPERCORE_TEST_PINNED_NOMAD: "1" },
+  },
+  {
+    name: "switchovers",
+    purpose:
+      "Lets groups of three, two and one follow three switchovers of Patroni with the shipped waits, and hands over " +
+      "to the last release.",
+    needs: ["root", "micromamba", "Patroni"],
+    minutes: 40,
+    tests: long("switchovers"),
+  },
+  {
+    name: "job-shapes",
+    purpose:
+      "Takes twelve shapes of job files with ranks through redeploy, scale, revert and drain, and lets one follow " +
+      "its database.",
+    needs: ["root"],
+    minutes: 20,
+    tests: long("job-shapes"),
+  },
+  {
+    name: "eligibility",
+    purpose: "Tests `--nomad-eligibility` with its production delays and with ACLs.",
+    needs: [],
+    minutes: 20,
+    tests: long("eligibility"),
+    env: { HYPERCORE_TEST_SECURED: "1" },
+  },
+  {
+    name: "eligibility-pools",
+    purpose: "Tests `--nomad-eligibility` with node pools, Nomad datacenters and volumes.",
+    needs: [],
+    minutes: 10,
+    tests: long("eligibility-pools"),
+  },
+  {
+    name: "deployed",
+    purpose: 'Tests the packages, the Docker image, Docker jobs, the systemd unit and the check "Network".',
+    needs: ["root", "Go", "docker.io", "debootstrap", "systemd-container"],
+    minutes: 30,
+    tests: ["test/long/deployed"],
+  },
+  {
+    name: "incidents",
+    purpose: "Follows incidents from the fault to a webhook, on three clusters with ACLs.",
+    needs: ["root"],
+    minutes: 10,
+    tests: long("incidents"),
+  },
+  {
+    name: "servers",
+    purpose:
+      "Tests dead and leaving Consul servers, a lost quorum and a power cut, on two versions of Consul beside " +
+      "release 0.6.",
+    needs: ["root", "micromamba"],
+    minutes: 20,
+    tests: long("servers"),
+  },
+  {
+    name: "outages",
+    purpose:
+      "Tests full disks, a rebuilt node, a reloaded firewall, a dead Nomad client, and drained, purged and pruned " +
+      "clients.",
+    needs: ["root", "micromamba"],
+    minutes: 45,
+    tests: long("outages"),
+  },
+  {
+    name: "pager",
+    purpose: "Tests refused messages, the alert for a dead receiver, and writers of two releases.",
+    needs: ["root"],
+    minutes: 15,
+    tests: long("pager"),
+  },
+  {
+    name: "bills",
+    purpose:
+      "Checks the cost of known traffic from Docker, bridge and host jobs, behind a firewall and through tunnels. " +
+      "It also checks incomplete bills, and monthly totals across a restart, a month's end and a destroyed node, " +
+      "beside release 0.5.",
+    needs: ["root", "micromamba", "docker.io"],
+    minutes: 25,
+    tests: long("bills", "cloud-bills", "complete-bills", "dual-stack-bills", "firewalled-bills", "monthly-bill"),
+  },
+  {
+    name: "reused-names",
+    purpose:
+      "Passes a name from machine to machine with ACLs, beside release 0.10, and checks trust, the bill and " +
+      "pruning.",
+    needs: ["root"],
+    minutes: 10,
+    tests: long("reused-names"),
+  },
+  {
+    name: "causes",
+    purpose: "Tests a flapping carrier, a full send queue, a download and CRC errors side by side.",
+    needs: ["root"],
+    minutes: 5,
+    tests: long("causes"),
+  },
+  {
+    name: "reach",
+    purpose: "Tests blocked server ports, TCP faults, traces and the report.",
+    needs: ["root"],
+    minutes: 8,
+    tests: long("reach"),
+  },
+  {
+    name: "scans",
+    purpose: "Tests scans behind the kernel's rate limits, and beside sidecars of versions 0.2 and 0.3.",
+    needs: ["root"],
+    minutes: 40,
+    tests: long("paced-scans", "update-to-scans"),
+  },
+  {
+    name: "setup-faults",
+    purpose: "Tests wrong clocks, clients that reach only the servers, and failed joins, on two versions of Consul.",
+    needs: ["root", "micromamba"],
+    minutes: 30,
+    tests: long("setup-faults"),
+  },
+  {
+    name: "consul-faults",
+    purpose:
+      "Tests wrong addresses, keys and certificates, dead UDP gossip and Raft, on two versions of Consul with ACLs.",
+    needs: ["root", "micromamba"],
+    minutes: 25,
+    tests: long("consul-faults"),
+  },
+  {
+    name: "raft-replay",
+    purpose:
+      "Restarts Consul's leader and slows it down while it replays its Raft log. No sidecar may forget its peers.",
+    needs: [],
+    minutes: 3,
+    tests: long("raft-replay"),
+  },
+  {
+    name: "journey",
+    purpose:
+      "Follows `hypercore install` on Nomad 1.11.3 with ACLs and TLS through a reboot, new and replaced clients and " +
+      "a bad update, to the uninstall. It also updates an install of release 0.8 and changes its CA, takes over the " +
+      "job file of release 0.7, and installs without ACLs and on Nomad 1.6.3. CI runs its short form, " +
+      "`test/integration/journey.test.ts`.",
+    needs: ["root", "micromamba", "Patroni"],
+    minutes: 40,
+    tests: long("journey", "install-again", "install-elsewhere"),
+  },
+  {
+    name: "replaced-clients",
+    purpose:
+      "Replaces all four clients twice after one `hypercore install --url`, under requests, and checks the job, the " +
+      "messages and the bill. Then it breaks the URL. A second file replaces the clients of a default install, " +
+      "which borrow their ranks.",
+    needs: ["root", "micromamba"],
+    minutes: 55,
+    tests: long("replaced-clients", "replaced-clients-default"),
+  },
+  {
+    name: "failed-updates",
+    purpose:
+      "Lets updates of the last release fail on Nomad 1.11.3 with ACLs, and expects each to be reverted: after an " +
+      "interrupted run, beside an old client, and after Nomad's own revert.",
+    needs: ["root", "micromamba"],
+    minutes: 15,
+    tests: long("failed-updates"),
+  },
+  {
+    name: "controller",
+    purpose:
+      "Tests `hypercore controller` with Consul's ACLs: hand-overs with a placer of release 0.7, ranks, a failover, " +
+      "and the status line without a leader.",
+    needs: [],
+    minutes: 10,
+    tests: long("controller"),
+  },
+  {
+    name: "own-failures",
+    purpose:
+      "Revokes tokens, evicts a sidecar, stops the controllers and pauses moves after `hypercore install`, and " +
+      "checks the status line, a webhook and Prometheus.",
+    needs: ["root", "micromamba"],
+    minutes: 60,
+    tests: long("own-failures"),
+  },
+  {
+    name: "notices",
+    purpose:
+      "Checks the warnings of `cluster explain`, provokes the four notices after `hypercore install`, restarts a " +
+      "Consul agent, changes the leader and repairs all.",
+    needs: ["root", "micromamba"],
+    minutes: 60,
+    tests: long("notices"),
+  },
+  {
+    name: "job-file",
+    purpose:
+      "Follows the page of `nomad/sidecar.nomad.hcl` on Nomad 1.11.3 with ACLs and TLS, and without ACLs through " +
+      "reboots and a failed deployment.",
+    needs: ["root", "micromamba"],
+    minutes: 25,
+    tests: long("job-file", "reboot", "failed-deployment"),
+  },
+  {
+    name: "job",
+    purpose: "Runs the commands of the Nomad job's page on Nomad 1.6.3 and 1.11.3, without and with ACLs.",
+    needs: ["root", "micromamba"],
+    minutes: 25,
+    tests: long("nomad-job"),
+  },
+  {
+    name: "local-zones",
+    purpose:
+      "Lets the example job follow three failovers of `dev --zones`, and kills the primary's node. It also runs " +
+      "`dev --try-job`.",
+    needs: ["root"],
+    minutes: 15,
+    tests: long("local-zones", "try-job"),
+  },
+  {
+    name: "doctor",
+    purpose:
+      "Tests `hypercore doctor` on agents without sidecars: 20 members, Consul 1.7.3, plain and encrypted gossip, " +
+      "and IPv6.",
+    needs: ["root", "micromamba"],
+    minutes: 20,
+    tests: long("doctor"),
+  },
+];

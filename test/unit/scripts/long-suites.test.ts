@@ -1,0 +1,19 @@
+/** Tests the list of long suites against the files, because CI runs none of them. */
+import { existsSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { projectRoot } from "../../../src/runtime/project-root.js";
+
+const { LONG_SUITES } = await import(join(projectRoot(), "scripts/long-suites.mjs"));
+const listed = (LONG_SUITES as { tests?: string[] }[]).flatMap(({ tests = [] }) => tests);
+
+describe("LONG_SUITES", () => {
+  test("names only tests that exist", () => {
+    expect(listed.filter((path) => !existsSync(join(projectRoot(), path)))).toEqual([]);
+  });
+
+  test("has a suite for every long test", () => {
+    const names = readdirSync(join(projectRoot(), "test/long"), { recursive: true, encoding: "utf8" });
+    const files = names.filter((name) => name.endsWith(".test.ts")).map((name) => `test/long/${name}`);
+    expect(files.filter((file) => !listed.some((path) => file.startsWith(path)))).toEqual([]);
+  });
+});
