@@ -32,7 +32,10 @@ export default {
   projects: [
     project("unit", "setup-unit", [...testsIn("unit"), ...ON_COMMAND.map((glob) => `!${glob}`)]),
     project("command", "setup-command", ON_COMMAND),
-    project("agents", "setup-agents", testsIn("contract", "integration", "e2e", ...long)),
+    {
+      ...project("agents", "setup-agents", testsIn("contract", "integration", "e2e", ...long)),
+      setupFilesAfterEnv: ["<rootDir>/test/harness/kept-logs.ts"],
+    },
   ],
   testTimeout: 180_000,
   maxWorkers: 2,

@@ -9,6 +9,7 @@ import { isDeepStrictEqual, parseArgs } from "node:util";
 import { createProgress, inBackground } from "../src/dev/progress.js";
 import { check } from "./check.mjs";
 import { capture, JEST_NODE_FLAGS, passThrough, root } from "./children.mjs";
+import { nameRun } from "./jest/kept-logs.mjs";
 import { isMainScenario, isSlow, isUnit, stagesOnAgents } from "./jest/lanes.mjs";
 import { startSampling } from "./jest/sampling.mjs";
 import { findAgents } from "./jest/setup-agents.mjs";
@@ -46,6 +47,7 @@ if (jestArgs.some((arg) => arg.startsWith("-")) || (args.length > 0 && !args.som
   process.exit((await setup({ onlyPackages: true })) ? await passThrough([...JEST, ...jestArgs]) : 1);
 }
 
+nameRun();
 const summary = new Summary({ noSkips: options["no-skips"] });
 let interrupted = false;
 try {

@@ -1,8 +1,10 @@
 // Adds up the results of several runs of jest and of the static checks. The last line that it prints is
 // `N passed, N failed, N skipped`, which counts only tests. A test file that did not run counts as one.
+import { existsSync } from "node:fs";
 import { relative } from "node:path";
 import { formatElapsed } from "../../src/dev/progress.js";
 import { root } from "../children.mjs";
+import { keptLogsOf } from "./kept-logs.mjs";
 
 /** test/harness/needs.ts wraps skipped tests in a `describe` whose title is this prefix followed by the reason. */
 const SKIP_TITLE_PREFIX = "not run: ";
@@ -27,6 +29,7 @@ export class Summary {
   #failed = [];
   #skipped = [];
   #stages = [];
+  #files = [];
 
   /** With `noSkips`, a test fails if it lacks an agent or a package, and a long test if it is skipped for any reason. */
   constructor({ noSkips }) {
@@ -51,6 +54,7 @@ export class Summary {
   /** Takes jest's result for each file. */
   add(results) {
     for (const file of results) {
+      this.#files.push(file.name);
       this.#failed.push(...failuresOf(file));
       for (const { status, ancestorTitles, fullName } of file.assertionResults) {
         if (status === "passed") this.#passed += 1;
@@ -77,6 +81,7 @@ export class Summary {
       ...this.notes,
       ...this.flaky.map((test) => `flaky, passed only on a retry: ${test}`),
       ...this.#failed.map((test) => `failed: ${test}`),
+      ...this.#files.map(keptLogsOf).flatMap((directory) => (existsSync(directory) ? `logs: ${directory}` : [])),
       ...this.#checkLines(),
       [`Took ${formatElapsed(performance.now())}`, this.#stages.join(", ")].filter(Boolean).join(": "),
       `${this.#passed} passed, ${this.#failed.length} failed, ${skipped.length} skipped`,

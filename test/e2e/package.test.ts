@@ -15,6 +15,7 @@ import { readGoPins } from "../../src/dev/binaries/go-pins.js";
 import type { ClusterNode } from "../../src/index.js";
 import { builtProject, finished, plainEnvironment, runCli, startCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
+import { saveLogs } from "../harness/kept-logs.js";
 import { tempDir } from "../harness/temp-dir.js";
 
 const run = promisify(execFile);
@@ -270,6 +271,7 @@ test(
       const [first, second] = await read();
       expect([first?.trust, second?.trust, second?.latencyMs]).toEqual(["pinned", "pin-conflict", undefined]);
     } finally {
+      await saveLogs();
       if (dev.exitCode === null) {
         const closed = once(dev, "close");
         dev.kill("SIGINT");

@@ -1,7 +1,7 @@
 /**
  * Starts the local cluster of `hypercore dev` for tests, on other ports and without progress output, and checks that it
  * leaves nothing behind. Tests wait for conditions with `eventually`.
- * With HYPERCORE_TEST_SECURED=1, Consul runs with TLS and the ACL policies of nomad/acl/ (scripts/test-long.mjs).
+ * With HYPERCORE_TEST_SECURED=1, Consul runs with TLS and the ACL policies of nomad/acl/ (scripts/long-suites.mjs).
  */
 import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -71,10 +71,7 @@ export function testRunFolder(): RunFolder {
   return RunFolder.create(TEST_FOLDER_PREFIX);
 }
 
-/**
- * If `eventually` times out, it appends the output of these callbacks to its error, because logs are deleted when the
- * test file ends.
- */
+/** If `eventually` times out, it appends the output of these callbacks to its error. */
 export const failureDiagnostics = new Set<() => Promise<string>>();
 
 const PAUSE_PER_ATTEMPT_TIME = 3;
@@ -82,7 +79,7 @@ const MAX_PAUSE_MS = 2_500;
 
 /**
  * Retries `attempt` until it neither throws nor returns false, so `attempt` can contain `expect`. Resolves with its
- * result, or rejects with the last error after `timeoutMs`.
+ * result, or rejects after `timeoutMs`. The error's `cause` is the last attempt's, so jest shows the failing assertion.
  *
  * A slow attempt is followed by a longer pause than `everyMs`. Most slow attempts run a command, and polling a command
  * five times a second takes most of a core from the clusters that run beside it.
@@ -91,6 +88,7 @@ export function eventually<T>(
   attempt: (signal: AbortSignal) => Promise<T> | T,
   { timeoutMs = 30_000, everyMs = 200 }: { timeoutMs?: number; everyMs?: number } = {},
 ): Promise<T> {
+  let cause: unknown;
   return waitFor(
     "what the test waits for",
     async (signal) => {
@@ -100,6 +98,7 @@ export function eventually<T>(
         if (result === false) throw new Error("still false");
         return { result };
       } catch (error) {
+        cause = error;
         const pauseMs = Math.min(
           PAUSE_PER_ATTEMPT_TIME * (performance.now() - startedAt),
           MAX_PAUSE_MS,
@@ -115,7 +114,7 @@ export function eventually<T>(
     ({ result }) => result,
     async (error: Error) => {
       const diagnostics = await Promise.all([...failureDiagnostics].map((witness) => witness()));
-      throw diagnostics.length === 0 ? error : new Error([error.message, ...diagnostics].join("\n\n"));
+      throw new Error([error.message, ...diagnostics].join("\n\n"), { cause });
     },
   );
 }

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { builtProject, plainEnvironment, startCli } from "./built-cli.js";
 import { eventually } from "./cluster.js";
+import { saveLogs } from "./kept-logs.js";
 
 /** Consul and Nomad may have to be built first. */
 const START_TIMEOUT_MS = 600_000;
@@ -51,6 +52,7 @@ export class RunningDev {
   }
 
   async stop(): Promise<void> {
+    await saveLogs();
     if (this.#child.kill("SIGINT")) await once(this.#child, "close");
   }
 }

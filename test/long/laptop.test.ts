@@ -2,6 +2,7 @@
 import { spawn } from "node:child_process";
 import { finished, plainEnvironment } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
+import { saveLogs } from "../harness/kept-logs.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { testUnless } from "../harness/needs.js";
 
@@ -92,6 +93,7 @@ test(
           stderr: expect.not.stringContaining("local cluster") as string,
         });
     } finally {
+      await saveLogs();
       dev.kill("SIGINT");
       await ended;
     }
