@@ -26,7 +26,8 @@ const OPTIONS = {
   again: { type: "boolean" },
   // Leaves out the main scenarios if `npm test -- --slow` runs them on the same binaries.
   "after-npm-test": { type: "boolean" },
-  // Fails a test that lacks an agent or a package of `npm run test:setup`, and every skipped long test.
+  // Fails a focused test, a skip without a reason, a test that lacks an agent or a package of `npm run test:setup`,
+  // and every skipped long test.
   "no-skips": { type: "boolean" },
 };
 const JEST = [process.execPath, ...JEST_NODE_FLAGS, join(root, "node_modules/jest/bin/jest.js")];

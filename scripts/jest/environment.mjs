@@ -29,8 +29,10 @@ export default class FastEnvironment extends TestEnvironment {
     this.global.keptLogs = this.#logs;
   }
 
-  /** Jest reports only at the end of a file, which can be an hour after a long test has failed. */
-  async handleTestEvent({ name, test, error }) {
+  async handleTestEvent({ name, mode, test, error }) {
+    // The summary recognizes a focus by its skipped tests, and a file may have no other test to skip.
+    if (mode === "only" && name !== "finish_describe_definition") this.global.test.todo("remove `.only`");
+    // Jest reports only at the end of a file, which can be an hour after a long test has failed.
     if (this.#isLong && name === "test_fn_success") console.error(`✓ ${test.name}`);
     if (!FAILURE_EVENTS.includes(name)) return;
     if (this.#isLong) {

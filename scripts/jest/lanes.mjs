@@ -27,6 +27,7 @@ const SLOW_TESTS = [
   "unit/features/run-records/odd-allocations",
   "unit/features/steering/ranks/rank-keeper",
   "unit/runtime/settings/setting-values",
+  "unit/scripts/failed-run",
   "unit/sidecar/probe/on-demand-probes",
   "unit/sidecar/probe/peers/choose-peers",
   "unit/sidecar/probe/probing",

@@ -11,6 +11,7 @@ const SKIP_TITLE_PREFIX = "not run: ";
 const LACKS_PACKAGE = /Debian package/;
 /** Only micromamba provides the newer Nomad. */
 const LACKS_AGENT = /^needs (Consul|micromamba)/;
+const NO_REASON = "skipped without a reason, by `.only`, `.skip` or `.todo`";
 
 /** Names the failed tests in jest's result for one file. */
 export function failuresOf({ name, status, assertionResults }) {
@@ -31,7 +32,7 @@ export class Summary {
   #stages = [];
   #files = [];
 
-  /** With `noSkips`, a test fails if it lacks an agent or a package, and a long test if it is skipped for any reason. */
+  /** With `noSkips`, a skipped test fails if it gives no reason, lacks an agent or a package, or is a long test. */
   constructor({ noSkips }) {
     this.noSkips = noSkips;
   }
@@ -45,7 +46,7 @@ export class Summary {
   }
 
   skip(file, reason) {
-    const isAvoidable = LACKS_AGENT.test(reason) || LACKS_PACKAGE.test(reason);
+    const isAvoidable = reason.endsWith(NO_REASON) || LACKS_AGENT.test(reason) || LACKS_PACKAGE.test(reason);
     const path = relative(root, file);
     const isFailure = this.noSkips && (isAvoidable || path.startsWith("test/long/"));
     (isFailure ? this.#failed : this.#skipped).push(`${path}: ${reason}`);
@@ -60,7 +61,7 @@ export class Summary {
         if (status === "passed") this.#passed += 1;
         if (status !== "pending" && status !== "todo") continue;
         const title = ancestorTitles.find((each) => each.startsWith(SKIP_TITLE_PREFIX));
-        this.skip(file.name, title?.slice(SKIP_TITLE_PREFIX.length) ?? fullName);
+        this.skip(file.name, title?.slice(SKIP_TITLE_PREFIX.length) ?? `${fullName}: ${NO_REASON}`);
       }
     }
   }

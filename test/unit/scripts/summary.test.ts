@@ -34,6 +34,14 @@ describe("Summary", () => {
     expect(summaryOfSkip(reason, true).hasFailed).toBe(hasFailed);
   });
 
+  test.each(["pending", "todo"])("a %s test without a reason fails only with --no-skips", (status) => {
+    const [strict, lenient] = [true, false].map((noSkips) => new Summary({ noSkips }));
+    for (const summary of [strict, lenient])
+      summary.add([{ name, status: "focused", assertionResults: [passed, { ...passed, status }] }]);
+    expect([strict.hasFailed, lenient.hasFailed]).toEqual([true, false]);
+    expect(strict.lines()[0]).toMatch(/^failed: test\/a.test.ts: works: skipped without a reason/);
+  });
+
   test("with --no-skips, a long test fails whatever it is skipped for", () => {
     const summary = new Summary({ noSkips: true });
     summary.skip(join(projectRoot(), "test/long/a.test.ts"), "needs root on Linux");

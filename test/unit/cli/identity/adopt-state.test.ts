@@ -24,6 +24,7 @@ import { StateDirLock } from "../../../../src/sidecar/disk/state-dir-lock.js";
 import { EpochCounter, EPOCH_FILE, readEpoch } from "../../../../src/sidecar/disk/epoch.js";
 import { IDENTITY_FILE, loadOrCreateIdentity, readIdentity } from "../../../../src/sidecar/disk/identity.js";
 import { PIN_FILE, readPins, writePins } from "../../../../src/sidecar/disk/pin-file.js";
+import { testUnless } from "../../../harness/needs.js";
 import { tempDir } from "../../../harness/temp-dir.js";
 
 const isRoot = process.geteuid?.() === 0;
@@ -241,7 +242,7 @@ describe("handOver and runWithHandover", () => {
   });
 });
 
-const asRoot = isRoot ? test : test.skip;
+const asRoot = testUnless(isRoot ? null : "needs root");
 describe("chownState", () => {
   asRoot("gives all state files to the service's user, whoever owned them", () => {
     const files = filesOf(from);

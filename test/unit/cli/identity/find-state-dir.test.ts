@@ -8,12 +8,13 @@ import { changeLocalPin, stateDirForPins } from "../../../../src/cli/trust/local
 import { NEXT_KEY_FILE, prepareNextKey } from "../../../../src/sidecar/disk/rotation-files.js";
 import { IDENTITY_FILE, loadOrCreateIdentity } from "../../../../src/sidecar/disk/identity.js";
 import { PIN_FILE } from "../../../../src/sidecar/disk/pin-file.js";
+import { testUnless } from "../../../harness/needs.js";
 import { tempDir } from "../../../harness/temp-dir.js";
 
 /** This user ID needs no account to own files. */
 const SERVICE = 54_321;
 const NO_FILE = { IBRL_CONFIG: "/no/such/file" };
-const asRoot = process.geteuid?.() === 0 ? test : test.skip;
+const asRoot = testUnless(process.geteuid?.() === 0 ? null : "needs root");
 let dir: string;
 let own: string;
 let service: string;

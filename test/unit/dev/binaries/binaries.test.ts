@@ -12,6 +12,7 @@ import { cacheDirectory } from "../../../../src/dev/binaries/cache.js";
 import { RELEASES, type Releases } from "../../../../src/dev/binaries/release.js";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
 import type { Progress } from "../../../../src/dev/progress.js";
+import { testUnless } from "../../../harness/needs.js";
 import { tempDir } from "../../../harness/temp-dir.js";
 
 let base: string;
@@ -158,29 +159,28 @@ describe("findBinary with an unusable CONSUL_BIN", () => {
   });
 });
 
-(process.platform === "linux" && process.arch === "x64" ? describe : describe.skip)(
-  "findBinary with a conda tool",
-  () => {
-    it("fetches the newest version up to the pinned one, from conda-forge only", async () => {
-      conda("<=1.2.3", "1.1.0");
-      expect(await find()).toMatchObject({
-        source: "conda",
-        version: "1.1.0",
-        path: join(base, "cache/hypercore-ibrl/bin/consul-1.1.0"),
-      });
-      expect(readFileSync(join(base, "conda-call"), "utf8")).toContain("--override-channels --channel conda-forge");
-      expect(cached()).toEqual(["consul-1.1.0"]);
-      expect(await find()).toMatchObject({ source: "cache", version: "1.1.0" });
-    });
+describe("findBinary with a conda tool", () => {
+  const it = testUnless(process.platform === "linux" && process.arch === "x64" ? null : "needs Linux on x64");
 
-    it("prints the reason and tries the next source if conda lacks the version", async () => {
-      conda("=9.9.9", "9.9.9");
-      go();
-      expect(await find({ IBRL_AGENTS_PINNED: "1" })).toMatchObject({ source: "go" });
-      expect(lines[0]).toMatch(/conda-forge.*consul=1\.2\.3 is not available/);
+  it("fetches the newest version up to the pinned one, from conda-forge only", async () => {
+    conda("<=1.2.3", "1.1.0");
+    expect(await find()).toMatchObject({
+      source: "conda",
+      version: "1.1.0",
+      path: join(base, "cache/hypercore-ibrl/bin/consul-1.1.0"),
     });
-  },
-);
+    expect(readFileSync(join(base, "conda-call"), "utf8")).toContain("--override-channels --channel conda-forge");
+    expect(cached()).toEqual(["consul-1.1.0"]);
+    expect(await find()).toMatchObject({ source: "cache", version: "1.1.0" });
+  });
+
+  it("prints the reason and tries the next source if conda lacks the version", async () => {
+    conda("=9.9.9", "9.9.9");
+    go();
+    expect(await find({ IBRL_AGENTS_PINNED: "1" })).toMatchObject({ source: "go" });
+    expect(lines[0]).toMatch(/conda-forge.*consul=1\.2\.3 is not available/);
+  });
+});
 
 describe("findBinary with a release archive", () => {
   let server: Server;

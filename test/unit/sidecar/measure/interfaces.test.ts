@@ -2,6 +2,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { interfaceNameOf, parseNetDev, readInterfaces } from "../../../../src/sidecar/measure/interfaces.js";
+import { notLinux, testUnless } from "../../../harness/needs.js";
 import { tempDir } from "../../../harness/temp-dir.js";
 
 const HEAD = `Inter-|   Receive                                                |  Transmit
@@ -45,7 +46,7 @@ describe("readInterfaces", () => {
   });
 });
 
-const run = process.platform === "linux" ? test : test.skip;
+const run = testUnless(notLinux);
 run("the kernel's own file is understood", async () => {
   expect(Array.isArray((await readInterfaces()).value)).toBe(true);
 });
