@@ -21,10 +21,13 @@ const project = (displayName, setup, testMatch) => ({
   transform: { "\\.c?ts$": "<rootDir>/scripts/jest/transformer.mjs" },
 });
 const testsIn = (...directories) => directories.map((directory) => `<rootDir>/test/${directory}/**/*.test.ts`);
-/** These unit tests start `hypercore`, so they wait for its bundle. */
-const ON_COMMAND = ["bin/entry", "cli/command/flags/secrets", "runtime/settings/setting-values"].map(
-  (name) => `**/test/unit/${name}.test.ts`,
-);
+/** These unit tests start or load `hypercore`, so they wait for its bundle. */
+const ON_COMMAND = [
+  "bin/entry",
+  "cli/command/flags/secrets",
+  "runtime/settings/setting-values",
+  "scripts/manifest",
+].map((name) => `**/test/unit/${name}.test.ts`);
 /** The long tests take hours, so they run only if their path is given. */
 const long = process.argv.some((arg) => arg.includes("test/long")) ? ["long"] : [];
 

@@ -40,17 +40,23 @@ export async function makeMessages() {
  * Rewrites the generated code so that each message class is defined at its first use. A command uses about a dozen of
  * the hundred messages, and defining all of them would slow its start.
  */
-function madeWhenUsed(generated) {
+export function madeWhenUsed(generated) {
   const later = `
 const $later = (to, name, make) => Object.defineProperty(to, name, {
     configurable: true, enumerable: true,
     get: () => { const value = make(); Object.defineProperty(to, name, { value, writable: true, enumerable: true, configurable: true }); return value; }
 });
 `;
-  return generated
-    .replace(
-      /^( +)(\w+)\.([A-Z]\w*) = \(function\(\) \{$([^]*?)^\1\}\)\(\);$/gm,
-      '$1$$later($2, "$3", function() {$4$1});',
-    )
-    .replace(/\n\/\/ Exported root namespace/, `${later}\n// Exported root namespace`);
+  const deferred = replaceOrThrow(
+    generated,
+    /^( +)(\w+)\.([A-Z]\w*) = \(function\(\) \{$([^]*?)^\1\}\)\(\);$/gm,
+    '$1$$later($2, "$3", function() {$4$1});',
+  );
+  return replaceOrThrow(deferred, /\n\/\/ Exported root namespace/, `${later}\n// Exported root namespace`);
+}
+
+function replaceOrThrow(code, pattern, replacement) {
+  if (code.search(pattern) === -1)
+    throw new Error(`The output of protobufjs has no match for ${pattern}. Update that pattern in scripts/proto.mjs.`);
+  return code.replace(pattern, replacement);
 }

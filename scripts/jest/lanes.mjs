@@ -28,6 +28,7 @@ const SLOW_TESTS = [
   "unit/features/steering/ranks/rank-keeper",
   "unit/runtime/settings/setting-values",
   "unit/scripts/failed-run",
+  "unit/scripts/manifest",
   "unit/sidecar/probe/on-demand-probes",
   "unit/sidecar/probe/peers/choose-peers",
   "unit/sidecar/probe/probing",
