@@ -20,7 +20,7 @@ const proof = async (...args: string[]) => {
   return { code, stdout, stderr };
 };
 
-beforeAll(() => {
+beforeEach(() => {
   builtProject();
   folder = tempDir("ibrl-proofs-");
   for (const which of NODES) {
@@ -85,6 +85,8 @@ test("proof merge and extract: merge three files in any order, extract one alloc
 }, 60_000);
 
 test("proof merge and verify: exit with 3 for an untrusted key, a wrong root, or --root on a file without a root", async () => {
+  await proof("merge", at("1.json"), at("2.json"), "--trust", at("keys.txt"), "-o", at("merged.json"));
+  await proof("extract", at("merged.json"), allocation(2), "-o", at("one.json"));
   const untrusted = await proof("merge", at("1.json"), at("3.json"), "--trust", hex(1), "-o", at("no.json"), "--json");
   expect({ ...untrusted, stdout: JSON.parse(untrusted.stdout) as object }).toMatchObject({
     code: 3,
