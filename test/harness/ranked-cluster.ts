@@ -13,7 +13,7 @@ import { ClientMetadata, type ClientMetadataDeps } from "../../src/features/stee
 import { FailingClients, type FailingClientsDeps } from "../../src/features/steering/ranks/failing-clients.js";
 import { LOAN_KEY } from "../../src/features/steering/ranks/loans/mark.js";
 import { NamedPolicies } from "../../src/features/steering/ranks/policies/named-policies.js";
-import { rankKey } from "../../src/features/steering/ranks/rank.js";
+import { rankKey, sideKey } from "../../src/features/steering/ranks/rank.js";
 import { RankKeeper, type RankKeeperDeps } from "../../src/features/steering/ranks/rank-keeper.js";
 import { policyBytesKey, policyHash, policyNameKey, signStoredPolicy } from "../../src/policy/stored-policy.js";
 import { choosePeers } from "../../src/sidecar/probe/peers/choose-peers.js";
@@ -109,6 +109,11 @@ export class RankedCluster {
   /** Returns one character for each client: its rank in Nomad, or "-". */
   ranks(policy: string): string {
     return this.hosts.map(({ meta }) => meta.get(rankKey(policy)) ?? "-").join("");
+  }
+
+  /** Returns one character for each client: "n" for near, "f" for far, or "-". */
+  sides(policy: string): string {
+    return this.hosts.map(({ meta }) => meta.get(sideKey(policy))?.[0] ?? "-").join("");
   }
 
   /** Returns the mark of each client that has one. */

@@ -32,6 +32,7 @@ export function parseNodeSelector(text: string): NodeSelector | string {
   if (!NODE_ATTRIBUTES.includes(name) && !/^(attr|meta)\../.test(name))
     return `names no attribute of Nomad. Use ${NODE_ATTRIBUTES.join(", ")}, attr.NAME or meta.NAME`;
   if (name.startsWith("meta.unique.ibrl.rank.")) return "names a rank, which would then depend on itself";
+  if (name.startsWith("meta.unique.ibrl.side.")) return "names a side, which depends on the ranks";
   const selector = { attribute: `\${${name}}`, isNegated: operator === "!=", values };
   if (formatNodeSelector(selector).length <= MAX_SELECTOR_LENGTH) return selector;
   return `has more than ${MAX_SELECTOR_LENGTH} characters. Give these clients a node class or a meta value, and name that`;

@@ -12,7 +12,7 @@ import { noticesKey } from "../../../features/steering/notices/stored-notices.js
 import { forgetWrittenPolicies } from "../../../features/steering/ranks/policies/written-policies.js";
 import { targetHostsKey } from "../../../sidecar/view/target-hosts.js";
 import { LOAN_KEY } from "../../../features/steering/ranks/loans/mark.js";
-import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
+import { RANK_KEY_PREFIX, SIDE_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
 import type { Connections } from "../connections.js";
 
 /** Something that stays behind, with the commands that remove it. */
@@ -67,7 +67,7 @@ async function removeRanks({ nomad }: Connections): Promise<string[]> {
   const commands: string[] = [];
   await forEachConcurrently(await nomad.clients(), MAX_CONCURRENT_WRITES, async ({ id, isReady }) => {
     const keys = [...((await nomad.clientDetails(id))?.meta.keys() ?? [])].filter(
-      (key) => key.startsWith(RANK_KEY_PREFIX) || key === LOAN_KEY,
+      (key) => key.startsWith(RANK_KEY_PREFIX) || key.startsWith(SIDE_KEY_PREFIX) || key === LOAN_KEY,
     );
     if (keys.length === 0) return;
     try {

@@ -1,11 +1,11 @@
-/** Holds the ranks of one policy, and changes a rank only after a hold-down time. It does no I/O. */
+/** Holds the ranks and sides of one policy, and changes them only after a hold-down time. It does no I/O. */
 import { groupBy } from "../../../beacon/group-by.js";
 import { type Contender, nodesNeededForSample, rankByBands } from "./bands.js";
 import type { Borrowed } from "./loans/lenders.js";
-import { isGood, RANK, type Rank, type RankedClient } from "./rank.js";
+import { isGood, RANK, type Rank, type RankedClient, type Side } from "./rank.js";
 import type { Standing, Standings } from "./standings.js";
 
-/** A rank must be wrong for this long before it changes. That outlasts the restart of a sidecar. */
+/** A rank or a side must be wrong for this long before it changes. That outlasts the restart of a sidecar. */
 const HOLD_DOWN_MS = 60_000;
 const NO_DATA: Standing = { state: "noData", scorePpm: 0 };
 
@@ -19,6 +19,12 @@ interface HeldRank {
   withoutBorrowers?: Rank | undefined;
 }
 
+interface HeldSide {
+  side: Side | undefined;
+  /** No update has computed this side since this monotonic time. */
+  wrongSinceMs?: number;
+}
+
 export interface RankRound {
   clients: readonly RankedClient[];
   monoMs: number;
@@ -30,6 +36,8 @@ export interface RankRound {
 
 export class HeldRanks {
   #byClient = new Map<string, HeldRank>();
+  /** A side can change while its rank stays, so it has a hold-down of its own. */
+  #sides = new Map<string, HeldSide>();
   #borrowed: ReadonlyMap<string, Borrowed> = new Map();
   #standings: Standings | undefined;
 
@@ -46,6 +54,16 @@ export class HeldRanks {
   /** Returns the rank that the client's metadata should have. */
   rankOf(clientId: string): Rank | undefined {
     return this.#byClient.get(clientId)?.rank;
+  }
+
+  sideOf(clientId: string): Side | undefined {
+    return this.#sides.get(clientId)?.side;
+  }
+
+  /** Returns the side that Nomad shows for the client, if the last update computed it too. */
+  confirmedSide({ id, sides }: RankedClient): Side | undefined {
+    const { side, wrongSinceMs } = this.#sides.get(id) ?? {};
+    return wrongSinceMs === undefined && side === sides?.get(this.policy) ? side : undefined;
   }
 
   rankWithoutBorrowers(clientId: string): Rank | undefined {
@@ -65,9 +83,9 @@ export class HeldRanks {
     return [ranks.get(this.policy), computed].every((rank) => rank === RANK.next || rank === RANK.rest);
   }
 
-  /** The first update starts from the ranks that Nomad shows, so that a new leader changes nothing. */
+  /** The first update starts from the ranks and sides that Nomad shows, so that a new leader changes nothing. */
   update({ clients, monoMs, failing, lend }: RankRound, standings: Standings, isFailover: boolean): void {
-    const { byNode, tolerancePpm } = standings;
+    const { byNode, tolerancePpm, farNodes } = standings;
     this.#standings = standings;
     const ownStanding = ({ id, node = "" }: RankedClient) => standingOf(byNode.get(node), failing.has(id));
     const borrowed = lend(ownStanding);
@@ -94,6 +112,17 @@ export class HeldRanks {
         updated.set(id, { ...held, withoutBorrowers: withoutBorrowers?.get(id) });
       }
     }
+    const heldSideOf = (client: RankedClient): HeldSide => {
+      const { rank, next = rank } = updated.get(client.id) as HeldRank;
+      if (farNodes === undefined || !isGood(rank)) return { side: undefined };
+      const { lender = client, side: lent } = borrowed.get(client.id) ?? {};
+      const side = lent ?? (farNodes.has(lender.node ?? "") ? "far" : "near");
+      // A node without data would pass for a near one.
+      if (!isGood(next)) return { side: this.#lastSide(client), wrongSinceMs: monoMs };
+      const hasNewRank = rank !== this.#lastRank(client, borrowed.has(client.id));
+      return isFailover || hasNewRank ? { side } : this.#holdSide(client, side, monoMs);
+    };
+    this.#sides = new Map(clients.map((client) => [client.id, heldSideOf(client)]));
     this.#byClient = updated;
     this.#borrowed = borrowed;
   }
@@ -115,6 +144,12 @@ export class HeldRanks {
       return this.#hold(id, rank, warned.has(node) && rank !== RANK.refused ? RANK.poor : ifHealthy, monoMs);
     };
     this.#byClient = new Map(clients.map((client) => [client.id, heldOf(client)]));
+    const frozenSideOf = (client: RankedClient): HeldSide => {
+      const { lender = client, side: lent } = borrowed.get(client.id) ?? {};
+      const side = this.#lastSide(client) ?? lent ?? this.#lastSide(lender);
+      return { side: isGood(this.rankOf(client.id)) ? side : undefined };
+    };
+    this.#sides = new Map(clients.map((client) => [client.id, frozenSideOf(client)]));
     this.#borrowed = borrowed;
   }
 
@@ -164,6 +199,16 @@ export class HeldRanks {
     const wrongSinceMs = this.#byClient.get(id)?.wrongSinceMs ?? monoMs;
     const isHeld = isRanked(rank) && rank !== next && monoMs - wrongSinceMs < HOLD_DOWN_MS;
     return isHeld ? { rank, wrongSinceMs, next } : { rank: next };
+  }
+
+  #lastSide({ id, sides }: RankedClient): Side | undefined {
+    return this.#sides.has(id) ? this.sideOf(id) : sides?.get(this.policy);
+  }
+
+  #holdSide(client: RankedClient, next: Side, monoMs: number): HeldSide {
+    const side = this.#lastSide(client) ?? next;
+    const wrongSinceMs = this.#sides.get(client.id)?.wrongSinceMs ?? monoMs;
+    return side !== next && monoMs - wrongSinceMs < HOLD_DOWN_MS ? { side, wrongSinceMs } : { side: next };
   }
 
   /** Returns true if the zone rule would divide the clients that have the best rank. */

@@ -11,7 +11,7 @@ import type { HostRound } from "../hosts/host-keeper.js";
 import { HeldRanks, type RankRound } from "./held-ranks.js";
 import { lend } from "./loans/lenders.js";
 import type { Loan } from "./loans/loans.js";
-import { RANK, type Rank, type RankedClient, type RankScope } from "./rank.js";
+import { RANK, type Rank, type RankedClient, type RankScope, type Side } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import { selectClients } from "./policies/selected-clients.js";
 import type { Sites } from "../sites/site-latencies.js";
@@ -71,6 +71,11 @@ export class PolicyRanks {
     if (client.loanEndsAtMs !== undefined) return RANK.noData;
     const rank = this.#confirmedRank(client);
     return rank && (Math.min(rank, this.held.rankWithoutBorrowers(client.id) ?? rank) as Rank);
+  }
+
+  /** Neither a borrowed side nor a frozen one is a reason for a stop. */
+  sideForMoves(client: RankedClient): Side | undefined {
+    return this.#isTargetMissing || client.loanEndsAtMs !== undefined ? undefined : this.held.confirmedSide(client);
   }
 
   /** Without the target, no healthy client counts as worse. */

@@ -24,7 +24,7 @@ import { Loans, type LoansDeps } from "./loans/loans.js";
 import { LOAN_KEY, loanMark } from "./loans/mark.js";
 import type { NamedPolicies } from "./policies/named-policies.js";
 import { PolicyRanks, type RoundView } from "./policy-ranks.js";
-import { isGood, type RankedClient, rankKey, type RankScope, WITHIN_EACH_POOL } from "./rank.js";
+import { isGood, type RankedClient, rankKey, type RankScope, sideKey, WITHIN_EACH_POOL } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import { expandNames, isPattern, matchesPattern } from "./policies/ranked-names.js";
 import { sitesOf } from "./standings.js";
@@ -101,17 +101,20 @@ export class RankKeeper {
    */
   current(): RankedClient[] | undefined {
     if (!this.#isViewFresh() || this.#ranks.size === 0 || this.deps.leads() === undefined) return undefined;
+    const byPolicy = <T>(valueOf: (ranks: PolicyRanks) => T | undefined) =>
+      new Map(
+        [...this.#ranks].flatMap(([policy, ranks]) => {
+          const value = valueOf(ranks);
+          return value === undefined ? [] : [[policy, value] as const];
+        }),
+      );
     return this.#view?.clients.map((client) => ({
       ...client,
       ...(client.loanEndsAtMs !== undefined && {
         borrowedPolicies: [...client.ranks.keys()].filter((policy) => isGood(client.ranks.get(policy))),
       }),
-      ranks: new Map(
-        [...this.#ranks].flatMap(([policy, ranks]) => {
-          const rank = ranks.rankForMoves(client);
-          return rank === undefined ? [] : [[policy, rank] as const];
-        }),
-      ),
+      ranks: byPolicy((ranks) => ranks.rankForMoves(client)),
+      confirmedSides: byPolicy((ranks) => ranks.sideForMoves(client)),
     }));
   }
 
@@ -269,9 +272,15 @@ export class RankKeeper {
   #changeFor(client: RankedClient, retired: readonly string[], view: RoundView): MetadataChange | undefined {
     const meta: Record<string, string | null> = {};
     for (const policy of retired) if (client.ranks.has(policy)) meta[rankKey(policy)] = null;
+    // A leader of release 0.11 leaves the side behind when it removes a rank.
+    for (const policy of client.sides?.keys() ?? [])
+      if (retired.includes(policy) || !(client.ranks.has(policy) || this.#ranks.has(policy)))
+        meta[sideKey(policy)] = null;
     for (const [policy, { held }] of this.#ranks) {
       const rank = held.rankOf(client.id);
       if (rank !== client.ranks.get(policy)) meta[rankKey(policy)] = String(rank);
+      const side = held.sideOf(client.id);
+      if (side !== client.sides?.get(policy)) meta[sideKey(policy)] = side ?? null;
     }
     // The mark comes and goes in the same write as the ranks that it describes.
     const hasRanks = this.#ranks.size > 0 || [...client.ranks.keys()].some((policy) => !retired.includes(policy));

@@ -45,6 +45,8 @@ export interface RankedClient {
   loanEndsAtMs?: number | undefined;
   /** The policies by which the client has borrowed a good rank. Only moves get these, together with rank 5 in `ranks`. */
   borrowedPolicies?: readonly string[];
+  /** Those of `sides` that the last round computed again from the client's own measurements. Only moves get these. */
+  confirmedSides?: ReadonlyMap<string, Side>;
 }
 
 /** Says which clients the ranks of a policy compare with one another. */

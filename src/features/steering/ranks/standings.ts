@@ -39,6 +39,8 @@ export interface Standings {
   reasonForTie: string;
   /** The nodes that the zone rule would put behind, if the policy lacks that rule. */
   sparedOutsiders: ReadonlySet<string>;
+  /** The nodes that are known to be outside the target's zone. Undefined if the policy has no target. */
+  farNodes: ReadonlySet<string> | undefined;
 }
 
 interface SitesInput extends Pick<DecideInput, "nodes" | "nowMs"> {
@@ -48,7 +50,7 @@ interface SitesInput extends Pick<DecideInput, "nodes" | "nowMs"> {
   atMs?: number;
 }
 
-export type RankDecision = Decision & { targetZone?: TargetZone };
+export type RankDecision = Decision & { targetZone?: TargetZone; farNodes?: ReadonlySet<string> };
 
 /** `before` is the result of the previous call. */
 export function sitesOf(input: SitesInput, cache?: ClusterCache, before?: Sites): Sites {
@@ -112,10 +114,12 @@ export async function decideForRanks(
     },
   });
   const policy = decision.applied.at(-1)?.evaluator.policy;
-  if (policy === undefined || policy.scoring.weights.link === 0) return decision;
+  if (policy === undefined || policy.links.length === 0) return decision;
   const targets = policy.links.map(({ target }) => targetEnds(target, context));
   const names = decision.table.candidates.map(({ node }) => node);
-  return Object.assign(decision, { targetZone: findTargetZone(targets, names, sites) });
+  const targetZone = findTargetZone(targets, names, sites);
+  // A target that only a rule names gives the nodes their sides, but leaves their scores alone.
+  return Object.assign(decision, { farNodes: targetZone.outsiders }, policy.scoring.weights.link > 0 && { targetZone });
 }
 
 /** Returns true if the policy has the zone rule, and the node is outside its target's zone. */
@@ -174,6 +178,7 @@ export function standingsOf(decision: RankDecision, warned: ReadonlyMap<string, 
     isAcrossPools: comparesAcrossPools(amongOf(policy)),
     reasonForTie: reasonForTie(termsByIndex[0] ?? [], decision),
     sparedOutsiders: new Set([...(targetZone?.outsiders ?? [])].filter((node) => !losesByZone(decision, node))),
+    farNodes: decision.farNodes,
   };
 }
 

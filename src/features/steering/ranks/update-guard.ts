@@ -8,7 +8,7 @@ import type { FailedUpdate, NomadUserJobs } from "../../../agents/nomad/user-job
 import type { Clock } from "../../../runtime/clock.js";
 import type { MetadataChange } from "./client-metadata.js";
 import { LOAN_KEY } from "./loans/mark.js";
-import { RANK, type RankedClient, rankKey } from "./rank.js";
+import { RANK, type RankedClient, rankKey, SIDE_KEY_PREFIX } from "./rank.js";
 
 /** A deployment can stay failed for ever. */
 const MAX_WAIT_MS = 3_600_000;
@@ -57,10 +57,11 @@ export class UpdateGuard {
   }
 }
 
-/** A first rank, the end of a loan, a fault and a recovery are not routine. The removal of a rank is. */
+/** A first rank, the end of a loan, a fault and a recovery are not routine. The removal of a rank is, and so is any side. */
 function isRoutine({ client, meta }: MetadataChange): boolean {
   const healthyKeys = [...client.ranks].filter(([, rank]) => rank <= RANK.rest).map(([policy]) => rankKey(policy));
-  return Object.entries(meta).every(([key, rank]) =>
+  const entries = Object.entries(meta).filter(([key]) => !key.startsWith(SIDE_KEY_PREFIX));
+  return entries.every(([key, rank]) =>
     key === LOAN_KEY ? rank !== null : rank === null || (Number(rank) <= RANK.rest && healthyKeys.includes(key)),
   );
 }

@@ -30,9 +30,14 @@ async function leadAndDie(model: EligibilityModel, mode: "on" | "dry-run" = "on"
 const phases = async (model: EligibilityModel) => (await model.ledger()).notes.map(({ phase }) => phase);
 
 describe("endPlacement", () => {
-  test("removes a client's ranks and the mark of its loan, and no other key", async () => {
+  test("removes a client's ranks, its sides and the mark of its loan, and no other key", async () => {
     const meta = new Map(
-      Object.entries({ "unique.ibrl.rank.near": "1", "unique.ibrl.borrowed_until": "measured", ibrl_price: "0.04" }),
+      Object.entries({
+        "unique.ibrl.rank.near": "1",
+        "unique.ibrl.side.near": "far",
+        "unique.ibrl.borrowed_until": "measured",
+        ibrl_price: "0.04",
+      }),
     );
     const consul = Object.assign(new EligibilityModel(0).kv, { nodeEntry: async () => null });
     const nomad = {

@@ -26,6 +26,7 @@ describe("parseNodeSelector", () => {
     ["class=compute", "Use node.class"],
     ["meta.=x", "names no attribute"],
     ["meta.unique.ibrl.rank.cheap=1", "names a rank"],
+    ["meta.unique.ibrl.side.near-db=far", "names a side"],
     [`meta.a=${"x".repeat(47)}`, "more than 53 characters"],
   ])("refuses %s", (text, reason) => expect(parseNodeSelector(text)).toEqual(expect.stringContaining(reason)));
 

@@ -3,15 +3,17 @@ import { groupBy } from "../../../../beacon/group-by.js";
 import type { NodeView } from "../../../../beacon/trust/node-view.js";
 import type { ClientValues } from "../../../../policy/file/among.js";
 import type { Place, Target } from "../../../placement/targets/target.js";
-import { isGood, RANK, type Rank, type RankedClient } from "../rank.js";
+import { isGood, RANK, type Rank, type RankedClient, type Side } from "../rank.js";
 import type { Standing } from "../standings.js";
 import type { Loan } from "./loans.js";
 
 /** The keys from which the sidecars' job takes a client's own prices. */
 const PRICE_ATTRIBUTES = ["${meta.ibrl_price}", "${meta.ibrl_price_to}", "${meta.ibrl_price_from}"];
 
-/** A borrower counts like its lender. Without a lender, it has a fixed rank. */
-export type Borrowed = { lender: RankedClient; rank?: never } | { lender?: never; rank: Rank };
+/** A borrower counts like its lender. Without a lender, it has a fixed rank and side. */
+export type Borrowed =
+  | { lender: RankedClient; rank?: never; side?: never }
+  | { lender?: never; rank: Rank; side?: Side };
 
 export interface LendingView {
   policy: string;
@@ -50,10 +52,11 @@ export function lend(view: LendingView, standingOf: (client: RankedClient) => St
     // One refused neighbour does not end a loan that a healthy one supports.
     if (refusedZones.has(zoneOf(client)) && (shown === undefined || lender === undefined)) return { rank: RANK.noData };
     if (lender !== undefined) return { lender };
-    const byZone = isFar(labelOf(client), client.datacenter) ? RANK.next : RANK.best;
+    const side = isFar(labelOf(client), client.datacenter) ? "far" : "near";
+    const byZone = side === "far" ? RANK.next : RANK.best;
     // Only a lender can show what a client's own price is worth, so that client gets no more than its last lender gave it.
     const byPrice = pricesOf(client).some(Boolean) ? (shown ?? RANK.noData) : RANK.best;
-    return { rank: Math.max(byZone, byPrice) as Rank };
+    return { rank: Math.max(byZone, byPrice) as Rank, side };
   };
   for (const client of clients) if (loans.has(client.id)) borrowed.set(client.id, borrow(client));
   return borrowed;

@@ -1,0 +1,105 @@
+/** Tests in virtual time which sides the placement leader writes beside the ranks. */
+import { sideKey } from "../../../../../src/features/steering/ranks/rank.js";
+import type { RankKeeper } from "../../../../../src/features/steering/ranks/rank-keeper.js";
+import { type HostSpec, RankedCluster } from "../../../../harness/ranked-cluster.js";
+
+const [NEAR, COST] = ["near-db", "cost-optimized"];
+const zone = (name: string) => ({ zone: name, label: name });
+const [A, B, C] = [zone("a"), zone("b"), zone("c")];
+/** One round, and the time until Nomad shows its writes. */
+const ROUND_MS = 20_000;
+const SETTLE_MS = 90_000;
+/** Zones that are this close tie under the shipped policy. */
+const CLOSE = () => ({ minUs: 500, p50Us: 500 });
+
+/** The database runs on the first host. */
+async function ranked(hosts: readonly HostSpec[] = [A, A, B, B], rttOf?: RankedCluster["rttOf"]) {
+  const cluster = new RankedCluster(hosts);
+  cluster.rttOf = rttOf;
+  cluster.change(0, { runsDatabase: true });
+  const keeper = cluster.lead(NEAR, COST);
+  const after = async (ms: number) => {
+    await cluster.time.pass(ms);
+    return `${cluster.ranks(NEAR)} ${cluster.sides(NEAR)}`;
+  };
+  await after(SETTLE_MS);
+  return { cluster, keeper, after };
+}
+
+const confirmed = (keeper: RankKeeper) =>
+  keeper
+    .current()
+    ?.map(({ confirmedSides }) => confirmedSides?.get(NEAR)?.[0] ?? "-")
+    .join("");
+
+describe("a client's side", () => {
+  test("comes in the write of its rank, and only with a good rank by a policy with a target", async () => {
+    const { cluster, keeper, after } = await ranked([A, A, B, B, { ...B, lacksSidecar: true }]);
+    expect(await after(0)).toBe("11335 nnff-");
+    expect([cluster.sides(COST), cluster.writes, confirmed(keeper)]).toEqual(["-----", 5, "nnff-"]);
+    cluster.change(3, { isLossy: true });
+    expect(await after(SETTLE_MS)).toMatch(/^113[69]5 nnf--$/);
+  });
+
+  test("has a key that is escaped like the rank's", () => {
+    expect(sideKey("1st.db_x")).toBe("unique.ibrl.side._1st_-db__x");
+  });
+
+  test("is near for a slow client in a single zone, so that a spread sends nothing there", async () => {
+    const { after } = await ranked([A, A, A, { zone: "slow", label: "a" }]);
+    expect(await after(0)).toBe("1113 nnnn");
+  });
+
+  test("is held although the rank stays, also by a new leader", async () => {
+    const { cluster, after } = await ranked([A, A, B, B], CLOSE);
+    cluster.change(1, B);
+    const keeper = cluster.lead(NEAR, COST);
+    expect([await after(50_000), confirmed(keeper)]).toEqual(["1111 nnff", "n-ff"]);
+    expect([await after(40_000), confirmed(keeper), cluster.writes]).toEqual(["1111 nfff", "nfff", 5]);
+  });
+
+  test("stays while the sidecar restarts, but is no reason for a move then", async () => {
+    const { cluster, keeper, after } = await ranked();
+    cluster.change(3, { lacksSidecar: true });
+    expect([await after(50_000), confirmed(keeper)]).toEqual(["1133 nnff", "nnf-"]);
+    cluster.change(3, { lacksSidecar: false });
+    expect([await after(SETTLE_MS), cluster.writes]).toEqual(["1133 nnff", 4]);
+  });
+
+  test("is frozen while the target is missing, and changes at once after the failover", async () => {
+    const { cluster, keeper, after } = await ranked([A, A, B, B, B], CLOSE);
+    cluster.change(0, { runsDatabase: false });
+    cluster.change(4, { isLossy: true });
+    cluster.join(B);
+    expect([await after(SETTLE_MS), confirmed(keeper)]).toEqual(["111161 nnff-f", "------"]);
+    cluster.change(2, { runsDatabase: true });
+    expect(await after(ROUND_MS)).toBe("111161 ffnn-n");
+  });
+
+  test("is lent with the rank, also without a lender, but is no reason for a move", async () => {
+    const { cluster, keeper, after } = await ranked();
+    for (const host of [A, B, C, {}]) cluster.join(host);
+    expect([await after(SETTLE_MS), confirmed(keeper)]).toEqual(["11331331 nnffnffn", "nnff----"]);
+    expect(cluster.sides(COST)).toBe("--------");
+  });
+
+  test("waits for a system job's failed update if it is the first after an upgrade", async () => {
+    const { cluster, after } = await ranked();
+    for (const [index, { meta }] of cluster.hosts.entries()) {
+      meta.delete(sideKey(NEAR));
+      cluster.change(index, {});
+    }
+    cluster.failedUpdates = [{ namespace: "ops", jobId: "logs", pool: "default", datacenters: ["*"] }];
+    cluster.lead(NEAR, COST);
+    expect(await after(SETTLE_MS)).toBe("1133 ----");
+    cluster.failedUpdates = [];
+    expect(await after(ROUND_MS)).toBe("1133 nnff");
+  });
+
+  test("is removed with its policy, or later if an earlier release has left it behind", async () => {
+    const { cluster, after } = await ranked();
+    cluster.hosts[1]?.meta.set(sideKey("gone"), "far");
+    cluster.lead(COST);
+    expect([await after(SETTLE_MS), cluster.sides("gone"), cluster.writes]).toEqual(["---- ----", "----", 8]);
+  });
+});
