@@ -101,13 +101,13 @@ export function isAboutLostNode({ incident: { finding } }: DueMessage): boolean 
 
 export function incidentMessage(due: DueMessage, from: Sender, nowMs: number): Message {
   const { incident, status } = due;
-  const { id, finding, sinceMs, untilMs, isCutShort } = incident;
+  const { id, finding, sinceMs, untilMs } = incident;
   const returns = untilMs === undefined ? returnsText({ ...incident, kind: finding.kind }, nowMs) : undefined;
   const lines = [
     ...headlines(heading(status, from), [due], textWithWorst(incident)),
     // The advice marks commands with backticks, which would be escaped.
     status === "firing" ? adviceOn(incident).replaceAll("`", "") : "",
-    status === "resolved" && isCutShort ? `No recovery was seen: ${whyNoRecovery(incident)}.` : "",
+    noRecoveryText(due),
     status === "resolved" && untilMs === undefined && incident.level !== "bad" ? "It is only degraded now." : "",
     `It began at ${formatUtcTime(sinceMs, nowMs)} UTC${returns ? ` (${returns})` : ""}. Details: hypercore cluster faults --id ${id}`,
   ];
@@ -120,6 +120,14 @@ function headlines(prefix: string, due: readonly DueMessage[], text: string): st
   const zones = [...new Set(outages.flatMap(({ zone }) => zone ?? []))].slice(0, MAX_SUMMARY_LINES).map(lostZoneWords);
   const [first, ...others] = [...zones.map((words) => `${words.text} ${words.proof} ${words.cure}`), text];
   return [`${prefix} ${first}`, ...others];
+}
+
+function lacksRecovery({ incident, status }: DueMessage): boolean {
+  return status === "resolved" && incident.isCutShort === true;
+}
+
+function noRecoveryText(due: DueMessage): string {
+  return lacksRecovery(due) ? `No recovery was seen: ${whyNoRecovery(due.incident)}.` : "";
 }
 
 function whyNoRecovery({ finding, condition }: Incident): string {
@@ -149,19 +157,27 @@ export function summaryMessage(due: readonly DueMessage[], from: Sender): Messag
 
 /** Many unresponsive nodes share a line, so that they leave room for the other faults. */
 function summaryLines(due: readonly DueMessage[], status: MessageStatus): string[] {
-  const lineOf = ({ incident }: DueMessage): string => {
-    const line = `${status.toUpperCase()} ${incident.id}: ${textWithWorst(incident)}`;
-    return status === "firing" && incident.finding.hint?.type === "quorum"
-      ? `${line} ${adviceText(incident.finding)}`
-      : line;
-  };
-  const lost = due.filter(isAboutLostNode).flatMap(({ incident }) => incident.finding.nodes);
-  if (lost.length <= MAX_SUMMARY_LINES / 2) return due.map(lineOf);
-  const names = `${lost.slice(0, MAX_SUMMARY_LINES).join(", ")}${lost.length > MAX_SUMMARY_LINES ? " and others" : ""}`;
+  const lost = due.filter(isAboutLostNode);
+  if (lost.length <= MAX_SUMMARY_LINES / 2) return due.map(summaryLine);
+  const are = status === "firing" ? "are" : "were";
+  const line = `${status.toUpperCase()}: ${lost.length} nodes ${are} unresponsive: ${firstNodesText(lost)}.`;
+  const unrecovered = lost.filter(lacksRecovery);
   return [
-    `${status.toUpperCase()}: ${lost.length} nodes ${status === "firing" ? "are" : "were"} unresponsive: ${names}.`,
-    ...due.filter((one) => !isAboutLostNode(one)).map(lineOf),
+    unrecovered.length === 0 ? line : `${line} No recovery was seen for ${firstNodesText(unrecovered)}.`,
+    ...due.filter((one) => !isAboutLostNode(one)).map(summaryLine),
   ];
+}
+
+function summaryLine(due: DueMessage): string {
+  const { incident, status } = due;
+  const needsAdvice = status === "firing" && incident.finding.hint?.type === "quorum";
+  const remark = needsAdvice ? adviceText(incident.finding) : noRecoveryText(due);
+  return `${status.toUpperCase()} ${incident.id}: ${textWithWorst(incident)} ${remark}`.trimEnd();
+}
+
+function firstNodesText(due: readonly DueMessage[]): string {
+  const nodes = due.flatMap(({ incident }) => incident.finding.nodes);
+  return `${nodes.slice(0, MAX_SUMMARY_LINES).join(", ")}${nodes.length > MAX_SUMMARY_LINES ? " and others" : ""}`;
 }
 
 function firstLines(lines: readonly string[]): string[] {

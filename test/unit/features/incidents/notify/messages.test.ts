@@ -1,7 +1,8 @@
 import fc from "fast-check";
 import type { LinkIssue } from "../../../../../src/beacon/diagnosis/link-issue.js";
 import type { Incident } from "../../../../../src/beacon/incidents/incident.js";
-import { incidentMessage } from "../../../../../src/features/incidents/notify/messages.js";
+import { incidentMessage, summaryMessage } from "../../../../../src/features/incidents/notify/messages.js";
+import { at, down } from "../some-faults.js";
 
 const SINCE_MS = Date.UTC(2026, 0, 2, 3, 4, 5);
 
@@ -73,5 +74,34 @@ describe("incidentMessage", () => {
       }),
       { seed: 1, numRuns: 300 },
     );
+  });
+});
+
+describe("summaryMessage", () => {
+  /** Returns the lines about the ended outages of the nodes. Those whose names begin with "gone" have not returned. */
+  function linesAbout(...nodes: string[]): string[] {
+    const times = { sinceMs: at(0), lastSinceMs: at(0), untilMs: at(480), occurrences: 1 };
+    const due = nodes.map((node, i) => {
+      const incident: Incident = { id: String(i), level: "bad", actions: [], ...down(node, 0), ...times };
+      if (node.startsWith("gone")) incident.isCutShort = true;
+      return { incident, status: "resolved" as const };
+    });
+    return summaryMessage(due, { node: "writer" }).text.split("\n").slice(1, -1);
+  }
+
+  test("says of each incident if no recovery was seen", () => {
+    expect(linesAbout("gone", "back")).toEqual([
+      expect.stringContaining("gone was down for at least 8 min. No recovery was seen: it is not watched any more"),
+      "RESOLVED 1: back was down for 8 min.",
+    ]);
+  });
+
+  test.each([
+    [["e", "f"], "e, f."],
+    [["gone-1", "gone-2"], "gone-1, gone-2. No recovery was seen for gone-1, gone-2."],
+  ])("names only the nodes without a recovery if %j share a line with others", (nodes, end) => {
+    expect(linesAbout("a", "b", "c", "d", ...nodes)).toEqual([
+      `RESOLVED: 6 nodes were unresponsive: a, b, c, d, ${end}`,
+    ]);
   });
 });
