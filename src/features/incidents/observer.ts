@@ -66,6 +66,7 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
         (fault.finding.scope === "link" ? awaitsNode(fault) : awaitsGroup(fault) || awaitsAgent(fault)),
       isMeasured: (node) => measured.has(node),
       isMember: (node) => nodes.some(({ name, alive }) => name === node && alive !== false),
+      hasRejoined: (node) => nodes.some((one) => one.name === node && hasRejoined(watch, one)),
     };
   };
 }
@@ -93,6 +94,13 @@ function isViewOutOfDate(nodes: readonly NodeView[], self: Core["self"], nowMs: 
 function hasUnknownKey({ states, registry }: Core["watch"], node: string): boolean {
   const state = signedStateOf(states.get(node));
   return state !== undefined && !registry.knowsKey(state);
+}
+
+/** A sidecar that stops deletes its state. A state with another node ID is that of a predecessor, which never returned. */
+function hasRejoined({ states, peerRecords }: Core["watch"], { name, id, alive }: NodeView): boolean {
+  if (alive === false || peerRecords.statusOf(name) !== "alive") return false;
+  const state = signedStateOf(states.get(name));
+  return state === undefined || state.record.nodeId === id;
 }
 
 function newKeyFault(node: string, nodes: readonly NodeView[], nowMs: number): Fault {

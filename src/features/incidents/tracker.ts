@@ -33,6 +33,8 @@ export interface Observation {
   isMeasured: (node: string) => boolean;
   /** Returns whether the node is a live member. For a server, which may have no links, that is the recovery. */
   isMember?: (node: string) => boolean;
+  /** Returns whether the same machine is alive in Consul's gossip pool, with or without its sidecar. */
+  hasRejoined?: (node: string) => boolean;
   /** Returns true for a new fault that may soon turn out to be a wider place's, or only the restart of an agent. */
   isBeingLocated: (fault: Fault) => boolean;
   /** Returns whether the links at the incident's place still have its fault. */
@@ -185,16 +187,25 @@ class Round {
 
   #ended(incident: Incident): Incident {
     const { narrowedAtMs = this.nowMs, ...rest } = incident;
-    const { scope, nodes, hint } = incident.finding;
-    const { isMeasured, isMember = isMeasured } = this.observation;
-    const isBack = hint?.type === "quorum" ? isMember : isMeasured;
-    const signed = signedEndOf(incident, this.observation.ended);
-    const isUnmeasured = (scope === "host" || scope === "link") && !nodes.every(isBack);
+    const { scope, nodes } = incident.finding;
+    const { ended, isMeasured, isMember = isMeasured } = this.observation;
+    const isBack = nodes.every((node) => this.#isBack(node, incident));
+    const signedEnd = signedEndOf(incident, ended);
+    // Peers give up on a dead node after some minutes. If it has returned since, that was not the end of its outage.
+    const signed = signedEnd?.isCutShort && isBack && incident.condition !== undefined ? undefined : signedEnd;
+    const isUnmeasured = (scope === "host" || scope === "link") && !isBack;
     const untilMs = Math.max(incident.lastSinceMs, Math.min(signed?.untilMs ?? Infinity, narrowedAtMs));
     const isCutShort = isUnmeasured ? true : signed?.isCutShort;
     const hasLeft = incident.condition !== undefined && !nodes.some(isMember);
     const told = hasLeft ? rest.told && withoutQuietTime(rest.told) : undefined;
     return withInterruptions({ ...rest, untilMs, ...omitUndefined({ isCutShort, told }) }, signed);
+  }
+
+  #isBack(node: string, { finding, condition }: Incident): boolean {
+    const { isMeasured, isMember = isMeasured, hasRejoined = isMeasured } = this.observation;
+    if (finding.hint?.type === "quorum") return isMember(node);
+    // Nomad replaces the sidecar of a client that it had lost, so the node is back before it is measured again.
+    return isMeasured(node) || ((condition === "down" || condition === "cut-off") && hasRejoined(node));
   }
 
   #create({ finding, condition, silence }: Fault, sinceMs: number): Incident {

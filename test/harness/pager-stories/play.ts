@@ -168,7 +168,7 @@ class Stage {
       watch: {
         trust: { trustOf: () => ({ by: "pin" }) },
         states: new Map(),
-        peerRecords: { nodes: new Set(SENDERS) },
+        peerRecords: { nodes: new Set(SENDERS), statusOf: () => undefined },
         demand: { keepAlive: () => {} },
       },
       view: {

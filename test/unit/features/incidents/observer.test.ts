@@ -11,16 +11,17 @@ import { asStored } from "./some-faults.js";
 import { trackIncidents } from "../../../../src/features/incidents/tracker.js";
 import type { Clock } from "../../../../src/runtime/clock.js";
 import { linkedView, linkReportAbout } from "../../../harness/links.js";
+import { manualClock } from "../../../harness/manual-clock.js";
 import { NOW_MS } from "../../../harness/records.js";
 import { SimulatedNetwork } from "../../../harness/simulated-network.js";
 import { sampled } from "../../../harness/sampling.js";
 
 type Phase = readonly [lossRatio: number, seconds: number, sidecar?: "stop" | "restart" | "revoke"];
 
-function observerOf(views: () => readonly NodeView[], clock: Pick<Clock, "nowMs" | "monoMs">) {
+function observerOf(views: () => readonly NodeView[], clock: Pick<Clock, "nowMs" | "monoMs">, watch = {}) {
   return clusterObserver({
     view: { peek: async () => views(), cache: { links: measuredLinks }, outages: () => [] },
-    watch: { demand: { keepAlive: () => {} } },
+    watch: { demand: { keepAlive: () => {} }, ...watch },
     runtime: { clock },
     self: {},
     agents: {},
@@ -235,5 +236,25 @@ describe("the outage of node-4 among five nodes", () => {
 
   test("is an incident only after a minute while the node still replies to probes", async () => {
     expect(await secondsUntilIncident(allBut, false)).toBe(60);
+  });
+});
+
+describe("clusterObserver, of a node without a sidecar", () => {
+  test.each([
+    { status: "alive", signedId: undefined, hasRejoined: true },
+    { status: "alive", signedId: "same", hasRejoined: true },
+    { status: "alive", signedId: "predecessor", hasRejoined: false },
+    { status: "failed", signedId: "same", hasRejoined: false },
+    { status: undefined, signedId: "same", hasRejoined: false },
+  ])("with the status $status and a state of $signedId, hasRejoined is $hasRejoined", async (given) => {
+    const web: NodeView = { name: "web", id: "same", address: "", datacenter: "dc1", trust: "no-sidecar" };
+    const state = given.signedId && { ok: true, verified: { record: { nodeId: given.signedId } } };
+    const watch = { peerRecords: { statusOf: () => given.status }, states: new Map([["web", state]]) };
+    const observe = observerOf(
+      () => [1, 2, 3].map((seed) => linkedView(seed, [])).concat(web),
+      manualClock(NOW_MS),
+      watch,
+    );
+    expect((await observe(new AbortController().signal))?.hasRejoined?.("web")).toBe(given.hasRejoined);
   });
 });

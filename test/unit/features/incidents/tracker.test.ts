@@ -343,3 +343,21 @@ describe("trackIncidents", () => {
     fc.assert(check, { seed: 1, numRuns: 150 });
   });
 });
+
+describe("trackIncidents after the peers have stopped probing", () => {
+  const RECOVERED = [at(610), undefined];
+  const CUT_SHORT = [at(300), true];
+  test.each([
+    ["a dead node that is measured again", down("a", 0), "measured", RECOVERED],
+    ["a cut-off node that is back before its sidecar", down("a", 0, "cut-off"), "member", RECOVERED],
+    ["a dead node that was removed", down("a", 0), "gone", CUT_SHORT],
+    ["a dead sidecar that was removed", down("a", 0, "sidecar-down"), "member", CUT_SHORT],
+    ["a dead link between measured nodes", fault(["a", "b"], 0, { kind: "no-answer" }), "measured", CUT_SHORT],
+  ])("dates the end of %s", (_, outage, state, end) => {
+    const night = new Night().pass(600, outage);
+    night.rest.ended = [{ ...ended(outage, 300), isCutShort: true }];
+    night.rest.isMeasured = () => state === "measured";
+    night.rest.hasRejoined = () => state !== "gone";
+    expect(night.pass(120).incidents.map(({ untilMs, isCutShort }) => [untilMs, isCutShort])).toEqual([end]);
+  });
+});
