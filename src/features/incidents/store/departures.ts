@@ -11,6 +11,7 @@ import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
 import { SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
 import { digestPrefix, parseDigests } from "../../../beacon/records/record-digest.js";
 import type { NodeState } from "../../../beacon/records/record.js";
+import { DAY_MS } from "../../../beacon/text/time-text.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { readRoster } from "../../../sidecar/view/roster.js";
 import type { Lease } from "../lease.js";
@@ -20,6 +21,8 @@ import type { Observation } from "../tracker.js";
 
 /** A client that was purged by mistake, or that a restored snapshot lacks, registers again well within this time. */
 const FORGOTTEN_AFTER_MS = 300_000;
+/** By default, Nomad forgets a dead client after this time. `nomad system gc` does so at once, even during an outage. */
+const GONE_AFTER_MS = DAY_MS;
 /** While a node is down, the writer lists all of Nomad's clients at this interval. */
 const LIST_INTERVAL_MS = 30_000;
 /** The peers of a node that has returned sign the end of its outage within this time. */
@@ -134,7 +137,13 @@ export class Departures {
     if ([...all].some(([node, id]) => !failed.has(node) && !listed.has(id))) return [];
     return unlisted
       .filter(([, id]) => monoMs - (this.#unlistedSinceMs.get(id) ?? monoMs) >= FORGOTTEN_AFTER_MS)
-      .map(([node]) => node);
+      .map(([node]) => node)
+      .filter((node) => this.#isLongGone(node));
+  }
+
+  #isLongGone(node: string): boolean {
+    const state = this.deps.lastStateOf(node);
+    return state !== undefined && this.deps.clock.nowMs() - state.record.issuedAtMs >= GONE_AFTER_MS;
   }
 
   /** If such a node returns after all, its agent and its sidecar write everything again. */

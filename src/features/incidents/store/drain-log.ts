@@ -93,10 +93,13 @@ export class DrainLog {
     await this.#store(datacenter, recent.slice(0, MAX_DRAINS), signal);
   }
 
-  /** The writer can miss that a client is eligible again, as while its own Nomad agent is down. The client's sidecar cannot. */
+  /**
+   * The writer can miss that a client is eligible again, as after a purge or while its own Nomad agent is down. The
+   * client's sidecar cannot.
+   */
   #closedIfBackInService(drain: Drain): Drain {
     const state = this.deps.lastStateOf(drain.node)?.record;
-    if (drain.isFinal || drain.window === undefined || state?.nomadNodeId !== drain.clientId) return drain;
+    if (drain.window === undefined || state?.nomadNodeId !== drain.clientId) return drain;
     const isBack = !state.isDrained && state.issuedAtMs > drain.window.fromMs + SIGNED_WITHIN_MS;
     return isBack ? closed(drain, state.issuedAtMs - DATING_ERROR_MS) : drain;
   }

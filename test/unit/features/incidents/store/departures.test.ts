@@ -1,7 +1,7 @@
 import type { Member } from "../../../../../src/agents/consul/api.js";
 import type { EndedFault, Fault } from "../../../../../src/beacon/diagnosis/summary/faults.js";
 import { digestPrefix } from "../../../../../src/beacon/records/record-digest.js";
-import { DAY_MS } from "../../../../../src/beacon/text/time-text.js";
+import { DAY_MS, HOUR_MS } from "../../../../../src/beacon/text/time-text.js";
 import type { NodeFault } from "../../../../../src/beacon/trust/node-view.js";
 import { Departures, type LastState } from "../../../../../src/features/incidents/store/departures.js";
 import { readRoster, rosterKey } from "../../../../../src/sidecar/view/roster.js";
@@ -131,12 +131,14 @@ describe("Departures, after a drain", () => {
     },
   );
 
-  test("reports a client that dies during its drain, also when the drain then completes", async () => {
-    const { drain, vanish, runFor } = await cluster();
+  test("reports a client that dies during its drain, also when the drain then completes and it is purged", async () => {
+    const { world, drain, vanish, runFor } = await cluster();
     drain(false);
     vanish();
     expect(await runFor(30)).toEqual(MISSED);
     drain();
+    expect(await runFor(600)).toEqual(MISSED);
+    world.clients.delete("web");
     expect(await runFor(600)).toEqual(MISSED);
   });
 
@@ -177,6 +179,26 @@ describe("Departures, after a drain", () => {
     expect(await runFor(70)).toEqual(MISSED);
   });
 
+  test.each([120, 2_400])("reports a purged client that is back in service after %d s", async (seconds) => {
+    const { world, clock, drain, vanish, runFor } = await cluster();
+    drain();
+    await runFor(20);
+    world.clients.delete("web");
+    await runFor(seconds);
+    world.clients.add("web");
+    world.drains = [];
+    world.signed = { issuedAtMs: clock.ms };
+    vanish();
+    expect(await runFor(600)).toEqual(MISSED);
+  });
+
+  test.each(["loss", "slow"] as const)("reports a fault of the kind %s, which is no outage", async (kind) => {
+    const { world, drain, outage, runFor } = await cluster();
+    drain();
+    world.present = [{ finding: { ...outage().finding, kind } }];
+    expect(await runFor(60)).toEqual(MISSED);
+  });
+
   test("reports a Consul server", async () => {
     const { world, drain, vanish, runFor } = await cluster();
     drain();
@@ -209,9 +231,26 @@ describe("Departures, after a drain", () => {
 });
 
 describe("Departures, without a drain", () => {
-  test("signs off for a failed client once Nomad has not known it for five minutes in a row", async () => {
-    const { kv, world, vanish, runFor } = await cluster();
+  async function dayAfterFailure() {
+    const failed = await cluster();
+    failed.vanish();
+    failed.clock.ms += DAY_MS;
+    return failed;
+  }
+
+  test("reports a client that Nomad has forgotten until its last state is a day old, under any writer", async () => {
+    const { world, clock, vanish, changeWriter, runFor } = await cluster();
     vanish();
+    world.clients.delete("web");
+    expect(await runFor(3_600)).toEqual(MISSED);
+    clock.ms += 22 * HOUR_MS;
+    changeWriter();
+    expect(await runFor(3_600)).toEqual(MISSED);
+    expect((await runFor(30)).isSignedOff).toBe(true);
+  });
+
+  test("signs off for a failed client once Nomad has not known it for five minutes in a row", async () => {
+    const { kv, world, runFor } = await dayAfterFailure();
     for (const seconds of [3_600, 30]) {
       world.clients.add("web");
       await runFor(seconds);
@@ -232,8 +271,7 @@ describe("Departures, without a drain", () => {
     ["only the sidecar is down", (world) => world.sidecars.set("web", { what: "sidecar-down" })],
     ["another sidecar is the writer", (world) => (world.lease.isHeld = false)],
   ])("changes nothing if %s", async (_, change) => {
-    const { kv, world, vanish, runFor } = await cluster();
-    vanish();
+    const { kv, world, runFor } = await dayAfterFailure();
     world.clients.delete("web");
     change(world);
     expect([await runFor(900), kv.entries.has(digestOf("a"))]).toEqual([MISSED, true]);
@@ -243,10 +281,9 @@ describe("Departures, without a drain", () => {
     ["client", "server-1", true],
     ["server", "web", false],
   ])("judges a %s that failed before the writer's agent joined by the roster", async (_, server, isSignedOff) => {
-    const { kv, world, vanish, runFor } = await cluster();
+    const { kv, world, runFor } = await dayAfterFailure();
     const servers = [{ node: server, nodeId: "6019f926-cbfc-f0a4-4e47-65f2cd685e5f", address: "192.0.2.7" }];
     await kv.kvPut(rosterKey("dc2"), JSON.stringify({ voters: 3, servers, missingClients: [] }));
-    vanish();
     world.member = { name: "writer", address: "192.0.2.2", status: "alive" } as Member;
     world.clients.delete("web");
     expect(await runFor(360)).toEqual({ isReported: true, isSignedOff });
