@@ -13,6 +13,8 @@ export interface Membership {
   /** The local agent's gossip members. The list is empty for another datacenter. */
   members: readonly Member[];
   catalog: readonly Pick<CatalogNode, "node" | "nodeId">[];
+  /** The nodes that the catalog calls failed. They count only if the local agent does not know them. */
+  failed?: readonly string[];
   /** There is none until a sidecar of release 0.7 has been the writer of the incidents. */
   roster: Roster | undefined;
   nowMs: number;
@@ -24,7 +26,7 @@ export interface MissingNode extends Pick<CatalogNode, "node" | "nodeId" | "addr
 
 interface Server {
   entry: RosterEntry;
-  /** The status is undefined if the local agent has started since the server was last alive. */
+  /** The status is undefined if the local agent has started since the server was last alive, and it is not in `failed`. */
   status: MemberStatus | undefined;
 }
 
@@ -76,8 +78,10 @@ function asMissingNode(
   };
 }
 
-export function serversOf({ members, catalog, roster, nowMs }: Membership): Servers {
-  const known = new Map<string, Server>(roster?.servers.map((entry) => [entry.node, { entry, status: undefined }]));
+export function serversOf({ members, catalog, failed = [], roster, nowMs }: Membership): Servers {
+  const known = new Map<string, Server>();
+  for (const entry of roster?.servers ?? [])
+    known.set(entry.node, { entry, status: failed.includes(entry.node) ? "failed" : undefined });
   for (const member of members) {
     const { name: node, address, status } = member;
     if (!isVoter(member)) known.delete(node);

@@ -2,12 +2,12 @@
 import { undefinedOnError } from "../../agents/agent-error.js";
 import type { CatalogNode, ConsulApi, Member, ReadOptions } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
-import { deadTargetHostsOf, type MissingNode, missingNodesOf, serversOf } from "./missing-nodes.js";
+import { deadTargetHostsOf, type Membership, type MissingNode, missingNodesOf, serversOf } from "./missing-nodes.js";
 import { readRoster, type Roster } from "./roster.js";
 import { readTargetHosts, type TargetHost } from "./target-hosts.js";
 
 export interface MissingReaderDeps {
-  consul: Pick<ConsulApi, "kvGet" | "members">;
+  consul: Pick<ConsulApi, "failedNodes" | "kvGet" | "members">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
   /** A sidecar has read the members some seconds ago. A command has not. */
   peerRecords?: { readonly members: readonly Member[] };
@@ -52,7 +52,8 @@ export class MissingReader {
         ? dead.length > 0 || !isComplete(this.#roster) || hosts.some(({ down }) => down)
         : dead.some(({ entry }) => catalog.some(({ node }) => node === entry.node));
     const members = isInDoubt ? await this.#membersOf(catalog, options) : known;
-    return [...missingNodesOf(membership(members)), ...deadTargetHostsOf(hosts, catalog, members)];
+    const confirmed = await withFailedServers(consul, membership(members), options);
+    return [...missingNodesOf(confirmed), ...deadTargetHostsOf(hosts, catalog, members)];
   }
 
   async #readTargetHosts(datacenter: string, options: ReadOptions): Promise<readonly TargetHost[]> {
@@ -70,6 +71,22 @@ export class MissingReader {
     const serverIds = new Set(members.map(({ serverId }) => serverId));
     return catalog.some(({ nodeId }) => serverIds.has(nodeId)) ? members : [];
   }
+}
+
+/**
+ * An agent never learns of a member that had failed before it started, and the catalog lists a dead server until autopilot
+ * removes it. Only such a server causes a read. Rejects with ConsulError.
+ */
+export async function withFailedServers(
+  consul: Pick<ConsulApi, "failedNodes">,
+  membership: Membership,
+  options: ReadOptions,
+): Promise<Membership> {
+  const hasGossip = membership.members.length > 0;
+  const isInDoubt = serversOf(membership).live.some(
+    ({ entry, status }) => status === undefined && (hasGossip || entry.sinceMs !== undefined),
+  );
+  return isInDoubt ? { ...membership, failed: (await consul.failedNodes(options)).value } : membership;
 }
 
 function isComplete(roster: Roster | undefined): boolean {

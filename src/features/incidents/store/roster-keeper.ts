@@ -19,13 +19,14 @@ import {
   type Servers,
   serversOf,
 } from "../../../sidecar/view/missing-nodes.js";
+import { withFailedServers } from "../../../sidecar/view/missing-reader.js";
 import { decodeRoster, type RosterEntry, rosterKey } from "../../../sidecar/view/roster.js";
 import { verifyStoredState } from "../../../sidecar/watch/records/verification-cache.js";
 import type { Lease } from "../lease.js";
 import { hasLeft, type LeavingServers } from "./leaving-servers.js";
 
 export interface RosterKeeperDeps {
-  consul: Pick<ConsulApi, "members" | "kvGet" | "kvPut">;
+  consul: Pick<ConsulApi, "members" | "failedNodes" | "kvGet" | "kvPut">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
   lease: Pick<Lease, "isHeld" | "lapse">;
   trust: Pick<TrustPolicy, "trustOf">;
@@ -72,7 +73,7 @@ export class RosterKeeper {
     const { datacenter, nodes, sidecars } = catalog;
     const stored = await this.#read(datacenter, signal);
     const membership = { members, catalog: nodes, roster: decodeRoster(stored.roster), nowMs: clock.nowMs() };
-    const servers = serversOf(membership);
+    const servers = serversOf(await withFailedServers(consul, membership, { signal }));
     const { running, forgotten } = sortClients(stored.clients, sidecars, membership);
     const present = new Set(members.map(({ name }) => name));
     this.#seen = new Set([...stored.clients, ...running].filter((node) => this.#seen.has(node) || present.has(node)));

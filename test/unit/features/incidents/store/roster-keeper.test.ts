@@ -10,6 +10,7 @@ import { deadServersOf, serversMissingFromQuorum } from "../../../../../src/side
 import { MissingReader } from "../../../../../src/sidecar/view/missing-reader.js";
 import { retireInRoster } from "../../../../../src/sidecar/view/retire-node.js";
 import { rosterKey } from "../../../../../src/sidecar/view/roster.js";
+import { consulRead } from "../../../../harness/consul-reads.js";
 import { KvStore } from "../../../../harness/kv-store.js";
 import { identity, NOW_MS, verifiedState } from "../../../../harness/records.js";
 import { manualClock } from "../../../../harness/manual-clock.js";
@@ -32,7 +33,14 @@ function fixture(servers: number, bootstrapExpect = servers) {
       .filter(({ status }) => status !== "left")
       .map(({ name }) => ({ node: name, nodeId: name, address: "", datacenter: "dc1" }));
   const clock = manualClock(NOW_MS);
-  const consul = Object.assign(new KvStore(), { members: async () => members() });
+  const agent = { hasRestarted: false, healthReads: 0 };
+  const consul = Object.assign(new KvStore(), {
+    members: async () => members().filter(({ status }) => !agent.hasRestarted || status === "alive"),
+    failedNodes: async () => {
+      agent.healthReads += 1;
+      return consulRead(Object.keys(states).filter((name) => states[name] === "failed"));
+    },
+  });
   const lease = { isHeld: true, lapse: undefined as Lapse | undefined };
   const faultOf = (node: string) => (states[node] === "failed" ? ({ what: "node-down" } as const) : undefined);
   let startedAtMs = NOW_MS - 3_600_000;
@@ -78,7 +86,7 @@ function fixture(servers: number, bootstrapExpect = servers) {
   const store = (state: Partial<NodeState> & { node: string }) =>
     consul.kvPut(stateKey(state.node), stateDocument(verifiedState(state, identity(2))));
   const storeState = (node: string) => store({ node });
-  return { consul, clock, lease, members, after, afterTakeover, afterPowerCut, restart, store, storeState };
+  return { agent, consul, clock, lease, members, after, afterTakeover, afterPowerCut, restart, store, storeState };
 }
 
 const down = (failureTolerance: number): unknown => expect.objectContaining({ what: "node-down", failureTolerance });
@@ -95,6 +103,29 @@ describe("RosterKeeper with MissingReader", () => {
     expect(await after({ s2: "left" })).toEqual({ s2: down(tolerance) });
     expect(await after({ s2: "forgotten" }, DAY_MS - 1)).toEqual({ s2: down(tolerance) });
     expect(await after({})).toEqual({});
+  });
+
+  test.each([
+    [3, 0],
+    [4, 0],
+    [5, 1],
+  ])("still names a failed server of %i after a restart of the agent, until it is back", async (servers, tolerance) => {
+    const { after, agent } = fixture(servers);
+    await after({});
+    const before = await after({ s3: "failed" });
+    expect([before, agent.healthReads]).toEqual([{ s3: down(tolerance) }, 0]);
+    agent.hasRestarted = true;
+    expect(await after({}, 600_000)).toEqual(before);
+    expect(await after({ s3: "alive" })).toEqual({});
+  });
+
+  test("names a server that fails while the agent restarts, until it is retired", async () => {
+    const { after, agent, consul } = fixture(3);
+    await after({});
+    agent.hasRestarted = true;
+    expect(await after({ s1: "failed" })).toEqual({ s1: down(0) });
+    await retireInRoster(consul, { node: "s1", datacenter: "dc1" });
+    expect(await after({}, 60_000)).toEqual({});
   });
 
   test("counts the vote of a failed server until it is removed", async () => {

@@ -5,6 +5,7 @@ import { awaitRanks } from "../../../../../src/cli/placement/policies/await-rank
 import { nearPolicy } from "../../../../../src/cli/placement/policies/derived-policy.js";
 import type { RankKeeper } from "../../../../../src/features/steering/ranks/rank-keeper.js";
 import { MissingReader } from "../../../../../src/sidecar/view/missing-reader.js";
+import { consulRead } from "../../../../harness/consul-reads.js";
 import { type HostList, readTargetHosts } from "../../../../../src/sidecar/view/target-hosts.js";
 import { HostKeeper } from "../../../../../src/features/steering/hosts/host-keeper.js";
 import { sitesOf } from "../../../../../src/features/steering/ranks/standings.js";
@@ -280,7 +281,7 @@ describe("the list of hosts", () => {
     ["is in maintenance", { isSilent: true }, "maintenance", []],
   ])("tells readers after 30 s of a failed host that %s", async (_, host, unusable, faults) => {
     const cluster = new WithDatabaseHosts([{ rttUs: IN_A, status: "failed", ...host }]);
-    const consul = Object.assign(cluster.kv, { members: cluster.members });
+    const consul = Object.assign(cluster.kv, { members: cluster.members, failedNodes: async () => consulRead([]) });
     const keeper = new HostKeeper(consul, async () => true);
     const read = async () => {
       const reader = new MissingReader({
