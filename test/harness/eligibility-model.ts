@@ -10,7 +10,13 @@ import type { NomadClient } from "../../src/agents/nomad/steering/clients.js";
 import { RoundLoop, type RoundLoopDeps } from "../../src/features/steering/round-loop.js";
 import { RankFollower } from "../../src/features/steering/follow/rank-follower.js";
 import { HealthReader } from "../../src/features/steering/health/health-reader.js";
-import { type Rank, type RankScope, WITHIN_EACH_POOL } from "../../src/features/steering/ranks/rank.js";
+import {
+  type Rank,
+  type RankScope,
+  type Side,
+  SIDES,
+  WITHIN_EACH_POOL,
+} from "../../src/features/steering/ranks/rank.js";
 import type { TargetState } from "../../src/features/steering/ranks/target-moves.js";
 import type { NodeCondition } from "../../src/features/steering/round/node-conditions.js";
 import { readLedger } from "../../src/features/steering/ledger.js";
@@ -65,6 +71,8 @@ export class EligibilityModel {
   readonly jobs = new Map<string, ModelJob>();
   /** Node `n` has the rank at index `n - 1` by the policy "near". The list is undefined while the view is stale. */
   ranks: Rank[] | undefined;
+  /** Each node's side: "n", "f" or "-". A capital letter is a side that Nomad shows, but the leader does not confirm. */
+  sides = "";
   /** The nodes with a borrowed rank, which is 5 in `ranks`. */
   borrowers: number[] = [];
   scope: Partial<RankScope> = {};
@@ -205,6 +213,8 @@ export class EligibilityModel {
           isSchedulable: isEligible,
           borrowedPolicies,
           ranks: new Map([["near", rank]]),
+          sides: sidesOf(this.sides[i]?.toLowerCase()),
+          confirmedSides: sidesOf(this.target && this.sides[i]),
         };
       });
     const logger = { warn: (_: unknown, message?: string) => void this.log.push(String(message)) };
@@ -366,6 +376,10 @@ export class EligibilityModel {
         }),
     };
   }
+}
+
+function sidesOf(letter: string | undefined): Map<string, Side> {
+  return new Map(SIDES.filter((side) => side[0] === letter).map((side) => ["near", side]));
 }
 
 /** Lets a document pass through the real decoders. */

@@ -73,7 +73,7 @@ const storedMove = mapped(object(moveFields), (move): AllocationMove => ({
   kind: move.rankReason === undefined ? "evacuation" : "rank",
 }));
 
-/** Describes an allocation's last move toward a better rank, until that has shown a lasting gain. */
+/** Describes an allocation's last move toward a better rank, or to the far side, until that has shown a lasting gain. */
 export type FollowAttempt = RecordOf<typeof attemptFields>;
 const attemptFields = {
   namespace: text,
@@ -102,6 +102,8 @@ const attemptFields = {
       misses: count,
       /** A replacement has failed. A leader of release 0.8 drops the flag. */
       hasFailed: optional(flag),
+      /** The move was to the far side, which counts as the better one here. A leader of release 0.11 drops the flag. */
+      isOutward: optional(flag),
     }),
   ),
 };

@@ -1,6 +1,7 @@
 /**
  * Limits how often allocations are stopped without a lasting gain. A move is a miss if Nomad puts the replacement on a node
- * that is no better, which can be chance. A gain does not last if the job spoils its new node's rank. It does no I/O.
+ * that is no better, which can be chance. A gain does not last if the job spoils its new node's rank. For an outward move,
+ * the far clients count as the better ones, and the two directions have separate limits. It does no I/O.
  */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
@@ -25,20 +26,38 @@ export interface FollowedJob {
   nowMs: number;
 }
 
+/** What an allocation of the group was stopped for: the far side, or else a better rank than `rank`. */
+interface Goal {
+  group: string;
+  policy: string;
+  rank: number;
+  isOutward: boolean | undefined;
+}
+
 /** The limits on the misses of a group, and on the moves of each allocation. */
 const MAX_TRIES = 3;
 const MAX_TRIES_ON_FAULTY_NODE = 5;
 /** By this time after a move, the ranks show the effect of the job's own traffic. */
 const LASTING_AFTER_MS = 1_800_000;
 
+/** Returns the attempts of the allocation's group in the direction in which it would move. */
+function attemptsLike({ allocation, isOutward }: RankedAllocation, attempts: readonly FollowAttempt[]) {
+  return attempts.filter(({ group, streak }) => group === allocation.group && !streak?.isOutward === !isOutward);
+}
+
+export function lastAttempt(ranked: RankedAllocation, attempts: readonly FollowAttempt[]): FollowAttempt | undefined {
+  return attemptsLike(ranked, attempts).find(({ allocationName }) => allocationName === ranked.allocation.name);
+}
+
 /** Records a move, which counts as a miss until its gain shows. `last` is the previous attempt of the same allocation. */
 export function newAttempt(
-  { allocation, group, policy, rank }: RankedAllocation,
+  { allocation, group, policy, rank, isOutward }: RankedAllocation,
   target: string,
   followed: FollowedJob,
   last: FollowAttempt | undefined,
 ): FollowAttempt {
   const { namespace, jobId, version } = followed.job;
+  const goal = { group: allocation.group, policy, rank, isOutward };
   return {
     namespace,
     jobId,
@@ -51,12 +70,9 @@ export function newAttempt(
       atMs: followed.nowMs,
       rulesHash: group.rulesHash,
       target,
-      ...omitUndefined({ serviceId: followed.targetOf(policy)?.id }),
-      worseCopies: countNoBetterThan(rank, allocation.group, followed),
-      betterClients: Math.max(
-        countBetterClients(rank, policy, group.count, followed),
-        last?.streak?.betterClients ?? 0,
-      ),
+      ...omitUndefined({ serviceId: followed.targetOf(policy)?.id, isOutward }),
+      worseCopies: countShortOf(goal, followed),
+      betterClients: Math.max(countBetterClients(goal, group.count, followed), last?.streak?.betterClients ?? 0),
       moves: (last?.streak?.moves ?? 0) + 1,
       misses: (last?.streak?.misses ?? 0) + 1,
     },
@@ -89,36 +105,35 @@ function reviewGain(attempt: FollowAttempt, followed: FollowedJob): FollowAttemp
   if (hasServiceMoved(streak, followed.targetOf(policy))) return undefined;
   if (streak.misses === 0 && attempt.jobVersion !== job.version) return undefined;
   if (live.filter((one) => one.group === attempt.group).length < group.count) return attempt;
+  const goal = { group: attempt.group, policy, rank: attempt.rank, isOutward: streak.isOutward };
   // The whole group is counted, because a deployment can exchange the nodes of its allocations.
-  const hasGained = countNoBetterThan(attempt.rank, attempt.group, followed) < streak.worseCopies;
-  const hasShifted = isTargetLost(
-    attempt,
-    followed.clients.find(({ id }) => id === streak.target),
-    policy,
-  );
+  const hasGained = countShortOf(goal, followed) < streak.worseCopies;
+  const target = followed.clients.find(({ id }) => id === streak.target);
+  const hasShifted = isTargetLost(goal, target);
   const mayBeSpoiled = live.some(({ clientId }) => clientId === streak.target);
   const isOld = Math.abs(nowMs - streak.atMs) >= LASTING_AFTER_MS;
-  const hasMoreChoice = () =>
-    countBetterClients(attempt.rank, policy, group.count, followed) > (streak.betterClients ?? Infinity);
+  const hasMoreChoice = () => countBetterClients(goal, group.count, followed) > (streak.betterClients ?? Infinity);
   if (isOld && (hasGained || (streak.misses > 0 && hasMoreChoice()) || (hasShifted && !mayBeSpoiled))) return undefined;
   return hasGained || hasShifted ? { ...attempt, streak: { ...streak, misses: 0 } } : attempt;
 }
 
+/** Clients outside the policy's selectors have the rank for no data, and no side. */
+function meets({ policy, rank, isOutward }: Goal, { ranks, sides }: RankedClient): boolean {
+  return isOutward ? sides?.get(policy) === "far" : (ranks.get(policy) ?? rank) < Math.min(rank, RANK.noData);
+}
+
 /** A client with a borrowed rank counts as better, because landing there says nothing about the job's rules. */
-function countNoBetterThan(rank: number, group: string, { live, allRanked }: FollowedJob): number {
-  const isBorrowed = ({ client, policy }: RankedAllocation) => client.borrowedPolicies?.includes(policy) === true;
-  const better = allRanked.filter(
-    (ranked) => ranked.allocation.group === group && (ranked.rank < Math.min(rank, RANK.noData) || isBorrowed(ranked)),
-  );
-  return live.filter((one) => one.group === group).length - better.length;
+function countShortOf(goal: Goal, { live, clients }: FollowedJob): number {
+  const isBorrowed = ({ borrowedPolicies }: RankedClient) => !goal.isOutward && borrowedPolicies?.includes(goal.policy);
+  const better = new Set(clients.filter((one) => meets(goal, one) || isBorrowed(one)).map(({ id }) => id));
+  return live.filter(({ group, clientId }) => group === goal.group && !better.has(clientId)).length;
 }
 
 /** Nomad avoids putting a group's allocations together, so each better client helps until there is one for each of them. */
-function countBetterClients(rank: number, policy: string, groupSize: number, followed: FollowedJob): number {
+function countBetterClients(goal: Goal, groupSize: number, followed: FollowedJob): number {
   const { job, clients, allRanked } = followed;
   const [ranked] = allRanked;
-  // Clients outside the policy's selectors have the rank for no data.
-  const better = clients.filter(({ ranks }) => (ranks.get(policy) ?? rank) < Math.min(rank, RANK.noData));
+  const better = clients.filter((one) => meets(goal, one));
   return ranked ? Math.min(countReachable(ranked, job, better, { outsiders: new Set() }), groupSize) : 0;
 }
 
@@ -128,9 +143,10 @@ function hasServiceMoved({ serviceId }: { serviceId?: string }, now: TargetState
 }
 
 /** Returns true if the client for which the allocation was stopped is gone, or is no longer better. */
-function isTargetLost({ rank }: FollowAttempt, target: RankedClient | undefined, policy: string): boolean {
+function isTargetLost({ policy, rank, isOutward }: Goal, target: RankedClient | undefined): boolean {
   if (target?.isSchedulable !== true) return true;
   const now = target.ranks.get(policy) ?? RANK.noData;
+  if (isOutward) return now >= RANK.poor || target.sides?.get(policy) === "near";
   return now >= rank && now !== RANK.noData;
 }
 
@@ -144,14 +160,14 @@ export function reasonNotToRepeat(
   waitMs: number,
   nowMs: number,
 ): StayReason | undefined {
-  const { allocation, isOnFaultyNode } = ranked;
+  const { isOnFaultyNode } = ranked;
   const limit = isOnFaultyNode ? MAX_TRIES_ON_FAULTY_NODE : MAX_TRIES;
-  const missed = attempts
-    .filter(({ group, rank }) => group === allocation.group && (!isOnFaultyNode || rank >= RANK.poor))
+  const missed = attemptsLike(ranked, attempts)
+    .filter(({ rank }) => !isOnFaultyNode || rank >= RANK.poor)
     .flatMap(({ streak }) => (streak?.misses ? streak : []));
   const misses = missed.reduce((sum, streak) => sum + streak.misses, 0);
   if (misses >= (isSingle(ranked) ? 1 : limit)) return { code: "too-many-misses", moves: misses };
-  const moves = attempts.find(({ allocationName }) => allocationName === allocation.name)?.streak?.moves ?? 0;
+  const moves = lastAttempt(ranked, attempts)?.streak?.moves ?? 0;
   if (moves >= limit) return { code: "no-lasting-gain", moves };
   const backoffMs = waitMs * 2 ** misses;
   return missed.some(({ atMs }) => Math.abs(nowMs - atMs) < backoffMs)

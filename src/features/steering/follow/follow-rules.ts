@@ -9,12 +9,14 @@ import { DEFAULT_MIN_HEALTHY, riskOfMoving, tieToNode } from "../moves/allocatio
 import type { GroupObstacle, Verdict } from "../moves/stay-reason.js";
 import {
   isClearlyWorse,
+  isGood,
   policyOfAttribute,
   RANK,
   type Rank,
   type RankedClient,
   type RankScope,
 } from "../ranks/rank.js";
+import { allowsMove, hasSideSpread, type Split, splitOf } from "./sides.js";
 
 /** Describes a live allocation whose client has a rank by the policy of the allocation's group. */
 export interface RankedAllocation {
@@ -25,6 +27,10 @@ export interface RankedAllocation {
   rank: Rank;
   /** The node's network is bad. A node that only breaks a rule, such as a price limit, is not faulty. */
   isOnFaultyNode: boolean;
+  /** Present if the group has the spread over the sides. */
+  split?: Split | undefined;
+  /** True if the allocation would move to the far side, and not to a better rank. */
+  isOutward?: true;
 }
 
 /** Returns the policies whose ranks the group's affinities name. */
@@ -76,6 +82,14 @@ export function followingAllocations(
   avoided: ReadonlySet<string>,
 ): RankedAllocation[] {
   const clientsById = new Map(clients.map((client) => [client.id, client]));
+  const splits = new Map<MovableGroup, Split>();
+  for (const [name, group] of job.groups) {
+    if (!hasSideSpread(group)) continue;
+    const [policy = ""] = policiesOf(group);
+    const members = allocations.filter((one) => one.isLive && one.group === name);
+    const sides = members.map(({ clientId }) => clientsById.get(clientId)?.confirmedSides?.get(policy));
+    splits.set(group, splitOf(group.count, sides));
+  }
   const allRanked = allocations.flatMap((allocation) => {
     const group = job.groups.get(allocation.group);
     if (!allocation.isLive || group === undefined || reasonNeverToMove(job, group) !== undefined) return [];
@@ -83,7 +97,8 @@ export function followingAllocations(
     const client = clientsById.get(allocation.clientId);
     const rank = client?.ranks.get(policy);
     if (client === undefined || rank === undefined) return [];
-    return { allocation, group, client, policy, rank, isOnFaultyNode: rank >= RANK.poor && avoided.has(client.id) };
+    const isOnFaultyNode = rank >= RANK.poor && avoided.has(client.id);
+    return { allocation, group, client, policy, rank, isOnFaultyNode, split: splits.get(group) };
   });
   return allRanked.sort((a, b) => b.rank - a.rank);
 }
@@ -117,8 +132,8 @@ export function mayHaveBetterClient(
   );
 }
 
-/** Returns the clients that take work, and for whose better rank the allocation may be stopped. */
-function alternatives(
+/** Returns the clients that take work, and for whose rank or side the allocation may be stopped. */
+export function alternatives(
   { client: own, group, isOnFaultyNode }: RankedAllocation,
   job: MovableJob,
   clients: readonly RankedClient[],
@@ -134,23 +149,29 @@ function alternatives(
   );
 }
 
+/** Returns the clients that take work in the job's pool and datacenters. */
+export function reachableClients(
+  { client: own }: RankedAllocation,
+  job: MovableJob,
+  clients: readonly RankedClient[],
+): RankedClient[] {
+  return clients.filter(
+    ({ pool, datacenter, isSchedulable }) =>
+      isSchedulable && (job.pool === ALL_POOLS || pool === own.pool) && allowsDatacenter(job.datacenters, datacenter),
+  );
+}
+
 /**
  * Counts the clients among which Nomad would place the allocation's replacement. The policy's selectors stand for the
  * job's constraints.
  */
 export function countReachable(
-  { client: own }: RankedAllocation,
+  ranked: RankedAllocation,
   job: MovableJob,
   clients: readonly RankedClient[],
   { outsiders }: Pick<RankScope, "outsiders">,
 ): number {
-  return clients.filter(
-    ({ id, pool, datacenter, isSchedulable }) =>
-      isSchedulable &&
-      !outsiders.has(id) &&
-      (job.pool === ALL_POOLS || pool === own.pool) &&
-      allowsDatacenter(job.datacenters, datacenter),
-  ).length;
+  return reachableClients(ranked, job, clients).filter(({ id }) => !outsiders.has(id)).length;
 }
 
 /** Returns the IDs of the `better` clients that Nomad would prefer for the allocation's replacement, or why there are none. */
@@ -159,8 +180,10 @@ export function targetsOf(
   better: readonly RankedClient[],
   allRanked: readonly RankedAllocation[],
 ): Verdict<{ targets: string[] }> {
+  const spread = withinSpread(ranked, better);
+  if (spread.stay !== undefined) return spread;
   // Leaving a poor or refused node is worth an attempt even if the affinities leave the outcome to chance.
-  const preferred = better.filter(
+  const preferred = spread.clients.filter(
     ({ ranks }) => ranked.rank >= RANK.poor || prefers(ranked, ranks.get(ranked.policy) ?? ranked.rank),
   );
   if (preferred.length === 0) return { stay: { code: "ranks-not-preferred" } };
@@ -171,12 +194,33 @@ export function targetsOf(
     ({ client }) => client.id,
   );
   const countOn = (id: string) => members.get(id)?.length ?? 0;
+  const isInward = ({ sides }: RankedClient) =>
+    ranked.client.sides?.get(ranked.policy) === "far" && sides?.get(ranked.policy) === "near";
   const targets = preferred
-    .map(({ id }) => id)
-    .filter((id) => !ranked.group.hasDistinctHosts || countOn(id) === 0)
-    // The runner-up exists so that a lone best node does not get all allocations.
-    .filter((id) => ranked.rank !== RANK.runnerUp || countOn(id) < countOn(ranked.client.id));
+    .filter(({ id }) => !ranked.group.hasDistinctHosts || countOn(id) === 0)
+    // The runner-up exists so that a lone best node does not get all allocations. A spread over the sides ensures that already.
+    .filter(
+      (one) =>
+        ranked.rank !== RANK.runnerUp ||
+        countOn(one.id) < countOn(ranked.client.id) ||
+        (ranked.split !== undefined && isInward(one)),
+    )
+    .map(({ id }) => id);
   return targets.length === 0 ? { stay: { code: "better-nodes-taken" } } : { targets };
+}
+
+/** Returns the `better` clients that the group's spread over the sides allows. It keeps nothing on a poor or refused node. */
+function withinSpread(
+  { split, client, policy, rank }: RankedAllocation,
+  better: readonly RankedClient[],
+): Verdict<{ clients: readonly RankedClient[] }> {
+  if (split === undefined || !isGood(rank) || client.sides?.has(policy) !== true) return { clients: better };
+  const from = client.confirmedSides?.get(policy);
+  if (from === undefined) return { stay: { code: "ranks-changing" } };
+  const clients = better.filter(({ confirmedSides }) => allowsMove(split, from, confirmedSides?.get(policy)));
+  if (clients.length > 0) return { clients };
+  if (from === "near") return { stay: { code: "own-rules", rules: ["spread over the sides"] } };
+  return { stay: { code: split.surplus === "far" ? "ranks-changing" : "far-by-design" } };
 }
 
 /** Returns true if one of the blocks of `policy render` penalizes the allocation's rank, but not the other one. */

@@ -19,12 +19,15 @@ const MATCHES_IF_EQUAL = new Map(Object.entries({ "=": true, "==": true, is: tru
 
 const nameOf = (kind: string, { attribute }: { attribute: string }) => `${kind} on ${attribute}`;
 
+/** A failover changes the sides, so the follower takes them from each round, and not from a client's cached properties. */
+const ownSpreadsOf = (group: MovableGroup) => group.spreads.filter((one) => !isSideSpread(one, group));
+
 /** Names the blocks that Nomad applies beside the ranks, as in `spread on ${meta.zone}`. */
 export function ownRulesOf(group: MovableGroup): string[] {
-  const { distinctProperties, spreads, affinities } = group;
+  const { distinctProperties, affinities } = group;
   const names = [
     ...distinctProperties.map((one) => nameOf("distinct_property", one)),
-    ...spreads.filter((one) => !isSideSpread(one, group)).map((one) => nameOf("spread", one)),
+    ...ownSpreadsOf(group).map((one) => nameOf("spread", one)),
     ...affinities
       .filter(({ attribute }) => policyOfAttribute(attribute) === undefined)
       .map((one) => nameOf("affinity", one)),
@@ -64,7 +67,7 @@ export function createRuleCheck(
     const countAt = counter(one.attribute, one.countsAllGroups);
     return { name: nameOf("distinct_property", one), isAgainst: (id: string) => countAt(id) >= one.limit };
   });
-  const spreads = group.spreads.map((one) => {
+  const spreads = ownSpreadsOf(group).map((one) => {
     const countAt = counter(one.attribute);
     const surplusAt = (id: string) => countAt(id) - group.count * wantedShare(one, propertyOf(id, one.attribute));
     return { name: nameOf("spread", one), isAgainst: (id: string) => surplusAt(id) > surplusAt(allocation.clientId) };

@@ -1,11 +1,11 @@
-/** Finds the next allocation to move to a node with a better rank, among the jobs with ibrl_follow_ranks. */
+/** Finds the next allocation to move to a node with a better rank or to the far side, among the jobs with ibrl_follow_ranks. */
 import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "pino";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { MoveSearch, MoveStep } from "../moves/move-step.js";
 import { failedCall, type Stay } from "../moves/stay.js";
-import { type StayReason, stayText, type Verdict } from "../moves/stay-reason.js";
+import { isWellPlaced, type StayReason, stayText, type Verdict } from "../moves/stay-reason.js";
 import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
 import { type SafeStop, StopGuard } from "../moves/stop-guard.js";
 import type { HealthReader } from "../health/health-reader.js";
@@ -13,7 +13,7 @@ import { JobTurns } from "../moves/job-turns.js";
 import type { AllocationMove, FollowAttempt } from "../ledger.js";
 import type { RankedClient, RankScope } from "../ranks/rank.js";
 import type { Round } from "../round/round.js";
-import { type FollowedJob, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
+import { type FollowedJob, lastAttempt, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
 import { ClientCache } from "../client-cache.js";
 import {
   betterClients,
@@ -25,11 +25,14 @@ import {
   type RankedAllocation,
   targetsOf,
 } from "./follow-rules.js";
+import { FarClients } from "./far-clients.js";
 import { FollowingJobs } from "./following-jobs.js";
 import { JobClients } from "./job-clients.js";
+import { outwardAllocations, outwardTargets, reasonToAwaitClients } from "./outward-rules.js";
 import { createRuleCheck, ownRulesOf } from "./own-rules.js";
 import { Room } from "./room.js";
 import {
+  awaitFarTargets,
   type FollowDelays,
   hasTurn,
   type PastMoves,
@@ -62,6 +65,8 @@ export interface RankFollowerDeps extends WaitsDeps {
 interface Search {
   clients: readonly RankedClient[];
   avoided: ReadonlySet<string>;
+  /** The clients that are not avoided. */
+  usable: readonly RankedClient[];
   moves: PastMoves;
   attempts: readonly FollowAttempt[];
   signal: AbortSignal;
@@ -86,6 +91,7 @@ const MAX_STAYS = 200;
 export class RankFollower implements MoveSearch {
   readonly #turns: JobTurns;
   readonly #waits: Waits;
+  readonly #farClients: FarClients;
   readonly #room: Room;
   readonly #clients: ClientCache;
   readonly #jobClients = new JobClients();
@@ -98,6 +104,7 @@ export class RankFollower implements MoveSearch {
     });
     this.#jobs = new FollowingJobs(deps);
     this.#waits = new Waits(deps);
+    this.#farClients = new FarClients(deps.clock);
     this.#room = new Room(deps);
     this.#clients = new ClientCache(deps);
   }
@@ -129,18 +136,22 @@ export class RankFollower implements MoveSearch {
       return {};
     }
     this.#waits.resumeKnown();
+    const usable = clients.filter(({ id }) => !avoided.has(id));
+    this.#farClients.observe(usable);
     const jobs = await this.#jobs.list(signal);
     this.#waits.retain(jobs);
     for (const name of this.#jobClients.withNewRanks(jobs, clients)) this.#turns.makeDue(name);
     const keys = new Set(jobs.map(jobKey));
     const attempts = (stored?.attempts ?? []).filter((attempt) => keys.has(jobKey(attempt)));
-    const search: Search = { clients, avoided, moves, attempts, signal };
+    const search: Search = { clients, avoided, usable, moves, attempts, signal };
     const step = await this.#turns.find(jobs, (name) => this.#nextMoveInJob(name, search), {
       hasTurn: (name) => hasTurn(name, moves, this.deps.clock.nowMs()),
       goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
     });
     const nowMs = this.deps.clock.nowMs();
+    // Allocations that are far by design stay for ever, and must not crowd out the other reasons.
     const stays = this.stays()
+      .sort((a, b) => Number(isWellPlaced(a.reason)) - Number(isWellPlaced(b.reason)))
       .slice(0, MAX_STAYS)
       .map(({ allocationId, reason }) => ({ allocationId, code: reason.code, reason: stayText(reason, nowMs) }));
     const following = { attempts: search.attempts.slice(-MAX_ATTEMPTS), stays };
@@ -150,24 +161,29 @@ export class RankFollower implements MoveSearch {
 
   async #nextMoveInJob(name: JobName, search: Search): Promise<MoveStep | undefined> {
     const check = await this.#readJob(name, search);
-    const usable = search.clients.filter(({ id }) => !search.avoided.has(id));
+    const { usable } = search;
     const betterThan = (ranked: RankedAllocation) =>
       betterClients(ranked, check.job, usable, this.deps.scopeOf(ranked.policy));
     const worse = check.allRanked.filter((ranked) => betterThan(ranked).length > 0);
     const undecided = this.#waits.of(name).filter(({ ranked }) => {
+      if (ranked.isOutward) return false;
       const rankNow = search.clients.find(({ id }) => id === ranked.client.id)?.ranks.get(ranked.policy);
       const isLive = check.live.some(({ id }) => id === ranked.allocation.id);
       return isLive && mayHaveBetterClient(ranked, rankNow, check.job, usable, this.deps.scopeOf(ranked.policy));
     });
-    const waits = this.#waits.update(name, worse, undecided);
+    const waits = this.#waits.update(name, [...worse, ...outwardAllocations(check.allRanked)], undecided);
     for (const [index, wait] of waits.entries()) {
-      const verdict = await this.#judge(wait, betterThan(wait.ranked), check, search);
+      const { ranked } = wait;
+      const wanted = ranked.isOutward
+        ? outwardTargets(ranked, check, usable, this.deps.scopeOf(ranked.policy))
+        : targetsOf(ranked, betterThan(ranked), check.allRanked);
+      const verdict = wanted.stay === undefined ? await this.#judge(wait, wanted.targets, check, search) : wanted;
       if (verdict.stay === undefined && (await this.#jobs.hasChanged(check.job, search.signal))) return undefined;
       wait.reason = verdict.stay ?? { code: "moving" };
       if (verdict.stay !== undefined) continue;
       // The job has no further check until the replacement is healthy, so earlier reasons would become outdated.
       for (const later of waits.slice(index + 1)) later.reason = { code: "queued" };
-      return { move: this.#beginMove(wait.ranked, verdict, check, search), stop: verdict };
+      return { move: this.#beginMove(ranked, verdict, check, search), stop: verdict };
     }
     return undefined;
   }
@@ -196,38 +212,48 @@ export class RankFollower implements MoveSearch {
   }
 
   /** Returns the IDs of the clients for which the allocation is stopped now, or why it stays. */
-  async #judge(
-    wait: Wait,
-    better: readonly RankedClient[],
-    check: JobCheck,
-    search: Search,
-  ): Promise<Verdict<AllowedStop>> {
-    const allowed = await this.#allowedTargets(wait.ranked, better, check, search.signal);
+  async #judge(wait: Wait, wanted: string[], check: JobCheck, search: Search): Promise<Verdict<AllowedStop>> {
+    const { ranked } = wait;
+    const allowed = await this.#applyOwnRules(ranked, wanted, check, search.signal);
     if (allowed.stay !== undefined) return allowed;
-    const { targets } = allowed;
+    const held = this.#reasonToHold(ranked, check, search);
+    if (held !== undefined) return { stay: held };
+    const due = this.#dueTargets(wait, allowed.targets, check);
+    if (due.stay !== undefined) return due;
+    const { targets } = due;
     const stay =
-      this.#reasonNotNow(wait, check, search) ?? (await this.#reasonForNoRoom(wait.ranked, targets, check, search));
+      reasonToAwaitRanks(ranked, this.deps.areWritesBehind()) ??
+      reasonToAwaitReplacements(ranked, search.moves, check.nowMs) ??
+      (await this.#reasonForNoRoom(ranked, targets, check, search));
     if (stay !== undefined) return { stay };
-    const safe = await check.guard.judge(proposedStop(wait.ranked, search.avoided), search.signal);
+    const safe = await check.guard.judge(proposedStop(ranked, search.avoided), search.signal);
     return safe.stay === undefined ? { targets, ...safe } : safe;
   }
 
-  #reasonNotNow(
-    wait: Wait,
-    { job, live, attempts, nowMs }: JobCheck,
-    { avoided, moves }: Search,
-  ): StayReason | undefined {
-    const { delays, targetOf, areWritesBehind, pause, clock } = this.deps;
+  /** Returns a reason that holds however long the allocation has waited. */
+  #reasonToHold(ranked: RankedAllocation, check: JobCheck, { clients, avoided }: Search): StayReason | undefined {
+    const { delays, targetOf, pause } = this.deps;
+    const { job, live, attempts, nowMs } = check;
     if (pause.isPaused) return { code: "paused" };
-    const { ranked } = wait;
     return (
       reasonToStay(proposedStop(ranked, avoided), job, live) ??
       reasonNotToRepeat(ranked, attempts, usualWaitMs(ranked, delays), nowMs) ??
       reasonToAwaitRest(ranked, targetOf(ranked.policy), delays) ??
-      reasonToWait(wait, waitMs(ranked, targetOf(ranked.policy), delays), clock.monoMs()) ??
-      reasonToAwaitRanks(ranked, areWritesBehind()) ??
-      reasonToAwaitReplacements(ranked, moves, nowMs)
+      (ranked.isOutward && reasonToAwaitClients(ranked, job, clients, avoided))
     );
+  }
+
+  /** Returns the targets for which the wait is over. */
+  #dueTargets(wait: Wait, targets: string[], { job }: JobCheck): Verdict<{ targets: string[] }> {
+    const { delays, targetOf, clock } = this.deps;
+    const { group, policy, isOutward } = wait.ranked;
+    if (isOutward) {
+      const waits = this.#waits.of(job).filter(({ ranked }) => ranked.isOutward && ranked.group === group);
+      const healthy = new Map(targets.map((id) => [id, this.#farClients.healthySince(id, policy)]));
+      return awaitFarTargets(waits, healthy, delays, clock.monoMs());
+    }
+    const stay = reasonToWait(wait, waitMs(wait.ranked, targetOf(policy), delays), clock.monoMs());
+    return stay === undefined ? { targets } : { stay };
   }
 
   async #reasonForNoRoom(
@@ -236,7 +262,7 @@ export class RankFollower implements MoveSearch {
     { job, plans }: JobCheck,
     { clients, signal }: Search,
   ): Promise<StayReason | undefined> {
-    const key = JSON.stringify([ranked.allocation.group, targets]);
+    const key = JSON.stringify([ranked.allocation.group, ranked.isOutward, targets]);
     if (!plans.has(key)) {
       const reachable = countReachable(ranked, job, clients, this.deps.scopeOf(ranked.policy));
       plans.set(key, await this.#room.reasonToStay({ job, ranked, targets, reachable }, signal));
@@ -244,16 +270,14 @@ export class RankFollower implements MoveSearch {
     return plans.get(key);
   }
 
-  /** Works like targetsOf(), and also applies the job's own blocks. */
-  async #allowedTargets(
+  /** Returns the targets that the job's own blocks allow. */
+  async #applyOwnRules(
     ranked: RankedAllocation,
-    better: readonly RankedClient[],
-    { live, allRanked }: JobCheck,
+    targets: string[],
+    { live }: JobCheck,
     signal: AbortSignal,
   ): Promise<Verdict<{ targets: string[] }>> {
-    const preferred = targetsOf(ranked, better, allRanked);
-    if (preferred.stay !== undefined || ownRulesOf(ranked.group).length === 0) return preferred;
-    const { targets } = preferred;
+    if (ownRulesOf(ranked.group).length === 0) return { targets };
     const clientOf = await this.#clients.read([...targets, ...live.map(({ clientId }) => clientId)], signal);
     const propertyOf = (id: string, attribute: string) => clientOf(id)?.properties.get(attribute);
     const rules = targets.map(createRuleCheck(ranked, { live, propertyOf }));
@@ -269,7 +293,7 @@ export class RankFollower implements MoveSearch {
     search: Search,
   ): AllocationMove {
     const { allocation, client, policy, rank } = ranked;
-    const last = check.attempts.find(({ allocationName }) => allocationName === allocation.name);
+    const last = lastAttempt(ranked, check.attempts);
     search.attempts = [...search.attempts.filter((one) => one !== last), newAttempt(ranked, target, check, last)];
     return {
       kind: "rank",
@@ -281,7 +305,9 @@ export class RankFollower implements MoveSearch {
       atMs: this.deps.clock.nowMs(),
       isStopped: false,
       ...(served && { served }),
-      rankReason: `Its node had rank ${rank} by policy ${policy}.`,
+      rankReason: ranked.isOutward
+        ? `Too much of its group ran near the target of policy ${policy}.`
+        : `Its node had rank ${rank} by policy ${policy}.`,
       ...(isSingle(ranked) && { isSingle: true }),
       ...(ranked.isOnFaultyNode && { isOffFaultyNode: true }),
     };

@@ -18,7 +18,7 @@ export interface RoomDeps {
 export interface RoomQuestion {
   job: MovableJob;
   ranked: RankedAllocation;
-  /** The IDs of the better clients. */
+  /** The IDs of the better clients, or of the far ones. */
   targets: readonly string[];
   /** The job's pool and datacenters have this many clients that take work. */
   reachable: number;
@@ -46,7 +46,8 @@ export class Room {
     const plan = (count: number) =>
       this.deps.nomad.planAllocations(job, { group: ranked.allocation.group, count, clientIds: targets }, { signal });
     const obstacles = await plan(1);
-    if (obstacles.length > 0) return { code: "no-room-on-better-nodes", obstacles };
+    if (obstacles.length > 0)
+      return { code: ranked.isOutward ? "no-room-on-far-nodes" : "no-room-on-better-nodes", obstacles };
     const needed = ranked.isOnFaultyNode ? 1 : betterNodesNeeded(reachable);
     const hasEnough = needed === 1 || (needed <= targets.length && (await plan(needed)).length === 0);
     if (hasEnough || !(await this.#isSampled(question, signal))) return undefined;

@@ -4,6 +4,12 @@ import { policyOfAttribute, type Side, sideAttribute } from "../ranks/rank.js";
 
 type Blocks = Pick<MovableGroup, "affinities" | "spreads">;
 
+/** Says how a group is divided. An allocation counts on neither side unless its client's side is confirmed. */
+export interface Split {
+  surplus: Side | undefined;
+  isMostlyNear: boolean;
+}
+
 /** The gap between these limits ensures that a move in one direction never calls for one in the other. */
 const MAX_SHARE = { near: 0.75, far: 0.5 };
 
@@ -25,4 +31,14 @@ export function surplusSide(count: number, sides: readonly (Side | undefined)[])
   const hasSurplus = (side: Side) => sides.filter((one) => one === side).length > count * MAX_SHARE[side];
   if (hasSurplus("far")) return "far";
   return count > 1 && hasSurplus("near") ? "near" : undefined;
+}
+
+export function splitOf(count: number, sides: readonly (Side | undefined)[]): Split {
+  const countOn = (side: Side) => sides.filter((one) => one === side).length;
+  return { surplus: surplusSide(count, sides), isMostlyNear: countOn("near") > countOn("far") };
+}
+
+/** Returns true if the spread lets an allocation go from one side to a better rank on the same side, or on the other. */
+export function allowsMove({ surplus, isMostlyNear }: Split, from: Side, to: Side | undefined): boolean {
+  return to === from || (to === "near" && surplus === "far") || (to === "far" && isMostlyNear);
 }

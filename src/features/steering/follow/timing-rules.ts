@@ -2,10 +2,10 @@
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { AllocationMove, Ledger } from "../ledger.js";
 import { isOverdue } from "../moves/move-progress.js";
-import type { StayReason } from "../moves/stay-reason.js";
+import type { StayReason, Verdict } from "../moves/stay-reason.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import { isSingle, type RankedAllocation } from "./follow-rules.js";
-import type { Wait } from "./waits.js";
+import type { Since, Wait } from "./waits.js";
 
 /** An allocation moves after a better node has existed for this long. */
 export interface FollowDelays {
@@ -36,6 +36,25 @@ export function waitMs(ranked: RankedAllocation, target: TargetState | undefined
 export function reasonToWait(wait: Wait, forMs: number, monoMs: number): StayReason | undefined {
   if (monoMs - wait.sinceMonoMs >= forMs) return undefined;
   return { code: "waiting", untilMs: wait.sinceMs + forMs };
+}
+
+/**
+ * Returns the targets that have been healthy for the usual wait, once the group's surplus has lasted as long. The group's
+ * `waits` count as one, so that a newer allocation on the most crowded client is not passed over.
+ */
+export function awaitFarTargets(
+  waits: readonly Since[],
+  targets: ReadonlyMap<string, Since>,
+  { usualMs }: FollowDelays,
+  monoMs: number,
+): Verdict<{ targets: string[] }> {
+  const hasLasted = ({ sinceMonoMs }: Since) => monoMs - sinceMonoMs >= usualMs;
+  const proven = [...targets].filter(([, since]) => hasLasted(since)).map(([id]) => id);
+  if (proven.length > 0 && waits.some(hasLasted)) return { targets: proven };
+  const firstMs = (all: readonly Since[]) => Math.min(...all.map(({ sinceMs }) => sinceMs));
+  return {
+    stay: { code: "waiting-to-spread", untilMs: Math.max(firstMs(waits), firstMs([...targets.values()])) + usualMs },
+  };
 }
 
 /** An outdated best rank would attract the replacement. */

@@ -1,15 +1,17 @@
 /**
- * Measures for how long each allocation has had a better node. Only time with known ranks counts. It does no I/O.
+ * Measures for how long each allocation has had a better node, or has been among too many near ones. Only time with known
+ * ranks counts. It does no I/O.
  *
  *   ranks-unknown ◀──▶ counting ◀──▶ ranks-changing
  *
  * A wait begins as `counting`. It ends when settled ranks show no better node, or after a long pause.
  */
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
+import { groupBy } from "../../../beacon/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { retainJobs } from "../moves/job-turns.js";
 import type { Stay } from "../moves/stay.js";
-import type { StayReason } from "../moves/stay-reason.js";
+import { isWellPlaced, type StayReason } from "../moves/stay-reason.js";
 import { RANK } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import type { RankedAllocation } from "./follow-rules.js";
@@ -28,20 +30,25 @@ type WaitState =
   /** Changing ranks will decide whether a better node remains. Only a check of the job can resume the wait. */
   | { name: "ranks-changing"; pausedAtMonoMs: number };
 
-export interface Wait {
-  readonly ranked: RankedAllocation;
-  readonly targetId: string | undefined;
-  state: WaitState;
-  /** Each pause shifts this beginning. */
+export interface Since {
   sinceMonoMs: number;
   /** The same moment in Unix time, only for display. */
   sinceMs: number;
+}
+
+/** Each pause shifts the beginning of a wait. */
+export interface Wait extends Since {
+  readonly ranked: RankedAllocation;
+  readonly targetId: string | undefined;
+  state: WaitState;
   /** The allocation stayed for this reason at its last check. */
   reason: StayReason;
 }
 
 /** After a longer pause, the time before it says nothing about the present ranks. */
 const MAX_PAUSE_MS = 900_000;
+
+const keyOf = ({ allocation, isOutward }: RankedAllocation) => `${allocation.id}/${isOutward}`;
 
 export class Waits {
   readonly #byJob = new Map<string, Wait[]>();
@@ -52,13 +59,17 @@ export class Waits {
     return this.#byJob.get(jobKey(name)) ?? [];
   }
 
+  /** An allocation with a wait in each direction gets the reason that holds up a move. */
   stays(name: JobName): Stay[] {
-    return this.of(name).map(({ ranked, state, reason }) => ({
+    const stays = this.of(name).map(({ ranked, state, reason }): Stay => ({
       namespace: name.namespace,
       jobId: name.jobId,
       allocationId: ranked.allocation.id,
       reason: state.name === "counting" ? reason : { code: state.name },
     }));
+    return groupBy(stays, ({ allocationId }) => allocationId).map(
+      (both) => both.find(({ reason }) => !isWellPlaced(reason)) ?? both[0],
+    );
   }
 
   /** Forgets all other jobs. */
@@ -85,9 +96,9 @@ export class Waits {
    * waits end, unless their target is unknown or they are among the `undecided`.
    */
   update(name: JobName, worse: readonly RankedAllocation[], undecided: readonly Wait[]): Wait[] {
-    const before = new Map(this.of(name).map((wait) => [wait.ranked.allocation.id, wait]));
-    const waits = worse.map((ranked) => this.#continueOrBegin(ranked, before.get(ranked.allocation.id)));
-    for (const { allocation } of worse) before.delete(allocation.id);
+    const before = new Map(this.of(name).map((wait) => [keyOf(wait.ranked), wait]));
+    const waits = worse.map((ranked) => this.#continueOrBegin(ranked, before.get(keyOf(ranked))));
+    for (const ranked of worse) before.delete(keyOf(ranked));
     const kept = [...before.values()].filter((wait) => this.#isTargetUnknown(wait) || undecided.includes(wait));
     for (const wait of kept) {
       if (this.#isTargetUnknown(wait)) this.#resumeIfKnown(wait);

@@ -93,7 +93,7 @@ const REASONS = {
     "waiting-to-spread": ({ untilMs }: { untilMs: number }, nowMs) =>
       `Too much of the group runs in the target's zone. It can spread out after ${formatUtcTime(untilMs, nowMs)} UTC.`,
     "unresponsive-node": ({ node }: { node: string }) =>
-      `The group waits to spread out, because Nomad could still choose the unresponsive node ${node}.`,
+      `The group waits to spread out, because Nomad could still choose ${node}, which is unresponsive or shows an outdated side.`,
     "retry-backoff": ({ backoffMs }: { backoffMs: number }) =>
       `The group's last move gained nothing. The leader tries again ${formatTimeSpan(backoffMs)} after that move.`,
     "target-flapping": ({ untilMs }: { untilMs: number }, nowMs) =>
@@ -130,6 +130,10 @@ export type Verdict<T> = (T & { stay?: undefined }) | { stay: StayReason };
 /** A leader of another release can store a code that the table lacks, which counts as an obstacle. */
 export function classOf(code: string): StayClass {
   return (Object.keys(REASONS) as StayClass[]).find((name) => Object.hasOwn(REASONS[name], code)) ?? "obstacle";
+}
+
+export function isWellPlaced({ code }: StayReason): boolean {
+  return classOf(code) === "wellPlaced";
 }
 
 export function stayText(reason: StayReason, nowMs: number): string {
