@@ -207,6 +207,15 @@ export const LONG_SUITES = [
     tests: long("close-zones"),
   },
   {
+    name: "zone-loss",
+    purpose:
+      "Cuts the power of the database's zone during an election in Nomad, under jobs from `policy render --spread`. " +
+      "They must keep serving, and use both sides after the zone's return and after drains.",
+    needs: ["root", "micromamba"],
+    minutes: 40,
+    tests: long("zone-loss"),
+  },
+  {
     name: "safe-moves",
     purpose:
       "Breaks checks, a disk and the Nomad agent of the leader while jobs follow a database under requests, after " +

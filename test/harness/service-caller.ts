@@ -12,13 +12,16 @@ export interface WebJob {
   count: number;
   provider: string;
   maxPerNode?: number;
+  /** True if the job has the blocks of `policy render --spread`, and nothing else keeps a pair apart. */
+  hasSpread?: boolean;
+  startsInS?: number;
 }
 
 /** An allocation passes its check while its task's directory has the file `healthy`. */
 export async function runWebJob(
   lab: JobLab,
   policy: string,
-  { name, count, provider, maxPerNode }: WebJob,
+  { name, count, provider, maxPerNode, hasSpread, startsInS = 0 }: WebJob,
 ): Promise<void> {
   const nodeLimit = `constraint {
     distinct_property = "\${node.unique.id}"
@@ -26,12 +29,13 @@ export async function runWebJob(
   }`;
   const serve = "cd local && touch healthy && exec /usr/bin/python3 -m http.server $NOMAD_PORT_http 2> /dev/null";
   const job = `job "${name}" {
-    ${await lab.run(`hypercore policy render ${policy}`)}
+    ${await lab.run(`hypercore policy render ${policy}${hasSpread ? " --spread" : ""}`)}
     ${FOLLOW_ANYWHERE}
     group "${name}" {
       count          = ${count}
       shutdown_delay = "10s"
-      ${count === 2 ? 'meta { ibrl_min_healthy = "1" }\nconstraint { distinct_hosts = true }' : ""}
+      ${count === 2 ? 'meta { ibrl_min_healthy = "1" }' : ""}
+      ${count === 2 && !hasSpread ? "constraint { distinct_hosts = true }" : ""}
       ${maxPerNode === undefined ? "" : nodeLimit}
       network {
         port "http" {}
@@ -48,7 +52,7 @@ export async function runWebJob(
           timeout  = "3s"
         }
       }
-      ${taskBlock(["/bin/sh", "-c", serve], { cpu: 100, memory: 64 })}
+      ${taskBlock(["/bin/sh", "-c", `sleep ${startsInS} && ${serve}`], { cpu: 100, memory: 64 })}
     }
   }`;
   writeFileSync(join(lab.folder.path, "job.nomad.hcl"), job);
