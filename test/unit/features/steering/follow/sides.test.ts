@@ -87,16 +87,15 @@ describe("a move for a better rank, with the spread over the sides", () => {
     expect(await spreading({ replacesOn: 1, ...layout }).after(12)).toBe(ends);
   });
 
-  test("uses the new sides right after a failover, although the clients' properties are cached", async () => {
+  test("uses the new sides right after a failover, although the clients' properties show the old ones", async () => {
     const Constraints = [{ LTarget: "${meta.rack}", Operand: "distinct_property", RTarget: "3" }];
     const { model, after } = spreading({ onNodes: [1, 2, 3], group: { Constraints } });
     for (const n of [1, 2, 3, 4])
       model.client(n).properties = new Map([
-        [SPREAD.Attribute, n < 3 ? "far" : "near"],
+        [SPREAD.Attribute, n < 3 ? "near" : "far"],
         ["${meta.rack}", "r1"],
       ]);
     expect([await after(6), await model.stayCodes()]).toEqual(["123", ["far-by-design"]]);
-    model.client(3).properties = model.client(4).properties = new Map([["${meta.rack}", "r1"]]);
     Object.assign(model, { ranks: [3, 3, 1, 1], sides: "ffnn", target: { id: "second", isFollowedQuickly: true } });
     expect([await after(3), await model.stayCodes()]).toEqual(["233", ["far-by-design"]]);
   });
