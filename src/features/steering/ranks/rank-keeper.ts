@@ -74,7 +74,15 @@ interface Term {
   isIdle: boolean;
 }
 
+/** What a complete round has found in Consul and in Nomad. */
+export interface PolicyInventory {
+  /** The policies that are stored, ranked or being removed. */
+  known: readonly string[];
+  readyClients: readonly RankedClient[];
+}
+
 export class RankKeeper {
+  #inventory: PolicyInventory | undefined;
   #term: Term | undefined;
   /** The policies that the last round could apply to `#view`. */
   readonly #ranks = new Map<string, PolicyRanks>();
@@ -130,6 +138,12 @@ export class RankKeeper {
   /** Returns true while Nomad shows outdated ranks because of the rate limit. */
   areWritesBehind(): boolean {
     return this.deps.metadata.isBehind();
+  }
+
+  /** Returns undefined while the view is stale. An idle leader has no policy. */
+  inventory(): PolicyInventory | undefined {
+    if (this.#term?.isIdle) return { known: [], readyClients: [] };
+    return this.#isViewFresh() ? this.#inventory : undefined;
   }
 
   status(): readonly RankStatus[] {
@@ -189,6 +203,8 @@ export class RankKeeper {
     const retired = written.names.filter(
       (name) => !names.includes(name) && (isEarly || view.clients.some(({ ranks }) => ranks.has(name))),
     );
+    const readyClients = view.clients.filter(({ id }) => this.deps.metadata.isReady(id));
+    this.#inventory = { known: [...stored, ...names, ...retired], readyClients };
     await written.store([...names, ...retired], entries);
 
     const { warnings, ...failure } = await this.#apply(term, view, retired, signal);
