@@ -165,6 +165,7 @@ test("service meta: contains the sealed beacon, and meta and tags agree with its
     ...record.capabilities,
     ...(state === undefined ? [] : [`network-${state}`]),
     ...limitsMs.map((ms) => `under-${ms}ms`),
+    "traefik.enable=false",
   ]);
   expect(Service.Meta["ibrl-latency-us"]).toBe(record.latency === undefined ? undefined : String(record.latency.us));
   expect(Service.Meta["ibrl-queue"]).toBe(String(record.queueDepth));

@@ -178,12 +178,11 @@ export function agentCalls(transport: Transport): AgentCalls {
         request: { method: "PUT", path: "/catalog/deregister", body: { Node: node, ServiceID: serviceId } },
         decode: expectTrue,
       }),
-    registerNode: (node, options) =>
+    registerNode: (node, address, options) =>
       transport.call(options, {
         operation: "catalog.register",
         needs: `node:write on "${node}"`,
-        // Consul requires an address. No host has a name below .invalid (RFC 2606), so nothing is sent there.
-        request: { method: "PUT", path: "/catalog/register", body: { Node: node, Address: `${node}.invalid` } },
+        request: { method: "PUT", path: "/catalog/register", body: { Node: node, Address: address } },
         decode: expectTrue,
       }),
     createSession: ({ name, ttlMs, lockDelayMs, node }, options) =>

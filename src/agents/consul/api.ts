@@ -309,8 +309,8 @@ export interface SessionSpec {
  * rejects only with ConsulError.
  */
 export interface ConsulSessions {
-  /** Adds a node without an agent to the catalog, so that sessions can belong to it. */
-  registerNode(node: string, options?: CallOptions): Promise<void>;
+  /** Adds a node without an agent to the catalog, so that sessions can belong to it. An existing node keeps its sessions. */
+  registerNode(node: string, address: string, options?: CallOptions): Promise<void>;
   /**
    * Returns the ID of a new session. The session also ends if this agent's node fails, and its locked keys are then
    * deleted.

@@ -22,6 +22,8 @@ import { BATCH_SIZE, batchHash, decodeBatches } from "./codecs/workload-codec.js
 import * as json from "../json/json-fields.js";
 
 export const SERVICE_NAME = "ibrl-beacon";
+/** Like port 0, this port (RFC 863) means that the sidecar takes no calls. Unlike 0, it is valid in a proxy's configuration. */
+export const DISCARD_PORT = 9;
 /** The sidecar renews this TTL check at each measurement. */
 export const CHECK_ID = `service:${SERVICE_NAME}`;
 /**
@@ -32,6 +34,8 @@ export const NETWORK_CHECK_ID = "ibrl-network";
 export const EVENT_NAME = "ibrl";
 /** The Consul sessions of all controllers belong to this entry of the catalog, which has no agent and is no host. */
 export const CONTROLLER_NODE = "hypercore-ibrl-controller";
+/** Programs that read the catalog expect an IP address. This one is reserved for documentation (RFC 5737). */
+export const CONTROLLER_ADDRESS = "192.0.2.254";
 export const KV_ROOT = "ibrl/v1";
 export const NODES_PREFIX = `${KV_ROOT}/nodes/`;
 export const STATE_SUFFIX = "/state";

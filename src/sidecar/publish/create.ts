@@ -3,6 +3,7 @@ import { hostname } from "node:os";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { DISCARD_PORT } from "../../beacon/records/consul-documents.js";
 import { every, type Loops, onTick, type Reconcilers } from "../../runtime/loops.js";
 import { restoreIdentityFile } from "../disk/identity.js";
 import { readOwnRotations, writeOwnRotations } from "../disk/rotation-files.js";
@@ -74,6 +75,8 @@ export function createPublishing(
   host = THIS_HOST,
 ): Publishing {
   const { price, prices } = inputs;
+  // Outside an install, a placer of release 0.11 is likely. If it has TLS, it dials every port but 0.
+  const placeholderPort = process.env["NOMAD_META_install_id"] ? DISCARD_PORT : 0;
   const { clock, random, backoff, logger, version } = runtime;
   const { consul, nomad, consulHealth } = agents;
   const { measureIntervalMs } = settings;
@@ -147,7 +150,7 @@ export function createPublishing(
     pin,
     pins: watch.pins,
     diagnosis,
-    grpcPort,
+    grpcPort: (address) => grpcPort(address) || placeholderPort,
     limits: settings,
     observer: telemetry,
   });

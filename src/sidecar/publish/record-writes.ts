@@ -34,7 +34,7 @@ export interface RecordWritesDeps {
   diagnosis: Pick<OwnDiagnosis, "current">;
   limits: CadenceLimits;
   observer: Pick<PublishTelemetry, "startupDelayed" | "wrote" | "eventTooLarge">;
-  /** Returns the port to register: the gRPC port if peers can reach it over mTLS at `address`, and otherwise 0. */
+  /** Returns the port to register: the gRPC port if peers can reach it over mTLS at `address`, or else a placeholder. */
   grpcPort: (address: string) => number;
 }
 

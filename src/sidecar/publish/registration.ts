@@ -24,6 +24,8 @@ import { differsNoticeably } from "./significance.js";
 
 /** Consul removes the service after its check has been critical for a day. */
 const DEREGISTER_AFTER_MS = 86_400_000;
+/** By default, Traefik creates a route to every service of the catalog. */
+const NO_TRAEFIK_TAG = "traefik.enable=false";
 
 const NETWORK_CHECK: TtlCheck = {
   id: NETWORK_CHECK_ID,
@@ -46,7 +48,7 @@ export class Registration {
       "registerService" | "deregisterService" | "passTtl" | "updateTtl" | "localService"
     >,
     private readonly measureIntervalMs: number,
-    /** Returns the gRPC port if peers can reach it over mTLS at this address, and otherwise 0. */
+    /** Returns the gRPC port if peers can reach it over mTLS at this address, or else a placeholder. */
     private readonly grpcPort: (address: string) => number,
   ) {}
 
@@ -80,7 +82,7 @@ export class Registration {
       name: SERVICE_NAME,
       address,
       port: this.grpcPort(address),
-      tags: [...serviceTags(beacon.record), ...labels.tags],
+      tags: [...serviceTags(beacon.record), ...labels.tags, NO_TRAEFIK_TAG],
       meta: { ...serviceMeta(beacon), ...labels.meta },
       check: {
         id: CHECK_ID,

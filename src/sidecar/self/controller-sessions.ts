@@ -4,7 +4,7 @@
  */
 import type { CallOptions, ConsulApi } from "../../agents/consul/api.js";
 import type { ConsulConnection } from "../../agents/consul/connect.js";
-import { CONTROLLER_NODE } from "../../beacon/records/consul-documents.js";
+import { CONTROLLER_ADDRESS, CONTROLLER_NODE } from "../../beacon/records/consul-documents.js";
 
 export function withControllerSessions(consul: ConsulConnection): ConsulConnection {
   return {
@@ -22,7 +22,8 @@ export async function hasControllerNode(consul: Pick<ConsulApi, "nodeEntry">, op
   return (await consul.nodeEntry(CONTROLLER_NODE, options)) !== null;
 }
 
-/** Rejects with ConsulError. */
+/** Also corrects the address, which was a name until release 0.11. Rejects with ConsulError. */
 export async function ensureControllerNode(consul: ConsulConnection, options?: CallOptions): Promise<void> {
-  if (!(await hasControllerNode(consul, options))) await consul.registerNode(CONTROLLER_NODE, options);
+  const entry = await consul.nodeEntry(CONTROLLER_NODE, options);
+  if (entry?.address !== CONTROLLER_ADDRESS) await consul.registerNode(CONTROLLER_NODE, CONTROLLER_ADDRESS, options);
 }

@@ -5,7 +5,12 @@
  */
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import type { NomadJobs } from "../../../agents/nomad/api.js";
-import { NETWORK_CHECK_ID, parseSignedDocument, stateKey } from "../../../beacon/records/consul-documents.js";
+import {
+  DISCARD_PORT,
+  NETWORK_CHECK_ID,
+  parseSignedDocument,
+  stateKey,
+} from "../../../beacon/records/consul-documents.js";
 import { verifyRecord, STATE, type Verified } from "../../../beacon/records/envelope.js";
 import type { NodeState } from "../../../beacon/records/record.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
@@ -108,7 +113,7 @@ export class ChosenNodeCheck {
     if (opened.verified.key.hex !== view.beacon?.key.hex)
       return "its node record is signed with another key than its beacon";
     if (opened.verified.record.nomadNodeId !== view.state?.record.nomadNodeId) return "it has another Nomad client now";
-    return instance.port === 0
+    return instance.port === 0 || instance.port === DISCARD_PORT
       ? undefined
       : this.deps.checkPeer?.({ host: instance.address, port: instance.port }, opened.verified, signal);
   }

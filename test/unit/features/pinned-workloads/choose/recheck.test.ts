@@ -56,7 +56,8 @@ describe("ChosenNodeCheck.findNodeProblem", () => {
       asked.push({ ...at, node: state.record.node });
       return "its sidecar does not answer";
     };
-    expect(await problem([healthy], stateOf("node-1"), NOW_MS, answers)).toBeUndefined();
+    for (const port of [0, 9])
+      expect(await problem([{ ...healthy, port }], stateOf("node-1"), NOW_MS, answers)).toBeUndefined();
     expect(await problem([{ ...healthy, port: 8000 }], stateOf("node-1"), NOW_MS, answers)).toBe(
       "its sidecar does not answer",
     );
