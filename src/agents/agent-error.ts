@@ -4,7 +4,7 @@
  */
 
 export type AgentErrorCode =
-  | "unreachable" // There was no response: the connection was refused or lost, or DNS, the socket path or TLS failed.
+  | "unreachable" // There was no response: the connection was refused or lost, or DNS, the socket path, TLS or a proxy failed.
   | "timeout"
   | "aborted"
   | "permission" // The status was 403. `fields.permission` names the missing ACL rule, if it is known.
@@ -17,12 +17,21 @@ export type AgentErrorCode =
   | "rejected" // The status was any other 4xx: the agent does not accept the request.
   | "protocol"; // The response is not from the agent's API: it is HTML, or JSON of the wrong shape.
 
+interface AgentErrorFields {
+  status?: number;
+  permission?: string;
+  address?: string;
+  errno?: string;
+  /** The way around the HTTP proxy, if one was used and the agent's response did not arrive. */
+  proxyAdvice?: string;
+}
+
 export abstract class AgentError<Code extends AgentErrorCode = AgentErrorCode> extends Error {
   constructor(
     readonly code: Code,
     readonly operation: string,
     message: string,
-    readonly fields: { status?: number; permission?: string; address?: string; errno?: string } = {},
+    readonly fields: AgentErrorFields = {},
     options?: ErrorOptions,
   ) {
     super(message, options);

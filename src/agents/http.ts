@@ -9,7 +9,7 @@ import { AgentError, type AgentErrorCode } from "./agent-error.js";
 import { UNKNOWN_TOKEN_TEXT } from "../beacon/diagnosis/summary/own-failures.js";
 import { excerpt, malformedReason } from "./json.js";
 import { statFingerprint } from "./pem.js";
-import { connectionPool, routeThrough } from "./proxy.js";
+import { connectionPool, proxyAdvice, proxyName, routeThrough } from "./proxy.js";
 import { type AgentAddress, type AgentTls, displayAddress } from "./settings.js";
 import { tlsOptions } from "./tls.js";
 
@@ -160,7 +160,7 @@ export class AgentHttp {
   #sendWithTimeout<T>(call: HttpCall, use: (response: IncomingMessage) => Promise<T>): Promise<T> {
     return sendRequest(() => this.#createRequest(call), call, use).catch((error: unknown) => {
       if (!(error instanceof Interruption)) throw this.#connectionError(call, error);
-      const late = `no complete answer from ${this.address} within ${Math.round(call.timeoutMs)} ms`;
+      const late = `no complete answer from ${this.#route} within ${Math.round(call.timeoutMs)} ms`;
       throw this.#createError(call, error.code, error.code === "timeout" ? late : "aborted");
     });
   }
@@ -198,7 +198,7 @@ export class AgentHttp {
         throw this.#createError(call, "too-large", `the answer has more than ${call.maxBytes} bytes`);
     }
     const text = Buffer.concat(chunks).toString();
-    if (!isSuccess) throw this.#statusError(call, status, text);
+    if (!isSuccess) throw this.#statusError(call, { status, headers, text });
     return { status, headers, text };
   }
 
@@ -216,6 +216,11 @@ export class AgentHttp {
     }
   }
 
+  get #route(): string {
+    const { proxy } = this.options.address;
+    return proxy === undefined ? this.address : `${this.address} through ${proxyName(proxy)}`;
+  }
+
   #createError(
     { operation }: HttpCall,
     code: AgentErrorCode,
@@ -225,11 +230,13 @@ export class AgentHttp {
   ): AgentError {
     // The message omits the operation if the agent is unreachable, because every operation would fail alike.
     const message = code === "unreachable" ? problem : `${operation}: ${problem}`;
+    const { address } = this.options;
+    const mayBeProxy = address.proxy !== undefined && (code === "unreachable" || code === "timeout");
     return new this.options.ErrorType(
       code as never,
       operation,
       message,
-      { address: this.address, ...fields },
+      { address: this.address, ...(mayBeProxy && { proxyAdvice: proxyAdvice(address) }), ...fields },
       cause === undefined ? undefined : { cause },
     );
   }
@@ -242,11 +249,18 @@ export class AgentHttp {
     if (errno.startsWith("HPE_")) return failure("protocol", `${this.address} does not answer in HTTP (${errno})`);
     if (errno === "ERR_INVALID_CHAR")
       return this.#createError(call, "rejected", "a header contains a character that is not allowed");
-    return failure("unreachable", `cannot reach ${agent} at ${this.address}: ${excerpt(message) || errno}`);
+    return failure("unreachable", `cannot reach ${agent} at ${this.#route}: ${excerpt(message) || errno}`);
   }
 
-  #statusError(call: HttpCall, status: number, body: string): AgentError {
-    const { agent } = this.options;
+  #statusError(call: HttpCall, response: HttpResponse): AgentError {
+    const { agent, address } = this.options;
+    const { status, text: body } = response;
+    if (isFromProxy(address, response))
+      return this.#createError(
+        call,
+        "unreachable",
+        `cannot reach ${agent} at ${this.#route}: the proxy answered ${status}`,
+      );
     // Consul responds with 409 to a failed transaction. `What` has the reason of the first operation that failed.
     const what = status === 409 ? /"What":\s*("(?:[^"\\]|\\.)*")/.exec(body)?.[1] : undefined;
     const reason = what === undefined ? body : String(JSON.parse(what));
@@ -288,6 +302,16 @@ const ERROR_CODES_BY_MESSAGE: readonly [RegExp, AgentErrorCode][] = [
   [/enforcing job modify index|in use by allocations/i, "conflict"],
   [/exceeds (configured )?limit of \d+ bytes|validation failed|not allowed in namespace/i, "rejected"],
 ];
+
+/** A proxy can respond in the agent's place only to plain HTTP. An agent sends its errors as plain text. */
+function isFromProxy({ proxy, secure }: AgentAddress, { status, headers, text }: HttpResponse): boolean {
+  if (proxy === undefined || secure || Object.keys(headers).some((name) => /^x-(consul|nomad)-/.test(name)))
+    return false;
+  if (headers["content-type"]?.startsWith("text/html") === true)
+    return status === 403 || status === 407 || status >= 500;
+  const isAgentsText = /\bACL\b/.test(text) || ERROR_CODES_BY_MESSAGE.some(([reason]) => reason.test(text));
+  return [403, 407, 502, 503, 504].includes(status) && !isAgentsText;
+}
 
 function classifyErrorResponse(status: number, text: string): AgentErrorCode {
   if (status === 429) return "rate-limited";

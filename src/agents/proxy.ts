@@ -20,12 +20,18 @@ const LOOPBACK_NO_PROXY = "localhost,127.0.0.0/8,::1";
 const TUNNEL_TIMEOUT_MS = 10_000;
 
 export class ProxyRefusal extends Error {
-  constructor(
-    proxyName: string,
-    readonly status: number,
-  ) {
-    super(`${proxyName} answered ${status}`);
+  constructor(readonly status: number) {
+    super(`the proxy answered ${status}`);
   }
+}
+
+export const proxyName = ({ host, port }: Proxy) => `the proxy ${hostPortText(host, port)}`;
+
+const proxyVariable = (secure: boolean) => (secure ? "HTTPS_PROXY" : "HTTP_PROXY");
+
+export function proxyAdvice({ secure, host }: { secure: boolean; host: string }): string {
+  const name = proxyVariable(secure);
+  return `The proxy is set in ${name} or ${name.toLowerCase()}. To connect without it, add ${host} to NO_PROXY.`;
 }
 
 /** Returns undefined if the connection is direct. It is direct too with an unusable value, which `onUnusable` is told. */
@@ -34,7 +40,7 @@ export function proxyFromEnv(
   { secure, host, port }: { secure: boolean; host: string; port: number },
   onUnusable?: (problem: string) => void,
 ): Proxy | undefined {
-  const name = secure ? "HTTPS_PROXY" : "HTTP_PROXY";
+  const name = proxyVariable(secure);
   const value = env[name] || env[name.toLowerCase()] || "";
   const text = value.includes("://") ? value : `http://${value}`;
   const rules = `${LOOPBACK_NO_PROXY},${env["NO_PROXY"] || env["no_proxy"] || ""}`
@@ -114,15 +120,17 @@ class TunnelAgent extends TlsAgent {
   ): undefined {
     const { host = "", port = 443 } = options;
     const path = hostPortText(host, port);
-    const proxyName = `the proxy ${this.proxy.host}:${this.proxy.port}`;
     const tunnel = request({ ...this.proxy, method: "CONNECT", path, headers: { host: path, ...this.proxy.headers } });
-    const timer = setTimeout(() => tunnel.destroy(new Error(`${proxyName} did not answer`)), TUNNEL_TIMEOUT_MS).unref();
+    const timer = setTimeout(
+      () => tunnel.destroy(new Error(`${proxyName(this.proxy)} did not answer`)),
+      TUNNEL_TIMEOUT_MS,
+    ).unref();
     tunnel
       .once("connect", ({ statusCode = 0 }, socket) => {
         clearTimeout(timer);
         if (statusCode === 200) return done(null, connect({ ...options, socket }));
         socket.destroy();
-        done(new ProxyRefusal(proxyName, statusCode));
+        done(new ProxyRefusal(statusCode));
       })
       .once("error", done)
       .end();

@@ -152,7 +152,13 @@ export function addressFromEnv(env: Environment, variable: string, fallback: str
     return { secure, host: "localhost", port: defaultPort, pathPrefix: "", socketPath: rest };
   }
   if (!["", "http", "https"].includes(scheme)) throw new SettingsError(variable, `unknown scheme: ${ADDRESS_HINT}`);
-  if (rest.includes("@")) throw new SettingsError(variable, "a user name is not allowed here");
+  if (rest.includes("@")) {
+    const authVariable = variable.replace(/_.*/, "_HTTP_AUTH");
+    throw new SettingsError(
+      variable,
+      `a user name is not allowed here: for a proxy's password, set ${authVariable} to USER:PASSWORD`,
+    );
+  }
   const [, at = "", path = ""] = /^([^/]*)(\/[^?#\s]*)?$/.exec(rest) ?? [];
   const { host, port = defaultPort } =
     (isIP(at) === 6 ? undefined : parseHostAndPort(withDefaultLoopbackHost(at))) ?? {};

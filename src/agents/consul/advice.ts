@@ -43,7 +43,7 @@ const CONNECTION_LIMIT_ADVICE = "Raise limits.http_max_conns_per_client in its c
 
 /** Returns undefined if the error is not a connection problem, such as a missing ACL permission or a missing leader. */
 export function connectionAdvice({ code, message, fields, cause }: ConsulError): ConnectionAdvice | undefined {
-  const { address = "its address", errno = "", status } = fields;
+  const { address = "its address", errno = "", status, proxyAdvice } = fields;
   // Go's HTTP server and nginx respond to plain HTTP on a TLS port with status 400 and a message that names HTTPS.
   if (status === 400 && /\bHTTPS\b/.test(message)) {
     const text = address.startsWith("http:")
@@ -59,7 +59,10 @@ export function connectionAdvice({ code, message, fields, cause }: ConsulError):
   if (code !== "unreachable") return undefined;
   const reported = `${errno} ${(cause as Error | undefined)?.message ?? ""}`;
   const [, tlsAdvice] = ADVICE_BY_TLS_ERROR.find(([pattern]) => pattern.test(reported)) ?? [];
-  return { text: tlsAdvice?.(address) ?? addressAdvice(errno, address), isMisconfigured: tlsAdvice !== undefined };
+  return {
+    text: tlsAdvice?.(address) ?? proxyAdvice ?? addressAdvice(errno, address),
+    isMisconfigured: tlsAdvice !== undefined,
+  };
 }
 
 function addressAdvice(errno: string, address: string): string {

@@ -3,6 +3,7 @@
  * never by their text.
  */
 import { type Command, Errors } from "@oclif/core";
+import type { AgentError } from "../../agents/agent-error.js";
 import { connectionAdvice } from "../../agents/consul/advice.js";
 import type { ConsulError, ConsulErrorCode } from "../../agents/consul/api.js";
 import type { ApiError, ApiErrorCode } from "../../api/messages/api-error.js";
@@ -95,9 +96,10 @@ function exitCodeOf(error: Error): number {
 function adviceOf(error: Error): readonly string[] {
   const code = codeOf(error);
   if (error.name === "ApiError") return API_ADVICE[code as ApiErrorCode] ?? [];
-  if (error.name !== "ConsulError") return [];
-  const advice = connectionAdvice(error as ConsulError);
-  return advice === undefined ? (CONSUL_ADVICE[code as ConsulErrorCode] ?? []) : [advice.text];
+  const proxyAdvice = (error as Partial<AgentError>).fields?.proxyAdvice;
+  if (error.name !== "ConsulError") return proxyAdvice === undefined ? [] : [proxyAdvice];
+  const advice = connectionAdvice(error as ConsulError)?.text ?? proxyAdvice;
+  return advice === undefined ? (CONSUL_ADVICE[code as ConsulErrorCode] ?? []) : [advice];
 }
 
 /** A workstation is not meant to have a sidecar, so its user is sent to Consul or to a node. */

@@ -60,11 +60,12 @@ async function checkNomad(nomad: NomadAdmin): Promise<boolean> {
     throw new CommandError("permission", `The Nomad token is not a management token.\n${tokenAdvice("NOMAD_TOKEN")}`);
   } catch (error) {
     if (!(error instanceof NomadError)) throw error;
+    const { proxyAdvice } = error.fields;
     const advice =
       error.code === "permission"
         ? tokenAdvice("NOMAD_TOKEN")
         : "Set the NOMAD_* variables so that `nomad node status` works.";
-    throw new CommandError(error.code, `${error.message}\n${advice}`);
+    throw new CommandError(error.code, [error.message, proxyAdvice ?? [], advice].flat().join("\n"));
   }
 }
 

@@ -1,10 +1,14 @@
 /** Tests that the proxy is selected by the rules of Go's HTTP clients, as in `consul` and `nomad`. */
 import { once } from "node:events";
+import { createServer as createHttpServer } from "node:http";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { jest } from "@jest/globals";
+import { connectConsulAdmin } from "../../../src/agents/consul/admin.js";
+import { consulSettingsFrom } from "../../../src/agents/consul/settings.js";
 import { connectNomad } from "../../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../../src/agents/nomad/settings.js";
 import { proxyFromEnv } from "../../../src/agents/proxy.js";
+import { describeFailure } from "../../../src/cli/command/failure.js";
 
 const PROXY = { host: "proxy.example", port: 3128, headers: {} };
 const AGENT = { secure: false, host: "consul.corp.example", port: 8500 };
@@ -90,7 +94,7 @@ describe("TunnelAgent", () => {
     const nomad = await clientBehindProxy((socket) => socket.end("HTTP/1.1 407 Authenticate\r\n\r\n"));
     await expect(nomad.self()).rejects.toMatchObject({
       code: "unreachable",
-      message: expect.stringMatching(/the proxy 127\.0\.0\.1:\d+ answered 407$/),
+      message: expect.stringMatching(/the proxy 127\.0\.0\.1:\d+: the proxy answered 407$/),
     });
   });
 
@@ -103,5 +107,49 @@ describe("TunnelAgent", () => {
     const controller = new AbortController();
     const nomad = await clientBehindProxy(() => controller.abort());
     await expect(nomad.self({ signal: controller.signal })).rejects.toMatchObject({ code: "aborted" });
+  });
+});
+
+describe.each(["Consul", "Nomad"])("describeFailure: a call to %s through a proxy", (agent) => {
+  /** Without a status, the proxy is down. */
+  async function messageOf(status?: number, body = "", headers = {}): Promise<string> {
+    const server = createHttpServer((_, response) => response.writeHead(status!, headers).end(body));
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    const { port } = server.address() as AddressInfo;
+    if (status === undefined) server.close();
+    const address = {
+      secure: false,
+      host: "127.0.0.1",
+      port,
+      pathPrefix: "",
+      socketPath: null,
+      proxy: { host: "127.0.0.1", port, headers: {} },
+    };
+    const call =
+      agent === "Consul"
+        ? connectConsulAdmin({ ...consulSettingsFrom({}), address }).agentConfig()
+        : connectNomad({ ...nomadSettingsFrom({}), address }).self();
+    const error = await call.catch((thrown: unknown) => thrown);
+    server.close();
+    return describeFailure(error, { flags: {}, baseFlags: {} }).message;
+  }
+
+  test.each<Parameters<typeof messageOf>>([
+    [undefined, "", {}],
+    [403, "Blocked by company policy", {}],
+    [407, "", {}],
+    [502, "Bad gateway", {}],
+    [500, "<p>(13) Permission denied</p>", { "content-type": "text/html" }],
+  ])("names the proxy and NO_PROXY for %s %s", async (...response) => {
+    expect(await messageOf(...response)).toMatch(/through the proxy 127.*\nThe proxy is.* add 127.0.0.1 to NO_PROXY.$/);
+  });
+
+  test.each<Parameters<typeof messageOf>>([
+    [403, "Permission denied", {}],
+    [403, "ACL token not found", {}],
+    [403, "Access is restricted", { "x-consul-default-acl-policy": "deny" }],
+    [500, "rpc error: EOF", {}],
+  ])("does not blame the proxy for the agent's %s %s", async (...response) => {
+    expect(await messageOf(...response)).not.toMatch(/proxy/i);
   });
 });

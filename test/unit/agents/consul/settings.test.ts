@@ -90,7 +90,7 @@ describe("consulSettingsFrom", () => {
     ["CONSUL_HTTP_ADDR", "::1", "[IPv6]:port"],
     ["CONSUL_HTTP_ADDR", "consul:8500/prefix", "http://host:port/prefix"],
     ["CONSUL_HTTP_ADDR", "unix://run/consul.sock", "unix:///path/to/socket"],
-    ["CONSUL_HTTP_ADDR", "http://user:hunter2@consul:8500", "not allowed"],
+    ["CONSUL_HTTP_ADDR", "http://user:hunter2@consul:8500", "set CONSUL_HTTP_AUTH"],
     ["CONSUL_HTTP_SSL", "yes", "write true or false"],
     ["CONSUL_HTTP_SSL_VERIFY", "off", "write true or false"],
     ["CONSUL_CLIENT_CERT", "/cert", "CONSUL_CLIENT_CERT"],
