@@ -31,6 +31,7 @@ export function client(name: string, more: Partial<ClientDetails> = {}): ClientD
     jobAddresses: [],
     hasExecDriver: true,
     volumes: new Map(),
+    volumeIds: new Map(),
     memoryMb: 1_000,
     reservedPorts: [],
     version: "1.11.3",

@@ -54,10 +54,13 @@ export async function localNodeJs(architecture: NodeArchitecture, project: strin
 }
 
 /** Downloads the program `node`. Without the npm registry, the running program can do. Rejects with CommandError. */
-export async function fetchNodeJs(architecture: NodeArchitecture, note: (text: string) => void): Promise<NodeJs> {
+export async function fetchNodeJs(
+  architecture: NodeArchitecture,
+  note: (text: string) => void,
+): Promise<NodeJs & { isFallback: boolean }> {
   note(`Downloading Node.js ${NODE_JS.version} for ${architecture}`);
   try {
-    return await fromNpm(architecture, "--prefer-offline");
+    return { ...(await fromNpm(architecture, "--prefer-offline")), isFallback: false };
   } catch (error) {
     const problem = `Cannot get Node.js ${NODE_JS.version} for ${architecture} from the npm registry`;
     // A distribution's Node.js needs libraries that the clients may lack.
@@ -69,8 +72,8 @@ export async function fetchNodeJs(architecture: NodeArchitecture, note: (text: s
         "binary-missing",
         `${problem}: ${(error as Error).message.trim()}\nRun the command of an unpacked tarball, or use --url.`,
       );
-    note(`${problem}, so the clients get this machine's Node.js ${process.versions.node}.`);
-    return runningNodeJs();
+    note(`${problem}, so the command packs this machine's Node.js ${process.versions.node}.`);
+    return { ...runningNodeJs(), isFallback: true };
   }
 }
 

@@ -19,6 +19,8 @@ export interface Upload {
   architecture: string;
   /** The checksum of the uncompressed archive. */
   sha256: string;
+  /** True if the archive has this machine's Node.js, because the download has failed. */
+  isFallback?: boolean;
   /** The archive is compressed only if a client lacks it. */
   compressed(): Promise<{ bytes: Buffer; sha256: string }>;
 }
@@ -44,7 +46,8 @@ export async function packWithoutDownload(architectures: Iterable<string>, note:
 }
 
 export async function downloadAndPack(architecture: string, note: (text: string) => void): Promise<Upload> {
-  return packUpload(architecture, await fetchNodeJs(nodeArchitecture(architecture), note), note);
+  const { isFallback, ...nodeJs } = await fetchNodeJs(nodeArchitecture(architecture), note);
+  return { ...packUpload(architecture, nodeJs, note), isFallback };
 }
 
 /** The same program and Node.js give the same checksum on every workstation, so a second run restarts nothing. */

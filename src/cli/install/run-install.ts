@@ -1,4 +1,5 @@
 /** Takes `hypercore install` from its plan, through its question, to its result. */
+import { isDeepStrictEqual } from "node:util";
 import { listText } from "../../beacon/text/figure-text.js";
 import { createOperatorKey, defaultOperatorFile } from "../trust/operator-file.js";
 import { readCluster } from "../sources/consul-reader.js";
@@ -14,12 +15,13 @@ import type { Problem } from "./apply/problems.js";
 import { isReverted, revertUpdate } from "./apply/revert.js";
 import type { Stage } from "./apply/stages.js";
 import { type Connections, withConnections } from "./connections.js";
+import { readFootprint } from "./footprint.js";
 import { writeFilesForGit } from "./views/files-for-git.js";
 import { programOf } from "./plan/installed.js";
 import type { InstallRequest } from "./plan/choices.js";
 import { jobFilesOf } from "./plan/job-files.js";
 import { type Plan, trustOf } from "./plan/plan.js";
-import { refusalsOf, refuseFor } from "./plan/refusals.js";
+import { programRefusals, refusalsOf, refuseFor } from "./plan/refusals.js";
 import { prepareInstall } from "./prepare.js";
 import { downloadAndPack, packWithoutDownload, resolveDownloads, type Upload } from "./program.js";
 import { readRecord } from "./record.js";
@@ -69,6 +71,7 @@ export async function runInstall(given: InstallRequest, flags: InstallFlags, out
     }
     if (!flags.yes) await confirm("Go ahead?");
     const uploads = await packAll();
+    refuseFor(programRefusals(shown, uploads));
     refuseFor(refusalsOf({ ...shown, survey: await surveyAgain(connections, shown.survey) }, request));
     if (newKeyFile !== undefined) createOperatorKey(newKeyFile);
     const plan = planWithNewKey?.() ?? shown;
@@ -128,8 +131,14 @@ async function carryOut(
   // A step can quote a task's log.
   const onStep = (text: string) => output.note(printable(text));
   const reporting = { ...options, onProgress, onStep };
+  const before = await readFootprint(connections, plan);
   const outcome = await applyPlan(connections, plan, reporting);
-  const result = resultOf(plan, outcome, false);
+  // A failed read must not keep a bad update from being reverted.
+  const after = await readFootprint(connections, plan).catch(() => undefined);
+  const result = {
+    ...resultOf(plan, outcome, false),
+    changed: outcome.hasUploaded || !isDeepStrictEqual(after, before),
+  };
   for (const { name, reason } of outcome.leftOut) output.log(`${name} ${reason}, and was left out.`);
   if (outcome.problems.length > 0) {
     output.note(problemsText(outcome.problems, result.clients));
@@ -153,6 +162,7 @@ function resultOf({ installId, clients }: Plan, outcome: Record<"problems" | "le
     schemaVersion: 1,
     installId,
     dryRun,
+    changed: false,
     clients: clients.wanted.map(({ name }) => name).filter((name) => !unserved.has(name)),
     leftOut: [...clients.leftOut.map(({ client, reason }) => ({ name: client.name, reason })), ...outcome.leftOut],
     problems: outcome.problems,

@@ -25,6 +25,8 @@ export interface ClientDetails {
   hasCgroupV1: boolean;
   /** The kind of each host volume, by the volume's name. */
   volumes: ReadonlyMap<string, "static" | "dynamic">;
+  /** The ID that the client reports for each dynamic host volume, by the volume's name. It is empty for a static one. */
+  volumeIds: ReadonlyMap<string, string>;
   /** The memory that Nomad can give to allocations. */
   memoryMb: number;
   reservedPorts: readonly { first: number; last: number }[];
@@ -79,6 +81,7 @@ const client = json.object({
   jobAddresses: json.at("NodeResources.NodeNetworks", defaultAddresses),
   hasExecDriver: json.at("Drivers.exec.Healthy", json.equals(true)),
   volumes: json.at("HostVolumes", json.mapOf(volumeKind)),
+  volumeIds: json.at("HostVolumes", json.mapOf(json.property("ID", json.stringOrEmpty))),
   totalMb: json.at("NodeResources.Memory.MemoryMB", json.withDefault(json.count, 0)),
   reservedMb: json.at("ReservedResources.Memory.MemoryMB", json.withDefault(json.count, 0)),
   reservedPorts: json.at("ReservedResources.Networks.ReservedHostPorts", portRanges),

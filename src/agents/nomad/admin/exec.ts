@@ -34,7 +34,13 @@ const frame = json.object({
   exitCode: json.at("result.exit_code", json.withDefault(json.signedNumber, 0)),
 });
 
-/** The returned function rejects with NomadError if the command cannot be started, or the connection is lost. */
+/** Nomad answers 400 if a proxy has dropped the header Upgrade. The other statuses are a proxy's own. */
+const UPGRADE_REFUSALS = new Set([400, 403, 405, 426, 501]);
+
+/**
+ * The returned function rejects with NomadError if the command cannot be started, or the connection is lost. The code
+ * is `rejected` if the address opens no WebSockets.
+ */
 export function taskExecutor(settings: NomadSettings) {
   return async ({ input = Buffer.alloc(0), ...command }: TaskCommand): Promise<TaskResult> => {
     const socket = openSocket(settings, command);
@@ -42,8 +48,9 @@ export function taskExecutor(settings: NomadSettings) {
     try {
       // A failure to send also closes the socket, and the result then has Nomad's reason.
       sendInput(socket, input, () => idle.refresh()).catch(() => {});
-      return await readResult(socket);
+      return await readResult(socket, displayAddress(settings.address));
     } catch (cause) {
+      if (cause instanceof NomadError) throw cause;
       throw new NomadError("server", "exec", `alloc exec: ${(cause as Error).message}`, {}, { cause });
     } finally {
       clearTimeout(idle);
@@ -83,10 +90,14 @@ async function sendInput(socket: WebSocket, input: Buffer, onSent: () => void): 
   await send({ close: true });
 }
 
-function readResult(socket: WebSocket): Promise<TaskResult> {
+function readResult(socket: WebSocket, address: string): Promise<TaskResult> {
   let stderr = "";
   return new Promise((resolve, reject) => {
     socket.on("error", reject);
+    socket.on("unexpected-response", (_, { statusCode: status = 0 }) => {
+      const problem = `alloc exec: ${address} answered ${status} instead of opening a WebSocket`;
+      reject(new NomadError(UPGRADE_REFUSALS.has(status) ? "rejected" : "server", "exec", problem, { status }));
+    });
     socket.on("close", (_, reason) => reject(new Error(reason.toString() || "the connection was closed")));
     socket.on("message", (data: Buffer) => {
       const message = json.parse(data, frame);

@@ -28,12 +28,12 @@ export function jobFileCalls(send: SendNomadCall) {
     },
     /**
      * Registers the job, and rejects unless its modify index is `expectedIndex`, which is 0 for a new job. Nomad keeps
-     * the file, for `nomad job inspect -hcl` and its web UI.
+     * the file, for `nomad job inspect -hcl` and its web UI. Returns the new modify index.
      */
-    submit: async (file: JobFile, expectedIndex: number): Promise<void> => {
+    submit: async (file: JobFile, expectedIndex: number): Promise<number> => {
       const Submission = { Format: "hcl2", Source: file.source, Variables: file.variables };
       const body = { Job: await parse(file), Submission, EnforceIndex: true, JobModifyIndex: expectedIndex };
-      await send(jobWrite("register", "/v1/jobs", body), () => {});
+      return send(jobWrite("register", "/v1/jobs", body), json.property("JobModifyIndex", json.count).read);
     },
     /** Registers an earlier version again. Rejects unless the job is still at the version `from`. */
     revert: (jobId: string, { from, to }: Readonly<Record<"from" | "to", number>>): Promise<void> => {
@@ -49,6 +49,8 @@ export function jobFileCalls(send: SendNomadCall) {
         (await undefinedOnError("not-found", send(call, json.property("Versions", json.array(jobVersion)).read))) ?? []
       );
     },
+    deployments: (jobId: string) =>
+      send(jobRead("deployments", `${jobPath(jobId)}/deployments`), json.arrayOrEmpty(deployment).read),
     latestDeployment: (jobId: string) =>
       send(jobRead("deployment", `${jobPath(jobId)}/deployment`), (value) =>
         value === null ? undefined : deployment.read(value),

@@ -15,6 +15,7 @@ import { endPlacement, type Leftover } from "./end-placement.js";
 import { purgeJob } from "./purge-job.js";
 import type { Tokens } from "../stored-secrets.js";
 import { grantAccess, revokeAccess } from "./access.js";
+import type { SubmittedIndexes } from "./awaited-versions.js";
 import { problemsOf } from "./problems.js";
 import { hasHealthySidecar, isFailedUpdate, Rollout, type RolloutDeps } from "./rollout.js";
 import { RecordWriter } from "./record-writer.js";
@@ -46,10 +47,10 @@ export async function applyPlan(connections: Connections, plan: Plan, options: A
   const jobs = jobFilesOf(plan, [...plan.choices.downloads, ...uploads]);
   const { rollout, supply } = createRollout(connections, plan, options, working);
   await rollout.prepareClients();
-  await submitJobs(connections, plan, jobs, onStep);
+  const submitted = await submitJobs(connections, plan, jobs, onStep);
   await tellStatusLine(connections, plan);
 
-  const result = await rollout.follow();
+  const result = await rollout.follow(submitted);
   const outcome = await problemsOf({ connections, plan, supply }, result);
   // If a later run has begun meanwhile, it may need the items and tokens that this plan does not.
   if (await record.isLatestRun()) {
@@ -57,7 +58,14 @@ export async function applyPlan(connections: Connections, plan: Plan, options: A
     if (outcome.problems.length === 0) await deleteUnusedSecrets(connections, plan, tokens);
   }
   const { canSpread } = result;
-  return { ...outcome, leftovers, canSpread, isFailedUpdate: isFailedUpdate(plan, result), recordIndex: record.index };
+  return {
+    ...outcome,
+    leftovers,
+    canSpread,
+    hasUploaded: supply.hasUploaded,
+    isFailedUpdate: isFailedUpdate(plan, result),
+    recordIndex: record.index,
+  };
 }
 
 function stopsControllerJob({ survey, endsPlacement, controllers, volumeTask }: Plan): boolean {
@@ -76,13 +84,15 @@ async function removePlacement(connections: Connections, { survey }: Plan, recor
 async function submitJobs({ nomad }: Connections, plan: Plan, jobs: JobFiles, onStep: ApplyOptions["onStep"]) {
   const { sidecarJob, controllerJob } = plan.survey;
   const registered = { sidecar: sidecarJob, controller: stopsControllerJob(plan) ? undefined : controllerJob };
+  const submitted: SubmittedIndexes = {};
   // In a takeover, the controllers must be waiting for the lock when the placers stop.
   for (const role of TOKEN_ROLES.toReversed()) {
     const file = jobs[role];
     if (file === undefined || !(await nomad.differs(file))) continue;
     onStep(`Submitting the ${role} job`);
-    await nomad.submit(file, registered[role]?.modifyIndex ?? 0);
+    submitted[role] = await nomad.submit(file, registered[role]?.modifyIndex ?? 0);
   }
+  return submitted;
 }
 
 async function deleteUnusedSecrets(connections: Connections, plan: Plan, tokens: Tokens): Promise<void> {
@@ -103,10 +113,20 @@ export function createRollout(
     onStep(`The sidecar on ${client} is not healthy yet: ${problem}. ${consulAdvice(plan, problem) ?? ""}`.trimEnd());
   const onClosedPort = (finding: string) =>
     onStep(`${finding} Open UDP port ${plan.listeners.ports["probe"]} between the clients. The command keeps waiting.`);
+  const onObstacle = (clients: string, obstacle: string) => onStep(`${clients}: ${obstacle}`);
   const supply = new Supply(connections.nomad, plan, uploads, onUpload, working);
   return {
     supply,
-    rollout: new Rollout({ connections, plan, supply, clock: systemClock, onProblem, onClosedPort, ...options }),
+    rollout: new Rollout({
+      connections,
+      plan,
+      supply,
+      clock: systemClock,
+      onProblem,
+      onClosedPort,
+      onObstacle,
+      ...options,
+    }),
   };
 }
 

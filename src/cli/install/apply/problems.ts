@@ -41,9 +41,14 @@ export async function problemsOf(context: Context, { clients, missingTasks, canS
   return { problems, leftOut };
 }
 
-async function clientReason(context: Context, { client, stage, state }: ClientProgress, isUpdateHeld: boolean) {
+async function clientReason(
+  context: Context,
+  { client, stage, state, obstacle }: ClientProgress,
+  isUpdateHeld: boolean,
+) {
   const { plan, supply } = context;
   const { allocation, view } = state;
+  if (obstacle !== undefined) return obstacle;
   if (stage === "volumes")
     return `Its volume is not ready: ${supply.problems.get(client.id) ?? "the client does not report it"}.`;
   if (stage === "program")

@@ -16,6 +16,13 @@ import type { Clock } from "../../../runtime/clock.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
 import type { Plan } from "../plan/plan.js";
+import { byReason } from "../plan/some-names.js";
+import {
+  type AwaitedVersions,
+  readAwaitedVersions,
+  requireVersions,
+  type SubmittedIndexes,
+} from "./awaited-versions.js";
 import { type ClientState, isBroken, needsEvaluation, type Stage, stageOf } from "./stages.js";
 import type { Supply } from "./supply.js";
 import { TaskPhases } from "./task-phases.js";
@@ -35,12 +42,16 @@ export interface RolloutDeps {
   onProblem: (client: string, problem: string) => void;
   /** Called once, with a sentence that says where probes are blocked. */
   onClosedPort: (finding: string) => void;
+  /** Called once for each obstacle, with the clients that have it at that time. */
+  onObstacle: (clients: string, obstacle: string) => void;
 }
 
 export interface ClientProgress {
   client: ClientDetails;
   stage: Stage;
   state: ClientState;
+  /** The reason for which only the operator can get the client past its stage. */
+  obstacle: string | undefined;
 }
 
 export interface RolloutResult {
@@ -74,6 +85,7 @@ export class Rollout {
   readonly #ranked = new Map<string, ClientState["ranks"]>();
   /** The map counts the diagnoses that have found a problem on each client. */
   readonly #problemCounts = new Map<string, number>();
+  readonly #reportedObstacles = new Set<string>();
   #evaluatedAtMs = 0;
   #diagnosedAtMs = 0;
   #hasReportedPort = false;
@@ -87,7 +99,7 @@ export class Rollout {
     const { plan, supply, clock } = this.deps;
     const deadlineMs = clock.monoMs() + VOLUMES_TIMEOUT_MS;
     await supply.createVolumes();
-    while (!plan.clients.wanted.every(({ id }) => supply.hasVolumes(id)) && clock.monoMs() < deadlineMs) {
+    while (plan.clients.wanted.some(({ id }) => supply.awaitsVolumes(id)) && clock.monoMs() < deadlineMs) {
       await clock.sleep(POLL_INTERVAL_MS);
       await supply.createVolumes();
     }
@@ -115,9 +127,9 @@ export class Rollout {
   }
 
   /** Call this method after the jobs were submitted. A failed call is repeated, unless the timeout has passed. */
-  async follow(): Promise<RolloutResult> {
-    const { plan, clock, timeoutMs, onProgress } = this.deps;
-    const versions = await this.#jobVersions();
+  async follow(submitted: SubmittedIndexes = {}): Promise<RolloutResult> {
+    const { connections, plan, clock, timeoutMs, onProgress } = this.deps;
+    const versions = await readAwaitedVersions(connections.nomad, submitted);
     this.#evaluatedAtMs = clock.monoMs();
     let best = { progress: -1, atMs: clock.monoMs() };
     for (;;) {
@@ -128,7 +140,10 @@ export class Rollout {
       if (result !== undefined) {
         const stages = result.clients.map(({ stage }) => stage);
         onProgress(stages);
-        if (stages.every((stage) => stage === "done") && result.missingTasks.length === 0) return result;
+        const isSettled = ({ stage, obstacle }: ClientProgress) => stage === "done" || obstacle !== undefined;
+        if (result.clients.every(isSettled) && (result.missingTasks.length === 0 || !stages.includes("done")))
+          return result;
+        this.#reportObstacles(result.clients);
         this.#reportClosedPort(result.clients);
         const hasLastingProblem = await this.#diagnose(result.clients);
         // A minute after a sidecar has failed, the write of its client's rank would carry the update to the next client.
@@ -138,6 +153,16 @@ export class Rollout {
         else if (stalledMs > patienceMs(result, timeoutMs)) return result;
       }
       await clock.sleep(Math.max(POLL_INTERVAL_MS, POLL_INTERVAL_PER_CLIENT_MS * plan.clients.wanted.length));
+    }
+  }
+
+  #reportObstacles(clients: readonly ClientProgress[]): void {
+    const unreported = clients.flatMap(({ client: { name }, obstacle: reason }) =>
+      reason === undefined || this.#reportedObstacles.has(reason) ? [] : { name, reason },
+    );
+    for (const [obstacle, names] of byReason(unreported)) {
+      this.#reportedObstacles.add(obstacle);
+      this.deps.onObstacle(names, obstacle);
     }
   }
 
@@ -170,17 +195,12 @@ export class Rollout {
     return isLasting;
   }
 
-  async #jobVersions() {
-    const { nomad } = this.deps.connections;
-    const [sidecar, controller] = await Promise.all([SIDECAR_JOB, CONTROLLER_JOB].map((id) => nomad.submittedJob(id)));
-    return { sidecar: sidecar?.version, controller: controller?.version };
-  }
-
-  async #poll(versions: Readonly<Record<"sidecar" | "controller", number | undefined>>): Promise<RolloutResult> {
+  async #poll(versions: AwaitedVersions): Promise<RolloutResult> {
     const { connections, supply } = this.deps;
     const [ofSidecars = [], ofControllers = []] = await Promise.all(
       [SIDECAR_JOB, CONTROLLER_JOB].map((id) => connections.nomad.taskAllocations(id)),
     );
+    await requireVersions(connections.nomad, versions);
     await supply.createVolumes();
     const sidecars = currentOf(ofSidecars, versions.sidecar);
     const controllers = currentOf(ofControllers, versions.controller);
@@ -248,7 +268,9 @@ export class Rollout {
         view: viewByNode.get(client.consulNode ?? ""),
         ranks: plan.expectsRanks && !failing.has(client.id) ? (this.#ranked.get(client.id) ?? []) : undefined,
       };
-      return { client, state, stage: stageOf(state) };
+      const stage = stageOf(state);
+      const obstacle = stage === "volumes" || stage === "program" ? supply.obstacles.get(client.id) : undefined;
+      return { client, state, stage, obstacle };
     };
     const unranked = plan.clients.wanted.filter((client) => progressOf(client).stage === "rank");
     await forEachConcurrently(unranked, MAX_CONCURRENT_READS, async ({ id }) => {
@@ -322,8 +344,11 @@ export function isFailedUpdate({ survey }: Plan, result: RolloutResult): boolean
 
 /** A client that is only slow gets the whole timeout, even beside a broken one. */
 function patienceMs({ clients }: RolloutResult, timeoutMs: number): number {
-  const started = clients.filter(({ stage, state }) => stage !== "done" && state.allocation !== undefined);
-  const areAllBroken = started.length > 0 && started.every(({ state }) => isBroken(state));
+  const started = clients.filter(
+    ({ stage, state, obstacle }) => stage !== "done" && (state.allocation ?? obstacle) !== undefined,
+  );
+  const areAllBroken =
+    started.length > 0 && started.every(({ state, obstacle }) => obstacle !== undefined || isBroken(state));
   return areAllBroken ? Math.min(timeoutMs, TIMEOUT_BESIDE_BROKEN_MS) : timeoutMs;
 }
 

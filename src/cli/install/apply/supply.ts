@@ -8,6 +8,7 @@ import { programOf } from "../plan/installed.js";
 import { PROGRAM_VOLUME, STATE_VOLUME, UPLOAD_VARIABLE } from "../names.js";
 import type { Plan } from "../plan/plan.js";
 import type { Upload } from "../program.js";
+import { forgottenVolumesText, refusedWebSocketText } from "./obstacles.js";
 import { updateVariable } from "./secrets.js";
 
 /** The tasks run as the user `nobody`. */
@@ -33,6 +34,11 @@ mv "/program/$0.part" "/program/$0"`;
 export class Supply {
   /** The last failure on each client, by its ID. */
   readonly problems = new Map<string, string>();
+  /** The problem that only the operator can solve, by the client's ID. */
+  readonly obstacles = new Map<string, string>();
+  hasUploaded = false;
+  /** The volumes that this run has created, as the client's ID and the name. */
+  readonly #created = new Set<string>();
   readonly #withVolumes = new Set<string>();
   readonly #withProgram = new Set<string>();
 
@@ -46,6 +52,10 @@ export class Supply {
 
   hasVolumes(clientId: string): boolean {
     return this.#withVolumes.has(clientId);
+  }
+
+  awaitsVolumes(clientId: string): boolean {
+    return !this.hasVolumes(clientId) && !this.obstacles.has(clientId);
   }
 
   hasProgram(clientId: string): boolean {
@@ -75,21 +85,47 @@ export class Supply {
       ...(plan.choices.state === "volume" ? [STATE_VOLUME] : []),
       ...(uploads.length > 0 ? [PROGRAM_VOLUME] : []),
     ];
-    const pending = plan.clients.capable.filter(({ id, isReady }) => isReady && !this.hasVolumes(id));
+    const pending = plan.clients.capable.filter(({ id, isReady }) => isReady && this.awaitsVolumes(id));
     const lacking = new Set<string>();
+    const forgotten = new Map<string, string[]>();
     for (const name of names) {
       // A client reports a deleted dynamic volume for some seconds, so Nomad's list decides.
       const dynamic = pending.filter(({ volumes }) => volumes.get(name) !== "static");
-      const states = new Map(
-        (dynamic.length === 0 ? [] : await nomad.volumes.named(name)).map((one) => [one.clientId, one.state]),
+      const listed = new Map(
+        (dynamic.length === 0 ? [] : await nomad.volumes.named(name)).map((one) => [one.clientId, one]),
       );
-      await forEachConcurrently(dynamic, MAX_CONCURRENT_CALLS, async ({ id }) => {
-        if (states.get(id) !== "ready") lacking.add(id);
-        if (!states.has(id))
-          await this.#attempt(id, () => nomad.volumes.create(name, id, USER_ID, { isShared: name === PROGRAM_VOLUME }));
+      await forEachConcurrently(dynamic, MAX_CONCURRENT_CALLS, async (client) => {
+        const state = await this.#provideVolume(client, name, listed.get(client.id));
+        if (state !== "ready") lacking.add(client.id);
+        if (state === "forgotten") forgotten.set(client.id, [...(forgotten.get(client.id) ?? []), name]);
       });
     }
+    for (const [id, volumes] of forgotten) this.obstacles.set(id, forgottenVolumesText(volumes));
     for (const { id } of pending) if (!lacking.has(id)) this.#withVolumes.add(id);
+  }
+
+  /** A volume is forgotten if its client holds on to it, while the servers list none of its name, or an earlier one. */
+  async #provideVolume(
+    { id, volumeIds }: ClientDetails,
+    name: string,
+    listed: { id: string; state: string } | undefined,
+  ): Promise<"ready" | "pending" | "forgotten"> {
+    const { nomad, plan } = this;
+    const isForeign = plan.survey.foreignVolumes.some((one) => one.clientId === id && one.name === name);
+    const reportedId = isForeign || this.#created.has(`${id} ${name}`) ? undefined : volumeIds.get(name);
+    if (listed === undefined) {
+      const error = await this.#attempt(id, () =>
+        nomad.volumes.create(name, id, USER_ID, { isShared: name === PROGRAM_VOLUME }),
+      );
+      if (error === undefined) this.#created.add(`${id} ${name}`);
+      return reportedId !== undefined && error?.message.includes("already exists") ? "forgotten" : "pending";
+    }
+    if (reportedId !== undefined && reportedId !== listed.id) return "forgotten";
+    if (listed.state === "unavailable") {
+      const advice = `If the client has lost it, run \`nomad volume delete -type host ${listed.id}\``;
+      this.problems.set(id, `the client does not report ${name}. ${advice}`);
+    }
+    return listed.state === "ready" ? "ready" : "pending";
   }
 
   /**
@@ -108,9 +144,12 @@ export class Supply {
     }
     // A client that has failed comes last, so that it cannot keep the others waiting.
     const queue = [...targets].sort(([a], [b]) => Number(this.problems.has(a.id)) - Number(this.problems.has(b.id)));
-    await forEachConcurrently(queue.slice(0, limit), MAX_CONCURRENT_CALLS, ([client, allocation]) =>
-      this.#attempt(client.id, () => this.#uploadTo(client, allocation)),
-    );
+    await forEachConcurrently(queue.slice(0, limit), MAX_CONCURRENT_CALLS, async ([client, allocation]) => {
+      const error = await this.#attempt(client.id, () => this.#uploadTo(client, allocation));
+      if (!this.hasVolumes(client.id)) return;
+      if (error?.code === "rejected") this.obstacles.set(client.id, refusedWebSocketText(error.message));
+      else this.obstacles.delete(client.id);
+    });
   }
 
   async #uploadTo(client: ClientDetails, { id, task }: TaskAllocation): Promise<void> {
@@ -133,18 +172,21 @@ export class Supply {
       const { exitCode, stderr } = await run(STORE_PROGRAM, [sha256, kept], bytes);
       if (exitCode !== 0)
         throw new NomadError("server", "exec", `the upload failed: ${stderr || `exit code ${exitCode}`}`);
+      this.hasUploaded = true;
     }
     this.#withProgram.add(client.id);
   }
 
   /** One client's failure does not stop the others, and the next round tries again. */
-  async #attempt(clientId: string, change: () => Promise<void>): Promise<void> {
+  async #attempt(clientId: string, change: () => Promise<void>): Promise<NomadError | undefined> {
     try {
       await change();
       this.problems.delete(clientId);
+      return undefined;
     } catch (error) {
       if (!(error instanceof NomadError)) throw error;
       this.problems.set(clientId, error.message);
+      return error;
     }
   }
 }

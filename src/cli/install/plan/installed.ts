@@ -16,6 +16,13 @@ export function programOf(job: SubmittedJob | undefined, architecture: string): 
   return job?.groups[0]?.tasks[0]?.env.get(`SHA256_${architecture}`);
 }
 
+/** Returns true if the clients run an upload of this release. The record names a release before its update has finished. */
+export function runsUploadOf(survey: Survey, release: string): boolean {
+  const working = survey.record?.fallback ?? survey.record;
+  const isUpload = survey.ownsSidecarJob && working?.choices?.downloads.length === 0;
+  return isUpload && working.release === release && installedRelease(survey) === release;
+}
+
 /** Returns the files and tokens that the last run has stored. */
 export function installedFiles(survey: Survey): Files {
   const { record, variables } = survey;

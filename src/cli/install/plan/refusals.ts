@@ -10,8 +10,9 @@ import { parseRankStatuses } from "../../../features/steering/ranks/rank-status.
 import { CommandError } from "../../command/command-error.js";
 import { execAdvice } from "./agent-advice.js";
 import { someNames } from "./some-names.js";
-import { installedRelease } from "./installed.js";
+import { installedRelease, programOf, runsUploadOf } from "./installed.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
+import type { Upload } from "../program.js";
 import type { Survey } from "../survey.js";
 import type { InstallRequest } from "./choices.js";
 import { reasonIncapable } from "../../../features/placement/install/scope.js";
@@ -36,6 +37,19 @@ export function refusalsOf(plan: Plan, request: InstallRequest): string[] {
     ...sizeRefusals(plan),
     ...placementRefusals(plan),
     ...[...takeoverRefusals(plan, request)].map((text) => `Cannot take over the job ${SIDECAR_JOB}. ${text}`),
+  ];
+}
+
+/** A failed download must not restart every sidecar on another Node.js. */
+export function programRefusals({ survey, release }: Plan, uploads: readonly Omit<Upload, "compressed">[]): string[] {
+  const replacesProgram = uploads.some(
+    ({ architecture, sha256, isFallback }) =>
+      isFallback && (programOf(survey.sidecarJob, architecture) ?? sha256) !== sha256,
+  );
+  if (!replacesProgram || !runsUploadOf(survey, release)) return [];
+  return [
+    `The download of Node.js has failed, and this machine's Node.js would replace the program of release ${release} on the clients. ` +
+      "Let npm reach its registry, or run the command of the unpacked tarball, which contains Node.js.",
   ];
 }
 

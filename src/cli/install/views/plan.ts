@@ -2,7 +2,7 @@
 import { NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { listText } from "../../../beacon/text/figure-text.js";
 import { storedCertificates } from "../../../features/watchdog/stored-certificates.js";
-import { installedRelease } from "../plan/installed.js";
+import { installedRelease, runsUploadOf } from "../plan/installed.js";
 import { CONTROLLER_JOB, SIDECAR_JOB, type TokenRole } from "../names.js";
 import { NODE_JS } from "../node-js.js";
 import { clientsWithoutDeployments } from "../plan/clients.js";
@@ -121,7 +121,10 @@ function jobLines(plan: Plan, details: PlanDetails) {
   ];
 }
 
-function programLines({ choices: { downloads } }: Plan, { isNewProgram, nodeJsDownloads }: PlanDetails) {
+function programLines(
+  { survey, release, choices: { downloads } }: Plan,
+  { isNewProgram, nodeJsDownloads }: PlanDetails,
+) {
   const source =
     downloads.length === 0
       ? "This version is uploaded to each client that lacks it."
@@ -131,7 +134,9 @@ function programLines({ choices: { downloads } }: Plan, { isNewProgram, nodeJsDo
     nodeJsDownloads.length > 0 &&
       `The command will download Node.js ${NODE_JS.version} for ${listText(nodeJsDownloads)} ` +
         "from the npm registry, and verify its checksum. " +
-        "If the download fails, the clients get this machine's Node.js, provided that they can run it.",
+        (runsUploadOf(survey, release)
+          ? "If the download fails, the command continues only if this machine's Node.js gives the program that runs now."
+          : "If the download fails, the clients get this machine's Node.js, provided that they can run it."),
     source,
     downloads.some(({ url }) => /^s3:\/\/[^./:]+\//i.test(url)) &&
       "Nomad takes the name after s3:// for a host. If it is a bucket, use s3::https://BUCKET.s3.REGION.amazonaws.com/FILE.",

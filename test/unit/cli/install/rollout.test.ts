@@ -6,13 +6,14 @@ import { problemsOf } from "../../../../src/cli/install/apply/problems.js";
 import { isFailedUpdate, Rollout } from "../../../../src/cli/install/apply/rollout.js";
 import { Supply } from "../../../../src/cli/install/apply/supply.js";
 import type { Connections } from "../../../../src/cli/install/connections.js";
-import { SIDECAR_JOB, UPLOAD_VARIABLE } from "../../../../src/cli/install/names.js";
+import { PROGRAM_VOLUME, SIDECAR_JOB, STATE_VOLUME, UPLOAD_VARIABLE } from "../../../../src/cli/install/names.js";
 import { allocation, client, installed, planned, variableCalls } from "../../../harness/install-plans.js";
 import { linkedView, linkReportAbout } from "../../../harness/links.js";
 import { skippingClock } from "../../../harness/manual-clock.js";
 import { NOW_MS } from "../../../harness/records.js";
 
 const TIMEOUT_MS = 180_000;
+const JOB = { version: 1, modifyIndex: 70 };
 
 interface Host {
   stepMs?: number;
@@ -20,6 +21,11 @@ interface Host {
   blocksProbes?: boolean;
   crashes?: boolean;
   refusesExec?: boolean;
+  isBehindProxy?: boolean;
+  /** The client reports its volumes with the ID "own". The servers list them with this ID, or not at all. */
+  listedVolumeId?: string | null;
+  /** The client still reports volumes that were deleted a moment ago. */
+  hasDeletedVolumes?: boolean;
   hasCgroupV1?: boolean;
   rank?: number;
   meta?: [string, string][];
@@ -34,7 +40,11 @@ interface Host {
   lateStarts?: number;
 }
 
-async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1, hasFailed: false }) {
+async function rollOut(
+  hosts: Record<string, Host>,
+  deployment = { jobVersion: 1, hasFailed: false },
+  jobAt = (_ms: number): object | undefined => JOB,
+) {
   const clock = skippingClock(NOW_MS);
   const names = Object.keys(hosts);
   const nameIn = (id: string) => id.split("-").at(-1) ?? "";
@@ -43,6 +53,8 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
   const stepOf = (id: string) =>
     Math.floor((clock.ms - (suppliedAtMs.get(nameIn(id)) ?? Infinity)) / hostOf(id).stepMs);
   const restarts = () => Array.from({ length: clock.ms / 5_000 }, () => ({ type: "Restarting", message: "" }));
+  const created = new Set<string>();
+  const volumeIds = new Map([STATE_VOLUME, PROGRAM_VOLUME].map((name) => [name, "own"]));
   const entered = new Set<string>();
   const variables = new Map<string, ReadonlyMap<string, string>>();
   const stops: string[] = [];
@@ -53,10 +65,21 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
     ...variableCalls(variables),
     volumes: {
       evaluateJob: async () => {},
-      named: async () => names.map((name) => ({ clientId: `id-of-${name}`, state: "ready" })),
+      named: async (volume: string) =>
+        names.flatMap((name) => {
+          const { listedVolumeId = "own" } = hostOf(name);
+          const id = created.has(`${volume} id-of-${name}`) ? "new" : listedVolumeId;
+          return id === null ? [] : { id, clientId: `id-of-${name}`, state: "ready" };
+        }),
+      create: async (volume: string, id: string) => {
+        if (!hostOf(id).hasDeletedVolumes)
+          throw new NomadError("server", "create", "volume name already exists on this node");
+        created.add(`${volume} ${id}`);
+      },
     },
     latestDeployment: async () => deployment,
-    submittedJob: async () => ({ version: 1 }),
+    deployments: async () => [deployment],
+    submittedJob: async () => jobAt(clock.ms),
     taskAllocations: async (jobId: string) =>
       (jobId === SIDECAR_JOB ? names : withController).map((name) =>
         allocation(name, {
@@ -81,6 +104,7 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
       const name = nameIn(allocationId);
       entered.add(name);
       if (hostOf(name).refusesExec) throw new NomadError("server", "exec", "exec is disabled");
+      if (hostOf(name).isBehindProxy) throw new NomadError("rejected", "exec", "no WebSocket");
       if (input !== undefined) suppliedAtMs.set(name, clock.ms);
       return { exitCode: suppliedAtMs.has(name) ? 0 : 1, stderr: "" };
     },
@@ -100,7 +124,7 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
   const plan = {
     ...planned(
       installed({
-        clients: names.map((name) => client(name, { hasCgroupV1: hostOf(name).hasCgroupV1 === true })),
+        clients: names.map((name) => client(name, { volumeIds, hasCgroupV1: hostOf(name).hasCgroupV1 === true })),
       }),
     ),
     controllers: withController.length,
@@ -135,10 +159,11 @@ async function rollOut(hosts: Record<string, Host>, deployment = { jobVersion: 1
     readNodes: async () => views,
     onProgress: () => {},
     onClosedPort: (text) => reported.push({ text, atMs: clock.ms }),
+    onObstacle: (name, obstacle) => reported.push({ text: `${name}: ${obstacle}`, atMs: clock.ms }),
     onProblem: (name, problem) => reported.push({ text: `${name}: ${problem}`, atMs: clock.ms }),
   });
   await rollout.prepareClients();
-  const result = await rollout.follow();
+  const result = await rollout.follow({ sidecar: JOB.modifyIndex });
   const { problems } = await problemsOf({ connections, plan, supply }, result);
   return {
     reported,
@@ -226,12 +251,43 @@ describe("Rollout", () => {
     expect(await rollOut({ ...BAD_UPDATE, c: {} }, FAILED)).toMatchObject({ reverts: false });
   });
 
+  test.each([
+    [0, { version: 0, modifyIndex: 50 }, "Version 0 of the job hypercore-ibrl has replaced"],
+    [4_000, { version: 2, modifyIndex: 90 }, "Version 2 of the job hypercore-ibrl has replaced"],
+    [4_000, undefined, "was stopped"],
+  ])("fails if after %d ms the job is %j", async (atMs, job, message) => {
+    await expect(rollOut({ a: {} }, undefined, (ms) => (ms < atMs ? JOB : job))).rejects.toThrow(message);
+  });
+
+  test("after Nomad's own revert, still names the cause and reverts", async () => {
+    const outcome = await rollOut(BAD_UPDATE, FAILED, (ms) => (ms < 4_000 ? JOB : { version: 2 }));
+    expect(outcome).toMatchObject({ reverts: true, problems: expect.stringContaining("unknown authority") });
+  });
+
   test("does not count a crash loop as progress", async () => {
     expect((await rollOut({ a: { crashes: true } })).elapsedMs).toBeLessThan(TIMEOUT_MS);
   });
 });
 
 describe("Supply", () => {
+  test.each<[Host, RegExp]>([
+    [{ listedVolumeId: null }, /^b: .*forgotten its volumes hypercore-ibrl-state and .*state\.db.*$/],
+    [{ listedVolumeId: "from-a-snapshot" }, /^b: .*forgotten.*$/],
+    [{ isBehindProxy: true }, /^b: .*WebSocket.*proxy.*$/],
+  ])("names the obstacle of %j at once, and waits only for the other clients", async (b, text) => {
+    const { reported, problems, elapsedMs } = await rollOut({ a: {}, b });
+    expect(reported).toEqual([{ text: expect.stringMatching(text), atMs: 0 }]);
+    expect(problems).toMatch(text);
+    expect(elapsedMs).toBeLessThan(15_000);
+  });
+
+  test.each<Host>([
+    { listedVolumeId: null, hasDeletedVolumes: true },
+    { isBehindProxy: true, hasProgram: true },
+  ])("sees no obstacle in %j", async (a) => {
+    expect(await rollOut({ a })).toMatchObject({ reported: [], problems: "" });
+  });
+
   test("does not enter a task that is crashing", async () => {
     expect((await rollOut({ a: { hasProgram: true, crashes: true }, b: {} })).entered).toEqual(["b"]);
   });

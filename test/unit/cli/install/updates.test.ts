@@ -3,6 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { rootCertificates } from "node:tls";
 import type { SubmittedJob } from "../../../../src/agents/nomad/admin/jobs.js";
 import { SIDECAR_JOB, VARIABLES_OF_0_8 } from "../../../../src/cli/install/names.js";
+import { programRefusals } from "../../../../src/cli/install/plan/refusals.js";
 import { resolveDownloads } from "../../../../src/cli/install/program.js";
 import { SETTINGS } from "../../../../src/settings.js";
 import { client, DOWNLOAD, installed, planned } from "../../../harness/install-plans.js";
@@ -239,4 +240,25 @@ describe("jobFilesOf", () => {
       expect(inherited).toEqual(["NOMAD_TOKEN"]);
     },
   );
+});
+
+describe("programRefusals", () => {
+  const cluster = installed();
+  const groups = [{ tasks: [{ env: new Map([["SHA256_amd64", "running"]]) }] }];
+  const sidecarJob = { ...cluster.sidecarJob, groups } as unknown as SubmittedJob;
+
+  test.each([
+    ["refuses a fallback that changes the program of the same release", {}, {}, 1],
+    ["accepts the same program", { sha256: "running" }, {}, 0],
+    ["accepts another build with the pinned Node.js", { isFallback: false }, {}, 0],
+    ["accepts a new architecture", { architecture: "arm64" }, {}, 0],
+    ["accepts an update", {}, { release: "1.3.0" }, 0],
+    ["accepts the rest of an interrupted update", {}, { fallback: { ...cluster.record, release: "1.3.0" } }, 0],
+    ["accepts a change from --url to --upload", {}, installed({}, { downloads: [DOWNLOAD] }).record, 0],
+  ])("%s", (_, upload, record: object | undefined, count) => {
+    const plan = { ...planned(cluster), survey: { ...cluster, sidecarJob, record: { ...cluster.record!, ...record } } };
+    expect(
+      programRefusals(plan, [{ architecture: "amd64", sha256: "other", isFallback: true, ...upload }]),
+    ).toHaveLength(count);
+  });
 });
