@@ -22,6 +22,7 @@ import { parseArgs } from "node:util";
 import { createProgress } from "../src/dev/progress.js";
 import { build } from "./build.mjs";
 import { capture, root } from "./children.mjs";
+import { packageVersion } from "./package-version.mjs";
 import { addNodeToSbom, LICENCES, SBOM } from "./sbom.mjs";
 import { setup } from "./setup.mjs";
 
@@ -38,16 +39,6 @@ async function run(...command) {
   const { code, output: text } = await capture(command);
   if (code !== 0) throw new Error(`${command.slice(0, 3).join(" ")} ended with code ${code}:\n${text}`);
   return text;
-}
-
-/** The version counts commits, so that dpkg sees each build as an update. Uncommitted changes add a timestamp. */
-async function versionOf({ version }) {
-  if ((await run("git", "rev-parse", "--is-shallow-repository")) !== "false") {
-    throw new Error("The version counts the commits, and this clone has only some: run `git fetch --unshallow`.");
-  }
-  const commits = await run("git", "rev-list", "--count", "HEAD");
-  const changed = (await run("git", "status", "--porcelain")) !== "";
-  return `${version.replace("-", "~")}+${commits}${changed ? `.${Math.floor(Date.now() / 1_000)}` : ""}`;
 }
 
 /** Unpacks the npm package and adds Node.js, so that `./hypercore` in the directory needs nothing else. */
@@ -149,7 +140,7 @@ async function make(progress, tarballOnly) {
   const work = mkdtempSync(join(tmpdir(), "hypercore-package-"));
   try {
     const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
-    const version = await versionOf(manifest);
+    const version = packageVersion(root, manifest.version, (text) => progress.note(text));
     rmSync(output, { recursive: true, force: true });
     mkdirSync(output);
     const packDirectory = tarballOnly ? work : output;
