@@ -41,6 +41,18 @@ describe("a client's side", () => {
     expect(await after(SETTLE_MS)).toMatch(/^113[69]5 nnf--$/);
   });
 
+  test("exists if only a rule names the target, and is removed when the policy loses that rule", async () => {
+    const { cluster, after } = await ranked();
+    const scoring = { price_weight: 1 };
+    await cluster.store("limit", { rules: { links: [{ service: "db", max_latency_ms: 50 }] }, scoring });
+    cluster.lead("limit");
+    await after(SETTLE_MS);
+    expect([cluster.ranks("limit"), cluster.sides("limit")]).toEqual(["1111", "nnff"]);
+    await cluster.store("limit", { scoring });
+    await after(SETTLE_MS);
+    expect([cluster.ranks("limit"), cluster.sides("limit")]).toEqual(["1111", "----"]);
+  });
+
   test("has a key that is escaped like the rank's", () => {
     expect(sideKey("1st.db_x")).toBe("unique.ibrl.side._1st_-db__x");
   });
