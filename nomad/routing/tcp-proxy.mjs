@@ -1,11 +1,13 @@
 // This example is a TCP proxy that takes its upstreams from `hypercore cluster route --watch`. New connections are
 // spread over the instances that are as good as the best one. If none of those accepts, the next best gets the
-// connection. For nginx or HAProxy, write each output line into their configuration and reload them.
+// connection. It has no guard against overload, so the best instances must be able to carry the whole load.
 //
 //   node tcp-proxy.mjs 127.0.0.1:9000 web policy.json [other flags of cluster route]
 import { spawn } from "node:child_process";
 import { connect, createServer } from "node:net";
 import { createInterface } from "node:readline";
+
+const CONNECT_TIMEOUT_MS = 2_000;
 
 const [listen = "", service, policy, ...flags] = process.argv.slice(2);
 const [hypercore, ...before] = (process.env.HYPERCORE ?? "hypercore").split(" ");
@@ -34,8 +36,10 @@ function join(client, [first, ...others]) {
   const upstream = connect(first.port, first.address);
   const next = () => join(client, others);
   upstream.once("error", next);
+  // A dead host refuses nothing, and Consul lists it for some seconds. The last upstream gets all the time it needs.
+  if (others.length > 0) upstream.setTimeout(CONNECT_TIMEOUT_MS, () => upstream.destroy(new Error("timeout")));
   upstream.once("connect", () => {
-    upstream.off("error", next).on("error", () => client.destroy());
+    upstream.setTimeout(0).off("error", next).on("error", () => client.destroy());
     client.once("close", () => upstream.destroy());
     client.pipe(upstream).pipe(client);
   });

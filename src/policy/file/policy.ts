@@ -139,6 +139,8 @@ export function policyOfV2(file: FileV2) {
      * reputations. Setting `unknown.reputation` turns it off.
      */
     allowsUnrated: file.unknown?.reputation === undefined,
+    /** True if a route may treat unknown links as neutral while a target is missing. */
+    allowsMissingTarget: file.unknown?.link === undefined,
     unknown: {
       ...tableOf(MISSING_VALUE_KINDS, (): MissingValueHandling => (file.mode === "enforce" ? "reject" : "neutral")),
       ...(file.unknown as Partial<Record<MissingValueKind, MissingValueHandling>>),

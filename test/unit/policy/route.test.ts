@@ -1,6 +1,7 @@
 /** Tests that the instances of a service are ordered by a policy. */
 import { routeDocument, routeLine } from "../../../src/cli/placement/decisions/ranking.js";
-import { type Instance, route } from "../../../src/policy/route.js";
+import type { DecideInput } from "../../../src/policy/decide.js";
+import { type Instance, type Route, route } from "../../../src/policy/route.js";
 import { evaluator } from "../../harness/candidates.js";
 import { bareView, fullView } from "../../harness/node-views.js";
 import { NOW_MS } from "../../harness/records.js";
@@ -68,5 +69,41 @@ describe("route", () => {
   test("returns no instance and an empty line if no node runs the service", async () => {
     const found = await route([], { nodes, policies: near("enforce"), nowMs: NOW_MS });
     expect([found.instances, routeLine(found), found.decision.table.size]).toEqual([[], "", 0]);
+  });
+});
+
+describe("route with a link rule", () => {
+  const rules = { max_latency_ms: 50, links: [{ service: "db", max_latency_ms: 400 }] };
+  const services = new Map([["db", [{ node: "node-3" }]]]);
+  const routed = (more: Partial<DecideInput>) =>
+    route(INSTANCES, { nodes, policies: { spawn: evaluator({ rules }) }, nowMs: NOW_MS, ...more });
+  const nodesOf = ({ instances }: Route) => [...new Set(instances.map(({ node }) => node))];
+
+  test.each(["spawn", "cluster"])(
+    "keeps the other rules and the hash of a %s policy without its target",
+    async (role) => {
+      const policy = evaluator({ rules });
+      const found = await routed({ policies: { [role]: policy } });
+      expect([nodesOf(found), found.ignoresUnknownLinks]).toEqual([["node-2", "node-1"], true]);
+      expect(routeDocument("web", found).policies).toEqual([{ role, ...policy.identity }]);
+    },
+  );
+
+  test("still leaves out a bad node without the target, and names it", async () => {
+    const found = await routed({ warned: new Map([["node-2", "loses packets"]]) });
+    expect(nodesOf(found)).toEqual(["node-1"]);
+    expect(routeDocument("web", found).leftOut).toEqual([{ node: "node-2", reason: "loses packets" }]);
+  });
+
+  test("counts a target on a dead host as missing", async () => {
+    const withDeadHost = nodes.map((view) => (view.name === "node-3" ? { ...view, alive: false } : view));
+    expect(nodesOf(await routed({ services, nodes: withDeadHost }))).toEqual(["node-2", "node-1"]);
+  });
+
+  test("rejects unknown links if the target is there, or if the policy says so", async () => {
+    expect(nodesOf(await routed({ services }))).toEqual([]);
+    expect(nodesOf(await routed({ policies: { spawn: evaluator({ rules, unknown: { link: "reject" } }) } }))).toEqual(
+      [],
+    );
   });
 });

@@ -7,7 +7,7 @@ import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { decide, type Decision, type Policies } from "../../../policy/decide.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../../policy/open-policy.js";
-import { readTargets } from "../../../features/placement/targets/read-targets.js";
+import { readTargets, type TargetReadOptions } from "../../../features/placement/targets/read-targets.js";
 import { problemsOf, selectorsOf, servicesOf, type Target } from "../../../features/placement/targets/target.js";
 import { type SourceFlags, sourceFlags } from "../../command/flags/flags.js";
 import { printable } from "../../terminal/printable.js";
@@ -43,10 +43,16 @@ export interface PolicyEvaluationFlags extends SourceFlags {
   federated?: boolean;
 }
 
+export interface LiveView {
+  nodes: NodeView[];
+  targets: Target[];
+  services: ServiceNodes;
+}
+
 export interface LiveDecisionSource {
   policies: Policies;
   /** Reads the nodes, and where the policies' targets are. */
-  read(signal?: AbortSignal): Promise<{ nodes: NodeView[]; targets: Target[]; services: ServiceNodes }>;
+  read(options?: TargetReadOptions): Promise<LiveView>;
   freeCapacity: PlacementSource["freeCapacity"];
   wan: WanSource | undefined;
 }
@@ -70,9 +76,9 @@ export function withLiveDecisionSource<T>(
         policies,
         freeCapacity: source.freeCapacity,
         wan: source.wan,
-        read: async (signal) => {
-          const nodes = await readNodes(source, signal);
-          const targets = await readTargets(source, selectorsOf(policies), { nodes, signal });
+        read: async (readOptions) => {
+          const nodes = await readNodes(source, readOptions?.signal);
+          const targets = await readTargets(source, selectorsOf(policies), { nodes, ...readOptions });
           warned ||= warnOfClusterPolicy(policies, nodes);
           return { nodes, targets, services: servicesOf(targets) };
         },

@@ -6,7 +6,7 @@ import { AgentError } from "../../../agents/agent-error.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import * as json from "../../../beacon/json/json-fields.js";
-import { isDnsName } from "../../../policy/file/service-selector.js";
+import { isDnsName, selectorName } from "../../../policy/file/service-selector.js";
 import { isLeaderLockKey } from "../leader/leader-lock.js";
 import { PlacementError } from "../placement-error.js";
 import { type StoredRecords, storedRecordsInConsul } from "../stored-records.js";
@@ -19,6 +19,11 @@ export interface TargetSource {
   stored: Pick<StoredRecords, "eligibility">;
   /** Works like lookUpInstances(), or rejects with ApiError. */
   services(selectors: readonly string[], options?: ReadOptions): Promise<Instances>;
+}
+
+export interface TargetReadOptions extends Pick<ReadOptions, "signal" | "datacenter"> {
+  /** True if a service that cannot be read is a target with a problem, and not an error. */
+  allowsUnreadable?: boolean;
 }
 
 const targetsInLock = json.property("ranks", json.validItems(json.property("targets", json.validItems(targetField))));
@@ -34,7 +39,7 @@ export function targetSourceOf(registries: Registries & { consul: Pick<ConsulApi
 export async function readTargets(
   source: TargetSource,
   selectors: readonly string[],
-  { nodes, sites, ...options }: LocateContext & Pick<ReadOptions, "signal" | "datacenter">,
+  { nodes, sites, allowsUnreadable, ...options }: LocateContext & TargetReadOptions,
 ): Promise<Target[]> {
   if (selectors.length === 0) return [];
   const context = { nodes, ...(sites && { sites }) };
@@ -45,13 +50,22 @@ export async function readTargets(
   const read = async (selector: string) => {
     const leaders = published.find((target) => target.selector === selector);
     if (isDnsName(selector)) return leaders ?? locateTargets(new Map([[selector, []]]), context);
-    if (leaders === undefined) return locate(selector);
+    if (leaders === undefined)
+      return allowsUnreadable
+        ? locate(selector).catch((error: Error) => unreadableTarget(selector, error))
+        : locate(selector);
     if (leaders.problem === undefined) return leaders;
     // The service can have started since the leader's last round.
     const own = await locate(selector).catch(noneIfUnreadable);
     return own.find(({ problem }) => problem === undefined) ?? leaders;
   };
   return (await Promise.all(selectors.map(read))).flat();
+}
+
+/** Throws the error again if the sidecar has stopped, which says nothing about the target. */
+function unreadableTarget(selector: string, error: Error): Target {
+  if (!isUnreadable(error) || (error instanceof ApiError && error.code === "unreachable")) throw error;
+  return { selector, places: [], warnings: [], problem: `Cannot read ${selectorName(selector)}: ${error.message}` };
 }
 
 export function isUnreadable(error: unknown): boolean {

@@ -15,8 +15,8 @@ async function readerOf(external: RankedCluster["external"]) {
   await cluster.time.pass(30_000);
   const lock = { name: leaderLockKey("dc1"), value: Buffer.from(JSON.stringify({ ranks: keeper.status() })) };
   const nodes = cluster.resample(0);
-  const read = (selector: string, services: TargetSource["services"] = denied) =>
-    readTargets({ stored: { eligibility: async () => [lock] }, services }, [selector], { nodes });
+  const read = (selector: string, services: TargetSource["services"] = denied, allowsUnreadable = false) =>
+    readTargets({ stored: { eligibility: async () => [lock] }, services }, [selector], { nodes, allowsUnreadable });
   return { read, nodes, names: cluster.hosts.map(({ name }) => name) };
 }
 
@@ -27,6 +27,9 @@ describe("readTargets", () => {
     expect(targets).toMatchObject([{ places: [{ node: "managed", zone: "b", how: "label" }] }]);
     expect(targetEnds({ service: "db" }, { nodes, services: servicesOf(targets) }).standIns).toEqual(names.slice(2));
     await expect(read("other")).rejects.toThrow("denied");
+    expect(await read("other", denied, true)).toMatchObject([
+      { problem: expect.stringMatching(/^Cannot read other: .*denied/) },
+    ]);
   });
 
   test("repeats the leader's problem, unless the service has started since", async () => {
