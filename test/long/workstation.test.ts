@@ -164,7 +164,7 @@ step("the database is the instance that passes its own check, and a scope of Pat
   expect(await outputOf(0, "hypercore policy list")).toContain("No policies are stored");
   expect(await outputOf(0, "hypercore policy put near-pg --near orders-db")).toContain("Nomad shows the ranks");
   expect(await shownRanks("near-pg")).toMatch(/^[2-4]11[2-4]{2}$/);
-  expect(await outputOf(0, "hypercore policy list")).toMatch(/near-pg .* no node/);
+  expect(await outputOf(0, "hypercore policy list")).toMatch(/near-pg .* a command/);
   expect(await outputOf(0, "hypercore policy get near-pg")).toContain('"service": "orders-db"');
   expect(await outputOf(0, "hypercore policy rank near-pg")).toContain("node-3");
   expect(await outputOf(1, "hypercore policy put near-pg --near orders-db --among node.class=compute")).toContain(

@@ -75,13 +75,17 @@ export function reasonsRankedLower(decision: Decision, node: string, other: stri
   if (equal !== undefined) return [equal];
   const termsOf = (name = "") => decision.reasonsFor(name).at(-1)?.reasons.terms ?? [];
 
-  const worse = worseScoreTerms(termsOf(node), termsOf(other)).map(
-    ({ mine, others }) =>
-      `${termLabel(mine.term.name, decision)} ${candidateValueText(mine.term, mine.value, own)} ` +
-      `instead of ${candidateValueText(others.term, others.value, better)}`,
-  );
+  const worse = worseScoreTerms(termsOf(node), termsOf(other)).map(({ mine, others }) => ({
+    label: termLabel(mine.term.name, decision),
+    value: candidateValueText(mine.term, mine.value, own),
+    best: candidateValueText(others.term, others.value, better),
+  }));
+  // Two prices that are "not set" can differ, because traffic that stays on a node is free.
+  const visible = worse.filter(({ value, best }) => value !== best);
+  if (visible.length > 0) return visible.map(({ label, value, best }) => `${label} ${value} instead of ${best}`);
+  if (worse.length > 0) return worse.map(({ label }) => `a lower score for ${label}`);
   const said = decision.reasonsFor(node).flatMap(({ reasons }) => reasons.said ?? []);
-  return worse.length > 0 ? worse : said.length > 0 ? said : [EQUALLY_GOOD_TEXT];
+  return said.length > 0 ? said : [EQUALLY_GOOD_TEXT];
 }
 
 /** Words the node's value in the term with the largest weight, as in `price $0.05/GB`, unless that value is unknown. */
@@ -169,9 +173,11 @@ function lessCapacityText(mine: Candidate, others: Candidate): string {
   const known = RESOURCES.flatMap(([name, key]) => (mine[key] === undefined ? [] : [{ name, key, ppm: mine[key] }]));
   const [least] = known.sort((a, b) => a.ppm - b.ppm);
   const percent = (ppm: number | undefined) => (ppm === undefined ? "unknown" : `${Math.round(ppm / 10_000)}%`);
-  return least === undefined
-    ? "what it has free is unknown"
-    : `${percent(least.ppm)} of its ${least.name} is free instead of ${percent(others[least.key])}`;
+  if (least === undefined) return "what it has free is unknown";
+  const [free, best] = [percent(least.ppm), percent(others[least.key])];
+  return free === best
+    ? `slightly less of its ${least.name} is free`
+    : `${free} of its ${least.name} is free instead of ${best}`;
 }
 
 /**

@@ -38,7 +38,7 @@ const COLUMNS: Columns<ListedPolicy> = {
 };
 
 function otherSigner({ record, beaconId }: Signed<StoredPolicy>): string {
-  return record.putBy === PUT_BY_COMMAND ? "no node" : `unknown key ${beaconId}`;
+  return record.putBy === PUT_BY_COMMAND ? "a command" : `unknown key ${beaconId}`;
 }
 
 /** Renders the table without a trailing newline. */
