@@ -52,6 +52,7 @@ import { writeNomadCommand } from "../dev/agents/nomad-command.js";
 import { waitFor } from "../dev/agents/readiness.js";
 import { OPTIONAL_DRIVERS } from "../dev/agents/nomad-agent.js";
 import { connectionVariables, OUTWARD_VARIABLES, sidecarSettings } from "../dev/user-environment.js";
+import { wrapFor } from "../cli/terminal/wrap.js";
 
 /** The first node must list all sidecars within this time. */
 const ALL_NODES_LISTED_TIMEOUT_MS = 60_000;
@@ -190,7 +191,7 @@ export default class Dev extends BaseCommand {
   }
 
   async #runCluster(flags: DevFlags): Promise<void> {
-    const progress = createProgress();
+    const progress = createProgress(process.stderr, (text) => wrapFor(process.stderr, text));
     const settings = announceSettings(flags, progress);
     let cluster: LocalCluster | undefined;
     const { signal, stopListening } = listenForShutdown(() => void cluster?.stop({ force: true }));
@@ -403,6 +404,7 @@ async function setUpJob(
   const { folder, nomadBinary } = cluster;
   const last = cluster.nodes.at(-1) as LocalNode;
   if (nomadBinary === null) return;
+  if (submit) progress.note(`Starting ${last.name}'s sidecar as a Nomad job. Until then, it shows as no-sidecar.`);
   try {
     const variableFile = await writeJobVariables(folder, last, signal);
     if (submit) await runSidecarJob(folder, last, variableFile, signal);

@@ -12,7 +12,7 @@ export interface Progress {
   step(title: string): ProgressStep;
 }
 
-export function createProgress(stream?: NodeJS.WriteStream): Progress;
+export function createProgress(stream?: NodeJS.WriteStream, wrap?: (text: string) => string): Progress;
 /** Wraps a Progress for work that runs while other output is printed. It prints only when a step begins and ends. */
 export function inBackground(progress: Progress): Progress;
 /** Formats a duration as "42 s" or "3 min 7 s". */

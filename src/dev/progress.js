@@ -33,11 +33,11 @@ function timed(line, title, stop) {
 }
 
 /** @type {import("./progress.js").createProgress} */
-export function createProgress(stream = process.stderr) {
+export function createProgress(stream = process.stderr, wrap = (text) => text) {
   const live = stream.isTTY === true && process.env.TERM !== "dumb";
   const clear = live ? "\r\u001b[K" : "";
   /** @param {string} text */
-  const line = (text) => stream.write(`${clear}${text}\n`);
+  const line = (text) => stream.write(`${clear}${wrap(text)}\n`);
 
   return {
     note: line,

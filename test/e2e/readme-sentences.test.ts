@@ -35,6 +35,7 @@ testUnless(notRoot)(
     const cluster = (dev = new RunningDev(start.replace("npm start -- ", "").split(" ")));
     const run = (command: string) => cluster.run(command.replace("hypercore", "node bin/run.js"));
     await cluster.untilPrinted("Ctrl-C stops");
+    await cluster.untilPrinted("Until then, it shows as no-sidecar");
     await cluster.untilPrinted("runs as a Nomad job");
     expect(cluster.output).not.toContain("simulated delay");
     expect((await cluster.run(cluster.suggested("job status"))).match(/ run +running /g)).toHaveLength(1);
