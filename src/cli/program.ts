@@ -3,7 +3,7 @@
  * that has us as a plug-in loads only the commands.
  */
 import { readFileSync } from "node:fs";
-import { flush, handle, type Interfaces, Plugin, run, settings } from "@oclif/core";
+import { Errors, flush, handle, type Interfaces, Plugin, run, settings } from "@oclif/core";
 import { keepHeapSmall } from "../runtime/heap.js";
 import { extendCompletion } from "./command/completion.js";
 import { UsageError } from "./command/failure.js";
@@ -11,6 +11,7 @@ import { showHelp } from "./command/help.js";
 import { earlyFlagText } from "./command/not-found.js";
 import { hasHelpFlag } from "./command/flags/go-style.js";
 import { withLocaleSafeOutput } from "./terminal/ascii.js";
+import { printNote } from "./terminal/wrap.js";
 
 type CommandExport = Record<"target" | "identifier", string>;
 
@@ -34,8 +35,10 @@ export async function runProgram(argv: string[], root: string, only?: CommandExp
     // A terminal needs no flush, and one that has closed would fail it.
     if (!process.stdout.isTTY) await flush();
   } catch (error) {
-    // The help text would push the error off the screen.
-    await handle(Object.assign(error as Error, { showHelp: false }));
+    // oclif would break commands and paths across lines, even in a pipe, and its help would push the error off the screen.
+    const isExpected = error instanceof Errors.CLIError && !(error instanceof Errors.ExitError);
+    if (isExpected) printNote(`Error: ${error.message}`);
+    await handle(Object.assign(error as Error, { skipOclifErrorHandling: isExpected }));
   }
 }
 

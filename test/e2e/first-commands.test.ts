@@ -39,6 +39,13 @@ test("--help: lists the main commands, then the topics, and points to `help all`
   for (const args of [[], ["help"], ["-h"], ["-help"]]) expect(await runCli(args)).toEqual(help);
 });
 
+test("an error stays on one line in a pipe, so that its commands can be pasted", async () => {
+  expect(await runCli(["clster", "links", "node-1"])).toMatchObject({
+    code: 2,
+    stderr: "Error: `hypercore clster links node-1` is not a command. Did you mean `hypercore cluster links`?\n",
+  });
+});
+
 test("help all: lists every command", async () => {
   const all = await runCli(["help", "all"]);
   expect(listed(all.stdout)).toEqual(expect.arrayContaining(Object.keys(commands).map((id) => id.replace(":", " "))));

@@ -113,17 +113,24 @@ function adaptToCluster(command: string): string {
     .replace(/^DIRECTORY/, clusterDirectory());
 }
 
-/** The command gets a pseudo-terminal, because listings print the status line only in a terminal. */
-function runInTerminal(command: string): Promise<Finished> {
+/** The command gets a pseudo-terminal with colours, because listings print the status line only in a terminal. */
+function runInTerminal(command: string, columns = 100): Promise<Finished> {
   const exports = devOutput.split("\n").filter((line) => line.startsWith("  export "));
   const host = `export IBRL_STATE_DIR=$(dirname "$IBRL_API_TOKEN_FILE") HOME='${directory}' PATH="${directory}:$PATH"`;
   return finished(
-    spawn("script", ["-qec", [...exports, host, "stty cols 100", command].join("\n"), "/dev/null"], {
+    spawn("script", ["-qec", [...exports, host, `stty cols ${columns}`, command].join("\n"), "/dev/null"], {
       cwd: directory,
-      env: plainEnvironment({ NO_COLOR: "1" }),
+      env: plainEnvironment({ TERM: "xterm-256color", FORCE_COLOR: "1" }),
       stdio: ["ignore", "pipe", "pipe"],
     }),
   );
+}
+
+/** Returns what the terminal shows, which must not include an escape code. */
+function visibleText(output: string): string {
+  expect(output).not.toContain("\\u001b");
+  // On a busy machine a progress line comes first, which a carriage return erases.
+  return stripVTControlCharacters(output).replace(/[^\n]*\r(?!\n)/g, "");
 }
 
 /** Reduces a line to what is the same in every run: the label of `Label: value`, or the first six words without numbers. */
@@ -159,8 +166,7 @@ async function runCommandsOf(page: string): Promise<void> {
     await eventually(
       async () => {
         const { code, stdout: raw } = await runInTerminal(adaptToCluster(command));
-        // On a busy machine a progress line comes first, which a carriage return erases. jq 1.6 ignores NO_COLOR.
-        const stdout = stripVTControlCharacters(raw).replace(/[^\n]*\r(?!\n)/g, "");
+        const stdout = visibleText(raw);
         const printed = stdout.split("\r\n").map(shapeOf);
         const wanted = shown.filter((line) => line.trim() !== "…").map(shapeOf);
         const missing = wanted.filter((line) => !printed.some((each) => each.startsWith(line)));
@@ -184,4 +190,22 @@ describe.each(Object.entries(PAGES_BY_CLUSTER))("commands of the %s", (name, pag
   afterAll(stopCluster, 60_000);
 
   test.each(pages)("%s: each command succeeds and prints what the page shows", runCommandsOf, 600_000);
+
+  // The tour has left the job `cheapest` and a faulty node.
+  if (name === "tour") {
+    test.each([
+      ["cluster explain", "JOB"],
+      ["cluster explain cheapest", "ALLOCATION"],
+      ["policy rank cost-optimized", "PLACE"],
+    ])(
+      "%s: has a bold heading, and fits into 80 columns",
+      async (command, heading) => {
+        const { code, stdout } = await runInTerminal(`hypercore ${command}`, 80);
+        expect([code, stdout]).toEqual([0, expect.stringContaining(`\u001b[1m${heading}`)]);
+        const lines = visibleText(stdout).split("\r\n");
+        expect(lines.filter((line) => line.length > 80 && !/^ *`?(hypercore|nomad) /.test(line))).toEqual([]);
+      },
+      60_000,
+    );
+  }
 });

@@ -3,8 +3,7 @@
  * afterwards. A frame that is too tall is cut off with a count of the missing lines. On exit the last frame is printed
  * in full.
  */
-import { stripVTControlCharacters } from "node:util";
-import { displayWidth } from "./width.js";
+import { visibleWidth } from "./width.js";
 
 /** Lists the members of tty.WriteStream that Screen uses. */
 export interface Terminal {
@@ -54,7 +53,7 @@ export class Screen {
     const over = lines.length - maxLines;
     const shown = over > 0 ? [...lines.slice(0, maxLines - 1), `… ${over + 1} more lines`] : lines;
     // After a full line the cursor is on its last character, which clearing would erase.
-    const isFull = (line = ""): boolean => displayWidth(stripVTControlCharacters(line)) >= this.terminal.columns;
+    const isFull = (line = ""): boolean => visibleWidth(line) >= this.terminal.columns;
     const text = shown.map((line) => (isFull(line) ? line : `${line}${CLEAR_LINE}`)).join("\n");
     const below = !isFull(shown.at(-1)) ? CLEAR_BELOW : shown.length < maxLines ? `\n${CLEAR_BELOW}` : "";
     this.terminal.write(`${CURSOR_HOME}${text}${below}`);

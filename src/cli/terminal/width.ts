@@ -1,4 +1,5 @@
-/** Measures, pads and truncates text by its width on a terminal. The text must not contain escape sequences. */
+/** Measures, pads and truncates text by its width on a terminal. Only visibleWidth() accepts escape sequences. */
+import { stripVTControlCharacters } from "node:util";
 import { eastAsianWidth } from "get-east-asian-width";
 
 // This file replaces the npm package string-width, because loading that package would add 40 ms to every command.
@@ -21,6 +22,10 @@ function graphemesOf(text: string): string[] {
 export function displayWidth(text: string): number {
   if (SINGLE_WIDTH_TEXT.test(text)) return text.length;
   return graphemesOf(text).reduce((width, grapheme) => width + graphemeWidth(grapheme), 0);
+}
+
+export function visibleWidth(text: string): number {
+  return displayWidth(stripVTControlCharacters(text));
 }
 
 function graphemeWidth(grapheme: string): number {

@@ -2,18 +2,15 @@
  * Wraps sentences between words. A command stays on one line, so that it can be pasted, and a pipe gets the text
  * unchanged. All that a command logs passes through here, so a view wraps only for a layout of its own.
  */
-import { stripVTControlCharacters } from "node:util";
 import { printable } from "./printable.js";
-import { displayWidth } from "./width.js";
+import { visibleWidth } from "./width.js";
 
 /** The start of a command: any variables, and a program that our advice names. Prose writes Consul and Nomad. */
-const COMMAND = String.raw`(?:[A-Z_]+=\S* )*(?:\S*hypercore|consul|nomad|npm|npx|sudo|ssh|export|chmod) `;
+const COMMAND = String.raw`(?:[A-Z_]+=\S* )*(?:\S*/)?(?:hypercore|consul|nomad|np[mx]|sudo|ssh|curl|cat|chmod|export|unset) `;
 /** A command without backticks begins a line or follows a colon, and ends with the line. */
 const WORD = new RegExp(String.raw`(?<=^|: )${COMMAND}.*|(?:\x60[^\x60]*\x60|[^ ])+`, "g");
 /** A line's indentation, with the label that two or more spaces separate from the text. */
 const MARGIN = /^ *(?:\S+(?: \S+)* {2,})?/;
-
-const visibleWidth = (text: string): number => displayWidth(stripVTControlCharacters(text));
 
 /** Breaks one paragraph into lines. Only a word or command that is wider than `columns` makes a longer line. */
 export function wrapWords(text: string, columns: number): string[] {

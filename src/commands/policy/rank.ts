@@ -46,7 +46,7 @@ export default class PolicyRank extends PlainCommand {
 
   async run() {
     const { args, flags } = await this.parse(PolicyRank);
-    const options = { ...stdoutTableOptions(), color: false };
+    const options = stdoutTableOptions();
     if (!flags.record) {
       return withLiveDecision(args.policy, { ...flags, acceptsDatacenters: true }, (decision, wan) => {
         if (wan !== undefined) this.log(rankingHeaderLines(wan).join("\n"));

@@ -14,7 +14,7 @@ import { areEquallyGood, lacksText, reasonsRankedLower } from "../../../policy/e
 import { formatDuration, formatIsoTime, pluralize } from "../../terminal/format-values.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { undefinedToNull, joinLines, pick, printable } from "../../terminal/printable.js";
-import { displayWidth } from "../../terminal/width.js";
+import { visibleWidth } from "../../terminal/width.js";
 import { wrapWords } from "../../terminal/wrap.js";
 
 const COLUMNS: Columns<object> = {
@@ -62,9 +62,9 @@ export function rankingTable(decision: Decision, options: TableOptions): string 
 /** The reasons are the last column, and continue on further lines instead of being cut off. */
 function linesWithReasons(rows: readonly { why: string }[], heading: string, options: TableOptions): string[] {
   const { lines } = layOutTable(COLUMNS, rows, { ...options, columns: options.columns - MIN_REASON_WIDTH });
-  const reasons = [heading, ...rows.map(({ why }) => printable(why))];
+  const reasons = [options.color ? `\u001b[1m${heading}\u001b[22m` : heading, ...rows.map(({ why }) => printable(why))];
   return lines.map((line, i) => {
-    const indent = " ".repeat(displayWidth(line) + 2);
+    const indent = " ".repeat(visibleWidth(line) + 2);
     return `${line}  ${wrapWords(reasons[i] ?? "", options.columns - indent.length).join(`\n${indent}`)}`.trimEnd();
   });
 }
@@ -87,7 +87,7 @@ export function routeLine({ instances }: Route): string {
 }
 
 /** Builds the JSON output of `cluster route`. A client can balance its load over the instances with `asGoodAsFirst`. */
-export function routeDocument(service: string, { instances, decision }: Route): object {
+export function routeDocument(service: string, { instances, decision }: Route) {
   return {
     schemaVersion: 1,
     service,

@@ -34,6 +34,8 @@ describe("wrapFor", () => {
   test.each([
     "  nomad job restart -reschedule -group=web api",
     "  CONSUL_HTTP_ADDR=127.0.0.1:8500 bin/hypercore doctor --json",
+    "  /tmp/cluster/nomad job run nomad/cheapest.nomad.hcl",
+    "  unset CONSUL_HTTP_ADDR NOMAD_ADDR",
     "node-1  0.31 ms  0.02 ms  0.00%  verified",
     "\u001b[31mThe link has 9 % loss.\u001b[39m",
   ])("leaves %j alone", (line) => {
