@@ -97,6 +97,19 @@ describe("connectNomad", () => {
     expect(seen).toEqual([["GET", "/v1/agent/self?stale=true&region=eu+west&namespace=team", TOKEN]]);
   });
 
+  test("lists running and complete drains, but not a cancelled one", async () => {
+    const times = { StartedAt: "1970-01-01T00:00:01Z", UpdatedAt: "1970-01-01T00:00:09Z" };
+    const clients = ["draining", "complete", "canceled"].map((Status) => ({
+      ID: Status,
+      LastDrain: { Status, ...times },
+    }));
+    const nomad = await clientOfServer(json([...clients, { ID: "never", LastDrain: null }]));
+    expect(await nomad.drainedClients()).toEqual([
+      { clientId: "draining", startedAtMs: 1_000 },
+      { clientId: "complete", startedAtMs: 1_000, endedAtMs: 9_000 },
+    ]);
+  });
+
   test("connects over a Unix socket", async () => {
     const folder = tempDir("ibrl-nomad-");
     const nomad = client(await listen(createServer(json(SELF)), join(folder, "nomad.sock")));

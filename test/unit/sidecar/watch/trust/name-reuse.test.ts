@@ -1,4 +1,5 @@
 /** Follows a name from one machine to the next: what each sidecar writes into the pin, and what a reader accepts. */
+import type { ReadOptions } from "../../../../../src/agents/consul/api.js";
 import { pinKey, rotationKey } from "../../../../../src/beacon/records/consul-documents.js";
 import { type Rotation, rotationDocument } from "../../../../../src/beacon/records/rotation.js";
 import { DAY_MS } from "../../../../../src/beacon/text/time-text.js";
@@ -164,6 +165,16 @@ describe.each<[string, (pins: PinStore) => Promise<unknown>]>([
     await start(3, "c");
     pins = new PinStore(readPinFile(stateDir));
     expect(await accepted()).toEqual([3]);
+  });
+
+  test("refuses another key if only a lagging server has another ID", async () => {
+    const [leader, lagging] = [new KvStore(), new KvStore()];
+    leader.nodeIds.set("n1", "a");
+    lagging.nodeIds.set("n1", "earlier");
+    consul.nodeEntry = (node, options?: ReadOptions) =>
+      (options?.consistency === "consistent" ? leader : lagging).nodeEntry(node);
+    await putPin(pinWithTerms("n1", 2, { nodeId: "earlier" }));
+    expect(await accepted()).toEqual([1]);
   });
 
   test.each(["a", "", undefined])("refuses another key while the catalog has the ID %j", async (nodeId) => {
