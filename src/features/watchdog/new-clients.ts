@@ -7,7 +7,7 @@ import { firstNamesOf, type NoticeKind, type SignedNotice } from "../../beacon/r
 import { pinKey, pinsPrefix } from "../../beacon/records/consul-documents.js";
 import { sanitizeText } from "../../beacon/records/fields.js";
 import type { Clock } from "../../runtime/clock.js";
-import { type InstallScope, reasonIncapable, reasonOutOfScope } from "../placement/install/scope.js";
+import { type InstallScope, isNewObstacle, reasonIncapable, reasonOutOfScope } from "../placement/install/scope.js";
 import { readStoredScope } from "../placement/install/stored-scope.js";
 
 const NOTICE_AFTER_MS = 600_000;
@@ -101,15 +101,19 @@ export class NewClients {
       return members
         .filter((node) => !isPinned(node) && !skippedNodes.includes(node))
         .map((node) => ({ node, needsInstall: true }));
-    const clients = (await this.#readClients(members, signal)).filter((one) => isServed(one, datacenter, scope));
+    const clients = (await this.#readClients(members, signal)).filter((one) => needsSidecar(one, datacenter, scope));
     // The list of allocations is large, and a normal start of an unattended sidecar does without it.
     const needsAllocations = clients.length > 0 && (!isUnattended || this.#hasLongWait());
     const allocations = needsAllocations
       ? await this.deps.nomad.evictions.newestAllocations(SIDECAR_JOB, { signal })
       : [];
     return members.flatMap((node) => {
-      const clientId = clients.find(({ consulNode }) => consulNode === node)?.id;
-      if (clientId === undefined) return [];
+      const client = clients.find(({ consulNode }) => consulNode === node);
+      if (client === undefined) return [];
+      const clientId = client.id;
+      // Another install would not give this client a sidecar, and an earlier allocation would not show the obstacle.
+      if (reasonIncapable(client, datacenter, scope) !== undefined)
+        return { node, clientId, allocationId: undefined, needsInstall: false };
       const allocationId = allocations.find((one) => one.clientId === clientId)?.id;
       // A sidecar that has only stopped, as in an update, leaves a pin and an allocation. A reused name has only the pin.
       return {
@@ -143,9 +147,12 @@ export class NewClients {
   }
 }
 
-function isServed(client: ClientDetails, datacenter: string, scope: InstallScope): boolean {
-  const obstacle = reasonOutOfScope(client, scope) ?? reasonIncapable(client, datacenter, scope);
-  return client.isReady && client.isEligible && obstacle === undefined;
+/** A client of another Consul datacenter only shares its name with a member of this one. */
+function needsSidecar(client: ClientDetails, datacenter: string, scope: InstallScope): boolean {
+  if (!client.isReady || !client.isEligible || client.consulDatacenter !== datacenter) return false;
+  if (reasonOutOfScope(client, scope) !== undefined) return false;
+  const obstacle = reasonIncapable(client, datacenter, scope);
+  return obstacle === undefined || isNewObstacle(client, obstacle, scope);
 }
 
 function noticeOf(kind: NoticeKind, waits: readonly Wait[]): SignedNotice[] {

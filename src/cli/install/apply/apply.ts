@@ -3,7 +3,12 @@
  * was interrupted anywhere.
  */
 import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
-import { storeSkippedNodes, storeUnattendedScope } from "../../../features/placement/install/stored-scope.js";
+import { withKnownObstacles } from "../../../features/placement/install/scope.js";
+import {
+  readStoredScope,
+  storeSkippedNodes,
+  storeUnattendedScope,
+} from "../../../features/placement/install/stored-scope.js";
 import { systemClock } from "../../../runtime/clock.js";
 import { consulAdvice } from "../plan/agent-advice.js";
 import type { Connections } from "../connections.js";
@@ -135,8 +140,10 @@ export async function tellStatusLine(
   { consul, datacenter }: Connections,
   { survey, clients, choices, newClientsJoin }: Plan,
 ) {
-  if (newClientsJoin) return storeUnattendedScope(consul, datacenter, choices);
+  const earlier = await readStoredScope(consul, datacenter, {});
+  const scope = withKnownObstacles(choices, survey, earlier?.scope?.knownObstacles);
+  if (newClientsJoin) return storeUnattendedScope(consul, datacenter, scope);
   const served = new Set(clients.wanted.map(({ consulNode }) => consulNode));
   const skipped = survey.consulNodes.map(({ node }) => node).filter((node) => !served.has(node));
-  return storeSkippedNodes(consul, datacenter, skipped, choices);
+  return storeSkippedNodes(consul, datacenter, skipped, scope);
 }

@@ -3,6 +3,9 @@ import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
 import * as json from "../../../beacon/json/json-fields.js";
 
+const poolObstacle = json.object({ pool: json.string, reason: json.text });
+type PoolObstacle = ReturnType<typeof poolObstacle.read>;
+
 /** The operator's choices that select clients. Reading drops all others, such as a download's URL. */
 export const installScope = json.object({
   datacenters: json.array(json.text),
@@ -10,6 +13,8 @@ export const installScope = json.object({
   excluded: json.array(json.text),
   state: json.text,
   downloads: json.array(json.object({ architecture: json.text })),
+  /** The obstacles for which a plan has left a client out. Absent after an install of release 0.11 or earlier. */
+  knownObstacles: json.optional(json.array(poolObstacle)),
 });
 export type InstallScope = ReturnType<typeof installScope.read>;
 
@@ -26,6 +31,7 @@ export function reasonOutOfScope(client: ClientDetails, scope: InstallScope, oth
   return undefined;
 }
 
+/** The texts are stored in `knownObstacles`, so a reworded one counts as a new obstacle. */
 export function reasonIncapable(client: ClientDetails, datacenter: string, { downloads, state }: InstallScope) {
   if (!client.hasExecDriver) return LACKS_EXEC;
   if (client.consulDatacenter === undefined) return "has no Consul agent";
@@ -36,4 +42,25 @@ export function reasonIncapable(client: ClientDetails, datacenter: string, { dow
   if (client.hasVolumePlugin) return undefined;
   if (isUploaded) return "needs --url, because an upload needs the dynamic host volumes of Nomad 1.10";
   return state === "volume" && !client.volumes.has(STATE_VOLUME) ? `lacks the host volume ${STATE_VOLUME}` : undefined;
+}
+
+/** Adds the obstacles of these clients to the `earlier` ones, which stay because a pool can be scaled to zero. */
+export function withKnownObstacles(
+  scope: InstallScope,
+  { clients, datacenter }: { clients: readonly ClientDetails[]; datacenter: string },
+  earlier: readonly PoolObstacle[] = [],
+): InstallScope {
+  const next = { ...scope, knownObstacles: [...earlier] };
+  for (const client of clients) {
+    if (!client.isReady || reasonOutOfScope(client, scope) !== undefined) continue;
+    const reason = reasonIncapable(client, datacenter, scope);
+    if (reason !== undefined && isNewObstacle(client, reason, next))
+      next.knownObstacles.push({ pool: client.pool, reason });
+  }
+  return next;
+}
+
+/** Returns false for a scope without the list, whose plan may have named any obstacle. */
+export function isNewObstacle({ pool }: ClientDetails, reason: string, { knownObstacles }: InstallScope): boolean {
+  return knownObstacles?.every((known) => known.pool !== pool || known.reason !== reason) ?? false;
 }

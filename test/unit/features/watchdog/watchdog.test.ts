@@ -286,6 +286,28 @@ describe("Watchdog", () => {
     },
   );
 
+  describe.each<[string, typeof storeUnattendedScope]>([
+    ["an unattended install", storeUnattendedScope],
+    ["an upload", (kv, datacenter, scope) => storeSkippedNodes(kv, datacenter, [], scope)],
+  ])("after %s", (_, store) => {
+    test.each([
+      { knownObstacles: [{ pool: "windows", reason: "lacks the driver exec" }], first: ["linux", "x86"] },
+      { knownObstacles: [], first: ["linux", "windows", "x86"] },
+      { first: undefined },
+    ])("reports the new obstacles of $first after ten minutes", async ({ first, ...known }) => {
+      const { kv, world, addClient, runFor } = cluster(1);
+      await store(kv, "dc2", { ...SCOPE, pool: "all", ...known });
+      for (const name of ["linux", "excluded"]) addClient(name, { hasExecDriver: false });
+      addClient("windows", { pool: "windows", hasExecDriver: false });
+      addClient("x86", { pool: "windows", architecture: "386" });
+      addClient("namesake", { consulDatacenter: "dc3" });
+      world.allocated = ["id-linux"];
+      expect(await runFor(600)).toEqual({});
+      const notices = first && [{ kind: "sidecar-missing", count: first.length, first, sinceMs: 0, reason: "" }];
+      expect(await runFor(30)).toEqual({ notices });
+    });
+  });
+
   test("reports an evicted sidecar only as evicted", async () => {
     const { kv, world, addClient, runFor } = cluster();
     await storeSkippedNodes(kv, "dc2", [], SCOPE);
