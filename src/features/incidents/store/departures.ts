@@ -23,7 +23,7 @@ import type { Observation } from "../tracker.js";
 const FORGOTTEN_AFTER_MS = 300_000;
 /** By default, Nomad forgets a dead client after this time. `nomad system gc` does so at once, even during an outage. */
 const GONE_AFTER_MS = DAY_MS;
-/** While a node is down, the writer lists all of Nomad's clients at this interval. */
+/** While a node has been down for that long, the writer lists all of Nomad's clients at this interval. */
 const LIST_INTERVAL_MS = 30_000;
 /** The peers of a node that has returned sign the end of its outage within this time. */
 const RECOVERY_MS = 60_000;
@@ -126,19 +126,19 @@ export class Departures {
     signal: AbortSignal,
   ): Promise<string[]> {
     const monoMs = this.deps.clock.monoMs();
-    if (failed.size === 0) this.#unlistedSinceMs.clear();
-    if (failed.size === 0 || monoMs - this.#listedAtMs < LIST_INTERVAL_MS) return [];
+    const longGone = [...failed].filter(([node]) => this.#isLongGone(node));
+    if (longGone.length === 0) this.#unlistedSinceMs.clear();
+    if (longGone.length === 0 || monoMs - this.#listedAtMs < LIST_INTERVAL_MS) return [];
     this.#listedAtMs = monoMs;
     const listed = await this.#readClientIds(signal);
     if (listed === undefined) return [];
-    const unlisted = [...failed].filter(([, id]) => !listed.has(id));
+    const unlisted = longGone.filter(([, id]) => !listed.has(id));
     this.#unlistedSinceMs = new Map(unlisted.map(([, id]) => [id, this.#unlistedSinceMs.get(id) ?? monoMs]));
     // A live client that Nomad does not list belongs to another Nomad cluster or region, and so could the failed ones.
     if ([...all].some(([node, id]) => !failed.has(node) && !listed.has(id))) return [];
     return unlisted
       .filter(([, id]) => monoMs - (this.#unlistedSinceMs.get(id) ?? monoMs) >= FORGOTTEN_AFTER_MS)
-      .map(([node]) => node)
-      .filter((node) => this.#isLongGone(node));
+      .map(([node]) => node);
   }
 
   #isLongGone(node: string): boolean {

@@ -246,7 +246,7 @@ describe("Departures, without a drain", () => {
     clock.ms += 22 * HOUR_MS;
     changeWriter();
     expect(await runFor(3_600)).toEqual(MISSED);
-    expect((await runFor(30)).isSignedOff).toBe(true);
+    expect((await runFor(330)).isSignedOff).toBe(true);
   });
 
   test("signs off for a failed client once Nomad has not known it for five minutes in a row", async () => {
