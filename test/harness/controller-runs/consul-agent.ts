@@ -72,6 +72,7 @@ export function connectModelConsul(process: Process, onPut: (key: string) => voi
     kvPut: write((key, value, options) => api.kvPut(key, value, options).finally(() => onPut(key))),
     kvDelete: write(api.kvDelete),
     kvTxn: write(api.kvTxn),
+    registerNode: write(async () => {}),
     createSession: write(api.createSession),
     destroySession: write(api.destroySession),
     acquireLock: write(api.acquireLock),
