@@ -43,7 +43,8 @@ export interface SignedAllowListEdit extends EditedAllowList {
  */
 export function signAllowList(input: AllowListSigningRequest): SignedAllowListEdit {
   const { operator, others, datacenter, last, inCluster, replace, edit, nowMs } = input;
-  const store = new AllowListStore(new Set([...others, Buffer.from(operator.publicKey).toString("hex")]));
+  const ownKey = Buffer.from(operator.publicKey).toString("hex");
+  const store = new AllowListStore(new Set([...others, ownKey]));
   const warnings: string[] = [];
   let lastSerial = 0;
   if (last !== null) {
@@ -60,7 +61,7 @@ export function signAllowList(input: AllowListSigningRequest): SignedAllowListEd
     if (!offer.ok && offer.reason === "wrong-operator" && !replace) {
       throw new CommandError(
         "wrong-operator",
-        `The list in Consul KV is ${offer.detail}. To edit it, add --operator-key with that key. To replace it, add --replace.`,
+        `The list in Consul KV is ${offer.detail}. To edit it, add --operator-key with that key. To replace it and drop its nodes, add --replace.`,
       );
     }
     if (!offer.ok) warnings.push(`the list in Consul KV is not used and is replaced: ${offer.reason}: ${offer.detail}`);
@@ -69,8 +70,8 @@ export function signAllowList(input: AllowListSigningRequest): SignedAllowListEd
   }
   const before = store.current?.record;
   const edited = editAllowList(before, Math.max(lastSerial, before?.serial ?? 0), datacenter, edit, nowMs);
-  // After a warning the list is written even if its nodes are unchanged, to replace the missing or unusable one.
-  if (before !== undefined && !edited.differs && warnings.length === 0)
+  // An unchanged list is written to replace a missing or unusable one, or the signature of another operator.
+  if (before !== undefined && !edited.differs && store.current?.key.hex === ownKey && warnings.length === 0)
     return { ...edited, list: before, document: null, warnings };
   const opened = verifyStatement(ALLOW_LIST, signRecord(ALLOW_LIST, edited.list, operator));
   if (!opened.ok) throw new Error(`the new list does not open: ${opened.detail}`);

@@ -2,6 +2,7 @@ import { existsSync } from "node:fs";
 import { Args, Flags } from "@oclif/core";
 import { allowListKey } from "../../beacon/records/consul-documents.js";
 import { DAY_MS } from "../../beacon/text/time-text.js";
+import { readStoredScope } from "../../features/placement/install/stored-scope.js";
 import { readPins } from "../../sidecar/watch/catalog.js";
 import { readOperatorKeys } from "../../runtime/settings/key-files.js";
 import { repeatable } from "../../cli/command/flags/flags.js";
@@ -10,6 +11,7 @@ import { readAllowListDocument } from "../../cli/sources/allow-list-document.js"
 import { nodesToAllow, signAllowList } from "../../cli/trust/allow-list-signing.js";
 import { parseNodeName } from "../../cli/trust/trust-command.js";
 import { consulFlags, ConsulCommand } from "../../cli/sources/consul-command.js";
+import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import {
   createOperatorKey,
@@ -28,7 +30,7 @@ export default class TrustAllow extends ConsulCommand {
     "Each sidecar that knows your operator key then requires the listed key for that node. " +
     "`hypercore install` gives that operator key to the sidecars. " +
     "In the default trust mode, nodes that are not on the list are not affected. " +
-    "If you have no operator key yet, the command creates one.\n\n" +
+    "If the cluster has neither an install nor a list, and you have no operator key, the command creates one.\n\n" +
     "Give each node as NODE=KEY or as NODE. " +
     "Without KEY, the node is added with its pinned key from Consul KV. " +
     "Compare the printed key ID with the output of `hypercore identity show` on the node.\n\n" +
@@ -40,6 +42,7 @@ export default class TrustAllow extends ConsulCommand {
     "--pinned --key-file operator.pem --dry-run",
     "node-4 --remove node-2 --key-file operator.pem",
     "--expires-days 90 --key-file operator.pem",
+    "--key-file new.pem --operator-key old.pem.pub",
   );
   static override strict = false;
   static override args = { nodes: Args.string({ description: "Nodes to add, each as NODE or NODE=KEY." }) };
@@ -66,7 +69,7 @@ export default class TrustAllow extends ConsulCommand {
       max: 36_500,
     }),
     "operator-key": Flags.string({
-      summary: "Public key of another operator whose allow-list you want to edit. Repeatable.",
+      summary: "Public key of another operator whose allow-list you want to edit or sign. Repeatable.",
       ...repeatable,
       helpValue: "HEX|FILE",
     }),
@@ -81,7 +84,8 @@ export default class TrustAllow extends ConsulCommand {
     if (flags["new-key"]) return this.#createAndPrintOperatorKey(path);
     const remove = (flags.remove ?? []).map(parseNodeName);
     const days = flags["expires-days"];
-    if (argv.length === 0 && !flags.pinned && remove.length === 0 && days === undefined)
+    const onlySigns = argv.length === 0 && !flags.pinned && remove.length === 0 && days === undefined;
+    if (onlySigns && (flags["operator-key"] === undefined || flags.replace))
       throw new UsageError("nothing to do: give nodes, --pinned, --remove or --expires-days");
     return this.withConsul(flags.datacenter, async (consul, datacenter) => {
       const given = argv as string[];
@@ -91,6 +95,9 @@ export default class TrustAllow extends ConsulCommand {
         readPins(consul, datacenter, { consistency: "consistent" }, { nodes: flags.pinned ? undefined : withoutKey }),
         readCurrentKeys(consul, datacenter, withoutKey),
       ]);
+      if (!existsSync(path) && (await readStoredScope(consul, datacenter, { datacenter })) !== undefined)
+        throw missingKeyError(path);
+      if (onlySigns && stored === null) throw new CommandError("not-found", "Consul KV has no allow-list to sign.");
       const add = nodesToAllow(given, flags.pinned, pins, present);
       // A key is created only if KV has no list, because an existing list belongs to an operator who already has one.
       const isFirst = stored === null && !flags["dry-run"] && !existsSync(path);
@@ -137,8 +144,23 @@ export default class TrustAllow extends ConsulCommand {
     const operatorKey = Buffer.from(createOperatorKey(path).publicKey).toString("hex");
     this.log(
       `Created ${path} (private, do not store it on a node) and ${path}.pub:\n${operatorKey}\n` +
-        "Start the sidecars with this --operator-key. Then `hypercore trust allow NODE=KEY` says which key a node has.",
+        "Start the sidecars with this --operator-key, or pass it to `hypercore install --set operator-key=KEY`. " +
+        "Then `hypercore trust allow NODE=KEY` says which key a node has.",
     );
     return { schemaVersion: 1, operatorKey };
   }
+}
+
+/** An install gives the sidecars an operator key, and they would ignore a list that a new one signs. */
+function missingKeyError(path: string): CommandError {
+  return new CommandError(
+    "no-operator-key",
+    [
+      `${path} does not exist, and the sidecars accept only the operator key that \`hypercore install\` gave them.`,
+      "Get ~/.config/hypercore-ibrl/operator.pem from the person who installed IBRL, and pass it with --key-file.",
+      "If that key is lost, create one with `hypercore trust allow --new-key`, " +
+        "and install it with `hypercore install --set operator-key=KEY`.",
+      'If you have an allow-list, follow "Replace the operator key" in docs/how-to/manage-keys.md instead.',
+    ].join("\n"),
+  );
 }

@@ -91,6 +91,14 @@ describe("signAllowList", () => {
     ).not.toHaveProperty("expiresAtMs");
   });
 
+  test("signs an unchanged list that another operator has signed, and only once", () => {
+    const successor = { operator: identity(202), others: new Set([hex(operator.publicKey)]) };
+    const { list, document } = sign({ ...successor, inCluster: bytes(first.document) });
+    expect(list).toMatchObject({ serial: 2, nodes: first.list.nodes });
+    expect(new AllowListStore(new Set([keyHex(202)])).offer(bytes(document), "dc1")).toMatchObject({ ok: true });
+    expect(sign({ ...successor, inCluster: bytes(document) }).document).toBeNull();
+  });
+
   test("edits the newer local copy if an older list was replayed in KV", () => {
     const second = sign({ inCluster: bytes(first.document), edit: { add: [], remove: ["n1"] } });
     const third = sign({ last: bytes(second.document), inCluster: bytes(first.document) });
