@@ -1,4 +1,5 @@
 /** Reads the PEM certificates and keys that settings name. Errors name the setting, the file and the problem. */
+import type { X509Certificate as Certificate } from "node:crypto";
 import { statSync } from "node:fs";
 import { readFileUpTo, MAX_SMALL_FILE_BYTES } from "./read-file.js";
 import { SettingsError } from "./setting-text.js";
@@ -20,6 +21,18 @@ export function readPemFile(where: string, path: string, kind: "certificate" | "
 
 export function certificatesIn(text: string): string[] {
   return text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
+}
+
+/** Leaves out the certificates that cannot be parsed. */
+export function parseCertificates(text: string): Certificate[] {
+  const { X509Certificate } = process.getBuiltinModule("node:crypto");
+  return certificatesIn(text).flatMap((pem) => {
+    try {
+      return new X509Certificate(pem);
+    } catch {
+      return [];
+    }
+  });
 }
 
 /**

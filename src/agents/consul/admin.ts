@@ -4,6 +4,7 @@
  */
 import * as json from "../../beacon/json/json-fields.js";
 import type { Field } from "../../beacon/records/fields.js";
+import { readConnectRoots } from "./connect-ca.js";
 import type { ConsulSettings } from "./settings.js";
 import { MAX_LIST_RESPONSE_BYTES, Transport } from "./transport.js";
 
@@ -39,9 +40,7 @@ export function connectConsulAdmin(settings: ConsulSettings) {
   return {
     close: () => transport.close(),
     agentConfig: () => get("/agent/self", agentConfig),
-    /** With auto_encrypt or auto_config, these CAs sign the certificates of the client agents. */
-    connectRoots: () =>
-      get("/connect/ca/roots", json.property("Roots", json.arrayOrEmpty(json.property("RootCert", json.text)))),
+    connectRoots: () => readConnectRoots(transport),
 
     policies: () => get("/acl/policies", json.arrayOrEmpty(listedPolicy)),
     policyRules: (id: string) => get(`/acl/policy/${id}`, json.property("Rules", json.stringOrEmpty)),

@@ -10,6 +10,8 @@ export interface ConnectionAdvice {
   isMisconfigured: boolean;
 }
 
+const INSTALL_ADVICE = "For installed sidecars, `hypercore install` renews the CAs.";
+
 /** Each pattern is matched against the error codes and messages of Node.js and OpenSSL. The first match wins. */
 const ADVICE_BY_TLS_ERROR: readonly [RegExp, (address: string) => string][] = [
   [
@@ -27,7 +29,8 @@ const ADVICE_BY_TLS_ERROR: readonly [RegExp, (address: string) => string][] = [
     /UNABLE_TO_VERIFY_LEAF|UNABLE_TO_GET_ISSUER|SELF_SIGNED_CERT|CERT_SIGNATURE_FAILURE/,
     () =>
       "The agent's certificate is not trusted. Set CONSUL_CACERT to the file of Consul's CA. " +
-      "With auto_encrypt or auto_config, append the roots of /v1/connect/ca/roots to that file.",
+      "With auto_encrypt or auto_config, append the roots of /v1/connect/ca/roots to that file. " +
+      INSTALL_ADVICE,
   ],
   [
     /CERT_ALTNAME_INVALID/,
@@ -35,7 +38,8 @@ const ADVICE_BY_TLS_ERROR: readonly [RegExp, (address: string) => string][] = [
   ],
   [
     /CERT_HAS_EXPIRED|CERT_NOT_YET_VALID/,
-    () => "The agent's certificate has expired or is not valid yet. Renew it, or correct this host's clock.",
+    () =>
+      `The agent's certificate has expired or is not valid yet. Renew it, or correct this host's clock. ${INSTALL_ADVICE}`,
   ],
 ];
 

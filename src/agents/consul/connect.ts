@@ -4,6 +4,7 @@
 import { agentCalls } from "./agent.js";
 import type { CallOptions, ConsulApi, ConsulDiagnostics, ConsulOperator, ConsulSessions, ConsulWan } from "./api.js";
 import { catalogCalls } from "./catalog.js";
+import { type ConnectRoot, readConnectRoots } from "./connect-ca.js";
 import { kvCalls } from "./kv.js";
 import { deniedWrites, type WriteTarget } from "./permissions.js";
 import type { ConsulSettings } from "./settings.js";
@@ -15,6 +16,7 @@ export interface ConsulConnection extends ConsulApi, ConsulDiagnostics, ConsulOp
   /** The address contains no secret, so it can be logged. */
   readonly address: string;
   deniedWrites(targets: readonly WriteTarget[], options?: CallOptions): Promise<WriteTarget[]>;
+  connectRoots(options?: CallOptions): Promise<readonly ConnectRoot[]>;
   /** Uses changed certificate files for later calls. Throws SettingsError, and keeps the old ones, if they are invalid. */
   reloadTls(): void;
   close(): void;
@@ -26,6 +28,7 @@ export function connectConsul(settings: ConsulSettings, options: ConnectOptions 
   return {
     address: transport.address,
     deniedWrites: (targets, call) => deniedWrites(transport, targets, call),
+    connectRoots: (call) => readConnectRoots(transport, call),
     reloadTls: () => transport.reloadTls(),
     close: () => transport.close(),
     ...agentCalls(transport),

@@ -37,7 +37,8 @@ export function conditionWords(condition: NodeCondition, names: string, count = 
       cure:
         `Start the sidecar${s} on ${names}. ` +
         `If Nomad has not placed ${count === 1 ? "it" : "them"}, run \`nomad job eval hypercore-ibrl\`. ` +
-        `If ${count === 1 ? "it" : "one"} runs, its log says why it cannot reach its Consul agent.`,
+        `If ${count === 1 ? "it" : "one"} runs, its log says why it cannot reach its Consul agent. ` +
+        "If you use `hypercore install`, run it again, which renews the sidecars' CAs and tokens.",
     },
     "gossip-lost": {
       now: `Consul calls ${names} failed, but ${count === 1 ? "its agent runs" : "their agents run"}`,

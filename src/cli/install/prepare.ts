@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { findRotation } from "../../agents/consul/connect-ca.js";
 import { certificatesIn } from "../../agents/pem.js";
 import { defaultOperatorFile, readOperatorKey } from "../trust/operator-file.js";
 import type { Connections } from "./connections.js";
@@ -21,17 +22,22 @@ export async function prepareInstall(connections: Connections, request: InstallR
   const takeover = sidecarJob === undefined || survey.ownsSidecarJob ? undefined : readTakeover(sidecarJob, survey);
   const storedFiles = installedFiles(survey);
   const before: Configuration = takeover ?? { choices: record?.choices ?? defaultChoices(survey), files: storedFiles };
-  const configuration = applyRequest(before, request, survey);
+  const { choices, files } = applyRequest(before, request, survey);
   const isNew = takeover === undefined && record?.choices === undefined;
-  const needsOperatorKey = isNew && !(OPERATOR_KEYS in configuration.choices.settings);
+  const needsOperatorKey = isNew && !(OPERATOR_KEYS in choices.settings);
   const hasKeyFile = existsSync(defaultOperatorFile());
+  const givenCa = "CONSUL_CACERT" in choices.settings ? files.get("consul_ca") : undefined;
+  const cas =
+    givenCa ?? (await readConsulCa(connections, survey.consulAgent.usesConnectCa)) ?? storedFiles.get("consul_ca");
+  const consulCa = cas && (await withActiveRoot(cas, connections));
   const input: PlanInput = {
-    ...configuration,
+    choices,
+    files: givenCa && consulCa ? new Map(files).set("consul_ca", consulCa) : files,
     survey,
     takeover,
     release: request.release,
     installId: record?.id ?? randomBytes(4).toString("hex"),
-    consulCa: (await readConsulCa(connections, survey.consulAgent.usesConnectCa)) ?? storedFiles.get("consul_ca"),
+    consulCa,
   };
   const planWithKey = () => planInstall(withOperatorKey(input));
   const plan = needsOperatorKey && hasKeyFile ? planWithKey() : planInstall(input);
@@ -48,6 +54,12 @@ function withOperatorKey(input: PlanInput): PlanInput {
   return { ...input, choices: { ...input.choices, settings: { ...input.choices.settings, [OPERATOR_KEYS]: key } } };
 }
 
+/** Lets an operator's own file follow the rotations of the Connect CA, if the file has one of its roots. */
+async function withActiveRoot(cas: string, { consulAdmin }: Connections): Promise<string> {
+  const rotation = findRotation(cas, await consulAdmin.connectRoots());
+  return rotation === undefined ? cas : `${cas.trimEnd()}\n${rotation.rootPem}`;
+}
+
 /** Returns only certificates, because a file or directory of CAs can also hold a key. */
 async function readConsulCa({ consulAdmin, consulTls: { caFile, caPath } }: Connections, usesConnectCa: boolean) {
   const inDirectory = (path: string) =>
@@ -57,7 +69,7 @@ async function readConsulCa({ consulAdmin, consulTls: { caFile, caPath } }: Conn
   const paths = caFile === null ? (caPath === null ? [] : inDirectory(caPath)) : [caFile];
   const texts = [
     ...paths.filter((path) => existsSync(path) && statSync(path).isFile()).map((path) => readFileSync(path, "utf8")),
-    ...(usesConnectCa ? await consulAdmin.connectRoots() : []),
+    ...(usesConnectCa ? (await consulAdmin.connectRoots()).map(({ pem }) => pem) : []),
   ];
   const certificates = certificatesIn(texts.join("\n"));
   if (certificates.length === 0) return undefined;

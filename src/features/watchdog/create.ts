@@ -2,7 +2,8 @@
 import { undefinedOnError } from "../../agents/agent-error.js";
 import type { Core, Feature } from "../../feature.js";
 import { onTick } from "../../runtime/loops.js";
-import { certificateNotice, readInstalledCertificates } from "./certificate-notice.js";
+import { CaRotation } from "./ca-rotation.js";
+import { certificateNotice, readInstalledCertificates, readInstalledFile } from "./certificate-notice.js";
 import { Evictions } from "./evictions.js";
 import { LeaderWatch } from "./leader-watch.js";
 import { createWatchdogMetrics } from "./metrics.js";
@@ -17,13 +18,17 @@ export function createWatchdog({ agents, runtime, self, watch }: Core): Feature 
   const evictions = new Evictions({ consul, nomad, clock });
   const newClients = new NewClients({ consul, nomad, clock });
   const certificates = readInstalledCertificates(process.env);
+  const rotation = new CaRotation({ consul, clock, cas: readInstalledFile(process.env, "CONSUL_CACERT") });
   const watchdog = new Watchdog({
     self,
     peerRecords: watch.peerRecords,
     leader,
     evictions,
     newClients,
-    certificateNotice: () => certificateNotice(certificates, clock.nowMs()),
+    certificateNotice: async (signal) => {
+      await rotation.update(signal).catch((err: unknown) => logger.debug({ err }, "could not read the Connect CA"));
+      return certificateNotice(certificates.concat(rotation.crossSigned ?? []), clock.nowMs());
+    },
   });
   // The core reports a token that may not read KV.
   const check = (signal: AbortSignal) => undefinedOnError("permission", watchdog.check(signal));

@@ -1,6 +1,6 @@
 /** Says when the certificates that an install has stored in Nomad expire, and which flags replace them. */
-import { X509Certificate } from "node:crypto";
-import { certificatesIn } from "../../agents/pem.js";
+import type { X509Certificate } from "node:crypto";
+import { parseCertificates } from "../../agents/pem.js";
 import { DAY_MS } from "../../beacon/text/time-text.js";
 
 export interface StoredCertificate {
@@ -51,8 +51,8 @@ const FILES = [
 /** Returns the files in the order of their expiry. `read` returns the PEM text of the file that a variable names. */
 export function storedCertificates(read: (variable: string) => string | undefined): StoredCertificate[] {
   return FILES.flatMap(({ isCa, ...file }) => {
-    const all = certificatesIn(read(file.variable) ?? "")
-      .flatMap(timesOf)
+    const all = parseCertificates(read(file.variable) ?? "")
+      .map(timesOf)
       .sort(byExpiry);
     // A chain needs each of its certificates, whereas a file of CAs often keeps one that has been replaced.
     const times = all.at(isCa ? -1 : 0);
@@ -64,14 +64,8 @@ type Times = Pick<StoredCertificate, "expiresAtMs" | "warnsAtMs">;
 
 const byExpiry = (a: Times, b: Times) => a.expiresAtMs - b.expiresAtMs;
 
-/** An unreadable certificate has no times. */
-function timesOf(pem: string): Times[] {
-  try {
-    const { validFrom, validTo } = new X509Certificate(pem);
-    const expiresAtMs = Date.parse(validTo);
-    const thirdOfLifeMs = Math.round((expiresAtMs - Date.parse(validFrom)) / 3);
-    return [{ expiresAtMs, warnsAtMs: expiresAtMs - Math.min(WARNING_MS, thirdOfLifeMs) }];
-  } catch {
-    return [];
-  }
+function timesOf({ validFrom, validTo }: X509Certificate): Times {
+  const expiresAtMs = Date.parse(validTo);
+  const thirdOfLifeMs = Math.round((expiresAtMs - Date.parse(validFrom)) / 3);
+  return { expiresAtMs, warnsAtMs: expiresAtMs - Math.min(WARNING_MS, thirdOfLifeMs) };
 }

@@ -24,7 +24,7 @@ export interface WatchdogDeps {
   leader: LeaderWatch;
   evictions: Pick<Evictions, "sidecars" | "update">;
   newClients: NewClients;
-  certificateNotice: () => SignedNotice | undefined;
+  certificateNotice: (signal: AbortSignal) => Promise<SignedNotice | undefined>;
 }
 
 export class Watchdog {
@@ -55,7 +55,7 @@ export class Watchdog {
     const { self, leader, certificateNotice } = this.deps;
     const { nodeRef } = self;
     const isWatcher = nodeRef !== undefined && this.#isWatcher(nodeRef.node);
-    this.#certificateNotice = isWatcher ? certificateNotice() : undefined;
+    this.#certificateNotice = isWatcher ? await certificateNotice(signal) : undefined;
     if (!isWatcher) return leader.forget();
     await leader.check(nodeRef.datacenter, signal);
   }

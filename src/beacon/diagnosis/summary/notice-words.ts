@@ -35,7 +35,7 @@ export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Wor
     text: `The ranks of ${count === 1 ? "1 policy" : `${count} policies`} are frozen: ${names}.`,
     proof: `The leader has been unable to rank by ${oldest} ${since}: ${asSentence(reason)}`,
     fix: "Jobs follow a frozen policy again once you fix that cause. Remove an unused one with `hypercore policy remove`.",
-    resolvedText: "The frozen ranks are current again, or their policy has been removed.",
+    resolvedText: "The frozen ranks are current again, or their policy is no longer in use.",
   }),
   "clients-waiting": ({ names, count, oldest, since }) => ({
     text: `${count === 1 ? "1 new Nomad client has" : `${count} new Nomad clients have`} no sidecar: ${names}.`,
@@ -56,7 +56,7 @@ export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Wor
   "certificate-expiring": ({ names, count, oldest, sinceMs, reason: flags }) => ({
     text: `${count === 1 ? "1 certificate" : `${count} certificates`} of the install must be renewed: ${names}.`,
     proof: `Connections that need ${oldest} fail from ${new Date(sinceMs).toISOString().slice(0, 16).replace("T", " ")} UTC.`,
-    fix: `Run \`hypercore install ${flags}\`.`,
+    fix: `Run \`hypercore install${flags && ` ${flags}`}\`.`,
     resolvedText: "No certificate of the install is about to expire any more.",
   }),
 };

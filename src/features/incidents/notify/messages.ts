@@ -235,7 +235,10 @@ function unreachedWords(node: string, since: string, downServers: readonly strin
     firing: `${node} has not reached Consul ${since}${quorum ? `: ${quorum.clause}` : ""}.`,
     resolved: `${node} reaches Consul again.`,
     advice: `${node} sends the notifications. If no other node reaches Consul either, faults are not reported.`,
-    cure: quorum?.cure ?? `Run hypercore cluster top on ${node} for the cause.`,
+    cure:
+      quorum?.cure ??
+      `Run hypercore cluster top on ${node} for the cause. ` +
+        "If you use hypercore install and Consul works, run the install again, which renews the sidecars' CAs.",
   };
 }
 

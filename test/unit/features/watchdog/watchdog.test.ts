@@ -105,7 +105,7 @@ function cluster(sidecars = 3) {
       peerRecords: { nodes, members, isAlive: (name) => !world.dead.has(name) },
       leader: new LeaderWatch({ consul, clock, metrics }),
       evictions: { sidecars: world.evicted, update: async () => {} },
-      certificateNotice: () => world.certificateNotice,
+      certificateNotice: async () => world.certificateNotice,
     });
   const watchdog = watchdogOn("n0");
   const runFor = async (seconds: number) => {

@@ -329,7 +329,9 @@ describe("Notifier", () => {
       ["firing", "FIRING in dc1: node-1 has not reached Consul since 03:00:06 UTC."],
       ["resolved", "RESOLVED in dc1: node-1 reaches Consul again."],
     ]);
-    expect(received[0]?.text).toContain("\nRun hypercore cluster top on node-1 for the cause.");
+    expect(received[0]?.text).toContain(
+      "\nRun hypercore cluster top on node-1 for the cause. If you use hypercore install",
+    );
     expect(received[1]?.id).toBe(received[0]?.id);
   });
 
