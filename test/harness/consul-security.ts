@@ -32,9 +32,9 @@ const NOMAD_RULES =
   `service_prefix "" { policy = "write" } key_prefix "" { policy = "read" }`;
 
 /** Returns the option `secured` of a local cluster whose sidecars and reader have tokens with these rules. */
-export function securedBy(rules: ConsulRules): NonNullable<LocalClusterOptions["secured"]> {
+export function securedBy(rules: ConsulRules, usesAutoEncrypt = false): NonNullable<LocalClusterOptions["secured"]> {
   return async (consul, directory, datacenter) => {
-    const security = new ConsulSecurity(consul, directory, datacenter, rules);
+    const security = new ConsulSecurity(consul, directory, datacenter, rules, usesAutoEncrypt);
     await security.create();
     return security;
   };
@@ -54,6 +54,7 @@ class ConsulSecurity implements ClusterSecurity {
     private readonly directory: string,
     private readonly datacenter: string,
     private readonly rules: ConsulRules,
+    private readonly usesAutoEncrypt: boolean,
   ) {}
 
   /** Creates the certificate authority and the client certificate. It must run before all other methods. */
@@ -86,6 +87,7 @@ class ConsulSecurity implements ClusterSecurity {
       join(this.#filePath(node), `${this.datacenter}-${kind}-consul-0${suffix}.pem`);
     const { ca, cert, key } = this.#clientCertFiles;
     const read = (path: string): Promise<string> => readFile(path, "utf8");
+    const identity = { cert: await read(cert), key: await read(key), token: this.#sharedTokens.management };
     return {
       agentConfig: {
         acl: {
@@ -98,25 +100,29 @@ class ConsulSecurity implements ClusterSecurity {
             ...(isServer && { initial_management: this.#sharedTokens.management }),
           },
         },
+        ...(this.usesAutoEncrypt && {
+          auto_encrypt: isServer ? { allow_tls: true } : { tls: true, ip_san: [address] },
+        }),
         tls: {
           defaults: {
             ca_file: ca,
-            cert_file: pem(""),
-            key_file: pem("-key"),
+            ...((isServer || !this.usesAutoEncrypt) && { cert_file: pem(""), key_file: pem("-key") }),
             verify_incoming: true,
             verify_outgoing: true,
           },
           internal_rpc: { verify_server_hostname: true },
         },
       },
-      access: fetchOverTls({
-        ca: await read(ca),
-        cert: await read(cert),
-        key: await read(key),
-        token: this.#sharedTokens.management,
-      }),
+      access: async (url, options) =>
+        fetchOverTls({ ca: await read(isServer ? ca : this.#allCasFile), ...identity })(url, options),
       sidecarEnv: this.#clientEnvironment(this.tokenFile(node)),
-      nomadConsul: { ssl: true, ca_file: ca, cert_file: cert, key_file: key, token: this.#sharedTokens.nomad },
+      nomadConsul: {
+        ssl: true,
+        ca_file: this.#allCasFile,
+        cert_file: cert,
+        key_file: key,
+        token: this.#sharedTokens.nomad,
+      },
     };
   }
 
@@ -155,6 +161,18 @@ class ConsulSecurity implements ClusterSecurity {
     }
     for (const agent of servers)
       await putJson(agent, "/v1/agent/token/agent", { Token: this.#tokens.get(agent.nodeName)?.agent });
+    if (this.usesAutoEncrypt) await this.#trustConnectCa(server);
+  }
+
+  async #trustConnectCa(server: ConsulServer): Promise<void> {
+    const response = await server.request("/v1/connect/ca/roots?pem=true", {});
+    if (!response.ok) throw new Error(`the Connect CA has no root: ${await response.text()}`);
+    await writeFile(this.#allCasFile, (await readFile(this.#clientCertFiles.ca, "utf8")) + (await response.text()));
+  }
+
+  /** The path of the CAs that sign the agents' certificates. */
+  get #allCasFile(): string {
+    return this.usesAutoEncrypt ? this.#filePath("all-cas.pem") : this.#clientCertFiles.ca;
   }
 
   /** The paths of the CA certificate, and of the certificate and key that all API clients share. */

@@ -42,6 +42,8 @@ export interface Layout {
   servers: 1 | 3;
   rules: ConsulRules;
   nomadHasTls?: boolean;
+  /** True if the Connect CA signs the certificates of Consul's clients. */
+  usesAutoEncrypt?: boolean;
   /** True if jobs use Connect, for which Nomad needs Consul's gRPC port and the command `consul`. */
   runsProxies?: boolean;
   /** The Nomad agents of this many last nodes start only when a test starts them. */
@@ -73,7 +75,7 @@ export class JobLab {
     ...this.folder.environment,
     PATH: `${join(this.folder.path, "bin")}:${process.env["PATH"]}`,
     HOME: this.folder.path,
-    XDG_CONFIG_HOME: this.folder.path,
+    XDG_CONFIG_HOME: join(this.folder.path, ".config"),
   });
   /** These settings are added to a node's `client` block from the start of its Nomad agent. */
   readonly clients: Record<string, unknown>[] = [{}, {}, {}];
@@ -109,7 +111,7 @@ export class JobLab {
       nomad: "later",
       sidecars: false,
       folderPrefix: FOLDER_PREFIX,
-      ...(this.secured && { secured: securedBy(rules) }),
+      ...(this.secured && { secured: securedBy(rules, this.layout.usesAutoEncrypt) }),
       ...(runsProxies && { env: { ...localEnvironment(), PATH: this.env["PATH"] } }),
       consulConfig: (index) => ({
         ...(runsProxies && { ports: { grpc: 8502 } }),
