@@ -34,6 +34,8 @@ export class LeaderWatch {
   /** The notices of the last successful read, because a failed one does not show that they have ended. */
   notices: readonly SignedNotice[] = [];
   #lock: LockState = { is: "unknown" };
+  /** These include the lost policies, which have no status in the lock. */
+  #frozenPolicies: readonly string[] = [];
   #wasPauseUnconfirmed = false;
 
   constructor(private readonly deps: LeaderWatchDeps) {}
@@ -54,8 +56,9 @@ export class LeaderWatch {
         leaderProblem: isOverdue ? await readLeaderProblem(consul, datacenter, { signal }) : undefined,
         pause: lock.is === "unused" ? undefined : await this.#readPause(datacenter, lock, signal),
       });
-      this.notices =
-        lock.is === "unused" ? [] : dueNotices((await readNotices(consul, datacenter, { signal })).notices);
+      const stored = lock.is === "unused" ? undefined : (await readNotices(consul, datacenter, { signal })).notices;
+      this.notices = stored === undefined ? [] : dueNotices(stored);
+      this.#frozenPolicies = stored?.frozenRanks.map(({ policy }) => policy) ?? [];
     } catch (error) {
       this.#forgetLock();
       throw error;
@@ -106,7 +109,8 @@ export class LeaderWatch {
   #exportGauges(lockValue: Uint8Array | undefined): void {
     const { clock, metrics } = this.deps;
     const { down = [], stuck, staying = [] } = parseLeaderReport(lockValue);
-    const ranks = lockValue === undefined ? [] : parseRankStatuses(lockValue);
+    const frozen = this.#frozenPolicies.map((policy) => ({ policy, problem: "frozen" }));
+    const ranks = lockValue === undefined ? [] : [...frozen, ...parseRankStatuses(lockValue)];
     metrics.setDown(down, clock.nowMs());
     metrics.setStuck(stuck);
     metrics.setStaying(staying);

@@ -9,28 +9,36 @@ import { MoveTracker } from "../moves/move-tracker.js";
 import { countByReason } from "../moves/stay.js";
 import type { RankKeeper } from "../ranks/rank-keeper.js";
 import type { RoundLoop } from "../round-loop.js";
+import { LostPolicies } from "./lost-policies.js";
 import { NamespacePermissions } from "./namespace-permissions.js";
 import { NoticeKeeper } from "./notice-keeper.js";
 
 const INTERVAL_MS = 20_000;
 
 export interface SteeringParts {
-  ranks: Pick<RankKeeper, "status">;
+  ranks: Pick<RankKeeper, "status" | "inventory">;
   follower: Pick<RankFollower, "jobs">;
   rounds: Pick<RoundLoop, "stays">;
   health: HealthReader;
   leads: () => string | undefined;
 }
 
-export function noticeLoops({ agents, settings, runtime }: Core, { lock }: Placement, parts: SteeringParts): Loops {
+export function noticeLoops({ agents, settings, runtime }: Core, placement: Placement, parts: SteeringParts): Loops {
   const { ranks, follower, rounds, health, leads } = parts;
   const { consul, consulHealth } = agents;
+  const { lock } = placement;
   const { clock } = runtime;
   const nomad = agents.nomad.eligibility;
   const keeper = new NoticeKeeper({
     consul,
     nomad,
     tracker: new MoveTracker({ nomad, health, clock }),
+    lostPolicies: new LostPolicies({
+      names: placement.settings.rankedPolicies,
+      inventory: () => ranks.inventory(),
+      userJobs: agents.nomad.userJobs,
+      clock,
+    }),
     stays: () => rounds.stays,
     rankStatus: () => ranks.status(),
     leads,

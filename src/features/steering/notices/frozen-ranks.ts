@@ -7,16 +7,21 @@ const WAIT_MS = 600_000;
 
 type FrozenRanks = Pick<StoredNotices, "frozenRanks" | "provenPolicies">;
 
-/** An entry ends when its ranks are current, or when the leader no longer ranks by its policy. */
-export function reviewFrozenRanks(before: FrozenRanks, statuses: readonly RankStatus[], nowMs: number): FrozenRanks {
+/** An entry ends when its ranks are current, or when the leader no longer ranks by its policy, unless that is `lost`. */
+export function reviewFrozenRanks(
+  before: FrozenRanks,
+  statuses: readonly RankStatus[],
+  lost: FrozenRanks["frozenRanks"],
+  nowMs: number,
+): FrozenRanks {
   const current = statuses.filter(({ policy, problem }) => problem === undefined && !isPattern(policy));
   const provenPolicies = [...new Set([...before.provenPolicies, ...current.map(({ policy }) => policy)])].filter(
-    (policy) => findRankStatus(statuses, policy) !== undefined,
+    (policy) => findRankStatus(statuses, policy) !== undefined && lost.every((one) => one.policy !== policy),
   );
   const frozenRanks = provenPolicies.flatMap((policy) => {
     const reason = findRankStatus(statuses, policy)?.problem?.slice(0, MAX_REASON_LENGTH);
     const known = before.frozenRanks.find((one) => one.policy === policy);
     return reason === undefined ? [] : { policy, reason, ...seenNow(known, WAIT_MS, nowMs) };
   });
-  return { frozenRanks, provenPolicies };
+  return { frozenRanks: [...frozenRanks, ...lost], provenPolicies };
 }

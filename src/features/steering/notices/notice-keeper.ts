@@ -8,11 +8,13 @@ import { findRankStatus, type RankStatus } from "../ranks/rank-status.js";
 import { BlockedMoves, type BlockedMovesDeps } from "./blocked-moves.js";
 import { reviewFailedReplacements } from "./failed-replacements.js";
 import { reviewFrozenRanks } from "./frozen-ranks.js";
+import type { LostPolicies } from "./lost-policies.js";
 import { noticesKey, readNotices, type StoredNotices } from "./stored-notices.js";
 
 export interface NoticeKeeperDeps extends Omit<BlockedMovesDeps, "isFrozen"> {
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
   tracker: Pick<MoveTracker, "isReplaced">;
+  lostPolicies: Pick<LostPolicies, "review">;
   stays: () => readonly Stay[];
   rankStatus: () => readonly RankStatus[];
   /** Returns the datacenter if this process was the placement leader at the last check, otherwise undefined. */
@@ -38,14 +40,15 @@ export class NoticeKeeper {
   }
 
   async #update(datacenter: string, blocked: BlockedMoves, signal: AbortSignal): Promise<void> {
-    const { consul, tracker, stays, rankStatus, stillLeads, clock } = this.deps;
+    const { consul, tracker, lostPolicies, stays, rankStatus, stillLeads, clock } = this.deps;
     const { notices: before, index } = await readNotices(consul, datacenter, { signal });
     const { ledger } = await readLedger(consul, datacenter, { signal });
     const nowMs = clock.nowMs();
+    const lost = await lostPolicies.review(before.frozenRanks, signal);
     const notices: StoredNotices = {
       failedReplacements: await reviewFailedReplacements(before.failedReplacements, ledger, tracker, { nowMs, signal }),
       blockedMoves: await blocked.review(before.blockedMoves, stays(), ledger, signal),
-      ...reviewFrozenRanks(before, rankStatus(), nowMs),
+      ...reviewFrozenRanks(before, rankStatus(), lost, nowMs),
     };
     if (!isDeepStrictEqual(notices, before) && (await stillLeads(signal)))
       await consul.kvPut(noticesKey(datacenter), JSON.stringify(notices), { cas: index, signal });

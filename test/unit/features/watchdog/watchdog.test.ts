@@ -175,7 +175,11 @@ describe("Watchdog", () => {
   test.each([{ lock: "free" }, { lock: "unreadable" }, { lockValue: { node: "n1", ranks: [{ policy: "near-pg" }] } }])(
     "exports the gauges of a leading controller, until %j",
     async (change) => {
-      const { world, runFor, samples } = cluster();
+      const { kv, world, runFor, samples } = cluster();
+      await kv.kvPut(
+        noticesKey("dc2"),
+        JSON.stringify({ frozenRanks: [{ policy: "lost", reason: "", sinceMs: 1, isDue: true }] }),
+      );
       world.lock = "held";
       world.lockValue = {
         node: CONTROLLER_NODE,
@@ -188,6 +192,7 @@ describe("Watchdog", () => {
       expect(await samples()).toEqual(
         expect.arrayContaining([
           'hypercore_ibrl_ranks_current{policy="near-pg"} 0',
+          'hypercore_ibrl_ranks_current{policy="lost"} 0',
           'hypercore_ibrl_workload_down_seconds{id="ibrl-1",workload="web",reason="exit 1"} 70',
           'hypercore_ibrl_workloads_stuck{state="moved-too-often"} 1',
           'hypercore_ibrl_allocations_staying{reason="call-failed"} 250',

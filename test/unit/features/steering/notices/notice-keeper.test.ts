@@ -36,6 +36,7 @@ interface World {
   stay?: StayReason;
   replacing?: AllocationMove[];
   ranks?: { policy: string; problem?: string }[];
+  lost?: string[];
   isNomadDown?: boolean;
 }
 
@@ -44,7 +45,10 @@ function cluster() {
   const job = model.addJob("api", [1, 2, 3], { group: { Affinities: rankAffinities("near"), Services: [{}] } });
   const unreachable = () => Promise.reject(new NomadError("unreachable", "job", "cannot reach Nomad"));
   /** Lets a new leader work for this long, and returns the notices that are due then. */
-  const lead = async (minutes: number, { stay, replacing, ranks = [{ policy: "near" }], isNomadDown }: World = {}) => {
+  const lead = async (
+    minutes: number,
+    { stay, replacing, ranks = [{ policy: "near" }], lost = [], isNomadDown }: World = {},
+  ) => {
     await consul.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions: [], replacing }));
     const nomad = isNomadDown ? { job: unreachable, allocations: unreachable } : model.nomad();
     const keeper = new NoticeKeeper({
@@ -52,6 +56,7 @@ function cluster() {
       nomad,
       clock,
       tracker: new MoveTracker({ nomad, health: model.health(), clock }),
+      lostPolicies: { review: async () => lost.map((policy) => ({ policy, reason: "lost", sinceMs: 0, isDue: true })) },
       stays: () => (stay === undefined ? [] : [{ reason: stay, ...ALLOCATION }]),
       rankStatus: () => ranks.map((one) => ({ warnings: [], ...one })),
       leads: () => "dc1",
@@ -135,6 +140,12 @@ describe("NoticeKeeper", () => {
       expect(await lead(1, { ranks: [{ policy }] })).toEqual([]);
     },
   );
+
+  test("reports a lost policy that no leader has proven", async () => {
+    const { lead } = cluster();
+    expect(await lead(1, { lost: ["far"] })).toEqual(["ranks-frozen far"]);
+    expect(await lead(1)).toEqual([]);
+  });
 
   test("writes nothing while its problems stay the same", async () => {
     const { consul, lead } = cluster();
