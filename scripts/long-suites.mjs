@@ -437,6 +437,15 @@ export const LONG_SUITES = [
     tests: long("notices"),
   },
   {
+    name: "recovery",
+    purpose:
+      "Restores Consul and Nomad, and replaces the tokens, the Connect CA and the operator key after `hypercore " +
+      "install`. Each repair follows the message or the manual.",
+    needs: ["root", "micromamba"],
+    minutes: 45,
+    tests: long("recovery"),
+  },
+  {
     name: "job-file",
     purpose:
       "Follows the page of `nomad/sidecar.nomad.hcl` on Nomad 1.11.3 with ACLs and TLS, and without ACLs through " +
