@@ -49,13 +49,15 @@ async function putDatabase(zone: "a" | "b"): Promise<void> {
   await eventually(async () => expect(await lab.ranks("near-orders")).toMatch(RANKS_FOR_ZONE[zone]), MINUTES);
 }
 
+/** A zone has fewer clients than the job has allocations, so one allocation can stay outside. */
 function expectJobIn(zone: "a" | "b"): Promise<void> {
   return eventually(
     async () => {
       const instances = await lab
         .node(0)
         .consul.getJson<{ Node: { Node: string } }[]>("/v1/health/service/web?passing");
-      expect(instances.map(({ Node }) => Node.Node)).toEqual(Array(3).fill(expect.stringMatching(NODES_OF_ZONE[zone])));
+      expect(instances).toHaveLength(3);
+      expect(instances.filter(({ Node }) => NODES_OF_ZONE[zone].test(Node.Node)).length).toBeGreaterThanOrEqual(2);
     },
     { ...MINUTES, timeoutMs: 900_000 },
   );
