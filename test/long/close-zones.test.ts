@@ -164,8 +164,8 @@ step("places each job in its database's zone", async () => {
   report(await lab.run("hypercore cluster links --consul"));
 });
 
-independentCase("names the zones' attribute in the constraint for a second zone", async () => {
-  expect(await lab.run(`hypercore policy render ${API.policy}`)).toContain('attribute = "${node.datacenter}"');
+independentCase("shows both sides for a spread", async () => {
+  expect(await lab.run(`hypercore policy render ${API.policy} --spread 2>&1`)).not.toContain("both sides");
 });
 
 step("follows a switchover of Patroni", async () => {

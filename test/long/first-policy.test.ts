@@ -90,11 +90,13 @@ step("a second --near gets a command for each service", async () => {
   expect(await lab.run(advised(refusal, "hypercore policy put"))).toContain("primary.postgres is on node-1");
 });
 
-step("one label in Nomad ends a tie of the zones, and serves the zone constraint too", async () => {
+step("one label in Nomad ends a tie of the zones, and gives the spread both sides", async () => {
+  const render = () => lab.run("hypercore policy render near-pg --spread 2>&1");
+  expect(await render()).toContain("do not show both sides");
   const command = advised(await tieWarning("near-pg"), "nomad node meta apply");
   for (const n of [1, 2, 3]) await lab.run(command.replace("ID", `$ID${n}`).replace("NAME", `zone-${n}`));
   await expectBest("near-pg", ONLY_FIRST);
-  await eventually(async () => expect(await hypercore("policy render near-pg")).toContain("${meta.zone}"), WAIT);
+  await eventually(async () => expect(await render()).not.toContain("both sides"), WAIT);
 });
 
 step("a policy whose two targets tie the zones gets a command for one", async () => {

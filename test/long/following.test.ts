@@ -16,10 +16,9 @@ const POLICY = "cost-optimized";
 const FOLLOW = 'meta { ibrl_follow_ranks = "true" }';
 /** The leader does not evaluate this operator, so only its misses show that Nomad prefers zone a. */
 const PREFER_A = 'affinity {\nattribute = "${node.datacenter}"\noperator = "regexp"\nvalue = "^a"\nweight = 100\n}\n';
+const ZONE_LIMIT = 'constraint {\ndistinct_property = "${node.datacenter}"\nvalue = "2"\n}';
 let zoned: ZonedLab;
 let blocks: string;
-/** The constraint from the comment of `policy render`, which allows two copies in a zone. */
-let zoneLimit: string;
 
 async function run(name: string, count: number, inJob: string, inGroup = "", version = 0): Promise<void> {
   const quick = 'update {\nmin_healthy_time = "1s"\n}\nmigrate { min_healthy_time = "1s" }';
@@ -49,7 +48,6 @@ beforeAll(async () => {
   await zoned.fill(({ name }) => (zoned.zoneOf(name) === "b" ? 0.9999 : 0.01));
   await zoned.ranksFavour(POLICY, "b");
   blocks = (await zoned.leader.run("policy", "render", POLICY)).stdout;
-  zoneLimit = blocks.slice(blocks.indexOf("# constraint")).replace(/^# /gm, "");
   await run("local", 3, FOLLOW);
   await run("crossing", 3, FOLLOW_ANYWHERE);
   await run("bound", 3, `datacenters = ["a"]\n${FOLLOW_ANYWHERE}`);
@@ -96,7 +94,7 @@ describe("following jobs", () => {
 
   independentCase("lose no copy to their distinct_property in any version", async () => {
     for (const version of [0, 1]) {
-      await run("limited", 3, FOLLOW_ANYWHERE, zoneLimit, version);
+      await run("limited", 3, FOLLOW_ANYWHERE, ZONE_LIMIT, version);
       await staysBecause("limited", "against the job's distinct_property");
     }
     await sleep(35_000);
@@ -109,7 +107,7 @@ describe("following jobs", () => {
   });
 
   independentCase("leave a faulty node, also within a zone that the job's distinct_property fills", async () => {
-    await run("full", 4, `${FOLLOW}\n${zoneLimit}`);
+    await run("full", 4, `${FOLLOW}\n${ZONE_LIMIT}`);
     const lossy = zoned.host((await hostsOf("full")).at(-1) ?? "");
     await lossy.lose(0.12);
     await eventually(async () => expect(await explain("full")).toContain("loses packets"), {

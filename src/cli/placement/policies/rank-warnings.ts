@@ -19,10 +19,8 @@ export function rankStatusWarnings(name: string, status: RankStatus | undefined)
 export function spreadWarnings(policy: Policy | undefined, status: RankStatus | undefined): string[] {
   if (status?.hasBothSides === true) return [];
   const problem = "The clients do not show both sides, near and far, so the job can still gather in one zone.";
-  if (policy === undefined || policy.scoring.weights.link === 0)
-    return [
-      `${problem} Only a policy that scores the latency to a target has sides. Use a spread over your zones instead.`,
-    ];
+  if (policy === undefined || policy.links.length === 0)
+    return [`${problem} Only a policy with a target has sides. Use a spread over your zones instead.`];
   // Another warning gives the reason.
   if (status === undefined || status.problem !== undefined) return [problem];
   return status.hasBothSides === undefined

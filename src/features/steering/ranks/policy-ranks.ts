@@ -11,11 +11,10 @@ import type { HostRound } from "../hosts/host-keeper.js";
 import { HeldRanks, type RankRound } from "./held-ranks.js";
 import { lend } from "./loans/lenders.js";
 import type { Loan } from "./loans/loans.js";
-import { RANK, type Rank, type RankedClient, type RankScope, type Side } from "./rank.js";
+import { RANK, type Rank, type RankedClient, type RankScope, type Side, SIDES } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import { selectClients } from "./policies/selected-clients.js";
 import type { Sites } from "../sites/site-latencies.js";
-import { findZoneAttribute } from "../sites/zone-attribute.js";
 import { decideForRanks, standingsOf } from "./standings.js";
 import type { TargetMoves, TargetState } from "./target-moves.js";
 
@@ -96,8 +95,10 @@ export class PolicyRanks {
     const { hash } = policies.spawn.identity;
     const { instances, targets, missing } = await this.#findTargets(policies, view, signal);
     const published = targets.filter(({ places }) => places.length <= MAX_PUBLISHED_PLACES);
-    const zoneAttribute = findZoneAttribute(clients, view) ?? "";
-    const status = { policy, hash, zoneAttribute, ...(published.length > 0 && { targets: published }) };
+    const hasBothSides = SIDES.every((side) =>
+      clients.some((one) => one.isSchedulable && one.sides?.get(policy) === side),
+    );
+    const status = { policy, hash, hasBothSides, ...(published.length > 0 && { targets: published }) };
     const lending = { ...view, policy, clients, outsiders, targets };
     const round: RankRound = { clients, monoMs: atMs, failing, lend: (standingOf) => lend(lending, standingOf) };
     this.#isTargetMissing = missing.length > 0;

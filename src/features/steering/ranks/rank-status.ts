@@ -1,9 +1,7 @@
 /** The leader publishes in its lock how each policy's ranks fare, so the status ends with its leadership. */
 import * as json from "../../../beacon/json/json-fields.js";
-import { stringEnum } from "../../../beacon/records/fields.js";
 import { targetField } from "../../placement/targets/target.js";
 import { matchesPattern } from "./policies/ranked-names.js";
-import { ZONE_ATTRIBUTE_CHOICES } from "../sites/zone-attribute.js";
 
 export type RankStatus = ReturnType<typeof rankStatus.read>;
 const rankStatus = json.object({
@@ -21,8 +19,6 @@ const rankStatus = json.object({
   failingClients: json.lenient(json.array(json.object({ id: json.text, jobId: json.text }))),
   /** The places of the policy's targets. Release 0.9 does not report them. */
   targets: json.lenient(json.validItems(targetField)),
-  /** The Nomad attribute that has the ranked clients' zones, or "" if none does. Release 0.9 does not report it. */
-  zoneAttribute: json.lenient(stringEnum(["", ...ZONE_ATTRIBUTE_CHOICES])),
   /** True if the clients that take work show both sides. Release 0.11 does not report it. */
   hasBothSides: json.lenient(json.boolean),
   /** The leader cannot keep the ranks up to date, for this reason. */

@@ -27,7 +27,7 @@ describe("spreadWarnings", () => {
     [near, { hasBothSides: false }, /do not show both sides.*known to be outside/],
     [near, {}, /do not show both sides.*Update the placement leader/],
     [near, { policy: "other" }, /gather in one zone\.$/],
-    [{ scoring: { price_weight: 1 } }, { hasBothSides: false }, /Only a policy that scores the latency to a target/],
+    [{ scoring: { price_weight: 1 } }, { hasBothSides: false }, /Only a policy with a target/],
   ])("judges the policy %j with the status %j", (fields, reported, expected) => {
     const { policy } = evaluator({ version: 2, name: "own", ...fields });
     const status = parseRankStatus(Buffer.from(JSON.stringify({ ranks: [{ policy: "own", ...reported }] })), "own");

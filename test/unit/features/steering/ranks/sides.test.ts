@@ -53,6 +53,16 @@ describe("a client's side", () => {
     expect([cluster.ranks("limit"), cluster.sides("limit")]).toEqual(["1111", "----"]);
   });
 
+  test("counts for the status, which says whether the clients show both", async () => {
+    const { cluster, keeper, after } = await ranked([A, A, A, B]);
+    const reported = () =>
+      [NEAR, COST].map((name) => keeper.status().find(({ policy }) => policy === name)?.hasBothSides);
+    expect(reported()).toEqual([true, false]);
+    cluster.change(3, A);
+    await after(2 * SETTLE_MS);
+    expect(reported()).toEqual([false, false]);
+  });
+
   test("has a key that is escaped like the rank's", () => {
     expect(sideKey("1st.db_x")).toBe("unique.ibrl.side._1st_-db__x");
   });
