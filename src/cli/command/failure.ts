@@ -38,6 +38,12 @@ export type CommandFlags = Pick<typeof Command, "flags" | "baseFlags"> & Partial
 
 /** Advice is a list of sentences, so that a command can leave out each sentence that names a flag which it lacks. */
 const USE_CONSUL_ADVICE = "To read from Consul without a sidecar, add --consul.";
+/** Without CONSUL_HTTP_ADDR, nothing tells a workstation from a node. */
+const UNKNOWN_HOST_ADVICE = [
+  "On a workstation, set CONSUL_HTTP_ADDR to Consul's address.",
+  "On a node, start `hypercore sidecar`, or set --grpc-addr to a running one.",
+  USE_CONSUL_ADVICE,
+];
 export const API_ADVICE: Partial<Record<ApiErrorCode, readonly string[]>> = {
   unreachable: ["Start one with `hypercore sidecar`, or set --grpc-addr to a running one.", USE_CONSUL_ADVICE],
   deadline: [USE_CONSUL_ADVICE],
@@ -56,7 +62,8 @@ export const API_ADVICE: Partial<Record<ApiErrorCode, readonly string[]>> = {
 export const CONSUL_ADVICE: Partial<Record<ConsulErrorCode, readonly string[]>> = {
   timeout: ["The agent is overloaded or cannot reach its servers. Try again later, or check CONSUL_HTTP_ADDR."],
   permission: [
-    "Set CONSUL_HTTP_TOKEN or CONSUL_HTTP_TOKEN_FILE to a token with this permission. `hypercore acl render` prints the policies.",
+    "Set CONSUL_HTTP_TOKEN or CONSUL_HTTP_TOKEN_FILE to a token with this permission.",
+    "`hypercore acl render --role reader` prints the policy for reading, and `hypercore acl render --help` has the other roles.",
   ],
   "no-leader": [
     "Consul has no leader at the moment. Try again when its servers have elected one.",
@@ -64,13 +71,15 @@ export const CONSUL_ADVICE: Partial<Record<ConsulErrorCode, readonly string[]>> 
   ],
 };
 
+const OTHER_COMMAND = /`hypercore [^`]*`/g;
+
 export function describeFailure(error: unknown, command: CommandFlags): CommandFailure {
   if (!(error instanceof Error)) return { code: "error", message: printableLines(String(error)), exitCode: 1 };
   const exitCode = exitCodeOf(error);
   const code = exitCode === EXIT.usage ? "usage" : (codeOf(error) ?? "error");
   const knownFlags = { ...command.baseFlags, ...command.flags };
   const advice = (workstationAdvice(error, command) ?? adviceOf(error)).filter((sentence) =>
-    [...sentence.matchAll(/--([a-z-]+)/g)].every(([, flag = ""]) => flag in knownFlags),
+    [...sentence.replace(OTHER_COMMAND, "").matchAll(/--([a-z-]+)/g)].every(([, flag = ""]) => flag in knownFlags),
   );
   // oclif begins some lines with a tab.
   return {
@@ -107,8 +116,10 @@ function workstationAdvice(error: Error, { id, args = {}, flags, baseFlags }: Co
   const code = codeOf(error);
   const lacksSidecar =
     error.name === "ApiError" && code === "unreachable" && (error as ApiError).address === DEFAULT_SIDECAR_ADDRESS;
+  const canReadConsul = lacksSidecar && "consul" in { ...baseFlags, ...flags };
+  if (canReadConsul && !process.env["CONSUL_HTTP_ADDR"]) return UNKNOWN_HOST_ADVICE;
   if (id === undefined || !(lacksSidecar || code === "no-identity") || !isWorkstation()) return undefined;
-  if (lacksSidecar && "consul" in { ...baseFlags, ...flags }) return [USE_CONSUL_ADVICE];
+  if (canReadConsul) return [USE_CONSUL_ADVICE];
   return [
     taskAdvice(
       id.replaceAll(":", " "),

@@ -1,6 +1,7 @@
 /** Tests the advice in error messages. test/e2e/cluster-commands.test.ts tests the exit codes of real processes. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { jest } from "@jest/globals";
 import { type CommandFlags, API_ADVICE, CONSUL_ADVICE, describeFailure } from "../../../../src/cli/command/failure.js";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
 
@@ -21,9 +22,30 @@ const messageFor = (error: Error, flags: CommandFlags["flags"]): string =>
 describe("describeFailure", () => {
   test.each(Object.entries(commands))("advises only flags that %s accepts", (_, { flags }) => {
     const advised = errors.flatMap((error) =>
-      [...messageFor(error, flags).matchAll(/--([a-z-]+)/g)].map(([, flag]) => flag),
+      [
+        ...messageFor(error, flags)
+          .replace(/`hypercore acl render [^`]*`/g, "")
+          .matchAll(/--([a-z-]+)/g),
+      ].map(([, flag]) => flag),
     );
     expect(Object.keys(flags)).toEqual(expect.arrayContaining(advised));
+  });
+
+  test("advises Consul's address first, if nothing names a sidecar or Consul", () => {
+    const env = jest.replaceProperty(process, "env", {});
+    const error = Object.assign(new Error("it failed"), {
+      name: "ApiError",
+      code: "unreachable",
+      address: "127.0.0.1:8000",
+    });
+    const message = messageFor(error, commands["cluster:explain"]?.flags ?? {});
+    env.restore();
+    expect(message).toMatch(/^it failed\nOn a workstation, set CONSUL_HTTP_ADDR/);
+  });
+
+  test("names the role reader if Consul refuses the token", () => {
+    const refused = errors.filter(({ code }) => code === "permission");
+    expect(refused.map((error) => messageFor(error, {}))).toEqual([expect.stringContaining("--role reader")]);
   });
 
   test("advises --consul for an unreachable sidecar only if the command has that flag", () => {
