@@ -9,7 +9,8 @@ job "api" {
     ibrl_cross_datacenters = "true" # only needed if your zones are Nomad datacenters
   }
 
-  # `hypercore policy render near-pg` prints these two blocks.
+  # `hypercore policy render near-pg` prints these two blocks, which gather the job in the database's zone.
+  # To keep serving if that zone dies, render them with --spread.
   affinity {
     attribute = "${meta.unique.ibrl.rank.near-pg}"
     operator  = ">"

@@ -127,7 +127,8 @@ step("without the ACL rule the command names it, and with it Nomad prefers the p
 
 step("three copies start beside the primary and follow a switchover, with two healthy throughout", async () => {
   const meta = printedBlock("run-near-a-database.md", "hcl", "ibrl_follow_ranks");
-  await runJob("api", (await lab.run(...fromPage("policy render"))) + meta, "count = 3");
+  const gathering = fromPage("policy render").map((command) => command.replace(" --spread", ""));
+  await runJob("api", (await lab.run(...gathering)) + meta, "count = 3");
   expect(await healthyCopies()).toBe("aaa");
   await patroni.switchOver(0, 2);
   const seen = new Set<string>();
