@@ -36,6 +36,8 @@ export interface ShownPlacement {
   ranks: readonly number[];
   /** The hosts with the mark of a loan. */
   borrowers?: readonly number[];
+  /** The hosts with the side `far`. */
+  far?: readonly number[];
   statuses: readonly RankStatus[];
   ledger?: Partial<Ledger>;
   pausedUntilMs?: number;
@@ -105,15 +107,17 @@ export function placementSources(current: () => ShownPlacement | undefined) {
   };
 }
 
-function nomadResponse({ jobs, ranks, borrowers }: ShownPlacement, path: string, filter: string): unknown {
+function nomadResponse({ jobs, ranks, borrowers, far }: ShownPlacement, path: string, filter: string): unknown {
   if (path === "/v1/jobs") return jobs.map(jobDocument);
   if (path !== "/v1/nodes")
     return jobs.filter(({ id }) => path === `/v1/job/${encodeURIComponent(id)}`).map(jobDocument)[0];
   const client = { Status: "ready", SchedulingEligibility: "eligible", Datacenter: "dc1" };
+  const matches = (host: number, rank: number) => {
+    if (filter.endsWith('"far"')) return far?.includes(host);
+    return filter.endsWith("in Meta") ? borrowers?.includes(host) : filter.endsWith(`"${rank}"`);
+  };
   return ranks.flatMap((rank, i) =>
-    (filter.endsWith("in Meta") ? borrowers?.includes(i + 1) : filter.endsWith(`"${rank}"`))
-      ? { ...client, ID: clientId(i + 1), Name: `node-${i + 1}` }
-      : [],
+    matches(i + 1, rank) ? { ...client, ID: clientId(i + 1), Name: `node-${i + 1}` } : [],
   );
 }
 

@@ -25,3 +25,8 @@ export function jobNames(value: unknown, isWanted: (job: json.JsonObject) => boo
     .filter(isWanted)
     .map((job) => name.read(job));
 }
+
+/** Returns the ID of the periodic or parameterized job that has launched this one, or else the job's own ID. */
+export function launcherOf(jobId: string): string {
+  return jobId.replace(/(\/(periodic|dispatch)-[^/]+)+$/, "");
+}

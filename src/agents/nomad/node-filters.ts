@@ -67,7 +67,8 @@ function constraintRequirement(given: Constraint): NodeRequirement {
   };
 }
 
-function filterOf({ attribute, operator, value }: Constraint): string | undefined {
+/** Returns the filter for the clients that meet the constraint, or undefined if no filter can say that. */
+export function filterOf({ attribute, operator, value }: Constraint): string | undefined {
   const field = fieldOf(attribute);
   if (field === undefined || value.startsWith("${") || !canQuote(value)) return undefined;
   const { path, isSet } = field;

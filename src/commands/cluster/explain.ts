@@ -7,11 +7,12 @@ import { readNodes } from "../../cli/sources/source.js";
 import { explanationText, decisionDocument, decisionDetailsText } from "../../cli/placement/decisions/decision-view.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { UsageError } from "../../cli/command/failure.js";
+import { withNeededAccess } from "../../cli/placement/jobs/explain-access.js";
 import { type ExplainContext, explainJobs } from "../../cli/placement/jobs/explain-jobs.js";
 import { findRankedJob, listRankedJobs } from "../../cli/placement/jobs/ranked-job.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 import { printWarning } from "../../cli/terminal/wrap.js";
-import { jobExplanationText } from "../../cli/placement/jobs/job-explanation.js";
+import { jobDocument, jobExplanationText } from "../../cli/placement/jobs/job-explanation.js";
 import { jobOverviewText } from "../../cli/placement/jobs/job-overview.js";
 import type { RankedJob } from "../../features/steering/explain/ranked-job.js";
 
@@ -55,7 +56,7 @@ export default class ClusterExplain extends PlainCommand {
       if (args.decision === undefined) {
         const overview = await this.#explainJobs(await listRankedJobs(source, flags.namespace), context);
         this.log(jobOverviewText(overview.jobs, stdoutTableOptions()));
-        return { schemaVersion: 1, ...overview };
+        return { schemaVersion: 1, ...overview, jobs: overview.jobs.map(jobDocument) };
       }
       let notPlaced = `Cannot explain ${JSON.stringify(args.decision)}`;
       try {
@@ -69,7 +70,9 @@ export default class ClusterExplain extends PlainCommand {
       if (typeof job === "string") throw new UsageError(`${notPlaced}.\n${job}`);
       const { jobs, warnings } = await this.#explainJobs([job], context);
       for (const explanation of jobs) this.log(jobExplanationText(explanation, stdoutTableOptions()));
-      return { schemaVersion: 1, ...jobs[0], warnings };
+      return { schemaVersion: 1, ...jobs.map(jobDocument)[0], warnings };
+    }).catch((error: unknown) => {
+      throw withNeededAccess(error, ClusterExplain);
     });
   }
 

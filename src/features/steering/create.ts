@@ -17,7 +17,8 @@ import { SharedReadQueue, storedRecordsInConsul } from "../placement/stored-reco
 import { nomadRoute } from "./api/nomad-route.js";
 import { placementRoute } from "./api/placement/route.js";
 import { rankingRoutes } from "./api/ranking-routes.js";
-import { RANKED_JOB_DOCUMENT, type RankedJob, RankedJobReader, readClientRanks } from "./explain/ranked-job.js";
+import { RankedJobReader, readClientRanks } from "./explain/job-reader.js";
+import { RANKED_JOB_DOCUMENT, type RankedJob } from "./explain/ranked-job.js";
 import { createSteeringMetrics } from "./metrics.js";
 import { noticeLoops } from "./notices/create.js";
 import { jobKey } from "../../agents/nomad/job-name.js";

@@ -14,6 +14,8 @@ interface ServiceQuery extends ServiceName {
 
 export interface GroupService extends ServiceName {
   tags: readonly string[];
+  hasPort: boolean;
+  hasCheck: boolean;
   /** True if another program may change the tags. */
   hasTagOverride: boolean;
   /** The task that declares the service. Absent if the group does. */
@@ -28,6 +30,11 @@ const serviceFields = {
   name,
   provider: json.at("Provider", provider),
   tags: json.at("Tags", json.arrayOrEmpty(json.string)),
+  hasPort: json.at("PortLabel", json.field(Boolean)),
+  hasCheck: json.at(
+    "Checks",
+    json.mapped(json.arrayOrEmpty(json.anyObject), (checks) => checks.length > 0),
+  ),
   hasTagOverride: json.at("EnableTagOverride", flag),
 };
 const levelFields = {

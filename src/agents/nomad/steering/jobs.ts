@@ -57,6 +57,7 @@ const volume = json.object({
 
 const taskGroup = json.object({
   count: json.at("Count", json.count),
+  maxCount: json.at("Scaling.Max", json.lenient(json.count)),
   configs: json.at("Tasks", json.arrayOrEmpty(json.property("Config", json.withDefault(json.anyObject, {})))),
   disk: json.at("EphemeralDisk", json.withDefault(json.object({ Sticky: flag, Migrate: flag }), {})),
   volumes: json.at("Volumes", json.mapOf(volume)),
@@ -71,10 +72,12 @@ const reschedulePolicy = json.object({
 });
 
 function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
-  const { count, configs, disk, volumes } = taskGroup.read(group);
+  const { count, maxCount, configs, disk, volumes } = taskGroup.read(group);
   const { hasNoAttempts, isUnlimited } = reschedulePolicy.read(group);
   return {
     count,
+    /** The maximum of the group's `scaling` block. */
+    maxCount,
     ...readMoveKeys(job, group),
     /** A service of the group whose changes restart the group's own tasks. */
     restartingService: ownServiceThatRestarts(job, group),

@@ -3,6 +3,7 @@ import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { PlacementError } from "../../../features/placement/placement-error.js";
 import { noneIfUnreadable, readTargets } from "../../../features/placement/targets/read-targets.js";
 import { problemsOf, selectorsOf, servicesOf } from "../../../features/placement/targets/target.js";
+import { serviceAccessAdvice } from "../../../features/steering/explain/group-notes.js";
 import { explainJob, type JobExplanation } from "../../../features/steering/explain/job-explanation.js";
 import { leaderStateOf } from "../../../features/steering/explain/leader-state.js";
 import type { RankedJob } from "../../../features/steering/explain/ranked-job.js";
@@ -32,7 +33,7 @@ export async function explainJobs(
   const nowMs = Date.now();
   const { statusOf, inputs: fromLeader } = leaderStateOf(await source.stored.eligibility(), policies, nowMs);
   const { currentPolicies } = fromLeader;
-  const { decisions, incomparable, failures } = await applyPolicies(rankings, source, nodes, nowMs);
+  const { decisions, incomparable, failures, sites } = await applyPolicies(rankings, source, nodes, nowMs);
   const warnings = policies.flatMap((policy) => {
     const [status, failure] = [statusOf(policy), failures.get(policy)];
     // No setting of the leader helps a policy that is gone.
@@ -44,12 +45,13 @@ export async function explainJobs(
       ...(failure === undefined ? [] : [`Cannot compare the nodes: ${failure}`]),
     ];
   });
+  const readsConsul = source.endpoint.kind === "consul";
   for (const policy of incomparable.filter((one) => currentPolicies.includes(one)))
     warnings.push(
-      `Cannot read the service of policy ${policy}. To see why a node is worse, add --consul, with a token that may read it.`,
+      `Cannot read the service of policy ${policy}, and so cannot say why a node is worse. ${serviceAccessAdvice(readsConsul)}`,
     );
   const warned = nodesWithWarnings(nodes, nowMs);
-  const inputs = { ...fromLeader, nodes, decisions, incomparable, warned, sourceArguments };
+  const inputs = { ...fromLeader, nodes, sites, decisions, incomparable, warned, readsConsul, sourceArguments };
   return { jobs: jobs.map((job) => explainJob(job, inputs)), warnings: [...new Set(warnings)] };
 }
 
@@ -84,7 +86,7 @@ async function applyPolicies(
         failures.set(policy, error.message);
       }
     }
-    return { decisions, incomparable, failures };
+    return { decisions, incomparable, failures, sites };
   } finally {
     await named.close();
     await cluster?.close?.();

@@ -1,4 +1,6 @@
 /** Formats what `cluster explain` says about a job that has the blocks of `policy render`. */
+import { listText } from "../../../beacon/text/figure-text.js";
+import { jobArguments } from "../../../features/steering/explain/group-notes.js";
 import type {
   AllocationExplanation,
   GroupExplanation,
@@ -24,9 +26,13 @@ const COLUMNS: Columns<AllocationExplanation> = {
 
 export function jobExplanationText(job: JobExplanation, options: TableOptions): string {
   const paragraphs = job.groups.flatMap((group) => groupParagraphs(job, group, options));
-  if (job.launchesJobs)
-    paragraphs.push([`This job launches others. Explain one of those that \`nomad job status ${job.job}\` lists.`]);
+  const status = `nomad job status ${jobArguments({ ...job, jobId: job.job })}`;
+  if (job.launchesJobs) paragraphs.push([`This job launches others. Explain one of those that \`${status}\` lists.`]);
   return paragraphsText(paragraphs);
+}
+
+export function jobDocument(job: JobExplanation) {
+  return { ...job, groups: job.groups.map(({ movingFrom: _, ...group }) => group) };
 }
 
 /** Lines of prose, or a table, whose cells are escaped already and whose headings can have colour codes. */
@@ -40,16 +46,20 @@ export function paragraphsText(paragraphs: readonly Paragraph[]): string {
     .join("\n\n");
 }
 
-function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, options: TableOptions): Paragraph[] {
+function groupParagraphs(
+  { job, launchesJobs }: JobExplanation,
+  group: GroupExplanation,
+  options: TableOptions,
+): Paragraph[] {
   const { policy } = group;
   const title = `Job ${job}, group ${group.group}`;
   if (policy === null) return [[`${title}: it names no policy.`], adviceLines(group, [])];
   const notes = [group.problems, group.reasonNotSteered ?? [], group.deploymentWait ?? [], group.notes].flat();
-  const advice = adviceLines(group, [...notes, followingText(group)]);
+  const advice = [...adviceLines(group, [...notes, followingText(group)]), ...detailedNotes(group)];
   if (group.copies.length === 0)
     return [
       [
-        `${title}: it names the policy ${policy}, and no allocation runs.`,
+        `${title}: it names the policy ${policy}${launchesJobs ? "" : ", and no allocation runs"}.`,
         ...notes,
         ...(group.hasOptedIn ? [followingText(group)] : []),
       ],
@@ -59,13 +69,14 @@ function groupParagraphs({ job }: JobExplanation, group: GroupExplanation, optio
   const allocations = group.copies.toSorted(
     (a, b) => (a.rank ?? 0) - (b.rank ?? 0) || nodeOf(a).localeCompare(nodeOf(b)),
   );
+  const movable = allocations.filter(({ isFarByDesign }) => !isFarByDesign);
   return [
     [`${title}: ${summaryText(group)}.`, ...placeTexts(group.targets), ...notes, followingText(group), ...group.pauses],
     layOutTable(COLUMNS, allocations, options),
     [
       ...(allocations.some(showsLoan) ? ["A new client has a borrowed rank until its sidecar has measured it."] : []),
-      ...new Set(allocations.flatMap(comparisonLines)),
-      ...allocations.flatMap(({ allocationId, reasonToStay }) =>
+      ...new Set(movable.flatMap(comparisonLines)),
+      ...movable.flatMap(({ allocationId, reasonToStay }) =>
         reasonToStay === null || !group.follows || group.pauses.includes(reasonToStay)
           ? []
           : `${shortId(allocationId)}: ${reasonToStay}`,
@@ -85,27 +96,39 @@ export function adviceLines({ warnings, moveNotes }: GroupExplanation, shown: re
   ];
 }
 
+/** Returns the notes that would make the list of all jobs too long. */
+function detailedNotes({ gatheringNote, uncheckedServices }: GroupExplanation): string[] {
+  const notes = gatheringNote === null ? [] : [gatheringNote];
+  if (uncheckedServices.length > 0)
+    notes.push(
+      `A move cannot judge or wait for these services, which have a port but no check: ${listText(uncheckedServices)}.`,
+    );
+  return notes.map((note) => `Note: ${note}`);
+}
+
 /** Counts missing allocations too, but no canaries. `best` is undefined if the group's nodes cannot be compared. */
-export function countAllocations({ copies, count }: GroupExplanation): { best: number | undefined; total: number } {
+export function countAllocations({ copies, count }: Pick<GroupExplanation, "copies" | "count">) {
   const counted = copies.filter(({ isCanary }) => !isCanary);
   const isKnown = counted.every(({ isOnBestNode }) => isOnBestNode !== null);
   return {
     best: isKnown ? counted.filter(({ isOnBestNode }) => isOnBestNode).length : undefined,
+    far: counted.filter(({ isFarByDesign }) => isFarByDesign).length,
     total: Math.max(counted.length, count ?? 0),
   };
 }
 
 function summaryText(group: GroupExplanation): string {
-  const { best, total } = countAllocations(group);
+  const { best, far, total } = countAllocations(group);
   const allocations = `${total} ${total === 1 ? "allocation" : "allocations"}`;
   const policy = `policy ${group.policy}${group.areRanksCurrent ? "" : ", whose ranks are frozen"}`;
   if (best === undefined) return `${allocations}, with the ${policy}`;
   return group.reasonNotSteered === null
-    ? `${best} of ${allocations} on the best nodes by ${policy}`
+    ? `${best} of ${allocations} on the best nodes by ${policy}${far > 0 ? `, and ${far} far by design` : ""}`
     : `not steered by ${policy}, with ${best} of ${allocations} on the best nodes that it may use`;
 }
 
 export function followingText(group: GroupExplanation): string {
+  if (group.movingFrom !== undefined) return `An allocation is moving off ${group.movingFrom}.`;
   if (group.reasonNotToFollow !== null) return `Running allocations are not moved. ${group.reasonNotToFollow}`;
   if (group.reasonNotSteered !== null) return "The job asks to follow the ranks, but those do not fit it.";
   if (!group.areRanksCurrent) return "The job asks to follow the ranks, but those are frozen.";

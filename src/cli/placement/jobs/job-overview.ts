@@ -1,13 +1,21 @@
 /** Formats what `cluster explain` says about all jobs that have the blocks of `policy render`. */
-import { groupByKey } from "../../../beacon/group-by.js";
+import { launcherOf } from "../../../agents/nomad/job-name.js";
+import { groupBy, groupByKey } from "../../../beacon/group-by.js";
 import { groupLabel, obstacleLines } from "../../../features/steering/explain/group-summary.js";
 import type { GroupExplanation, JobExplanation } from "../../../features/steering/explain/job-explanation.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { adviceLines, countAllocations, followingText, paragraphsText } from "./job-explanation.js";
 
-interface Row {
+interface ListedGroup {
+  /** A run has the name of the periodic or parameterized job that launched it. */
   job: JobExplanation;
   group: GroupExplanation;
+  isRun: boolean;
+}
+
+interface Row extends ListedGroup {
+  /** The same group in each of the job's runs. */
+  runs: GroupExplanation[];
 }
 
 const COLUMNS: Columns<Row> = {
@@ -22,20 +30,21 @@ const COLUMNS: Columns<Row> = {
 const NO_JOBS =
   "No job has the affinities of `hypercore policy render`. With ACLs, Nomad shows only the jobs that NOMAD_TOKEN may read.";
 
+/** Gathering can be a choice, so all such groups share this line. */
+const GATHERED =
+  "Note: All allocations run in one zone or on one client, and would fail with it. " +
+  "If you did not choose that, `hypercore cluster explain JOB` gives the fix, such as `policy render --spread`.";
+
 export function jobOverviewText(jobs: readonly JobExplanation[], options: TableOptions): string {
-  const rows = jobs.flatMap((job) =>
-    job.groups.flatMap((group) => (group.policy === null && !group.hasOptedIn ? [] : { job, group })),
-  );
+  const listed = jobs.flatMap(listedGroups);
+  const rows = rowsOf(listed);
   if (rows.length === 0) return NO_JOBS;
   const hidden = rows.every(({ job }) => job.namespace === "default") ? ["namespace"] : [];
-  const reasons = rows.flatMap(({ job, group }) => {
-    const obstacles = obstacleLines(group);
-    if (obstacles.length === 0 && group.reasonToWait !== null) obstacles.push(followingText(group));
-    return [...obstacles, ...adviceLines(group, obstacles)].map((reason) => ({
-      reason,
-      label: groupLabel(job, group),
-    }));
-  });
+  const reasons = listed.flatMap(({ job, group }) =>
+    remarksOn(group).map((reason) => ({ reason, label: groupLabel(job, group) })),
+  );
+  for (const { job, group } of listed)
+    if (group.gatheringNote !== null) reasons.push({ reason: GATHERED, label: groupLabel(job, group) });
   const isFixable = rows.some(({ group }) => group.cure.length > 0);
   return paragraphsText([
     layOutTable(COLUMNS, rows, options, hidden),
@@ -48,15 +57,44 @@ export function jobOverviewText(jobs: readonly JobExplanation[], options: TableO
   ]);
 }
 
+function listedGroups(own: JobExplanation): ListedGroup[] {
+  const job = { ...own, job: launcherOf(own.job) };
+  return job.groups
+    .filter(({ policy, hasOptedIn }) => policy !== null || hasOptedIn)
+    .map((group) => ({ job, group, isRun: job.job !== own.job }));
+}
+
+function rowsOf(listed: readonly ListedGroup[]): Row[] {
+  const keyOf = ({ job, group }: ListedGroup) => JSON.stringify([job.namespace, job.job, group.group, group.policy]);
+  return groupBy(listed, keyOf).map((same) => ({
+    ...same[0],
+    runs: same.filter(({ isRun }) => isRun).map(({ group }) => group),
+  }));
+}
+
+function remarksOn(group: GroupExplanation): string[] {
+  const lines = obstacleLines(group);
+  if (group.movingFrom !== undefined || (lines.length === 0 && group.reasonToWait !== null))
+    lines.unshift(followingText(group));
+  return [...lines, ...adviceLines(group, lines)];
+}
+
 function followsText({ group }: Row): string {
+  if (group.movingFrom !== undefined) return "moving";
   if (!group.follows || group.reasonNotSteered !== null) return "no";
   if (!group.areRanksCurrent || group.reasonToWait !== null) return "not now";
   return group.staysInDatacenter ? "in its datacenter" : "yes";
 }
 
-function countText({ job, group }: Row): string | undefined {
+function countText({ job, group, runs }: Row): string | undefined {
   if (group.policy === null) return undefined;
-  if (job.launchesJobs) return "launches jobs";
-  const { best, total } = countAllocations(group);
-  return total === 0 ? "no allocation runs" : `${best ?? "?"} of ${total}`;
+  if (runs.length === 0) return job.launchesJobs ? "launches jobs" : shareText(group);
+  const share = shareText({ copies: runs.flatMap(({ copies }) => copies), count: null });
+  return `${share} (${runs.length} ${runs.length === 1 ? "run" : "runs"})`;
+}
+
+function shareText(group: Pick<GroupExplanation, "copies" | "count">): string {
+  const { best, far, total } = countAllocations(group);
+  if (total === 0) return "no allocation runs";
+  return `${best ?? "?"} of ${total}${far > 0 ? `, ${far} far by design` : ""}`;
 }

@@ -11,29 +11,26 @@ import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { fetchRankedJob } from "../../../features/placement/api/policy-client.js";
 import type { DependentJob } from "../../../features/steering/explain/move-warnings.js";
-import {
-  parseRankedJob,
-  RANKED_JOB_DOCUMENT,
-  type RankedJob,
-  RankedJobReader,
-} from "../../../features/steering/explain/ranked-job.js";
+import { RankedJobReader } from "../../../features/steering/explain/job-reader.js";
+import { parseRankedJob, RANKED_JOB_DOCUMENT, type RankedJob } from "../../../features/steering/explain/ranked-job.js";
 import { HealthReader, type HealthReaderDeps } from "../../../features/steering/health/health-reader.js";
 import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
 import { systemClock } from "../../../runtime/clock.js";
 import { CommandError } from "../../command/command-error.js";
+import { UsageError } from "../../command/failure.js";
 import type { PlacementSource } from "../../sources/placement-source.js";
 import { nomadAdvice } from "../policies/nomad-advice.js";
+import { NEEDED_ACCESS } from "./explain-access.js";
 
 const MAX_CONCURRENT_READS = 4;
 
-/** Returns the job, or a sentence that says why it cannot be explained. Rejects with SettingsError. */
+/** Returns the job, or a sentence that says why it cannot be explained. Rejects with UsageError or SettingsError. */
 export async function findRankedJob(
   jobId: string,
   namespace: string | undefined,
   { endpoint }: PlacementSource,
 ): Promise<RankedJob | string> {
-  if (endpoint.kind === "consul" && !process.env["NOMAD_ADDR"])
-    return "To explain a Nomad job without a sidecar, set NOMAD_ADDR, and with ACLs also NOMAD_TOKEN.";
+  if (endpoint.kind === "consul" && !process.env["NOMAD_ADDR"]) return `NOMAD_ADDR is not set. ${NEEDED_ACCESS}`;
   const given = namespace ?? process.env["NOMAD_NAMESPACE"];
   // Operators often set NOMAD_NAMESPACE to "*" for Nomad's listings.
   const name = { jobId, namespace: given && given !== "*" ? given : "default" };
@@ -47,7 +44,9 @@ export async function findRankedJob(
     if (prefix !== undefined && rest !== undefined) job ??= await read({ namespace: prefix, jobId: rest });
   } catch (error) {
     if (!(error instanceof ApiError || error instanceof NomadError)) throw error;
-    return `Cannot ask Nomad for such a job: ${error.message}`;
+    const failure = `Cannot ask Nomad for the job ${jobId} in the namespace ${name.namespace}: ${error.message}\n${NEEDED_ACCESS}`;
+    if (error.code === "permission") throw new UsageError(failure);
+    return failure;
   }
   if (job === undefined) return `No such Nomad job was found in the namespace ${name.namespace} (--namespace).`;
   return job.rankings.length > 0 ? job : "The Nomad job of this name lacks the blocks of `hypercore policy render`.";

@@ -25,6 +25,8 @@ export interface GroupRanking {
   isCopyable: boolean;
 }
 
+type GroupClients = Pick<GroupRanking, "group" | "clients"> & { job: Pick<RankedJob, "pool" | "datacenters"> };
+
 /** A limit is the job's pool, its datacenters, or a requirement that could be judged. */
 interface Limit {
   name: string;
@@ -42,7 +44,7 @@ export interface Mismatch {
 type Constraint = NonNullable<RankedGroup["requirements"][number]["constraint"]>;
 
 /** Returns the clients that take work and that the group may use, the best first. */
-export function allowedClients(ranking: GroupRanking): ClientRank[] {
+export function allowedClients(ranking: GroupClients): ClientRank[] {
   const limits = limitsOf(ranking);
   return ranking.clients.filter((client) => client.isSchedulable && limits.every(({ allows }) => allows(client)));
 }
@@ -84,11 +86,11 @@ export function findMismatch(allowed: readonly ClientRank[], ranking: GroupRanki
 }
 
 /** If a sidecar of release 0.7 has read the job, only its allocations show the pool. */
-function poolOf({ job, group, clients }: GroupRanking): string {
+function poolOf({ job, group, clients }: GroupClients): string {
   return job.pool ?? clients.find(({ id }) => id === group.copies[0]?.clientId)?.pool ?? "default";
 }
 
-function limitsOf(ranking: GroupRanking): Limit[] {
+function limitsOf(ranking: GroupClients): Limit[] {
   const { job, group, clients } = ranking;
   const pool = poolOf(ranking);
   const patterns = job.datacenters ?? ["*"];

@@ -1,14 +1,17 @@
 /** Says whether the leader can move a task group's allocations, now and at the next failover. It is pure. */
+import { jobKey } from "../../../agents/nomad/job-name.js";
 import { quoteForShell } from "../../../beacon/text/shell-word.js";
 import type { NamespacePermission } from "../../placement/leader/leader-report.js";
 import { ONE_TARGET_ADVICE } from "../../placement/targets/one-target.js";
-import type { Following } from "../ledger.js";
+import type { Following, StoredMove } from "../ledger.js";
 import { permissionInRefusal } from "../moves/earlier-releases.js";
 import { classOf, failedCallText } from "../moves/stay-reason.js";
 import type { RankedGroup, RankedJob } from "./ranked-job.js";
 
 export interface FollowingInputs {
   stays: Following["stays"];
+  /** The moves that have not ended. */
+  moves?: readonly StoredMove[];
   /** Sentences about the pauses that apply to all jobs. */
   pauses: readonly string[];
   /** Absent if the leader has release 0.9, which tests no namespace. */
@@ -25,6 +28,7 @@ export interface GroupFollowing {
   warnings: readonly string[];
 }
 
+/** `inputs.stays` must have only those of the group. */
 export function followingOf(job: RankedJob, group: RankedGroup, inputs: FollowingInputs): GroupFollowing {
   const permission = inputs.namespaces?.find(({ name }) => name === job.namespace);
   const hasOptedIn = group.hasOptedIn ?? job.hasOptedIn ?? group.reasonNotToFollow === undefined;
@@ -43,6 +47,13 @@ export function followingOf(job: RankedJob, group: RankedGroup, inputs: Followin
   return { hasOptedIn, follows: true, reasonNotToFollow, reasonToWait: wait, warnings };
 }
 
+/** Returns the node that an allocation is leaving, unless the group has more trouble than one move explains. */
+export function healthyMoveFrom(job: RankedJob, group: RankedGroup, { moves }: FollowingInputs): string | undefined {
+  const move = moves?.find((one) => jobKey(one) === jobKey(job) && one.group === group.name);
+  const missing = (group.count ?? 0) - group.copies.length;
+  return move?.hasFailed || missing > 1 || group.problems.length > 1 ? undefined : move?.node;
+}
+
 function severalPoliciesText(policies: readonly string[]): string {
   const commands = policies.map((policy) => `\`hypercore policy render ${quoteForShell(policy)}\``);
   return `${ONE_TARGET_ADVICE} Keep only the affinities of ${commands.join(" or of ")}.`;
@@ -55,9 +66,7 @@ function refusalText({ name: namespace, refusal: error, permission }: NamespaceP
 function reasonToWait(job: RankedJob, group: RankedGroup, { stays, pauses }: FollowingInputs) {
   if (pauses.length > 0) return "moves are paused";
   if (job.isDeploying || group.canaries !== undefined) return "its deployment must end first";
-  const codes = stays
-    .filter(({ allocationId }) => group.copies.some(({ id }) => id === allocationId))
-    .flatMap(({ code }) => code ?? []);
+  const codes = stays.flatMap(({ code }) => code ?? []);
   const hasStayed = codes.some((code) => classOf(code) !== "transient" && classOf(code) !== "wellPlaced");
   if (hasStayed || group.callerWarning !== undefined) return "some allocations cannot move";
   return group.problems.length > 0 ? "a missing or unhealthy allocation can hold up its moves" : null;

@@ -5,13 +5,10 @@ import { isClearlyWorse, RANK } from "../ranks/rank.js";
 import { alternativesTo, type GroupRanking } from "./allowed-nodes.js";
 import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
 
-const UNREAD_CHECKS_NOTE =
-  "This command cannot see all of the group's checks. Use --consul, with tokens that may read the job and its services.";
-
-/** Returns the notes for a group whose `allowed` clients the ranks do compare. */
-export function rankNotes(allowed: readonly ClientRank[], ranking: GroupRanking): string[] {
+/** Returns the notes for a group whose `allowed` clients the ranks do compare. Allocations on `usedIds` could gain by a move. */
+export function rankNotes(allowed: readonly ClientRank[], ranking: GroupRanking, usedIds: readonly string[]): string[] {
   const { job, group, clients, isByDatacenter } = ranking;
-  const used = clients.filter(({ id }) => group.copies.some(({ clientId }) => clientId === id));
+  const used = clients.filter(({ id }) => usedIds.includes(id));
   const good = allowed.filter(({ rank }) => rank <= RANK.rest);
   const better = used.flatMap((own) =>
     alternativesTo(own, allowed, ranking).flatMap((other) =>
@@ -31,7 +28,7 @@ export function rankNotes(allowed: readonly ClientRank[], ranking: GroupRanking)
 }
 
 /** Says what to expect of the next moves, although nothing in the job file is wrong. */
-export function moveOutlook(allowed: readonly ClientRank[], ranking: GroupRanking) {
+export function moveOutlook(allowed: readonly ClientRank[], ranking: GroupRanking, readsConsul = false) {
   const { job, group, isByDatacenter } = ranking;
   const spansDatacenters = new Set(allowed.map(({ datacenter }) => datacenter)).size > 1;
   const staysInDatacenter = spansDatacenters && !isByDatacenter && followsWithoutCrossing(ranking);
@@ -40,8 +37,18 @@ export function moveOutlook(allowed: readonly ClientRank[], ranking: GroupRankin
     moveNotes.push(
       "Nomad's registry lists a replacement before it listens, so callers need retries or checks of their own.",
     );
-  if (group.hasUnreadChecks && group.reasonNotToFollow === undefined) moveNotes.push(UNREAD_CHECKS_NOTE);
+  if (group.hasUnreadChecks && group.reasonNotToFollow === undefined) moveNotes.push(unreadChecksNote(readsConsul));
   return { staysInDatacenter, moveNotes };
+}
+
+function unreadChecksNote(readsConsul: boolean): string {
+  return `This command cannot see all of the group's checks. ${serviceAccessAdvice(readsConsul)}`;
+}
+
+export function serviceAccessAdvice(readsConsul: boolean): string {
+  const tokens =
+    "tokens that may read the services. For Consul, `hypercore acl render --role services` prints the policy.";
+  return `${readsConsul ? "Use" : "Add --consul, with"} ${tokens}`;
 }
 
 function followsWithoutCrossing({ job, group }: GroupRanking): boolean {
@@ -55,11 +62,14 @@ function datacenterNote(job: RankedJob): string {
 }
 
 /** Returns the notes that hold whatever the ranks are. */
-export function jobFileNotes({ requirements, hasUnreadChecks, canCancelRanks }: RankedGroup): string[] {
+export function jobFileNotes(
+  { requirements, hasUnreadChecks, canCancelRanks }: RankedGroup,
+  readsConsul = false,
+): string[] {
   const notes = requirements
     .filter(({ excludedIds }) => excludedIds === undefined)
     .map(({ name }) => `This command cannot judge the job's ${name}, which might rule out some nodes.`);
-  if (hasUnreadChecks) notes.push(UNREAD_CHECKS_NOTE);
+  if (hasUnreadChecks) notes.push(unreadChecksNote(readsConsul));
   if (canCancelRanks)
     notes.push(
       "Warning: the job's own affinities can cancel the weights of the ranks exactly. Nomad before 1.10.2 then prefers the " +
@@ -82,6 +92,10 @@ export function deploymentWait(job: RankedJob, { canaries, copies, ownRules }: R
 }
 
 /** Returns the arguments that name the job in a `nomad job` command. */
-export function jobArguments({ namespace, jobId }: Pick<RankedJob, "namespace" | "jobId">): string {
-  return `${namespace === "default" ? "" : `-namespace=${namespace} `}${quoteForShell(jobId)}`;
+export function jobArguments(job: Pick<RankedJob, "namespace" | "jobId">): string {
+  return namespaceFlag(job) + quoteForShell(job.jobId);
+}
+
+export function namespaceFlag({ namespace }: Pick<RankedJob, "namespace">): string {
+  return namespace === "default" ? "" : `-namespace=${namespace} `;
 }

@@ -18,12 +18,13 @@ function reasonsOf(group: GroupExplanation): string[] {
   if (group.reasonNotSteered !== null) return [group.reasonNotSteered];
   if (group.policy !== null && !group.areRanksCurrent) return [`The ranks of ${group.policy} are frozen.`];
   if (group.deploymentWait !== null) return [group.deploymentWait];
-  const others = group.copies.filter(({ isOnBestNode }) => !isOnBestNode);
+  const movable = group.copies.filter(({ isFarByDesign }) => !isFarByDesign);
+  const others = movable.filter(({ isOnBestNode }) => !isOnBestNode);
   // The owner of a group that has opted in must learn of an obstacle before the failover.
   if (group.reasonNotToFollow !== null && (group.hasOptedIn || others.length > 0))
     return [`Running allocations are not moved. ${group.reasonNotToFollow}`];
-  if (others.length === 0) return [];
-  const given = new Set(others.flatMap(({ reasonToStay }) => reasonToStay ?? []));
-  if (given.size > 0) return [...given];
+  // An allocation on a best node has a reason too, if its group should spread out.
+  const given = new Set(movable.flatMap(({ reasonToStay }) => reasonToStay ?? []));
+  if (given.size > 0 || others.length === 0 || group.movingFrom !== undefined) return [...given];
   return group.notes.length > 0 ? group.notes : ["The placement leader has found no better node so far."];
 }

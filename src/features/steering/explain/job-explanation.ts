@@ -14,9 +14,11 @@ import {
   type Standings,
   standingsOf,
 } from "../ranks/standings.js";
+import type { Sites } from "../sites/site-latencies.js";
 import { allowedClients, alternativesTo, findMismatch, type GroupRanking } from "./allowed-nodes.js";
 import { type FixContext, fixLines } from "./fix.js";
-import { type FollowingInputs, followingOf, type GroupFollowing } from "./following.js";
+import { type FollowingInputs, followingOf, type GroupFollowing, healthyMoveFrom } from "./following.js";
+import { balanceOf, gatheringNote } from "./gathering.js";
 import { deploymentWait, jobFileNotes, moveOutlook, rankNotes } from "./group-notes.js";
 import type { ClientRank, RankedJob } from "./ranked-job.js";
 
@@ -45,6 +47,12 @@ export interface GroupExplanation extends GroupFollowing {
   notes: string[];
   /** The lines that say what to expect of the next moves. */
   moveNotes: string[];
+  /** Present if the group runs in one zone or on one client, although it may use others. It includes the fix. */
+  gatheringNote: string | null;
+  /** The services with a port but no check, if other services of the group have one. */
+  uncheckedServices: readonly string[];
+  /** The node that an allocation is leaving in a healthy move. The JSON omits it. */
+  movingFrom: string | undefined;
   /** True if the group may run in several Nomad datacenters, but does not follow the ranks from one to another. */
   staysInDatacenter: boolean;
   /** The group's `count`. It is null unless the job is a running service, or if a sidecar of 0.8 read the job. */
@@ -71,6 +79,8 @@ export interface AllocationExplanation {
   isCanary: boolean;
   /** Only the nodes that the group may use count. It is null if neither ranks nor scores compare them. */
   isOnBestNode: boolean | null;
+  /** True if the group's spread wants the allocation outside the target's zone, although a better node exists. */
+  isFarByDesign: boolean;
   /** `why` has the values in which the allocation's node is worse now. */
   betterNodes: { node: string; rank: Rank; isBorrowed: boolean; why: string[] }[];
   reasonToStay: string | null;
@@ -78,6 +88,10 @@ export interface AllocationExplanation {
 
 export interface ExplanationInputs extends FixContext, FollowingInputs {
   nodes: readonly NodeView[];
+  /** The nodes' zones. Without them, no group counts as gathered in one. */
+  sites?: Sites;
+  /** True if the reader has its own connection to Consul. */
+  readsConsul?: boolean;
   /** Keyed by policy, without those that could not be applied. */
   decisions: ReadonlyMap<string, RankDecision>;
   /** This reader cannot see the services of these policies, so its values would not explain the leader's ranks. */
@@ -99,6 +113,7 @@ interface Comparison {
   /** The trusted nodes' names by the IDs of their Nomad clients. */
   names: ReadonlyMap<string | undefined, string>;
   decision: RankDecision | undefined;
+  balance: ReturnType<typeof balanceOf>;
   isMismatched: boolean;
   /** After a mismatch, these ranks from the current scores replace those in Nomad. */
   ownRanks: ReadonlyMap<string, Rank> | undefined;
@@ -122,6 +137,7 @@ export function explainJob(job: RankedJob, inputs: ExplanationInputs): JobExplan
 
 function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupExplanation {
   const { job, group, policy } = ranking;
+  const { sites, readsConsul } = inputs;
   const allowed = allowedClients(ranking);
   const mismatch = allowed.length === 0 ? undefined : findMismatch(allowed, ranking);
   const names = new Map(
@@ -129,24 +145,38 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
   );
   const decision = inputs.incomparable.includes(policy) ? undefined : inputs.decisions.get(policy);
   const ownRanks = mismatch && decision && rankAmong(allowed, ranking, standingsOf(decision, inputs.warned), names);
-  const comparison = { ranking, allowed, names, decision, ownRanks, isMismatched: mismatch !== undefined };
+  const balance = balanceOf(ranking);
+  const comparison = { ranking, balance, allowed, names, decision, ownRanks, isMismatched: mismatch !== undefined };
   // A single node leaves nothing to choose.
   const fixable = allowed.length > 1 ? mismatch : undefined;
+  const copies = group.copies.map(({ id, clientId }) => explainAllocation(id, clientId, comparison, inputs));
+  const movable = copies.filter(({ isFarByDesign }) => !isFarByDesign);
+  const usedIds = movable.map(({ clientId }) => clientId);
+  const stays = inputs.stays.filter((stay) => movable.some(({ allocationId }) => allocationId === stay.allocationId));
+  const following = followingOf(job, group, { ...inputs, stays });
+  const outlook = moveOutlook(allowed, ranking, readsConsul);
+  const followsAnywhere = following.follows && !outlook.staysInDatacenter && !ranking.isByDatacenter;
   return {
     group: group.name,
     policy: policy || null,
-    ...followingOf(job, group, inputs),
+    ...following,
     areRanksCurrent: inputs.currentPolicies.includes(policy),
     reasonNotSteered: fixable?.reason ?? null,
     cure: fixable === undefined ? [] : fixLines(fixable, ranking, inputs),
     deploymentWait: deploymentWait(job, group) ?? null,
-    notes: [...(fixable === undefined ? rankNotes(allowed, ranking) : []), ...jobFileNotes(group)],
-    ...moveOutlook(allowed, ranking),
+    notes: [
+      ...(fixable === undefined ? rankNotes(allowed, ranking, usedIds) : []),
+      ...jobFileNotes(group, readsConsul),
+    ],
+    ...outlook,
+    gatheringNote: gatheringNote(ranking, { allowed, names, sites, followsAnywhere }) ?? null,
+    uncheckedServices: group.uncheckedServices ?? [],
+    movingFrom: healthyMoveFrom(job, group, inputs),
     count: group.count ?? null,
     problems: group.problems,
     targets: inputs.targets?.get(policy) ?? [],
     pauses: group.reasonNotToFollow === undefined ? inputs.pauses : [],
-    copies: group.copies.map(({ id, clientId }) => explainAllocation(id, clientId, comparison, inputs)),
+    copies,
   };
 }
 
@@ -175,7 +205,7 @@ function explainAllocation(
   comparison: Comparison,
   { warned, stays, failedJobs }: ExplanationInputs,
 ): AllocationExplanation {
-  const { ranking, names, decision, ownRanks, isMismatched } = comparison;
+  const { ranking, names, decision, ownRanks, isMismatched, balance } = comparison;
   const own = ranking.clients.find(({ id }) => id === clientId);
   const node = names.get(clientId) ?? null;
   const fault = warned.get(node ?? "") ?? null;
@@ -201,6 +231,7 @@ function explainAllocation(
     isBorrowed: own?.isBorrowed === true,
     isCanary: ranking.group.canaries?.ids.includes(allocationId) === true,
     isOnBestNode: isMismatched && ownRanks === undefined ? null : isBest,
+    isFarByDesign: own?.isFar === true && !isBest && fault === null && (balance === "even" || balance === "near"),
     betterNodes: better.map(({ id, name, rank, isBorrowed = false }) => {
       const other = names.get(id) ?? name ?? id;
       return { node: other, rank, isBorrowed, why: whyWorseThan(other, isBorrowed) };
@@ -219,9 +250,10 @@ function betterClients(own: ClientRank, { allowed, ranking, ownRanks }: Comparis
 }
 
 function reasonToStay(own: ClientRank, leadersReason: string | undefined, comparison: Comparison): string | undefined {
-  const { ranking, allowed, isMismatched } = comparison;
+  const { ranking, allowed, isMismatched, balance } = comparison;
   if (ranking.group.canaries !== undefined) return undefined;
   if (own.rank === RANK.noData) return isMismatched ? undefined : "Nothing is moved off a node with rank 5.";
+  if (balance === "near" && leadersReason !== undefined) return leadersReason;
   // The leader learns of constraints only from its plan, so it also waits for nodes that the allocation can never reach.
   const worstTarget = isMismatched && own.rank < RANK.poor ? RANK.runnerUp : RANK.rest;
   const targets = allowed.filter(({ rank }) => rank <= worstTarget && isClearlyWorse(own.rank, rank));

@@ -6,7 +6,7 @@ import { isLedgerKey } from "../../placement/leader/ledger-key.js";
 import { pauseStatusIn } from "../../placement/leader/pause.js";
 import type { StoredDocument } from "../../placement/stored-records.js";
 import { pauseAfterFailure } from "../follow/timing-rules.js";
-import { type Ledger, parseLedger } from "../ledger.js";
+import { type AllocationMove, type Ledger, parseLedger } from "../ledger.js";
 import { stayText } from "../moves/stay-reason.js";
 import { parseRankStatus, parseRankStatuses } from "../ranks/rank-status.js";
 
@@ -23,6 +23,7 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
   const failingClients = policies.flatMap((policy) => statusOf(policy)?.failingClients ?? []);
   const inputs = {
     stays: ledger?.following?.stays ?? [],
+    moves: movesIn(ledger),
     pauses: pauseTexts(documents, ledger, nowMs),
     namespaces: isRanked ? parseLeaderReport(lock?.value).namespaces : undefined,
     targets: new Map(policies.map((policy) => [policy, statusOf(policy)?.targets ?? []])),
@@ -31,6 +32,10 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
     rankedNames: lock === undefined ? [] : parseRankStatuses(lock.value).map(({ policy }) => policy),
   };
   return { statusOf, ledger, inputs };
+}
+
+export function movesIn(ledger: Ledger | undefined): AllocationMove[] {
+  return [ledger?.replacing ?? [], ledger?.move ?? []].flat();
 }
 
 function pauseTexts(documents: readonly StoredDocument[], ledger: Ledger | undefined, nowMs: number): string[] {

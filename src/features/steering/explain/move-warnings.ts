@@ -42,6 +42,12 @@ export function moveWarnings(job: MovableJob, name: string, dependents: readonly
   return [...new Set(warnings)];
 }
 
+/** Names the services with a port but no check. A group without any check has a warning and a longer wait instead. */
+export function uncheckedServices(services: readonly GroupService[]): string[] {
+  if (!services.some(({ hasCheck }) => hasCheck)) return [];
+  return [...new Set(services.filter(({ hasPort, hasCheck }) => hasPort && !hasCheck).map(({ name }) => name))];
+}
+
 /** A template of the group itself is a reason to stay, and needs no warning. */
 function otherGroupsOf({ namespace, jobId, document }: MovableJob, name: string): DependentJob {
   const TaskGroups = taskGroups.read(document).filter(({ Name }) => Name !== name);

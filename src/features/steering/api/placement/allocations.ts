@@ -1,8 +1,9 @@
 /** Places allocations by the nodes' signed workloads. Those can lag, so the leader's ledger decides about moves. */
-import type { JobName } from "../../../../agents/nomad/job-name.js";
+import { type JobName, launcherOf } from "../../../../agents/nomad/job-name.js";
 import { groupByKey } from "../../../../beacon/group-by.js";
 import type { Workload } from "../../../../beacon/records/record.js";
 import { isCurrent, type NodeView } from "../../../../beacon/trust/node-view.js";
+import { movesIn } from "../../explain/leader-state.js";
 import type { AllocationMove, Ledger } from "../../ledger.js";
 import { isNamedInReason } from "../../moves/earlier-releases.js";
 import type { PageAllocation } from "./fields.js";
@@ -19,20 +20,14 @@ type SignedWorkload = Workload & { view: NodeView };
 
 /** The leader's clock dates a move, and that of a Nomad server dates its replacement. */
 const CLOCK_TOLERANCE_MS = 5_000;
-/** The suffix by which the ID of a launched job differs from its parent's. */
-const LAUNCH_SUFFIX = /\/(periodic|dispatch)-[^/]+$/;
 
 const groupKey = ({ namespace, jobId, group }: GroupName) => JSON.stringify([namespace, jobId, group]);
-
-export function movesIn(ledger: Ledger | undefined): AllocationMove[] {
-  return [ledger?.replacing ?? [], ledger?.move ?? []].flat();
-}
 
 /** Returns a function that lists the allocations of a task group. */
 export function allocationFinder(nodes: readonly NodeView[], ledger: Ledger | undefined) {
   const signed = groupByKey(
     nodes.flatMap((view) => view.state?.record.workloads?.map((workload) => ({ ...workload, view })) ?? []),
-    ({ namespace, job, taskGroup }) => groupKey({ namespace, jobId: job.replace(LAUNCH_SUFFIX, ""), group: taskGroup }),
+    ({ namespace, job, taskGroup }) => groupKey({ namespace, jobId: launcherOf(job), group: taskGroup }),
   );
   const moves = new Map(movesIn(ledger).map((move) => [groupKey(move), move]));
   const done = ledger?.actions.filter(({ isDryRun }) => !isDryRun) ?? [];

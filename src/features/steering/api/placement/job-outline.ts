@@ -2,6 +2,7 @@
 import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import type { RankedJob } from "../../explain/ranked-job.js";
 import { policiesOf, reasonNotToFollow } from "../../follow/follow-rules.js";
+import { hasSideSpread } from "../../follow/sides.js";
 import { type GroupObstacle, stayText } from "../../moves/stay-reason.js";
 
 /** The words of other obstacles can quote the job file, such as the path of a mount. */
@@ -23,6 +24,7 @@ export function outlineOf(job: MovableJob, nowMs: number): RankedJob | undefined
       ...(obstacle && { reasonNotToFollow: obstacleText(obstacle, nowMs) }),
       ...(job.isService && { count: group.count }),
       crossesDatacenters: group.crossesDatacenters,
+      hasSideSpread: hasSideSpread(group),
       copies: [],
       ownRules: [],
       requirements: [],

@@ -1,7 +1,7 @@
 /**
  * Holds what the tab "Placement" needs from Nomad, for all visitors together. It reads only on request. After loading,
- * each interval has one list of jobs, three changed jobs, the loans and the seven ranks of one policy. That is
- * at most 60 calls a minute.
+ * each interval has one list of jobs, two changed jobs, the loans, and the far side and seven ranks of one policy.
+ * That is at most 60 calls a minute.
  */
 import { undefinedOnError } from "../../../../agents/agent-error.js";
 import { forEachConcurrently } from "../../../../agents/for-each-concurrently.js";
@@ -10,11 +10,12 @@ import type { NomadSteering } from "../../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName } from "../../../../agents/nomad/job-name.js";
 import type { NomadUserJobs } from "../../../../agents/nomad/user-jobs.js";
 import type { Clock } from "../../../../runtime/clock.js";
-import { type ClientRank, type RankedJob, readClientRanks } from "../../explain/ranked-job.js";
+import { readClientRanks } from "../../explain/job-reader.js";
+import type { ClientRank, RankedJob } from "../../explain/ranked-job.js";
 import { outlineOf } from "./job-outline.js";
 
 const READ_INTERVAL_MS = 12_000;
-const JOBS_PER_INTERVAL = 3;
+const JOBS_PER_INTERVAL = 2;
 const MAX_CONCURRENT_READS = 4;
 /** The time without a request after which the next visitor loads afresh, instead of seeing old data. */
 const IDLE_AFTER_MS = 60_000;

@@ -7,10 +7,10 @@ import { selectorName } from "../../../../policy/file/service-selector.js";
 import { selectorsOf } from "../../../placement/targets/target.js";
 import { groupLabel, obstacleLines } from "../../explain/group-summary.js";
 import { explainJob } from "../../explain/job-explanation.js";
-import type { LeaderState } from "../../explain/leader-state.js";
+import { type LeaderState, movesIn } from "../../explain/leader-state.js";
 import type { ClientRank, RankedJob } from "../../explain/ranked-job.js";
 import type { Sites } from "../../sites/site-latencies.js";
-import { allocationFinder, type LocatedAllocation, movesIn } from "./allocations.js";
+import { allocationFinder, type LocatedAllocation } from "./allocations.js";
 import type { PolicyPicture } from "./fields.js";
 import { type NodeInZone, zonesOf } from "./zones.js";
 
@@ -98,7 +98,9 @@ function groupsInLedger({ nodes, leader }: PictureInput): ShownGroup[] {
   }));
   const staying = leader.inputs.stays.flatMap(({ allocationId, code, reason }) => {
     const label = jobsById.get(allocationId);
-    return label === undefined || code === "moving" ? [] : { label, total: 0, allocations: [], reasons: [reason] };
+    return label === undefined || code === "moving" || code === "far-by-design"
+      ? []
+      : { label, total: 0, allocations: [], reasons: [reason] };
   });
   return [...moving, ...staying];
 }

@@ -7,6 +7,7 @@ import type { RankedJob } from "../../../../../src/features/steering/explain/ran
 async function warningsFor(...policies: string[]): Promise<string[]> {
   const lock = { name: leaderLockKey("dc1"), value: Buffer.from(JSON.stringify({ ranks: [{ policy: "*" }] })) };
   const source = {
+    endpoint: { kind: "consul" },
     stored: { eligibility: async () => [lock], policy: async () => undefined },
     clusterPolicy: async () => undefined,
     services: async () => new Map(),

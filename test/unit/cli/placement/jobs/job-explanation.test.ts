@@ -1,6 +1,7 @@
 import { jobExplanationText } from "../../../../../src/cli/placement/jobs/job-explanation.js";
 import { explainJob, type ExplanationInputs } from "../../../../../src/features/steering/explain/job-explanation.js";
-import { parseRankedJob, RankedJobReader } from "../../../../../src/features/steering/explain/ranked-job.js";
+import { RankedJobReader } from "../../../../../src/features/steering/explain/job-reader.js";
+import { parseRankedJob } from "../../../../../src/features/steering/explain/ranked-job.js";
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import type { Rank } from "../../../../../src/features/steering/ranks/rank.js";

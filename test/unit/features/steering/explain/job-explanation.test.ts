@@ -4,11 +4,13 @@ import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import { steeringCalls } from "../../../../../src/agents/nomad/steering/calls.js";
 import { userJobCalls } from "../../../../../src/agents/nomad/user-jobs.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
-import { jobExplanationText } from "../../../../../src/cli/placement/jobs/job-explanation.js";
+import { jobDocument, jobExplanationText } from "../../../../../src/cli/placement/jobs/job-explanation.js";
 import { jobOverviewText } from "../../../../../src/cli/placement/jobs/job-overview.js";
 import { explainJob, type ExplanationInputs } from "../../../../../src/features/steering/explain/job-explanation.js";
-import { parseRankedJob, RankedJobReader } from "../../../../../src/features/steering/explain/ranked-job.js";
-import { rankAffinities, rankConstraint } from "../../../../../src/features/steering/ranks/blocks.js";
+import { RankedJobReader } from "../../../../../src/features/steering/explain/job-reader.js";
+import { parseRankedJob } from "../../../../../src/features/steering/explain/ranked-job.js";
+import { rankAffinities, rankConstraint, sideSpread } from "../../../../../src/features/steering/ranks/blocks.js";
+import { findSites } from "../../../../../src/features/steering/sites/site-latencies.js";
 import { candidate, decideOver, evaluator } from "../../../../harness/candidates.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 
@@ -17,6 +19,8 @@ interface Setting extends Partial<ExplanationInputs> {
   on: number[];
   ranks?: number[];
   borrowers?: number[];
+  far?: number[];
+  down?: number[];
   job?: object;
   group?: object;
   /** Nomad says that these nodes fail a filter that contains the key. */
@@ -43,6 +47,8 @@ function scriptedNomad({
   on,
   ranks = [1, 1, 3, 3, 4, 1],
   borrowers = [],
+  far = [],
+  down = [],
   job,
   group,
   failing = {},
@@ -61,6 +67,8 @@ function scriptedNomad({
   const listClients = (filter: string) => {
     filters.push(filter);
     if (filter.includes("borrowed_until")) return CLIENTS.filter((_, i) => borrowers.includes(i + 1));
+    if (filter === "") return CLIENTS.map((one, i) => (down.includes(i + 1) ? { ...one, Status: "down" } : one));
+    if (filter.endsWith('"far"')) return CLIENTS.filter((_, i) => far.includes(i + 1));
     if (!filter.startsWith("not (")) return CLIENTS.filter((_, i) => filter.endsWith(`"${ranks[i]}"`));
     const [, failed = []] = Object.entries(failing).find(([text]) => filter.includes(text)) ?? [];
     if (failed === "refused") throw new NomadError("rejected", "nodes", "failed to read filter expression");
@@ -68,6 +76,7 @@ function scriptedNomad({
   };
   const send: SendNomadCall = async ({ path, query }, decode) => {
     if (path === "/v1/nodes") return decode(listClients(query?.["filter"] ?? ""));
+    if (path.startsWith("/v1/node/")) return decode({ ...CLIENTS.find(({ ID }) => path.endsWith(ID)), ModifyIndex: 1 });
     if (path.endsWith("/deployment")) return decode(deployment ?? null);
     if (path.endsWith("/allocations"))
       return decode(on.map((n, i) => ({ ID: `alloc-${i}`, Name: `api.web[${i}]`, NodeID: `client-${n}`, ...running })));
@@ -105,6 +114,8 @@ async function explanationOf(setting: Setting, name = { namespace: "default", jo
 }
 
 const explained = async (setting: Setting) => jobExplanationText(await explanationOf(setting), PLAIN);
+
+const listed = async (setting: Setting) => jobOverviewText([await explanationOf(setting)], PLAIN);
 
 test("explainJob says which ranks are borrowed, and that nothing moves for them", async () => {
   const text = await explained({ on: [3, 4, 1], borrowers: [1, 2, 4] });
@@ -321,11 +332,153 @@ describe("both forms of cluster explain, before a failover", () => {
   });
 });
 
+const ZONED = {
+  far: [3, 4, 5],
+  stays: [],
+  sites: findSites({
+    links: CLIENTS.slice(1).map(({ Name }) => ({ a: "node-1", b: Name, rttUs: 500, minUs: 400 })),
+    zones: new Map(CLIENTS.map(({ Name, Datacenter }) => [Name, Datacenter])),
+    labelled: new Set(CLIENTS.map(({ Name }) => Name)),
+    atMs: 0,
+  }),
+};
+const SPREAD = { Spreads: [sideSpread("fast")] };
+
+describe("a group with the spread over the sides", () => {
+  test.each([
+    { on: [3, 1, 2], share: "2 of 3, 1", job: {} },
+    { on: [3, 1], share: "1 of 2, 1", job: { Meta: {} } },
+    { on: [3, 4, 5, 1, 1, 2], share: "3 of 6, 3", job: {} },
+  ])("has no obstacle on the nodes $on", async ({ on, share, job }) => {
+    const stays = [{ allocationId: "alloc-0", code: "no-room-on-better-nodes", reason: "It stays." }];
+    const setting = { ...ZONED, on, job, stays, group: { ...SPREAD, Count: on.length } };
+    expect((await listed(setting)).split("\n").slice(1)).toEqual([expect.stringContaining(`${share} far by design`)]);
+    expect(await explained(setting)).not.toMatch(/worse than|competes|It stays|Note/);
+    expect((await explanationOf(setting)).groups[0]?.copies[0]).toMatchObject({
+      isOnBestNode: false,
+      isFarByDesign: true,
+    });
+  });
+
+  test.each<Setting>([
+    { on: [3, 4, 1] },
+    { on: [3], group: { ...SPREAD, Count: 1 } },
+    { on: [3, 1, 2], warned: new Map([["node-3", "it loses packets"]]) },
+    { on: [3, 1, 2], group: {} },
+  ])("is not far by design with too much far, a fault or no spread (case %#)", async (setting) => {
+    const text = await explained({ ...ZONED, group: SPREAD, ...setting });
+    expect(text).toContain("node-3 is worse than");
+    expect(text).not.toContain("by design");
+  });
+
+  test("shows why the leader has not spread it out", async () => {
+    const stays = [{ allocationId: "alloc-0", reason: "No far node has room." }];
+    for (const form of [explained, listed])
+      expect(await form({ ...ZONED, on: [1, 1, 2], group: SPREAD, stays })).toContain(": No far node has room.");
+  });
+});
+
+describe("a gathered group", () => {
+  test.each<Setting & { note: RegExp }>([
+    { on: [1, 1, 2], note: /in one zone, east.*`hypercore policy render fast --spread`.*IBRL moves/ },
+    { on: [2, 2, 2], job: { Meta: {} }, note: /on one client, node-2.*--spread.*`nomad alloc stop alloc-0`/ },
+    { on: [1, 1, 2], job: { Meta: {} }, group: SPREAD, note: /fail with it. A spread places only new.*alloc stop/ },
+    { on: [1, 1, 2], job: { Meta: { ibrl_follow_ranks: "true" } }, note: /alloc stop/ },
+    { on: [4, 5, 5], far: [], note: /in one zone, north.*the attribute that has your zones.*alloc stop/ },
+    { on: [1, 1, 1], job: { Datacenters: ["east"] }, note: /on one client.*over \$\{node.unique.id\}/ },
+  ])("gets the note $note", async ({ note, ...setting }) => {
+    expect(await explained({ ...ZONED, ...setting })).toMatch(note);
+  });
+
+  test.each<Setting>([
+    { on: [1], group: { Count: 1 } },
+    { on: [1, 2] },
+    { on: [3, 4, 5] },
+    { on: [1, 1, 2], job: { Datacenters: ["east"] } },
+    { on: [1, 1, 2], ranks: [1, 1, 6, 6, 5, 1] },
+    { on: [1, 1, 1], job: { Type: "batch" } },
+  ])("is not reported for %j", async (setting) => {
+    expect(await explained({ ...ZONED, ...setting })).not.toContain("would fail");
+  });
+
+  test("shares one line of the list with the others, and still follows", async () => {
+    const api = await explanationOf({ ...ZONED, on: [1, 1, 2] });
+    const shop = await explanationOf({ ...ZONED, on: [2, 2, 2], job: { Meta: {} } });
+    expect(jobOverviewText([api, { ...shop, job: "shop" }], PLAIN)).toMatch(
+      /yes\n.*no\n\napi, shop: Note: All .*--spread`\.$/,
+    );
+  });
+});
+
+describe("a distinct_property constraint", () => {
+  const atMost = (limit: number) => where("${node.datacenter}", "distinct_property", `${limit}`);
+  const failing = { east: [3, 4, 5, 6], west: [1, 2, 4, 5, 6], north: [1, 2, 3], "not (not (ID": [1, 2, 3, 4, 5, 6] };
+  const web = { Name: "web", Count: 3, Affinities: rankAffinities("fast") };
+
+  test.each<Partial<Setting> & { limit: string | undefined }>([
+    { group: atMost(1), limit: undefined },
+    { group: { ...atMost(2), Scaling: { Max: 6 } }, limit: undefined },
+    { group: { ...atMost(2), Scaling: { Max: 7 } }, limit: "6, below its scaling maximum of 7" },
+    { group: atMost(1), down: [4, 5], limit: "2, below its count of 3" },
+    { group: atMost(2), job: { Datacenters: ["east"] }, limit: "2, below its count of 3" },
+    { group: where("${meta.rack}", "distinct_property", "5"), limit: "0, below its count of 3" },
+    { job: { ...atMost(2), TaskGroups: [web, { Name: "other", Count: 5 }] }, limit: "1, below its count of 3" },
+  ])("limits the group to $limit (case %#)", async ({ limit, ...setting }) => {
+    for (const form of [explained, listed]) {
+      const text = await form({ on: [1, 3], failing, ...setting });
+      expect(/distinct_property on \S+ limits the group to ([^.]+)/.exec(text)?.[1]).toBe(limit);
+    }
+  });
+});
+
+describe("a move", () => {
+  const move = {
+    namespace: "default",
+    jobId: "api",
+    group: "web",
+    node: "node-3",
+    allocationId: "old",
+    atMs: 0,
+    isStopped: true,
+  };
+
+  test("is called a move, but not in the JSON", async () => {
+    const setting = { on: [1, 2], moves: [move] };
+    expect(await listed(setting)).toContain("  moving\n\napi: An allocation is moving off node-3.");
+    expect(await explained(setting)).not.toContain("unhealthy");
+    expect(jobDocument(await explanationOf(setting))).toEqual(jobDocument(await explanationOf({ on: [1, 2] })));
+  });
+
+  test.each<Setting>([
+    { on: [1, 2], moves: [{ ...move, hasFailed: true }] },
+    { on: [1, 2], moves: [{ ...move, namespace: "other" }] },
+    { on: [1], moves: [move] },
+  ])("hides no other trouble (case %#)", async (setting) => {
+    expect(await listed(setting)).toContain("not now");
+  });
+});
+
+describe("a group's checks", () => {
+  const Services = [{ Name: "api", PortLabel: "http" }, { Name: "marker" }, { Name: "admin", PortLabel: "9000" }];
+  const Tasks = [{ Name: "main", Services: [{ Name: "metrics", PortLabel: "metrics", Checks: [{}] }] }];
+
+  test("leave out services with a port, which one line names", async () => {
+    const linesFor = async (group: object) => (await explained({ on: [1, 1, 2], group })).match(/cannot judge.*/g);
+    expect(await linesFor({ Services, Tasks })).toEqual([expect.stringMatching(/no check: api and admin\.$/)]);
+    expect([await linesFor({ Services }), await linesFor({ Tasks })]).toEqual([null, null]);
+  });
+
+  test.each([true, false])("that are unread need --consul only through a sidecar (%s)", async (readsConsul) => {
+    const text = await explained({ on: [1, 1, 2], group: { Services: Tasks[0]?.Services }, readsConsul });
+    expect([text.includes("--role services"), text.includes("--consul")]).toEqual([true, !readsConsul]);
+  });
+});
+
 describe("RankedJobReader", () => {
   test("lists the clients once for all jobs with the same policy and constraint", async () => {
     const { reader, filters } = scriptedNomad({ on: [5], ...ON_WORKERS });
     await Promise.all(["a", "b", "c"].map((jobId) => reader.read({ namespace: "default", jobId })));
-    expect(filters).toHaveLength(9);
+    expect(filters).toHaveLength(10);
   });
 });
 
@@ -350,8 +503,25 @@ describe("jobOverviewText", () => {
       "api: It can move after 12:05 UTC.",
       `blog, docs: Running allocations are not moved. The job's meta lacks ibrl_follow_ranks = "true".`,
       "encode: The best nodes, such as node-1, are ruled out by the job's constraint ${node.class} = worker.",
+      expect.stringMatching(/^docs, encode: Note: All allocations run in one zone or on one client/),
       "",
       "If the ranks do not fit a job, `hypercore cluster explain JOB` prints the commands that fix it.",
+    ]);
+  });
+
+  test("gives the runs of a job one row, also if that job is gone", async () => {
+    const batch = (jobId: string, on: number[], more = {}) =>
+      explanationOf({ on, job: { Type: "batch", Meta: {}, ...more } }, { namespace: "default", jobId });
+    const jobs = await Promise.all([
+      batch("backup/periodic-1800000000", [1]),
+      batch("encode", [], { ParameterizedJob: {} }),
+      ...[[1, 2], [3], [4]].map((on, i) => batch(`encode/dispatch-1800000000-0000000${i}`, on)),
+    ]);
+    expect(jobOverviewText(jobs, PLAIN).split("\n").slice(1)).toEqual([
+      "backup  web    fast    1 of 1 (1 run)   no",
+      "encode  web    fast    2 of 4 (3 runs)  no",
+      "",
+      expect.stringMatching(/^encode: Running allocations are not moved/),
     ]);
   });
 

@@ -1,6 +1,7 @@
 import type { PagePlacement } from "../../../../../../src/features/steering/api/placement/fields.js";
 import { PlacementReader } from "../../../../../../src/features/steering/api/placement/route.js";
 import { actionOf } from "../../../../../../src/features/steering/moves/move-step.js";
+import { sideSpread } from "../../../../../../src/features/steering/ranks/blocks.js";
 import { manualClock } from "../../../../../harness/manual-clock.js";
 import { NOW_MS } from "../../../../../harness/records.js";
 import { type ShownCluster, viewsOf } from "../../../../../harness/shown-cluster.js";
@@ -96,6 +97,16 @@ describe("PlacementReader", () => {
         reason: `Running allocations are not moved. The job's meta lacks ibrl_follow_ranks = "true".`,
       },
     ]);
+  });
+
+  test.each([
+    { hosts: [3, 1, 4], reasons: 0 },
+    { hosts: [3, 1, 2], reasons: 1 },
+    { hosts: [3, 3, 4], reasons: 1 },
+  ])("gives $reasons reasons for a job with the spread on the hosts $hosts", async ({ hosts, reasons }) => {
+    const jobs = [{ id: "api", hosts, group: { Spreads: [sideSpread("near-db")] } }];
+    const { picture } = await setUp({ jobs, far: [1, 2], ledger: { following: STAY } }).read();
+    expect(picture?.stays).toHaveLength(reasons);
   });
 
   test("quotes nothing from a job file", async () => {

@@ -1,0 +1,19 @@
+/** Names all that `cluster explain` needs at its first error, so that a job's owner asks the operator only once. */
+import { AgentError } from "../../../agents/agent-error.js";
+import { ApiError } from "../../../api/messages/api-error.js";
+import { CommandError } from "../../command/command-error.js";
+import { type CommandFlags, describeFailure } from "../../command/failure.js";
+
+export const NEEDED_ACCESS = [
+  "To explain a job from a workstation, set CONSUL_HTTP_ADDR and NOMAD_ADDR. With ACLs, also set:",
+  "  CONSUL_HTTP_TOKEN  A token with the policy of `hypercore acl render --role reader`. To see checks and the policy's " +
+    "target, it also needs that of `hypercore acl render --role services`.",
+  "  NOMAD_TOKEN        A token with node:read, and with list-jobs and read-job in the job's namespace.",
+].join("\n");
+
+/** Extends the message of a missing connection or permission, and keeps its code. */
+export function withNeededAccess(error: unknown, command: CommandFlags): unknown {
+  if (!(error instanceof ApiError || error instanceof AgentError || error instanceof CommandError)) return error;
+  if (error.code !== "unreachable" && error.code !== "permission") return error;
+  return new CommandError(error.code, `${describeFailure(error, command).message}\n${NEEDED_ACCESS}`);
+}

@@ -1,0 +1,178 @@
+/** Reads from Nomad where a user's job runs, and the ranks by the policies that it names. */
+import { undefinedOnError } from "../../../agents/agent-error.js";
+import { isRefusal, type NomadCallOptions } from "../../../agents/nomad/api.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import type { ListedClient, NomadClient } from "../../../agents/nomad/steering/clients.js";
+import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import { servicesOfGroup } from "../../../agents/nomad/calls/service-uses.js";
+import type { JobName } from "../../../agents/nomad/job-name.js";
+import { type NodeRequirement, requirementsByGroup } from "../../../agents/nomad/node-filters.js";
+import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
+import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { LOAN_KEY } from "../ranks/loans/mark.js";
+import { isGood, RANK, rankKey, sideKey } from "../ranks/rank.js";
+import { policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
+import { stayText } from "../moves/stay-reason.js";
+import { canCancelRanks, ownRulesOf } from "../follow/own-rules.js";
+import { hasSideSpread } from "../follow/sides.js";
+import type { HealthReader } from "../health/health-reader.js";
+import { allowedClients } from "./allowed-nodes.js";
+import { groupHealth } from "./group-health.js";
+import { keyWarnings } from "./key-warnings.js";
+import { callerWarning, type DependentJob, moveWarnings, uncheckedServices } from "./move-warnings.js";
+import { propertyLimitWarnings } from "./property-limits.js";
+import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
+
+export interface RankedJobReaderDeps {
+  eligibility: Pick<
+    NomadSteering,
+    "job" | "allocations" | "client" | "clients" | "clientsWithMeta" | "hasActiveDeployment"
+  >;
+  userJobs: Pick<NomadUserJobs, "clientsOutside" | "unpromotedCanaries">;
+  health: HealthReader;
+}
+
+const poolOf = ({ pool }: MovableJob) => pool || "default";
+
+/** The jobs of one reader share its reads of the clients, so use it for only one request. */
+export class RankedJobReader {
+  readonly #ranksByPolicy = new Map<string, Promise<ClientRank[]>>();
+  readonly #excludedByFilter = new Map<string, Promise<readonly string[] | undefined>>();
+  readonly #clientsById = new Map<string, Promise<NomadClient | undefined>>();
+  #allClients: Promise<ListedClient[]> | undefined;
+
+  constructor(private readonly deps: RankedJobReaderDeps) {}
+
+  /** Returns undefined if Nomad has no such job. Rejects with NomadError. */
+  async read(name: JobName, dependents: readonly DependentJob[] = []): Promise<RankedJob | undefined> {
+    const { eligibility, userJobs, health } = this.deps;
+    const job = await undefinedOnError("not-found", eligibility.job(name));
+    if (job === undefined) return undefined;
+    const all = await eligibility.allocations(name);
+    const live = all.filter(({ isLive }) => isLive);
+    // Only a service keeps `count` allocations running, and has Nomad judge their health.
+    const isJudged = job.isService && !job.isStopped;
+    const healthOf = await health.read(job, isJudged ? live : []);
+    const isDeploying = await eligibility.hasActiveDeployment(name);
+    const canaries = await userJobs.unpromotedCanaries(name);
+    const requirements = requirementsByGroup(job.document);
+    const groups = [];
+    for (const [groupName, group] of job.groups) {
+      const policies = policiesOf(group);
+      const obstacle = reasonNotToFollow(job, group);
+      const judged = isJudged ? all.filter((one) => one.group === groupName) : [];
+      const members = judged
+        .filter(({ isLive }) => isLive)
+        .map((one) => ({ allocationId: one.id, node: one.clientName, ...healthOf(one) }));
+      const services = servicesOfGroup(job.document, groupName);
+      const ranked = {
+        name: groupName,
+        policies,
+        ...omitUndefined({
+          reasonNotToFollow: obstacle && stayText(obstacle, Date.now()),
+          callerWarning: obstacle === undefined ? callerWarning(members) : undefined,
+          canaries: canaries.get(groupName),
+        }),
+        ...(isJudged && { count: group.count }),
+        ...groupHealth(isJudged ? group.count : 0, judged, (one) => healthOf(one).problem),
+        warnings: [...keyWarnings(job.document, groupName), ...moveWarnings(job, groupName, dependents)],
+        hasOptedIn: group.followsRanks,
+        crossesDatacenters: group.crossesDatacenters,
+        usesNomadRegistry: services.some(({ provider }) => provider === "nomad"),
+        uncheckedServices: isJudged ? uncheckedServices(services) : [],
+        hasSideSpread: hasSideSpread(group),
+        ownRules: ownRulesOf(group),
+        canCancelRanks: canCancelRanks(group),
+        requirements: policies.length === 0 ? [] : await this.#judge(requirements.get(groupName) ?? []),
+        copies: live.filter((one) => one.group === groupName).map(({ id, clientId }) => ({ id, clientId })),
+      };
+      if (isJudged && policies.length > 0) ranked.warnings.push(...(await this.#limitWarnings(job, group, ranked)));
+      groups.push(ranked);
+    }
+    const rankings = [];
+    for (const policy of new Set(groups.flatMap(({ policies }) => policies))) {
+      const clients = await cached(this.#ranksByPolicy, policy, () => readClientRanks(eligibility, policy));
+      rankings.push({ policy, clients });
+    }
+    const { isParent, datacenters, crossesDatacenters } = job;
+    return {
+      ...name,
+      isParent,
+      datacenters,
+      pool: poolOf(job),
+      crossesDatacenters,
+      hasOptedIn: job.followsRanks,
+      isDeploying,
+      groups,
+      rankings,
+    };
+  }
+
+  async #limitWarnings(job: MovableJob, group: MovableGroup, ranked: RankedGroup): Promise<string[]> {
+    if (group.distinctProperties.length === 0) return [];
+    const { eligibility } = this.deps;
+    // A client without a rank can take an allocation too.
+    const listed = await (this.#allClients ??= eligibility.clients());
+    const clients = listed.map((one) => ({ ...one, isSchedulable: one.isReady && one.isEligible, rank: RANK.noData }));
+    const allowed = allowedClients({ job: { ...job, pool: poolOf(job) }, group: ranked, clients });
+    const read = (id: string) =>
+      cached(this.#clientsById, id, () => undefinedOnError("not-found", eligibility.client(id)));
+    return propertyLimitWarnings(job, group, {
+      allowedIds: allowed.map(({ id }) => id),
+      propertyOf: async (id, attribute) => (await read(id))?.properties.get(attribute),
+      excludedBy: (filter) => this.#excludedBy(filter),
+    });
+  }
+
+  async #judge(requirements: readonly NodeRequirement[]): Promise<RankedGroup["requirements"]> {
+    const judged = [];
+    for (const { name, constraint, filter } of requirements) {
+      const excludedIds = await this.#excludedBy(filter);
+      judged.push({ name, ...omitUndefined({ constraint, excludedIds }) });
+    }
+    return judged;
+  }
+
+  /** Returns undefined if Nomad refuses the filter, as it does for an invalid regular expression. */
+  async #excludedBy(filter: string | undefined): Promise<readonly string[] | undefined> {
+    if (filter === undefined) return undefined;
+    return cached(this.#excludedByFilter, filter, () =>
+      this.deps.userJobs.clientsOutside(filter).catch((error: unknown) => {
+        if (isRefusal(error)) return undefined;
+        throw error;
+      }),
+    );
+  }
+}
+
+function cached<T>(cache: Map<string, T>, key: string, create: () => T): T {
+  const value = cache.get(key) ?? create();
+  cache.set(key, value);
+  return value;
+}
+
+/** Lists the clients that have a rank, the best first. It takes a call for each rank, the loans and the far side. */
+export async function readClientRanks(
+  nomad: Pick<NomadSteering, "clientsWithMeta">,
+  policy: string,
+  options?: NomadCallOptions,
+): Promise<ClientRank[]> {
+  const ranked: ClientRank[] = [];
+  const borrowers = new Set((await nomad.clientsWithMeta(LOAN_KEY, undefined, options)).map(({ id }) => id));
+  const far = new Set((await nomad.clientsWithMeta(sideKey(policy), "far", options)).map(({ id }) => id));
+  for (const rank of Object.values(RANK)) {
+    const clients = await nomad.clientsWithMeta(rankKey(policy), String(rank), options);
+    for (const { id, name, pool, datacenter, isReady, isEligible } of clients)
+      ranked.push({
+        id,
+        name,
+        pool,
+        datacenter,
+        isSchedulable: isReady && isEligible,
+        rank,
+        ...(isGood(rank) && borrowers.has(id) && { isBorrowed: true }),
+        ...(isGood(rank) && far.has(id) && { isFar: true }),
+      });
+  }
+  return ranked;
+}

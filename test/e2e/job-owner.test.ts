@@ -1,0 +1,36 @@
+/** Tests the commands of a job's owner, who cannot reach the cluster. test/integration/ranks.test.ts has a cluster. */
+import { runCli } from "../harness/built-cli.js";
+
+const render = (...flags: string[]) => runCli(["policy", "render", "near-pg", "--grpc-addr=127.0.0.1:1", ...flags]);
+
+describe("policy render without a cluster", () => {
+  test("prints the affinities, names --spread, and warns that the name is unchecked", async () => {
+    const { code, stdout, stderr } = await render();
+    expect([code, stdout.match(/^\w+/gm)]).toEqual([0, ["affinity", "affinity"]]);
+    expect(stdout).toMatch(/^# .*will run in one zone.*\n# .*--spread/m);
+    expect(stderr).toContain("The name near-pg is unchecked");
+  });
+
+  test("prints the spread as JSON, and for a template", async () => {
+    expect(JSON.parse((await render("--spread", "--templatefile", "--json")).stdout)).toMatchObject({
+      hcl: expect.stringContaining('spread {\n  attribute = "$${meta.unique.ibrl.side.near-pg}"'),
+      spreads: [{ Attribute: "${meta.unique.ibrl.side.near-pg}", Weight: 100 }],
+    });
+  });
+
+  test("omits the spread for a single allocation, and says so", async () => {
+    const { stdout, stderr } = await render("--spread", "--count=1");
+    expect(stdout).not.toContain("spread");
+    expect(stderr).toContain("A single allocation cannot be spread");
+  });
+
+  test("prints no constraint for an unchecked name", async () => {
+    expect(await render("--hard")).toMatchObject({ code: 1, stdout: "" });
+  });
+});
+
+test("cluster explain names all that it needs in its first error", async () => {
+  const { stdout } = await runCli(["cluster", "explain", "api", "--grpc-addr=127.0.0.1:1", "--json"]);
+  const message = expect.stringMatching(/CONSUL_HTTP_ADDR and NOMAD_ADDR.*--role reader.*node:read.*read-job/s);
+  expect(JSON.parse(stdout)).toMatchObject({ error: { code: "unreachable", exitCode: 1, message } });
+});
