@@ -1,6 +1,6 @@
 /**
  * Takes the usual cluster, with events off, through what its second month brings: full disks, a rebuilt node, a firewall
- * that was reloaded, a dead Nomad client, and clients that are drained or pruned.
+ * that was reloaded, a dead Nomad client, and clients that are drained, forgotten or pruned.
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
@@ -21,6 +21,8 @@ const test = testUnless(whyNoLab ?? missing("nft"));
 const TIMEOUT_MS = 870_000;
 /** A record expires after five minutes, and a fault of the signed history causes a message a minute after that. */
 const EXPIRY_AND_HISTORY_MS = 390_000;
+/** A client that had been dead for a day would be signed off within this time of its purge. */
+const PURGE_CONFIRMED_MS = 390_000;
 
 let cluster: UsualCluster;
 const mounts: string[] = [];
@@ -189,9 +191,20 @@ test(
 );
 
 describe("with Nomad as a service on each host", () => {
-  async function startWithNomad(clients: number): Promise<(...args: string[]) => Promise<void>> {
+  async function startWithNomad(
+    clients: number,
+    before?: (host: Host) => void,
+  ): Promise<(...args: string[]) => Promise<void>> {
     const { path } = await findBinary("nomad", { env: process.env, progress: quiet });
-    await start({ servers: 1, clients, spare: 2, before: (host) => host.placeWith(path) });
+    await start({
+      servers: 1,
+      clients,
+      spare: 2,
+      before: (host) => {
+        host.placeWith(path);
+        before?.(host);
+      },
+    });
     return async (host, ...args) => {
       const { code, stderr } = await (cluster.lab.hosts.find(({ name }) => name === host) as Host).exec(path, ...args);
       if (code !== 0) throw new Error(stderr);
@@ -202,6 +215,59 @@ describe("with Nomad as a service on each host", () => {
     await nomad(host.name, "node", "drain", "-self", "-enable", "-yes");
     await sleep(12_000);
   }
+
+  /** Runs `nomad system gc` until Nomad has missed the clients, and has forgotten them. */
+  function collect(hosts: readonly Host[], nomad: (...args: string[]) => Promise<void>): Promise<void> {
+    return soon(async () => {
+      await nomad("host-1", "system", "gc");
+      const listed = await cluster.host(1).space.exec("curl", "-fsS", "127.0.0.1:4646/v1/nodes");
+      for (const { name } of hosts) expect(listed).not.toContain(name);
+    });
+  }
+
+  test(
+    "a lost zone that Nomad has forgotten stays reported until it recovers",
+    async () => {
+      const nomad = await startWithNomad(4);
+      const [reader, zone] = [cluster.host(2), [cluster.host(3), cluster.host(5)]];
+      await Promise.all(zone.map((host) => host.cut()));
+      await expectMessage(/^FIRING.*Zone west is down or cut off/);
+      await collect(zone, nomad);
+      await sleep(PURGE_CONFIRMED_MS);
+      expect(texts().join()).not.toContain("RESOLVED");
+      for (const source of [[], ["--consul"]])
+        expect(await reader.run("cluster", "metrics", "--fail-on=bad", ...source)).toMatchObject({ code: 3 });
+
+      const healedAtMs = Date.now();
+      await Promise.all(zone.map((host) => host.heal()));
+      for (const { name } of zone) await expectMessage(new RegExp(`RESOLVED.*${name} was (down|cut off)`));
+      expect(texts().join()).not.toContain("No recovery was seen");
+      const outages = (await faultsOn(reader)).filter(({ kind, scope }) => kind === "no-answer" && scope === "host");
+      expect(outages.map(({ untilMs }) => (untilMs ?? 0) >= healedAtMs)).toEqual([true, true]);
+    },
+    TIMEOUT_MS + PURGE_CONFIRMED_MS,
+  );
+
+  test(
+    "a drained client that Nomad has forgotten is reported again once it has returned",
+    async () => {
+      const nomad = await startWithNomad(3);
+      const [server, serviced] = [cluster.host(1), cluster.host(4)];
+      const roster = () => server.agent.getJson("/v1/kv/ibrl/v1/incidents/dc1/roster?raw");
+      await drain(serviced, nomad);
+      await serviced.nomad?.stop();
+      await collect([serviced], nomad);
+      await soon(async () => expect(await roster()).toMatchObject({ drains: [{ isFinal: true }] }));
+      await sleep(60_000);
+      await serviced.nomad?.start();
+      await serviced.nomad?.waitReady();
+      await sleep(30_000);
+      expect(texts()).toEqual([]);
+      await powerOff(serviced);
+      await expectMessage(/^FIRING.*host-4 is down/);
+    },
+    TIMEOUT_MS,
+  );
 
   test(
     "a drained client leaves quietly, and a dead Nomad client and the death of an ineligible node are named",
@@ -233,18 +299,20 @@ describe("with Nomad as a service on each host", () => {
   );
 
   test(
-    "a purged client is signed off by a writer that has joined after its death",
+    "a client that Nomad has forgotten is signed off by a writer that joins a day after its death",
     async () => {
-      await startWithNomad(3);
+      await startWithNomad(3, (host) => {
+        if (host.number <= 4) host.setClock("-25h");
+      });
       const [server, [dead, ...others]] = [cluster.host(1), cluster.clients as [Host, Host, Host]];
       const self = await dead.space.exec("curl", "-fsS", "127.0.0.1:4646/v1/agent/self");
       const { stats } = JSON.parse(self) as { stats: { client: { node_id: string } } };
       await powerOff(dead);
       await expectMessage(/^FIRING.*host-2 is down/);
+      await Promise.all(others.map(({ sidecar }) => sidecar.stop()));
       const newcomers = cluster.lab.hosts.slice(4);
       await Promise.all(newcomers.map((host) => host.start()));
       for (const { agent } of newcomers) expect(await agent.getText("/v1/agent/members")).not.toContain(dead.name);
-      await Promise.all(others.map(({ sidecar }) => sidecar.stop()));
       await server.space.exec("curl", "-fsS", "-XPOST", `127.0.0.1:4646/v1/node/${stats.client.node_id}/purge`);
       await sleep(300_000);
       await expectMessage(/^RESOLVED.*host-2 was down[^]*No recovery was seen/);

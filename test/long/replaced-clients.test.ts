@@ -1,6 +1,6 @@
 /**
  * Replaces all four clients twice after one `hypercore install --url`, while a job follows its database under requests.
- * After the set-up, `hypercore` only reads. The tests continue from one another.
+ * After the set-up, `hypercore` only reads, and retires one node. The tests continue from one another.
  */
 import { rmSync } from "node:fs";
 import { join } from "node:path";
@@ -21,12 +21,14 @@ import { type Caller, runWebJob, startCaller } from "../harness/service-caller.j
 
 const TIMEOUT_MS = 1_200_000;
 const PATIENTLY = { timeoutMs: 900_000, everyMs: 5_000 };
+/** A client that had been dead for a day would be signed off within this time of its purge. */
+const PURGE_CONFIRMED_MS = 390_000;
 const POLICY = "near-stock";
 const JOB = { name: "api", count: 3, provider: "consul" };
 const FLAGS =
   "--url $URL --sha256 $SHA256 --traffic-meter nft --set usage-period=20s --beacon-price-to same-zone=0,other-zone=0.02";
 const DOWN = /^firing no-answer: .*node-2 is down/;
-const SIGNED_OFF = /^resolved no-answer: .*node-2 was down.*No recovery was seen: .*Nomad/;
+const RETIRED = /^resolved no-answer: .*node-2 was down.*No recovery was seen: .*Nomad/;
 const NOT_STARTED = /^firing sidecar-missing: .*node-3.*nomad alloc status [0-9a-f]{8}/;
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "nft");
@@ -112,15 +114,12 @@ function takeFailedCalls(): string[] {
   return failed;
 }
 
-/**
- * Consul offers the instances of an undrained client until it misses the node. If a new machine takes the name of one
- * that was powered off, they pass again until the new agent's first sync. Only then may calls fail.
- */
-async function withStaleInstances(action: "powerOff" | "shutDown" | "launch", number: number): Promise<void> {
+/** Consul offers the instances of an undrained client until it misses the node. Only then may calls fail. */
+async function withStaleInstances(action: "powerOff" | "shutDown", number: number): Promise<void> {
   expect(takeFailedCalls()).toEqual([]);
   await lab[action](number);
   await eventually(async () => expect(await passingNodes(JOB.name)).not.toContain(`node-${number}`), MINUTES);
-  if (action !== "launch") await sleep(6_000); // A call to a dead address times out after 5 s.
+  await sleep(6_000); // A call to a dead address times out after 5 s.
   takeFailedCalls();
 }
 
@@ -151,14 +150,17 @@ step("drains and shutdowns are quiet, also if a drained client vanishes with its
   expect(lab.messages().filter((text) => !text.includes("node-2"))).toEqual([]);
 });
 
-step("the purged client is signed off after five minutes", async () => {
-  await eventually(() => expect(lab.messages()).toContainEqual(expect.stringMatching(SIGNED_OFF)), PATIENTLY);
-  expect(Date.now() - purgedAtMs).toBeGreaterThan(300_000);
-  expectMessages(DOWN, SIGNED_OFF);
+step("the purged client stays reported until it is retired", async () => {
+  await sleep(Math.max(0, purgedAtMs + PURGE_CONFIRMED_MS - Date.now()));
+  expectMessages(DOWN);
+  expect(await lab.statusLine()).toMatch(/^bad: node-2 is down/);
+  await lab.run("hypercore cluster retire node-2");
+  await lab.expectMessage(RETIRED);
+  expectMessages(DOWN, RETIRED);
 });
 
 step("the job stays beside its database while that zone's clients are replaced under old names", async () => {
-  await withStaleInstances("launch", 2);
+  await lab.launch(2);
   await lab.scaleIn(3);
   await expectJobOn(2, 6);
   await awaitSidecar(2);
@@ -166,7 +168,7 @@ step("the job stays beside its database while that zone's clients are replaced u
   await lab.scaleIn(6);
   await expectJobOn(2, 3);
   await awaitSidecar(3);
-  expectMessages(DOWN, SIGNED_OFF);
+  expectMessages(DOWN, RETIRED);
 });
 
 step("a client that is drained, powered off and purged without a pause leaves quietly", async () => {
@@ -176,7 +178,7 @@ step("a client that is drained, powered off and purged without a pause leaves qu
   await lab.purge(2);
   await expectJobOn(3, 6);
   await awaitSidecar(6);
-  expectMessages(DOWN, SIGNED_OFF);
+  expectMessages(DOWN, RETIRED);
 });
 
 step("the other zone is replaced again, and the job follows a failover to its new clients", async () => {
@@ -190,7 +192,7 @@ step("the other zone is replaced again, and the job follows a failover to its ne
   await lab.putDatabase("stock", "b");
   await eventually(() => expectJobOn(5, 7), PATIENTLY);
   await lab.expectStatus(/^good: All 6 links are good/);
-  expectMessages(DOWN, SIGNED_OFF);
+  expectMessages(DOWN, RETIRED);
 });
 
 step("the bill has every period that a machine has published", async () => {
@@ -227,5 +229,5 @@ step("a client under an old name that cannot download the program is reported af
   await eventually(() => expect(lab.messages().join()).toContain("sidecar-missing"), PATIENTLY);
   lab.note(lab.messages().join("\n"));
   expect(Date.now() - launchedAtMs).toBeGreaterThan(600_000);
-  expectMessages(DOWN, SIGNED_OFF, /^firing .*node-3 is down/, /^resolved .*node-3 was down.*No recovery/, NOT_STARTED);
+  expectMessages(DOWN, RETIRED, /^firing .*node-3 is down/, /^resolved .*node-3 was down.*No recovery/, NOT_STARTED);
 });

@@ -139,6 +139,38 @@ describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
   );
 
   test(
+    "a dead server that autopilot keeps stays reported when the writer's agent restarts",
+    async () => {
+      await start(3, 2, 0);
+      const autopilot = "/v1/operator/autopilot/configuration";
+      const body = JSON.stringify({ ...(await reader().agent.getJson<object>(autopilot)), MinQuorum: 3 });
+      await reader().space.exec("curl", "-fsS", "-XPUT", "-d", body, `127.0.0.1:8500${autopilot}`);
+      const dead = cluster.host(3);
+      await powerOff(dead);
+      await expectMessage(/^FIRING.*host-3 is down/);
+      for (const { agent } of cluster.clients) {
+        agent.kill("SIGKILL");
+        await agent.exited;
+        await agent.start();
+        await agent.waitReady();
+        await sleep(2 * QUIET_MS);
+        expect(await agent.getText("/v1/agent/members")).not.toContain(dead.name);
+      }
+      expect(await reader().agent.getText("/v1/catalog/nodes")).toContain(dead.name);
+      expect(texts()).toEqual([expect.stringMatching(/^FIRING/)]);
+      await expectStatusLine(/^host-3 is down\..*one more failure stops Consul/);
+      expect(await reader().run("cluster", "top", "--consul", "--fail-on=bad")).toMatchObject({
+        code: 3,
+        stdout: expect.stringMatching(/^host-3 is down/),
+      });
+      await dead.start();
+      await expectMessage(/^RESOLVED.*host-3 was down for \d/);
+      await expectNoneDown();
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
     "after minutes without a quorum, no client is blamed while it retries its writes",
     async () => {
       await start(3, 4, 0);
