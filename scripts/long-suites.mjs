@@ -297,7 +297,7 @@ export const LONG_SUITES = [
       "Tests dead and leaving Consul servers, a lost quorum and a power cut, on two versions of Consul beside " +
       "release 0.6.",
     needs: ["root", "micromamba"],
-    minutes: 20,
+    minutes: 30,
     tests: long("servers"),
   },
   {
@@ -306,7 +306,7 @@ export const LONG_SUITES = [
       "Tests full disks, a rebuilt node, a reloaded firewall, a dead Nomad client, and drained, purged and pruned " +
       "clients.",
     needs: ["root", "micromamba"],
-    minutes: 45,
+    minutes: 60,
     tests: long("outages"),
   },
   {
@@ -395,10 +395,10 @@ export const LONG_SUITES = [
     purpose:
       "Replaces all four clients twice after one `hypercore install --url`, under requests, and checks the job, the " +
       "messages and the bill. Then it breaks the URL. A second file replaces the clients of a default install, " +
-      "which borrow their ranks.",
+      "which borrow their ranks. A third launches images that cannot run the sidecar.",
     needs: ["root", "micromamba"],
-    minutes: 55,
-    tests: long("replaced-clients", "replaced-clients-default"),
+    minutes: 75,
+    tests: long("replaced-clients", "replaced-clients-default", "replaced-clients-images"),
   },
   {
     name: "failed-updates",
