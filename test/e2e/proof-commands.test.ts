@@ -82,7 +82,7 @@ test("proof merge and extract: merge three files in any order, extract one alloc
     chains: [{ node: "node-2" }],
     aggregate: { root, count: 3, inFile: 1, heldAgainst: "given" },
   });
-}, 60_000);
+});
 
 test("proof merge and verify: exit with 3 for an untrusted key, a wrong root, or --root on a file without a root", async () => {
   await proof("merge", at("1.json"), at("2.json"), "--trust", at("keys.txt"), "-o", at("merged.json"));
@@ -116,4 +116,4 @@ test("proof merge and verify: exit with 3 for an untrusted key, a wrong root, or
     code: 1,
     stderr: expect.stringContaining("no allocation 99999999") as string,
   });
-}, 60_000);
+});
