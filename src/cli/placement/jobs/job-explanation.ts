@@ -32,7 +32,7 @@ export function jobExplanationText(job: JobExplanation, options: TableOptions): 
 }
 
 export function jobDocument(job: JobExplanation) {
-  return { ...job, groups: job.groups.map(({ movingFrom: _, ...group }) => group) };
+  return { ...job, groups: job.groups.map((group) => ({ ...group, movingFrom: undefined })) };
 }
 
 /** Lines of prose, or a table, whose cells are escaped already and whose headings can have colour codes. */

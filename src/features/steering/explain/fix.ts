@@ -35,7 +35,7 @@ export function fixLines({ selectors }: Mismatch, ranking: GroupRanking, context
     ...(isRanked ? [] : ["First add the pattern * to --nomad-policies of each placer or controller."]),
     "To rank the nodes that the job may use, run:",
     hypercore("policy", "put", name, "--like", policy, ...selectors.flatMap((selector) => ["--among", selector])),
-    hypercore("policy", "render", name, ...(isHard ? ["--hard"] : [])),
+    hypercore("policy", "render", name, ...(group.hasSideSpread ? ["--spread"] : []), ...(isHard ? ["--hard"] : [])),
     `Replace the blocks of ${policy} in the job with that output, and run the job.`,
     ...(group.reasonNotToFollow === undefined ? [] : ["To move the allocations that run already:", `  ${restart}`]),
   ];

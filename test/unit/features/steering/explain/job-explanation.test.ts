@@ -371,6 +371,11 @@ describe("a group with the spread over the sides", () => {
     expect(text).not.toContain("by design");
   });
 
+  test("keeps the spread in the fix for ranks that do not fit", async () => {
+    const text = await explained({ on: [5], ...ON_WORKERS, group: { ...ON_WORKERS.group, ...SPREAD } });
+    expect(text).toContain("hypercore policy render fast-class-worker --spread");
+  });
+
   test("shows why the leader has not spread it out", async () => {
     const stays = [{ allocationId: "alloc-0", reason: "No far node has room." }];
     for (const form of [explained, listed])
