@@ -1,6 +1,6 @@
 /**
- * Runs a lab whose Nomad clients are in two zones, with a real delay between them. Zone a has the manual's prices of
- * Google Cloud, and b those of AWS. The first host is the placement leader, and ranks by near-db and cost-optimized.
+ * Runs a lab whose Nomad clients are in two or three zones, with a real delay between them. Zone b has the manual's prices of
+ * AWS, and the others those of Google Cloud. The first host is the placement leader, and ranks by near-db and cost-optimized.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -13,8 +13,10 @@ import { type Host, Lab } from "./lab.js";
 import { tariffFlags } from "./tariffs.js";
 import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 
-export type Zone = "a" | "b";
-export const PROVIDERS = { a: "Google Cloud", b: "AWS" } as const;
+const ZONES = ["a", "b", "c"] as const;
+export type AnyZone = (typeof ZONES)[number];
+export type Zone = Exclude<AnyZone, "c">;
+export const PROVIDERS = { a: "Google Cloud", b: "AWS", c: "Google Cloud" } as const;
 export const FOLLOW_ANYWHERE = 'meta {\nibrl_follow_ranks = "true"\nibrl_cross_datacenters = "true"\n}';
 /** Debian's CNI plugins have no version number, so a job replaces Nomad's constraints on it. */
 export const ANY_CNI_VERSION = ["bridge", "firewall", "host-local", "loopback", "portmap"].map(
@@ -71,27 +73,29 @@ export class ZonedLab {
   constructor(
     readonly lab: Lab,
     private readonly nomadPath: string,
+    readonly zones: readonly AnyZone[] = ["a", "b"],
   ) {
     this.leader = lab.hosts[0] as Host;
     this.server = this.leader.nomad as NomadAgent;
   }
 
-  /** With `hasDatacenters`, each zone is a Nomad datacenter. Every sidecar gets the `flags`. */
+  /** With `hasDatacenters`, each zone is a Nomad datacenter. Every sidecar gets the `flags`. Three zones must be close. */
   static async start(
     hostsPerZone: number,
     delayMs: number,
     followAfter: string,
     {
+      zoneCount = 2,
       hasDatacenters = false,
       hasPrices = true,
       flags = [],
-    }: { hasDatacenters?: boolean; hasPrices?: boolean; flags?: readonly string[] } = {},
+    }: { zoneCount?: 2 | 3; hasDatacenters?: boolean; hasPrices?: boolean; flags?: readonly string[] } = {},
   ): Promise<ZonedLab> {
     const { path } = await findBinary("nomad", { env: process.env, progress: quiet });
-    const lab = await Lab.start(2 * hostsPerZone, {
-      nomad: 2 * hostsPerZone,
+    const lab = await Lab.start(zoneCount * hostsPerZone, {
+      nomad: zoneCount * hostsPerZone,
       before: (host) => {
-        const zone = host.number <= hostsPerZone ? "a" : "b";
+        const zone = ZONES[Math.floor((host.number - 1) / hostsPerZone)] as AnyZone;
         host.consul["node_meta"] = { zone };
         if (hasDatacenters) host.nomadConfig["datacenter"] = zone;
         if (host.number > 1) host.flags = [];
@@ -99,16 +103,22 @@ export class ZonedLab {
         host.flags.push(...(hasPrices ? tariffFlags(PROVIDERS[zone]) : []), ...flags);
       },
     });
-    const zoned = new ZonedLab(lab, path);
+    const zoned = new ZonedLab(lab, path, ZONES.slice(0, zoneCount));
     try {
-      const [first, ...others] = zoned.hostsIn("b").map(({ space }) => space);
-      if (delayMs < 1) await first?.formZone(others, (1_000 * delayMs) / 2);
+      // Three zones form a star, in which a round trip passes four wires.
+      if (zoneCount === 3) for (const zone of ZONES) await zoned.#putBehindWire(zone, delayMs / 4);
+      else if (delayMs < 1) await zoned.#putBehindWire("b", delayMs / 2);
       else await Promise.all(zoned.hostsIn("b").map((host) => host.delay(delayMs, ...zoned.hostsIn("a"))));
     } catch (error) {
       await lab.end();
       throw error;
     }
     return zoned;
+  }
+
+  async #putBehindWire(zone: AnyZone, oneWayMs: number): Promise<void> {
+    const [first, ...others] = this.hostsIn(zone).map(({ space }) => space);
+    await first?.formZone(others, 1_000 * oneWayMs);
   }
 
   /** Many jobs on one machine add milliseconds to every link. This stores a near-db that ignores them. */
@@ -126,15 +136,16 @@ export class ZonedLab {
     return path;
   }
 
-  zoneOf(name: string): Zone {
-    return this.host(name).number <= this.lab.hosts.length / 2 ? "a" : "b";
+  zoneOf(name: string): AnyZone {
+    const hostsPerZone = this.lab.hosts.length / this.zones.length;
+    return this.zones[Math.floor((this.host(name).number - 1) / hostsPerZone)] as AnyZone;
   }
 
   host(name: string): Host {
     return this.lab.hosts.find((host) => host.name === name) as Host;
   }
 
-  hostsIn(zone: Zone): Host[] {
+  hostsIn(zone: AnyZone): Host[] {
     return this.lab.hosts.filter(({ name }) => this.zoneOf(name) === zone);
   }
 
@@ -195,7 +206,7 @@ export class ZonedLab {
   }
 
   /** Waits until Nomad shows the best rank by the policy for the hosts of this zone, and a worse one for the others. */
-  async ranksFavour(policy: string, zone: Zone): Promise<void> {
+  async ranksFavour(policy: string, zone: AnyZone): Promise<void> {
     await eventually(async () => {
       const ranks = await this.ranks(policy);
       const isRight = ({ name }: Host, i: number) =>
