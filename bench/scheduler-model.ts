@@ -4,8 +4,8 @@
  */
 import { randomUUID } from "node:crypto";
 import type { NomadAgent } from "../src/dev/agents/nomad-agent.js";
-import { rankAffinities } from "../src/features/steering/ranks/blocks.js";
-import { rankKey } from "../src/features/steering/ranks/rank.js";
+import { rankAffinities, sideSpread } from "../src/features/steering/ranks/blocks.js";
+import { isGood, type Rank, rankKey, sideKey } from "../src/features/steering/ranks/rank.js";
 import { eventually } from "../test/harness/cluster.js";
 import { bestChoice, gainPercent, meanCost, nodeCosts, sum } from "../test/harness/generated-clusters/costs.js";
 import {
@@ -28,49 +28,89 @@ async function put(nomad: NomadAgent, path: string, body: object): Promise<unkno
   return response.json();
 }
 
-/** Returns the IDs of the copies' clients, in the order of their placement. `prefix` sets a run apart from the others. */
-async function place(nomad: NomadAgent, prefix: string, job: Job, policy: string): Promise<string[]> {
-  const ID = `${prefix}-${job.id}`;
-  const group = groupOf(job.count, (job.size * CLIENT_SIZE) / NODE_CAPACITY, {
-    Affinities: job.isRanked ? rankAffinities(policy) : [],
-  });
-  const Job = { ID, Type: "service", Datacenters: [`${prefix}-${job.datacenter}`], TaskGroups: [group] };
-  const { EvalID } = (await put(nomad, "/v1/jobs", { Job })) as { EvalID: string };
-  await eventually(
-    async () => (await nomad.getJson<{ Status: string }>(`/v1/evaluation/${EvalID}`)).Status === "complete",
-    { everyMs: 20 },
-  );
-  const allocations = await nomad.getJson<{ Name: string; NodeID: string }[]>(`/v1/job/${ID}/allocations`);
-  return allocations.sort((a, b) => a.Name.localeCompare(b.Name, "en", { numeric: true })).map(({ NodeID }) => NodeID);
+/** Makes a change, and returns the job's live allocations in the order of their placement. */
+async function allocationsAfter(nomad: NomadAgent, jobId: string, path: string, body: object) {
+  const { EvalID } = (await put(nomad, path, body)) as { EvalID: string };
+  const status = async () => (await nomad.getJson<{ Status: string }>(`/v1/evaluation/${EvalID}`)).Status;
+  await eventually(async () => (await status()) === "complete", { everyMs: 20 });
+  type Listed = Record<"ID" | "Name" | "NodeID" | "DesiredStatus", string>;
+  return (await nomad.getJson<Listed[]>(`/v1/job/${jobId}/allocations`))
+    .filter(({ DesiredStatus }) => DesiredStatus === "run")
+    .sort((a, b) => a.Name.localeCompare(b.Name, "en", { numeric: true }));
 }
 
-/** `agreed` says for each copy with the blocks whether Nomad chose a node that the model scores highest. */
+/** `prefix` sets a run apart from the others. */
+function jobJson(prefix: string, job: Job, policy: string) {
+  const group = groupOf(job.count, (job.size * CLIENT_SIZE) / NODE_CAPACITY, {
+    Affinities: job.isRanked ? rankAffinities(policy) : [],
+    Spreads: job.hasSpread ? [sideSpread(policy)] : [],
+  });
+  return {
+    ID: `${prefix}-${job.id}`,
+    Type: "service",
+    Datacenters: [`${prefix}-${job.datacenter}`],
+    TaskGroups: [group],
+  };
+}
+
+/**
+ * `agreed` says for each copy with the blocks whether Nomad chose a node that the model scores highest. A job with the
+ * spread then sees another datacenter become the near one, and each of its copies is stopped once.
+ */
 async function placeForReal({ nomad, register }: MockedServer, cluster: GeneratedCluster, clients: readonly Client[]) {
+  const { policy } = cluster;
   const prefix = randomUUID();
-  const mocks = clients.map(({ datacenter, rank }) => ({
-    id: randomUUID(),
-    datacenter: `${prefix}-${datacenter}`,
-    meta: { [rankKey(cluster.policy)]: String(rank) },
-  }));
-  await register(mocks);
-  await put(nomad, "/v1/operator/scheduler/configuration", { SchedulerAlgorithm: cluster.algorithm });
+  const ids: string[] = clients.map(() => randomUUID());
   const mirror = new Scheduler(cluster, clients, seededRandom(cluster.seed));
   const agreed: boolean[] = [];
+  const record = (job: Job, copy: number, clientId = "") => {
+    const chosen = ids.indexOf(clientId);
+    const highest = Math.max(...mirror.feasible(job).map((client) => mirror.score(job, client)));
+    if (job.isRanked) agreed.push(Math.abs(highest - mirror.score(job, chosen)) < ROUNDING_ERROR);
+    mirror.assign(job, copy, chosen);
+  };
+  let failovers = 0;
+  const failOver = () => {
+    mirror.clients = withSides(clients, failovers++);
+    return register(
+      mirror.clients.map(({ datacenter, rank, side }, i) => ({
+        id: ids[i] as string,
+        datacenter: `${prefix}-${datacenter}`,
+        meta: { [rankKey(policy)]: String(rank), ...(side && { [sideKey(policy)]: side }) },
+      })),
+    );
+  };
+  await failOver();
+  await put(nomad, "/v1/operator/scheduler/configuration", { SchedulerAlgorithm: cluster.algorithm });
   for (const job of cluster.jobs) {
-    for (const [copy, clientId] of (await place(nomad, prefix, job, cluster.policy)).entries()) {
-      const chosen = mocks.findIndex(({ id }) => id === clientId);
-      const highest = Math.max(...mirror.feasible(job).map((client) => mirror.score(job, client)));
-      if (job.isRanked) agreed.push(Math.abs(highest - mirror.score(job, chosen)) < ROUNDING_ERROR);
-      mirror.assign(job, copy, chosen);
+    const Job = jobJson(prefix, job, policy);
+    const placed = await allocationsAfter(nomad, Job.ID, "/v1/jobs", { Job });
+    placed.forEach(({ NodeID }, copy) => record(job, copy, NodeID));
+    if (!job.hasSpread) continue;
+    await failOver();
+    for (const [copy, { ID, NodeID }] of placed.entries()) {
+      const replaced = await allocationsAfter(nomad, Job.ID, `/v1/allocation/${ID}/stop`, {});
+      mirror.assign(job, copy, undefined);
+      record({ ...job, leaves: ids.indexOf(NodeID) }, copy, replaced[copy]?.NodeID);
     }
   }
   return { mirror, agreed };
+}
+
+/** The datacenters take turns as the near one. The ranks stay, so that they also pull against the sides. */
+function withSides(clients: readonly Client[], turn: number): Client[] {
+  const datacenters = [...new Set(clients.map(({ datacenter }) => datacenter))];
+  const near = datacenters[turn % datacenters.length];
+  return clients.map((one) =>
+    isGood(one.rank as Rank) ? { ...one, side: one.datacenter === near ? "near" : "far" } : one,
+  );
 }
 
 async function compare(server: MockedServer, cluster: GeneratedCluster) {
   const clients = await new RunningCluster(cluster).nextEpoch();
   const costs = nodeCosts(cluster) ?? [];
   const plain = { ...cluster, jobs: cluster.jobs.map((job) => ({ ...job, isRanked: false })) };
+  const spread = { ...cluster, jobs: cluster.jobs.map((job) => ({ ...job, hasSpread: job.isRanked })) };
   const costOf = (scheduler: Scheduler) =>
     meanCost(
       scheduler,
@@ -87,6 +127,7 @@ async function compare(server: MockedServer, cluster: GeneratedCluster) {
   const { mirror, agreed } = await placeForReal(server, cluster, clients);
   return {
     agreed,
+    agreedWithSpread: (await placeForReal(server, spread, clients)).agreed,
     real: { alone: costOf((await placeForReal(server, plain, clients)).mirror), ranked: costOf(mirror), best },
     model: { alone: modelled(plain.jobs), ranked: modelled(cluster.jobs), best },
   };
@@ -105,12 +146,16 @@ await runBench({ clusters: 12, seed: FIRST_UNSEEN_SEED }, (flags, signal) =>
       });
       if (nodeCosts(cluster) !== undefined) results.push(await compare(server, cluster));
     }
-    const agreed = results.flatMap((one) => one.agreed);
+    const tally = (field: "agreed" | "agreedWithSpread") => {
+      const agreed = results.flatMap((one) => one[field]);
+      return `${agreed.filter(Boolean).length} of ${agreed.length}`;
+    };
     return {
       title: `The model of the scheduler against Nomad ${server.version}`,
       method:
         `${flags.clusters} generated clusters of three datacenters with three nodes each, under both algorithms. ` +
-        `${agreed.filter(Boolean).length} of ${agreed.length} copies with the blocks went to a node that the model scores highest.`,
+        `${tally("agreed")} copies with the blocks went to a node that the model scores highest, ` +
+        `and ${tally("agreedWithSpread")} with the spread too.`,
       columns: [
         { key: "scheduler", heading: "scheduler" },
         { key: "costAlone", heading: "cost without the blocks", digits: 2 },

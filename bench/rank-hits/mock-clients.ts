@@ -2,7 +2,6 @@
  * Registers clients with a real Nomad server over its MessagePack RPC, as a client agent does. They run nothing, but the
  * scheduler treats them like any other, and 300 of them fit on one machine.
  */
-import { randomUUID } from "node:crypto";
 import { connect } from "node:net";
 import { decodeMultiStream, encode } from "@msgpack/msgpack";
 import type { NomadAgent } from "../../src/dev/agents/nomad-agent.js";
@@ -70,7 +69,8 @@ async function registerClients(host: string, port: number, clients: readonly Moc
 function nodeOf({ id, datacenter, meta }: MockClient) {
   return {
     ID: id,
-    SecretID: randomUUID(),
+    // A client can register again, with other metadata, only if its secret stays the same.
+    SecretID: id,
     Name: id,
     Datacenter: datacenter,
     NodePool: "default",

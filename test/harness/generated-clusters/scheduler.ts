@@ -1,6 +1,6 @@
 /**
- * Models where Nomad's service scheduler puts an allocation, on equal nodes with one resource (scheduler/rank.go, select.go
- * and stack.go). bench/scheduler-model.ts compares it with a real server.
+ * Models where Nomad's service scheduler puts an allocation, on equal nodes with one resource (scheduler/rank.go, select.go,
+ * spread.go and stack.go). bench/scheduler-model.ts compares it with a real server.
  */
 import { rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
 import { type Random, shuffled } from "../seeded-random.js";
@@ -25,6 +25,10 @@ export interface Job {
   size: number;
   /** The job has the default blocks of `policy render`. */
   isRanked: boolean;
+  /** True if the job also has the even spread of `--spread`. */
+  hasSpread?: boolean | undefined;
+  /** The client of the running allocation that this placement replaces. */
+  leaves?: number | undefined;
   /** With "*", the job may use all datacenters. */
   datacenter: string;
   /** The job's constraint or pool allows only the clients with these indices. */
@@ -39,6 +43,7 @@ export interface Client {
   datacenter: string;
   isDown: boolean;
   rank: number | undefined;
+  side?: string | undefined;
   /** The client's rank by the policy with each selector. */
   ranksAmong?: ReadonlyMap<string, number | undefined>;
 }
@@ -98,7 +103,7 @@ export class Scheduler {
     return found;
   }
 
-  /** Returns the mean of the fit, the penalty for the job's other allocations, and the affinities. */
+  /** Returns the mean of the fit, the penalty for the job's other allocations, the affinities and the spread. */
   score(job: Job, client: number): number {
     const emptiness = (10 ** (1 - (this.usedOn(client) + job.size) / NODE_CAPACITY) - 1) / 9;
     const parts = [this.config.algorithm === "spread" ? emptiness : 1 - emptiness];
@@ -111,7 +116,22 @@ export class Scheduler {
       const weight = AFFINITIES.reduce((sum, { RTarget, Weight }) => (rank > Number(RTarget) ? sum + Weight : sum), 0);
       if (weight !== 0 || this.config.countsZeroAffinity) parts.push(weight / TOTAL_WEIGHT);
     }
+    const boost = job.hasSpread ? this.#evenSpreadBoost(job, client) : 0;
+    if (boost !== 0) parts.push(boost);
     return parts.reduce((sum, part) => sum + part) / parts.length;
+  }
+
+  /** An even spread ignores its weight, and has no limit of 1. */
+  #evenSpreadBoost(job: Job, client: number): number {
+    const sideOf = (one = -1) => this.clients[one]?.side;
+    if (sideOf(client) === undefined) return -1;
+    const used = this.nodesOf(job).flatMap((one) => sideOf(one) ?? []);
+    // The side of a stopped allocation stays in Nomad's tally, with a count of 0.
+    if (used.length === 0) return sideOf(job.leaves) === undefined ? 0 : -1;
+    const own = used.filter((side) => side === sideOf(client)).length;
+    const other = used.length - own;
+    if (own === 0) return 1;
+    return other === 0 || other === own ? -1 : (other - own) / Math.min(own, other);
   }
 
   readonly #bestOfSample: Choice = (job, feasible) => {
