@@ -2,6 +2,7 @@
 import { generateScenario } from "../harness/controller-runs/generate.js";
 import { playScenario } from "../harness/controller-runs/play.js";
 import { generateTurnover } from "../harness/controller-runs/turnover.js";
+import { generateZones } from "../harness/controller-runs/zones.js";
 
 const SEEDS = Array.from({ length: 200 }, (_, i) => i + 1);
 
@@ -18,3 +19,8 @@ test.each(SEEDS.slice(0, 40))(
     expect(loans).toBeGreaterThan(0);
   },
 );
+
+test.each(SEEDS.slice(0, 60))("two controllers: all properties hold in run %i, with --spread", async (seed) => {
+  const { violations } = await playScenario(generateZones(seed));
+  expect(violations).toEqual([]);
+});

@@ -18,6 +18,10 @@ export class ActiveFaults {
     for (const fault of this.#active) if (fault.kind === kind) fault.victims.push(victim);
   }
 
+  isDead(node: number): boolean {
+    return this.has("dead zone", node) || this.has("dead node", node);
+  }
+
   has(kind: FaultKind, victim?: Victim): boolean {
     return this.#active.some((one) => one.kind === kind && (victim === undefined || one.victims.includes(victim)));
   }

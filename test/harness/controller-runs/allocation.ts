@@ -28,6 +28,8 @@ export interface Placement {
 }
 
 interface AllocationFaults {
+  /** True if the client reports nothing, so that Nomad goes on showing the last state. */
+  isOnDeadNode: boolean;
   cannotStart: boolean;
   crashes: boolean;
   failsChecks: boolean;
@@ -99,7 +101,8 @@ export class Allocation {
 
   advance(nowMs: number, faults: AllocationFaults): void {
     const { mainTask: task, placed } = this;
-    if (nowMs - placed.createdAtMs < SETUP_MS) return;
+    if (faults.isOnDeadNode) this.#healthySinceMs = undefined;
+    if (faults.isOnDeadNode || nowMs - placed.createdAtMs < SETUP_MS) return;
     if (task.startedAtMs === -Infinity && faults.cannotStart) return this.#fail(nowMs);
     this.#runMainTask(nowMs, faults);
     if (!this.isLive) return;

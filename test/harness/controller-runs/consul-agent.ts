@@ -88,13 +88,14 @@ function respond(world: World, { path }: HttpCall): unknown {
   if (path === `/v1/health/node/${name}`) return nodeChecksJson(world, name);
   if (path !== `/v1/health/service/${name}`) throw new Error(`The model of Consul lacks ${path}`);
   const Service = { ID: "db", Service: "db", Address: "", Port: 5_432, Tags: [], Meta: {} };
-  return name === "db" ? [{ Node: nodeJson(world, `node-${world.database + 1}`), Service, Checks: [SERF_CHECK] }] : [];
+  return name === "db" && world.hasDatabase
+    ? [{ Node: nodeJson(world, `node-${world.database + 1}`), Service, Checks: [SERF_CHECK] }]
+    : [];
 }
 
 function nodeJson({ scenario, consul }: World, name: string) {
-  const Meta = scenario.turnover
-    ? { zone: `zone-${zoneOf(consul.agents.findIndex((one) => one.name === name))}` }
-    : null;
+  const node = consul.agents.findIndex((one) => one.name === name);
+  const Meta = scenario.turnover || scenario.zones ? { zone: `zone-${zoneOf(node, scenario.zones?.count)}` } : null;
   return { ID: "", Node: name, Datacenter: "dc1", Address: `${name}.invalid`, Meta, ModifyIndex: 1 };
 }
 
@@ -119,5 +120,6 @@ function nodeChecksJson(world: World, name: string) {
       ServiceName: service.name,
     })),
   );
-  return [SERF_CHECK, ...warnings, ...checks].map((check) => ({ Node: name, ...check }));
+  const serf = { ...SERF_CHECK, ...(world.faults.isDead(node) && { Status: "critical" }) };
+  return [serf, ...warnings, ...checks].map((check) => ({ Node: name, ...check }));
 }

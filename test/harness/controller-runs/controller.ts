@@ -34,9 +34,9 @@ export class Controller {
     private readonly stateDir: string,
   ) {}
 
-  /** Starts a process that remembers nothing, unless one is running. */
+  /** Starts a process that remembers nothing, unless one is running or the node is dead. */
   start(): void {
-    if (this.process?.signal.aborted === false) return;
+    if (this.process?.signal.aborted === false || this.world.faults.isDead(this.node)) return;
     const process = (this.process = new Process(this.world, this.node));
     this.#run(process).catch((error: unknown) => this.world.errors.push(error));
   }

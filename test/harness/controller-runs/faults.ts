@@ -5,9 +5,11 @@
 import { pick, type Random, seededRandom, shuffled } from "../seeded-random.js";
 import type { Victim } from "./active-faults.js";
 import type { Controller } from "./controller.js";
-import { type Fault, MAX_COUNT, MINUTE_MS, zoneOf } from "./generate.js";
+import { type Fault, MAX_COUNT, MINUTE_MS } from "./generate.js";
 import type { ModelGroup } from "./model-nomad.js";
 import type { World } from "./world.js";
+
+const DATABASE_FAILOVER_MS = 31_000;
 
 interface Effect {
   victims?: readonly Victim[];
@@ -57,6 +59,13 @@ function apply({ kind, seed, atMs, forMs = 0 }: Fault, world: World, controllers
       return onNode(random() < 0.5 ? world.database : client.index);
     case "lossy node":
       return onNode(client.index);
+    case "slow node":
+      world.remeasure();
+      return { undo: () => world.remeasure(), ...onNode(client.index) };
+    case "dead node":
+      return cutPower([client.index], world, controllers, random);
+    case "dead zone":
+      return cutPower(world.zoneAround(random() < 0.5 ? world.database : client.index), world, controllers, random);
     case "dead Nomad agent":
       return onNode(random() < 0.8 ? leader.node : client.index);
     case "paused leader": {
@@ -80,7 +89,7 @@ function apply({ kind, seed, atMs, forMs = 0 }: Fault, world: World, controllers
       world.time.after(forMs - MINUTE_MS, () => (world.afterStop = undefined));
       return {};
     case "warnings near the database":
-      return { victims: [...nomad.clients.keys()].filter((node) => zoneOf(node) === zoneOf(world.database)) };
+      return { victims: world.zoneAround(world.database) };
     case "operator's pause":
       world.pauseMoves(forMs);
       return {};
@@ -111,6 +120,22 @@ function apply({ kind, seed, atMs, forMs = 0 }: Fault, world: World, controllers
     default:
       return {};
   }
+}
+
+/** Nomad's leader often dies too, and the database usually has a replica elsewhere. */
+function cutPower(nodes: readonly number[], world: World, controllers: readonly Controller[], random: Random): Effect {
+  const hit = controllers.filter(({ node }) => nodes.includes(node));
+  for (const { process } of hit) process?.kill();
+  for (const node of nodes) world.loseNode(node);
+  if (random() < 0.6) world.nomad.holdElection();
+  const survivors = [...world.nomad.clients.keys()].filter((node) => !nodes.includes(node));
+  if (nodes.includes(world.database) && random() < 0.8)
+    world.time.after(DATABASE_FAILOVER_MS, () => world.failOver(pick(survivors, random)));
+  const undo = () => {
+    for (const node of nodes) world.changeNode(node, { lacksSidecar: false }, {});
+    for (const controller of hit) controller.start();
+  };
+  return { victims: nodes, text: nodes.map((node) => `node-${node + 1}`).join(", "), undo };
 }
 
 function onNode(node: number): Effect {

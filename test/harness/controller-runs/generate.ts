@@ -27,6 +27,10 @@ export interface GroupSpec {
   /** The value of ibrl_min_healthy. */
   minHealthy: number | undefined;
   hasDistinctHosts: boolean;
+  /** True if the blocks are those of `policy render --spread`. */
+  hasSpread?: boolean;
+  /** True if the user has pasted the spread only after the first placement. */
+  startsGathered?: boolean;
   checks: "consul" | "nomad" | "none";
   /** The block that declares the service. With `poststart`, the main task has that hook, and no `sidecar`. */
   serviceIn: "group" | "task" | "poststart";
@@ -78,7 +82,8 @@ const FAULT_KINDS = [
 ] as const;
 /** With these faults, Nomad calls a replacement healthy although it does not serve. */
 const HIDDEN_FAULTS = ["new allocations fail ignored checks", "warnings near the database"] as const;
-export type FaultKind = (typeof FAULT_KINDS | typeof HIDDEN_FAULTS)[number] | "leader killed in a move";
+type ZoneFault = "dead zone" | "dead node" | "slow node" | "missing database";
+export type FaultKind = (typeof FAULT_KINDS | typeof HIDDEN_FAULTS)[number] | ZoneFault | "leader killed in a move";
 
 export interface Fault {
   kind: FaultKind;
@@ -91,8 +96,10 @@ export interface Fault {
 
 export interface Scenario extends SchedulerConfig {
   seed: number;
-  /** The nodes take turns in two zones. The database begins on the first node. */
+  /** The nodes take turns in the zones. The database begins on the first node. */
   nodes: number;
+  /** Labelled zones. The default is two distant ones, which have labels only with a turnover. */
+  zones?: { count: number; areClose: boolean };
   eligibility: "on" | "dry-run" | "off";
   groups: readonly GroupSpec[];
   failovers: readonly { atMs: number; node: number }[];
@@ -102,7 +109,7 @@ export interface Scenario extends SchedulerConfig {
   turnover?: Turnover;
 }
 
-export const zoneOf = (node: number): number => node % 2;
+export const zoneOf = (node: number, zoneCount = 2): number => node % zoneCount;
 
 export function generateScenario(seed: number): Scenario {
   const random = seededRandom(seed);

@@ -16,6 +16,7 @@ export const POLICY = "near-db";
 export const UPDATE_DEADLINE_MS = 9 * MINUTE_MS;
 const ALLOCATION_SIZE = 4;
 const CLIENT_DOWN_AFTER_MS = 20_000;
+const FAILOVER_HEARTBEAT_TTL_MS = 5 * MINUTE_MS;
 /** Nomad's defaults. The delay doubles with each failure, and the scheduler avoids the last clients. */
 const RESCHEDULE = { delayMs: 30_000, maxDelayMs: 60 * MINUTE_MS, rememberedClients: 5 };
 
@@ -55,6 +56,7 @@ export class ModelNomad {
   readonly deployments = new Map<JobSpec, Deployment>();
   readonly #scheduler: Scheduler;
   #raftIndex = 1;
+  #electedAtMs = -Infinity;
 
   constructor(
     scenario: Scenario,
@@ -70,7 +72,7 @@ export class ModelNomad {
     this.groups.push(group);
     this.deployments.set(spec.job, new Deployment(this.timeline.nowMs));
     // The scheduler sizes its list at the first assignment, and the group can grow later.
-    this.#scheduler.assign({ ...this.#request(group), count: MAX_COUNT }, 0, undefined);
+    this.#scheduler.assign({ ...this.#request(group), count: Math.max(spec.count, MAX_COUNT) }, 0, undefined);
   }
 
   scale(group: ModelGroup, count: number): void {
@@ -110,6 +112,12 @@ export class ModelNomad {
     this.#scheduler.clients = this.#schedulerClients();
   }
 
+  /** A new leader of Nomad grants every ready client five minutes, even a dead one. */
+  holdElection(): void {
+    this.#electedAtMs = this.timeline.nowMs;
+    this.timeline.add("nomad", "elects a leader");
+  }
+
   /** Purges a client that is down, and registers another machine under its name. */
   replaceClient(index: number, id: string, meta: Map<string, string>): ModelClient {
     for (const one of this.allocations) if (one.isLive && one.placed.client === index) this.stop(one, "lost");
@@ -128,6 +136,10 @@ export class ModelNomad {
 
   rankOf(client: number): number | undefined {
     return this.#scheduler.clients[client]?.rank;
+  }
+
+  sideOf(client: number): string | undefined {
+    return this.#scheduler.clients[client]?.side;
   }
 
   /** Returns the clients that could take one more allocation. `distinct_hosts` does not count for another group. */
@@ -182,6 +194,7 @@ export class ModelNomad {
     const { faults, timeline } = this;
     const wasHealthy = allocation.isHealthy;
     allocation.advance(timeline.nowMs, {
+      isOnDeadNode: faults.isDead(allocation.placed.client),
       cannotStart:
         faults.has("nothing starts anywhere") ||
         faults.has("nothing starts on a node", allocation.placed.client) ||
@@ -203,7 +216,11 @@ export class ModelNomad {
 
   #checkHeartbeat(client: ModelClient): void {
     const { nowMs } = this.timeline;
-    if (!client.isOff && !this.faults.has("dead Nomad agent", client.index)) client.heartbeatAtMs = nowMs;
+    const isSilent =
+      client.isOff || this.faults.isDead(client.index) || this.faults.has("dead Nomad agent", client.index);
+    if (!isSilent) client.heartbeatAtMs = nowMs;
+    const hasGrace = client.heartbeatAtMs <= this.#electedAtMs && nowMs - this.#electedAtMs < FAILOVER_HEARTBEAT_TTL_MS;
+    if (hasGrace && !client.isDown) return;
     const isDown = nowMs - client.heartbeatAtMs >= CLIENT_DOWN_AFTER_MS;
     if (isDown !== client.isDown) this.changeClient(client, { isDown });
   }
@@ -220,6 +237,8 @@ export class ModelNomad {
     const previous = group.newest[index];
     const request = {
       ...this.#request(group),
+      ...(spec.startsGathered && version === 0 && previous === undefined && { hasSpread: false }),
+      leaves: previous?.status === "failed" ? undefined : previous?.placed.client,
       failedOn: previous?.failedOn.slice(0, RESCHEDULE.rememberedClients) ?? [],
     };
     this.#scheduler.replace(request, index);
@@ -257,7 +276,8 @@ export class ModelNomad {
   #request(group: ModelGroup): Job {
     const taken = group.spec.hasDistinctHosts ? this.live(group).map(({ placed }) => placed.client) : [];
     const nodes = new Set([...this.clients.keys()].filter((client) => !taken.includes(client)));
-    return { id: group.spec.name, count: group.count, size: ALLOCATION_SIZE, isRanked: true, datacenter: "*", nodes };
+    const { name: id, hasSpread } = group.spec;
+    return { id, count: group.count, size: ALLOCATION_SIZE, isRanked: true, hasSpread, datacenter: "*", nodes };
   }
 
   #schedulerClients() {
@@ -265,6 +285,7 @@ export class ModelNomad {
       datacenter: "dc1",
       isDown: isDown || !isEligible,
       rank: ranksInMeta(meta).get(POLICY),
+      side: meta.get(`unique.ibrl.side.${POLICY}`),
     }));
   }
 }

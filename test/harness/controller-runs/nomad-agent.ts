@@ -182,7 +182,8 @@ class NomadRequest {
 
   /** The servers forward a call below /v1/client to that client's agent. */
   #reach(client: number): void {
-    if (this.world.faults.has("dead Nomad agent", client)) this.#refuse("not-found", "No path to node");
+    const { faults } = this.world;
+    if (faults.isDead(client) || faults.has("dead Nomad agent", client)) this.#refuse("not-found", "No path to node");
   }
 
   #body<T>(): T {

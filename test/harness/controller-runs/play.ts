@@ -2,7 +2,6 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { ledgerKey } from "../../../src/features/placement/leader/ledger-key.js";
 import { LOAN_KEY } from "../../../src/features/steering/ranks/loans/mark.js";
 import { Autoscaler } from "./autoscaler.js";
 import { Controller } from "./controller.js";
@@ -18,6 +17,8 @@ const TICK_MS = 1_000;
 const RECOVERY_CHECK_INTERVAL_MS = 10_000;
 /** A recovery counts once it has lasted for longer than a change of rank takes. */
 const STABLE_FOR_MS = 2 * MINUTE_MS;
+/** An oscillation would show only after the wait before a move. */
+const SPREAD_STABLE_FOR_MS = STABLE_FOR_MS + 5 * MINUTE_MS;
 
 export type Run = Awaited<ReturnType<typeof playScenario>>;
 
@@ -33,17 +34,21 @@ export async function playScenario(scenario: Scenario) {
   const controllers = [0, 1].map((node) => new Controller(world, node, join(directory, String(node))));
   try {
     await autoscaler?.start();
+    if (scenario.zones?.areClose) await world.storeNearPolicy();
     schedule(world, controllers);
     startTicking(world, judge);
     for (const controller of controllers) controller.start();
     await pass(world, scenario.quietAtMs);
-    const recoveryMs = await awaitRecovery(world, judge);
+    const recovery = new Recovery(world);
+    const recoveryMs = await awaitRecovery(world, judge, recovery);
     return {
       violations: judge.violations,
       timeline: world.timeline.lines,
       stops: judge.stops.length,
       failedMoves: judge.stops.filter((stop) => failureTimeOf(stop) !== undefined).length,
       loans: loans?.borrowers.size ?? 0,
+      crossings: judge.sides?.crossings.map(({ isOutward, isWasted }) => ({ isOutward, isWasted })) ?? [],
+      spreadGroups: recovery.spreadGroups(),
       maxOpenMoves: judge.maxOpenMoves,
       /** The time is undefined if the cluster has not recovered. */
       recoveryMs,
@@ -61,11 +66,7 @@ function schedule(world: World, controllers: readonly Controller[]): void {
   for (const part of [cluster, ...groups]) timeline.add("scenario", JSON.stringify(part));
   for (const group of groups) time.after(JOBS_START_AT_MS, () => nomad.register(group));
   for (const fault of faults) time.after(fault.atMs, () => beginFault(fault, world, controllers));
-  for (const { atMs, node } of failovers)
-    time.after(atMs, () => {
-      world.database = node;
-      timeline.add("FAILOVER", `the database is on node-${node + 1}`);
-    });
+  for (const { atMs, node } of failovers) time.after(atMs, () => world.failOver(node));
 }
 
 function startTicking(world: World, judge: Judge): void {
@@ -75,7 +76,10 @@ function startTicking(world: World, judge: Judge): void {
     judge.observe();
     const { nomad, leader } = world;
     const ranks = nomad.clients
-      .map(({ index, meta }) => `${nomad.rankOf(index) ?? "-"}${meta.has(LOAN_KEY) ? "*" : ""}`)
+      .map(
+        ({ index, meta }) =>
+          `${nomad.rankOf(index) ?? "-"}${nomad.sideOf(index)?.[0] ?? ""}${meta.has(LOAN_KEY) ? "*" : ""}`,
+      )
       .join(" ");
     const state = `ranks ${ranks}, ${leader === undefined ? "nobody" : `controller-${leader + 1}`} has the lock`;
     if (state !== lastState) world.timeline.add("cluster", state);
@@ -85,27 +89,21 @@ function startTicking(world: World, judge: Judge): void {
   tick();
 }
 
-async function awaitRecovery(world: World, judge: Judge): Promise<number | undefined> {
-  const recovery = new Recovery(world);
+async function awaitRecovery(world: World, judge: Judge, recovery: Recovery): Promise<number | undefined> {
+  const stableForMs = world.scenario.zones ? SPREAD_STABLE_FOR_MS : STABLE_FOR_MS;
   let recoveryMs = 0;
-  for (let passedMs = 0; passedMs - recoveryMs < STABLE_FOR_MS; passedMs += RECOVERY_CHECK_INTERVAL_MS) {
-    const open = recovery.unrecovered();
+  for (let passedMs = 0; passedMs - recoveryMs < stableForMs; passedMs += RECOVERY_CHECK_INTERVAL_MS) {
+    const open = await recovery.unrecovered();
     if (open.length > 0) recoveryMs = passedMs + RECOVERY_CHECK_INTERVAL_MS;
     if (recoveryMs > recovery.limitMs) {
       judge.report("recovery", open.join(", "));
-      await showLedger(world);
+      // The ledger has the leader's reason for each allocation that stays.
+      world.timeline.add("ledger", JSON.stringify(await world.ledger()));
       return undefined;
     }
     await pass(world, RECOVERY_CHECK_INTERVAL_MS);
   }
   return recoveryMs;
-}
-
-/** The ledger has the leader's reason for each allocation that stays. */
-async function showLedger({ consul, timeline }: World): Promise<void> {
-  const [agent] = consul.agents;
-  const entry = agent && (await consul.api(agent).kvGet(ledgerKey("dc1"))).value;
-  timeline.add("ledger", Buffer.from(entry?.value ?? []).toString());
 }
 
 async function pass({ time, errors }: World, ms: number): Promise<void> {

@@ -2,20 +2,24 @@
 import { ClusterCache } from "../../../src/beacon/quality/cluster-cache.js";
 import { measuredLinks } from "../../../src/beacon/quality/links.js";
 import type { NodeView } from "../../../src/beacon/trust/node-view.js";
+import { nearPolicy } from "../../../src/cli/placement/policies/derived-policy.js";
 import { leaderLockKey } from "../../../src/features/placement/leader/leader-lock.js";
+import { ledgerKey } from "../../../src/features/placement/leader/ledger-key.js";
 import { storePause } from "../../../src/features/placement/leader/pause.js";
+import { type Ledger, parseLedger } from "../../../src/features/steering/ledger.js";
 import { ModelConsul } from "../model-consul.js";
-import { type HostSpec, RankedCluster } from "../ranked-cluster.js";
+import { type HostSpec, RankedCluster, storePolicy } from "../ranked-cluster.js";
 import { NOW_MS } from "../records.js";
 import { VirtualTime } from "../virtual-time.js";
 import { ActiveFaults } from "./active-faults.js";
 import type { Allocation } from "./allocation.js";
 import { MINUTE_MS, type Scenario, zoneOf } from "./generate.js";
-import { ModelNomad } from "./model-nomad.js";
+import { ModelNomad, POLICY } from "./model-nomad.js";
 import { Timeline } from "./timeline.js";
 
 /** The nodes' records outlast a run, so they are renewed only when a link changes. */
 const RECORD_VALIDITY_MS = 86_400_000;
+const RTT_US = { sameZone: 150, closeZone: 650, distantZone: 10_000, slowNode: 15_000 };
 
 export class World {
   readonly time = new VirtualTime(NOW_MS);
@@ -40,7 +44,35 @@ export class World {
   constructor(readonly scenario: Scenario) {
     this.consul = new ModelConsul(this.time, scenario.nodes);
     this.nomad = new ModelNomad(scenario, this.faults, this.timeline);
-    this.#network = new RankedCluster(this.nomad.clients.map(({ index }) => ({ zone: `zone-${zoneOf(index)}` })));
+    const zones = this.nomad.clients.map(({ index }) => `zone-${zoneOf(index, scenario.zones?.count)}`);
+    this.#network = new RankedCluster(zones.map((zone) => ({ zone, ...(scenario.zones && { label: zone }) })));
+    if (scenario.zones) this.#network.rttOf = (a, b) => this.#rttOf(a, b);
+  }
+
+  /** Does what `policy put near-db --near db` does. The shipped policy of that name would let close zones tie. */
+  storeNearPolicy(): Promise<void> {
+    const policy = JSON.parse(Buffer.from(nearPolicy(POLICY, { service: "db" })).toString()) as object;
+    return storePolicy(this.consul.api(this.consul.agents[0]!), POLICY, policy);
+  }
+
+  async ledger(): Promise<Ledger | undefined> {
+    const { value: entry } = await this.consul.api(this.consul.agents[0]!).kvGet(ledgerKey("dc1"));
+    return entry ? parseLedger(entry.key, entry.value) : undefined;
+  }
+
+  get hasDatabase(): boolean {
+    return !this.faults.has("missing database") && !this.faults.isDead(this.database);
+  }
+
+  failOver(node: number): void {
+    this.database = node;
+    this.timeline.add("FAILOVER", `the database is on node-${node + 1}`);
+  }
+
+  /** Returns the nodes of this node's zone. */
+  zoneAround(node: number): number[] {
+    const { hosts } = this.#network;
+    return [...hosts.keys()].filter((other) => hosts[other]?.zone === hosts[node]?.zone);
   }
 
   /** Returns the node of the controller that holds the lock. */
@@ -66,6 +98,20 @@ export class World {
     this.#views = undefined;
   }
 
+  /** Readers keep the last records of a dead node. */
+  loseNode(node: number): void {
+    this.changeNode(
+      node,
+      { lacksSidecar: true },
+      { ...this.views()[node], alive: false, fault: { what: "node-down" } },
+    );
+  }
+
+  /** Makes the nodes' records show a change of their latency. */
+  remeasure(): void {
+    this.#views = undefined;
+  }
+
   /** Does what `hypercore cluster pause` does. */
   pauseMoves(forMs: number): void {
     const { consul, timeline, time } = this;
@@ -84,6 +130,15 @@ export class World {
       this.#network.change(node, { isLossy: !isLossy });
       this.#views = undefined;
     });
+  }
+
+  #rttOf(a: HostSpec, b: HostSpec) {
+    const apartUs = this.scenario.zones?.areClose ? RTT_US.closeZone : RTT_US.distantZone;
+    const isSlow = this.#network.hosts.some(
+      (one, node) => (one === a || one === b) && this.faults.has("slow node", node),
+    );
+    const minUs = (a.zone === b.zone ? RTT_US.sameZone : apartUs) + (isSlow ? RTT_US.slowNode : 0);
+    return { minUs, p50Us: minUs };
   }
 
   #measure(): NodeView[] {

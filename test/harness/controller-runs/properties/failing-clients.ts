@@ -18,6 +18,8 @@ export const OUTAGES: readonly FaultKind[] = [
   "paused leader",
   "killed leader",
   "leader killed in a move",
+  "dead zone",
+  "dead node",
 ];
 
 export class FailingClients {
@@ -31,8 +33,9 @@ export class FailingClients {
     const failed = nomad.allocations
       .filter(({ placed, status }) => placed.clientId === nomad.clients[client]?.id && status === "failed")
       .filter((one) => !nomad.groupOf(one).brokenVersions.has(one.version));
-    // If clients come and go, that rank can also mean missing data.
-    if (!this.world.scenario.turnover && nomad.rankOf(client) === MARKED_RANK && failed.length < EVIDENCE.failures)
+    // If clients come and go, or lose power, that rank can also mean missing data.
+    const { turnover, zones } = this.world.scenario;
+    if (!turnover && !zones && nomad.rankOf(client) === MARKED_RANK && failed.length < EVIDENCE.failures)
       return `node-${client + 1} has rank ${MARKED_RANK} after ${failed.length} failures of working jobs`;
     const isDue =
       failed.filter((one) => this.#isEvidence(one)).length >= EVIDENCE.failures &&

@@ -10,8 +10,9 @@ import { falseFailure, harmViolation, openMoves } from "./harm.js";
 import type { Loans } from "./loans.js";
 import { OneAtATime } from "./one-at-a-time.js";
 import { Safety, type Stop, UNNOTICED_MS } from "./safety.js";
+import { Sides } from "./sides.js";
 
-export const PROPERTIES = ["safety", "bounded harm", "recovery", "borrowed ranks"] as const;
+export const PROPERTIES = ["safety", "bounded harm", "recovery", "borrowed ranks", "sides"] as const;
 
 interface Violation {
   property: (typeof PROPERTIES)[number];
@@ -24,6 +25,7 @@ export class Judge {
   readonly stops: Stop[] = [];
   /** At most this many moves lacked a serving replacement at one time. */
   maxOpenMoves = 0;
+  readonly sides: Sides | undefined;
   readonly #lossyAtMs = new Map<number, number>();
   readonly #failingClients: FailingClients;
   readonly #safety: Safety;
@@ -36,6 +38,7 @@ export class Judge {
     this.#failingClients = new FailingClients(world);
     this.#safety = new Safety(world);
     this.#oneAtATime = new OneAtATime(world);
+    this.sides = world.scenario.zones && new Sides(world);
   }
 
   /** Call this once a second. */
@@ -43,6 +46,7 @@ export class Judge {
     const { nomad, faults, timeline } = this.world;
     this.#safety.observe();
     this.#oneAtATime.observe();
+    this.sides?.observe();
     this.report("borrowed ranks", this.loans?.violations()[0]);
     if (timeline.nowMs % 10_000 === 0) void this.loans?.falseMiss().then((text) => this.report("borrowed ranks", text));
     for (const { index } of nomad.clients) {
@@ -60,6 +64,7 @@ export class Judge {
     this.report("safety", this.#oneAtATime.violation(stop));
     this.report("bounded harm", harmViolation(stop, stops, world));
     this.report("borrowed ranks", this.loans?.stopViolation(stop));
+    this.report("sides", this.sides?.violation(stop, stops));
     stops.push(stop);
     this.maxOpenMoves = Math.max(this.maxOpenMoves, openMoves(stops, world).length);
   }

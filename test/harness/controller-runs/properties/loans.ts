@@ -1,6 +1,4 @@
 /** Borrowed ranks: which clients get a loan, which rank it gives them, when it ends, and that no stop follows from it. */
-import { ledgerKey } from "../../../../src/features/placement/leader/ledger-key.js";
-import { parseLedger } from "../../../../src/features/steering/ledger.js";
 import type { Autoscaler, Machine } from "../autoscaler.js";
 import { MINUTE_MS, zoneOf } from "../generate.js";
 import { POLICY } from "../model-nomad.js";
@@ -63,9 +61,8 @@ export class Loans {
 
   /** Call this every few seconds. The leader reviews a move once it has no other work. */
   async falseMiss(): Promise<string | undefined> {
-    const { consul, nomad } = this.world;
-    const { value: entry } = await consul.api(consul.agents[0]!).kvGet(ledgerKey("dc1"));
-    const attempts = entry ? (parseLedger(entry.key, entry.value).following?.attempts ?? []) : [];
+    const { nomad } = this.world;
+    const attempts = (await this.world.ledger())?.following?.attempts ?? [];
     const missed = attempts.find(({ allocationId, streak }) => {
       const landed = nomad.allocations.find(({ placed }) => placed.id === allocationId)?.next;
       if (!streak?.misses || landed?.isHealthy !== true) return false;

@@ -1,6 +1,7 @@
 /** Recovery: within a stated time after the last fault, the ranks are right and every job that can follow has followed. */
+import type { Following } from "../../../../src/features/steering/ledger.js";
 import type { Allocation } from "../allocation.js";
-import { LONGEST_MIN_HEALTHY_TIME_MS, MAX_COUNT, MINUTE_MS, SLOWEST_START_MS, zoneOf } from "../generate.js";
+import { LONGEST_MIN_HEALTHY_TIME_MS, MAX_COUNT, MINUTE_MS, SLOWEST_START_MS } from "../generate.js";
 import type { ModelGroup } from "../model-nomad.js";
 import type { World } from "../world.js";
 import { DEFAULT_MIN_HEALTHY } from "./safety.js";
@@ -21,6 +22,8 @@ const RECOVERY_MS = {
 };
 
 export class Recovery {
+  #stays: Following["stays"] = [];
+
   constructor(private readonly world: World) {}
 
   get limitMs(): number {
@@ -30,21 +33,42 @@ export class Recovery {
   }
 
   /** Returns what has not recovered yet. */
-  unrecovered(): string[] {
+  async unrecovered(): Promise<string[]> {
+    this.#stays = (await this.world.ledger())?.following?.stays ?? [];
     return [...this.#wrongClients(), ...this.world.nomad.groups.flatMap((group) => this.#unrecoveredIn(group))];
   }
 
+  /** Returns the state of each following group of several that has the spread. */
+  spreadGroups() {
+    return this.world.nomad.groups.filter((one) => follows(one) && isSpread(one)).map((one) => this.#balanceOf(one));
+  }
+
+  #balanceOf(group: ModelGroup) {
+    const { count } = group;
+    const live = this.world.nomad.live(group);
+    const near = live.filter(({ placed }) => this.#isNear(placed.client)).length;
+    const isBalanced = 2 * near >= count && 4 * near <= 3 * count;
+    const stays = this.#stays.filter(({ allocationId }) => live.some(({ placed }) => placed.id === allocationId));
+    // The leader must state a reason. While the short side has room, the only valid one is that it has tried.
+    const isNearShort = 2 * near < count;
+    const hasRoom = this.world.nomad.feasible(group).some((client) => this.#isNear(client) === isNearShort);
+    const reason = isBalanced ? undefined : stays.find(({ code }) => !hasRoom || code === "too-many-misses")?.code;
+    return { count, near, isBalanced, reason };
+  }
+
   #isNear(node: number): boolean {
-    return zoneOf(node) === zoneOf(this.world.database);
+    return this.world.zoneAround(this.world.database).includes(node);
   }
 
   #wrongClients(): string[] {
-    const { nomad } = this.world;
+    const { nomad, scenario } = this.world;
     const ready = nomad.clients.filter(({ isDown }) => !isDown);
     const farRank = ready.filter(({ index }) => this.#isNear(index)).length === 1 ? 2 : 3;
     return ready.flatMap(({ index, isEligible }) => {
       const [rank, expected] = [nomad.rankOf(index), this.#isNear(index) ? 1 : farRank];
       if (rank !== expected) return `node-${index + 1} has rank ${rank} instead of ${expected}`;
+      if (scenario.zones && nomad.sideOf(index) !== (this.#isNear(index) ? "near" : "far"))
+        return `node-${index + 1} has the side ${nomad.sideOf(index)}`;
       return isEligible ? [] : `node-${index + 1} is ineligible`;
     });
   }
@@ -53,7 +77,11 @@ export class Recovery {
     const { spec, count, version } = group;
     const healthy = this.world.nomad.live(group).filter((one) => one.isHealthy && one.version === version);
     if (healthy.length < count) return [`${healthy.length} of ${count} allocations of ${spec.name} are healthy`];
-    if (!spec.job.followsRanks || count <= (spec.minHealthy ?? DEFAULT_MIN_HEALTHY)) return [];
+    if (!follows(group)) return [];
+    if (isSpread(group)) {
+      const { near, isBalanced, reason } = this.#balanceOf(group);
+      return isBalanced || reason ? [] : [`${near} of ${count} allocations of ${spec.name} are near`];
+    }
     return healthy.filter((one) => this.#canFollow(one, healthy)).map(({ label }) => `${label} has not followed`);
   }
 
@@ -67,4 +95,12 @@ export class Recovery {
     const isTaken = (node: number) => nomad.rankOf(client) === 2 && countOn(node) >= countOn(client);
     return nomad.likelyReplacements(allocation).every((node) => this.#isNear(node) && !isTaken(node));
   }
+}
+
+function follows({ spec, count }: ModelGroup): boolean {
+  return spec.job.followsRanks && count > (spec.minHealthy ?? DEFAULT_MIN_HEALTHY);
+}
+
+function isSpread({ spec, count }: ModelGroup): boolean {
+  return spec.hasSpread === true && count > 1;
 }

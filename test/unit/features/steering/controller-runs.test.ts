@@ -1,5 +1,6 @@
 import { generateScenario } from "../../../harness/controller-runs/generate.js";
 import { playScenario } from "../../../harness/controller-runs/play.js";
+import { generateZones } from "../../../harness/controller-runs/zones.js";
 
 /** Each run fails without the safeguard for its fault. After a change of the generator, choose such seeds again. */
 const RUNS = [
@@ -19,6 +20,12 @@ describe("two controllers in generated runs", () => {
     const { violations, stops } = await playScenario(generateScenario(seed));
     expect(violations).toEqual([]);
     expect(stops).toBeGreaterThan(1);
+  });
+
+  test("all properties hold in a run whose groups move inwards and outwards", async () => {
+    const { violations, crossings } = await playScenario(generateZones(4));
+    expect(violations).toEqual([]);
+    expect(new Set(crossings.map(({ isOutward }) => isOutward)).size).toBe(2);
   });
 
   test("a seed gives the same run again", async () => {
