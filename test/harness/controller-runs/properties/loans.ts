@@ -97,14 +97,13 @@ export class Loans {
     return mayEnd ? undefined : "has no loan, and no reason for that";
   }
 
-  /**
-   * One reason is not modelled. If all ranked clients vanish while nobody leads, the next leader makes a first ranking,
-   * which lends nothing. Seed 912092 reports that as a violation.
-   */
   #mayEnd(machine: Machine): boolean {
     const { records, isExcluded, client, joinsAtMs = 0, firstRecordAtMs = Infinity } = machine;
     const { nomad, faults, timeline } = this.world;
     if (isExcluded || records === "enough" || records === "refused") return true;
+    // If all ranked clients vanish while nobody leads, the next leader makes a first ranking, which lends nothing.
+    const hasRankedClient = this.autoscaler.machines.some((one) => !one.client.isDown && rankOf(one, POLICY) > 0);
+    if (this.world.leader === undefined && !hasRankedClient) return true;
     if (records === "few" && (faults.has("lossy node") || this.#peersOf(machine).length === 0)) return true;
     if (timeline.nowMs - firstRecordAtMs >= 5 * MINUTE_MS) return true;
     if (!this.autoscaler.turnover.isInstalled && timeline.nowMs - joinsAtMs >= 10 * MINUTE_MS) return true;
