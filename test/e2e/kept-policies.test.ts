@@ -9,7 +9,7 @@ import { policyHash } from "../../src/policy/stored-policy.js";
 import { cluster as contract } from "../../src/proto/messages.js";
 import { callSidecar } from "../../src/api/client/client.js";
 import { EventsDefinition } from "../../src/api/messages/service-definition.js";
-import { builtProject, type Finished, runCli } from "../harness/built-cli.js";
+import { builtProject, type Finished, runCli, startCli } from "../harness/built-cli.js";
 import { eventually, policyOf, runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { securedBy } from "../harness/consul-security.js";
 import { listed, metric, sidecarOf } from "../harness/observe.js";
@@ -34,7 +34,10 @@ beforeAll(async () => {
     nodes: 3,
     sidecarArgs: (index) => args(index === 2 ? "0.05" : "0.01"),
     ...(runsSecured && {
-      secured: securedBy({ sidecar, reader: `${policyOf("reader")}\nservice "db" { policy = "read" }` }),
+      secured: securedBy({
+        sidecar,
+        reader: `${policyOf("reader")}\nservice "web" { policy = "read" }\nservice "db" { policy = "read" }`,
+      }),
     }),
   });
   await eventually(
@@ -388,4 +391,44 @@ test("policy rank --record: the sidecar kills a module that loops forever, keeps
     // All three nodes violate this policy, and node-3 also violates the cluster policy.
     tooExpensive: before.tooExpensive + 4,
   });
+});
+
+// This test comes last, because it stops a sidecar.
+test("cluster route: keeps the instances without a primary, and follows Consul without its sidecar", async () => {
+  const register = (index: number, service: object) =>
+    node(index).consul.request("/v1/agent/service/register", { method: "PUT", body: JSON.stringify(service) });
+  const policy = file("primary.json", {
+    version: 2,
+    name: "near-primary",
+    mode: "enforce",
+    rules: { links: [{ service: "db", tag: "primary", max_latency_ms: 400 }] },
+    scoring: { link_weight: 1, ranges: { link_ms: { best: 0, worst: 0.1 } } },
+  });
+  const command = ["cluster", "route", "web", "--policy", policy];
+  for (const index of [0, 1, 2]) await register(index, { Name: "web", Port: 80 + index });
+  const watch = startCli([...command, "--watch", "--json", "--interval=1s"], cluster.environment());
+  let output = "";
+  watch.stdout?.on("data", (data: Buffer) => (output += data.toString()));
+  const bestPorts = () =>
+    (JSON.parse(output.split("\n").at(-2) ?? "") as { instances: { port: number; asGoodAsFirst: boolean }[] }).instances
+      .filter(({ asGoodAsFirst }) => asGoodAsFirst)
+      .map(({ port }) => port);
+  try {
+    await eventually(() => expect(new Set(bestPorts())).toEqual(new Set([80, 81])));
+    expect(await runWithoutToken(...command)).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining("excludes no instance"),
+    });
+
+    // A primary beside the first instance changes only asGoodAsFirst, and not the order.
+    const first = bestPorts()[0]! - 80;
+    await register(first, { Name: "db", Port: 5432, Tags: ["primary"] });
+    await eventually(() => expect(bestPorts()).toEqual([80 + first]));
+
+    await node(0).sidecar?.stop();
+    await register(first, { Name: "web", Port: 90 });
+    await eventually(() => expect(bestPorts()).toEqual([90]));
+  } finally {
+    watch.kill();
+  }
 });

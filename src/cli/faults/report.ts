@@ -33,7 +33,7 @@ export interface ReportInputs {
 /** Each row is a heading with its lines. A row without lines is left out. */
 type Rows = Record<string, readonly (string | false | undefined)[]>;
 
-const COLUMNS = 100;
+const MAX_COLUMNS = 100;
 const HEADING_COLUMNS = 13;
 const MAX_FAULTS = 3;
 const MAX_LISTED_NODES = 6;
@@ -71,7 +71,9 @@ const RULED_OUT_BY_SCOPE: Partial<Record<Finding["scope"], string>> = {
   boundary: "A fault of a single node: it shows on several links between the two groups.",
 };
 
-export function reportText(inputs: ReportInputs): string {
+export function reportText(inputs: ReportInputs, terminalColumns = Infinity): string {
+  const columns = Math.min(terminalColumns, MAX_COLUMNS);
+  const section = (title: string, rows: Rows) => sectionText(title, rows, columns);
   const { nodes, verdict, faults, nowMs } = inputs;
   const outages = faults.some((fault) => "id" in fault) ? [] : verdict.silent.slice(0, 1);
   const sections = [
@@ -84,7 +86,7 @@ export function reportText(inputs: ReportInputs): string {
   const more = faults.length - MAX_FAULTS;
   const cluster = `the ${pluralize(nodes.length, "node")} (machines) of the Consul cluster ${nodes[0]?.datacenter ?? ""}`;
   return [
-    ["NETWORK REPORT", ...wrapWords(printable(`Written at ${timeText(nowMs)} about ${cluster}.`), COLUMNS)].join("\n"),
+    ["NETWORK REPORT", ...wrapWords(printable(`Written at ${timeText(nowMs)} about ${cluster}.`), columns)].join("\n"),
     ...(sections.length > 0 ? sections : [section("NO FAULT IS KNOWN", { State: [`${suspect} ${proof}`, basis] })]),
     ...(more > 0 ? [`This page leaves out ${pluralize(more, "further fault")}.`] : []),
     section("HOW IT WAS MEASURED", methodRows(inputs)),
@@ -253,10 +255,10 @@ function methodRows({ nodes, faults }: ReportInputs): Rows {
   };
 }
 
-function section(title: string, rows: Rows): string {
+function sectionText(title: string, rows: Rows, columns: number): string {
   const lines = Object.entries(rows).flatMap(([heading, texts]) =>
     texts
-      .flatMap((text) => (text ? wrapWords(plainText(text), COLUMNS - HEADING_COLUMNS) : []))
+      .flatMap((text) => (text ? wrapWords(plainText(text), columns - HEADING_COLUMNS) : []))
       .map((line, i) => `  ${i === 0 ? heading : ""}`.padEnd(HEADING_COLUMNS) + line),
   );
   return [title, ...lines].join("\n");

@@ -8,7 +8,7 @@
 import { safeJson } from "../terminal/printable.js";
 import { Screen } from "../terminal/screen.js";
 import { formatIsoTime } from "../terminal/format-values.js";
-import { printNote } from "../terminal/wrap.js";
+import { printNote, wrapFor } from "../terminal/wrap.js";
 import { nodeWarnings } from "../faults/outages.js";
 import { verdictText } from "../faults/status-line.js";
 import { runUntilInterrupted, watch } from "../command/daemon.js";
@@ -104,7 +104,7 @@ export abstract class ReadingCommand extends PlainCommand {
 function screenOutput(listing: Listing<object>): WatchOutput {
   const screen = new Screen(process.stdout);
   const draw = (result: ClusterReadResult, readFailure?: string): void =>
-    screen.draw(() => [listing.text(result, readFailure), ...warningsOf(result)].join("\n"));
+    screen.draw(() => wrapFor(process.stdout, [listing.text(result, readFailure), ...warningsOf(result)].join("\n")));
   // The terminal must also be restored if the process exits at once.
   const close = (): void => {
     screen.leave();

@@ -5,7 +5,9 @@ import { segmentEndMs } from "../../beacon/proofs/proof-record.js";
 import type { StoredRunLog } from "./run-logs.js";
 import { labelledLines, undefinedToNull, joinLines, pick } from "../terminal/printable.js";
 import { formatBytes, pluralize, formatDollars, formatIsoTime, formatMs } from "../terminal/format-values.js";
+import { type Columns, layOutTable, renderTableWithNotes, type TableOptions } from "../terminal/columns.js";
 
+type ProofListDocument = ReturnType<typeof proofListDocument>;
 type ProofVerifyDocument = ReturnType<typeof proofVerifyDocument>;
 type Chain = ProofVerifyDocument["chains"][number];
 
@@ -33,10 +35,21 @@ export function proofListDocument(kept: readonly StoredRunLog[]) {
   };
 }
 
-/** Renders the list without a trailing newline. */
-export function proofListText({ proofs }: ReturnType<typeof proofListDocument>): string {
+const LIST_COLUMNS: Columns<ProofListDocument["proofs"][number]> = {
+  allocation: { cell: ({ allocation }) => allocation.slice(0, 8), isLeftAligned: true },
+  job: { cell: ({ job, namespace }) => job + namespaceText(namespace), isLeftAligned: true, shrinkOrder: 1 },
+  driver: { isLeftAligned: true, dropOrder: 1 },
+  ended: { isLeftAligned: true },
+  until: { isLeftAligned: true },
+  entries: { cell: ({ segments }) => `${segments}`, dropOrder: 2 },
+  restarts: { cell: ({ restarts }) => `${restarts}`, dropOrder: 3 },
+};
+
+/** Renders the list without a trailing newline. A terminal gets a table, and a pipe one full line for each record. */
+export function proofListText({ proofs }: ProofListDocument, options: TableOptions): string {
   if (proofs.length === 0)
     return "No run records: no Nomad allocation has run on this node since its sidecar was started.";
+  if (options.columns !== Infinity) return renderTableWithNotes(layOutTable(LIST_COLUMNS, proofs, options));
   return joinLines(
     proofs.map(({ allocation, job, namespace, driver, segments, until, ended, restarts }) =>
       [

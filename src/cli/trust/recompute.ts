@@ -1,7 +1,7 @@
 /** Formats the output of `trust recompute` (schemas/trust-recompute.schema.json). An unknown value is null, never 0. */
 import { reputationOf, type Reputations } from "../../beacon/quality/reputation.js";
 import { reputationHash } from "../../beacon/quality/reputation-document.js";
-import { type Columns, layOutTable } from "../terminal/columns.js";
+import { type Columns, layOutTable, type TableOptions } from "../terminal/columns.js";
 import { formatDuration, formatOrDash, formatUptime } from "../terminal/format-values.js";
 
 export type RecomputeDocument = ReturnType<typeof recomputeDocument>;
@@ -31,12 +31,12 @@ const COLUMNS: Columns<RecomputeDocument["nodes"][number]> = {
   node: { isLeftAligned: true },
   reputation: { cell: ({ reputation }) => reputation?.score.toFixed(6) ?? "unknown" },
   observers: { cell: ({ votes }) => `${votes}` },
-  key: { heading: "PUBLIC KEY", cell: ({ publicKey }) => publicKey, isLeftAligned: true },
+  key: { heading: "PUBLIC KEY", cell: ({ publicKey }) => publicKey, isLeftAligned: true, shrinkOrder: 1 },
   uptime: { cell: ({ uptime }) => formatOrDash(uptime?.ratio, formatUptime) },
   observed: { cell: ({ uptime }) => formatOrDash(uptime?.observedMs, formatDuration) },
 };
 
-export function recomputeLines(document: RecomputeDocument): string[] {
+export function recomputeLines(document: RecomputeDocument, options: TableOptions): string[] {
   const { nodes, observing, quorum, sha256, servedSha256, sameAsServed } = document;
   const compared =
     servedSha256 === null
@@ -47,7 +47,7 @@ export function recomputeLines(document: RecomputeDocument): string[] {
   const hidden = nodes.some(({ uptime }) => uptime !== null) ? [] : ["uptime", "observed"];
   const hasPair = nodes.some(({ reputation, votes }) => reputation !== null && votes < quorum);
   return [
-    ...layOutTable(COLUMNS, nodes, { columns: Infinity, color: false }, hidden).lines,
+    ...layOutTable(COLUMNS, nodes, options, hidden).lines,
     "",
     `${observing} nodes observe others. A score needs at least ${quorum} observations${hasPair ? ", or two that agree" : ""}.`,
     `SHA-256 ${sha256} (${compared})`,

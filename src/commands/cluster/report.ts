@@ -7,6 +7,8 @@ import { sourceFlags } from "../../cli/command/flags/flags.js";
 import { readIncidents } from "../../cli/sources/incident-source.js";
 import { type ClusterSource, withSource, readWithVerdict } from "../../cli/sources/source.js";
 import { reportDocument } from "../../cli/faults/report-document.js";
+import { reportText } from "../../cli/faults/report.js";
+import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 
 export default class ClusterReport extends PlainCommand {
   static override summary = "Write a report on an incident or the present faults, for a ticket.";
@@ -35,7 +37,8 @@ export default class ClusterReport extends PlainCommand {
     return withSource(flags, async (source) => {
       const { nodes, verdict, nowMs } = await readWithVerdict(source);
       const faults = id === undefined ? verdict.faults : [await findIncident(source, id)];
-      return this.show(reportDocument({ nodes, verdict, faults, nowMs }), ({ text }) => text);
+      const inputs = { nodes, verdict, faults, nowMs };
+      return this.show(reportDocument(inputs), () => reportText(inputs, stdoutTableOptions().columns));
     });
   }
 }

@@ -11,6 +11,7 @@ import { readStatementsFromFile, readStatementsFromStateDir } from "../../cli/us
 import { UNKNOWN_NAME_HINT, resolveWorkloadName } from "../../cli/sources/workload-id.js";
 import { jsonChunks } from "../../cli/terminal/json-chunks.js";
 import { printable } from "../../cli/terminal/printable.js";
+import { wrapFor } from "../../cli/terminal/wrap.js";
 import { type Dimension, DIMENSIONS, isOfWorkload, usageDocument } from "../../cli/usage/usage.js";
 import { usageCsv } from "../../cli/usage/usage-csv.js";
 import { missingLines, rejectedReportLine, usageTable } from "../../cli/usage/usage-table.js";
@@ -133,7 +134,7 @@ export default class ClusterUsage extends PlainCommand {
     if (document.rejected.length > 0) process.exitCode = EXIT.verification;
     const text = () => (flags.csv ? `${usageCsv(document)}\r\n` : `${usageTable(document, stdoutTableOptions())}\n`);
     if (flags.output !== undefined) await writeFile(flags.output, this.jsonEnabled() ? jsonChunks(document) : text());
-    else if (!this.jsonEnabled()) process.stdout.write(text());
+    else if (!this.jsonEnabled()) process.stdout.write(flags.csv ? text() : wrapFor(process.stdout, text()));
     if (flags.csv || flags.output !== undefined)
       for (const line of [...missingLines(document), ...document.rejected.map(rejectedReportLine)])
         this.logToStderr(line);

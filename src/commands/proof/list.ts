@@ -2,6 +2,7 @@ import { readRunLogs } from "../../cli/proofs/run-logs.js";
 import { StateCommand } from "../../cli/identity/state-command.js";
 import { proofListDocument, proofListText } from "../../cli/proofs/proofs.js";
 import { SIDECAR_TASK_HELP } from "../../cli/command/task-advice.js";
+import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 
 export default class ProofList extends StateCommand {
   static override summary = "List the run records of this node's Nomad allocations.";
@@ -14,6 +15,8 @@ export default class ProofList extends StateCommand {
 
   async run() {
     const { flags } = await this.parse(ProofList);
-    return this.show(proofListDocument(this.withStateDir(flags, readRunLogs)), proofListText);
+    return this.show(proofListDocument(this.withStateDir(flags, readRunLogs)), (document) =>
+      proofListText(document, stdoutTableOptions()),
+    );
   }
 }

@@ -8,6 +8,7 @@ import { sourceFlags } from "../../cli/command/flags/flags.js";
 import { readReputationInput, type ReputationInput } from "../../cli/trust/reputation-input.js";
 import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
 import { recomputeDocument, recomputeLines } from "../../cli/trust/recompute.js";
+import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 
 export default class TrustRecompute extends PlainCommand {
   static override summary = "Recompute all reputation scores, and compare them with the sidecar's.";
@@ -32,7 +33,7 @@ export default class TrustRecompute extends PlainCommand {
     const reputations = reputationsFrom(trusted);
     const document = recomputeDocument(reputations, servedSha256);
     if (flags.raw) process.stdout.write(reputationBytes(reputations));
-    else this.log(recomputeLines(document).join("\n"));
+    else this.log(recomputeLines(document, stdoutTableOptions()).join("\n"));
     if (document.sameAsServed === false) {
       this.logToStderr(
         "The sidecar computed other scores from the same records. It runs another version, or it reports wrong scores.",
