@@ -197,6 +197,7 @@ describe.each(Object.entries(PAGES_BY_CLUSTER))("commands of the %s", (name, pag
       ["cluster explain", "JOB"],
       ["cluster explain cheapest", "ALLOCATION"],
       ["policy rank cost-optimized", "PLACE"],
+      ["trust recompute", "NODE"],
     ])(
       "%s: has a bold heading, and fits into 80 columns",
       async (command, heading) => {

@@ -66,7 +66,7 @@ export function actionTable(actions: readonly LedgerAction[], timeText: (ms: num
       isLeftAligned: true,
       cell: actionText,
     },
-    reason: { heading: "DETAIL", isLeftAligned: true, shrinkOrder: 1, cell: ({ reason }) => printable(reason) },
+    reason: { heading: "DETAIL", isLeftAligned: true, shrinkOrder: 1, wraps: true },
   };
   return renderTableWithNotes(layOutTable(columns, actions, options));
 }

@@ -43,7 +43,7 @@ export function linkMatrix(links: readonly LinkView[], { columns }: { columns: n
       )
       .join("\n"),
   );
-  return [...blocks, LEGEND].join("\n\n");
+  return [...blocks, LEGEND.length > columns ? LEGEND.replace(" · ", "\n") : LEGEND].join("\n\n");
 }
 
 function latencyCellText(link: LinkView): string {

@@ -59,7 +59,7 @@ const COLUMNS: Columns<Silence> = {
   upTo: { heading: "UP TO", cell: upToText },
   mode: { isLeftAligned: true },
   until: { isLeftAligned: true, cell: ({ untilMs }) => (untilMs === undefined ? undefined : endText(untilMs)) },
-  reason: { isLeftAligned: true, shrinkOrder: 1, cell: ({ reason }) => reason || undefined },
+  reason: { isLeftAligned: true, shrinkOrder: 1, wraps: true, cell: ({ reason }) => reason || undefined },
 };
 
 export function silenceTable(silences: readonly Silence[], options: TableOptions): string {

@@ -4,6 +4,7 @@
  */
 import { printable } from "./printable.js";
 import { displayWidth, padTo, truncate } from "./width.js";
+import { wrapWords } from "./wrap.js";
 
 export interface TableOptions {
   /** Gives the terminal's width in characters. It is Infinity in a pipe. */
@@ -42,6 +43,8 @@ export interface Column<R> {
   dropOrder?: number;
   /** Allows the column to be truncated. Among equally wide columns, the lowest number is truncated first. */
   shrinkOrder?: number;
+  /** Lets a shrunk last column continue on further lines instead of being truncated. */
+  wraps?: true;
   /** Hides the column if all rows have the same value, unless the wide format is requested. */
   hideIfUniform?: true;
   /** Returns the ANSI colour code for a cell, or undefined for the default colour. */
@@ -50,7 +53,7 @@ export interface Column<R> {
 export type Columns<R> = Readonly<Record<string, Column<R>>>;
 
 export interface TableLayout {
-  /** Holds the heading line and one line per row. */
+  /** Holds the heading line and one entry per row, which has line breaks if a column wraps. */
   lines: string[];
   /** Names the columns that did not fit. */
   dropped: string[];
@@ -101,10 +104,15 @@ export function layOutTable<R>(
   }
 
   const left = shown();
+  const lastColumnIndent = " ".repeat(left.slice(0, -1).reduce((sum, { width }) => sum + width + gap.length, 0));
   const line = (row: number): string =>
     left
-      .map(({ heading, cells, width, isLeftAligned, color: codeOf }, i) => {
-        const text = truncate(row < 0 ? heading : (cells[row] ?? ""), width);
+      .map(({ heading, cells, width, isLeftAligned, wraps, color: codeOf }, i) => {
+        const whole = row < 0 ? heading : (cells[row] ?? "");
+        const text =
+          wraps && displayWidth(whole) > width
+            ? wrapWords(whole, width).join(`\n${lastColumnIndent}`)
+            : truncate(whole, width);
         const cell =
           isLeftAligned && i === left.length - 1 ? text : padTo(text, width, isLeftAligned ? "left" : "right");
         const [on, off] = row < 0 ? [1, 22] : [codeOf?.(cell, rows[row] as R), 39];

@@ -14,8 +14,6 @@ import { areEquallyGood, lacksText, reasonsRankedLower } from "../../../policy/e
 import { formatDuration, formatIsoTime, pluralize } from "../../terminal/format-values.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { undefinedToNull, joinLines, pick, printable } from "../../terminal/printable.js";
-import { visibleWidth } from "../../terminal/width.js";
-import { wrapWords } from "../../terminal/wrap.js";
 
 const COLUMNS: Columns<object> = {
   place: {},
@@ -23,7 +21,6 @@ const COLUMNS: Columns<object> = {
   status: { isLeftAligned: true },
   score: {},
 };
-const MIN_REASON_WIDTH = 30;
 
 /** Renders the table without a trailing newline. A terminal gets what each node lacks, and a pipe all its values. */
 export function rankingTable(decision: Decision, options: TableOptions): string {
@@ -51,22 +48,13 @@ export function rankingTable(decision: Decision, options: TableOptions): string 
     ...STATUS_NAMES.map((status) => `${decision.count(status)} ${status}`),
     ...(leftOut > 0 ? [`${leftOut} left out`] : []),
   ].join(", ");
+  const why = { heading: isPipe ? "WHY" : "WHAT IT LACKS", isLeftAligned: true, shrinkOrder: 2, wraps: true } as const;
   return [
     `Policy ${policies}: ${counts}`,
     "",
-    ...linesWithReasons(rows, isPipe ? "WHY" : "WHAT IT LACKS", options),
+    ...layOutTable({ ...COLUMNS, why }, rows, options).lines.map((line) => line.trimEnd()),
     ...federationNotes(decision),
   ].join("\n");
-}
-
-/** The reasons are the last column, and continue on further lines instead of being cut off. */
-function linesWithReasons(rows: readonly { why: string }[], heading: string, options: TableOptions): string[] {
-  const { lines } = layOutTable(COLUMNS, rows, { ...options, columns: options.columns - MIN_REASON_WIDTH });
-  const reasons = [options.color ? `\u001b[1m${heading}\u001b[22m` : heading, ...rows.map(({ why }) => printable(why))];
-  return lines.map((line, i) => {
-    const indent = " ".repeat(visibleWidth(line) + 2);
-    return `${line}  ${wrapWords(reasons[i] ?? "", options.columns - indent.length).join(`\n${indent}`)}`.trimEnd();
-  });
 }
 
 function federationNotes(decision: Decision): string[] {

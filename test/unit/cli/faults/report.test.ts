@@ -12,6 +12,7 @@ import { linkedView, linkReportAbout } from "../../../harness/links.js";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { NOW_MS } from "../../../harness/records.js";
 import { type PlacedFault, silencedCluster } from "../../../harness/silenced-cluster.js";
+import { reportText } from "../../../../src/cli/faults/report.js";
 
 function cluster(faults: readonly PlacedFault[], states: Record<number, Partial<NodeState>> = {}): NodeView[] {
   return silencedCluster(faults).map(({ state }, i) =>
@@ -177,5 +178,14 @@ describe("reportDocument", () => {
     expect(faults).toMatchObject([{ kind: "nomad-servers", level: "degraded", text }]);
     expect(words).toContain("to the server 192.0.2.1:5647, or at that server.");
     expect(words).toContain("A connection to Nomad's server node-1 at 192.0.2.1:5647 gets no reply. Open TCP 5647");
+  });
+});
+
+describe("reportText", () => {
+  test("fits into a narrow terminal, and keeps its width in a wide one", () => {
+    const cluster = { nodes: [], silent: [], nowMs: NOW_MS };
+    const inputs = { ...cluster, verdict: clusterHealthOf(cluster), faults: [] };
+    expect(reportText(inputs, 72)).not.toMatch(/.{73}/);
+    expect(reportText(inputs, 200)).toBe(reportDocument(inputs).text);
   });
 });

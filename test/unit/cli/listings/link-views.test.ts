@@ -186,7 +186,8 @@ describe("linkMatrix", () => {
     const lines = linkMatrix(links, { columns: 26 }).split("\n");
     expect(lines.slice(0, 3)).toEqual(["        node-1  node-2", "node-1           10.00", "node-2   10.00"]);
     expect(lines[6]).toBe("        node-3  node-4");
-    for (const line of lines.slice(0, -1)) expect(stringWidth(line)).toBeLessThanOrEqual(26);
+    for (const line of lines.slice(0, -2)) expect(stringWidth(line)).toBeLessThanOrEqual(26);
+    expect(lines.slice(-2).join(" · ")).toBe(LEGEND);
   });
 
   test("heads the columns with row numbers if the names are long", () => {

@@ -23,6 +23,15 @@ describe("layOutTable", () => {
     });
   });
 
+  test("continues a wrapping column below itself, and still escapes its text", () => {
+    const columns: Columns<object> = { id: {}, why: { isLeftAligned: true, shrinkOrder: 1, wraps: true } };
+    const { lines } = layOutTable(columns, [{ id: "a1", why: "The cable is loose \u001b" }], {
+      columns: 17,
+      color: false,
+    });
+    expect(lines).toEqual(["ID  WHY", "a1  The cable is\n    loose \\u001b"]);
+  });
+
   test("gives a hidden column no space and does not report it as dropped", () => {
     expect(laidOut([4, 20, 3, 3], 14, ["wide"])).toMatchObject({
       dropped: [],
