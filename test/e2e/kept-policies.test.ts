@@ -80,7 +80,7 @@ async function json<T>(finished: Promise<Finished>): Promise<T> {
   expect({ stderr, code }).toEqual({ stderr: "", code: 0 });
   return JSON.parse(stdout) as T;
 }
-/** Returns the error message of a failing command. It uses --json, because the text output is wrapped. */
+/** Returns the error message of a failing command. */
 async function errorMessageOf(...args: string[]): Promise<string> {
   const { stdout, code } = await runWithoutToken(...args, "--json");
   expect(code).toBe(1);

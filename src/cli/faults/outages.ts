@@ -98,7 +98,8 @@ export function nodeWarnings(nodes: readonly NodeView[]): string[] {
   const untrusted = nodes.flatMap(({ name, trust, detail }) => {
     if (trust === "no-sidecar" || trust === "federated") return [];
     // nodeFaultLines already prints the detail of a pin conflict.
-    const why = [isTrusted(trust) ? undefined : trust, trust === "pin-conflict" ? undefined : detail].filter(
+    const reason = trust === "pin-conflict" ? undefined : detail;
+    const why = [isTrusted(trust) || reason?.startsWith(`${trust}: `) ? undefined : trust, reason].filter(
       (text) => text !== undefined,
     );
     return why.length === 0 ? [] : [printable(`warning: ${name}: ${why.join(": ")}`)];

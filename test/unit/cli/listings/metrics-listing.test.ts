@@ -181,6 +181,7 @@ describe("nodeWarnings", () => {
       bareView("node-9"),
       bareView("node-2", { trust: "expired", detail: "last heard\u0007 310 s ago", alive: true }),
       bareView("node-3", { trust: "unverified", alive: false }),
+      bareView("node-6", { trust: "expired", detail: "expired: 600000 ms old" }),
       fullView({ view: { name: "node-4", alive: false } }),
       fullView({
         view: { name: "node-5", detail: "its newest record in Consul's catalog is refused: expired: 600000 ms old" },
@@ -189,6 +190,7 @@ describe("nodeWarnings", () => {
     expect(nodeWarnings(nodes)).toEqual([
       "warning: node-2: expired: last heard\\u0007 310 s ago",
       "warning: node-3: unverified",
+      "warning: node-6: expired: 600000 ms old",
       "warning: node-5: its newest record in Consul's catalog is refused: expired: 600000 ms old",
     ]);
   });
