@@ -6,6 +6,7 @@ import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
+import { instances } from "../harness/observe.js";
 import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 600_000;
@@ -57,9 +58,17 @@ step("install: asks once, uploads the program, and ends with ranks and the listi
   await lab.expectRanks("cost-optimized", "21");
 });
 
+step("install: has a valid port and address in the catalog", async () => {
+  const { consul } = lab.node(0);
+  expect((await instances(consul)).map(({ Service }) => Service.Port)).toEqual([9, 9]);
+  expect(await consul.getJson("/v1/catalog/node/hypercore-ibrl-controller")).toMatchObject({
+    Node: { Address: "192.0.2.254" },
+  });
+});
+
 step("install: a second run changes nothing", async () => {
   const [inventory, sidecars] = [await lab.inventory(), await lab.sidecarIds()];
-  expect(await lab.install()).not.toMatch(/Uploading|Submitting/);
+  expect(JSON.parse(await lab.run("hypercore install --yes --json"))).toMatchObject({ changed: false });
   expect([await lab.inventory(), await lab.sidecarIds()]).toEqual([inventory, sidecars]);
 });
 

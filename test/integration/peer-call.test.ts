@@ -28,16 +28,21 @@ beforeAll(async () => {
   const ca = new TestCa(lab.folder.path, "peers");
   ({ caFile } = ca);
   certificate = ca.issue(...lab.addresses.map((address) => `IP:${address}`));
+  const tls = [
+    `--tls-cert-file=${certificate.certFile}`,
+    `--tls-key-file=${certificate.keyFile}`,
+    `--tls-client-ca-file=${caFile}`,
+    "--tls-ports=grpc",
+  ];
   cluster = await lab.startCluster({
     nomad: true,
+    // node-3 has no mTLS, so it registers the discard port, which the placer must not call.
+    sidecarEnv: () => ({ NOMAD_META_install_id: "0123abcd" }),
     sidecarArgs: (index) => [
       "--publish-interval-min=2s",
       "--insecure-bind",
       `--beacon-price=${PRICES[index] ?? ""}`,
-      `--tls-cert-file=${certificate.certFile}`,
-      `--tls-key-file=${certificate.keyFile}`,
-      `--tls-client-ca-file=${caFile}`,
-      "--tls-ports=grpc",
+      ...(index < 2 ? tls : []),
     ],
   });
   grpc = await lab.space(0).forward(Number(sidecarOf(cluster.nodes[0]).grpcAddr.split(":")[1]));
@@ -89,10 +94,14 @@ async function dryRun(): Promise<{ node: string; passedOver: { node: string; rea
 }
 
 test("cluster spawn: skips the best node if its sidecar does not respond although its check passes, and gives the reason", async () => {
-  const { consul } = cluster.nodes[0] as LocalNode;
+  const { consul, ports } = cluster.nodes[0] as LocalNode;
   await eventually(
     async () => {
-      expect((await instances(consul)).map(({ Service }) => Service.Port > 0)).toEqual([true, true, true]);
+      expect((await instances(consul)).map(({ Service }) => Service.Port)).toEqual([
+        ports.sidecarGrpc,
+        ports.sidecarGrpc,
+        9,
+      ]);
       expect(await dryRun()).toMatchObject({ node: "node-2", passedOver: [] });
     },
     { timeoutMs: 90_000 },
