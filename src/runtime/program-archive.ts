@@ -5,6 +5,7 @@ import { createTar } from "nanotar";
 
 const NAME = "hypercore-ibrl";
 const NODE_JS = "bin/node";
+const SBOM = "dist/program/sbom.cdx.json";
 const PARTS = [
   "LICENSE",
   "package.json",
@@ -36,10 +37,19 @@ export function packProgram(project: string, nodeJs: NodeJs): Uint8Array {
   const paths = PARTS.flatMap((part) => filesIn(project, part)).filter(
     (path) => path !== NODE_JS && !CHECKOUT_FILES.test(path),
   );
-  const files = paths.sort().map((path) => ({ name: `${NAME}/${path}`, data: readFileSync(join(project, path)) }));
+  const files = paths.sort().map((path) => ({ name: `${NAME}/${path}`, data: contentOf(project, path) }));
   const program = { name: `${NAME}/${NODE_JS}`, data: nodeJs.program, attrs: { mode: "755" } };
   const licence = { name: `${NAME}/LICENSE.node`, data: nodeJs.licence };
   return createTar([...files, licence, program], { attrs: { mode: "644", uid: 0, gid: 0, mtime: 0 } });
+}
+
+/** Only an unpacked tarball's SBOM lists Node.js. With that entry, its archive would differ from the npm package's. */
+function contentOf(project: string, path: string): Buffer {
+  const content = readFileSync(join(project, path));
+  if (path !== SBOM) return content;
+  const sbom = JSON.parse(content.toString()) as { components: { type: string }[] };
+  const components = sbom.components.filter(({ type }) => type !== "platform");
+  return Buffer.from(JSON.stringify({ ...sbom, components }, null, 2));
 }
 
 function filesIn(project: string, path: string): string[] {

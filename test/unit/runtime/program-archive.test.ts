@@ -2,6 +2,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { packProgram } from "../../../src/runtime/program-archive.js";
+import { projectRoot } from "../../../src/runtime/project-root.js";
 import { tempDir } from "../../harness/temp-dir.js";
 
 const FILES = [
@@ -30,6 +31,9 @@ describe("packProgram", () => {
   test("gives a checkout and an unpacked tarball the same bytes", () => {
     const checkout = project([...FILES, "dist/proto/messages.js", "src/main.ts"], 0o600);
     const unpacked = project([...FILES.toReversed(), "bin/node"], 0o755);
+    for (const root of [checkout, unpacked])
+      writeFileSync(join(root, "dist/program/sbom.cdx.json"), '{"components":[{"type":"library"}]}');
+    execFileSync(process.execPath, [join(projectRoot(), "scripts/sbom.mjs"), unpacked]);
     expect(Buffer.compare(packProgram(checkout, NODE_JS), packProgram(unpacked, NODE_JS))).toBe(0);
   });
 
