@@ -384,11 +384,12 @@ export const LONG_SUITES = [
     purpose:
       "Follows `hypercore install` on Nomad 1.11.3 with ACLs and TLS through a reboot, new and replaced clients and " +
       "a bad update, to the uninstall. It also updates an install of release 0.8 and changes its CA, takes over the " +
-      "job file of release 0.7, and installs without ACLs and on Nomad 1.6.3. CI runs its short form, " +
+      "job file of release 0.7, and installs without ACLs and on Nomad 1.6.3. A pipeline then meets proxies, a " +
+      "runner without npm and a forgotten volume. CI runs its short form, " +
       "`test/integration/journey.test.ts`.",
-    needs: ["root", "micromamba", "Patroni"],
-    minutes: 40,
-    tests: long("journey", "install-again", "install-elsewhere"),
+    needs: ["root", "micromamba", "Patroni", "nginx", "tinyproxy-bin"],
+    minutes: 55,
+    tests: long("journey", "install-again", "install-elsewhere", "install-pipeline"),
   },
   {
     name: "replaced-clients",

@@ -36,6 +36,7 @@ export const RELEASE_0_7 = "44b8d0160e6fb041c6ad5a99f64da57dd21de562";
 export const RELEASE_0_8 = "359b834237b69712f1be078fc85e9d83721850cc";
 /** Release 0.10 is the last release that keeps its program on a sticky disk. */
 export const RELEASE_0_10 = "f0b41a38f7d903d9e5da45d7d6083188faa0e515";
+/** Release 0.11 is the last release whose install registers port 0 in Consul. */
 export const RELEASE_0_11 = "c6c93c8f1dad0a123075e1df74c5c1630706893a";
 /** CI and bench/against-release.ts run beside this release, from which users update. */
 export const LAST_RELEASE = "c6c93c8f";
