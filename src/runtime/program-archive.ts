@@ -16,8 +16,8 @@ const PARTS = [
   "dist/proto",
   "nomad",
 ];
-/** A checkout also has a link to bin/run.js, and the compiler's files in dist/proto, which the bundle does not read. */
-const CHECKOUT_FILES = /^bin\/hypercore$|^dist\/proto\/[^/]+$|\.map$/;
+/** A checkout also has a link to bin/run.js, and files in dist/proto that the bundle does not read. */
+const CHECKOUT_FILES = /^bin\/hypercore$|^dist\/proto\/(?!grpc\/|health\/)|\.map$/;
 
 export interface NodeJs {
   program: Uint8Array;

@@ -5,6 +5,10 @@ import { packProgram } from "../../../src/runtime/program-archive.js";
 import { projectRoot } from "../../../src/runtime/project-root.js";
 import { tempDir } from "../../harness/temp-dir.js";
 
+const { addNodeToSbom } = (await import(join(projectRoot(), "scripts/sbom.mjs"))) as {
+  addNodeToSbom: (directory: string, version: string) => void;
+};
+
 const FILES = [
   "LICENSE",
   "package.json",
@@ -29,11 +33,11 @@ function project(files: readonly string[], mode: number): string {
 
 describe("packProgram", () => {
   test("gives a checkout and an unpacked tarball the same bytes", () => {
-    const checkout = project([...FILES, "dist/proto/messages.js", "src/main.ts"], 0o600);
+    const checkout = project([...FILES, "dist/proto/messages.js", "dist/proto/sample/a.proto", "src/main.ts"], 0o600);
     const unpacked = project([...FILES.toReversed(), "bin/node"], 0o755);
     for (const root of [checkout, unpacked])
       writeFileSync(join(root, "dist/program/sbom.cdx.json"), '{"components":[{"type":"library"}]}');
-    execFileSync(process.execPath, [join(projectRoot(), "scripts/sbom.mjs"), unpacked]);
+    addNodeToSbom(unpacked, "24.0.0");
     expect(Buffer.compare(packProgram(checkout, NODE_JS), packProgram(unpacked, NODE_JS))).toBe(0);
   });
 
