@@ -64,6 +64,18 @@ locals {
     "NOMAD_SKIP_VERIFY", "NOMAD_HTTP_AUTH",
   ] : name => "" }
 
+  # Any of these can name a client's zone. A spread never blocks a placement.
+  zone_attributes = [
+    "meta.zone", "attr.platform.aws.placement.availability-zone", "attr.platform.gce.zone", "attr.platform.azure.zone",
+    "node.datacenter",
+  ]
+
+  # Each of those spreads scores 1 in another zone, and -1 in the same zone or without the attribute. Nomad averages their
+  # sum with a penalty of -1 for the client on which the task has just failed, so a low sum would send it back there for ever.
+  # While the other controller runs, a spread over the clients' IDs adds 1 everywhere. With this many, the penalty wins
+  # even if the zones differ in three attributes.
+  score_offsets = [for i in range(17) : "node.unique.id"]
+
   controller = {
     name     = "controller", count = var.controllers, memory = 384, args = ["controller"],
     settings = var.settings, secrets = local.secrets,
@@ -112,6 +124,14 @@ job "hypercore-ibrl-controller" {
 
       constraint {
         distinct_hosts = true
+      }
+
+      # The waiting controller should survive the loss of the leader's zone.
+      dynamic "spread" {
+        for_each = [for name in concat(local.zone_attributes, local.score_offsets) : name if group.value.count > 1]
+        content {
+          attribute = format("$${%s}", spread.value)
+        }
       }
 
       # A task that fails moves to another client, because its own may lack the program.
