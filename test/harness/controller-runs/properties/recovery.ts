@@ -82,6 +82,10 @@ export class Recovery {
       const { near, isBalanced, reason } = this.#balanceOf(group);
       return isBalanced || reason ? [] : [`${near} of ${count} allocations of ${spec.name} are near`];
     }
+    // A group of one gets a single try, which can miss while a slow client blurs the ranks. The leader must then say so.
+    const hadSlowNode = this.world.scenario.faults.some(({ kind }) => kind === "slow node");
+    const stay = this.#stays.find(({ allocationId }) => allocationId === healthy[0]?.placed.id);
+    if (count === 1 && hadSlowNode && stay?.code === "too-many-misses") return [];
     return healthy.filter((one) => this.#canFollow(one, healthy)).map(({ label }) => `${label} has not followed`);
   }
 
