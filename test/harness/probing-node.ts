@@ -7,6 +7,7 @@ import { ProbeWindow } from "../../src/beacon/quality/window.js";
 import { ConsulError, type Member } from "../../src/agents/consul/api.js";
 import { stateDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
 import { digestKey, digestPrefix } from "../../src/beacon/records/record-digest.js";
+import type { DependencyOutage } from "../../src/beacon/trust/node-view.js";
 import type { KnownPeers, ProbePeer } from "../../src/sidecar/probe/peers/known-peers.js";
 import type { LinkHistory } from "../../src/sidecar/probe/links/link-history.js";
 import { ReachHistory } from "../../src/sidecar/probe/thread/reach-history.js";
@@ -49,6 +50,8 @@ export class ProbingNode {
   lossRatio = 0;
   /** If true, every read from Consul fails, as without an agent. */
   consulAway = false;
+  /** The sidecar reports these outages of Consul. */
+  outages: DependencyOutage[] = [];
   /** This counts how often the node has listed the nodes in KV. */
   lists = 0;
   /** The reflector reports this many probes from unknown senders. */
@@ -120,6 +123,7 @@ export class ProbingNode {
       }),
       clock,
       self,
+      outages: () => this.outages,
       settings: { probePeers: linked, probeScans: false },
       saved: { ...kept, write: (all) => (this.kept = all) },
     });

@@ -16,6 +16,7 @@ export interface ProbeModel
   settings?: Partial<ProbeContext["settings"]>;
   /** Receives the result of each attempt to bind the port, to read records or to save observations. */
   onResult?: (error: unknown) => void;
+  outages?: ProbeContext["agents"]["consulHealth"]["outages"];
 }
 
 const nothing = (): void => {};
@@ -41,14 +42,14 @@ const DEFAULT_SETTINGS: ProbeContext["settings"] = {
 };
 
 export function wiredProbe(model: ProbeModel): Probe {
-  const { clock, self, onResult = nothing } = model;
+  const { clock, self, onResult = nothing, outages = () => [] } = model;
   const context: ProbeContext = {
     settings: { ...DEFAULT_SETTINGS, ...model.settings },
     inputs: { probeKey: SHARED_SECRET },
     runtime: { clock, ...TELEMETRY },
     agents: {
       consul: { members: notModelled },
-      consulHealth: { state: "connected", health: () => ({ onResult }) },
+      consulHealth: { state: "connected", outages, health: () => ({ onResult }) },
       leftOut: { add: nothing, remove: nothing },
     },
     self,

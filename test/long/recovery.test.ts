@@ -97,7 +97,7 @@ step("a restore of Consul to before `policy put` raises ranks-frozen for the pol
   expect(await webIds()).toEqual(before);
 });
 
-step("the install replaces deleted tokens", async () => {
+step("the install replaces deleted tokens, and no link is blamed", async () => {
   await lab.run(
     "nomad operator snapshot save nomad.snap",
     `consul acl token list -format json | jq -r '.[] | select(.Description | startswith("hypercore-ibrl")) | .AccessorID' |`,
@@ -108,6 +108,8 @@ step("the install replaces deleted tokens", async () => {
   await lab.expectMessage(/^firing token-revoked: .*hypercore install/);
   await lab.install();
   await expectGood();
+  // The sidecars without a token could not see their peers stop for the update.
+  expect(lab.messages().filter((message) => message.startsWith("firing no-answer"))).toEqual([]);
 });
 
 step("after a restore of Nomad to older tokens and allocations, the job follows a failover", async () => {

@@ -1,4 +1,5 @@
 /** Builds the parts that probe this node's links to a few peers and reply to their probes. */
+import { isTokenRevoked } from "../../beacon/diagnosis/summary/own-failures.js";
 import { observerSeeds } from "../../beacon/quality/draw.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
@@ -57,7 +58,9 @@ export interface ProbeContext {
   runtime: Pick<Runtime, "logger" | "clock" | "metrics">;
   agents: {
     consul: Pick<Agents["consul"], "members">;
-    consulHealth: Pick<Agents["consulHealth"], "state"> & { health: (dependency: string) => ProbingDeps["portHealth"] };
+    consulHealth: Pick<Agents["consulHealth"], "state" | "outages"> & {
+      health: (dependency: string) => ProbingDeps["portHealth"];
+    };
     leftOut: Pick<Agents["leftOut"], "add" | "remove">;
     problems?: Pick<Agents["problems"], "isKeyRefused">;
   };
@@ -160,6 +163,7 @@ export function createProbe(
       tracer.onJudged(faults);
     },
     isKeyRefused,
+    isTokenRevoked: () => agents.consulHealth.outages().some(isTokenRevoked),
     hasAgent: () => agents.consulHealth.state === "connected",
     portHealth: health("STAMP reflector"),
     recordsHealth: health("consul records of peers"),

@@ -33,6 +33,8 @@ export interface SignedLinksDeps {
   peerRecords: Pick<PeerRecords, "isAlive">;
   /** Returns true while the cluster expects another key of this node. */
   isKeyRefused?: () => boolean;
+  /** Returns true while Consul does not know this sidecar's token. */
+  isTokenRevoked?: () => boolean;
   /** The time between two probes to one peer. */
   intervalMs: number;
   /** How many peers this node probes continuously (--probe-peers). */
@@ -258,10 +260,13 @@ export class SignedLinks {
     );
   }
 
-  /** A drained peer may be gone, and no peer replies to a key that it refuses. Neither is a fault of the network. */
+  /**
+   * A drained peer may be gone, and no peer replies to a key that it refuses. Without a token, this node cannot see a
+   * peer's sidecar stop, and a restarted one does not know this node. None of these is a fault of the network.
+   */
   #isSilenceExpected(key: string): boolean {
     const { answeredAtMs, silentSinceMs } = this.deps.prober.reach.of(key);
-    if (this.known.get(key)?.isDrained && silentSinceMs !== undefined) return true;
+    if (silentSinceMs !== undefined && (this.known.get(key)?.isDrained || this.deps.isTokenRevoked?.())) return true;
     return answeredAtMs === undefined && this.deps.clock.monoMs() - this.#keyRefusedAtMs < ACCEPT_KEY_MS;
   }
 

@@ -218,6 +218,30 @@ describe("Probing", () => {
     expect(node.probing.summary()).toMatchObject(GOOD_SUMMARY);
   });
 
+  test.each([
+    ["refused", "Consul does not know the ACL token", []],
+    ["refused", "the token lacks agent:read", ["node-1 no-answer"]],
+    ["no-answer", "connection refused", ["node-1 no-answer"]],
+  ] as const)("judges a peer that falls silent while Consul's outage is %s: %s", async (reason, detail, expected) => {
+    await started(3);
+    node.consulAway = true;
+    node.outages = [{ source: "consul-agent", reason, detail, sinceMs: STARTS_AT_MS, forMs: 60_000 }];
+    kill(1);
+    await node.pass(400_000);
+    expect(node.kept.faults.map(({ peer, fault }) => `${peer} ${fault.what}`)).toEqual(expected);
+  });
+
+  test("signs the outage of a peer that is still silent when the token is valid again", async () => {
+    await started(3);
+    const detail = "Consul does not know the ACL token";
+    node.outages = [{ source: "consul-agent", reason: "refused", detail, sinceMs: STARTS_AT_MS, forMs: 60_000 }];
+    kill(1);
+    await node.pass(60_000);
+    node.outages = [];
+    await node.pass(5_000);
+    expect(faults()).toEqual(["node-1 no-answer"]);
+  });
+
   test("keeps probing a dead peer, and links it again when it replies although Consul still reports it dead", async () => {
     await started(3);
     const silent = () =>
