@@ -119,8 +119,15 @@ step("after a restore of Nomad to older tokens and allocations, the job follows 
   await expectJobIn("a");
   await lab.run("nomad operator snapshot restore nomad.snap");
   await lab.expectStatus(/hypercore install/);
+  const { stderr } = await lab.attempt("hypercore install --yes");
+  expect(stderr).toMatch(/Nothing was changed.*has ended on node-2, node-3 and node-4.*restart the Nomad agent/s);
+  await lab.run(/^ +(nomad node status .*)$/m.exec(stderr)?.[1] ?? "false");
+  for (const node of lab.cluster.nodes.slice(1)) {
+    await node.nomad?.stop();
+    await lab.cluster.startNode(node);
+  }
   await recover();
-  await lab.run(`nomad alloc stop -detach ${ended}`);
+  await expectJobIn("a");
   await expectGood();
   await putDatabase("b");
   await expectJobIn("b");

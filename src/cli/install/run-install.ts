@@ -22,6 +22,7 @@ import type { InstallRequest } from "./plan/choices.js";
 import { jobFilesOf } from "./plan/job-files.js";
 import { type Plan, trustOf } from "./plan/plan.js";
 import { programRefusals, refusalsOf, refuseFor } from "./plan/refusals.js";
+import { staleSidecarRefusals } from "./plan/stale-sidecars.js";
 import { prepareInstall } from "./prepare.js";
 import { downloadAndPack, packWithoutDownload, resolveDownloads, type Upload } from "./program.js";
 import { readRecord } from "./record.js";
@@ -72,7 +73,9 @@ export async function runInstall(given: InstallRequest, flags: InstallFlags, out
     if (!flags.yes) await confirm("Go ahead?");
     const uploads = await packAll();
     refuseFor(programRefusals(shown, uploads));
-    refuseFor(refusalsOf({ ...shown, survey: await surveyAgain(connections, shown.survey) }, request));
+    const survey = await surveyAgain(connections, shown.survey);
+    refuseFor(refusalsOf({ ...shown, survey }, request));
+    refuseFor(await staleSidecarRefusals(connections.nomad, survey));
     if (newKeyFile !== undefined) createOperatorKey(newKeyFile);
     const plan = planWithNewKey?.() ?? shown;
     const readNodes = (applied: Plan) =>

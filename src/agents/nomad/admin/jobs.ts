@@ -88,6 +88,12 @@ export function jobFileCalls(send: SendNomadCall) {
         ];
         return results.length > 0 && results.every(Boolean);
       }),
+    /** Returns true if the allocation's client keeps results of such checks, which it does until the allocation stops. */
+    hasChecks: (allocationId: string) =>
+      send(
+        jobRead("checks", `/v1/client/allocation/${allocationId}/checks`),
+        (value) => json.mapOf(json.anyObject).read(value).size > 0,
+      ),
     /** Names the resources that were exhausted in the job's latest evaluation that failed to place an allocation. */
     exhaustedResources: (jobId: string) =>
       send(jobRead("job evaluations", `${jobPath(jobId)}/evaluations`), (value) => {

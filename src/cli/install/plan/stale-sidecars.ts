@@ -1,0 +1,37 @@
+/**
+ * Finds the sidecars that have ended although Nomad's servers list them as running. A restore of Nomad brings them back,
+ * and a client never reports the same state twice. Their ports stay reserved, so a successor would collide with them,
+ * and Nomad then places no job at all on that client.
+ */
+import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import type { NomadAdmin } from "../../../agents/nomad/admin/connect.js";
+import type { Survey } from "../survey.js";
+import { someNames } from "./some-names.js";
+
+const MAX_CONCURRENT_READS = 8;
+
+/** Returns the reason to refuse the install, if there is such a sidecar. It takes one call for each client. */
+export async function staleSidecarRefusals(
+  nomad: Pick<NomadAdmin, "hasChecks">,
+  { ownsSidecarJob, allocations, clients }: Pick<Survey, "ownsSidecarJob" | "allocations" | "clients">,
+): Promise<string[]> {
+  if (!ownsSidecarJob) return [];
+  const running = allocations.filter(({ isTaskRunning }) => isTaskRunning);
+  // A sidecar that is shutting down has no checks either, but its successor waits for it.
+  const served = new Set(running.filter(({ isWanted }) => isWanted).map(({ clientId }) => clientId));
+  const asked = new Set(clients.filter(({ id, isReady }) => isReady && served.has(id)).map(({ id }) => id));
+  const stale = new Set<string>();
+  await forEachConcurrently(running, MAX_CONCURRENT_READS, async ({ id, clientId }) => {
+    // A client that does not respond proves nothing.
+    if (asked.has(clientId) && !(await nomad.hasChecks(id).catch(() => true))) stale.add(clientId);
+  });
+  if (stale.size === 0) return [];
+  const names = someNames(clients.filter(({ id }) => stale.has(id)).map(({ name }) => name));
+  return [
+    `Nomad's servers list a sidecar as running that has ended on ${names}, as after a restore of Nomad. ` +
+      "A new sidecar would collide with its ports, and Nomad would then place no job there. " +
+      "Let the clients forget their ended allocations:",
+    "  nomad node status -quiet | xargs -I ID nomad operator api -X PUT '/v1/client/gc?node_id=ID'",
+    "Then restart the Nomad agent on each named client, and run `hypercore install` again.",
+  ];
+}
