@@ -1,6 +1,7 @@
 // This example is a TCP proxy that takes its upstreams from `hypercore cluster route --watch`. New connections are
 // spread over the instances that are as good as the best one. If none of those accepts, the next best gets the
 // connection. It has no guard against overload, so the best instances must be able to carry the whole load.
+// The command reads the instances from Consul, so it needs the CONSUL_* variables, also beside a sidecar.
 //
 //   node tcp-proxy.mjs 127.0.0.1:9000 web policy.json [other flags of cluster route]
 import { spawn } from "node:child_process";
@@ -16,6 +17,8 @@ let connections = 0;
 
 const route = spawn(hypercore, [...before, "cluster", "route", service, "--policy", policy, "--watch", "--json", ...flags], { stdio: ["ignore", "pipe", "inherit"] });
 createInterface({ input: route.stdout }).on("line", (line) => {
+  // Each list is one line. The error with which the command ends has several.
+  if (!/^\{.*\}$/.test(line)) return console.error(line);
   upstreams = JSON.parse(line).instances;
   console.log(`upstreams: ${upstreams.map(({ address, port }) => `${address}:${port}`).join(" ")}`);
 });

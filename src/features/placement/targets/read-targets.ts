@@ -65,7 +65,8 @@ export async function readTargets(
 /** Throws the error again if the sidecar has stopped, which says nothing about the target. */
 function unreadableTarget(selector: string, error: Error): Target {
   if (!isUnreadable(error) || (error instanceof ApiError && error.code === "unreachable")) throw error;
-  return { selector, places: [], warnings: [], problem: `Cannot read ${selectorName(selector)}: ${error.message}` };
+  const problem = `No placement leader has located ${selectorName(selector)}, and reading it directly has failed: ${error.message}`;
+  return { selector, places: [], warnings: [], problem };
 }
 
 export function isUnreadable(error: unknown): boolean {

@@ -28,7 +28,7 @@ describe("readTargets", () => {
     expect(targetEnds({ service: "db" }, { nodes, services: servicesOf(targets) }).standIns).toEqual(names.slice(2));
     await expect(read("other")).rejects.toThrow("denied");
     expect(await read("other", denied, true)).toMatchObject([
-      { problem: expect.stringMatching(/^Cannot read other: .*denied/) },
+      { problem: expect.stringMatching(/^No placement leader has located other, .*denied/) },
     ]);
   });
 
