@@ -33,7 +33,7 @@ const NO_JOBS =
 /** Gathering can be a choice, so all such groups share this line. */
 const GATHERED =
   "Note: All allocations run in one zone or on one client, and would fail with it. " +
-  "If you did not choose that, `hypercore cluster explain JOB` gives the fix, such as `policy render --spread`.";
+  "If you did not choose that, see `hypercore cluster explain JOB`. A job without a spread needs `policy render --spread`.";
 
 export function jobOverviewText(jobs: readonly JobExplanation[], options: TableOptions): string {
   const listed = jobs.flatMap(listedGroups);

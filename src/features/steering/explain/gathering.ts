@@ -45,6 +45,17 @@ export function gatheringNote(ranking: GroupRanking, context: GatheringContext):
   return `All allocations run ${place}, and would fail with it. ${fix}`;
 }
 
+/** Returns a note if the group has the spread over the sides, but may use only one side. */
+export function idleSpreadNote({ group }: GroupRanking, { allowed, sites }: GatheringContext): string | undefined {
+  const sides = new Set(allowed.flatMap((client) => sideOf(client) ?? []));
+  if (!group.hasSideSpread || (group.count ?? 0) < 2 || sides.size !== 1 || sites?.hasLostZone) return undefined;
+  const cause = sides.has("far")
+    ? "is in the target's zone"
+    : "is known to be outside the target's zone. If you have several zones, label them or run " +
+      "`hypercore install --zone-from-datacenter`";
+  return `The job's spread has no effect, so the group can gather in one zone. No healthy client that it may use ${cause}.`;
+}
+
 function fixBySides(ranking: GroupRanking, { followsAnywhere }: GatheringContext): string {
   const move = followsAnywhere ? "IBRL moves some of them once that is safe." : stopAdvice(ranking);
   const render = `hypercore policy render ${quoteForShell(ranking.policy)} --spread`;

@@ -18,7 +18,7 @@ import type { Sites } from "../sites/site-latencies.js";
 import { allowedClients, alternativesTo, findMismatch, type GroupRanking } from "./allowed-nodes.js";
 import { type FixContext, fixLines } from "./fix.js";
 import { type FollowingInputs, followingOf, type GroupFollowing, healthyMoveFrom } from "./following.js";
-import { balanceOf, gatheringNote } from "./gathering.js";
+import { balanceOf, gatheringNote, idleSpreadNote } from "./gathering.js";
 import { deploymentWait, jobFileNotes, moveOutlook, rankNotes } from "./group-notes.js";
 import type { ClientRank, RankedJob } from "./ranked-job.js";
 
@@ -156,6 +156,7 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
   const following = followingOf(job, group, { ...inputs, stays });
   const outlook = moveOutlook(allowed, ranking, readsConsul);
   const followsAnywhere = following.follows && !outlook.staysInDatacenter && !ranking.isByDatacenter;
+  const gathering = { allowed, names, sites, followsAnywhere };
   return {
     group: group.name,
     policy: policy || null,
@@ -169,7 +170,8 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
       ...jobFileNotes(group, readsConsul),
     ],
     ...outlook,
-    gatheringNote: gatheringNote(ranking, { allowed, names, sites, followsAnywhere }) ?? null,
+    moveNotes: outlook.moveNotes.concat(idleSpreadNote(ranking, gathering) ?? []),
+    gatheringNote: gatheringNote(ranking, gathering) ?? null,
     uncheckedServices: group.uncheckedServices ?? [],
     movingFrom: healthyMoveFrom(job, group, inputs),
     count: group.count ?? null,

@@ -197,6 +197,7 @@ function reasonForLatencyTie({ applied, targetZone }: RankDecision): string {
   const cause = targetZone?.hasOtherZones
     ? "They are about equally near the target."
     : "IBRL sees them all in one zone.";
+  if (targetZone?.hasLostZone) return `${cause} The clients of another zone are down or ineligible.`;
   if (targetZone?.needsLabels)
     return (
       `${cause} If they are in several zones, set "zone" in the meta of every Nomad client, ` +

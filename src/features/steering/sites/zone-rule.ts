@@ -18,6 +18,8 @@ export interface TargetZone {
   withinUs: number;
   /** False if all nodes share one zone. */
   hasOtherZones: boolean;
+  /** True if every client of some zone is down or ineligible. */
+  hasLostZone: boolean;
   /** True if nodes lack zone labels, and labels could tell the target's zone from the others. */
   needsLabels: boolean;
 }
@@ -37,6 +39,7 @@ export function findTargetZone(targets: readonly TargetEnds[], nodes: readonly s
     outsiders,
     withinUs: Math.max(0, ...located.flat().map((end) => sites.betweenUs(end, end) ?? 0)),
     hasOtherZones: zones > 1,
+    hasLostZone: sites.hasLostZone,
     // The survivors of a lost zone can tie, and no label would change that.
     needsLabels: lacksLabels && outsiders.size === 0 && !isInEveryZone && !sites.hasLostZone,
   };

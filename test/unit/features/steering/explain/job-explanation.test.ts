@@ -376,6 +376,21 @@ describe("a group with the spread over the sides", () => {
     expect(text).toContain("hypercore policy render fast-class-worker --spread");
   });
 
+  test.each<Setting & { cause: RegExp }>([
+    { on: [1, 1, 2], far: [], cause: /is known to be outside the target's zone.*--zone-from-datacenter/ },
+    { on: [4, 5, 5], job: { Datacenters: ["north"] }, cause: /is in the target's zone\./ },
+  ])("is told that the spread has no effect if no client $cause", async ({ cause, ...setting }) => {
+    for (const form of [explained, listed])
+      expect(await form({ ...ZONED, group: SPREAD, ...setting })).toMatch(
+        new RegExp(`spread has no effect.*${cause.source}`),
+      );
+  });
+
+  test("is not told to label the zones while one is down", async () => {
+    const sites = { ...ZONED.sites, hasLostZone: true };
+    expect(await explained({ ...ZONED, on: [1, 1, 2], far: [], group: SPREAD, sites })).not.toContain("label them");
+  });
+
   test("shows why the leader has not spread it out", async () => {
     const stays = [{ allocationId: "alloc-0", reason: "No far node has room." }];
     for (const form of [explained, listed])
