@@ -43,7 +43,7 @@ export interface Column<R> {
   dropOrder?: number;
   /** Allows the column to be truncated. Among equally wide columns, the lowest number is truncated first. */
   shrinkOrder?: number;
-  /** Lets a shrunk last column continue on further lines instead of being truncated. */
+  /** Lets a shrunk column continue on further lines instead of being truncated. */
   wraps?: true;
   /** Hides the column if all rows have the same value, unless the wide format is requested. */
   hideIfUniform?: true;
@@ -104,21 +104,27 @@ export function layOutTable<R>(
   }
 
   const left = shown();
-  const lastColumnIndent = " ".repeat(left.slice(0, -1).reduce((sum, { width }) => sum + width + gap.length, 0));
-  const line = (row: number): string =>
-    left
-      .map(({ heading, cells, width, isLeftAligned, wraps, color: codeOf }, i) => {
-        const whole = row < 0 ? heading : (cells[row] ?? "");
-        const text =
-          wraps && displayWidth(whole) > width
-            ? wrapWords(whole, width).join(`\n${lastColumnIndent}`)
-            : truncate(whole, width);
-        const cell =
-          isLeftAligned && i === left.length - 1 ? text : padTo(text, width, isLeftAligned ? "left" : "right");
-        const [on, off] = row < 0 ? [1, 22] : [codeOf?.(cell, rows[row] as R), 39];
-        return color && on !== undefined ? `\u001b[${on}m${cell}\u001b[${off}m` : cell;
-      })
-      .join(gap);
+  const line = (row: number): string => {
+    const parts = left.map(({ heading, cells, width, wraps }) => {
+      const whole = row < 0 ? heading : (cells[row] ?? "");
+      return wraps && displayWidth(whole) > width ? wrapWords(whole, width) : [truncate(whole, width)];
+    });
+    const joinCells = (texts: readonly (string | undefined)[]) =>
+      texts
+        .map((text = "", i) => {
+          const { width, isLeftAligned, color: codeOf } = left[i] as (typeof left)[number];
+          const cell =
+            isLeftAligned && i === texts.length - 1 ? text : padTo(text, width, isLeftAligned ? "left" : "right");
+          const [on, off] = row < 0 ? [1, 22] : [codeOf?.(cell, rows[row] as R), 39];
+          return color && on !== undefined ? `\u001b[${on}m${cell}\u001b[${off}m` : cell;
+        })
+        .join(gap);
+    // A further line ends with its last wrapped cell.
+    const textsAt = (at: number) =>
+      parts.slice(0, parts.findLastIndex(({ length }) => length > at) + 1).map((part) => part[at]);
+    const height = Math.max(1, ...parts.map(({ length }) => length));
+    return Array.from({ length: height }, (_, at) => joinCells(textsAt(at))).join("\n");
+  };
   return {
     lines: [-1, ...rows.keys()].map(line),
     dropped: inDropOrder.filter(({ isDropped }) => isDropped).map(({ name }) => name),

@@ -206,6 +206,7 @@ function faultTable(faults: readonly ListedFault[], options: TableOptions): stri
       heading: "FAULT",
       isLeftAligned: true,
       shrinkOrder: 2,
+      wraps: true,
       cell: faultCell,
       color: (_, { silence }) => (silence ? 90 : undefined),
     },

@@ -53,24 +53,25 @@ export function rankBlocks(
   return blocks.join("\n");
 }
 
-/** Returns a comment with the keys that let a group of this size follow the ranks. */
+/** Returns a comment with the keys that let a group of this size follow the ranks. Its lines fit a terminal of 80 columns. */
 export function followComment(count: number | undefined): string {
   const lineFor = (healthy: number) => `${MIN_HEALTHY_META_KEY} = "${healthy}" in the group's meta block`;
   const fits = (size: number) => (count ?? size) === size;
   return [
-    `To let running allocations follow the ranks, add ${FOLLOW_META_KEY} = "true" to the job's meta block.`,
-    `If your zones are Nomad datacenters, also add ${CROSS_DATACENTERS_META_KEY} = "true" there.`,
+    `To let running allocations follow the ranks, add ${FOLLOW_META_KEY} = "true"`,
+    "to the job's meta block. If your zones are Nomad datacenters, also add",
+    `${CROSS_DATACENTERS_META_KEY} = "true" there.`,
     ...(fits(2) ? [`A group of two also needs ${lineFor(1)}.`] : []),
-    ...(fits(1) ? [`A group of one also needs ${lineFor(0)}, and is down during each move.`] : []),
-    "Put each key into the existing meta block if there is one, because Nomad refuses a second block.",
+    ...(fits(1) ? [`A group of one also needs ${lineFor(0)},`, "and is down during each move."] : []),
+    "Use the existing meta block if there is one, because Nomad refuses a second.",
   ]
     .join("\n")
     .replace(/^/gm, "# ");
 }
 
 export const ONE_ZONE_COMMENT = [
-  "# If the policy has a target, such as a database, the job will run in one zone, and fail with that zone.",
-  "# To keep a part of the job in other zones, render these blocks with --spread.",
+  "# If the policy has a target, such as a database, the job will run in one zone,",
+  "# and fail with it. To use other zones too, render these blocks with --spread.",
 ].join("\n");
 
 /** Terraform's `templatefile` would take Nomad's attributes for its own variables. */

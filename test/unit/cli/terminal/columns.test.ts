@@ -32,6 +32,14 @@ describe("layOutTable", () => {
     expect(lines).toEqual(["ID  WHY", "a1  The cable is\n    loose \\u001b"]);
   });
 
+  test("keeps the later columns on the first line of a wrapped row", () => {
+    const columns: Columns<object> = { at: {}, why: { isLeftAligned: true, shrinkOrder: 1, wraps: true }, id: {} };
+    const rows = [{ at: "09", why: "The cable is loose again", id: "a1" }];
+    expect(layOutTable(columns, rows, { columns: 21, color: false }).lines[1]).toBe(
+      "09  The cable is   a1\n    loose again",
+    );
+  });
+
   test("gives a hidden column no space and does not report it as dropped", () => {
     expect(laidOut([4, 20, 3, 3], 14, ["wide"])).toMatchObject({
       dropped: [],

@@ -33,5 +33,6 @@ describe("followComment", () => {
   ])("names for a count of $count the minimums $minimums", ({ count, minimums }) => {
     const named = [...followComment(count).matchAll(/^# .*ibrl_min_healthy = "(\d)"/gm)];
     expect(named.map(([, value]) => value)).toEqual(minimums);
+    expect(followComment(count)).not.toMatch(/.{81}/);
   });
 });
