@@ -31,7 +31,7 @@ testUnless(missing("chromium"))(
       await run(`${failOver} DIRECTORY`);
       await see(/ beside primary\.postgres in zone-b\. One is moving\.$/);
       await see("3 of 3 allocations run beside primary.postgres in zone-b.");
-      await see(/an allocation left node-\d for a better rank/);
+      await see(/an allocation left node-\d to follow the ranks/);
       const stdout = await run("DIRECTORY/nomad job allocs -json api");
       const wanted = (JSON.parse(stdout) as { DesiredStatus: string; NodeName: string }[]).filter(
         ({ DesiredStatus }) => DesiredStatus === "run",

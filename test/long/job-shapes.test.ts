@@ -200,7 +200,7 @@ describe("jobs with the blocks of near-db", () => {
     }, PATIENTLY);
     expect(fewestHealthy).toBeGreaterThanOrEqual(2);
     expect([await idsOf("single"), await idsOf("plain")]).toEqual([before.single, before.plain]);
-    expect((await reader().run("cluster", "faults")).stdout).toContain("moved off for a better rank");
+    expect((await reader().run("cluster", "faults")).stdout).toContain("moved off to follow the ranks");
   });
 
   step("leave a node that loses packets", async () => {

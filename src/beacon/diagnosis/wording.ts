@@ -138,7 +138,10 @@ function adviceWithoutCounters(finding: Finding, { subject, order = "first" }: A
     {
       host: [`of ${host}`, `Look at ${host} ${order}.`],
       link: [ofLink, `Look at the path ${ofLink}: cables, switches, routes.`],
-      boundary: ["on that line", "Look at the uplinks and routes between these groups. Their nodes are not at fault."],
+      boundary: [
+        "between the groups",
+        "Look at the uplinks and routes between these groups. Their nodes are not at fault.",
+      ],
       cluster: ["of the network", "Look at what all links have in common: switches, routes, uplinks."],
     } as const
   )[scope];

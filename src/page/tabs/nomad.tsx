@@ -45,7 +45,7 @@ function isMove({ what }: IncidentAction): boolean {
 
 function actionSentence(action: IncidentAction): string {
   if (!isMove(action) || action.isDryRun) return `${action.node}: ${actionText(action)}.`;
-  return `an allocation left ${action.node}${action.what === "followed" ? " for a better rank" : ""}.`;
+  return `an allocation left ${action.node}${action.what === "followed" ? " to follow the ranks" : ""}.`;
 }
 
 function RecentActions({ title, actions }: { title: string; actions: readonly IncidentAction[] }) {
