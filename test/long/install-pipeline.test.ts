@@ -236,9 +236,11 @@ step("the way out in the messages gives that client its sidecar back", async () 
   await lab.awaitClients(3);
   await lab.run("nomad node eligibility -enable $ID3");
   const { message } = await install();
-  expect(message).toMatch(/^node-3: Its name is pinned to another key/);
-  const [, show = "", , allow = ""] = message.split("`");
-  const [key = ""] = /\b[\da-f]{64}\b/.exec(await lab.run(show)) ?? [];
+  // A sidecar that finds its host unchanged in Consul publishes nothing, and the message then has its key.
+  expect(message).toMatch(/^node-3: .*(Its name is pinned to another key|the others expect its former key)/);
+  const [, show] = /`(nomad alloc exec .*?)`/.exec(message) ?? [];
+  const [key = ""] = /\b[\da-f]{64}\b/.exec(show === undefined ? message : await lab.run(show)) ?? [];
+  const [, allow = "false"] = /`(hypercore trust allow .*?)`/.exec(message) ?? [];
   await lab.run(allow.replace("KEY", key));
   expect(await install()).toMatchObject({ code: 0, message: "" });
 });

@@ -56,7 +56,7 @@ export function taskProblem({ events }: TaskAllocation, log: string): string | u
   return causeInLog(log, hasExited) ?? (event && `${event.type}: ${event.message}`);
 }
 
-/** A cause is a required dependency that has not recovered, or the last error of a task that has exited. */
+/** A cause is a required dependency that has not recovered, a refused key, or the last error of a task that has exited. */
 function causeInLog(log: string, hasExited: boolean): string | undefined {
   const outages = new Map<string, string>();
   let lastError: string | undefined;
@@ -67,8 +67,12 @@ function causeInLog(log: string, hasExited: boolean): string | undefined {
       if (SHELL_ERROR.test(line) && !line.includes('"')) lastError = line;
       continue;
     }
-    const { level, msg, dependency, reason = entry.error } = entry;
-    if (dependency === undefined) {
+    const { level, msg, dependency, problem, reason = entry.error } = entry;
+    // A sidecar that waits for its host's former key publishes nothing, so only its log has the new one.
+    if (problem === "job-key") {
+      if (level === "error") outages.set(problem, msg.replace(/\.$/, ""));
+      else outages.delete(problem);
+    } else if (dependency === undefined) {
       if (level === "error") lastError = reason === undefined ? msg : `${msg}: ${reason}`;
     } else if (level === "info") outages.delete(dependency);
     else if (REQUIRED_DEPENDENCIES.test(dependency)) outages.set(dependency, reason ?? msg);
@@ -78,6 +82,7 @@ function causeInLog(log: string, hasExited: boolean): string | undefined {
 
 const logEntry = json.object({
   dependency: json.lenient(json.string),
+  problem: json.lenient(json.string),
   level: json.string,
   msg: json.string,
   reason: json.lenient(json.string),

@@ -18,6 +18,21 @@ describe("taskProblem", () => {
       problem: "Driver Failure: no net_admin",
     },
     {
+      title: "the command that accepts a new key",
+      allocation: withEvents(["Started", ""]),
+      log: logOf({ level: "error", problem: "job-key", msg: "Run `hypercore trust allow web-7=0a1b`." }),
+      problem: "Run `hypercore trust allow web-7=0a1b`",
+    },
+    {
+      title: "nothing once the new key is accepted",
+      allocation: withEvents(["Started", ""]),
+      log: logOf(
+        { level: "error", problem: "job-key", msg: "Refused." },
+        { level: "info", problem: "job-key", msg: "Over" },
+      ),
+      problem: undefined,
+    },
+    {
       title: "a lack of memory",
       allocation: withEvents(["Terminated", "OOM Killed"], ["Restarting", ""]),
       log: "",
