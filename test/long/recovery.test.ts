@@ -127,6 +127,8 @@ step("after a restore of Nomad to older tokens and allocations, the job follows 
     await lab.cluster.startNode(node);
   }
   await recover();
+  // The client deletes files in the background, so its restart can come too soon for an allocation.
+  await lab.run(`nomad alloc stop -detach ${ended}`);
   await expectJobIn("a");
   await expectGood();
   await putDatabase("b");
