@@ -3,14 +3,15 @@
  * Nomad is 1.11.3, and the shell's host has no agent.
  */
 import { execFileSync } from "node:child_process";
-import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { NODE_JS } from "../../src/cli/install/node-js.js";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { findOnPath } from "../../src/dev/binaries/program.js";
 import { killNode } from "../../src/dev/faults/disturb-node.js";
-import { builtProject, npmEnvironment } from "../harness/built-cli.js";
+import { npmEnvironment } from "../harness/built-cli.js";
 import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { printedBlock } from "../harness/how-to-pages.js";
 import { InstallLab } from "../harness/install-lab.js";
 import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { WAIT } from "../harness/journey.js";
@@ -176,8 +177,8 @@ independentCase("a controller corrects its node's address, and the leader keeps 
 });
 
 independentCase("the manual's template leaves the service out", async () => {
-  const page = readFileSync(join(builtProject(), "docs/reference/consul-data.md"), "utf8");
-  const template = `template {\ndestination = "local/out"\ndata = <<EOT\n${/\{\{ range services[^`]*/.exec(page)?.[0]}EOT\n}`;
+  const block = printedBlock("../reference/consul-data.md", "text", "range services");
+  const template = `template {\ndestination = "local/out"\ndata = <<EOT\n${block}EOT\n}`;
   const task = `task "t" {\ndriver = "exec"\nconfig {\ncommand = "/usr/bin/sleep"\nargs = ["1"]\n}\n${template}\n}`;
   writeFileSync(join(lab.folder.path, "render.hcl"), `job "render" {\ntype = "batch"\n${task}\n}\n`);
   await lab.run("nomad job run -detach render.hcl");
