@@ -1,19 +1,30 @@
 /** Decides how a group spreads out again that has too much in its target's zone. It does no I/O. */
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
-import { groupByKey } from "../../../beacon/group-by.js";
+import { groupBy, groupByKey } from "../../../beacon/group-by.js";
 import type { StayReason, Verdict } from "../moves/stay-reason.js";
 import type { RankedClient, RankScope } from "../ranks/rank.js";
 import type { FollowedJob } from "./attempts.js";
 import { alternatives, type RankedAllocation, reachableClients } from "./follow-rules.js";
 
 /** Returns the near allocations of each group with too many of them, those on the most crowded client first. */
-export function outwardAllocations(allRanked: readonly RankedAllocation[]): RankedAllocation[] {
+export function outwardAllocations({ allRanked, live }: Pick<FollowedJob, "allRanked" | "live">): RankedAllocation[] {
+  const rankedIds = new Set(allRanked.map(({ allocation }) => allocation.id));
+  const unranked = groupBy(
+    live.filter(({ id }) => !rankedIds.has(id)),
+    ({ clientId, group }) => `${clientId}/${group}`,
+  );
   const near = allRanked.filter(
     ({ split, client, policy }) => split?.surplus === "near" && client.confirmedSides?.get(policy) === "near",
   );
-  return [...groupByKey(near, ({ client, allocation }) => `${client.id}/${allocation.group}`).values()]
-    .sort((a, b) => b.length - a.length)
-    .flatMap((together) => together.map((ranked) => ({ ...ranked, isOutward: true })));
+  return (
+    [...groupByKey(near, ({ client, allocation }) => `${client.id}/${allocation.group}`).values()]
+      // A client whose rank is changing is not in `allRanked`, but can be the most crowded one.
+      .filter(
+        (own) => !unranked.some((other) => other[0].group === own[0]?.allocation.group && other.length > own.length),
+      )
+      .sort((a, b) => b.length - a.length)
+      .flatMap((together) => together.map((ranked) => ({ ...ranked, isOutward: true })))
+  );
 }
 
 /** Returns the IDs of the far clients to which the allocation may move, or why there are none. */

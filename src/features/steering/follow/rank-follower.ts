@@ -171,7 +171,7 @@ export class RankFollower implements MoveSearch {
       const isLive = check.live.some(({ id }) => id === ranked.allocation.id);
       return isLive && mayHaveBetterClient(ranked, rankNow, check.job, usable, this.deps.scopeOf(ranked.policy));
     });
-    const waits = this.#waits.update(name, [...worse, ...outwardAllocations(check.allRanked)], undecided);
+    const waits = this.#waits.update(name, [...worse, ...outwardAllocations(check)], undecided);
     for (const [index, wait] of waits.entries()) {
       const { ranked } = wait;
       const wanted = ranked.isOutward

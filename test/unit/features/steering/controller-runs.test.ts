@@ -22,6 +22,10 @@ describe("two controllers in generated runs", () => {
     expect(stops).toBeGreaterThan(1);
   });
 
+  test("an outward move waits while the rank of the most crowded client changes", async () => {
+    expect((await playScenario(generateZones(921_140))).violations).toEqual([]);
+  });
+
   test("all properties hold in a run whose groups move inwards and outwards", async () => {
     const { violations, crossings } = await playScenario(generateZones(4));
     expect(violations).toEqual([]);
