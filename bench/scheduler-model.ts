@@ -91,7 +91,7 @@ async function placeForReal({ nomad, register }: MockedServer, cluster: Generate
     for (const [copy, { ID, NodeID }] of placed.entries()) {
       const replaced = await allocationsAfter(nomad, Job.ID, `/v1/allocation/${ID}/stop`, {});
       mirror.assign(job, copy, undefined);
-      // A mock client never ends a stopped copy, so a full cluster can lack the room for its replacement.
+      // Without a replacement, the later copies would be at other indices.
       if (replaced.length < placed.length) break;
       record({ ...job, leaves: ids.indexOf(NodeID) }, copy, replaced[copy]?.NodeID);
     }
