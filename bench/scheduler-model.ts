@@ -57,7 +57,8 @@ function jobJson(prefix: string, job: Job, policy: string) {
  * `agreed` says for each copy with the blocks whether Nomad chose a node that the model scores highest. A job with the
  * spread then sees another datacenter become the near one, and each of its copies is stopped once.
  */
-async function placeForReal({ nomad, register }: MockedServer, cluster: GeneratedCluster, clients: readonly Client[]) {
+async function placeForReal(server: MockedServer, cluster: GeneratedCluster, clients: readonly Client[]) {
+  const { nomad, register, reportEnd } = server;
   const { policy } = cluster;
   const prefix = randomUUID();
   const ids: string[] = clients.map(() => randomUUID());
@@ -90,9 +91,8 @@ async function placeForReal({ nomad, register }: MockedServer, cluster: Generate
     await failOver();
     for (const [copy, { ID, NodeID }] of placed.entries()) {
       const replaced = await allocationsAfter(nomad, Job.ID, `/v1/allocation/${ID}/stop`, {});
+      await reportEnd({ ID, NodeID });
       mirror.assign(job, copy, undefined);
-      // Without a replacement, the later copies would be at other indices.
-      if (replaced.length < placed.length) break;
       record({ ...job, leaves: ids.indexOf(NodeID) }, copy, replaced[copy]?.NodeID);
     }
   }

@@ -22,7 +22,11 @@ export interface MockedServer {
   nomad: NomadAgent;
   version: string;
   register: (clients: readonly MockClient[]) => Promise<void>;
+  /** A stopped allocation takes room on its client until the client reports that it has ended. */
+  reportEnd: (allocation: { ID: string; NodeID: string }) => Promise<void>;
 }
+
+type Call = readonly [method: string, request: object];
 
 /** Runs a Nomad server for the time of `use`. */
 export async function withServer<T>(use: (server: MockedServer) => Promise<T>, signal: AbortSignal): Promise<T> {
@@ -34,7 +38,14 @@ export async function withServer<T>(use: (server: MockedServer) => Promise<T>, s
     if (!server?.nomad) throw new Error("the cluster has no Nomad");
     const { nomad, address, ports } = server;
     const version = cluster.nomadBinary?.version ?? "";
-    return await use({ nomad, version, register: (clients) => registerClients(address, ports.nomadRpc, clients) });
+    const send = (calls: readonly Call[]) => sendCalls(address, ports.nomadRpc, calls);
+    return await use({
+      nomad,
+      version,
+      register: (clients) => send(clients.flatMap(registration)),
+      reportEnd: ({ ID, NodeID }) =>
+        send([["Node.UpdateAlloc", { Alloc: [{ ID, NodeID, ClientStatus: "complete" }], AuthToken: NodeID }]]),
+    });
   } finally {
     await stopTestCluster(cluster);
   }
@@ -45,25 +56,29 @@ export function groupOf(count: number, size: number, blocks: object) {
   return { Name: `count-${count}`, Count: count, Update: { MaxParallel: 0 }, Tasks: [task], ...blocks };
 }
 
-async function registerClients(host: string, port: number, clients: readonly MockClient[]): Promise<void> {
+async function sendCalls(host: string, port: number, calls: readonly Call[]): Promise<void> {
   const socket = connect({ host, port, noDelay: true });
   const responses = decodeMultiStream(socket);
-  const call = async (ServiceMethod: string, request: object) => {
-    socket.write(encode({ ServiceMethod, Seq: 0 }));
-    socket.write(encode({ Region: "global", ...request }));
-    const header = (await responses.next()).value as { Error: string };
-    if (header.Error !== "") throw new Error(`${ServiceMethod}: ${header.Error}`);
-    await responses.next();
-  };
   try {
     socket.write(Uint8Array.of(PLAIN_RPC));
-    for (const node of clients.map(nodeOf)) {
-      await call("Node.Register", { Node: node });
-      await call("Node.UpdateStatus", { NodeID: node.ID, Status: "ready", AuthToken: node.SecretID });
+    for (const [ServiceMethod, request] of calls) {
+      socket.write(encode({ ServiceMethod, Seq: 0 }));
+      socket.write(encode({ Region: "global", ...request }));
+      const header = (await responses.next()).value as { Error: string };
+      if (header.Error !== "") throw new Error(`${ServiceMethod}: ${header.Error}`);
+      await responses.next();
     }
   } finally {
     socket.destroy();
   }
+}
+
+function registration(client: MockClient): Call[] {
+  const node = nodeOf(client);
+  return [
+    ["Node.Register", { Node: node }],
+    ["Node.UpdateStatus", { NodeID: node.ID, Status: "ready", AuthToken: node.SecretID }],
+  ];
 }
 
 function nodeOf({ id, datacenter, meta }: MockClient) {
