@@ -15,7 +15,8 @@ import { runWebJob } from "../harness/service-caller.js";
 
 const TIMEOUT_MS = 1_800_000;
 const NODES_OF_ZONE = { a: /^node-2$/, b: /^node-[34]$/ };
-const RANKS_FOR_ZONE = { a: /^.1[2-4]{2}$/, b: /^.[2-4]11$/ };
+/** node-4 has no price, so it ranks behind node-3 in the same zone. */
+const RANKS_FOR_ZONE = { a: /^.1[2-4]{2}$/, b: /^.[34]12$/ };
 const KEY_FILE = "$HOME/.config/hypercore-ibrl/operator.pem";
 const PUT_POLICY = "hypercore policy put near-orders --near orders";
 
