@@ -23,6 +23,8 @@ const TIMEOUT_MS = 870_000;
 const EXPIRY_AND_HISTORY_MS = 390_000;
 /** A client that had been dead for a day would be signed off within this time of its purge. */
 const PURGE_CONFIRMED_MS = 390_000;
+/** A probe waits this long for a reply to ARP, so one that was sent before a repair can be the first to arrive. */
+const ARP_QUEUE_MS = 3_000;
 
 let cluster: UsualCluster;
 const mounts: string[] = [];
@@ -243,7 +245,8 @@ describe("with Nomad as a service on each host", () => {
       for (const { name } of zone) await expectMessage(new RegExp(`RESOLVED.*${name} was (down|cut off)`));
       expect(texts().join()).not.toContain("No recovery was seen");
       const outages = (await faultsOn(reader)).filter(({ kind, scope }) => kind === "no-answer" && scope === "host");
-      expect(outages.map(({ untilMs }) => (untilMs ?? 0) >= healedAtMs)).toEqual([true, true]);
+      expect(outages).toHaveLength(2);
+      for (const { untilMs } of outages) expect(untilMs).toBeGreaterThanOrEqual(healedAtMs - ARP_QUEUE_MS);
     },
     TIMEOUT_MS + PURGE_CONFIRMED_MS,
   );
