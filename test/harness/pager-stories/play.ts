@@ -168,6 +168,7 @@ class Stage {
       watch: {
         trust: { trustOf: () => ({ by: "pin" }) },
         states: new Map(),
+        registry: {},
         peerRecords: { nodes: new Set(SENDERS), statusOf: () => undefined },
         demand: { keepAlive: () => {} },
       },

@@ -27,6 +27,8 @@ const GONE_AFTER_MS = DAY_MS;
 const LIST_INTERVAL_MS = 30_000;
 /** The peers of a node that has returned sign the end of its outage within this time. */
 const RECOVERY_MS = 60_000;
+/** A Nomad without a leader delays a new writer's first incidents by this much. */
+const CATCH_UP_TIMEOUT_MS = 2_000;
 
 type Catalog = NonNullable<Awaited<ReturnType<RosterKeeperDeps["readCatalog"]>>>;
 type Faults = Pick<Observation, "present" | "ended">;
@@ -59,6 +61,7 @@ export class Departures {
   #listedAtMs = Number.NEGATIVE_INFINITY;
   /** The keys of the predecessors whose digests have been deleted. */
   #clearedKeys = new Set<string>();
+  #caughtUpTerm: number | undefined;
 
   constructor(private readonly deps: DeparturesDeps) {
     this.#drains = new DrainLog({ ...deps, readClientIds: (signal) => this.#readClientIds(signal) });
@@ -67,6 +70,7 @@ export class Departures {
   /** Returns the faults that no drain explains. Rejects with ConsulError. */
   async unplanned({ present, ended }: Faults, datacenter: string, signal: AbortSignal): Promise<Faults> {
     await this.#drains.load(datacenter, signal);
+    await this.#catchUp();
     const planned = present.filter((fault) => this.#isPlanned(fault));
     this.#goneAfterDrain = new Set(planned.filter(isNodeDown).flatMap(({ finding }) => finding.nodes));
     return {
@@ -95,6 +99,18 @@ export class Departures {
     const forgotten = await this.#findForgotten(failed, clientIds, signal);
     await this.#signOff(new Set([...drained, ...forgotten]), catalog.datacenter, signal);
     await this.#clearPredecessors(catalog, signal);
+  }
+
+  /**
+   * The former writer may have vanished before it could store its own drain. A new writer gets the catalog only with its
+   * first observation, so its next regular round would come too late for the first incidents.
+   */
+  async #catchUp(): Promise<void> {
+    const { term } = this.deps.lease;
+    if (term === this.#caughtUpTerm) return;
+    this.#caughtUpTerm = term;
+    // The regular rounds log a failure, and try again.
+    await this.round(AbortSignal.timeout(CATCH_UP_TIMEOUT_MS)).catch(() => {});
   }
 
   /** If the node has stayed, as behind a new firewall, its outage counts once the node is eligible again or an hour is over. */

@@ -81,6 +81,7 @@ async function cluster() {
     world,
     outage,
     changeWriter: () => void (departures = newWriter()),
+    observe: () => departures.unplanned(world, "dc2", signal),
     drain: (isComplete = true) => {
       world.drains = [{ clientId: "web", startedAtMs: clock.ms, endedAtMs: isComplete ? clock.ms : undefined }];
     },
@@ -130,6 +131,17 @@ describe("Departures, after a drain", () => {
       expect(await runFor(10)).toEqual(DEPARTED);
     },
   );
+
+  test.each([
+    [false, 0],
+    [true, 1],
+  ])("a new writer asks Nomad for drains before its first incidents (Nomad is down: %s)", async (isDown, faults) => {
+    const { world, drain, vanish, observe } = await cluster();
+    drain();
+    vanish();
+    world.isNomadDown = isDown;
+    expect((await observe()).present).toHaveLength(faults);
+  });
 
   test("reports a client that dies during its drain, also when the drain then completes and it is purged", async () => {
     const { world, drain, vanish, runFor } = await cluster();
