@@ -218,6 +218,14 @@ describe("with Nomad as a service on each host", () => {
     await sleep(12_000);
   }
 
+  async function clientsWithWriterLast(): Promise<[Host, Host, Host]> {
+    const { writer } = await soon(() =>
+      cluster.host(1).agent.getJson<{ writer: { node: string } }>("/v1/kv/ibrl/v1/incidents/dc1/writer?raw"),
+    );
+    const isWriter = ({ name }: Host) => Number(name === writer.node);
+    return cluster.clients.toSorted((a, b) => isWriter(a) - isWriter(b)) as [Host, Host, Host];
+  }
+
   /** Runs `nomad system gc` until Nomad has missed the clients, and has forgotten them. */
   function collect(hosts: readonly Host[], nomad: (...args: string[]) => Promise<void>): Promise<void> {
     return soon(async () => {
@@ -255,7 +263,8 @@ describe("with Nomad as a service on each host", () => {
     "a drained client that Nomad has forgotten is reported again once it has returned",
     async () => {
       const nomad = await startWithNomad(3);
-      const [server, serviced] = [cluster.host(1), cluster.host(4)];
+      // The writer would not learn of its own purge, because its Nomad agent is stopped.
+      const [server, [serviced]] = [cluster.host(1), await clientsWithWriterLast()];
       const roster = () => server.agent.getJson("/v1/kv/ibrl/v1/incidents/dc1/roster?raw");
       await drain(serviced, nomad);
       await serviced.nomad?.stop();
@@ -267,7 +276,7 @@ describe("with Nomad as a service on each host", () => {
       await sleep(30_000);
       expect(texts()).toEqual([]);
       await powerOff(serviced);
-      await expectMessage(/^FIRING.*host-4 is down/);
+      await expectMessage(new RegExp(`^FIRING.*${serviced.name} is down`));
     },
     TIMEOUT_MS,
   );
@@ -329,17 +338,14 @@ describe("with Nomad as a service on each host", () => {
     "a pruned client, and a cluster that was drained to zero, are not missed",
     async () => {
       const nomad = await startWithNomad(3);
-      const [server, [first, second, third]] = [cluster.host(1), cluster.clients as [Host, Host, Host]];
+      const server = cluster.host(1);
       const kv = (key: string) => server.agent.getText(`/v1/kv/ibrl/v1/incidents/dc1/${key}?raw`);
       const prune = async (host: Host) => {
         await powerOff(host);
         await server.agent.request(`/v1/agent/force-leave/${host.name}?prune`, { method: "PUT" });
       };
       await soon(async () => expect((await kv("roster-clients")).split("\n")).toHaveLength(3));
-      const { writer } = JSON.parse(await kv("writer")) as { writer: { node: string } };
-      const [pruned, ...others] = [first, second, third].sort(
-        (a, b) => Number(a.name === writer.node) - Number(b.name === writer.node),
-      ) as [Host, Host, Host];
+      const [pruned, ...others] = await clientsWithWriterLast();
       await prune(pruned);
       await soon(async () => expect(await server.agent.getText("/v1/catalog/nodes")).not.toContain(pruned.name));
       await soon(async () => expect(await kv("roster-clients")).not.toContain(pruned.name));
