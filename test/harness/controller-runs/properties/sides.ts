@@ -2,6 +2,7 @@
 import type { Allocation } from "../allocation.js";
 import { MINUTE_MS } from "../generate.js";
 import type { ModelGroup } from "../model-nomad.js";
+import { servesCallers } from "../registry.js";
 import type { World } from "../world.js";
 import type { Stop } from "./safety.js";
 
@@ -62,7 +63,8 @@ export class Sides {
     if (!group.spec.hasSpread) return `${allocation.label} has no spread, and is stopped without a better client`;
     const crossing = { allocation, isOutward: side === "near", circumstances: this.#circumstances(group, earlier) };
     const wrong =
-      (crossing.isOutward ? this.#wrongOutwards(group, client) : this.#wrongInwards(group)) ?? this.#unrest(crossing);
+      (crossing.isOutward ? this.#wrongOutwards(group, allocation) : this.#wrongInwards(group)) ??
+      this.#unrest(crossing);
     this.crossings.push(crossing);
     return wrong && `${allocation.label} moves ${crossing.isOutward ? "outwards" : "inwards"} ${wrong}`;
   }
@@ -72,12 +74,15 @@ export class Sides {
     return 2 * far > group.count ? undefined : `with ${far} of ${group.count} far`;
   }
 
-  #wrongOutwards(group: ModelGroup, from: number): string | undefined {
+  #wrongOutwards(group: ModelGroup, stopped: Allocation): string | undefined {
     const { nomad, timeline } = this.world;
     const near = this.#clientsOn("near", group);
     if (group.count < 2 || 4 * near.length <= 3 * group.count) return `with ${near.length} of ${group.count} near`;
     const countOn = (client: number) => near.filter((one) => one === client).length;
-    if (near.some((client) => countOn(client) > countOn(from))) return "from another client than the most crowded";
+    const isMostCrowded = near.every((client) => countOn(client) <= countOn(stopped.placed.client));
+    // While an allocation fails, the stop guard keeps the others.
+    const isFailing = !stopped.isHealthy || !servesCallers(stopped, timeline.nowMs);
+    if (!isMostCrowded && !isFailing) return "from another client than the most crowded";
     if (!this.#isRecent(this.#hadDatabaseAtMs)) return "while the database is missing";
     const choices = nomad.feasible(group).filter((client) => nomad.sideOf(client) !== undefined);
     const dead = choices.find((client) => !this.#isRecent(this.#respondedAtMs.get(client)));
