@@ -66,7 +66,12 @@ async function leader(): Promise<Host> {
 
 /** Returns what the doctor says of Consul's servers, and of the nodes that have not returned. */
 async function doctor(): Promise<string[]> {
-  const { verdict } = await reader().json<ReturnType<typeof doctorDocument>>("doctor", "--for=10s");
+  // An agent without a leader can hang for longer than the doctor waits.
+  const { verdict } = await soon(async () => {
+    const result = await reader().json<ReturnType<typeof doctorDocument>>("doctor", "--for=10s");
+    expect(result).toHaveProperty("verdict");
+    return result;
+  });
   return verdict.findings.map(({ proof }) => proof).filter((proof) => /Consul server|quorum|returned/.test(proof));
 }
 
@@ -200,6 +205,8 @@ describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
         Host,
         Host,
       ];
+      // Release 0.6 would not record the outage if it were the first to renew the lease.
+      await old.sidecar.stop();
       await powerOff(one, three);
       await expectStatusLine(/^Consul has no leader: the servers host-1 and host-3 are down/);
       await expectMessage(/^FIRING.*the servers host-1 and host-3 are down/);
@@ -209,6 +216,8 @@ describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
       await Promise.all([one.start(), three.start()]);
       await expectMessage(/^RESOLVED.*reaches Consul again/);
       await expectInHistory(/^Consul had no quorum without host-1 and host-3 for /);
+      await old.sidecar.start();
+      await old.sidecar.waitReady();
       await expectNoneDown();
       expect(texts().filter((text) => /host-[123]/.test(text))).toHaveLength(1);
 
