@@ -40,6 +40,7 @@ export class Recovery {
 
   /** Returns the state of each following group of several that has the spread. */
   spreadGroups() {
+    if (this.#nearClients === 0) return [];
     return this.world.nomad.groups.filter((one) => follows(one) && isSpread(one)).map((one) => this.#balanceOf(one));
   }
 
@@ -60,10 +61,16 @@ export class Recovery {
     return this.world.zoneAround(this.world.database).includes(node);
   }
 
+  /** The Nomad agent that stays dead can be the only one in the database's zone. */
+  get #nearClients(): number {
+    return this.world.nomad.clients.filter(({ index, isDown }) => !isDown && this.#isNear(index)).length;
+  }
+
   #wrongClients(): string[] {
     const { nomad, scenario } = this.world;
     const ready = nomad.clients.filter(({ isDown }) => !isDown);
-    const farRank = ready.filter(({ index }) => this.#isNear(index)).length === 1 ? 2 : 3;
+    // The far clients are the best without a near one, and the runners-up beside a single one.
+    const farRank = Math.min(this.#nearClients + 1, 3);
     return ready.flatMap(({ index, isEligible }) => {
       const [rank, expected] = [nomad.rankOf(index), this.#isNear(index) ? 1 : farRank];
       if (rank !== expected) return `node-${index + 1} has rank ${rank} instead of ${expected}`;
@@ -77,7 +84,7 @@ export class Recovery {
     const { spec, count, version } = group;
     const healthy = this.world.nomad.live(group).filter((one) => one.isHealthy && one.version === version);
     if (healthy.length < count) return [`${healthy.length} of ${count} allocations of ${spec.name} are healthy`];
-    if (!follows(group)) return [];
+    if (!follows(group) || this.#nearClients === 0) return [];
     if (isSpread(group)) {
       const { near, isBalanced, reason } = this.#balanceOf(group);
       return isBalanced || reason ? [] : [`${near} of ${count} allocations of ${spec.name} are near`];
