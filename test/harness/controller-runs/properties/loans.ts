@@ -160,7 +160,9 @@ export class Loans {
     const byZone = policy === POLICY && zone !== zoneOf(this.world.database) ? 3 : 1;
     const isPriced = machine.price !== undefined;
     const withoutLenders = isPriced ? [1, 2, 3, 4].filter((rank) => rank >= byZone) : [byZone];
-    const mayLackLenders = lent.length === 0 || this.world.faults.has("lossy node");
+    // If the database's host has vanished, no client has data, although each still holds its rank.
+    const hasTarget = hasRecords(this.autoscaler.machines[this.world.database]!);
+    const mayLackLenders = lent.length === 0 || !hasTarget || this.world.faults.has("lossy node");
     return {
       ranks: lent.length > 0 ? lent : withoutLenders,
       isDenied:
