@@ -39,7 +39,7 @@ const LEFT_OUT = [
 
 /** The blocks that match use the agents of a node, and not the workstation's variables. */
 const ON_A_NODE = /dig @127\.0\.0\.1/;
-/** Installs can close ports that the other blocks use, so they run later. So does the block that needs one's both.pub. */
+/** Installs can close ports that the other blocks use, so they run later. One of their blocks creates both.pub. */
 const RECONFIGURES = /hypercore install|both\.pub/;
 /** These blocks remove what the others need, so they run last. */
 const REMOVES = /hypercore uninstall|kv delete -recurse/;

@@ -27,7 +27,7 @@ const GONE_AFTER_MS = DAY_MS;
 const LIST_INTERVAL_MS = 30_000;
 /** The peers of a node that has returned sign the end of its outage within this time. */
 const RECOVERY_MS = 60_000;
-/** A Nomad without a leader delays a new writer's first incidents by this much. */
+/** A Nomad without a leader delays a new writer's first incidents by at most this time. */
 const CATCH_UP_TIMEOUT_MS = 2_000;
 
 type Catalog = NonNullable<Awaited<ReturnType<RosterKeeperDeps["readCatalog"]>>>;
