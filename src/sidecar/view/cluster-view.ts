@@ -318,8 +318,15 @@ function isCutOff(outage: DependencyOutage): boolean {
 /** Returns one view for each Consul node, sorted by name. */
 export function buildNodeViews(inputs: NodeViewSources): NodeView[] {
   const views = [...inputs.nodes].sort((a, b) => (a.node < b.node ? -1 : 1)).map((node) => buildNodeView(node, inputs));
-  preferProbeReplies(views, inputs.clock.nowMs());
+  const repliesHere = (node: string) => reachOf(node, inputs)?.answeredAtMs !== undefined;
+  preferProbeReplies(views, inputs.clock.nowMs(), repliesHere);
   return views;
+}
+
+function reachOf(node: string, { registry, states, reach }: NodeViewSources): PeerReach | undefined {
+  const state = states.get(node);
+  const { key } = registry.byNode(node)?.verified ?? (state?.ok === true ? state.verified : {});
+  return key && reach?.get(key.hex);
 }
 
 function buildNodeView(node: CatalogNode, inputs: NodeViewSources): NodeView {
@@ -333,9 +340,8 @@ function buildNodeView(node: CatalogNode, inputs: NodeViewSources): NodeView {
   };
   if (state?.knownUntilMs !== undefined) view.knownUntilMs = state.knownUntilMs;
   const entry = inputs.registry.byNode(node.node);
-  const { key } = entry?.verified ?? (state?.ok === true ? state.verified : {});
   const reports = { sidecars: inputs.registry.sidecars, ...inputs };
-  const liveness = judgeLiveness(node.node, reports, key && inputs.reach?.get(key.hex));
+  const liveness = judgeLiveness(node.node, reports, reachOf(node.node, inputs));
   Object.assign(view, liveness, node.node === inputs.own && { alive: true });
   if (view.fault !== undefined && hasLeftAsPlanned(view.fault, state, inputs.registry))
     view.fault = { ...view.fault, isMaintenance: true, isDrained: true };
@@ -364,8 +370,13 @@ function hasLeftAsPlanned(fault: NodeFault, state: StateResult | undefined, regi
  * Downgrades "sidecar-down" to "unhealthy" in its first minute if the sidecar still replies to all peers' probes. A
  * Consul agent that has stalled needs a moment to see its sidecar's TTL pass again. With ACLs, the death of a server
  * stalls the agents that used it, so a reader that has not seen the check fail counts the minute from that death.
+ * The peers' reports expire while Consul has no quorum, so a reply to the reader's own probes counts as well.
  */
-export function preferProbeReplies(views: readonly NodeView[], nowMs: number): void {
+export function preferProbeReplies(
+  views: readonly NodeView[],
+  nowMs: number,
+  repliesHere: (node: string) => boolean = () => false,
+): void {
   let links: readonly LinkView[] | undefined;
   const deadServers = views.filter(({ fault }) => fault?.failureTolerance !== undefined);
   const serverDiedAtMs = Math.max(0, ...deadServers.map(({ fault }) => fault?.sinceMs ?? nowMs));
@@ -379,6 +390,6 @@ export function preferProbeReplies(views: readonly NodeView[], nowMs: number): v
     );
     const reportedFaults = reports.flatMap(({ sent, faults }) => (sent > 0 && faults !== undefined ? [faults] : []));
     const isSilent = reportedFaults.flat().some(({ what, untilMs }) => what === "no-answer" && untilMs === undefined);
-    if (reportedFaults.length > 0 && !isSilent) view.fault = { ...fault, what: "unhealthy" };
+    if ((reportedFaults.length > 0 || repliesHere(name)) && !isSilent) view.fault = { ...fault, what: "unhealthy" };
   }
 }

@@ -220,6 +220,19 @@ describe("ClusterView", () => {
     expect((await view.list())[1]).toMatchObject({ alive: true, fault: { what: "sidecar-down", isSilent: true } });
   });
 
+  test.each([
+    [{ answeredAtMs: NOW_MS }, 300, "unhealthy"],
+    [{ answeredAtMs: NOW_MS }, 59_000, "unhealthy"],
+    [{ answeredAtMs: NOW_MS }, 61_000, "sidecar-down"],
+    [{ answeredAtMs: NOW_MS - 15_000, silentSinceMs: NOW_MS - 14_000 }, 300, "sidecar-down"],
+    [{}, 300, "sidecar-down"],
+  ])("without peers' reports and with the probes %j, a check failing for %i ms is %s", async (reach, forMs, what) => {
+    const { registry, shown, probed } = fixture();
+    probed("n2", reach);
+    registry.sidecars = new Map([["n2", { what: "sidecar-down", sinceMs: NOW_MS - forMs }]]);
+    expect((await shown())[1]).toEqual(["n2", true, what]);
+  });
+
   test("dates a dead node from its first lost probe, which Consul notices later", async () => {
     const { registry, view, probed } = fixture();
     probed("n2", { silentSinceMs: NOW_MS - 30_000 } as PeerReach);
