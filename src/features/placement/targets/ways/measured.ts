@@ -33,6 +33,9 @@ export function unlocatedText(service: string, instances: readonly Instance[], c
   const hosts = `${listOf(instances.map(({ node }) => node))} (service "${service}")`;
   if (instances.some(isBeingLocated)) return `The sidecars are measuring the distance to ${hosts}.`;
   const [found] = instances.flatMap((one) => measurementOf(one) ?? []);
+  // The valid labels would lack the host's own zone, and a wrong one would outlast the outage.
+  if (found?.state === "failed" && found.reason === "site-gone")
+    return `Cannot locate ${hosts} while the nearest sidecars are gone.`;
   const advice =
     found === undefined
       ? 'Add `meta { zone = "ZONE" }` to the service\'s registration. The placement leader needs no label if the host has a Consul agent.'
@@ -43,7 +46,6 @@ export function unlocatedText(service: string, instances: readonly Instance[], c
 function reasonText(found: Measurement | undefined): string {
   if (found === undefined) return "there is neither a sidecar nor a zone label";
   if (found.state !== "failed" || found.reason === "too-many") return "there are too many hosts to measure";
-  if (found.reason === "site-gone") return "the nearest sidecars are gone";
   const where = found.zone === undefined ? "" : ` in ${listOf([found.zone])}`;
   return found.reason === "unreached"
     ? `the sidecars${where} get no answer from the Consul agent's gossip port (TCP 8301 by default)`

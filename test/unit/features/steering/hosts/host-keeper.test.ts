@@ -184,6 +184,17 @@ describe("the measured location of a host", () => {
     }
   });
 
+  test.each([
+    ["aabb", IN_B, [2, 3]],
+    ["aabbcc", { ...IN_A, c: 900 }, [0, 1]],
+  ])("asks for no label in the zones %s while the clients of its own are down", async (zones, rttUs, lost) => {
+    const cluster = await started([{ rttUs }], labelled(zones));
+    for (const index of lost) cluster.change(index, { lacksSidecar: true, isDown: true });
+    await cluster.pass(60);
+    expect(JSON.stringify(cluster.status)).toContain("while the nearest sidecars are gone.");
+    expect(JSON.stringify(cluster.status)).not.toMatch(/node_meta|Valid zones/);
+  });
+
   test("passes to the successors of measurers that are gone", async () => {
     const cluster = await started([{ rttUs: IN_A }], labelled("aaaabb"));
     for (const index of [0, 1]) cluster.change(index, { lacksSidecar: true });
