@@ -67,11 +67,14 @@ export async function fetchNodeJs(
     const isSelfContained = !Object.entries(process.config.variables).some(
       ([name, value]) => name.startsWith("node_shared") && String(value) === "true",
     );
-    if (!isThisMachine(architecture) || !isSelfContained)
+    if (!isThisMachine(architecture) || !isSelfContained) {
+      const obstacle = isThisMachine(architecture) ? "needs libraries that they may lack" : "is for another platform";
       throw new CommandError(
         "binary-missing",
-        `${problem}: ${(error as Error).message.trim()}\nRun the command of an unpacked tarball, or use --url.`,
+        `${problem}: ${(error as Error).message.trim()}\nThe clients cannot use this machine's Node.js, which ${obstacle}. ` +
+          "Run the command of an unpacked tarball, or use --url.",
       );
+    }
     note(`${problem}, so the command packs this machine's Node.js ${process.versions.node}.`);
     return { ...runningNodeJs(), isFallback: true };
   }
