@@ -1,0 +1,31 @@
+/** Tests what the install says when it can neither download Node.js nor use the running one. */
+import { execFileSync } from "node:child_process";
+
+interface Machine {
+  platform: string;
+  arch: string;
+  config: { variables: Record<string, boolean | string> };
+}
+
+/** Asks for Node.js for x64 in a child process that describes itself as `machine`, and finds no npm. */
+function failureOn(machine: Machine): { code: string; message: string } {
+  const program = `
+    import { fetchNodeJs } from ${JSON.stringify(new URL("../../../../src/cli/install/node-js.js", import.meta.url))};
+    for (const [name, value] of Object.entries(${JSON.stringify(machine)}))
+      Object.defineProperty(process, name, { value });
+    await fetchNodeJs("x64", () => {}).catch(({ code, message }) => console.log(JSON.stringify({ code, message })));`;
+  const options = { encoding: "utf8", env: { ...process.env, PATH: "" } } as const;
+  return JSON.parse(execFileSync(process.execPath, ["--input-type=module", "-e", program], options));
+}
+
+test.each([
+  ["linux", "arm64", {}, "is for another platform"],
+  ["darwin", "x64", {}, "is for another platform"],
+  ["linux", "x64", { node_shared: true }, "needs libraries that they may lack"],
+  ["linux", "x64", { node_shared: false, node_shared_openssl: "true" }, "needs libraries that they may lack"],
+])("fetchNodeJs: after a failed download, the Node.js for %s %s with %j %s", (platform, arch, variables, obstacle) => {
+  const { code, message } = failureOn({ platform, arch, config: { variables } });
+  expect(code).toBe("binary-missing");
+  expect(message).toMatch(/^Cannot get Node.js [\d.]+ for x64 from the npm registry: .*ENOENT\n/);
+  expect(message).toContain(`which ${obstacle}. Run the command of an unpacked tarball, or use --url.`);
+});
