@@ -114,7 +114,10 @@ step("the install replaces deleted tokens, and no link is blamed", async () => {
 });
 
 step("after a restore of Nomad to older tokens and allocations, the job follows a failover", async () => {
-  const [ended = ""] = await webIds();
+  // After the restore, Nomad can count the ended allocation as running for ever. On the only client of zone a, its
+  // anti-affinity would then keep a second allocation out of that zone.
+  const ended = (await lab.running("web")).find(({ NodeName }) => NODES_OF_ZONE.b.test(NodeName))?.ID;
+  expect(ended).toBeDefined();
   await lab.run(`nomad alloc stop -detach ${ended}`);
   await eventually(async () => expect(await webIds()).not.toContain(ended), MINUTES);
   await expectJobIn("a");
