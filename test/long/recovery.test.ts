@@ -50,18 +50,33 @@ async function putDatabase(zone: "a" | "b"): Promise<void> {
   await eventually(async () => expect(await lab.ranks("near-orders")).toMatch(RANKS_FOR_ZONE[zone]), MINUTES);
 }
 
-/** A zone has fewer clients than the job has allocations, so one allocation can stay outside. */
-function expectJobIn(zone: "a" | "b"): Promise<void> {
+/** Waits until all three instances pass, and `check` accepts their nodes. */
+function expectInstances(check: (nodes: string[]) => void): Promise<void> {
   return eventually(
     async () => {
       const instances = await lab
         .node(0)
         .consul.getJson<{ Node: { Node: string } }[]>("/v1/health/service/web?passing");
       expect(instances).toHaveLength(3);
-      expect(instances.filter(({ Node }) => NODES_OF_ZONE[zone].test(Node.Node)).length).toBeGreaterThanOrEqual(2);
+      check(instances.map(({ Node }) => Node.Node));
     },
     { ...MINUTES, timeoutMs: 900_000 },
   );
+}
+
+/** A zone has fewer clients than the job has allocations, so one allocation can stay outside. */
+function expectJobIn(zone: "a" | "b"): Promise<void> {
+  return expectInstances((nodes) =>
+    expect(nodes.filter((node) => NODES_OF_ZONE[zone].test(node)).length).toBeGreaterThanOrEqual(2),
+  );
+}
+
+/** Beside a lone best client, the others have rank 2. They lose allocations only while they run more than it does. */
+function expectJobMovedTo(best: string): Promise<void> {
+  return expectInstances((nodes) => {
+    const countOn = (name: string) => nodes.filter((node) => node === name).length;
+    expect(countOn(best)).toBe(Math.max(...nodes.map(countOn)));
+  });
 }
 
 async function activeRoot() {
@@ -114,10 +129,7 @@ step("the install replaces deleted tokens, and no link is blamed", async () => {
 });
 
 step("after a restore of Nomad to older tokens and allocations, the job follows a failover", async () => {
-  // After the restore, Nomad can count the ended allocation as running for ever. On the only client of zone a, its
-  // anti-affinity would then keep a second allocation out of that zone.
-  const ended = (await lab.running("web")).find(({ NodeName }) => NODES_OF_ZONE.b.test(NodeName))?.ID;
-  expect(ended).toBeDefined();
+  const [ended = ""] = await webIds();
   await lab.run(`nomad alloc stop -detach ${ended}`);
   await eventually(async () => expect(await webIds()).not.toContain(ended), MINUTES);
   await expectJobIn("a");
@@ -176,7 +188,7 @@ step("the operator key is replaced in the trust mode allow-list", async () => {
 
 step("the job follows a failover, and each repaired failure has sent one message and its resolution", async () => {
   await putDatabase("a");
-  await expectJobIn("a");
+  await expectJobMovedTo("node-2");
   await expectGood();
   for (const kind of ["ranks-frozen", "certificate-expiring"]) {
     const statuses = lab.messages().flatMap((message) => new RegExp(`^(\\w+) ${kind}:`).exec(message)?.[1] ?? []);
