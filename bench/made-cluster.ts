@@ -4,7 +4,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { connectConsul } from "../src/agents/consul/connect.js";
 import { consulSettingsFrom } from "../src/agents/consul/settings.js";
-import { forEachConcurrently } from "../src/agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../src/base/for-each-concurrently.js";
 import { pinKey, serviceMeta, SERVICE_NAME, stateDocument, stateKey } from "../src/beacon/records/consul-documents.js";
 import { formatPin } from "../src/beacon/trust/pins.js";
 import type { LocalCluster } from "../src/dev/local-cluster.js";

@@ -77,6 +77,7 @@ const LAYERS = [
   "beacon/diagnosis/",
   "beacon/",
   "proto/",
+  "base/",
 ];
 
 const source = process.argv[2] ?? join(import.meta.dirname, "../src");

@@ -14,13 +14,16 @@ const nodeOnly = {
   },
 };
 
-/** The modules of beacon/ have no side effects. Unless told so, esbuild keeps the field tables of unused ones. */
+const PURE_DIRECTORIES = ["src/base/", "src/beacon/"].map((directory) => join(root, directory));
+
+/** The shared modules have no side effects. Unless told so, esbuild keeps the field tables of unused ones. */
 const pureSharedModules = {
   name: "pure-shared-modules",
   setup({ onResolve }) {
     onResolve({ filter: /^\..*\.js$/ }, ({ path, resolveDir }) => {
       const source = join(resolveDir, path).replace(/\.js$/, ".ts");
-      return source.startsWith(join(root, "src/beacon/")) ? { path: source, sideEffects: false } : undefined;
+      const isPure = PURE_DIRECTORIES.some((directory) => source.startsWith(directory));
+      return isPure ? { path: source, sideEffects: false } : undefined;
     });
   },
 };

@@ -4,7 +4,7 @@
  */
 import { connectConsul } from "./agents/consul/connect.js";
 import { type ConsulSettings, consulSettingsFrom } from "./agents/consul/settings.js";
-import { SettingsError } from "./agents/setting-text.js";
+import { SettingsError } from "./base/node/setting-text.js";
 import type { Workload } from "./beacon/records/record.js";
 import { workloadName } from "./beacon/records/workload-name.js";
 import { isCurrent, type NodeView } from "./beacon/trust/node-view.js";

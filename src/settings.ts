@@ -2,7 +2,7 @@
  * Joins the settings of the core and of all features. The flags of `hypercore sidecar` and docs/reference/settings.md
  * are generated from this table.
  */
-import { nearestName } from "./beacon/text/nearest-name.js";
+import { nearestName } from "./base/text/nearest-name.js";
 import { BANDWIDTH_SETTINGS, bandwidthSettings } from "./features/bandwidth/settings.js";
 import { FEDERATION_SETTINGS, federationSettings } from "./features/federation/settings.js";
 import { INCIDENT_SETTINGS, readWebhook } from "./features/incidents/settings.js";

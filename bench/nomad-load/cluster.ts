@@ -1,6 +1,6 @@
 /** Fills two real servers with imitated clients and their jobs. The first client leaves its records to a real sidecar. */
 import { createInterface } from "node:readline";
-import { forEachConcurrently } from "../../src/agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../src/base/for-each-concurrently.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
 import { type Allocation, ImitatedClient } from "./client.js";
 import type { Imitations } from "./counting-proxy.js";

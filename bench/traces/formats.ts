@@ -5,7 +5,7 @@
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { groupBy } from "../../src/beacon/group-by.js";
+import { groupBy } from "../../src/base/group-by.js";
 import { seededRandom } from "../../test/harness/seeded-random.js";
 
 /** Each sample is a round-trip time in milliseconds, or undefined for a lost probe. */

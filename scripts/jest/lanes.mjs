@@ -16,7 +16,7 @@ const SLOW_TESTS = [
   "unit/beacon/diagnosis/gray-faults",
   "unit/beacon/diagnosis/stories",
   "unit/beacon/fuzzing",
-  "unit/beacon/json/read-json",
+  "unit/base/json/read-json",
   "unit/beacon/proofs/proof-file",
   "unit/beacon/proofs/proof-merge",
   "unit/beacon/quality/reputation-bound",

@@ -4,11 +4,11 @@
  * followed, because they could send the token to another host.
  */
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from "node:http";
-import { type Agent, request } from "./node-http.js";
+import { type Agent, request } from "../base/node/node-http.js";
 import { AgentError, type AgentErrorCode } from "./agent-error.js";
 import { UNKNOWN_TOKEN_TEXT } from "../beacon/diagnosis/summary/own-failures.js";
 import { excerpt, malformedReason } from "./json.js";
-import { statFingerprint } from "./pem.js";
+import { statFingerprint } from "../base/node/pem.js";
 import { connectionPool, proxyAdvice, proxyName, routeThrough } from "./proxy.js";
 import { type AgentAddress, type AgentTls, displayAddress } from "./settings.js";
 import { tlsOptions } from "./tls.js";

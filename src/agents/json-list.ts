@@ -1,5 +1,5 @@
 /** Decodes a JSON list while it arrives, so that only one entry's text is in memory at a time. */
-import type { Field } from "../beacon/records/fields.js";
+import type { Field } from "../base/fields.js";
 import { EntryDecoder, ShapeError, type SkippedEntry } from "./json.js";
 
 const [QUOTE, BACKSLASH, COMMA, OPEN_LIST, CLOSE_LIST, OPEN_OBJECT, CLOSE_OBJECT] = Buffer.from('"\\,[]{}');

@@ -1,6 +1,6 @@
-/** Has what the clients of Consul and Nomad need besides field tables (beacon/json/json-fields.ts) to read a response. */
-import * as json from "../beacon/json/json-fields.js";
-import { type Field, RecordError } from "../beacon/records/fields.js";
+/** Has what the clients of Consul and Nomad need besides field tables (base/json/json-fields.ts) to read a response. */
+import * as json from "../base/json/json-fields.js";
+import { type Field, RecordError } from "../base/fields.js";
 
 /** The response as a whole is not what the agent sends. */
 export class ShapeError extends Error {}

@@ -6,8 +6,8 @@ import { Agent as TlsAgent, type AgentOptions, type RequestOptions } from "node:
 import { BlockList, isIP } from "node:net";
 import { unescape } from "node:querystring";
 import { connect, type ConnectionOptions } from "node:tls";
-import { hostPortText } from "../beacon/text/figure-text.js";
-import { Agent, request } from "./node-http.js";
+import { hostPortText } from "../base/text/figure-text.js";
+import { Agent, request } from "../base/node/node-http.js";
 
 export interface Proxy {
   host: string;

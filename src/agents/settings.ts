@@ -7,7 +7,7 @@
  */
 import { existsSync } from "node:fs";
 import { isIP } from "node:net";
-import { hostPortText } from "../beacon/text/figure-text.js";
+import { hostPortText } from "../base/text/figure-text.js";
 import { type Proxy, proxyFromEnv } from "./proxy.js";
 import {
   parseGoBoolean,
@@ -16,7 +16,7 @@ import {
   SettingsError,
   parseTokenSetting,
   trimAndUnquote,
-} from "./setting-text.js";
+} from "../base/node/setting-text.js";
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 

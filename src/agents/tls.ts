@@ -4,9 +4,9 @@ import type { AgentOptions } from "node:https";
 import { isIP } from "node:net";
 import { join } from "node:path";
 import { checkServerIdentity, createSecureContext, rootCertificates } from "node:tls";
-import { readPemFile, rethrowAsSettingsError } from "./pem.js";
+import { readPemFile, rethrowAsSettingsError } from "../base/node/pem.js";
 import type { AgentTls } from "./settings.js";
-import { SettingsError } from "./setting-text.js";
+import { SettingsError } from "../base/node/setting-text.js";
 
 /** Throws SettingsError, which names the variable whose file cannot be used. */
 export function tlsOptions(

@@ -1,5 +1,5 @@
 /** Holds what is needed only to work with sidecars, files and programs of releases 0.1 and 0.2. Pure. */
-import { omitUndefined } from "./omit-undefined.js";
+import { omitUndefined } from "../base/omit-undefined.js";
 import type { CurrentLinkValues, SignedLinkReport } from "./records/record.js";
 
 /**

@@ -3,9 +3,9 @@
  * Consul's ACLs protect it. Pure.
  */
 import { createHash } from "node:crypto";
-import * as json from "./json/json-fields.js";
-import { omitUndefined } from "./omit-undefined.js";
-import { sanitizeText, stringEnum, matching } from "./records/fields.js";
+import * as json from "../base/json/json-fields.js";
+import { omitUndefined } from "../base/omit-undefined.js";
+import { sanitizeText, stringEnum, matching } from "../base/fields.js";
 import type { Silence, SilenceTarget } from "./silence.js";
 
 export const MAX_REASON_LENGTH = 200;

@@ -5,7 +5,7 @@
 import { isIP } from "node:net";
 import { Args, Flags } from "@oclif/core";
 import type { ProbeSample } from "../beacon/quality/statistics.js";
-import { omitUndefined } from "../beacon/omit-undefined.js";
+import { omitUndefined } from "../base/omit-undefined.js";
 import { ON_DEMAND_LIMITS, DEFAULT_PROBE_PORT } from "../sidecar/probe/probe-settings.js";
 import { AUTHENTICATED, MAX_PACKET_BYTES, UNAUTHENTICATED } from "../sidecar/probe/stamp/stamp-layout.js";
 import { parseDurationInRange } from "../runtime/settings/setting-values.js";

@@ -1,6 +1,6 @@
 /** The texts that `hypercore dev` prints around the node table. Every command in them can be pasted into a shell. */
 import { join } from "node:path";
-import { isVersionAtLeast } from "../beacon/text/version.js";
+import { isVersionAtLeast } from "../base/text/version.js";
 import { projectRoot } from "../runtime/project-root.js";
 import { type UnexpectedExit, isFullyStopped, isFullyRunning } from "./exit-watcher.js";
 import { reasonOf } from "./dev-error.js";

@@ -8,7 +8,7 @@
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
-import { isVersionAtLeast } from "../beacon/text/version.js";
+import { isVersionAtLeast } from "../base/text/version.js";
 import { childController } from "../runtime/child-signal.js";
 import { type Binary, findBinary } from "./binaries/binaries.js";
 import { areSharedCgroupsInUse } from "./agents/nomad-leftovers.js";

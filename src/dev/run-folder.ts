@@ -26,7 +26,7 @@ import {
   descendantsOf,
   processIdentity,
 } from "./agents/process-identity.js";
-import * as json from "../beacon/json/json-fields.js";
+import * as json from "../base/json/json-fields.js";
 
 export const DEV_FOLDER_PREFIX = "hypercore-dev";
 const RUN_RECORD_FILE = "run.json";

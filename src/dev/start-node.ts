@@ -10,7 +10,7 @@ import { every } from "../runtime/loops.js";
 import { DevError, reasonOf } from "./dev-error.js";
 import { findNode } from "./faults/disturb-node.js";
 import type { LocalCluster, LocalNode } from "./local-cluster.js";
-import * as json from "../beacon/json/json-fields.js";
+import * as json from "../base/json/json-fields.js";
 
 const REQUEST_FILE = "start-request";
 const RESULT_FILE = "start-result";

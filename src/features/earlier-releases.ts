@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { readDocument, readPrivateFile, writeDocument } from "../sidecar/disk/atomic-file.js";
 import { BANDWIDTH_FILE } from "./bandwidth/bandwidth-file.js";
 import { SeriesDirectory, TRAFFIC_REPORTS } from "./signed-series.js";
-import * as json from "../beacon/json/json-fields.js";
+import * as json from "../base/json/json-fields.js";
 
 export const EARLIER_DEFAULTS_FILE = "earlier-defaults.json";
 

@@ -4,7 +4,7 @@
  */
 import type { Logger } from "pino";
 import type { ConsulApi } from "../agents/consul/api.js";
-import { HOUR_MS } from "../beacon/text/time-text.js";
+import { HOUR_MS } from "../base/text/time-text.js";
 import type { TrustPolicy } from "../beacon/trust/trust-policy.js";
 import type { Core, Feature } from "../feature.js";
 import type { Clock } from "../runtime/clock.js";

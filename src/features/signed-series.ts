@@ -17,8 +17,8 @@ import {
   StateError,
   writeAtomically,
 } from "../sidecar/disk/atomic-file.js";
-import { toBase64, type Field } from "../beacon/records/fields.js";
-import * as json from "../beacon/json/json-fields.js";
+import { toBase64, type Field } from "../base/fields.js";
+import * as json from "../base/json/json-fields.js";
 
 /** Describes one series of files. `R` is the type of the signed record, and `F` that of a file's content. */
 interface RecordSeries<R, F> {

@@ -1,8 +1,8 @@
 /** Shows the details of a link or a host. The panel covers the charts but never the matrix, and Escape closes it. */
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { STALLED_NODE_NOTE, linkIssueText, linkNameText } from "../beacon/diagnosis/wording.js";
-import { percentText } from "../beacon/text/figure-text.js";
-import { formatUtcTime, formatSinceUtc } from "../beacon/text/time-text.js";
+import { percentText } from "../base/text/figure-text.js";
+import { formatUtcTime, formatSinceUtc } from "../base/text/time-text.js";
 import { formatDuration, formatMs, formatUptime } from "../cli/terminal/format-values.js";
 import { INVALID_KNOWN_DATE_WARNING } from "../cli/faults/outages.js";
 import { presentFaultText } from "../cli/faults/problems.js";

@@ -3,7 +3,7 @@
  * height in every state, so that nothing below it moves.
  */
 import { useEffect } from "preact/hooks";
-import { formatUtcTime } from "../beacon/text/time-text.js";
+import { formatUtcTime } from "../base/text/time-text.js";
 import { formatDuration } from "../cli/terminal/format-values.js";
 import { displayedStatusLineOf, type StatusLine } from "../cli/faults/status-line.js";
 import type { PageState } from "../sidecar/view/live-state.js";

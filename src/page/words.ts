@@ -2,7 +2,7 @@
 import { formatMbit, formatMs } from "../cli/terminal/format-values.js";
 import { nodeFaultWords } from "../cli/faults/outages.js";
 import { KINDS } from "../beacon/diagnosis/kinds.js";
-import { percentText } from "../beacon/text/figure-text.js";
+import { percentText } from "../base/text/figure-text.js";
 import type { ClusterHealth } from "../beacon/diagnosis/verdict.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
 import type { LinkMetric } from "./state.js";

@@ -1,7 +1,7 @@
 /** Reads the policies and decision records of release 0.1, which can still be in jobs, in Consul KV and in proof files. */
-import { converted, int, MAX_U32 } from "../beacon/records/fields.js";
+import { converted, int, MAX_U32 } from "../base/fields.js";
 import { readPolicyWithParser, type PolicyParseResult, readV1, readV2 } from "./file/policy-file.js";
-import { isObject } from "../beacon/json/read-json.js";
+import { isObject } from "../base/json/read-json.js";
 
 /**
  * Release 0.1 decides by version 1 of the algorithm: a node's latency, jitter and loss are self-reported, and its free

@@ -8,7 +8,7 @@ import type { ClusterCache } from "../beacon/quality/cluster-cache.js";
 import { measuredLinks } from "../beacon/quality/links.js";
 import { isInService, type NodeView } from "../beacon/trust/node-view.js";
 import { KINDS } from "../beacon/diagnosis/kinds.js";
-import { formatSinceUtc } from "../beacon/text/time-text.js";
+import { formatSinceUtc } from "../base/text/time-text.js";
 
 /**
  * Maps each node with a warning to a description of its problem. Nodes that are down are omitted, because every policy

@@ -3,17 +3,7 @@
  * hash and says who stored it. The sidecar or the command that stored the policy signs the record.
  */
 import { createHash, type KeyObject } from "node:crypto";
-import {
-  hex,
-  int,
-  matching,
-  message,
-  numericEnum,
-  type RecordOf,
-  payload,
-  text,
-  time,
-} from "../beacon/records/fields.js";
+import { hex, int, matching, message, numericEnum, type RecordOf, payload, text, time } from "../base/fields.js";
 import {
   signedDocument,
   verifyDocument,
@@ -22,7 +12,7 @@ import {
 } from "../beacon/records/consul-documents.js";
 import { type Purpose, signRecord, type Signed } from "../beacon/records/envelope.js";
 import { reject, type Rejection } from "../beacon/records/rejection.js";
-import { HASH_BYTES } from "../beacon/merkle.js";
+import { HASH_BYTES } from "../base/merkle.js";
 import { ibrl } from "../proto/messages.js";
 
 /** Consul's limit for a KV value. */

@@ -1,7 +1,7 @@
 /** Finds this package on disk. It searches upwards, because the bundle and build/ have different depths. */
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import * as json from "../beacon/json/json-fields.js";
+import * as json from "../base/json/json-fields.js";
 
 /** Returns the nearest directory above this file whose package.json has the name `hypercore-ibrl`. */
 export function projectRoot(): string {

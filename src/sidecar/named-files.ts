@@ -6,7 +6,7 @@ import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { consulSettingsFrom } from "../agents/consul/settings.js";
 import { nomadSettingsFrom } from "../agents/nomad/settings.js";
-import { readFileUpTo, MAX_SMALL_FILE_BYTES, readTokenFile, isExecutable } from "../agents/read-file.js";
+import { readFileUpTo, MAX_SMALL_FILE_BYTES, readTokenFile, isExecutable } from "../base/node/read-file.js";
 import { tlsOptions } from "../agents/tls.js";
 import { verifyAllowList } from "../beacon/trust/allow-list.js";
 import { SettingsError, type CoreSettings } from "../runtime/settings/settings.js";

@@ -167,7 +167,7 @@ describe("npm package's SBOM", () => {
   });
 });
 
-test("npm package: no bundled file imports node:http, which would load undici (src/agents/node-http.ts)", () => {
+test("npm package: no bundled file imports node:http, which would load undici (src/base/node/node-http.ts)", () => {
   const scripts = filesOf(installed).filter((file) => file.endsWith(".js"));
   expect(scripts.filter((file) => /from ?"(node:)?http"/.test(readFileSync(join(installed, file), "utf8")))).toEqual(
     [],

@@ -6,7 +6,7 @@
 import { randomUUID } from "node:crypto";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { isVersionAtLeast } from "../../src/beacon/text/version.js";
+import { isVersionAtLeast } from "../../src/base/text/version.js";
 import type { ClusterSecurity, ConsulServer, NodeSecurity } from "../../src/dev/agents/security.js";
 import { execute, type Program } from "../../src/dev/binaries/program.js";
 import type { LocalCluster, LocalClusterOptions } from "../../src/dev/local-cluster.js";

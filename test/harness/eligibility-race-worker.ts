@@ -12,7 +12,7 @@ const CONNECTIONS = 4;
 
 const [, , clientId = ""] = process.argv;
 const nomad = connectNomadAdmin(nomadSettingsFrom(process.env));
-const setEligible = (isEligible: boolean) => nomad.eligibility.setEligible(clientId, isEligible);
+const setEligible = (isEligible: boolean) => nomad.steering.setEligible(clientId, isEligible);
 
 async function placedSidecars() {
   const allocations = await nomad.taskAllocations("hypercore-ibrl");
@@ -31,7 +31,7 @@ async function makeBrieflyEligible(): Promise<void> {
 
 await setEligible(false);
 for (let round = 0; round < ROUNDS; round += 1) {
-  for (const { id } of await placedSidecars()) await nomad.eligibility.stopAllocation("default", id);
+  for (const { id } of await placedSidecars()) await nomad.steering.stopAllocation("default", id);
   await sleep(2_000);
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
     await makeBrieflyEligible();

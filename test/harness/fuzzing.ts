@@ -4,7 +4,7 @@
  * verification.
  */
 import { decodeBeacon, encodeBeacon } from "../../src/beacon/records/codecs/beacon-codec.js";
-import { RecordError } from "../../src/beacon/records/fields.js";
+import { RecordError } from "../../src/base/fields.js";
 import {
   BEACON,
   readUnverifiedKey,

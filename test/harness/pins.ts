@@ -1,6 +1,6 @@
 /** Builds pins of the test keys. */
 import { signRecord } from "../../src/beacon/records/envelope.js";
-import { toBase64 } from "../../src/beacon/records/fields.js";
+import { toBase64 } from "../../src/base/fields.js";
 import { PIN_TERMS, type PinTerms } from "../../src/beacon/trust/pin-terms.js";
 import type { Pin } from "../../src/beacon/trust/pins.js";
 import type { OwnPinDeps } from "../../src/sidecar/publish/own-key/own-pin.js";

@@ -1,6 +1,6 @@
 /** Builds properly signed and verified run record chains for tests. */
 import { verifyStatement, signRecord, type Signed } from "../../src/beacon/records/envelope.js";
-import { inclusionProof, merkleRoot } from "../../src/beacon/merkle.js";
+import { inclusionProof, merkleRoot } from "../../src/base/merkle.js";
 import { buildNextSegment, type SegmentContent } from "../../src/beacon/proofs/proof-chain.js";
 import {
   segmentEndMs,

@@ -2,7 +2,7 @@
 import { ExchangeLog, type ExchangeRecord, PROBES_PER_CHUNK } from "../../src/beacon/quality/exchange.js";
 import type { LinkSummary, ProbeSample } from "../../src/beacon/quality/statistics.js";
 import { ProbeWindow } from "../../src/beacon/quality/window.js";
-import { omitUndefined } from "../../src/beacon/omit-undefined.js";
+import { omitUndefined } from "../../src/base/omit-undefined.js";
 import { ReachHistory } from "../../src/sidecar/probe/thread/reach-history.js";
 import type { ProbePeers } from "../../src/sidecar/probe/thread/probe-engine.js";
 import type { OutgoingLink, ProbeReport } from "../../src/sidecar/probe/thread/probe-report.js";

@@ -335,7 +335,7 @@ test(
     await tokenFor("eligibility", await shipped("eligibility"));
     const policies = ["-policy=shipped-placer", "-policy=eligibility"];
     const token = secretOf(await nomad(management, "acl", "token", "create", "-json", ...policies));
-    const connect = (NOMAD_TOKEN: string) => connectNomad(nomadSettingsFrom({ ...tls, NOMAD_TOKEN })).eligibility;
+    const connect = (NOMAD_TOKEN: string) => connectNomad(nomadSettingsFrom({ ...tls, NOMAD_TOKEN })).steering;
     const [placer, calls] = [connect(placerToken), connect(token)];
     const file = join(run.path, "mover.hcl");
     await writeFile(file, MOVABLE_JOB);

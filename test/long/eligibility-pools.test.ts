@@ -128,7 +128,7 @@ beforeAll(async () => {
     sidecarArgs: () => ["--nomad-eligibility=on"],
   });
   failureDiagnostics.add(async () => logLines(/eligib|bad host/).join("\n"));
-  calls = connectNomad(nomadSettingsFrom({ NOMAD_ADDR: node(0).nomad?.httpUrl })).eligibility;
+  calls = connectNomad(nomadSettingsFrom({ NOMAD_ADDR: node(0).nomad?.httpUrl })).steering;
   await nomad(node(3), "node", "eligibility", "-self", "-disable");
   for (const [name, storage] of Object.entries(JOBS)) {
     const file = join(scratch.path, `${name}.nomad.hcl`);

@@ -5,7 +5,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { HOUR_MS, startOfMonth } from "../../src/beacon/text/time-text.js";
+import { HOUR_MS, startOfMonth } from "../../src/base/text/time-text.js";
 import type { UsageDocument } from "../../src/cli/usage/usage.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { launchBrowser } from "../harness/browser.js";

@@ -2,8 +2,8 @@
  * Implements the calls of `hypercore install` and `uninstall`, which have a management token. They are apart from
  * connect.ts, so that a sidecar does not load them.
  */
-import * as json from "../../beacon/json/json-fields.js";
-import type { Field } from "../../beacon/records/fields.js";
+import * as json from "../../base/json/json-fields.js";
+import type { Field } from "../../base/fields.js";
 import { readConnectRoots } from "./connect-ca.js";
 import type { ConsulSettings } from "./settings.js";
 import { MAX_LIST_RESPONSE_BYTES, Transport } from "./transport.js";

@@ -3,8 +3,8 @@
  * events and sessions.
  */
 import { isIP } from "node:net";
-import * as json from "../../beacon/json/json-fields.js";
-import { sanitizeText, numericEnum, trueOrAbsent } from "../../beacon/records/fields.js";
+import * as json from "../../base/json/json-fields.js";
+import { sanitizeText, numericEnum, trueOrAbsent } from "../../base/fields.js";
 import { undefinedOnError } from "../agent-error.js";
 import { ShapeError, base64, countInText, stringRecord } from "../json.js";
 import {

@@ -1,6 +1,6 @@
 /** Implements the reads of Consul's catalog: service instances with their checks, nodes and network coordinates. */
-import * as json from "../../beacon/json/json-fields.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import * as json from "../../base/json/json-fields.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { CONTROLLER_NODE } from "../../beacon/records/consul-documents.js";
 import { stringRecord } from "../json.js";
 import type {
@@ -15,7 +15,7 @@ import type {
   ServiceInstance,
 } from "./api.js";
 import { type CallSpec, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
-import type { Field } from "../../beacon/records/fields.js";
+import type { Field } from "../../base/fields.js";
 
 type CatalogCalls = Pick<
   ConsulApi,

@@ -3,8 +3,8 @@
  * signs the certificates of the client agents.
  */
 import type { X509Certificate } from "node:crypto";
-import * as json from "../../beacon/json/json-fields.js";
-import { parseCertificates } from "../pem.js";
+import * as json from "../../base/json/json-fields.js";
+import { parseCertificates } from "../../base/node/pem.js";
 import { type CallOptions, ConsulError } from "./api.js";
 import type { Transport } from "./transport.js";
 

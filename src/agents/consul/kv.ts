@@ -1,5 +1,5 @@
 /** Implements the calls to Consul's key/value store. Indexes are decimal strings, so they stay exact above 2^53. */
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 import { ShapeError, base64 } from "../json.js";
 import { expectTrue } from "./agent.js";
 import { type ConsulApi, ConsulError, type ConsulSessions, type KvEntry, type KvOperation } from "./api.js";

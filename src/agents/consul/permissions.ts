@@ -1,5 +1,5 @@
 /** Asks Consul what the token may write, without writing. Consul's UI uses the same endpoint, which 1.7 introduced. */
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 import { type CallOptions, ConsulError } from "./api.js";
 import type { Transport } from "./transport.js";
 

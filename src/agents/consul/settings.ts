@@ -15,7 +15,7 @@ import {
   tokenFromEnv,
   checkTokenFilePath,
 } from "../settings.js";
-import { SettingsError } from "../setting-text.js";
+import { SettingsError } from "../../base/node/setting-text.js";
 
 export interface ConsulSettings {
   address: AgentAddress;

@@ -3,7 +3,7 @@
  * restart. If Consul refuses a call, the file is always read again, because its timestamp can miss a change.
  */
 import { stat } from "node:fs/promises";
-import { readTokenFile } from "../read-file.js";
+import { readTokenFile } from "../../base/node/read-file.js";
 
 const TOKEN_FILE_VARIABLE = "CONSUL_HTTP_TOKEN_FILE";
 

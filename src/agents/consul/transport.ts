@@ -11,7 +11,7 @@ import { type BlockingOptions, ConsulError, type ReadResult } from "./api.js";
 import { type IndexedResponse, MonotonicReads } from "./monotonic-reads.js";
 import type { ConsulSettings } from "./settings.js";
 import { TokenSource } from "./token.js";
-import type { Field } from "../../beacon/records/fields.js";
+import type { Field } from "../../base/fields.js";
 
 /** This timeout is longer than the 7 s for which Consul holds a call while it has no leader. */
 const DEFAULT_TIMEOUT_MS = 10_000;

@@ -41,7 +41,7 @@ export function connectNomad(
     ...allocationCalls(sender),
     ...nodeAllocationCalls(sender),
     ...tokenCalls(sender.send),
-    eligibility: steeringCalls(sender.send),
+    steering: steeringCalls(sender.send),
     evictions: evictionCalls(sender),
     userJobs: userJobCalls(sender.send),
     volumes: volumeCalls(sender.send),

@@ -5,9 +5,9 @@
  * Nomad accepts names and numbers that the sidecar's signed records cannot contain. decodeNodeAllocation(),
  * decodeUsage() and decodeNode() are the only places that sanitize and limit them.
  */
-import * as json from "../../beacon/json/json-fields.js";
-import { MAX_U32, sanitizeText, flag, RecordError } from "../../beacon/records/fields.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import * as json from "../../base/json/json-fields.js";
+import { MAX_U32, sanitizeText, flag, RecordError } from "../../base/fields.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { hashJob } from "../../beacon/proofs/job-hash.js";
 import { decodeEntries, ShapeError, type SkippedEntry, countInText } from "../json.js";
 import { decodeJobMeta, reservedBandwidthKbit } from "./job-meta.js";

@@ -6,17 +6,8 @@
  * Nomad passes the block to the task as NOMAD_META_… variables. The request's environment is not stored in it, because
  * it can contain secrets.
  */
-import {
-  converted,
-  type Field,
-  matching,
-  MAX_U32,
-  message,
-  name,
-  type RecordOf,
-  optional,
-} from "../../beacon/records/fields.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { converted, type Field, matching, MAX_U32, message, name, type RecordOf, optional } from "../../base/fields.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import {
   array,
   count,
@@ -27,7 +18,7 @@ import {
   object,
   string,
   validItems,
-} from "../../beacon/json/json-fields.js";
+} from "../../base/json/json-fields.js";
 
 /**
  * The ID of every Nomad job that the sidecar places starts with this prefix. The rest is derived from the ID of the

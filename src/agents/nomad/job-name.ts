@@ -1,5 +1,5 @@
 /** Identifies a job, whose ID is unique only within its namespace. */
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 export interface JobName {
   namespace: string;

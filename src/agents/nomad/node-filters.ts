@@ -3,7 +3,7 @@
  * judges all clients in one call, and runs a user's regular expression itself. The operators follow checkConstraint()
  * in Nomad's scheduler/feasible/feasible.go.
  */
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 import { constraintFields, taskGroups } from "./decode.js";
 
 export interface NodeRequirement {

@@ -1,6 +1,6 @@
 /** Decodes what a Nomad client says about its servers in `GET /v1/agent/self`. What is malformed counts as unknown. */
 import { isIP } from "node:net";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 export interface ServerContact {
   /** The RPC addresses of the client's servers. Those given by name are left out. */

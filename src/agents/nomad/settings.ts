@@ -10,7 +10,7 @@ import {
   tlsFromEnv,
   tokenFromEnv,
 } from "../settings.js";
-import { SettingsError } from "../setting-text.js";
+import { SettingsError } from "../../base/node/setting-text.js";
 
 export interface NomadSettings {
   address: AgentAddress;

@@ -1,7 +1,7 @@
 /** Implements the reads that cover users' jobs in all namespaces. Nomad omits those that the token may not read. */
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 import { undefinedOnError } from "../agent-error.js";
-import { forEachConcurrently } from "../for-each-concurrently.js";
+import { forEachConcurrently } from "../../base/for-each-concurrently.js";
 import { JOB_LIST, jobPath, jobRead, NODE_LIST, type NomadCallOptions, type SendNomadCall } from "./call.js";
 import { nanosAsMs } from "./decode.js";
 import { type JobName, jobNames } from "./job-name.js";

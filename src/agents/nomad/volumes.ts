@@ -1,5 +1,5 @@
 /** Implements the calls for dynamic host volumes, which Nomad has since 1.10. They use the client's namespace. */
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 import { type SendNomadCall, jobPath, jobRead, NODE_LIST } from "./call.js";
 import { listedClientFields } from "./steering/clients.js";
 

@@ -27,7 +27,7 @@ import {
   DEPENDENCY_NAMES,
 } from "../../beacon/trust/node-view.js";
 import { decodeSilence } from "../../beacon/silence-codec.js";
-import { sanitizeText } from "../../beacon/records/fields.js";
+import { sanitizeText } from "../../base/fields.js";
 import { decodeState, policyMessage } from "../../beacon/records/codecs/state-codec.js";
 import type { Beacon, NodeState } from "../../beacon/records/record.js";
 import { TRUST_STATES, type TrustState } from "../../beacon/trust/trust-state.js";

@@ -5,7 +5,7 @@
 import { once } from "node:events";
 import type { Server } from "node:net";
 import type { Logger } from "pino";
-import { hostPortText } from "../../beacon/text/figure-text.js";
+import { hostPortText } from "../../base/text/figure-text.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import type { HostPort } from "../../runtime/settings/settings.js";
 

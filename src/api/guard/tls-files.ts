@@ -6,7 +6,7 @@
 import { X509Certificate } from "node:crypto";
 import { createSecureContext, type Server, type TlsOptions } from "node:tls";
 import type { Logger } from "pino";
-import { readPemFile, rethrowAsSettingsError, statFingerprint } from "../../agents/pem.js";
+import { readPemFile, rethrowAsSettingsError, statFingerprint } from "../../base/node/pem.js";
 import type { Clock } from "../../runtime/clock.js";
 import { errorMessage } from "../../runtime/error-message.js";
 import { every } from "../../runtime/loops.js";

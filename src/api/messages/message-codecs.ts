@@ -2,7 +2,7 @@
  * Builds codecs that convert between a protobuf message and a plain object from one table of fields, without
  * validation. The codecs of the probe messages are here too, because both client and server use them.
  */
-import { type Field, type Fields, flag, message, optional } from "../../beacon/records/fields.js";
+import { type Field, type Fields, flag, message, optional } from "../../base/fields.js";
 import { pathTraceField } from "../../beacon/records/codecs/link-codec.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { ProbedNode, OnDemandProbeRequest } from "../../sidecar/probe/on-demand-probes.js";

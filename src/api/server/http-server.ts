@@ -6,7 +6,7 @@ import type { IncomingMessage, RequestListener, Server, ServerOptions, ServerRes
 import { createServer as createTlsServer } from "node:https";
 import type { AddressInfo, Socket } from "node:net";
 import type { Logger } from "pino";
-import { createServer } from "../../agents/node-http.js";
+import { createServer } from "../../base/node/node-http.js";
 import { childController } from "../../runtime/child-signal.js";
 import { errorMessage } from "../../runtime/error-message.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";

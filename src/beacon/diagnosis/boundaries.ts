@@ -2,7 +2,7 @@
  * Finds a fault between two groups of nodes, such as a rack's uplink. It tries each zone and rack against all other
  * nodes, and the two groups into which the faulty links themselves split the nodes. Pure.
  */
-import { groupByKey } from "../group-by.js";
+import { groupByKey } from "../../base/group-by.js";
 import type { LinkState } from "./evidence/link-state.js";
 import type { HostLabels, ReportedLink } from "./evidence/network.js";
 import type { Round } from "./evidence/round.js";

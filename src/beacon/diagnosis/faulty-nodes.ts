@@ -7,7 +7,7 @@
  * The fault is its own. The links of a shared fault notice its start, its changes and its end one by one, and the node
  * whose links happen to be first or last must not be blamed.
  */
-import { groupBy } from "../group-by.js";
+import { groupBy } from "../../base/group-by.js";
 import type { SignedLinkReport } from "../records/record.js";
 import { type LinkState, reportedSizeOf } from "./evidence/link-state.js";
 import type { ReportedLink } from "./evidence/network.js";

@@ -7,7 +7,7 @@ import type { LinkView } from "../quality/links.js";
 import { median } from "../quality/statistics.js";
 import type { PathTrace, UnreachedServer } from "../records/codecs/link-codec.js";
 import type { NodeView } from "../trust/node-view.js";
-import { omitUndefined } from "../omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { BusyPeriod, NodeState } from "../records/record.js";
 import type { AgentHint } from "./causes/agent-causes.js";
 import { busyPeriodOf, isInGracePeriod } from "./causes/busy.js";

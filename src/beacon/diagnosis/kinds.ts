@@ -2,7 +2,7 @@
  * Declares each kind of finding once: its levels, the test that it needs, what explains it away, and its words.
  * A rule that holds only for some kinds, such as outages, stands with the code that applies it. Pure.
  */
-import { bytesText, percentText, timeText } from "../text/figure-text.js";
+import { bytesText, percentText, timeText } from "../../base/text/figure-text.js";
 import type { CounterReport, FaultCode, LinkFault } from "../records/record.js";
 
 /** A kind is worse than the later ones of the same level, because it can cause them. */

@@ -58,9 +58,9 @@ export function diagnoseHost(input: OwnHostDiagnosisInput): HostDiagnosis {
   const links = linksDespiteClocks(all, wrongClocksOf(nodes));
   const faults = faultsByLink({ links, nodes, nowMs });
   const found = findingsOf({ links, nodes, nowMs, labelsOf, closedGroup: findClosedGroup(read, nowMs) }, faults);
-  const sorted = (heeds?: SilenceFilter) =>
+  const withSilences = (heeds?: SilenceFilter) =>
     applySilences(found, { links, nodes, nowMs, labelsOf, faults }, silenceLookup(silences, nowMs, heeds));
-  const { findings: visible, isSilenced: isAccepted } = sorted(
+  const { findings: visible, isSilenced: isAccepted } = withSilences(
     (silence, finding) => silence.mode === "accepted" && countsForWork(silence, finding),
   );
   const ownFaults = [...faults.values()].filter(([worst]) => endsOf(worst).includes(own.name));
@@ -72,11 +72,11 @@ export function diagnoseHost(input: OwnHostDiagnosisInput): HostDiagnosis {
       ? ownFaults.some(([worst]) => isSigned(worst))
       : finding.nodes.includes(own.name) && !isOwnDowntime(finding);
   const findings = visible.filter(isOwn);
-  const { isSilenced } = sorted(({ mode }) => mode !== "known");
+  const { isSilenced } = withSilences(({ mode }) => mode !== "known");
   const result = {
     findings,
     troubles,
-    silenced: sorted().silenced.filter(isOwn),
+    silenced: withSilences().silenced.filter(isOwn),
     silencedIssues: ownFaults.flatMap((all) =>
       all.every((one) => one.level !== "bad" || isSilenced(one)) ? all.filter(isSilenced) : [],
     ),

@@ -13,7 +13,7 @@
  * Some faults of a node stay those of its links: flapping while the other links lose more than 5 %, a past bad path of
  * less than two minutes, and a delay in the 20 s after all sidecars have restarted.
  */
-import { groupBy } from "../group-by.js";
+import { groupBy } from "../../base/group-by.js";
 import { type BoundarySide, findBoundary } from "./boundaries.js";
 import type { Evidence, ReportedLink } from "./evidence/network.js";
 import { type Round, roundOf } from "./evidence/round.js";

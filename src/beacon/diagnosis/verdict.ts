@@ -5,7 +5,7 @@
 import type { DependencyOutage } from "../trust/node-view.js";
 import { hasEnoughProbesToJudge, msUntilEnoughProbes } from "../quality/peer-measurements.js";
 import type { LinkView } from "../quality/links.js";
-import { omitUndefined } from "../omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { SlowPort } from "../records/record.js";
 import { isAboutClock } from "./causes/clocks.js";
 import { withCounters } from "./causes/counters.js";

@@ -1,5 +1,5 @@
 /** Puts findings into words for all outputs: what is wrong, the figures that show it, and what to do. Pure. */
-import { percentText } from "../text/figure-text.js";
+import { percentText } from "../../base/text/figure-text.js";
 import { agentWords } from "./causes/agent-causes.js";
 import { clockWords } from "./causes/clocks.js";
 import { BOTH_PORTS_TEXT, groupWords } from "./causes/closed-group.js";

@@ -2,8 +2,8 @@
  * Decides which messages are due for an incident. The result is stored with the incident before a message is sent, and
  * again after it, so that the next sender continues if this one dies (a transactional outbox). Pure.
  */
-import * as json from "../json/json-fields.js";
-import { type RecordOf, stringEnum, trueOrAbsent } from "../records/fields.js";
+import * as json from "../../base/json/json-fields.js";
+import { type RecordOf, stringEnum, trueOrAbsent } from "../../base/fields.js";
 import { QUIET_TIME_MS } from "./waits.js";
 
 export type MessageStatus = "firing" | "resolved";

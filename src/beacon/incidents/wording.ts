@@ -9,7 +9,7 @@ import {
   locationText,
   subjectText,
 } from "../diagnosis/wording.js";
-import { formatDuration, formatTimeSpan } from "../text/time-text.js";
+import { formatDuration, formatTimeSpan } from "../../base/text/time-text.js";
 import type { Incident } from "./incident.js";
 
 /** Returns what is wrong with `count` unresponsive nodes, as `now` and `past` clauses, and the sentence that cures it. */

@@ -1,6 +1,6 @@
 /** Computes what reported traffic costs. A charge is the traffic with one kind of destination, and its amount. Pure. */
-import { groupBy } from "../group-by.js";
-import { omitUndefined } from "../omit-undefined.js";
+import { groupBy } from "../../base/group-by.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { destinationName, type Price } from "../records/prices.js";
 import type { Charge } from "./monthly-total.js";
 import type { ByteCounts, PricedTraffic, UsageRow, UsageStatement } from "./usage-record.js";

@@ -1,7 +1,7 @@
 /** Computes the hash by which a run record names its job. */
 import { createHash } from "node:crypto";
-import type { JsonObject } from "../json/json-fields.js";
-import { isObject } from "../json/read-json.js";
+import type { JsonObject } from "../../base/json/json-fields.js";
+import { isObject } from "../../base/json/read-json.js";
 
 /** Nomad's servers set these job fields and can change them while the same job runs. */
 const SERVER_SET_JOB_FIELDS = new Set([

@@ -21,8 +21,8 @@ import {
   stringEnum,
   text,
   time,
-} from "../records/fields.js";
-import { startOfMonth } from "../text/time-text.js";
+} from "../../base/fields.js";
+import { startOfMonth } from "../../base/text/time-text.js";
 import type { UsageQuery } from "./usage-record.js";
 
 const amountField = nonEmpty(converted(matching(/^\d{1,40}$/), BigInt, String));

@@ -5,11 +5,11 @@
  * Verification needs only the file and the pinned keys.
  */
 import { isDeepStrictEqual } from "node:util";
-import * as json from "../json/json-fields.js";
-import { omitUndefined } from "../omit-undefined.js";
+import * as json from "../../base/json/json-fields.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { BEACON, readUnverifiedKey, type Purpose, verifyStatement, type Signed } from "../records/envelope.js";
-import { type Field, int, list, matching, message, type RecordOf, optional, toBase64 } from "../records/fields.js";
-import { verifyInclusion } from "../merkle.js";
+import { type Field, int, list, matching, message, type RecordOf, optional, toBase64 } from "../../base/fields.js";
+import { verifyInclusion } from "../../base/merkle.js";
 import { checkChain } from "./proof-chain.js";
 import { PROOF, PROOF_AGGREGATE, type ProofAggregate, type ProofSegment } from "./proof-record.js";
 import type { Beacon } from "../records/record.js";

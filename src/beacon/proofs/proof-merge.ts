@@ -8,8 +8,8 @@
  * valid in trees of several sizes.
  */
 import { createHash } from "node:crypto";
-import { int, list, message, type RecordOf, text, toHex } from "../records/fields.js";
-import { verifyInclusion, merkleTree } from "../merkle.js";
+import { int, list, message, type RecordOf, text, toHex } from "../../base/fields.js";
+import { verifyInclusion, merkleTree } from "../../base/merkle.js";
 import {
   type VerificationFailure,
   verifyProofFileOrThrow,

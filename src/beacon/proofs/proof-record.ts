@@ -5,7 +5,7 @@
  * `proof verify` lists the limits. Times are Unix milliseconds.
  */
 import { ibrl } from "../../proto/messages.js";
-import { omitUndefined } from "../omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { Purpose, Signed } from "../records/envelope.js";
 import {
   nonEmpty,
@@ -22,8 +22,8 @@ import {
   text,
   time,
   trueOrAbsent,
-} from "../records/fields.js";
-import { HASH_BYTES } from "../merkle.js";
+} from "../../base/fields.js";
+import { HASH_BYTES } from "../../base/merkle.js";
 import type { ProofReference, ProofTotals, Traffic } from "../records/record.js";
 import { proofTotalsField, trafficField } from "../records/codecs/workload-codec.js";
 

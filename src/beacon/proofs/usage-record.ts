@@ -26,10 +26,10 @@ import {
   text,
   time,
   compareStrings,
-} from "../records/fields.js";
+} from "../../base/fields.js";
 import { KEY_BYTES, keyIdOf } from "../records/keys.js";
 import { TRAFFIC_ENDS } from "../records/prices.js";
-import { HASH_BYTES } from "../merkle.js";
+import { HASH_BYTES } from "../../base/merkle.js";
 
 /**
  * The maximum length of each list in a traffic report. In practice the report's byte limit is reached first, and the

@@ -2,7 +2,7 @@
  * Combines verified traffic reports. For each period, node and allocation it gives the node's own byte counts, their
  * cost at the node's price, and what the peers counted at their end. Pure.
  */
-import { groupBy, groupByKey } from "../group-by.js";
+import { groupBy, groupByKey } from "../../base/group-by.js";
 import type { Signed } from "../records/envelope.js";
 import { chargesOfRow, sumChargesByDestination } from "./charges.js";
 import {
@@ -14,7 +14,7 @@ import {
   type UsageRow,
   type UsageStatement,
 } from "./usage-record.js";
-import { compareStrings } from "../records/fields.js";
+import { compareStrings } from "../../base/fields.js";
 import type { PinTerms, Predecessor } from "../trust/pin-terms.js";
 
 /**

@@ -5,7 +5,7 @@
  * Pure, and uses integers only.
  */
 import { createHmac, hash } from "node:crypto";
-import { DAY_MS } from "../text/time-text.js";
+import { DAY_MS } from "../../base/text/time-text.js";
 
 export const OBSERVERS_PER_NODE = 100;
 

@@ -16,7 +16,7 @@ import { coordinateDistanceUs } from "./coordinate.js";
 import type { LossFromBothEnds } from "./exchange.js";
 import { type DisputeReason, provesFalseReport, type JoinedLink, joinReports } from "./join.js";
 import { isCurrent, isTrusted, type NodeView } from "../trust/node-view.js";
-import { omitUndefined } from "../omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { type Coordinate, DEFAULT_SKEW_MS, type CurrentLinkValues, type SignedLinkReport } from "../records/record.js";
 import { deriveCurrentLinkValues } from "../earlier-releases.js";
 

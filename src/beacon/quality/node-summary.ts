@@ -10,7 +10,7 @@
  * single path belongs to that link and not to either node.
  */
 import { binomialTail } from "./binomial.js";
-import { omitUndefined } from "../omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { median, type LinkSummary } from "./statistics.js";
 
 export interface NodeSummary {

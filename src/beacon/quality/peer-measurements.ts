@@ -8,7 +8,7 @@ import { withCapacities } from "./capacity.js";
 import { type LinkEnd, type LinkView, measuredLinks } from "./links.js";
 import { reputationsFrom, trustedRecords, withReputations } from "./reputation.js";
 import { median } from "./statistics.js";
-import { omitUndefined } from "../omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { ClusterCache } from "./cluster-cache.js";
 
 /** A link needs this many probes in its window before its values count. */

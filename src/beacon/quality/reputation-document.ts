@@ -8,8 +8,8 @@ import { verifyRecord, STATE } from "../records/envelope.js";
 import type { Rejection } from "../records/rejection.js";
 import { type Reputations, SCORING_RULES_VERSION, type TrustedRecords } from "./reputation.js";
 import { verifyRotation } from "../records/rotation.js";
-import { toBase64, int, matching, type RecordOf } from "../records/fields.js";
-import * as json from "../json/json-fields.js";
+import { toBase64, int, matching, type RecordOf } from "../../base/fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 /** Returns the canonical JSON line, including its newline. */
 export function reputationBytes({ records, observing, quorum, nodes }: Reputations): Uint8Array {

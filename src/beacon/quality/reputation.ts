@@ -24,11 +24,11 @@ import { isTrusted, type NodeView, type Reputation, type Uptime } from "../trust
 import type { Rotation } from "../records/rotation.js";
 import { createFirstKeyLookup } from "../trust/rotation-chain.js";
 import { RELEASE_0_1_RTT_COMPARISON } from "../earlier-releases.js";
-import { groupByKey } from "../group-by.js";
-import { omitUndefined } from "../omit-undefined.js";
+import { groupByKey } from "../../base/group-by.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { medianUptime } from "./uptime.js";
 import { keyIdOf } from "../records/keys.js";
-import { PPM } from "../records/fields.js";
+import { PPM } from "../../base/fields.js";
 
 /** An observer votes on a link only after it has sent this many probes. */
 const MIN_PROBES_TO_VOTE = 10;

@@ -1,5 +1,5 @@
 /** Combines what the observers have signed about one node's last 30 days, and rates the result for policies. Pure. */
-import { PPM } from "../records/fields.js";
+import { PPM } from "../../base/fields.js";
 import type { UptimeReport } from "../records/record.js";
 import type { Uptime } from "../trust/node-view.js";
 import { median } from "./statistics.js";

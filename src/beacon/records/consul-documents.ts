@@ -13,13 +13,13 @@ import {
   type VerifyResult,
   verifyStatement,
 } from "./envelope.js";
-import { readableCopiesOf, type Field } from "./fields.js";
-import { readJson, decodeText } from "../json/read-json.js";
+import { readableCopiesOf, type Field } from "../../base/fields.js";
+import { readJson, decodeText } from "../../base/json/read-json.js";
 import { bandwidthKbit, type Beacon, freeBandwidthKbit, type NodeState, type Workload } from "./record.js";
 import { reject } from "./rejection.js";
 import type { KeyRotation } from "./rotation.js";
 import { BATCH_SIZE, batchHash, decodeBatches } from "./codecs/workload-codec.js";
-import * as json from "../json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 export const SERVICE_NAME = "ibrl-beacon";
 /** Like port 0, this port (RFC 863) means that the sidecar takes no calls. Unlike 0, it is valid in a proxy's configuration. */

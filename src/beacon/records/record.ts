@@ -10,7 +10,7 @@ export type * from "./codecs/state-codec.js";
 export type * from "./codecs/workload-codec.js";
 export type { FaultCode } from "./fault-codes.js";
 export { MAX_BANDWIDTH_TESTS, MAX_LINKS, MAX_WORK_OUTCOMES } from "./limits.js";
-export { NAME_RULE } from "./fields.js";
+export { NAME_RULE } from "../../base/fields.js";
 
 /**
  * The clocks of two nodes may differ by this much. NTP keeps them within milliseconds, and within a second around a

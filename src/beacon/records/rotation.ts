@@ -5,11 +5,22 @@
  */
 import type { KeyObject } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
-import { hex, int, message, name, type RecordOf, payload, RecordError, time, toHex, type Field } from "./fields.js";
+import {
+  hex,
+  int,
+  message,
+  name,
+  type RecordOf,
+  payload,
+  RecordError,
+  time,
+  toHex,
+  type Field,
+} from "../../base/fields.js";
 import { verifyStatement, type Purpose, signRecord } from "./envelope.js";
 import { KEY_BYTES } from "./keys.js";
 import { reject, type Rejection } from "./rejection.js";
-import * as json from "../json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 const keyRotationFields = {
   node: name,

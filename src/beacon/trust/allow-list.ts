@@ -16,12 +16,12 @@ import {
   RecordError,
   time,
   compareStrings,
-} from "../records/fields.js";
+} from "../../base/fields.js";
 import { signedDocument, verifyDocument } from "../records/consul-documents.js";
 import type { Purpose, Signed, VerifiedStatement } from "../records/envelope.js";
 import { KEY_BYTES } from "../records/keys.js";
 import { reject, type Rejection, type RejectReason } from "../records/rejection.js";
-import { omitUndefined } from "../omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 
 const allowedNodeFields = {
   node: name,

@@ -14,10 +14,10 @@ import {
   payload,
   RecordError,
   text,
-} from "../records/fields.js";
+} from "../../base/fields.js";
 import { verifyRecord, type VerifyContext, type Purpose, type Verified } from "../records/envelope.js";
 import { compareRecordOrder, type NodeState, type RecordHeader } from "../records/record.js";
-import { HASH_BYTES } from "../merkle.js";
+import { HASH_BYTES } from "../../base/merkle.js";
 import { type RejectReason, reject, type Rejection } from "../records/rejection.js";
 
 /** The order gives each type its number on the wire, beginning at 1. */

@@ -8,11 +8,11 @@
  * can be sure, because a clock that was set back looks the same to others.
  */
 import { BEACON, verifyStatement, STATE, type Signed } from "../records/envelope.js";
-import { matching, name, stringEnum, type Field } from "../records/fields.js";
+import { matching, name, stringEnum, type Field } from "../../base/fields.js";
 import { beaconId } from "../records/keys.js";
 import { type Beacon, compareRecordOrder, type NodeState } from "../records/record.js";
-import { omitUndefined } from "../omit-undefined.js";
-import * as json from "../json/json-fields.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
+import * as json from "../../base/json/json-fields.js";
 
 export const CONTRADICTION_KINDS = ["equivocation", "id-collision", "duplicate-process"] as const;
 export type ContradictionKind = (typeof CONTRADICTION_KINDS)[number];

@@ -8,7 +8,7 @@ import type { Beacon, ClockClaim, NodeState } from "../records/record.js";
 import type { TrustState } from "./trust-state.js";
 import type { Rotation } from "../records/rotation.js";
 import type { Silence } from "../silence.js";
-import { omitUndefined } from "../omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 
 export interface Reputation {
   /** The score is between 0 and 1. */

@@ -4,7 +4,7 @@
  */
 import { ibrl } from "../../proto/messages.js";
 import { type Purpose, type Signed, verifyStatement } from "../records/envelope.js";
-import { hex, list, message, name, nonEmpty, payload, type RecordOf, text, time } from "../records/fields.js";
+import { hex, list, message, name, nonEmpty, payload, type RecordOf, text, time } from "../../base/fields.js";
 import { KEY_BYTES } from "../records/keys.js";
 
 /** With this many predecessors and the longest names, a pin still fits into the 4,096 bytes that all releases read. */

@@ -9,8 +9,8 @@
  * (records/rotation.ts) and remembers the former keys, of which the first is the node's identity. It passes to another
  * machine only if its signed terms allow that (pin-terms.ts). This file does no I/O: the caller stores the pins.
  */
-import * as json from "../json/json-fields.js";
-import { matching, name } from "../records/fields.js";
+import * as json from "../../base/json/json-fields.js";
+import { matching, name } from "../../base/fields.js";
 import { keyIdOf } from "../records/keys.js";
 import type { Rotation } from "../records/rotation.js";
 import type { RejectReason } from "../records/rejection.js";

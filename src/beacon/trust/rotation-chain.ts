@@ -7,7 +7,7 @@
  *   K2 --epoch 11--> K0                         This loop is ignored, because an old key cannot come back.
  */
 import type { Rotation } from "../records/rotation.js";
-import { groupByKey } from "../group-by.js";
+import { groupByKey } from "../../base/group-by.js";
 
 export interface RotationChain {
   /** The rotations are in order, beginning at the trusted key. */

@@ -5,7 +5,7 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import type { AgentSelf } from "../../agents/consul/api.js";
-import { parseHostAndPort } from "../../agents/setting-text.js";
+import { parseHostAndPort } from "../../base/node/setting-text.js";
 import type { Environment } from "../../agents/settings.js";
 import { consulHostOf, isOtherHost } from "./other-host.js";
 import { printNote } from "../terminal/wrap.js";

@@ -7,7 +7,7 @@ import { hostname } from "node:os";
 import { isatty } from "node:tty";
 import { type Command, Flags } from "@oclif/core";
 import type { Logger } from "pino";
-import { messageWithSource } from "../../agents/setting-text.js";
+import { messageWithSource } from "../../base/node/setting-text.js";
 import { childController } from "../../runtime/child-signal.js";
 import { systemClock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";

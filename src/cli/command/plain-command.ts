@@ -5,7 +5,7 @@
 import { writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import type { Interfaces } from "@oclif/core";
-import { messageWithSource, parsePathSetting, SettingsError } from "../../agents/setting-text.js";
+import { messageWithSource, parsePathSetting, SettingsError } from "../../base/node/setting-text.js";
 import { ApiError } from "../../api/messages/api-error.js";
 import { fallsBackToConsul } from "./consul-fallback.js";
 import { safeJson } from "../terminal/printable.js";

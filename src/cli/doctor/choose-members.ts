@@ -1,6 +1,6 @@
 /** Chooses the Consul members that the doctor tests. Pure. */
 import type { Member } from "../../agents/consul/api.js";
-import { nearestName } from "../../beacon/text/nearest-name.js";
+import { nearestName } from "../../base/text/nearest-name.js";
 import { UsageError } from "../command/failure.js";
 
 export interface Choice {

@@ -5,7 +5,7 @@
 import { judgeLoss, usualLossOf } from "../../beacon/diagnosis/detect/loss.js";
 import { evidenceOfMoreLoss, lossRatioOf } from "../../beacon/diagnosis/detect/loss-window.js";
 import { compareKinds, type FindingKind } from "../../beacon/diagnosis/kinds.js";
-import { groupBy } from "../../beacon/group-by.js";
+import { groupBy } from "../../base/group-by.js";
 import type { MemberFault, MemberFigures } from "./member-test.js";
 
 export interface TestedMember extends MemberFigures {

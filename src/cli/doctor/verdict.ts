@@ -5,8 +5,8 @@ import { type FaultLevel, type FindingKind, KINDS } from "../../beacon/diagnosis
 import { retireAdvice } from "../../beacon/diagnosis/summary/quorum.js";
 import { nomadAddressAdvice, tcpFailureText } from "../../beacon/diagnosis/summary/servers.js";
 import { NEVER_TESTED } from "../../beacon/diagnosis/summary/test-coverage.js";
-import { bytesText, listText, percentText, timeText } from "../../beacon/text/figure-text.js";
-import { groupBy } from "../../beacon/group-by.js";
+import { bytesText, listText, percentText, timeText } from "../../base/text/figure-text.js";
+import { groupBy } from "../../base/group-by.js";
 import type { TcpFailure } from "../../beacon/records/codecs/link-codec.js";
 import { MAX_PEERS_FOR_UDP_WARNINGS } from "../../sidecar/self/agent-faults/warnings.js";
 import type { Examination } from "./examine.js";

@@ -11,7 +11,7 @@ import { faultMeasurementsJson, faultSidesJson } from "../../beacon/incidents/fi
 import { type Incident, isSettled } from "../../beacon/incidents/incident.js";
 import { accountsFor, relationOf, signedEndOf, endedFaultsOf } from "../../beacon/incidents/relation.js";
 import { incidentText, listedKindOf } from "../../beacon/incidents/wording.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { DependencyOutage } from "../../beacon/trust/node-view.js";
 import { printable } from "../terminal/printable.js";
 import { outageText, presentFaultText } from "./problems.js";

@@ -1,5 +1,5 @@
 /** Puts what --nomad-eligibility does into words, for the commands and the web page. */
-import { formatSinceUtc } from "../../beacon/text/time-text.js";
+import { formatSinceUtc } from "../../base/text/time-text.js";
 import type { NomadStatus } from "../../features/steering/eligibility/nomad-status-fields.js";
 import { printable } from "../terminal/printable.js";
 

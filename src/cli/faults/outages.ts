@@ -12,7 +12,7 @@ import { isOwnAgentFaulty, ownAgentText } from "../../beacon/diagnosis/causes/ag
 import { isTokenRevoked, REVOKED_TOKEN_FIX } from "../../beacon/diagnosis/summary/own-failures.js";
 import { lostQuorumWords } from "../../beacon/diagnosis/summary/quorum.js";
 import { outageHidesNodeStates } from "../../beacon/diagnosis/verdict.js";
-import { formatSinceUtc } from "../../beacon/text/time-text.js";
+import { formatSinceUtc } from "../../base/text/time-text.js";
 import { undefinedToNull, pick, printable } from "../terminal/printable.js";
 import { formatDuration } from "../terminal/format-values.js";
 

@@ -14,7 +14,7 @@ import {
   type PresentFault,
 } from "../../beacon/diagnosis/summary/faults.js";
 import type { UnresponsiveHost } from "../../beacon/diagnosis/summary/members.js";
-import { listText } from "../../beacon/text/figure-text.js";
+import { listText } from "../../base/text/figure-text.js";
 import { failureToleranceText, lostQuorumWords, retireAdvice } from "../../beacon/diagnosis/summary/quorum.js";
 import { silenceText } from "../../beacon/diagnosis/silences/words.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
@@ -27,9 +27,9 @@ import {
   type AdviceOrder,
   subjectText,
 } from "../../beacon/diagnosis/wording.js";
-import { groupBy } from "../../beacon/group-by.js";
+import { groupBy } from "../../base/group-by.js";
 import { conditionWords } from "../../beacon/incidents/wording.js";
-import { formatSinceUtc, formatUtcTime } from "../../beacon/text/time-text.js";
+import { formatSinceUtc, formatUtcTime } from "../../base/text/time-text.js";
 import type { DependencyOutage } from "../../beacon/trust/node-view.js";
 import { formatDuration, pluralize } from "../terminal/format-values.js";
 import { consulAdvice } from "./outages.js";

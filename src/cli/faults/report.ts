@@ -10,10 +10,10 @@ import { endsEarly, lastHopText, traceLines } from "../../beacon/diagnosis/summa
 import { endpointText, tcpFailureText } from "../../beacon/diagnosis/summary/servers.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import { adviceText, causeWordsOf, linkIssueText } from "../../beacon/diagnosis/wording.js";
-import { bytesText, percentText } from "../../beacon/text/figure-text.js";
+import { bytesText, percentText } from "../../base/text/figure-text.js";
 import type { Incident } from "../../beacon/incidents/incident.js";
 import { faultText, incidentText } from "../../beacon/incidents/wording.js";
-import { formatTimeSpan } from "../../beacon/text/time-text.js";
+import { formatTimeSpan } from "../../base/text/time-text.js";
 import type { DependencyOutage, NodeView } from "../../beacon/trust/node-view.js";
 import { formatIsoTime, pluralize } from "../terminal/format-values.js";
 import { printable } from "../terminal/printable.js";

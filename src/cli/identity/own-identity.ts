@@ -7,7 +7,7 @@ import { readPins } from "../../sidecar/disk/pin-file.js";
 import { readNextKey, readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
 import { isWorkstation } from "../command/other-host.js";
-import { toHex } from "../../beacon/records/fields.js";
+import { toHex } from "../../base/fields.js";
 
 export type OwnIdentity = ReturnType<typeof readOwnIdentity>;
 

@@ -3,8 +3,8 @@
  * defaults of a new install all come from this table.
  */
 import { Flags, type Interfaces } from "@oclif/core";
-import * as json from "../../beacon/json/json-fields.js";
-import type { Field, RecordOf } from "../../beacon/records/fields.js";
+import * as json from "../../base/json/json-fields.js";
+import type { Field, RecordOf } from "../../base/fields.js";
 import { repeatable } from "../command/flags/flags.js";
 
 interface Choice<T> {

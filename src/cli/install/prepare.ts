@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { findRotation } from "../../agents/consul/connect-ca.js";
-import { certificatesIn } from "../../agents/pem.js";
+import { certificatesIn } from "../../base/node/pem.js";
 import { defaultOperatorFile, readOperatorKey } from "../trust/operator-file.js";
 import type { Connections } from "./connections.js";
 import { installedFiles } from "./plan/installed.js";

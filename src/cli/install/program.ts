@@ -3,7 +3,7 @@ import { parseTar } from "nanotar";
 import { createHash } from "node:crypto";
 import { promisify } from "node:util";
 import { gunzip, gzip } from "node:zlib";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 import { fetchNodeJs, localNodeJs } from "./node-js.js";
 import { type NodeJs, packProgram } from "../../runtime/program-archive.js";
 import { projectRoot } from "../../runtime/project-root.js";

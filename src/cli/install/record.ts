@@ -1,8 +1,8 @@
 /** Stores an install's ID and the operator's choices in a Nomad variable, so that a later run needs no file or flag. */
 import type { NomadAdmin } from "../../agents/nomad/admin/connect.js";
 import { NomadError } from "../../agents/nomad/call.js";
-import * as json from "../../beacon/json/json-fields.js";
-import { type RecordOf, stringEnum } from "../../beacon/records/fields.js";
+import * as json from "../../base/json/json-fields.js";
+import { type RecordOf, stringEnum } from "../../base/fields.js";
 import { CommandError } from "../command/command-error.js";
 import { CHOICE_FIELDS } from "./install-choices.js";
 

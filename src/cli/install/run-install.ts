@@ -1,6 +1,6 @@
 /** Takes `hypercore install` from its plan, through its question, to its result. */
 import { isDeepStrictEqual } from "node:util";
-import { listText } from "../../beacon/text/figure-text.js";
+import { listText } from "../../base/text/figure-text.js";
 import { createOperatorKey, defaultOperatorFile } from "../trust/operator-file.js";
 import { readCluster } from "../sources/consul-reader.js";
 import { stdoutTableOptions } from "../terminal/columns.js";

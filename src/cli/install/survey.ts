@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { ConsulAgentConfig } from "../../agents/consul/admin.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
-import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../base/for-each-concurrently.js";
 import type { ClientDetails, HostVolume } from "../../agents/nomad/admin/clients.js";
 import type { NomadAdmin } from "../../agents/nomad/admin/connect.js";
 import type { SubmittedJob, TaskAllocation } from "../../agents/nomad/admin/jobs.js";
@@ -94,7 +94,7 @@ export async function surveyCluster(connections: Connections): Promise<Survey> {
     nomad.submittedJob(CONTROLLER_JOB),
     consul.kvGet(leaderLockKey(datacenter)),
   ]);
-  const movingJobs = await Promise.all([nomad.eligibility.followingJobs(), nomad.eligibility.movableJobs()]);
+  const movingJobs = await Promise.all([nomad.steering.followingJobs(), nomad.steering.movableJobs()]);
   const served = new Set(allocations.filter(({ hasEnded }) => !hasEnded).map(({ clientId }) => clientId));
   const jobNodes = new Set(clients.filter(({ id }) => served.has(id)).map(({ consulNode }) => consulNode));
   const serverVersions = await nomad.serverVersions();

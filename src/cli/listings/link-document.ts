@@ -2,7 +2,7 @@
 import type { LinkBandwidthResult } from "../../beacon/quality/capacity.js";
 import type { LinkEnd, LinkNode, LinkValues, LinkView } from "../../beacon/quality/links.js";
 import type { DependencyOutage } from "../../beacon/trust/node-view.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { undefinedToNull } from "../terminal/printable.js";
 import { hasNoAnswer, linkLatency } from "./link-list.js";
 import { documentHeader } from "../faults/outages.js";

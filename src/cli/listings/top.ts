@@ -4,7 +4,7 @@ import { linksIncludingDownNodes, markUnresponsiveNodeLinks } from "../../beacon
 import { STALLED_NODE_NOTE } from "../../beacon/diagnosis/wording.js";
 import { type LinkView, linksOfNode } from "../../beacon/quality/links.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
-import { formatUtcTime } from "../../beacon/text/time-text.js";
+import { formatUtcTime } from "../../base/text/time-text.js";
 import { SORT_KEYS, type SortKey, sortNodes } from "../sources/choose-nodes.js";
 import { UNLIMITED_WIDTH } from "../terminal/columns.js";
 import { printable } from "../terminal/printable.js";

@@ -1,5 +1,5 @@
 /** Formats the datacenters and their distances, for listings and rankings. */
-import { timeText } from "../../beacon/text/figure-text.js";
+import { timeText } from "../../base/text/figure-text.js";
 import { printable } from "../terminal/printable.js";
 import { missingText, type Wan } from "../sources/wan-reader.js";
 

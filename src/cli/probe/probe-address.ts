@@ -1,7 +1,7 @@
 /** Parses the HOST[:PORT] argument of `probe` and resolves it to the IP address that the prober needs. */
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
-import { parseHostAndPort, trimAndUnquote } from "../../agents/setting-text.js";
+import { parseHostAndPort, trimAndUnquote } from "../../base/node/setting-text.js";
 import { CommandError } from "../command/command-error.js";
 
 export interface ProbeAddress {

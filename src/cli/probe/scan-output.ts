@@ -8,7 +8,7 @@ import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import { lastHopText, traceLines } from "../../beacon/diagnosis/summary/hops.js";
 import { tcpFailureText } from "../../beacon/diagnosis/summary/servers.js";
 import { adviceText } from "../../beacon/diagnosis/wording.js";
-import { bytesText, percentText, timeText } from "../../beacon/text/figure-text.js";
+import { bytesText, percentText, timeText } from "../../base/text/figure-text.js";
 import type { ProbedHost } from "../../api/messages/message-codecs.js";
 import type { ScanFigures } from "../../sidecar/probe/scan/on-demand-scan.js";
 import { undefinedToNull, joinLines, printable } from "../terminal/printable.js";

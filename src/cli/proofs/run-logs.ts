@@ -1,7 +1,7 @@
 /** Reads the run records in a sidecar's state directory and builds the file that `proof export` writes. */
 import { verifyStatement, type Signed } from "../../beacon/records/envelope.js";
-import { inclusionProof } from "../../beacon/merkle.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { inclusionProof } from "../../base/merkle.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { PROOF, type ProofSegment } from "../../beacon/proofs/proof-record.js";
 import type { ProofFile, RootProof } from "../../beacon/proofs/proof-file.js";
 import { StateError } from "../../sidecar/disk/atomic-file.js";
@@ -10,7 +10,7 @@ import { parentJobOf } from "../../features/traffic/bill/rows.js";
 import { readOwnRotations } from "../../sidecar/disk/rotation-files.js";
 import { CommandError } from "../command/command-error.js";
 import { printWarning } from "../terminal/wrap.js";
-import { toBase64, toHex } from "../../beacon/records/fields.js";
+import { toBase64, toHex } from "../../base/fields.js";
 
 export interface StoredRunLog {
   allocation: string;

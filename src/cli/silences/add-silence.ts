@@ -5,7 +5,7 @@ import type { FindingKind } from "../../beacon/diagnosis/kinds.js";
 import { defaultUpTo, figureUnitOf } from "../../beacon/diagnosis/silences/figures.js";
 import { coversPlace } from "../../beacon/diagnosis/silences/matching.js";
 import { currentHealthOf } from "../../beacon/diagnosis/verdict.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { encodeSilence, MAX_SILENCE_BYTES, silenceId, silencesPrefix } from "../../beacon/silence-codec.js";
 import { isActive, labelledNode, namesNode, type Silence, type SilenceTarget } from "../../beacon/silence.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";

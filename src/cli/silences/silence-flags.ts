@@ -1,9 +1,9 @@
 /** Parses the arguments and flags of `silence add`. Each function throws UsageError. */
-import { trimAndUnquote } from "../../agents/setting-text.js";
+import { trimAndUnquote } from "../../base/node/setting-text.js";
 import { FINDING_KINDS, type FindingKind } from "../../beacon/diagnosis/kinds.js";
 import { figureUnitOf } from "../../beacon/diagnosis/silences/figures.js";
-import { nearestName } from "../../beacon/text/nearest-name.js";
-import { sanitizeText } from "../../beacon/records/fields.js";
+import { nearestName } from "../../base/text/nearest-name.js";
+import { sanitizeText } from "../../base/fields.js";
 import { MAX_REASON_LENGTH } from "../../beacon/silence-codec.js";
 import { parseDuration } from "../../runtime/settings/setting-values.js";
 import { UsageError } from "../command/failure.js";

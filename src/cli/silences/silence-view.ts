@@ -2,7 +2,7 @@
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { endText, silenceText } from "../../beacon/diagnosis/silences/words.js";
 import { findingText, linkIssueText } from "../../beacon/diagnosis/wording.js";
-import { bytesText } from "../../beacon/text/figure-text.js";
+import { bytesText } from "../../base/text/figure-text.js";
 import type { Silence, SilenceTarget } from "../../beacon/silence.js";
 import { silenceJson } from "../faults/verdict-json.js";
 import { type Columns, layOutTable, type TableOptions } from "../terminal/columns.js";

@@ -11,7 +11,7 @@ import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
 import { type NodeDisplayValues, nodeDisplayValues } from "../terminal/figures.js";
 import { printable } from "../terminal/printable.js";
-import { compareStrings } from "../../beacon/records/fields.js";
+import { compareStrings } from "../../base/fields.js";
 
 const MIN_ID_PREFIX_LENGTH = 4;
 const MAX_SUGGESTIONS = 10;

@@ -6,7 +6,7 @@ import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { AllowListStore } from "../../beacon/trust/allow-list.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { PinStore } from "../../beacon/trust/pins.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { Registry } from "../../beacon/trust/registry.js";
 import { withPeerMeasurements } from "../../beacon/quality/peer-measurements.js";
 import { type TrustMode, TrustPolicy } from "../../beacon/trust/trust-policy.js";

@@ -2,7 +2,7 @@
  * Extends a ClusterSource (the connection to a sidecar or to Consul) with the reads that only placement commands need.
  * These reads are kept out of source.ts, so that the other commands do not load the placement code.
  */
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { NomadUserJobs } from "../../agents/nomad/user-jobs.js";
 import type { CallOptions } from "../../api/client/grpc-call.js";

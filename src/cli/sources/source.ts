@@ -14,7 +14,7 @@ import { UsageError } from "../command/failure.js";
 import type { SourceFlags, TrustFlags } from "../command/flags/flags.js";
 import { warnIfTokenLeavesHost } from "../command/other-host.js";
 import { type SidecarAddress, sidecarFromFlags } from "../command/flags/sidecar-flags.js";
-import { MAX_SMALL_FILE_BYTES, readFileUpTo } from "../../agents/read-file.js";
+import { MAX_SMALL_FILE_BYTES, readFileUpTo } from "../../base/node/read-file.js";
 import { printWarning } from "../terminal/wrap.js";
 
 export interface ClusterSource {

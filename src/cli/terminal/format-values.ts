@@ -1,6 +1,6 @@
 /** Formats numbers, times and sizes in the same way for all views. */
-import { percentText } from "../../beacon/text/figure-text.js";
-import { formatDuration, formatTimeSpan } from "../../beacon/text/time-text.js";
+import { percentText } from "../../base/text/figure-text.js";
+import { formatDuration, formatTimeSpan } from "../../base/text/time-text.js";
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
 
 /** Formats a score from 0 to 1 with two decimals, or one if the second is 0: `0.87`, `1.0`. */

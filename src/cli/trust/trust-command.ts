@@ -1,6 +1,6 @@
 /** Gives the commands that change trust their shared flags, and parsers for node names and keys. */
 import { Flags, type Interfaces } from "@oclif/core";
-import { trimAndUnquote } from "../../agents/setting-text.js";
+import { trimAndUnquote } from "../../base/node/setting-text.js";
 import { strictKeyCheckFailure } from "../../beacon/trust/named-key.js";
 import { NAME_RULE } from "../../beacon/records/record.js";
 import type { ConsulApi } from "../../agents/consul/api.js";

@@ -1,6 +1,6 @@
 /** Words what a bill does not cover, for the terminal, CSV and the web UI. */
-import { groupBy } from "../../beacon/group-by.js";
-import { formatTimeSpan } from "../../beacon/text/time-text.js";
+import { groupBy } from "../../base/group-by.js";
+import { formatTimeSpan } from "../../base/text/time-text.js";
 import type { Missing, MissingReason } from "../../features/traffic/bill/coverage.js";
 
 const REASONS: Record<MissingReason, string> = {

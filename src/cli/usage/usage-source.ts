@@ -5,7 +5,7 @@ import { MAX_RESPONSE_BYTES } from "../../api/client/client.js";
 import { type CallOptions, streamOverGrpc } from "../../api/client/grpc-call.js";
 import { ApiError } from "../../api/messages/api-error.js";
 import { BillsDefinition } from "../../api/messages/service-definition.js";
-import { groupByKey } from "../../beacon/group-by.js";
+import { groupByKey } from "../../base/group-by.js";
 import { isWithinQuery } from "../../beacon/proofs/monthly-total.js";
 import { USAGE_PREFIX } from "../../beacon/records/consul-documents.js";
 import { verifyStatement } from "../../beacon/records/envelope.js";

@@ -3,8 +3,8 @@
  * verified against its node's key, and those that fail are listed as rejected.
  */
 import { type VerifiedStatement, verifyStatement } from "../../beacon/records/envelope.js";
-import { groupBy } from "../../beacon/group-by.js";
-import { stringEnum, time } from "../../beacon/records/fields.js";
+import { groupBy } from "../../base/group-by.js";
+import { stringEnum, time } from "../../base/fields.js";
 import { verifyRotation, type Rotation } from "../../beacon/records/rotation.js";
 import { PIN_TERMS } from "../../beacon/trust/pin-terms.js";
 import { createFirstKeyLookup } from "../../beacon/trust/rotation-chain.js";
@@ -23,12 +23,12 @@ import type { BillScope } from "../../features/traffic/bill/coverage.js";
 import { nodeId, type UsageRecords } from "../../features/traffic/bill/rows.js";
 import type { BillQuery } from "../../features/traffic/bill/stored-usage.js";
 import { NODE_STATES, VerifiedUsage } from "../../features/traffic/bill/verify.js";
-import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
+import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../base/node/read-file.js";
 import { SeriesDirectory, TRAFFIC_REPORTS } from "../../features/signed-series.js";
 import { runAsDirectoryOwner } from "../identity/host-users.js";
 import { readOwnIdentity } from "../identity/own-identity.js";
 import { UsageError } from "../command/failure.js";
-import { array, checked, lenient, object, optional, string } from "../../beacon/json/json-fields.js";
+import { array, checked, lenient, object, optional, string } from "../../base/json/json-fields.js";
 
 export interface CheckedStatements extends UsageRecords {
   /** Lists the reports that are not used, with the reason. */

@@ -1,5 +1,5 @@
 /** Formats traffic and its cost as a table, with a line below it for each thing that the amounts leave out. */
-import { DAY_MS, HOUR_MS, startOfMonth } from "../../beacon/text/time-text.js";
+import { DAY_MS, HOUR_MS, startOfMonth } from "../../base/text/time-text.js";
 import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } from "../terminal/columns.js";
 import { formatBytes, formatDuration } from "../terminal/format-values.js";
 import { printable } from "../terminal/printable.js";

@@ -15,8 +15,8 @@ import { type BillRow, billRows, isIncomplete } from "../../features/traffic/bil
 import { hashChainBreaks, type CheckedStatements } from "./usage-statements.js";
 import { pick } from "../terminal/printable.js";
 import { formatIsoTime } from "../terminal/format-values.js";
-import { compareStrings, toBase64 } from "../../beacon/records/fields.js";
-import { groupBy } from "../../beacon/group-by.js";
+import { compareStrings, toBase64 } from "../../base/fields.js";
+import { groupBy } from "../../base/group-by.js";
 import { missingEntries } from "./usage-notes.js";
 
 /** The --by flag can group the rows by these columns. */

@@ -18,7 +18,7 @@ import { incidentLines, signerOf } from "../../cli/faults/incident.js";
 import { listedFault, involvesNode, listFaults, type ListedFault } from "../../cli/faults/fault-list.js";
 import { documentHeader } from "../../cli/faults/outages.js";
 import { EligibilityActions, actionTable } from "../../cli/faults/eligibility-actions.js";
-import { DAY_MS, formatSinceUtc, formatUtcTime } from "../../beacon/text/time-text.js";
+import { DAY_MS, formatSinceUtc, formatUtcTime } from "../../base/text/time-text.js";
 import { parseSinceFlag } from "../../cli/command/flags/time-flag.js";
 import { withNomadName } from "../../cli/sources/nomad-names.js";
 

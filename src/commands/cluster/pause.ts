@@ -1,7 +1,7 @@
 import { Flags } from "@oclif/core";
-import { trimAndUnquote } from "../../agents/setting-text.js";
+import { trimAndUnquote } from "../../base/node/setting-text.js";
 import { pauseText } from "../../beacon/diagnosis/summary/pause-status.js";
-import { DAY_MS } from "../../beacon/text/time-text.js";
+import { DAY_MS } from "../../base/text/time-text.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { consulFlags, ConsulCommand } from "../../cli/sources/consul-command.js";
 import { pauseMoves } from "../../cli/placement/jobs/leader.js";

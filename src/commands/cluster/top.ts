@@ -1,7 +1,7 @@
 import { Flags } from "@oclif/core";
 import { emitKeypressEvents, type Key } from "node:readline";
 import type { Incident } from "../../beacon/incidents/incident.js";
-import { DAY_MS } from "../../beacon/text/time-text.js";
+import { DAY_MS } from "../../base/text/time-text.js";
 import { runUntilInterrupted, watch } from "../../cli/command/daemon.js";
 import { EXIT, describeFailure } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";

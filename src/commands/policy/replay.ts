@@ -1,5 +1,5 @@
 import { Args, Flags } from "@oclif/core";
-import { readFileUpTo } from "../../agents/read-file.js";
+import { readFileUpTo } from "../../base/node/read-file.js";
 import { unpackIfBundle } from "../../policy/wasm/opa-bundle.js";
 import { WASM_LIMITS } from "../../policy/wasm/wasm-module.js";
 import { policyLookupByHash, readDecisionFile, withReplay } from "../../cli/placement/decisions/stored-decision.js";

@@ -3,7 +3,7 @@ import { Args } from "@oclif/core";
 import { extractProof, serializeMergedProofs } from "../../beacon/proofs/proof-merge.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { requiredOutputFlag } from "../../cli/command/flags/flags.js";
-import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
+import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../base/node/read-file.js";
 import { proofMergeDocument, proofMergeText } from "../../cli/proofs/proofs.js";
 
 export default class ProofExtract extends PlainCommand {

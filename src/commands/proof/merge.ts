@@ -5,7 +5,7 @@ import { verifyAndSummarizeDecision } from "../../policy/decision/decision-docum
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { requiredOutputFlag, trustedKeysFlag } from "../../cli/command/flags/flags.js";
 import { readPublicKeys } from "../../runtime/settings/key-files.js";
-import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
+import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../base/node/read-file.js";
 import { proofMergeDocument, proofMergeText } from "../../cli/proofs/proofs.js";
 
 export default class ProofMerge extends PlainCommand {

@@ -6,7 +6,7 @@ import { EXIT, UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { trustedKeysFlag } from "../../cli/command/flags/flags.js";
 import { readPublicKeys } from "../../runtime/settings/key-files.js";
-import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
+import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../base/node/read-file.js";
 import { proofVerifyDocument, proofVerifyText } from "../../cli/proofs/proofs.js";
 
 const NO_MERKLE_ROOT_FAILURE = {

@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { Args, Flags } from "@oclif/core";
 import { allowListKey } from "../../beacon/records/consul-documents.js";
-import { DAY_MS } from "../../beacon/text/time-text.js";
+import { DAY_MS } from "../../base/text/time-text.js";
 import { readStoredScope } from "../../features/placement/install/stored-scope.js";
 import { readPins } from "../../sidecar/watch/catalog.js";
 import { readOperatorKeys } from "../../runtime/settings/key-files.js";

@@ -6,7 +6,7 @@ import {
   checkAttestation,
   NONCE_BYTES,
 } from "../../beacon/trust/attestation.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { sidecarFromFlags, sidecarFlags } from "../../cli/command/flags/sidecar-flags.js";

@@ -6,7 +6,7 @@ import { PlainCommand } from "../../cli/command/plain-command.js";
 import { EXIT } from "../../cli/command/failure.js";
 import { sourceFlags } from "../../cli/command/flags/flags.js";
 import { readReputationInput, type ReputationInput } from "../../cli/trust/reputation-input.js";
-import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../agents/read-file.js";
+import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../base/node/read-file.js";
 import { recomputeDocument, recomputeLines } from "../../cli/trust/recompute.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 

@@ -1,12 +1,12 @@
 /** Runs a real Consul agent with production timings. It avoids `-dev` mode, whose gossip is much faster. */
 import { join } from "node:path";
-import { isVersionAtLeast } from "../../beacon/text/version.js";
+import { isVersionAtLeast } from "../../base/text/version.js";
 import type { Program } from "../binaries/program.js";
 import type { NodeSecurity } from "./security.js";
 import { type AgentSpec, ManagedService } from "./managed-service.js";
 import type { NodePorts } from "../ports.js";
-import { isObject } from "../../beacon/json/read-json.js";
-import * as json from "../../beacon/json/json-fields.js";
+import { isObject } from "../../base/json/read-json.js";
+import * as json from "../../base/json/json-fields.js";
 
 export interface ConsulAgentSpec extends AgentSpec {
   ports: Pick<NodePorts, "consulHttp" | "consulDns" | "consulRpc" | "consulSerf" | "sidecarHttp">;

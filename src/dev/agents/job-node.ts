@@ -7,7 +7,7 @@ import { execFileSync } from "node:child_process";
 import { chownSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { varFile } from "../../agents/nomad/admin/var-file.js";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 import { execute } from "../binaries/program.js";
 import { DevError } from "../dev-error.js";
 import type { NodeEndpoints } from "../ports.js";

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import type { AddressInfo } from "node:net";
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
-import { createServer } from "../../agents/node-http.js";
+import { createServer } from "../../base/node/node-http.js";
 import { packProgram, runningNodeJs } from "../../runtime/program-archive.js";
 
 const NAME = "hypercore-ibrl-local";

@@ -8,7 +8,7 @@ import type { SecuredFetch } from "./security.js";
 import { type AgentSpec, ManagedService } from "./managed-service.js";
 import { cgroupParent } from "./nomad-leftovers.js";
 import type { NodePorts } from "../ports.js";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 /** The settings of a Nomad agent. `extraConfig` uses Nomad's JSON configuration syntax. */
 export interface NomadAgentSpec extends AgentSpec {

@@ -4,7 +4,7 @@
  */
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 export type ProcessIdentity = ReturnType<typeof processIdentity.read>;
 export const processIdentity = json.object({

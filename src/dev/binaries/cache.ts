@@ -15,7 +15,7 @@ import {
   usableProgram,
   type BinaryRequest,
 } from "./program.js";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 const NEEDS_NEWER_NOMAD =
   "The open-source versions of Nomad crash on this processor. Install Nomad 2.0 or newer " +

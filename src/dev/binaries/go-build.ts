@@ -9,7 +9,7 @@ import type { ProgressStep } from "../progress.js";
 import { addToCache } from "./cache.js";
 import { readGoPins } from "./go-pins.js";
 import { execute, findOnPath, type Program, DISPLAY_NAMES, type BinaryRequest } from "./program.js";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 export async function fromGo(wanted: BinaryRequest): Promise<Program | null> {
   const { name, pinned, env } = wanted;

@@ -3,7 +3,7 @@ import { execFile, type ExecFileException } from "node:child_process";
 import { delimiter, join, resolve } from "node:path";
 import { promisify } from "node:util";
 import type { Progress } from "../progress.js";
-import { isExecutable } from "../../agents/read-file.js";
+import { isExecutable } from "../../base/node/read-file.js";
 
 export type BinaryName = "consul" | "nomad";
 

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { urlToHttpOptions } from "node:url";
 import { unzipSync } from "fflate";
 import { sendRequest } from "../../agents/http.js";
-import { request } from "../../agents/node-http.js";
+import { request } from "../../base/node/node-http.js";
 import { connectionPool, proxyFromEnv, routeThrough } from "../../agents/proxy.js";
 import { childController } from "../../runtime/child-signal.js";
 import type { ProgressStep } from "../progress.js";

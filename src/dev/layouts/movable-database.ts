@@ -4,7 +4,7 @@
  */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 import { DevError, reasonOf } from "../dev-error.js";
 import type { LocalCluster, LocalNode } from "../local-cluster.js";
 import { RunFolder } from "../run-folder.js";

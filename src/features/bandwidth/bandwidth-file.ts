@@ -2,8 +2,8 @@
  * Stores this node's bandwidth test results and schedule, so that a restart neither loses results nor repeats tests.
  */
 import { join } from "node:path";
-import * as json from "../../beacon/json/json-fields.js";
-import { MAX_U32, name, type RecordOf } from "../../beacon/records/fields.js";
+import * as json from "../../base/json/json-fields.js";
+import { MAX_U32, name, type RecordOf } from "../../base/fields.js";
 import { bandwidthTestFields } from "../../beacon/records/codecs/state-codec.js";
 import { readDocument, writeDocument } from "../../sidecar/disk/atomic-file.js";
 

@@ -1,7 +1,7 @@
 /** Builds the bandwidth feature, which measures how much this node sends and tests how fast other nodes can send. */
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { ownCapacityOf } from "../../beacon/quality/capacity.js";
-import { MAX_U32 } from "../../beacon/records/fields.js";
+import { MAX_U32 } from "../../base/fields.js";
 import type { Core, Feature } from "../../feature.js";
 import { interfaceNameOf, readInterfaces } from "../../sidecar/measure/interfaces.js";
 import type { FeatureReader } from "../../sidecar/measure/local-node-reader.js";

@@ -4,7 +4,7 @@
  */
 
 import { isNotInFuture } from "../../beacon/records/record.js";
-import { DAY_MS, HOUR_MS } from "../../beacon/text/time-text.js";
+import { DAY_MS, HOUR_MS } from "../../base/text/time-text.js";
 
 const TESTS_PER_DAY = 3;
 const MIN_DAYS_BETWEEN_TESTS = 0.5;

@@ -5,7 +5,7 @@
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
-import { MAX_U32 } from "../../beacon/records/fields.js";
+import { MAX_U32 } from "../../base/fields.js";
 import { CONNECTION_LIMITS, Connections } from "../../runtime/limits/connections.js";
 import type { HostPort } from "../../runtime/settings/settings.js";
 import { kbitBetween } from "./rate-meter.js";

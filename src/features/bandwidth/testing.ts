@@ -6,7 +6,7 @@
 import type { Logger } from "pino";
 import { TEST_RETENTION_MS } from "../../beacon/quality/capacity.js";
 import { type BandwidthTest, isNotInFuture, MAX_BANDWIDTH_TESTS } from "../../beacon/records/record.js";
-import { DAY_MS } from "../../beacon/text/time-text.js";
+import { DAY_MS } from "../../base/text/time-text.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/telemetry/health-log.js";
 import { isLoopback } from "../../runtime/loopback.js";

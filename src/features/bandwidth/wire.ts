@@ -10,7 +10,7 @@
  * goes to the host that requested it, not to a spoofed address.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 /** A test uses this many parallel TCP connections. */
 export const CONNECTIONS_PER_TEST = 4;

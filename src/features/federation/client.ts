@@ -3,8 +3,8 @@
  * of nodes, which the caller must verify.
  */
 import { type ClientDuplexStream, Metadata, type ServiceError, status } from "@grpc/grpc-js";
-import { readPemFile } from "../../agents/pem.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { readPemFile } from "../../base/node/pem.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { MemberStatement } from "./record.js";
 import type { ClientTls } from "../../api/client/client-tls.js";

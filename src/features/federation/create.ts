@@ -2,7 +2,7 @@
  * The federation feature makes this sidecar a member of a federation of clusters. The connection is opened again after
  * a failure, and never delays local work.
  */
-import { formatSinceUtc } from "../../beacon/text/time-text.js";
+import { formatSinceUtc } from "../../base/text/time-text.js";
 import type { Core, Feature } from "../../feature.js";
 import { readPublicKeys } from "../../runtime/settings/key-files.js";
 import { every } from "../../runtime/loops.js";

@@ -3,7 +3,7 @@
  * newer list replaces its predecessor. If a file is unusable, the previous list stays in force until it expires, and
  * the reason is logged once.
  */
-import { readFileUpTo, MAX_SMALL_FILE_BYTES } from "../../agents/read-file.js";
+import { readFileUpTo, MAX_SMALL_FILE_BYTES } from "../../base/node/read-file.js";
 import { type AllowList, verifyAllowList } from "../../beacon/trust/allow-list.js";
 import type { Clock } from "../../runtime/clock.js";
 import { errorMessage } from "../../runtime/error-message.js";

@@ -12,7 +12,7 @@ import {
   rejectIfOutOfOrder,
   signRecord,
 } from "../../beacon/records/envelope.js";
-import { merkleTree } from "../../beacon/merkle.js";
+import { merkleTree } from "../../base/merkle.js";
 import {
   type KeyPair,
   merkleLeafOf,

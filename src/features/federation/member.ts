@@ -6,7 +6,7 @@
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type { Logger } from "pino";
 import { rejectIfExpired, type Verified, verifyStatement } from "../../beacon/records/envelope.js";
-import { verifyInclusion } from "../../beacon/merkle.js";
+import { verifyInclusion } from "../../base/merkle.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../../sidecar/self/self.js";
 import { connectFederation, type FederationListing } from "./client.js";

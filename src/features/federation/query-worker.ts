@@ -5,7 +5,7 @@
 import { constants, setPriority } from "node:os";
 import { parentPort } from "node:worker_threads";
 import { verifyProofFile } from "../../beacon/proofs/proof-file.js";
-import { readJson } from "../../beacon/json/read-json.js";
+import { readJson } from "../../base/json/read-json.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { decide } from "../../policy/decide.js";
 import { verifyAndSummarizeDecision, signDecision } from "../../policy/decision/decision-document.js";

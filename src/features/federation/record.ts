@@ -6,7 +6,7 @@
 import { type KeyObject, hash } from "node:crypto";
 import { ibrl } from "../../proto/messages.js";
 import { ATTESTATION, type Attestation } from "../../beacon/trust/attestation.js";
-import { bytes, int, MAX_U32, message, type RecordOf, payload, time } from "../../beacon/records/fields.js";
+import { bytes, int, MAX_U32, message, type RecordOf, payload, time } from "../../base/fields.js";
 import {
   BEACON,
   verifyRecord,
@@ -16,7 +16,7 @@ import {
   type Signed,
   type Verified,
 } from "../../beacon/records/envelope.js";
-import { HASH_BYTES } from "../../beacon/merkle.js";
+import { HASH_BYTES } from "../../base/merkle.js";
 import { type Beacon, compareRecordOrder } from "../../beacon/records/record.js";
 import { federatedName, type NodeView } from "../../beacon/trust/node-view.js";
 import { reject, type Rejection } from "../../beacon/records/rejection.js";

@@ -11,8 +11,8 @@ import type { ConsulApi } from "../../agents/consul/api.js";
 import { rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
 import { VerificationCache } from "../../sidecar/watch/records/verification-cache.js";
 import type { MemberStore } from "./member-store.js";
-import { toBase64 } from "../../beacon/records/fields.js";
-import * as json from "../../beacon/json/json-fields.js";
+import { toBase64 } from "../../base/fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 const READ_INTERVAL_MS = 5_000;
 const MEMBER_WRITE_INTERVAL_MS = 60_000;

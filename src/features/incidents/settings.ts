@@ -1,6 +1,6 @@
 /** Declares and reads the settings of incidents and notifications. The URL is a secret, so no error quotes it. */
-import { readTextFile } from "../../agents/read-file.js";
-import { trimAndUnquote } from "../../agents/setting-text.js";
+import { readTextFile } from "../../base/node/read-file.js";
+import { trimAndUnquote } from "../../base/node/setting-text.js";
 import { type Proxy, proxyFromEnv } from "../../agents/proxy.js";
 import { settingGroup, type SettingValues } from "../../runtime/settings/setting-table.js";
 import { type SettingSources, SettingsError } from "../../runtime/settings/setting-values.js";

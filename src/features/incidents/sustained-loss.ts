@@ -7,7 +7,7 @@ import { FAULT_CLASSIFICATION } from "../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { RETURN_WINDOW_MS } from "../../beacon/incidents/incident.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { LinkView } from "../../beacon/quality/links.js";
 import { median } from "../../beacon/quality/statistics.js";
 import type { SignedLinkReport } from "../../beacon/records/record.js";

@@ -16,8 +16,8 @@ import { type Incident, type IncidentAction, isSettled, RETURN_WINDOW_MS } from 
 import { accountsFor, relationOf, signedEndOf } from "../../beacon/incidents/relation.js";
 import { withoutQuietTime } from "../../beacon/incidents/outbox.js";
 import { HISTORY_FINAL_AFTER_MS, LOCATING_MS } from "../../beacon/incidents/waits.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
-import { DAY_MS } from "../../beacon/text/time-text.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
+import { DAY_MS } from "../../base/text/time-text.js";
 import { hasRoomFor, hasRoomForEnded, keptOf } from "./limits.js";
 import type { FaultStatus } from "./locating.js";
 

@@ -7,7 +7,7 @@ import { type Incident, isSettled } from "../../beacon/incidents/incident.js";
 import type { EndedFault, Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { MAX_WRITES_PER_ROUND } from "../../beacon/incidents/waits.js";
 import { faultText, incidentText } from "../../beacon/incidents/wording.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import { Semaphore } from "../../runtime/limits/semaphore.js";
 import type { SigningContext } from "../../sidecar/self/self.js";

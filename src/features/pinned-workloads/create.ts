@@ -2,7 +2,7 @@
 import type { Logger } from "pino";
 import type { NomadJobs } from "../../agents/nomad/api.js";
 import { nomadSettingsFrom } from "../../agents/nomad/settings.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { Core, Feature } from "../../feature.js";
 import { every, type Loops } from "../../runtime/loops.js";
 import { SettingsError } from "../../runtime/settings/settings.js";

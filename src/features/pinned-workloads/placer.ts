@@ -5,7 +5,7 @@
 import type { Logger } from "pino";
 import { parsePassedOver, type PassedOverNode, decodeJobMeta } from "../../agents/nomad/job-meta.js";
 import type { JobAllocation, JobDocument, NomadJob, NomadJobs } from "../../agents/nomad/api.js";
-import { hostPortText } from "../../beacon/text/figure-text.js";
+import { hostPortText } from "../../base/text/figure-text.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { JobPlacement } from "./job-placement.js";
 import type { JobLocks } from "./job/job-locks.js";

@@ -3,8 +3,8 @@
  */
 import { hash } from "node:crypto";
 import { IMAGE_REF, MAX_BANDWIDTH_MBIT, MAX_PORTS, REQUEST_ID, WORKLOAD_NAME } from "../../agents/nomad/job-meta.js";
-import { trimAndUnquote } from "../../agents/setting-text.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { trimAndUnquote } from "../../base/node/setting-text.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { MAX_STORED_POLICY_BYTES } from "../../policy/stored-policy.js";
 import { normalizeReference } from "./job/reference.js";
 import { invalidFieldError } from "../placement/placement-error.js";

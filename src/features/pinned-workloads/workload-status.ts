@@ -11,7 +11,7 @@ import {
   type TaskEvent,
   type NomadJobs,
 } from "../../agents/nomad/api.js";
-import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../base/for-each-concurrently.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { LeftOutItems } from "../../sidecar/self/left-out.js";
 import type { Deadline } from "./deadline.js";

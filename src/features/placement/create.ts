@@ -1,5 +1,5 @@
 /** Builds what steering and pinned workloads share: policies, signed decisions and the election of the leader. */
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { Core, Feature } from "../../feature.js";
 import { every, type Loops } from "../../runtime/loops.js";
 import { hasControllerNode } from "../../sidecar/self/controller-sessions.js";

@@ -1,7 +1,7 @@
 /** Finds the job templates and the policies that are shipped in the package. */
 import { existsSync, readdirSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { SettingsError } from "../../agents/setting-text.js";
+import { SettingsError } from "../../base/node/setting-text.js";
 
 /** Searches upwards, because the bundle and build/ have different depths. Throws SettingsError. */
 export function packagedDirectory(name: "templates" | "policies"): string {

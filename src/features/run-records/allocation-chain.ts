@@ -4,7 +4,7 @@
  */
 import { hash } from "node:crypto";
 import type { Signed } from "../../beacon/records/envelope.js";
-import { MAX_U32 } from "../../beacon/records/fields.js";
+import { MAX_U32 } from "../../base/fields.js";
 import { checkChain, buildNextSegment } from "../../beacon/proofs/proof-chain.js";
 import {
   addTraffic,

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import { proofRootKey } from "../../beacon/records/consul-documents.js";
 import { signRecord } from "../../beacon/records/envelope.js";
-import { merkleRoot } from "../../beacon/merkle.js";
+import { merkleRoot } from "../../base/merkle.js";
 import { PROOF_AGGREGATE } from "../../beacon/proofs/proof-record.js";
 import type { HealthLog } from "../../runtime/telemetry/health-log.js";
 import type { Clock } from "../../runtime/clock.js";

@@ -1,6 +1,6 @@
 /** Caches the attributes and metadata of Nomad's clients, because Nomad returns them for only one client at a time. */
 import { undefinedOnError } from "../../agents/agent-error.js";
-import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../base/for-each-concurrently.js";
 import type { NomadSteering } from "../../agents/nomad/steering/calls.js";
 import type { NomadClient } from "../../agents/nomad/steering/clients.js";
 import type { Clock } from "../../runtime/clock.js";

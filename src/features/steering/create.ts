@@ -44,7 +44,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
     names: settings.rankedPolicies,
     policies: new NamedPolicies({ stored: storedRecordsInConsul(consul), wasm }),
     clusterPolicy,
-    failingClients: new FailingClients({ nomad: { ...nomad.userJobs, ...nomad.eligibility }, clock }),
+    failingClients: new FailingClients({ nomad: { ...nomad.userJobs, ...nomad.steering }, clock }),
     metadata: new ClientMetadata({ nomad, clock }),
     consul,
     nomad,
@@ -62,9 +62,9 @@ export function createSteering(core: Core, placement: Placement): Steering {
     metrics,
     logger,
   });
-  const health = new HealthReader({ consul, nomad: nomad.eligibility, clock });
+  const health = new HealthReader({ consul, nomad: nomad.steering, clock });
   const follower = new RankFollower({
-    nomad: nomad.eligibility,
+    nomad: nomad.steering,
     health,
     pause,
     ranks: () => ranks.current(),
@@ -80,7 +80,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
     mode: settings.eligibility,
     follower: settings.rankedPolicies.length > 0 ? follower : undefined,
     consul,
-    nomad: nomad.eligibility,
+    nomad: nomad.steering,
     health,
     pause,
     clock,
@@ -124,14 +124,14 @@ function pageRoutes({ agents, settings, runtime, view }: Core, { stored, cluster
     ...rankingRoutes({
       stored,
       services: (names, options) => lookUpInstances({ consul, userJobs: nomad.userJobs }, names, options),
-      clientRanks: (policy, signal) => readClientRanks(nomad.eligibility, policy, { signal }),
+      clientRanks: (policy, signal) => readClientRanks(nomad.steering, policy, { signal }),
       clusterEvaluator: clusterPolicy?.evaluator,
     }),
     ...nomadRoute(stored),
     ...placementRoute({
       stored,
       nodes,
-      nomad: { ...nomad.eligibility, ...nomad.userJobs },
+      nomad: { ...nomad.steering, ...nomad.userJobs },
       // A sidecar's token may read every job, but the visitors of its page may not.
       scope: settings.isViewer && settings.nomadEnv["NOMAD_ADDR"] ? "all" : "following",
       cache: view.cache,

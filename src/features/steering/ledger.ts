@@ -4,8 +4,8 @@
  * finish or undo the action. Times are Unix milliseconds.
  */
 import type { CallOptions, ConsulApi } from "../../agents/consul/api.js";
-import { arrayOrEmpty, checked, count, mapped, object, optional, string, text } from "../../beacon/json/json-fields.js";
-import { flag, RecordError, type RecordOf, stringEnum } from "../../beacon/records/fields.js";
+import { arrayOrEmpty, checked, count, mapped, object, optional, string, text } from "../../base/json/json-fields.js";
+import { flag, RecordError, type RecordOf, stringEnum } from "../../base/fields.js";
 import { ledgerKey } from "../placement/leader/ledger-key.js";
 
 const ENTRY_PHASES = [

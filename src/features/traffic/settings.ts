@@ -1,5 +1,5 @@
 /** Declares the settings of the traffic meter and its reports. */
-import { DAY_MS } from "../../beacon/text/time-text.js";
+import { DAY_MS } from "../../base/text/time-text.js";
 import { settingGroup, type SettingValues } from "../../runtime/settings/setting-table.js";
 import { SettingsError } from "../../runtime/settings/setting-values.js";
 import { INTERFACE_NAME } from "./meter/uplinks.js";

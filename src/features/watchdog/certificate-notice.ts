@@ -1,5 +1,5 @@
 /** Tells that the certificates of an install are about to expire. */
-import { MAX_SMALL_FILE_BYTES, readFileUpTo } from "../../agents/read-file.js";
+import { MAX_SMALL_FILE_BYTES, readFileUpTo } from "../../base/node/read-file.js";
 import { firstNamesOf, type SignedNotice } from "../../beacon/records/codecs/watchdog-codec.js";
 import { SettingsError } from "../../runtime/settings/setting-values.js";
 import { type StoredCertificate, storedCertificates } from "./stored-certificates.js";

@@ -21,7 +21,7 @@ export interface EvictedSidecar {
 export interface EvictionsDeps {
   consul: Pick<ConsulApi, "kvKeys">;
   nomad: Pick<NomadConnection, "evictions" | "clients"> & {
-    eligibility: Pick<NomadConnection["eligibility"], "client">;
+    steering: Pick<NomadConnection["steering"], "client">;
   };
   clock: Pick<Clock, "monoMs">;
 }
@@ -60,10 +60,10 @@ export class Evictions {
   }
 
   async #addEvicted(nodes: ReadonlySet<string>, signal: AbortSignal): Promise<void> {
-    const { evictions, eligibility } = this.deps.nomad;
+    const { evictions, steering } = this.deps.nomad;
     for (const { clientId, isEvicted, evictorId } of await evictions.newestAllocations(SIDECAR_JOB, { signal })) {
       if (!isEvicted || evictorId === undefined || this.#evicted.has(clientId)) continue;
-      const node = (await undefinedOnError("not-found", eligibility.client(clientId, { signal })))?.consulNode;
+      const node = (await undefinedOnError("not-found", steering.client(clientId, { signal })))?.consulNode;
       if (node === undefined || !nodes.has(node)) continue;
       const reading = undefinedOnError("permission", evictions.jobOfAllocation(evictorId, { signal }));
       this.#evicted.set(clientId, { node, job: (await undefinedOnError("not-found", reading)) ?? "" });

@@ -1,6 +1,6 @@
 /** Reads the lock of the placement leader: whether anybody holds it, and what the holder publishes there. */
 import type { ConsulApi } from "../../agents/consul/api.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { SignedNotice, WatchdogState } from "../../beacon/records/codecs/watchdog-codec.js";
 import { CONTROLLER_NODE } from "../../beacon/records/consul-documents.js";
 import type { Clock } from "../../runtime/clock.js";

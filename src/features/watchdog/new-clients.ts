@@ -5,7 +5,7 @@ import type { NomadConnection } from "../../agents/nomad/connect.js";
 import { SIDECAR_JOB } from "../../beacon/diagnosis/summary/members.js";
 import { firstNamesOf, type NoticeKind, type SignedNotice } from "../../beacon/records/codecs/watchdog-codec.js";
 import { pinKey, pinsPrefix } from "../../beacon/records/consul-documents.js";
-import { sanitizeText } from "../../beacon/records/fields.js";
+import { sanitizeText } from "../../base/fields.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type InstallScope, isNewObstacle, reasonIncapable, reasonOutOfScope } from "../placement/install/scope.js";
 import { readStoredScope } from "../placement/install/stored-scope.js";

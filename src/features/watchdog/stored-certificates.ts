@@ -1,7 +1,7 @@
 /** Says when the certificates that an install has stored in Nomad expire, and which flags replace them. */
 import type { X509Certificate } from "node:crypto";
-import { parseCertificates } from "../../agents/pem.js";
-import { DAY_MS } from "../../beacon/text/time-text.js";
+import { parseCertificates } from "../../base/node/pem.js";
+import { DAY_MS } from "../../base/text/time-text.js";
 
 export interface StoredCertificate {
   /** The environment variable that names the file. */

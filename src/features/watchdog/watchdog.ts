@@ -1,13 +1,13 @@
 /** Lets a few sidecars check the placement leader, and the clients without a sidecar. README.md has the reasons. */
 import type { Member } from "../../agents/consul/api.js";
-import { groupBy } from "../../beacon/group-by.js";
+import { groupBy } from "../../base/group-by.js";
 import {
   firstNamesOf,
   MAX_EVICTING_JOBS,
   type SignedNotice,
   type WatchdogState,
 } from "../../beacon/records/codecs/watchdog-codec.js";
-import { sanitizeText } from "../../beacon/records/fields.js";
+import { sanitizeText } from "../../base/fields.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { PeerRecords } from "../../sidecar/watch/peer-records.js";
 import type { Evictions } from "./evictions.js";

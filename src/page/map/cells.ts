@@ -4,7 +4,7 @@ import { coordinateDistanceUs } from "../../beacon/quality/coordinate.js";
 import { MIN_PROBES_TO_JUDGE_LINK } from "../../beacon/quality/peer-measurements.js";
 import type { FaultLevel } from "../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
-import { formatSinceUtc } from "../../beacon/text/time-text.js";
+import { formatSinceUtc } from "../../base/text/time-text.js";
 import { formatMs } from "../../cli/terminal/format-values.js";
 import type { MatrixBand } from "../matrix-bands.js";
 import type { PageLink, PageState } from "../../sidecar/view/live-state.js";

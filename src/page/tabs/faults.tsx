@@ -3,7 +3,7 @@ import { signal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { silenceCommandOf } from "../../beacon/diagnosis/silences/words.js";
 import { returnsText } from "../../beacon/incidents/wording.js";
-import { formatUtcTime } from "../../beacon/text/time-text.js";
+import { formatUtcTime } from "../../base/text/time-text.js";
 import type { ListedFault } from "../../cli/faults/fault-list.js";
 import { addressOf, faults, lastDay, lastMonth, select, selectedFault, selection } from "../incidents.js";
 import { ActionList } from "./nomad.js";

@@ -1,7 +1,7 @@
 /** Shows the table of all hosts, with a text filter. Bad hosts come first unless the user sorts by another column. */
 import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
-import { percentText } from "../../beacon/text/figure-text.js";
+import { percentText } from "../../base/text/figure-text.js";
 import type { PageNode } from "../../sidecar/view/live-state.js";
 import { formatDollars, formatDuration, formatUptime, formatMbit } from "../../cli/terminal/format-values.js";
 import { countedNames } from "../../cli/faults/problems.js";

@@ -2,7 +2,7 @@
 import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
 import type { IncidentAction } from "../../beacon/incidents/incident.js";
-import { formatUtcTime } from "../../beacon/text/time-text.js";
+import { formatUtcTime } from "../../base/text/time-text.js";
 import { actionText, nomadStatusLines } from "../../cli/faults/nomad-status.js";
 import type { NomadStatus } from "../../features/steering/eligibility/nomad-status-fields.js";
 import { cluster, poll } from "../state.js";

@@ -1,7 +1,7 @@
 /** Shows the workloads, with the reason for their placement. */
 import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
-import { formatSinceUtc, formatUtcTime } from "../../beacon/text/time-text.js";
+import { formatSinceUtc, formatUtcTime } from "../../base/text/time-text.js";
 import { fetchJson, cluster, nowMs } from "../state.js";
 import type { PageNode } from "../../sidecar/view/live-state.js";
 

@@ -4,17 +4,8 @@
  */
 import { createHash } from "node:crypto";
 import type { Purpose } from "../../beacon/records/envelope.js";
-import {
-  bytes,
-  nonEmpty,
-  hex,
-  message,
-  numericEnum,
-  optional,
-  payload,
-  RecordError,
-} from "../../beacon/records/fields.js";
-import { HASH_BYTES } from "../../beacon/merkle.js";
+import { bytes, nonEmpty, hex, message, numericEnum, optional, payload, RecordError } from "../../base/fields.js";
+import { HASH_BYTES } from "../../base/merkle.js";
 import { ibrl } from "../../proto/messages.js";
 import { isBroken, STATUS_NAMES } from "../evaluate/evaluator.js";
 import {

@@ -11,7 +11,7 @@ import { reject, type Rejection } from "../../beacon/records/rejection.js";
 import type { Decision } from "../decide.js";
 import { DECISION, shortenRecordToFit } from "./decision-codec.js";
 import { chosenCandidate, type Decider, type DecisionRecord, buildDecisionRecord } from "./decision-record.js";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 /** An ID has 32 hex digits, half of a SHA-256 hash. That makes it impractical to find two decisions with one ID. */
 const DECISION_ID_LENGTH = 32;

@@ -37,9 +37,9 @@ import {
   text,
   time,
   stringEnum,
-} from "../../beacon/records/fields.js";
-import { HASH_BYTES } from "../../beacon/merkle.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+} from "../../base/fields.js";
+import { HASH_BYTES } from "../../base/merkle.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { UNITS } from "../file/values.js";
 
 /** Summarizes a candidate whose full entry does not fit into the record. */

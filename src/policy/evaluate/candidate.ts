@@ -4,7 +4,7 @@
  * measurements of an untrusted node are unknown. Decision records store candidates with this codec, so that a decision
  * can be replayed.
  */
-import { HASH_BYTES } from "../../beacon/merkle.js";
+import { HASH_BYTES } from "../../base/merkle.js";
 import { decodeCapabilities, encodeCapabilities } from "../../beacon/records/capabilities.js";
 import {
   converted,
@@ -21,7 +21,7 @@ import {
   numericEnum,
   optional,
   text,
-} from "../../beacon/records/fields.js";
+} from "../../base/fields.js";
 import { TRUST_STATES } from "../../beacon/trust/trust-state.js";
 import { isTrusted } from "../../beacon/trust/node-view.js";
 

@@ -2,7 +2,7 @@
  * An Evaluator applies one policy to candidates. The policy is a JSON file (json-evaluator.ts) or a WebAssembly module
  * (wasm-evaluator.ts). Statuses and scores are computed for all candidates, and explanations only on request.
  */
-import { sanitizeText } from "../../beacon/records/fields.js";
+import { sanitizeText } from "../../base/fields.js";
 import type { Candidate } from "./candidate.js";
 import type { CandidateTable } from "./candidate-table.js";
 import type { MissingValueHandling, PolicyMode, Policy, ScoreRange } from "../file/policy.js";

@@ -11,7 +11,7 @@ import { indicesWithBestStatus, boundsOf } from "./apply-rules.js";
 import type { Candidate } from "./candidate.js";
 import type { CandidateTable } from "./candidate-table.js";
 import { type SortCriterion, type Evaluation, STATUS_CODES } from "./evaluator.js";
-import { compareStrings } from "../../beacon/records/fields.js";
+import { compareStrings } from "../../base/fields.js";
 
 /** Free capacity is compared in steps of 10 %. */
 const FREE_CAPACITY_STEP_PPM = 100_000;

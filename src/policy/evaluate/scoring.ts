@@ -10,7 +10,7 @@ import type { EvaluationInput, SortCriterion, ScoreTermDescription } from "./eva
 import type { Policy, ScoreRange } from "../file/policy.js";
 import { isHigherBetter, TERM_NAMES, type TermName, SCORE_TERMS, CANDIDATE_VALUES } from "../file/values.js";
 import { copiesColumn, standardColumn, linkColumn, reputationColumnName, type Rule } from "./rules.js";
-import { PPM } from "../../beacon/records/fields.js";
+import { PPM } from "../../base/fields.js";
 
 /** An unknown value gets this score if the policy treats it as neutral. */
 const NEUTRAL_SCORE = 0.5;

@@ -1,8 +1,8 @@
 /**
  * Builds the error for a decision in which no node satisfies the policies. It names the rules that each node breaks.
  */
-import { groupByKey } from "../../beacon/group-by.js";
-import { listText } from "../../beacon/text/figure-text.js";
+import { groupByKey } from "../../base/group-by.js";
+import { listText } from "../../base/text/figure-text.js";
 import type { Decision, LeftOutNode, PolicyRole } from "../decide.js";
 import { isBroken, type RuleResult } from "../evaluate/evaluator.js";
 import { failureText } from "../wording.js";

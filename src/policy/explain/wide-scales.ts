@@ -1,5 +1,5 @@
 /** Finds the score terms whose fixed scale is so wide that their weight can hardly affect a ranking. */
-import { PPM } from "../../beacon/records/fields.js";
+import { PPM } from "../../base/fields.js";
 import { valueText } from "../wording.js";
 import type { Policy } from "../file/policy.js";
 import { PRICE_BY_RATIO_TAG } from "../file/policy-fields.js";

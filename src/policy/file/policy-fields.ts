@@ -3,7 +3,7 @@
  * docs/reference/policy-fields.md are derived from this list. Version 1 is the format of Vistara Hypercore, which has
  * no `version` field. Packet loss is in percent, as in that format. rules.ts and scoring.ts apply the fields to nodes.
  */
-import { NAME_RULE } from "../../beacon/records/fields.js";
+import { NAME_RULE } from "../../base/fields.js";
 import { AMONG_TAG_PREFIX } from "./among.js";
 import { choice, type ParsedFields, flag, list, number, object, required, text } from "./field-spec.js";
 import { NOMAD_NAMESPACE_RULE, SERVICE_TAG_RULE } from "./service-selector.js";

@@ -3,12 +3,12 @@
  * Hypercore, in which unknown fields are warnings. In version 2 they are errors.
  */
 import { createHash } from "node:crypto";
-import { JsonError, readJson, decodeText, isObject } from "../../beacon/json/read-json.js";
+import { JsonError, readJson, decodeText, isObject } from "../../base/json/read-json.js";
 import { isCapabilityName } from "../../beacon/records/capabilities.js";
 import { findFieldConflicts, type Policy, policyOfV1, policyOfV2 } from "./policy.js";
 import { type FileV1, type FileV2, VERSION_1_FIELDS, VERSION_2_FIELDS } from "./policy-fields.js";
 import { type ValidationResult, type PolicyProblem, readFields } from "./read-fields.js";
-import { nearestName } from "../../beacon/text/nearest-name.js";
+import { nearestName } from "../../base/text/nearest-name.js";
 
 /** The size is limited because every decision record contains the file. */
 export const MAX_POLICY_BYTES = 64 * 1024;

@@ -2,9 +2,9 @@
  * Validates a parsed JSON value against a table of fields. It reports all problems at once, each with its path and the
  * valid values.
  */
-import { nearestName } from "../../beacon/text/nearest-name.js";
+import { nearestName } from "../../base/text/nearest-name.js";
 import { describeValidValues, type FieldSpec, requiresUniqueItems, object, type ObjectSpec } from "./field-spec.js";
-import { isObject } from "../../beacon/json/read-json.js";
+import { isObject } from "../../base/json/read-json.js";
 
 export interface PolicyProblem {
   /** The path looks like `rules.links[0].node`. It is empty if the problem concerns the whole file. */

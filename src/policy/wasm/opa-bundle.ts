@@ -4,7 +4,7 @@
  */
 import { basename } from "node:path";
 import { gunzipSync } from "node:zlib";
-import { SettingsError } from "../../agents/setting-text.js";
+import { SettingsError } from "../../base/node/setting-text.js";
 import { WASM_LIMITS } from "./wasm-module.js";
 
 const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);

@@ -20,7 +20,7 @@ import { DEFAULT_SCORE_TOLERANCE_PPM } from "../file/policy.js";
 import { NUMERIC_FIELDS, type WasmCandidate, type WasmVerdict } from "./wasm-abi.js";
 import { WasmHost, type WasmHostOptions } from "./wasm-host.js";
 import type { WasmProfile } from "./wasm-module.js";
-import { PPM, sanitizeText } from "../../beacon/records/fields.js";
+import { PPM, sanitizeText } from "../../base/fields.js";
 
 /**
  * A WebAssembly module's score is recorded as a score with one term, so that decision records have the same form as for

@@ -5,8 +5,8 @@
  */
 import { createPublicKey } from "node:crypto";
 import { closeSync, existsSync, openSync, readSync, statSync } from "node:fs";
-import { readTextFile } from "../../agents/read-file.js";
-import { parsePathSetting } from "../../agents/setting-text.js";
+import { readTextFile } from "../../base/node/read-file.js";
+import { parsePathSetting } from "../../base/node/setting-text.js";
 import { strictKeyCheckFailure } from "../../beacon/trust/named-key.js";
 import { SettingsError } from "./setting-values.js";
 

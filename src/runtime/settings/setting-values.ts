@@ -5,16 +5,16 @@
 import { existsSync } from "node:fs";
 import { isIP } from "node:net";
 import { dirname } from "node:path";
-import { readJsonFile } from "../../agents/read-file.js";
+import { readJsonFile } from "../../base/node/read-file.js";
 import {
   parseGoBoolean,
   parseHostAndPort,
   parsePathSetting,
   SettingsError,
   trimAndUnquote,
-} from "../../agents/setting-text.js";
-import { hostPortText } from "../../beacon/text/figure-text.js";
-import { isObject } from "../../beacon/json/read-json.js";
+} from "../../base/node/setting-text.js";
+import { hostPortText } from "../../base/text/figure-text.js";
+import { isObject } from "../../base/json/read-json.js";
 
 export { SettingsError };
 

@@ -6,7 +6,7 @@ import { isIP } from "node:net";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { CA_AND_PROXY_VARIABLES } from "../../agents/settings.js";
-import { sanitizeText } from "../../beacon/records/fields.js";
+import { sanitizeText } from "../../base/fields.js";
 import { TRUST_MODES, type TrustMode } from "../../beacon/trust/trust-policy.js";
 import { settingGroup, type SettingValues } from "./setting-table.js";
 import {

@@ -6,8 +6,8 @@ import { randomBytes } from "node:crypto";
 import * as nodeFs from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { isNotInFuture } from "../../beacon/records/record.js";
-import * as json from "../../beacon/json/json-fields.js";
-import type { Field } from "../../beacon/records/fields.js";
+import * as json from "../../base/json/json-fields.js";
+import type { Field } from "../../base/fields.js";
 
 /** Tests replace these functions of node:fs to simulate a failure at each step of a write. */
 export type FileSystem = Pick<

@@ -3,7 +3,7 @@
  * sequence), so an epoch must never be reused.
  */
 import { join } from "node:path";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 import { type FileSystem, readDocument, writeDocument } from "./atomic-file.js";
 
 export const EPOCH_FILE = "epoch.json";

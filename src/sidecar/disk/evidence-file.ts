@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { type Evidence, evidenceDocument, storedEvidence } from "../../beacon/trust/evidence.js";
 import { type FileSystem, readDocument, writeDocument } from "./atomic-file.js";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 export const EVIDENCE_FILE = "evidence.json";
 

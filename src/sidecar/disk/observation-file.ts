@@ -1,9 +1,9 @@
 /** Stores this node's scores of its peers, the last day's link faults and what their detectors remember. */
 import { join } from "node:path";
 import type { SavedLink } from "../../beacon/diagnosis/detect/fault-log.js";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 import { MAX_RTT_US } from "../../beacon/records/codecs/beacon-codec.js";
-import { name, type RecordOf, PPM, stringEnum } from "../../beacon/records/fields.js";
+import { name, type RecordOf, PPM, stringEnum } from "../../base/fields.js";
 import { peerFaultField } from "../../beacon/records/codecs/link-codec.js";
 import type { PeerFault } from "../../beacon/records/record.js";
 import { readRelease02Faults, addRelease02Faults } from "../earlier-releases.js";

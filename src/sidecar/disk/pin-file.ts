@@ -1,10 +1,10 @@
 /** Stores the pinned keys that this sidecar has seen, so that it notices a changed pin in KV even after a restart. */
 import { join } from "node:path";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 import { type Pin, pinFields } from "../../beacon/trust/pins.js";
 import * as nodeFs from "node:fs";
 import { type FileSystem, readDocument, writeDocument } from "./atomic-file.js";
-import { stringEnum } from "../../beacon/records/fields.js";
+import { stringEnum } from "../../base/fields.js";
 
 export const PIN_FILE = "pins.json";
 

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { verifyRotation, storedRotation, type Rotation, rotationDocument } from "../../beacon/records/rotation.js";
 import { readDocument, replaceAtomically, writeDocument } from "./atomic-file.js";
 import { type Identity, IDENTITY_FILE, loadOrCreateIdentity, readIdentity } from "./identity.js";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 export const NEXT_KEY_FILE = "identity.next.pem";
 export const ROTATIONS_FILE = "rotations.json";

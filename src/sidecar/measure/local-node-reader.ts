@@ -9,7 +9,7 @@ import type { NodeAllocation, NomadApi, NomadNode } from "../../agents/nomad/api
 import { detectCapabilities } from "./capabilities.js";
 import { toRecordCoordinate } from "../../beacon/quality/coordinate.js";
 import type { NodeSummary } from "../../beacon/quality/node-summary.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { NodeCoordinate, AgentSelf, ConsulApi } from "../../agents/consul/api.js";
 import { type LatencyEstimate, readCoordinate, readLatencyEstimate } from "./coordinates.js";
 import { type HostRuntimePaths, type HostRuntimes, detectHostRuntimes } from "./host.js";

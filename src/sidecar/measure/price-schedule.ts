@@ -3,7 +3,7 @@
  * The end of a range is exclusive and can be 24:00. A range can span midnight. The constant price applies at other
  * times.
  */
-import { SettingsError } from "../../agents/setting-text.js";
+import { SettingsError } from "../../base/node/setting-text.js";
 import { type PriceSource, parsePriceList } from "./price.js";
 import { measured } from "./reading.js";
 

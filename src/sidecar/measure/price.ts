@@ -1,5 +1,5 @@
 /** Parses prices in dollars per GB (10^9 bytes), GiB, TB or TiB into whole micro-dollars per GB. */
-import { SettingsError, trimAndUnquote } from "../../agents/setting-text.js";
+import { SettingsError, trimAndUnquote } from "../../base/node/setting-text.js";
 import type { Reading } from "./reading.js";
 import { MAX_PRICE_MICRO_USD_PER_GB } from "../../beacon/records/codecs/beacon-codec.js";
 

@@ -1,6 +1,6 @@
 /** Parses the prices by destination and direction, and the address ranges that they refer to. */
 import { isIP } from "node:net";
-import { SettingsError } from "../../agents/setting-text.js";
+import { SettingsError } from "../../base/node/setting-text.js";
 import {
   ALL_INCOMING,
   DESTINATIONS,

@@ -5,7 +5,7 @@ import { measured, type Reading } from "./reading.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import type { LocalNomadReadings } from "./local-nomad.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 
 /** The signed state lists at most this many endpoints of one allocation. */
 const MAX_ENDPOINTS = 64;

@@ -4,7 +4,7 @@ import { observerSeeds } from "../../beacon/quality/draw.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import type { PinUpdate } from "../../beacon/trust/pins.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { type Loops, onTick } from "../../runtime/loops.js";
 import type { Runtime } from "../../runtime/runtime.js";
 import type { CoreSettings } from "../../runtime/settings/settings.js";

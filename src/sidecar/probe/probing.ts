@@ -9,7 +9,7 @@
 import type { Logger } from "pino";
 import type { EarlierLoss } from "../../beacon/diagnosis/detect/loss.js";
 import type { LinkFault } from "../../beacon/records/record.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { HealthLog } from "../../runtime/telemetry/health-log.js";
 import { every } from "../../runtime/loops.js";

@@ -2,7 +2,7 @@
 import { hostname } from "node:os";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { DISCARD_PORT } from "../../beacon/records/consul-documents.js";
 import { every, type Loops, onTick, type Reconcilers } from "../../runtime/loops.js";
 import { restoreIdentityFile } from "../disk/identity.js";

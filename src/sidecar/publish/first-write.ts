@@ -8,7 +8,7 @@ import { parseDocument, stateKey } from "../../beacon/records/consul-documents.j
 import { isNotInFuture } from "../../beacon/records/record.js";
 import type { Clock } from "../../runtime/clock.js";
 import { CLUSTER_WRITES_PER_S } from "../self/cadence.js";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 
 /**
  * A starting sidecar is assumed to make this many Raft writes. Three are its pin, its service and its state. The fourth

@@ -1,6 +1,6 @@
 /** Leaves faults that fail validation out of the state, because one of them would keep the node from signing at all. */
 import type { Logger } from "pino";
-import { RecordError } from "../../beacon/records/fields.js";
+import { RecordError } from "../../base/fields.js";
 import { peerFaultField } from "../../beacon/records/codecs/link-codec.js";
 import type { NodeState, PeerFault } from "../../beacon/records/record.js";
 

@@ -13,7 +13,7 @@ import {
   linkNameText,
   STALLED_NODE_NOTE,
 } from "../../beacon/diagnosis/wording.js";
-import { percentText, timeText } from "../../beacon/text/figure-text.js";
+import { percentText, timeText } from "../../base/text/figure-text.js";
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
 import type { Beacon } from "../../beacon/records/record.js";
 import type { TtlUpdate } from "../../agents/consul/api.js";

@@ -2,7 +2,7 @@
  * Runs the publish loop. At each tick it asks the Consul agent who this node is, takes the readings, signs
  * them, and offers the records for writing (record-writes.ts). `Membership` in self/self.ts has the node's states.
  */
-import { RecordError } from "../../beacon/records/fields.js";
+import { RecordError } from "../../base/fields.js";
 import type { Registry } from "../../beacon/trust/registry.js";
 import type { AgentSelf, ConsulApi } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";

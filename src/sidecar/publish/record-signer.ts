@@ -6,7 +6,7 @@ import { BEACON, verifyRecord, type Purpose, signRecord, STATE, type Verified } 
 import type { NodeState, ProofReference, RecordHeader } from "../../beacon/records/record.js";
 import { attachWorkloadBatches } from "../../beacon/records/consul-documents.js";
 import { encodeBatches, batchReferences } from "../../beacon/records/codecs/workload-codec.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
 import type { Readings } from "../measure/reading.js";

@@ -4,7 +4,7 @@
  *
  * A critical check stays critical when it is registered again, so each registration is followed by a TTL pass.
  */
-import { percentText, timeText } from "../../beacon/text/figure-text.js";
+import { percentText, timeText } from "../../base/text/figure-text.js";
 import {
   CHECK_ID,
   SIGNED_BEACON_META_KEY,

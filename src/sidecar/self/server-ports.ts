@@ -4,7 +4,7 @@
  */
 import type { Logger } from "pino";
 import { endpointText, tcpFailureText } from "../../beacon/diagnosis/summary/servers.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { TCP_FAILURES, type UnreachedServer } from "../../beacon/records/codecs/link-codec.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { TcpResult } from "./tcp-test.js";

@@ -4,9 +4,9 @@
  */
 import { faultsByPeer } from "../../beacon/diagnosis/history/signed-faults.js";
 import type { NodeState, SignedLinkReport } from "../../beacon/records/record.js";
-import { DAY_MS } from "../../beacon/text/time-text.js";
+import { DAY_MS } from "../../base/text/time-text.js";
 import { isRejected, isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 
 /**
  * At most this many states of vanished nodes are kept, the newest ones, because each adds a few kB to the list of

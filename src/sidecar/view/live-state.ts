@@ -19,7 +19,7 @@ import type { Evidence } from "../../beacon/trust/evidence.js";
 import { internetPriceByTariff, knownPrice } from "../../beacon/records/prices.js";
 import { bandwidthKbit, freeBandwidthKbit } from "../../beacon/records/record.js";
 import { workloadName } from "../../beacon/records/workload-name.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
 import { stepStatsOf, type LinkHistory } from "../probe/links/link-history.js";
 

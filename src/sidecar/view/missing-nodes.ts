@@ -3,8 +3,8 @@
  * forgotten, and targets' hosts. Sidecars, commands with --consul and the doctor all use these rules. Pure.
  */
 import type { CatalogNode, Member, MemberStatus } from "../../agents/consul/api.js";
-import { omitUndefined } from "../../beacon/omit-undefined.js";
-import { DAY_MS } from "../../beacon/text/time-text.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
+import { DAY_MS } from "../../base/text/time-text.js";
 import type { NodeFault } from "../../beacon/trust/node-view.js";
 import type { Roster, RosterEntry } from "./roster.js";
 import type { TargetHost } from "./target-hosts.js";

@@ -4,8 +4,8 @@
  * (features/incidents/store/roster-keeper.ts). It is not signed, so it can never make a live member count as missing.
  */
 import type { ConsulApi, KvEntry, ReadOptions } from "../../agents/consul/api.js";
-import * as json from "../../beacon/json/json-fields.js";
-import { type RecordOf, trueOrAbsent } from "../../beacon/records/fields.js";
+import * as json from "../../base/json/json-fields.js";
+import { type RecordOf, trueOrAbsent } from "../../base/fields.js";
 
 /** A later time has no date with four digits for the year. */
 const MAX_TIME_MS = Date.UTC(9_999, 0);

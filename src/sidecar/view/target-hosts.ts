@@ -3,11 +3,11 @@
  * is not signed, so it has names but no addresses or ports.
  */
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
-import * as json from "../../beacon/json/json-fields.js";
+import * as json from "../../base/json/json-fields.js";
 import { MAX_TARGET_HOSTS } from "../../beacon/records/codecs/handshake-codec.js";
 import { placementPrefix } from "../../beacon/records/consul-documents.js";
-import { name, type RecordOf, text, trueOrAbsent } from "../../beacon/records/fields.js";
-import { DAY_MS } from "../../beacon/text/time-text.js";
+import { name, type RecordOf, text, trueOrAbsent } from "../../base/fields.js";
+import { DAY_MS } from "../../base/text/time-text.js";
 
 export const MAX_MEASURERS = 12;
 const measurers = json.array(name, MAX_MEASURERS);

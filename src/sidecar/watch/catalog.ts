@@ -2,7 +2,7 @@
  * Reads the sidecars from Consul's catalog and their pins from KV. Both the sidecar and the CLI use these functions.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../base/for-each-concurrently.js";
 import {
   CHECK_ID,
   SIGNED_BEACON_META_KEY,

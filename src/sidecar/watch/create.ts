@@ -3,7 +3,7 @@
  * peers (peer-records.ts). It reads the whole cluster only on demand (on-demand-watch.ts).
  */
 import { join } from "node:path";
-import { readFileUpTo, MAX_SMALL_FILE_BYTES } from "../../agents/read-file.js";
+import { readFileUpTo, MAX_SMALL_FILE_BYTES } from "../../base/node/read-file.js";
 import type { Signed } from "../../beacon/records/envelope.js";
 import type { Beacon, RecordHeader } from "../../beacon/records/record.js";
 import { AllowListStore } from "../../beacon/trust/allow-list.js";

@@ -20,7 +20,7 @@ import { hasVisibleValues } from "../../beacon/trust/node-view.js";
 import { trustStateForRejection, type TrustState } from "../../beacon/trust/trust-state.js";
 import type { TrustPolicy } from "../../beacon/trust/trust-policy.js";
 import type { ConsulApi, Member } from "../../agents/consul/api.js";
-import { forEachConcurrently } from "../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../base/for-each-concurrently.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { NodeRef, Self } from "../self/self.js";
 import { signedStateOf, type StateStore } from "./records/state-store.js";

@@ -3,7 +3,7 @@
  * the liar is one of them. No healthy node has two faulty links of its own: a fault of a boundary or of the whole
  * network belongs to no node, and a story has at most one.
  */
-import { omitUndefined } from "../../../src/beacon/omit-undefined.js";
+import { omitUndefined } from "../../../src/base/omit-undefined.js";
 import { DEFAULT_PEER_COUNT } from "../../../src/sidecar/probe/peers/choose-peers.js";
 import { type Random, seededRandom } from "../seeded-random.js";
 import { SimulatedNetwork } from "../simulated-network.js";

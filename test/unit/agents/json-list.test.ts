@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { JsonListReader } from "../../../src/agents/json-list.js";
 import { ShapeError } from "../../../src/agents/json.js";
-import { anyValue } from "../../../src/beacon/json/json-fields.js";
+import { anyValue } from "../../../src/base/json/json-fields.js";
 
 function readInChunks(text: string, chunkBytes: number): unknown[] {
   const reader = new JsonListReader(anyValue, () => {}, Infinity);

@@ -23,7 +23,7 @@ import TrustRecompute from "../../../src/commands/trust/recompute.js";
 import { projectRoot } from "../../../src/runtime/project-root.js";
 import { verifyAndSummarizeDecision, signDecision } from "../../../src/policy/decision/decision-document.js";
 import { readPolicy } from "../../../src/policy/file/policy-file.js";
-import { readJsonFile } from "../../../src/agents/read-file.js";
+import { readJsonFile } from "../../../src/base/node/read-file.js";
 import type { RawSettings } from "../../../src/runtime/settings/settings.js";
 import { resolveSettings } from "../../../src/settings.js";
 import { loadTemplates } from "../../../src/features/pinned-workloads/job/job-template.js";

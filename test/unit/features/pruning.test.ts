@@ -1,7 +1,7 @@
 import { ConsulError } from "../../../src/agents/consul/api.js";
 import { usageDocument, usageKey } from "../../../src/beacon/proofs/usage-record.js";
 import { pinKey, rotationKey, stateDocument, stateKey } from "../../../src/beacon/records/consul-documents.js";
-import { DAY_MS, HOUR_MS } from "../../../src/beacon/text/time-text.js";
+import { DAY_MS, HOUR_MS } from "../../../src/base/text/time-text.js";
 import { formatPin, type Pin } from "../../../src/beacon/trust/pins.js";
 import { Pruner, type PrunerDeps } from "../../../src/features/pruning.js";
 import { OwnProblems } from "../../../src/sidecar/self/own-problems.js";

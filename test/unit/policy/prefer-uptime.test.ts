@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
-import { DAY_MS } from "../../../src/beacon/text/time-text.js";
+import { DAY_MS } from "../../../src/base/text/time-text.js";
 import { shippedPolicies } from "../../../src/features/placement/packaged-files.js";
 import { decide, type Decision } from "../../../src/policy/decide.js";
 import { DECISION, shortenRecordToFit } from "../../../src/policy/decision/decision-codec.js";

@@ -1,5 +1,5 @@
 /** Implements the calls for Nomad's ACL policies, ACL tokens and variables. */
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
 import type { NomadCall, SendNomadCall } from "../call.js";
 import { stringMap } from "../decode.js";

@@ -1,5 +1,5 @@
 /** Reads what an install must know about Nomad's clients. */
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { nodePath, type SendNomadCall } from "../call.js";
 import { decodeNode, stringMap } from "../decode.js";

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { WebSocket } from "ws";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { connectionPool } from "../../proxy.js";
 import { displayAddress } from "../../settings.js";
 import { tlsOptions } from "../../tls.js";

@@ -1,5 +1,5 @@
 /** Implements the calls that submit a job file, and that follow its allocations. */
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { hashJob } from "../../../beacon/proofs/job-hash.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { JOB_LIST, jobPath, jobRead, jobWrite, type SendNomadCall } from "../call.js";

@@ -1,7 +1,7 @@
 /** Reads the ports and memory of a Nomad region's allocations, and what an install must know about its other jobs. */
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
-import { forEachConcurrently } from "../../for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { JOB_LIST, jobPath, jobRead, type SendNomadCall } from "../call.js";
 import { jobNames } from "../job-name.js";
 

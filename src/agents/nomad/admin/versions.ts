@@ -1,5 +1,5 @@
 /** Names what each version of Nomad can do, as far as an install depends on it. */
-import { isVersionAtLeast } from "../../../beacon/text/version.js";
+import { isVersionAtLeast } from "../../../base/text/version.js";
 
 /** The table has the first version with each ability. */
 export const NOMAD_SINCE = {

@@ -1,5 +1,5 @@
 /** Implements the read of the clients' drains. */
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { NODE_LIST } from "../call.js";
 import type { NomadSender } from "./sender.js";
 

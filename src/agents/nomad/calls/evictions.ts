@@ -1,5 +1,5 @@
 /** Implements the reads that tell whether Nomad has evicted a system job's allocations, and for which job. */
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { jobPath, jobRead } from "../call.js";
 import type { NomadSender } from "./sender.js";
 

@@ -1,5 +1,5 @@
 /** Implements the calls that read, plan, register and stop the jobs of the sidecar's namespace. */
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { decodeEntries } from "../../json.js";
 import { JOB_LIST, type JobDocument, jobPath, jobRead, jobWrite, type NomadCallOptions } from "../call.js";

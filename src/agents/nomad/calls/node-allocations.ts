@@ -2,8 +2,8 @@
  * Implements the two ways to read a node's allocations, including the ended ones that Nomad still keeps. Nomad silently
  * omits the namespaces in which the token lacks `read-job`.
  */
-import * as json from "../../../beacon/json/json-fields.js";
-import { forEachConcurrently } from "../../for-each-concurrently.js";
+import * as json from "../../../base/json/json-fields.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { type BlockingCallOptions, type Indexed, isSingleItemError, nodePath, type NomadCallOptions } from "../call.js";
 import { decodeNodeAllocation } from "../decode.js";
 import { allocationCall, allocationList } from "./allocations.js";

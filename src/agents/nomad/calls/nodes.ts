@@ -1,5 +1,5 @@
 /** Implements the calls about Nomad's agents: the local one, the clients and the servers. */
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { type BlockingCallOptions, NODE_LIST, type NodeMeta, nodePath, type NomadCallOptions } from "../call.js";
 import { decodeCapacities, decodeNode, decodeSelf, decodeServerVersions } from "../decode.js";
 import { listedClientFields } from "../steering/clients.js";

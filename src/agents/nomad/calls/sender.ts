@@ -1,5 +1,5 @@
 /** Turns a description of a call into an HTTP request, with the client's token, region, namespace and limits. */
-import type { Field } from "../../../beacon/records/fields.js";
+import type { Field } from "../../../base/fields.js";
 import { AgentHttp, type HttpClient } from "../../http.js";
 import { JsonListReader } from "../../json-list.js";
 import { type OnSkipped, parseJsonBody } from "../../json.js";

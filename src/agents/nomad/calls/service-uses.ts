@@ -1,6 +1,6 @@
 /** Decodes which services a job registers, and which services its templates list. */
-import * as json from "../../../beacon/json/json-fields.js";
-import { flag } from "../../../beacon/records/fields.js";
+import * as json from "../../../base/json/json-fields.js";
+import { flag } from "../../../base/fields.js";
 
 export interface ServiceName {
   name: string;

@@ -1,6 +1,6 @@
 /** Decodes the entries of a job's list of allocations. */
-import * as json from "../../../beacon/json/json-fields.js";
-import { flag } from "../../../beacon/records/fields.js";
+import * as json from "../../../base/json/json-fields.js";
+import { flag } from "../../../base/fields.js";
 import { allocationHealthFields } from "./health.js";
 
 export type GroupAllocation = ReturnType<typeof decodeGroupAllocation>;

@@ -2,7 +2,7 @@
  * Implements the Nomad calls that steer users' own jobs: they set a client's scheduling eligibility and move
  * allocations. They need the ACL policy nomad/acl/nomad-eligibility.hcl.
  */
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import {
   type NomadCallOptions,
   type SendNomadCall,

@@ -1,6 +1,6 @@
 /** Decodes Nomad's clients, with the history of their eligibility. Times are Unix milliseconds by the servers' clock. */
-import * as json from "../../../beacon/json/json-fields.js";
-import type { RecordOf } from "../../../beacon/records/fields.js";
+import * as json from "../../../base/json/json-fields.js";
+import type { RecordOf } from "../../../base/fields.js";
 import { stringMap } from "../decode.js";
 import { decodeClientProperties } from "./placement-rules.js";
 

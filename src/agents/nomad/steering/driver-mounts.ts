@@ -3,7 +3,7 @@
  * Nomad's servers do not validate a driver's configuration, so a value can have any type.
  */
 import { posix } from "node:path";
-import type { JsonObject } from "../../../beacon/json/json-fields.js";
+import type { JsonObject } from "../../../base/json/json-fields.js";
 
 const ALLOCATION_DIRECTORY = /^\$\{NOMAD_(ALLOC|TASK|SECRETS)_DIR\}/;
 /** Tasks mount these paths to reach their host, and keep no data there. */

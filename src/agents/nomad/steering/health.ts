@@ -1,6 +1,6 @@
 /** Decodes what a job and its allocations say about health: the declared services, the tasks' states and check results. */
-import * as json from "../../../beacon/json/json-fields.js";
-import { flag } from "../../../beacon/records/fields.js";
+import * as json from "../../../base/json/json-fields.js";
+import { flag } from "../../../base/fields.js";
 import { taskState } from "../decode.js";
 
 export interface DeclaredCheck {

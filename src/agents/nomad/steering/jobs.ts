@@ -1,6 +1,6 @@
 /** Decodes what a job's specification says about moving its allocations. */
-import * as json from "../../../beacon/json/json-fields.js";
-import { flag } from "../../../beacon/records/fields.js";
+import * as json from "../../../base/json/json-fields.js";
+import { flag } from "../../../base/fields.js";
 import { ownServiceThatRestarts } from "../calls/service-uses.js";
 import { taskGroups } from "../decode.js";
 import { type JobName, jobNameFields } from "../job-name.js";

@@ -1,6 +1,6 @@
 /** Reads the `meta` keys with which a job permits and restricts moves. */
 import { stringMap } from "../decode.js";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 
 /** A job sets this key in its `meta` to "true" to have its allocations moved off nodes with a bad network. */
 export const LEAVE_BAD_HOSTS_META_KEY = "ibrl_leave_bad_hosts";

@@ -1,6 +1,6 @@
 /** Decodes the blocks with which a job says where its allocations go, and the values of a client that they refer to. */
 import { createHash } from "node:crypto";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { constraintFields, stringMap } from "../decode.js";
 
 export const isDistinctProperty = ({ Operand }: json.JsonObject): boolean => Operand === "distinct_property";

@@ -4,9 +4,9 @@
  * A delay can make a record old, but cannot date it in the future. So the evidence always comes from the slower clock: a
  * node says of itself that it is behind, and others say of it that it is ahead.
  */
-import { groupBy } from "../../group-by.js";
+import { groupBy } from "../../../base/group-by.js";
 import { type ClockClaim, isNotInFuture, type NodeState } from "../../records/record.js";
-import { formatTimeSpan, HOUR_MS } from "../../text/time-text.js";
+import { formatTimeSpan, HOUR_MS } from "../../../base/text/time-text.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import type { KindAndLevel } from "../kinds.js";
 import { endsOf, isOutage, type LinkIssue } from "../link-issue.js";

@@ -6,7 +6,7 @@
  * their links away. A node belongs to the group only by its own word, and its published word shows that it reaches a server.
  */
 import type { LinkFault, NodeState, SignedLinkReport } from "../../records/record.js";
-import { listText } from "../../text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import type { FindingKind } from "../kinds.js";
 import type { CauseWords } from "./words.js";

@@ -1,6 +1,6 @@
 /** Finds the zones that have failed as a whole. That changes only the wording: each node keeps its own fault. Pure. */
-import { groupByKey } from "../../group-by.js";
-import { listText } from "../../text/figure-text.js";
+import { groupByKey } from "../../../base/group-by.js";
+import { listText } from "../../../base/text/figure-text.js";
 import type { NodeView } from "../../trust/node-view.js";
 import type { NodeCondition, PresentFault } from "../summary/faults.js";
 import type { WatchedHost } from "../summary/watched-hosts.js";

@@ -1,7 +1,7 @@
 /** Puts a node's counters, slow ports and traffic into words for all outputs. Pure. */
 import type { BusyPeriod, Cause, CounterReport, SlowPort } from "../../records/record.js";
-import { withCommas } from "../../text/figure-text.js";
-import { formatSinceUtc } from "../../text/time-text.js";
+import { withCommas } from "../../../base/text/figure-text.js";
+import { formatSinceUtc } from "../../../base/text/time-text.js";
 import { COUNTER_SOURCES } from "./sources.js";
 
 /** One node's report, with the causes that belong to a finding. */

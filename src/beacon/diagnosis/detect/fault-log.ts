@@ -8,7 +8,7 @@
  */
 import { MAX_FAULTS, MAX_FAULTS_OUTSIDE_LINK_REPORTS } from "../../records/codecs/link-codec.js";
 import { isNotInFuture, type LinkFault, type PeerFault } from "../../records/record.js";
-import { DAY_MS } from "../../text/time-text.js";
+import { DAY_MS } from "../../../base/text/time-text.js";
 import { endFaultAsUnobserved, withoutEndTime } from "../history/signed-faults.js";
 import { FAULT_CLASSIFICATION } from "../kinds.js";
 import { isDelay, lastBadProbeMs } from "./delay.js";

@@ -10,7 +10,7 @@ import { lossWindowOf, type ScanResult } from "./loss.js";
 import { lossRatioOf } from "./loss-window.js";
 import { isLossy, isSlow } from "../link-issue.js";
 import type { FaultCode, LinkFault, CurrentLinkValues, SignedLinkReport } from "../../records/record.js";
-import { omitUndefined } from "../../omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { lossDirection } from "../../quality/direction.js";
 import { median, percentile } from "../../quality/statistics.js";
 

@@ -5,7 +5,7 @@
  * The worst fault that no episode covers yet gives a moment, and the faults of that moment are placed as present ones
  * are (places.ts). Each fault that remains in the end is an episode of its link.
  */
-import { groupBy, groupByKey } from "../../group-by.js";
+import { groupBy, groupByKey } from "../../../base/group-by.js";
 import {
   commonStartMs,
   DETECTION_LAG_MS,

@@ -1,6 +1,6 @@
 /** Lists the faults that ended in the last day, from what the ends of the links signed (signed-faults.ts). Pure. */
-import { groupBy } from "../../group-by.js";
-import { omitUndefined } from "../../omit-undefined.js";
+import { groupBy } from "../../../base/group-by.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { NodeView } from "../../trust/node-view.js";
 import type { Diagnosis } from "../diagnosis.js";
 import { commonStartMs } from "../evidence/network.js";

@@ -3,8 +3,8 @@
  * times. past.ts builds the list of past faults from them. Pure.
  */
 import type { LinkFault, NodeState } from "../../records/record.js";
-import { DAY_MS } from "../../text/time-text.js";
-import { omitUndefined } from "../../omit-undefined.js";
+import { DAY_MS } from "../../../base/text/time-text.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import { isInGracePeriod } from "../causes/busy.js";
 import { DETECTION_LAG_MS, type Network, networkOf, type ReportedLink } from "../evidence/network.js";

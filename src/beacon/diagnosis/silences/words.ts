@@ -1,6 +1,6 @@
 /** Puts silences into words for all outputs. Pure. */
 import type { Silence } from "../../silence.js";
-import { quoteForShell } from "../../text/shell-word.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
 import type { Finding } from "../findings.js";
 
 /** Returns a text such as `silenced until 2026-01-05 17:30 UTC: cable ordered` or `accepted`. */

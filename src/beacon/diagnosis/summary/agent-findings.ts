@@ -1,5 +1,5 @@
 /** Joins what is known about the nodes' Consul agents with the findings on the network. Pure. */
-import { groupBy } from "../../group-by.js";
+import { groupBy } from "../../../base/group-by.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import { AGENT_CAUSE_NAMES, AGENT_CAUSES, type AgentCauseName, type AgentHint } from "../causes/agent-causes.js";
 import type { Finding } from "../findings.js";

@@ -2,7 +2,7 @@
  * Defines a fault as the terminal, the web UI and the incidents see it, and joins the results of the diagnosis into one
  * list of them. Those results overlap: a node that is down also has a finding, and can flap or be silenced. Pure.
  */
-import { omitUndefined } from "../../omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Silence } from "../../silence.js";
 import type { Finding } from "../findings.js";
 import type { LinkIssue } from "../link-issue.js";

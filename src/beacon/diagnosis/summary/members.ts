@@ -1,5 +1,5 @@
 /** Sorts the nodes by what Consul knows about them, which decides whose links are diagnosed. Pure. */
-import { omitUndefined } from "../../omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { SignedLinkReport } from "../../records/record.js";
 import { workloadName } from "../../records/workload-name.js";
 import { isTrusted, type NodeFault, type NodeView } from "../../trust/node-view.js";

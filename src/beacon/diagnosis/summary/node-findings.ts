@@ -3,7 +3,7 @@
  * busy to judge its links, has lost its Nomad client, or flaps, and that the reader's own node is the one in trouble.
  * Pure.
  */
-import { omitUndefined } from "../../omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { SignedLinkReport } from "../../records/record.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import { isAboutClock } from "../causes/clocks.js";

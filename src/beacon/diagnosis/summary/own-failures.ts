@@ -3,8 +3,8 @@
  * finding, so it counts against no node's network. Pure.
  */
 import type { Eviction, LeaderProblem, NoticeKind, SignedNotice } from "../../records/codecs/watchdog-codec.js";
-import { listText } from "../../text/figure-text.js";
-import { formatSinceUtc } from "../../text/time-text.js";
+import { listText } from "../../../base/text/figure-text.js";
+import { formatSinceUtc } from "../../../base/text/time-text.js";
 import type { DependencyOutage } from "../../trust/node-view.js";
 import { NOTICE_WORDS } from "./notice-words.js";
 import type { WatchdogReports } from "./watchdog-reports.js";

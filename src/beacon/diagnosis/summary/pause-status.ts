@@ -1,5 +1,5 @@
 /** Has the words for a pause of IBRL's moves, which the status line and the commands share. Pure. */
-import { formatTimeSpan } from "../../text/time-text.js";
+import { formatTimeSpan } from "../../../base/text/time-text.js";
 
 export interface PauseStatus {
   untilMs: number;

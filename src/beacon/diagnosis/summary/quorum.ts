@@ -1,5 +1,5 @@
 /** Has the words for dead Consul servers, a lost quorum, and the gap that an outage leaves in the history. Pure. */
-import { listText } from "../../text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 import type { CauseWords } from "../causes/words.js";
 
 /** The unresponsive node is a Consul server. Consul survives the failure of this many more. */

@@ -1,6 +1,6 @@
 /** Finds the nodes that sign that they cannot reach Nomad's servers, and has the words for a closed RPC port. Pure. */
-import { hostPortText } from "../../text/figure-text.js";
-import { omitUndefined } from "../../omit-undefined.js";
+import { hostPortText } from "../../../base/text/figure-text.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { TcpFailure } from "../../records/codecs/link-codec.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import type { Finding, ServerHint } from "../findings.js";

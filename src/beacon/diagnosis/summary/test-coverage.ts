@@ -1,6 +1,6 @@
 /** Summarizes what was tested on the links, which is the evidence for reporting the network as good. Pure. */
 import type { LinkView } from "../../quality/links.js";
-import { omitUndefined } from "../../omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 
 export const NEVER_TESTED = ["bandwidth", "other ports", "containers' bridges", "overlays", "other datacenters"];
 

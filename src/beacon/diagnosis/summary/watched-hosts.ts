@@ -1,5 +1,5 @@
 /** Judges the hosts that have no sidecar, by the handshakes that other nodes have signed (features/steering/hosts/). Pure. */
-import { groupByKey } from "../../group-by.js";
+import { groupByKey } from "../../../base/group-by.js";
 import { type HandshakeReport, handshakeStatusOf, REPORTED_HANDSHAKES } from "../../records/codecs/handshake-codec.js";
 import { isCurrent, isTrusted, type NodeView } from "../../trust/node-view.js";
 import { MIN_WITNESSES } from "../faulty-nodes.js";

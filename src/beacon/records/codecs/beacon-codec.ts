@@ -19,7 +19,7 @@ import {
   seconds,
   time,
   allOrNone,
-} from "../fields.js";
+} from "../../../base/fields.js";
 
 /**
  * A record is valid for at most a day. The publish interval grows with the cluster, and a day covers three intervals

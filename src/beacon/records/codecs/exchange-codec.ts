@@ -7,7 +7,7 @@
 import type { Reader, Writer } from "protobufjs";
 import { ibrl } from "../../../proto/messages.js";
 import { CHUNK_BYTES, PROBES_PER_CHUNK, type ExchangeRecord } from "../../quality/exchange.js";
-import { type Field, int, MAX_U32, message, RecordError } from "../fields.js";
+import { type Field, int, MAX_U32, message, RecordError } from "../../../base/fields.js";
 
 const MAX_CHUNKS = 64;
 const BITMAP_BYTES = 2;

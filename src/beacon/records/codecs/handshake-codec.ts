@@ -13,7 +13,7 @@ import {
   text,
   time,
   trueOrAbsent,
-} from "../fields.js";
+} from "../../../base/fields.js";
 
 export const MAX_TARGET_HOSTS = 32;
 /** The number of handshakes that a report covers. It has fewer than `first` only if they show a fault. */

@@ -24,7 +24,7 @@ import {
   text,
   time,
   allOrNone,
-} from "../fields.js";
+} from "../../../base/fields.js";
 import { KEY_BYTES } from "../keys.js";
 import { FAULT_CODES, type FaultCode } from "../fault-codes.js";
 

@@ -26,7 +26,7 @@ import {
   time,
   stringEnum,
   trueOrAbsent,
-} from "../fields.js";
+} from "../../../base/fields.js";
 import { KEY_BYTES } from "../keys.js";
 import {
   coordinateField,

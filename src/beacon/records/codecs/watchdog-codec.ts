@@ -11,7 +11,7 @@ import {
   sanitizeText,
   text,
   time,
-} from "../fields.js";
+} from "../../../base/fields.js";
 
 const MAX_NAMES = 3;
 /** The limit leaves room for the kinds of later releases, which a reader ignores. */

@@ -20,8 +20,8 @@ import {
   text,
   time,
   allOrNone,
-} from "../fields.js";
-import { HASH_BYTES } from "../../merkle.js";
+} from "../../../base/fields.js";
+import { HASH_BYTES } from "../../../base/merkle.js";
 
 /** A node with more workloads than this stores them outside its state, in batches of this size. */
 export const BATCH_SIZE = 10;

@@ -5,7 +5,7 @@
  */
 import { basename, delimiter, dirname, relative } from "node:path";
 import type { ApiError } from "../../../api/messages/api-error.js";
-import { quoteForShell } from "../../../beacon/text/shell-word.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
 import { UsageError } from "../failure.js";
 import { consulHostOf } from "../other-host.js";
 import { type SidecarFlags, sidecarFromFlags } from "./sidecar-flags.js";

@@ -1,5 +1,5 @@
 /** Suggests what a mistyped command or flag means. No message repeats a flag's value, because it could be a secret. */
-import { nearestName } from "../../../beacon/text/nearest-name.js";
+import { nearestName } from "../../../base/text/nearest-name.js";
 
 type KnownFlags = ReadonlyMap<string, { hidden?: boolean | undefined }>;
 

@@ -1,10 +1,10 @@
 /** Defines and reads the flags for connecting to a sidecar: address, TLS and API token (docs/reference/api.md). */
 import { Flags, type Interfaces } from "@oclif/core";
-import { readPemFile } from "../../../agents/pem.js";
-import { readTokenFile } from "../../../agents/read-file.js";
+import { readPemFile } from "../../../base/node/pem.js";
+import { readTokenFile } from "../../../base/node/read-file.js";
 import { checkTokenFilePath, withDefaultLoopbackHost } from "../../../agents/settings.js";
-import { parseHostAndPort, parseTokenSetting, trimAndUnquote } from "../../../agents/setting-text.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { parseHostAndPort, parseTokenSetting, trimAndUnquote } from "../../../base/node/setting-text.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { ClientTls } from "../../../api/client/client-tls.js";
 import { UsageError } from "../failure.js";
 import { DEFAULT_SIDECAR_ADDRESS, warnIfTokenLeavesHost } from "../other-host.js";

@@ -1,8 +1,8 @@
 /** Parses flags that take a point in time, such as --since and --until. */
-import { trimAndUnquote } from "../../../agents/setting-text.js";
+import { trimAndUnquote } from "../../../base/node/setting-text.js";
 import { parseDuration } from "../../../runtime/settings/setting-values.js";
 import { UsageError } from "../failure.js";
-import { DAY_MS, startOfMonth } from "../../../beacon/text/time-text.js";
+import { DAY_MS, startOfMonth } from "../../../base/text/time-text.js";
 
 /** A time counts as future only beyond this margin, because it can come from a node whose clock is slightly ahead. */
 const CLOCK_MARGIN_MS = 60_000;

@@ -1,10 +1,10 @@
 /** Reads Consul's gossip keys from a file or a variable, and tests them on an agent. No error quotes a key. */
 import { connect } from "node:net";
-import { readTextFile } from "../../../agents/read-file.js";
-import { SettingsError } from "../../../agents/setting-text.js";
+import { readTextFile } from "../../../base/node/read-file.js";
+import { SettingsError } from "../../../base/node/setting-text.js";
 import type { ProbeEndpoint } from "../../../sidecar/probe/probe-settings.js";
 import { decodeStreamAck, encodeStreamPing, type Keyring } from "./memberlist.js";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 
 const KEY_BYTES = [16, 24, 32];
 const MAX_TEXT_LENGTH = 256_000;

@@ -1,6 +1,6 @@
 /** Undoes in Nomad what the controllers did. Their leader has only seconds for that when it stops, and may be dead. */
 import { undefinedOnError } from "../../../agents/agent-error.js";
-import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { isRefusal } from "../../../agents/nomad/call.js";
 import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
 import { leaderProblemKey } from "../../../features/placement/leader/leader-problem.js";
@@ -56,8 +56,8 @@ async function restoreEligibility({ consul, nomad, datacenter }: Connections, sh
   const { ledger, index } = await readLedger(consul, datacenter);
   if (ledger.notes.length === 0) return;
   for (const entry of ledger.notes) {
-    const client = await undefinedOnError("not-found", nomad.eligibility.client(entry.clientId));
-    if (client !== undefined && isIneligibleByUs(entry, client)) await nomad.eligibility.setEligible(client.id, true);
+    const client = await undefinedOnError("not-found", nomad.steering.client(entry.clientId));
+    if (client !== undefined && isIneligibleByUs(entry, client)) await nomad.steering.setEligible(client.id, true);
   }
   if (!sharesConsul) await consul.kvPut(ledgerKey(datacenter), encodeLedger({ ...ledger, notes: [] }), { cas: index });
 }

@@ -1,5 +1,5 @@
 /** Words the problems of a client that no waiting ends, each with its way out. */
-import { listText } from "../../../beacon/text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 
 /** Nomad can neither delete nor register such a volume (https://github.com/hashicorp/nomad/issues/27313). */
 export function forgottenVolumesText(names: readonly string[]): string {

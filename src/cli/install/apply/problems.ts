@@ -1,6 +1,6 @@
 /** Says for each client and controller why a rollout did not finish there. */
 import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
-import { listText } from "../../../beacon/text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 import { consulAdvice } from "../plan/agent-advice.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";

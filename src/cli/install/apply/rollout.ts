@@ -3,7 +3,7 @@
  * Nomad's deployment, which can wait for ever for a client that is gone.
  */
 import { AgentError } from "../../../agents/agent-error.js";
-import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
 import { clusterHealthOf } from "../../../beacon/diagnosis/verdict.js";
@@ -305,7 +305,7 @@ export class Rollout {
       (one) => one.isMarkedUnhealthy && this.#isUp(one) && !this.#stepsSeen.has(stepOf(one)),
     );
     if (late === undefined) return undefined;
-    await connections.nomad.eligibility.stopAllocation(connections.namespace, late.id);
+    await connections.nomad.steering.stopAllocation(connections.namespace, late.id);
     this.#stepsSeen.add(stepOf(late));
     return late;
   }

@@ -1,5 +1,5 @@
 /** Gives clients what a task needs before it can start: its host volumes, and the uploaded program. */
-import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import type { NomadAdmin } from "../../../agents/nomad/admin/connect.js";
 import type { SubmittedJob, TaskAllocation } from "../../../agents/nomad/admin/jobs.js";

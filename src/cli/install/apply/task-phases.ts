@@ -1,5 +1,5 @@
 /** Finds out how far each task has come, without running a command in the task. */
-import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import type { NomadAdmin } from "../../../agents/nomad/admin/connect.js";
 import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
 

@@ -2,7 +2,7 @@
 import { AgentError } from "../../../agents/agent-error.js";
 import type { NomadAdmin } from "../../../agents/nomad/admin/connect.js";
 import type { TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 
 const LOG_TAIL_BYTES = 16_384;
 

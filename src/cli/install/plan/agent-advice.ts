@@ -1,5 +1,5 @@
 /** Says what to change if the configuration of a client's Nomad or Consul agent keeps the sidecar from running. */
-import { listText } from "../../../beacon/text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 import { LACKS_EXEC } from "../../../features/placement/install/scope.js";
 import { isLoopback } from "../../../runtime/loopback.js";
 import type { Plan } from "./plan.js";

@@ -1,6 +1,6 @@
 /** Works out what an install consists of, from the cluster and the operator's choices. It makes no call. */
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
-import { isVersionAtLeast } from "../../../beacon/text/version.js";
+import { isVersionAtLeast } from "../../../base/text/version.js";
 import { isPattern } from "../../../features/steering/ranks/policies/ranked-names.js";
 import type { ReaderTrust } from "../../sources/consul-reader.js";
 import { STATE_VOLUME, type TokenRole } from "../names.js";

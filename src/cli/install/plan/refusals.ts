@@ -1,8 +1,8 @@
 /** Finds the reasons for which `hypercore install` changes nothing. Each is a sentence or two, with the fix. */
 import { hasAllPoolsBug, NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
-import { listText } from "../../../beacon/text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
-import { isOlderRelease } from "../../../beacon/text/version.js";
+import { isOlderRelease } from "../../../base/text/version.js";
 import { parseLeaderLock } from "../../../features/placement/leader/leader-lock.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { isPattern, matchesPattern } from "../../../features/steering/ranks/policies/ranked-names.js";

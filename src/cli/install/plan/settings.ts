@@ -5,12 +5,12 @@
 import { isUtf8 } from "node:buffer";
 import { createSecureContext } from "node:tls";
 import { consulSettingsFrom } from "../../../agents/consul/settings.js";
-import { readPemFile, rethrowAsSettingsError } from "../../../agents/pem.js";
-import { readFileUpTo } from "../../../agents/read-file.js";
+import { readPemFile, rethrowAsSettingsError } from "../../../base/node/pem.js";
+import { readFileUpTo } from "../../../base/node/read-file.js";
 import { CA_AND_PROXY_VARIABLES } from "../../../agents/settings.js";
 import { checkBind } from "../../../api/guard/bind-address.js";
-import { hostPortText } from "../../../beacon/text/figure-text.js";
-import { nearestName } from "../../../beacon/text/nearest-name.js";
+import { hostPortText } from "../../../base/text/figure-text.js";
+import { nearestName } from "../../../base/text/nearest-name.js";
 import { checkRankedNames } from "../../../features/placement/config.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { PLACEMENT_SETTINGS } from "../../../features/placement/settings.js";

@@ -1,5 +1,5 @@
 /** Shortens the lists in the texts of `hypercore install`, which can name a thousand clients. */
-import { listText } from "../../../beacon/text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 
 const MAX_NAMES = 5;
 

@@ -3,7 +3,7 @@
  * and a client never reports the same state twice. Their ports stay reserved, so a successor would collide with them,
  * and Nomad then places no job at all on that client.
  */
-import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import type { NomadAdmin } from "../../../agents/nomad/admin/connect.js";
 import type { Survey } from "../survey.js";
 import { someNames } from "./some-names.js";

@@ -1,6 +1,6 @@
 /** Reads an install of nomad/sidecar.nomad.hcl from its running job, so that `hypercore install` can continue it. */
 import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
-import { listText } from "../../../beacon/text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { parseBoolean } from "../../../runtime/settings/setting-values.js";
 import { INITIAL_CHOICES } from "../install-choices.js";

@@ -1,6 +1,6 @@
 /** Words how a plan differs from the existing install. Of a file's content, it shows only which certificates change. */
 import { X509Certificate } from "node:crypto";
-import { certificatesIn } from "../../../agents/pem.js";
+import { certificatesIn } from "../../../base/node/pem.js";
 import { installedFiles } from "../plan/installed.js";
 import { TOKEN_ROLES } from "../names.js";
 import { selectClients } from "../plan/clients.js";

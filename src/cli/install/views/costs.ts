@@ -1,6 +1,6 @@
 /** Words how much memory, disk and time an install needs. The times are estimates. */
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
-import { formatTimeSpan } from "../../../beacon/text/time-text.js";
+import { formatTimeSpan } from "../../../base/text/time-text.js";
 import type { Plan } from "../plan/plan.js";
 import { INITIAL_CHOICES } from "../install-choices.js";
 import { formatBytes, pluralize } from "../../terminal/format-values.js";

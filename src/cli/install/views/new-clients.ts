@@ -1,6 +1,6 @@
 /** Words what a client needs if it joins the cluster after the install. */
 import { NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
-import { listText } from "../../../beacon/text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 import { STATE_VOLUME } from "../names.js";
 import type { Plan } from "../plan/plan.js";
 

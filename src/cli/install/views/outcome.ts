@@ -1,5 +1,5 @@
 /** Words the progress and the result of `hypercore install` and `uninstall`. */
-import { listText } from "../../../beacon/text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 import type { Problem } from "../apply/problems.js";
 import { isReverted, type Revert, type RevertResult } from "../apply/revert.js";
 import { type Stage, STAGES } from "../apply/stages.js";

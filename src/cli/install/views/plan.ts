@@ -1,6 +1,6 @@
 /** Words the plan of `hypercore install`. It shows no file's content and no token. */
 import { NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
-import { listText } from "../../../beacon/text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 import { storedCertificates } from "../../../features/watchdog/stored-certificates.js";
 import { installedRelease, runsUploadOf } from "../plan/installed.js";
 import { CONTROLLER_JOB, SIDECAR_JOB, type TokenRole } from "../names.js";

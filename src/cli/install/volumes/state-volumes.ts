@@ -1,5 +1,5 @@
 /** Creates and deletes the dynamic host volumes in which the sidecars of a Nomad job store their keys. */
-import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { NomadError } from "../../../agents/nomad/api.js";
 import type { NomadVolumes, VolumeClient } from "../../../agents/nomad/volumes.js";

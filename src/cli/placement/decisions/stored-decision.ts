@@ -1,7 +1,7 @@
 /** Requests, finds, verifies and replays placement decisions that a sidecar signed and stored in Consul KV. */
 import type { Signed } from "../../../beacon/records/envelope.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { DECISION_ID_RULE, verifyDecision } from "../../../policy/decision/decision-document.js";
 import type { DecisionRecord, RecordedPolicy } from "../../../policy/decision/decision-record.js";
 import { policyHash } from "../../../policy/stored-policy.js";
@@ -9,7 +9,7 @@ import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import { replay, type ReplayResult } from "../../../policy/decision/replay.js";
 import type { SpawnResponse } from "../../../features/pinned-workloads/api/workload-client.js";
-import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../../agents/read-file.js";
+import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../../base/node/read-file.js";
 import type { StoredRecords } from "../../../features/placement/stored-records.js";
 import type { WorkloadStatus } from "../../../features/pinned-workloads/workload-status.js";
 import { CommandError } from "../../command/command-error.js";
@@ -22,7 +22,7 @@ import { type PlacementSource, withPlacementSource } from "../../sources/placeme
 import { resolveJobFlag } from "../../sources/workload-id.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import { errorMessage } from "../../../runtime/error-message.js";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 
 export interface VerifiedDecision {
   id: string;

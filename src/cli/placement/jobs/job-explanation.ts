@@ -1,5 +1,5 @@
 /** Formats what `cluster explain` says about a job that has the blocks of `policy render`. */
-import { listText } from "../../../beacon/text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 import { jobArguments } from "../../../features/steering/explain/group-notes.js";
 import type {
   AllocationExplanation,

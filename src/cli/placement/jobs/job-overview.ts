@@ -1,6 +1,6 @@
 /** Formats what `cluster explain` says about all jobs that have the blocks of `policy render`. */
 import { launcherOf } from "../../../agents/nomad/job-name.js";
-import { groupBy, groupByKey } from "../../../beacon/group-by.js";
+import { groupBy, groupByKey } from "../../../base/group-by.js";
 import { groupLabel, obstacleLines } from "../../../features/steering/explain/group-summary.js";
 import type { GroupExplanation, JobExplanation } from "../../../features/steering/explain/job-explanation.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";

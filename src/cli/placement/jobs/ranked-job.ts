@@ -1,6 +1,6 @@
 /** Finds the jobs that have the blocks of `policy render`, through a sidecar or with the user's own NOMAD_* variables. */
 import type { ConsulApi } from "../../../agents/consul/api.js";
-import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { NomadError } from "../../../agents/nomad/api.js";
 import { servicesThatRestart } from "../../../agents/nomad/calls/service-uses.js";
 import { connectNomad, type NomadConnection } from "../../../agents/nomad/connect.js";
@@ -60,7 +60,7 @@ function readFromNomad(name: JobName, consul?: ConsulApi): Promise<RankedJob | u
 const NO_CONSUL: HealthReaderDeps["consul"] = { nodeChecks: async () => [], nodeServices: async () => [] };
 
 function createReader(nomad: NomadConnection, consul = NO_CONSUL) {
-  const health = new HealthReader({ consul, nomad: nomad.eligibility, clock: systemClock });
+  const health = new HealthReader({ consul, nomad: nomad.steering, clock: systemClock });
   return new RankedJobReader({ ...nomad, health });
 }
 

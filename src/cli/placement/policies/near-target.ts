@@ -1,5 +1,5 @@
 /** Notices if `policy put --near` names several services, a DNS name, a Patroni scope or a service in Nomad's registry. */
-import { quoteForShell } from "../../../beacon/text/shell-word.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
 import { ONE_TARGET_ADVICE } from "../../../features/placement/targets/one-target.js";
 import { isUnreadable } from "../../../features/placement/targets/read-targets.js";
 import { formatSelector, SELECTOR_RULE, type ServiceFields } from "../../../policy/file/service-selector.js";

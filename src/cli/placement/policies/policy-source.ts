@@ -16,8 +16,8 @@ import { moduleNameOf, unpackIfBundle } from "../../../policy/wasm/opa-bundle.js
 import { checkModule } from "../../../policy/wasm/wasm-check.js";
 import { WASM_LIMITS } from "../../../policy/wasm/wasm-module.js";
 import { problemText } from "../../../policy/wording.js";
-import { readFileUpTo } from "../../../agents/read-file.js";
-import { parsePathSetting } from "../../../agents/setting-text.js";
+import { readFileUpTo } from "../../../base/node/read-file.js";
+import { parsePathSetting } from "../../../base/node/setting-text.js";
 import type { StoredRecords } from "../../../features/placement/stored-records.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { UsageError } from "../../command/failure.js";

@@ -3,7 +3,7 @@ import type { SpawnResponse } from "../../../features/pinned-workloads/api/workl
 import { ONLY_NODE_TEXT } from "../../../policy/explain/why.js";
 import { labelledLines, joinLines } from "../../terminal/printable.js";
 import { printWarning } from "../../terminal/wrap.js";
-import { parseObject } from "../../../beacon/json/read-json.js";
+import { parseObject } from "../../../base/json/read-json.js";
 
 export type SpawnDocument = ReturnType<typeof spawnDocument>;
 

@@ -2,8 +2,8 @@
 import { randomUUID } from "node:crypto";
 import { Flags, type Interfaces } from "@oclif/core";
 import type { SpawnRequest } from "../../../features/pinned-workloads/api/workload-client.js";
-import { trimAndUnquote } from "../../../agents/setting-text.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { trimAndUnquote } from "../../../base/node/setting-text.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { parseQuantity, type QuantityUnit } from "../../../runtime/settings/setting-values.js";
 import { PlacementError } from "../../../features/placement/placement-error.js";
 import { parseImageReference } from "../../../features/pinned-workloads/job/reference.js";

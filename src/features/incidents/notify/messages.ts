@@ -15,7 +15,7 @@ import {
   textWithWorst,
   worstText,
 } from "../../../beacon/incidents/wording.js";
-import { formatSinceUtc, formatUtcTime } from "../../../beacon/text/time-text.js";
+import { formatSinceUtc, formatUtcTime } from "../../../base/text/time-text.js";
 import { escapeCharacter, UNSAFE_CHARACTERS } from "../../../runtime/unsafe-text.js";
 import type { MessageStatus } from "../../../beacon/incidents/outbox.js";
 import type { Webhook } from "../settings.js";

@@ -4,7 +4,7 @@
  */
 import { join } from "node:path";
 import type { Logger } from "pino";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { readDocument, writeDocument } from "../../../sidecar/disk/atomic-file.js";
 
 export const NOTICE_FILE = "notices.json";

@@ -5,7 +5,7 @@
 import type { IncomingMessage } from "node:http";
 import { urlToHttpOptions } from "node:url";
 import { Interruption, sendRequest } from "../../../agents/http.js";
-import { request } from "../../../agents/node-http.js";
+import { request } from "../../../base/node/node-http.js";
 import { connectionPool, ProxyRefusal, routeThrough } from "../../../agents/proxy.js";
 import { bodyOf, type Message } from "./messages.js";
 import type { Webhook } from "../settings.js";

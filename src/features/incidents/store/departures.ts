@@ -11,7 +11,7 @@ import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
 import { SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
 import { digestPrefix, parseDigests } from "../../../beacon/records/record-digest.js";
 import type { NodeState } from "../../../beacon/records/record.js";
-import { DAY_MS } from "../../../beacon/text/time-text.js";
+import { DAY_MS } from "../../../base/text/time-text.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { readRoster } from "../../../sidecar/view/roster.js";
 import type { Lease } from "../lease.js";

@@ -4,22 +4,15 @@
  */
 import type { Incident } from "../../../beacon/incidents/incident.js";
 import { textWithWorst } from "../../../beacon/incidents/wording.js";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { signedDocument, verifyDocument } from "../../../beacon/records/consul-documents.js";
 import { type Purpose, type Signed, signRecord } from "../../../beacon/records/envelope.js";
-import {
-  type Field,
-  flag,
-  matching,
-  RecordError,
-  type RecordOf,
-  trueOrAbsent,
-} from "../../../beacon/records/fields.js";
+import { type Field, flag, matching, RecordError, type RecordOf, trueOrAbsent } from "../../../base/fields.js";
 import { ibrl } from "../../../proto/messages.js";
 import type { SigningContext } from "../../../sidecar/self/self.js";
 import { storedIncident, time } from "./incident-codec.js";
 import type { NodeTrace } from "../../../beacon/diagnosis/findings.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 
 export const INCIDENTS_PREFIX = "ibrl/v1/incidents/";
 export const MAX_DOCUMENT_BYTES = 4_096;

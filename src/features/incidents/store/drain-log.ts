@@ -8,7 +8,7 @@ import type { NomadConnection } from "../../../agents/nomad/connect.js";
 import { isOutage } from "../../../beacon/diagnosis/link-issue.js";
 import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
 import type { NodeState } from "../../../beacon/records/record.js";
-import { DAY_MS, HOUR_MS } from "../../../beacon/text/time-text.js";
+import { DAY_MS, HOUR_MS } from "../../../base/text/time-text.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { decodeRoster, type Drain, readRoster, rosterKey } from "../../../sidecar/view/roster.js";
 import type { Lease } from "../lease.js";

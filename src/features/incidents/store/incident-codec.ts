@@ -18,8 +18,8 @@ import {
   string,
   text,
   arrayOrEmpty,
-} from "../../../beacon/json/json-fields.js";
-import { type Field, flag, matching, stringEnum, trueOrAbsent } from "../../../beacon/records/fields.js";
+} from "../../../base/json/json-fields.js";
+import { type Field, flag, matching, stringEnum, trueOrAbsent } from "../../../base/fields.js";
 import { TCP_FAILURES } from "../../../beacon/records/codecs/link-codec.js";
 
 /** A later time has no date with four digits for the year. */

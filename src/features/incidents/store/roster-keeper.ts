@@ -4,10 +4,10 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import type { CatalogNode, ConsulApi, KvEntry } from "../../../agents/consul/api.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { stateKey } from "../../../beacon/records/consul-documents.js";
 import { NAME_RULE } from "../../../beacon/records/record.js";
-import { DAY_MS } from "../../../beacon/text/time-text.js";
+import { DAY_MS } from "../../../base/text/time-text.js";
 import type { SidecarNodes } from "../../../beacon/trust/registry.js";
 import type { TrustPolicy } from "../../../beacon/trust/trust-policy.js";
 import type { Clock } from "../../../runtime/clock.js";

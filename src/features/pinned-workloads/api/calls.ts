@@ -11,7 +11,7 @@ import {
   type HttpResponse,
   jsonResponse,
 } from "../../../api/server/http-route.js";
-import { readJson, isObject } from "../../../beacon/json/read-json.js";
+import { readJson, isObject } from "../../../base/json/read-json.js";
 import { PlacementError } from "../../placement/placement-error.js";
 import { checkJsonFields } from "../spawn-order.js";
 import type { Workloads } from "../workloads.js";

@@ -1,6 +1,6 @@
 /** Converts the response of the call Workloads to and from its protobuf message. */
 import { number, messageCodec, text } from "../../../api/messages/message-codecs.js";
-import { nonEmpty, list, message, optional } from "../../../beacon/records/fields.js";
+import { nonEmpty, list, message, optional } from "../../../base/fields.js";
 import type { NodeAvailability } from "../../../policy/evaluate/candidates.js";
 import type { cluster } from "../../../proto/messages.js";
 import { WORKLOAD_STATES, type WorkloadStatus } from "../workload-status.js";

@@ -1,7 +1,7 @@
 /** Calls Spawn, Stop, Logs and Workloads on a sidecar, for the command line. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MethodDefinition, ServiceError } from "@grpc/grpc-js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { cluster } from "../../../proto/messages.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { ClusterServiceDefinition } from "../../../api/messages/service-definition.js";

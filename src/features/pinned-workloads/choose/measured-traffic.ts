@@ -2,7 +2,7 @@
  * Reads where a workload's traffic went from its node's traffic reports, so that a move does not choose a node on which
  * the same traffic costs more.
  */
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { verifyStatement } from "../../../beacon/records/envelope.js";
 import {
   extractSignedUsageBytes,

@@ -3,7 +3,7 @@ import { beaconWithMeasuredBandwidth, isTrusted, type NodeView } from "../../../
 import { freeBandwidthValues, type NodeLoad, type NodeLoads } from "../../../policy/evaluate/candidates.js";
 import type { Resources, AllocationReservation } from "../../../agents/nomad/api.js";
 import type { Reservation } from "./reservations.js";
-import { groupByKey } from "../../../beacon/group-by.js";
+import { groupByKey } from "../../../base/group-by.js";
 
 export interface NomadResourceUsage {
   /** Keyed by Nomad client ID. */

@@ -6,12 +6,12 @@
  */
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
-import { optional, type RecordOf } from "../../../beacon/records/fields.js";
+import { optional, type RecordOf } from "../../../base/fields.js";
 import { isNotInFuture } from "../../../beacon/records/record.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
 import type { Self } from "../../../sidecar/self/self.js";
-import { count, jsonString, lenient, object, string, validItems } from "../../../beacon/json/json-fields.js";
+import { count, jsonString, lenient, object, string, validItems } from "../../../base/json/json-fields.js";
 
 const reservationFields = {
   job: string,

@@ -5,7 +5,7 @@
  */
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
-import { readJsonFile } from "../../../agents/read-file.js";
+import { readJsonFile } from "../../../base/node/read-file.js";
 import { SettingsError } from "../../../runtime/settings/setting-values.js";
 import { DRIVERS, type Driver } from "./reference.js";
 

@@ -4,9 +4,9 @@
  * with check-and-set.
  */
 import type { ConsulApi } from "../../../agents/consul/api.js";
-import { array, count, jsonString, lenient, object, string } from "../../../beacon/json/json-fields.js";
+import { array, count, jsonString, lenient, object, string } from "../../../base/json/json-fields.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
-import type { RecordOf } from "../../../beacon/records/fields.js";
+import type { RecordOf } from "../../../base/fields.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import type { Self } from "../../../sidecar/self/self.js";

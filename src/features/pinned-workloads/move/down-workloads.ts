@@ -4,7 +4,7 @@
  */
 import type { Logger } from "pino";
 import { NomadError } from "../../../agents/nomad/api.js";
-import { sanitizeText } from "../../../beacon/records/fields.js";
+import { sanitizeText } from "../../../base/fields.js";
 import { type DownWorkload, MAX_DOWN_WORKLOADS, type NodeState } from "../../../beacon/records/codecs/state-codec.js";
 import { workloadName } from "../../../beacon/records/workload-name.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";

@@ -7,7 +7,7 @@ import type { ConsulApi } from "../../../agents/consul/api.js";
 import { JOB_PREFIX } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation, ListedJob, NomadJob, NomadJobs } from "../../../agents/nomad/api.js";
 import { rejectIfFilteredByAcl } from "../../../agents/consul/complete-read.js";
-import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { type BlockingQuery, BlockingQueryCache, nodeListPauseMs } from "../../../runtime/blocking-query-cache.js";
 import type { PlacementSettings } from "../../placement/settings.js";

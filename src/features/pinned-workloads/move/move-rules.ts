@@ -16,7 +16,7 @@
  * workload stopped. Neither moves anything.
  */
 import { isNotInFuture } from "../../../beacon/records/record.js";
-import { formatTimeSpan, formatUtcTime } from "../../../beacon/text/time-text.js";
+import { formatTimeSpan, formatUtcTime } from "../../../base/text/time-text.js";
 import type { PlacementMeta } from "../../../agents/nomad/job-meta.js";
 import type { JobAllocation } from "../../../agents/nomad/api.js";
 import type { MoveCause } from "../metrics.js";

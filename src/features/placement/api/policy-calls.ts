@@ -17,7 +17,7 @@ import { CallError, type Handlers } from "../../../api/server/calls.js";
 import { type EventRegistration, eventHandler } from "../../../api/server/event-calls.js";
 import { policyMessage } from "../../../beacon/records/codecs/state-codec.js";
 import type { PolicyQueries, PolicyQuery } from "../policies/policy-queries.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { JobName } from "../../../agents/nomad/job-name.js";
 import type { Instance, Instances } from "../targets/instance.js";
 import { toPlacementError } from "../placement-error.js";

@@ -1,7 +1,7 @@
 /** Says which Nomad clients an install serves. The rules are those of the constraints in nomad/jobs/. */
 import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 
 const poolObstacle = json.object({ pool: json.string, reason: json.text });
 type PoolObstacle = ReturnType<typeof poolObstacle.read>;

@@ -3,7 +3,7 @@
  * mere existence of `skipped-nodes` to mean that new clients need another run.
  */
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { skippedNodesKey, unattendedScopeKey } from "../../../beacon/records/consul-documents.js";
 import { type InstallScope, installScope } from "./scope.js";
 

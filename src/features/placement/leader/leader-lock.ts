@@ -5,12 +5,12 @@
  * checks it again before each change. The other sidecars wait with a blocking query and need no session.
  * Only a process that can read Nomad takes or keeps the lock.
  */
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import type { ConsulConnection } from "../../../agents/consul/connect.js";
 import { CONTROLLER_NODE, placementPrefix } from "../../../beacon/records/consul-documents.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../../sidecar/self/self.js";
-import { stringEnum } from "../../../beacon/records/fields.js";
+import { stringEnum } from "../../../base/fields.js";
 import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import type { LeaderReport } from "./leader-report.js";
 import type { NomadAccess } from "./nomad-access.js";

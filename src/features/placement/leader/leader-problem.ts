@@ -3,10 +3,10 @@
  * with the leader's session.
  */
 import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import type { LeaderProblem } from "../../../beacon/records/codecs/watchdog-codec.js";
-import { sanitizeText } from "../../../beacon/records/fields.js";
+import { sanitizeText } from "../../../base/fields.js";
 
 /** The watchdog signs the problem into a record, which cannot hold every text. */
 const recordText = json.mapped(json.string, (text) => sanitizeText(text));

@@ -2,7 +2,7 @@
  * Declares what the leader says about itself in the value of its lock. A controller signs no record and Prometheus does
  * not scrape it, so commands and the watchdog read this report. A leader of release 0.8 writes none of these fields.
  */
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { MAX_DOWN_WORKLOADS } from "../../../beacon/records/codecs/state-codec.js";
 
 /**

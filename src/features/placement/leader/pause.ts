@@ -4,7 +4,7 @@
  */
 import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
 import type { PauseStatus } from "../../../beacon/diagnosis/summary/pause-status.js";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { KV_ROOT } from "../../../beacon/records/consul-documents.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../../sidecar/self/self.js";

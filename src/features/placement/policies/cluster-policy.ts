@@ -4,7 +4,7 @@
  * noticed.
  */
 import type { PolicyContext } from "../../../beacon/records/record.js";
-import { sanitizeText } from "../../../beacon/records/fields.js";
+import { sanitizeText } from "../../../base/fields.js";
 import type { Evaluator, PolicyIdentity } from "../../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import type { WasmHostObserver } from "../../../policy/wasm/wasm-host.js";
@@ -12,7 +12,7 @@ import { moduleNameOf, unpackIfBundle } from "../../../policy/wasm/opa-bundle.js
 import { WASM_LIMITS } from "../../../policy/wasm/wasm-module.js";
 import { policyHash } from "../../../policy/stored-policy.js";
 import { problemText } from "../../../policy/wording.js";
-import { readFileUpTo } from "../../../agents/read-file.js";
+import { readFileUpTo } from "../../../base/node/read-file.js";
 import { SettingsError } from "../../../runtime/settings/settings.js";
 import { resolvePolicyPath } from "../packaged-files.js";
 import type { StoredDocument } from "../stored-records.js";

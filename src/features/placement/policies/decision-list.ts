@@ -1,7 +1,7 @@
 /** Lists on disk the decisions that this node has stored in Consul KV, oldest first, so that it can delete old ones. */
 import { join } from "node:path";
-import * as json from "../../../beacon/json/json-fields.js";
-import { matching, type RecordOf } from "../../../beacon/records/fields.js";
+import * as json from "../../../base/json/json-fields.js";
+import { matching, type RecordOf } from "../../../base/fields.js";
 import { readDocument, writeDocument } from "../../../sidecar/disk/atomic-file.js";
 
 export const DECISION_LIST_FILE = "decisions.json";

@@ -1,5 +1,5 @@
 /** Turns what the registries say into places in the cluster. It does no I/O. */
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { locateInstance, selectedInstances, type TargetContext } from "../../../policy/evaluate/target-ends.js";
 import { isDnsName, parseSelector } from "../../../policy/file/service-selector.js";
 import { dnsProblemText, dnsWarningTexts } from "./dns-wording.js";

@@ -1,5 +1,5 @@
 /** Words the advice for a job that depends on several services, such as a database and a cache. */
-import { quoteForShell } from "../../../beacon/text/shell-word.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
 import { parseSelector, selectorName } from "../../../policy/file/service-selector.js";
 
 export const ONE_TARGET_ADVICE = "A job can follow only one service, so name the one that gets the most round trips.";

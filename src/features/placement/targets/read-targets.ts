@@ -5,7 +5,7 @@
 import { AgentError } from "../../../agents/agent-error.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { ApiError } from "../../../api/messages/api-error.js";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { isDnsName, selectorName } from "../../../policy/file/service-selector.js";
 import { isLeaderLockKey } from "../leader/leader-lock.js";
 import { PlacementError } from "../placement-error.js";

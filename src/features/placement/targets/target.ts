@@ -2,8 +2,8 @@
  * Says where a policy's target is, and how IBRL knows. The leader publishes this in its lock, so it must contain nothing
  * that changes with each measurement.
  */
-import * as json from "../../../beacon/json/json-fields.js";
-import { stringEnum } from "../../../beacon/records/fields.js";
+import * as json from "../../../base/json/json-fields.js";
+import { stringEnum } from "../../../base/fields.js";
 import type { Policies } from "../../../policy/decide.js";
 import type { ServiceNodes } from "../../../policy/evaluate/target-ends.js";
 import { parseSelector } from "../../../policy/file/service-selector.js";

@@ -3,7 +3,7 @@
  * eligibility-rules.ts decides. If Nomad refuses a call about one client, the keeper continues with the others.
  */
 import { undefinedOnError } from "../../../agents/agent-error.js";
-import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { isRefusal } from "../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { NomadClient } from "../../../agents/nomad/steering/clients.js";

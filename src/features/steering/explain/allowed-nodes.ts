@@ -1,6 +1,6 @@
 /** Finds the clients that a task group may use, and says if the policy's ranks were made for other ones. It is pure. */
 import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
-import { listText } from "../../../beacon/text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 import {
   ALL_POOLS,
   comparesAcrossPools,

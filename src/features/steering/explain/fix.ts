@@ -1,5 +1,5 @@
 /** Words the steps that give a task group ranks of the nodes that it may use. It is pure. */
-import { quoteForShell } from "../../../beacon/text/shell-word.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
 import { matchesPattern } from "../ranks/policies/ranked-names.js";
 import { policyOfAttribute } from "../ranks/rank.js";
 import type { GroupRanking, Mismatch } from "./allowed-nodes.js";

@@ -1,6 +1,6 @@
 /** Says whether the leader can move a task group's allocations, now and at the next failover. It is pure. */
 import { jobKey } from "../../../agents/nomad/job-name.js";
-import { quoteForShell } from "../../../beacon/text/shell-word.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
 import type { NamespacePermission } from "../../placement/leader/leader-report.js";
 import { ONE_TARGET_ADVICE } from "../../placement/targets/one-target.js";
 import type { Following, StoredMove } from "../ledger.js";

@@ -1,5 +1,5 @@
 /** Says which allocations a spread keeps far from the target, and whether a group can fail all at once. It is pure. */
-import { quoteForShell } from "../../../beacon/text/shell-word.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
 import { surplusSide } from "../follow/sides.js";
 import { isGood, type Side } from "../ranks/rank.js";
 import type { Sites } from "../sites/site-latencies.js";

@@ -1,6 +1,6 @@
 /** Says what else works against the ranks in a task group, and what its owner can do about that. It is pure. */
 import { CROSS_DATACENTERS_META_KEY } from "../../../agents/nomad/steering/move-keys.js";
-import { quoteForShell } from "../../../beacon/text/shell-word.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
 import { isClearlyWorse, RANK } from "../ranks/rank.js";
 import { alternativesTo, type GroupRanking } from "./allowed-nodes.js";
 import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";

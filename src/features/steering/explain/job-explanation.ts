@@ -1,5 +1,5 @@
 /** Says for each allocation of a user's job which nodes are better, why they are, and why the allocation is not there. It is pure. */
-import { groupBy } from "../../../beacon/group-by.js";
+import { groupBy } from "../../../base/group-by.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { failuresOf } from "../../../policy/explain/no-match.js";
 import { EQUALLY_GOOD_TEXT, reasonsRankedLower } from "../../../policy/explain/why.js";

@@ -8,7 +8,7 @@ import { servicesOfGroup } from "../../../agents/nomad/calls/service-uses.js";
 import type { JobName } from "../../../agents/nomad/job-name.js";
 import { type NodeRequirement, requirementsByGroup } from "../../../agents/nomad/node-filters.js";
 import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { LOAN_KEY } from "../ranks/loans/mark.js";
 import { isGood, RANK, rankKey, sideKey } from "../ranks/rank.js";
 import { policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
@@ -24,7 +24,7 @@ import { propertyLimitWarnings } from "./property-limits.js";
 import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
 
 export interface RankedJobReaderDeps {
-  eligibility: Pick<
+  steering: Pick<
     NomadSteering,
     "job" | "allocations" | "client" | "clients" | "clientsWithMeta" | "hasActiveDeployment"
   >;
@@ -45,15 +45,15 @@ export class RankedJobReader {
 
   /** Returns undefined if Nomad has no such job. Rejects with NomadError. */
   async read(name: JobName, dependents: readonly DependentJob[] = []): Promise<RankedJob | undefined> {
-    const { eligibility, userJobs, health } = this.deps;
-    const job = await undefinedOnError("not-found", eligibility.job(name));
+    const { steering, userJobs, health } = this.deps;
+    const job = await undefinedOnError("not-found", steering.job(name));
     if (job === undefined) return undefined;
-    const all = await eligibility.allocations(name);
+    const all = await steering.allocations(name);
     const live = all.filter(({ isLive }) => isLive);
     // Only a service keeps `count` allocations running, and has Nomad judge their health.
     const isJudged = job.isService && !job.isStopped;
     const healthOf = await health.read(job, isJudged ? live : []);
-    const isDeploying = await eligibility.hasActiveDeployment(name);
+    const isDeploying = await steering.hasActiveDeployment(name);
     const canaries = await userJobs.unpromotedCanaries(name);
     const requirements = requirementsByGroup(job.document);
     const groups = [];
@@ -91,7 +91,7 @@ export class RankedJobReader {
     }
     const rankings = [];
     for (const policy of new Set(groups.flatMap(({ policies }) => policies))) {
-      const clients = await cached(this.#ranksByPolicy, policy, () => readClientRanks(eligibility, policy));
+      const clients = await cached(this.#ranksByPolicy, policy, () => readClientRanks(steering, policy));
       rankings.push({ policy, clients });
     }
     const { isParent, datacenters, crossesDatacenters } = job;
@@ -110,13 +110,13 @@ export class RankedJobReader {
 
   async #limitWarnings(job: MovableJob, group: MovableGroup, ranked: RankedGroup): Promise<string[]> {
     if (group.distinctProperties.length === 0) return [];
-    const { eligibility } = this.deps;
+    const { steering } = this.deps;
     // A client without a rank can take an allocation too.
-    const listed = await (this.#allClients ??= eligibility.clients());
+    const listed = await (this.#allClients ??= steering.clients());
     const clients = listed.map((one) => ({ ...one, isSchedulable: one.isReady && one.isEligible, rank: RANK.noData }));
     const allowed = allowedClients({ job: { ...job, pool: poolOf(job) }, group: ranked, clients });
     const read = (id: string) =>
-      cached(this.#clientsById, id, () => undefinedOnError("not-found", eligibility.client(id)));
+      cached(this.#clientsById, id, () => undefinedOnError("not-found", steering.client(id)));
     return propertyLimitWarnings(job, group, {
       allowedIds: allowed.map(({ id }) => id),
       propertyOf: async (id, attribute) => (await read(id))?.properties.get(attribute),

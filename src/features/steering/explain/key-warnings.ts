@@ -8,8 +8,8 @@ import {
   LEAVE_DATA_META_KEY,
   MIN_HEALTHY_META_KEY,
 } from "../../../agents/nomad/steering/move-keys.js";
-import * as json from "../../../beacon/json/json-fields.js";
-import { nearestName } from "../../../beacon/text/nearest-name.js";
+import * as json from "../../../base/json/json-fields.js";
+import { nearestName } from "../../../base/text/nearest-name.js";
 
 type Level = "job" | "group" | "task";
 

@@ -11,7 +11,7 @@ import { taskGroups } from "../../../agents/nomad/decode.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { firstNamesText } from "../../../beacon/diagnosis/summary/own-failures.js";
-import { formatTimeSpan } from "../../../beacon/text/time-text.js";
+import { formatTimeSpan } from "../../../base/text/time-text.js";
 import type { Health } from "../health/health.js";
 import { lackOfStandIns, outageOf, type Sibling } from "../moves/caller-rules.js";
 import { jobText } from "../moves/move-step.js";

@@ -12,9 +12,9 @@ import {
   optional,
   string,
   text,
-} from "../../../beacon/json/json-fields.js";
-import { flag, type RecordOf } from "../../../beacon/records/fields.js";
-import { parseObject } from "../../../beacon/json/read-json.js";
+} from "../../../base/json/json-fields.js";
+import { flag, type RecordOf } from "../../../base/fields.js";
+import { parseObject } from "../../../base/json/read-json.js";
 import type { Rank } from "../ranks/rank.js";
 
 /** No policy can have this name. That matters because a sidecar of release 0.5 responds with its policies. */

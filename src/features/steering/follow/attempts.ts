@@ -5,7 +5,7 @@
  */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { FollowAttempt } from "../ledger.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { replacementsOf } from "../moves/move-progress.js";

@@ -3,7 +3,7 @@ import type { GroupAllocation } from "../../../agents/nomad/steering/allocations
 import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { FOLLOW_META_KEY } from "../../../agents/nomad/steering/move-keys.js";
 import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
-import { groupByKey } from "../../../beacon/group-by.js";
+import { groupByKey } from "../../../base/group-by.js";
 import { ALL_POOLS } from "../../../policy/file/among.js";
 import { DEFAULT_MIN_HEALTHY, riskOfMoving, tieToNode } from "../moves/allocation-rules.js";
 import type { GroupObstacle, Verdict } from "../moves/stay-reason.js";

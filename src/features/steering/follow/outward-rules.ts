@@ -1,6 +1,6 @@
 /** Decides how a group spreads out again that has too much in its target's zone. It does no I/O. */
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
-import { groupBy, groupByKey } from "../../../beacon/group-by.js";
+import { groupBy, groupByKey } from "../../../base/group-by.js";
 import type { StayReason, Verdict } from "../moves/stay-reason.js";
 import type { RankedClient, RankScope } from "../ranks/rank.js";
 import type { FollowedJob } from "./attempts.js";

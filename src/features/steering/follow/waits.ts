@@ -7,7 +7,7 @@
  * A wait begins as `counting`. It ends when settled ranks show no better node, or after a long pause.
  */
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
-import { groupBy } from "../../../beacon/group-by.js";
+import { groupBy } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { retainJobs } from "../moves/job-turns.js";
 import type { Stay } from "../moves/stay.js";

@@ -1,7 +1,7 @@
 /** Reads the present state of allocations' services from Consul or Nomad, and joins it with that of their tasks. */
 import { AgentError } from "../../../agents/agent-error.js";
 import type { ConsulApi } from "../../../agents/consul/api.js";
-import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";

@@ -1,5 +1,5 @@
 /** Counts one sidecar's last handshakes with one host, and decides when they show a fault. It does no I/O. */
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { type HandshakeReport, REPORTED_HANDSHAKES } from "../../../beacon/records/codecs/handshake-codec.js";
 
 /** A `late` handshake has needed a retransmission. A `refused` one shows a working path, but may come from a firewall. */

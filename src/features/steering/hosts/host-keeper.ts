@@ -5,10 +5,10 @@
 import { isDeepStrictEqual } from "node:util";
 import type { ConsulApi, MemberStatus } from "../../../agents/consul/api.js";
 import { handshakesByHost, type SignedHandshakes } from "../../../beacon/diagnosis/summary/watched-hosts.js";
-import { groupBy } from "../../../beacon/group-by.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { groupBy } from "../../../base/group-by.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { handshakeStatusOf, MAX_TARGET_HOSTS } from "../../../beacon/records/codecs/handshake-codec.js";
-import { compareStrings, NAME_RULE, sanitizeText } from "../../../beacon/records/fields.js";
+import { compareStrings, NAME_RULE, sanitizeText } from "../../../base/fields.js";
 import { selectedInstances } from "../../../policy/evaluate/target-ends.js";
 import { isDnsName, parseSelector } from "../../../policy/file/service-selector.js";
 import { type HostList, readTargetHosts, type TargetHost, targetHostsKey } from "../../../sidecar/view/target-hosts.js";

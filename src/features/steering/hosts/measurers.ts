@@ -1,5 +1,5 @@
 /** Chooses the few sidecars that test the targets' hosts, so that the load does not grow with the cluster. It is pure. */
-import { groupByKey } from "../../../beacon/group-by.js";
+import { groupByKey } from "../../../base/group-by.js";
 import { isInService, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { MAX_MEASURERS } from "../../../sidecar/view/target-hosts.js";
 import type { Sites } from "../sites/site-latencies.js";

@@ -8,8 +8,8 @@ import {
   LEAVE_DATA_META_KEY,
   MIN_HEALTHY_META_KEY,
 } from "../../../agents/nomad/steering/move-keys.js";
-import { quoteForShell } from "../../../beacon/text/shell-word.js";
-import { formatTimeSpan, formatUtcTime } from "../../../beacon/text/time-text.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
+import { formatTimeSpan, formatUtcTime } from "../../../base/text/time-text.js";
 import { healthText, type Shortfall, shortfallText, type UnhealthyAllocation } from "../health/health-text.js";
 
 const REASONS = {

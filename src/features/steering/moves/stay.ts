@@ -1,7 +1,7 @@
 /** Declares an allocation's stay on its node. It does no I/O. */
 import { missingCapability } from "../../../agents/nomad/api.js";
 import type { JobName } from "../../../agents/nomad/job-name.js";
-import { groupByKey } from "../../../beacon/group-by.js";
+import { groupByKey } from "../../../base/group-by.js";
 import { errorMessage } from "../../../runtime/error-message.js";
 import type { StayReason } from "./stay-reason.js";
 

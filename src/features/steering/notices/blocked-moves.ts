@@ -1,7 +1,7 @@
 /** Tracks the jobs whose moves unreadable health or a refused call blocks. README.md says what ends an entry. */
 import { NomadError } from "../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
-import { groupByKey } from "../../../beacon/group-by.js";
+import { groupByKey } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { policiesOf } from "../follow/follow-rules.js";
 import { hasTurn } from "../follow/timing-rules.js";

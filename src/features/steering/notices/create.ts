@@ -28,7 +28,7 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
   const { consul, consulHealth } = agents;
   const { lock } = placement;
   const { clock } = runtime;
-  const nomad = agents.nomad.eligibility;
+  const nomad = agents.nomad.steering;
   const keeper = new NoticeKeeper({
     consul,
     nomad,

@@ -5,7 +5,7 @@
 import { isRefusal, missingCapability } from "../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { JobName } from "../../../agents/nomad/job-name.js";
-import { groupByKey } from "../../../beacon/group-by.js";
+import { groupByKey } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { NamespacePermission } from "../../placement/leader/leader-report.js";
 import type { FollowingJobs } from "../follow/following-jobs.js";

@@ -3,10 +3,10 @@
  * with its leader, and a leader of release 0.9 drops what it does not know from the ledger.
  */
 import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { firstNamesOf, type NoticeKind, type SignedNotice } from "../../../beacon/records/codecs/watchdog-codec.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
-import { flag, type RecordOf, sanitizeText } from "../../../beacon/records/fields.js";
+import { flag, type RecordOf, sanitizeText } from "../../../base/fields.js";
 import { servedFields } from "../ledger.js";
 import { jobText } from "../moves/move-step.js";
 

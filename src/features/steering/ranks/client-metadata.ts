@@ -3,7 +3,7 @@
  * to 10 s later, and a write that timed out can still take effect. So only what the servers show counts as written.
  */
 import { undefinedOnError } from "../../../agents/agent-error.js";
-import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { type NodeMeta, NomadError, type NomadNode } from "../../../agents/nomad/api.js";
 import type { NomadConnection } from "../../../agents/nomad/connect.js";
 import type { ClientValues } from "../../../policy/file/among.js";

@@ -8,7 +8,7 @@ import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { FailedAllocation, NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
-import { groupByKey } from "../../../beacon/group-by.js";
+import { groupByKey } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { RANK, type RankedClient } from "./rank.js";
 

@@ -1,5 +1,5 @@
 /** Holds the ranks and sides of one policy, and changes them only after a hold-down time. It does no I/O. */
-import { groupBy } from "../../../beacon/group-by.js";
+import { groupBy } from "../../../base/group-by.js";
 import { type Contender, nodesNeededForSample, rankByBands } from "./bands.js";
 import type { Borrowed } from "./loans/lenders.js";
 import { isGood, RANK, type Rank, type RankedClient, type Side } from "./rank.js";

@@ -3,7 +3,7 @@
  * ranks do this: a decision's scores are signed and replayed, and a rule on the reputation still applies. It is pure.
  */
 import { median } from "../../../beacon/quality/statistics.js";
-import { PPM } from "../../../beacon/records/fields.js";
+import { PPM } from "../../../base/fields.js";
 import type { ScoreTermResult } from "../../../policy/evaluate/evaluator.js";
 import type { Policy } from "../../../policy/file/policy.js";
 

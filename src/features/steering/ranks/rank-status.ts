@@ -1,5 +1,5 @@
 /** The leader publishes in its lock how each policy's ranks fare, so the status ends with its leadership. */
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { targetField } from "../../placement/targets/target.js";
 import { matchesPattern } from "./policies/ranked-names.js";
 

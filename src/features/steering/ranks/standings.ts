@@ -1,7 +1,7 @@
 /** Applies a policy to the nodes for all jobs at once, and says of each node how it stands. It does no I/O. */
 import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
 import { type LinkView, measuredLinks } from "../../../beacon/quality/links.js";
-import { PPM } from "../../../beacon/records/fields.js";
+import { PPM } from "../../../base/fields.js";
 import { type AppliedPolicy, decide, type DecideInput, type Decision } from "../../../policy/decide.js";
 import {
   type Candidate,

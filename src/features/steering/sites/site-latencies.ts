@@ -3,7 +3,7 @@
  * Nodes are grouped by single-linkage clustering, and each group is divided by zone into sites. A zone never joins
  * nodes, so a slow node stays a site of its own. A pair gets the median of the probed links between its two sites.
  */
-import { groupByKey } from "../../../beacon/group-by.js";
+import { groupByKey } from "../../../base/group-by.js";
 import { median } from "../../../beacon/quality/statistics.js";
 import { guessZones } from "./guessed-zones.js";
 import type { Nearest } from "./nearest.js";

@@ -2,7 +2,7 @@
  * Lets the zone of a policy's target win, even if the other zones are so close that their latencies would tie. The rule
  * lowers only the scores behind the ranks, so limits, displayed latencies and signed decisions stay as measured.
  */
-import { PPM } from "../../../beacon/records/fields.js";
+import { PPM } from "../../../base/fields.js";
 import type { ScoreTermResult } from "../../../policy/evaluate/evaluator.js";
 import { termScore } from "../../../policy/evaluate/scoring.js";
 import type { TargetEnds } from "../../../policy/evaluate/target-ends.js";

@@ -10,7 +10,7 @@ import {
   type ReadHandler,
   WEB_UI_NOT_FOUND,
 } from "../../../api/server/http-route.js";
-import { NAME_RULE } from "../../../beacon/records/fields.js";
+import { NAME_RULE } from "../../../base/fields.js";
 import type { ibrl } from "../../../proto/messages.js";
 import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import type { MonthSummary } from "./month-summary.js";

@@ -1,12 +1,12 @@
 /** Finds the times and nodes of a range that the reports and monthly totals do not cover. Pure. */
-import { groupBy, groupByKey } from "../../../beacon/group-by.js";
+import { groupBy, groupByKey } from "../../../base/group-by.js";
 import type { Coverage, Gap } from "../../../beacon/proofs/monthly-total.js";
 import { REPORT_DUE_MS } from "../../../beacon/proofs/usage.js";
 import { floorToPeriodStart, type UsageStatement } from "../../../beacon/proofs/usage-record.js";
 import { USAGE_PREFIX } from "../../../beacon/records/consul-documents.js";
 import type { Signed } from "../../../beacon/records/envelope.js";
-import { compareStrings } from "../../../beacon/records/fields.js";
-import { HOUR_MS } from "../../../beacon/text/time-text.js";
+import { compareStrings } from "../../../base/fields.js";
+import { HOUR_MS } from "../../../base/text/time-text.js";
 import { type MachineRecords, nodeId, recordsByMachine, type UsageRecords } from "./rows.js";
 import type { BilledNode, VerifiedUsage } from "./verify.js";
 

@@ -1,10 +1,10 @@
 /** Decides which traffic data of departed machines no bill needs any more. Pure. */
 import type { KvEntry } from "../../../agents/consul/api.js";
-import { groupByKey } from "../../../beacon/group-by.js";
+import { groupByKey } from "../../../base/group-by.js";
 import { containsPeriod, MONTHLY_TOTAL, parseMonthStart } from "../../../beacon/proofs/monthly-total.js";
 import { extractSignedUsageBytes, parseUsageKey, USAGE } from "../../../beacon/proofs/usage-record.js";
 import { type Purpose, verifyStatement } from "../../../beacon/records/envelope.js";
-import { DAY_MS, startOfMonth } from "../../../beacon/text/time-text.js";
+import { DAY_MS, startOfMonth } from "../../../base/text/time-text.js";
 import { DEAD_AFTER_DAYS } from "../../../sidecar/watch/records/dead-records.js";
 
 /** `key` is the KV key of a traffic report or a monthly total. */

@@ -1,8 +1,8 @@
 /** Sums this month's traffic by job for the web UI. It holds the records of only one node at a time. */
-import { groupBy } from "../../../beacon/group-by.js";
+import { groupBy } from "../../../base/group-by.js";
 import { pricedAmountOf, sumCharges, unpricedBytesOf } from "../../../beacon/proofs/charges.js";
 import { formatMonth, type MonthlyRow } from "../../../beacon/proofs/monthly-total.js";
-import { startOfMonth } from "../../../beacon/text/time-text.js";
+import { startOfMonth } from "../../../base/text/time-text.js";
 import { findIncomplete, findMissing, type Missing } from "./coverage.js";
 import { billRows, dearestFirst, isIncomplete, jobId, sumByJob } from "./rows.js";
 import { readStoredUsage, type UsageStore } from "./stored-usage.js";

@@ -3,7 +3,7 @@
  * disk that it lacks, so one step serves the first start, a restart and the end of each period.
  */
 import { setImmediate } from "node:timers/promises";
-import { groupBy, groupByKey } from "../../../beacon/group-by.js";
+import { groupBy, groupByKey } from "../../../base/group-by.js";
 import {
   formatMonth,
   MONTHLY_TOTAL,
@@ -11,11 +11,11 @@ import {
   type MonthlyTotal,
   monthlyTotalKey,
 } from "../../../beacon/proofs/monthly-total.js";
-import { startOfMonth } from "../../../beacon/text/time-text.js";
+import { startOfMonth } from "../../../base/text/time-text.js";
 import { extractSignedUsageBytes, parsePeriodStart, type UsageStatement } from "../../../beacon/proofs/usage-record.js";
 import { signedDocument } from "../../../beacon/records/consul-documents.js";
 import { type Signed, verifyStatement } from "../../../beacon/records/envelope.js";
-import { toHex } from "../../../beacon/records/fields.js";
+import { toHex } from "../../../base/fields.js";
 import type { Clock } from "../../../runtime/clock.js";
 import {
   type SeriesDirectory,

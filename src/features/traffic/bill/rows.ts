@@ -1,6 +1,6 @@
 /** Turns traffic reports and monthly totals into rows of one shape, and adds such rows up. Pure. */
-import { groupBy } from "../../../beacon/group-by.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { groupBy } from "../../../base/group-by.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { containsPeriod, type Mark, type MonthlyRow, type MonthlyTotal } from "../../../beacon/proofs/monthly-total.js";
 import {
   chargeOf,

@@ -4,8 +4,8 @@
  */
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { listKeys, readKeys } from "../../../agents/consul/complete-read.js";
-import { groupByKey } from "../../../beacon/group-by.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { groupByKey } from "../../../base/group-by.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { containsPeriod, isWithinQuery, parseMonthStart } from "../../../beacon/proofs/monthly-total.js";
 import {
   isInheritedUsageKey,

@@ -4,11 +4,11 @@
  */
 import { BlockList, isIP, isIPv6, SocketAddress } from "node:net";
 import type { ConsulApi } from "../../../agents/consul/api.js";
-import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import type { TrafficEnd, UsageStatement } from "../../../beacon/proofs/usage-record.js";
 import { parseSignedDocument, stateKey } from "../../../beacon/records/consul-documents.js";
 import { STATE, verifyStatement } from "../../../beacon/records/envelope.js";
-import { sanitizeText } from "../../../beacon/records/fields.js";
+import { sanitizeText } from "../../../base/fields.js";
 import { DESTINATIONS, listedPrice } from "../../../beacon/records/prices.js";
 import type { NodeState } from "../../../beacon/records/record.js";
 import type { Clock } from "../../../runtime/clock.js";

@@ -15,7 +15,7 @@
 import { isIP, isIPv6, SocketAddress } from "node:net";
 import type { Endpoint, NodeState } from "../../../beacon/records/record.js";
 import type { PeerReach } from "../../../sidecar/probe/thread/reach-history.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 
 export type CounterKind = "served" | "own" | "far" | "uplink" | "forwarded" | "sender";
 

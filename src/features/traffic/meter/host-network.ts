@@ -1,7 +1,7 @@
 /** Reads this host's interfaces, addresses and routes, as far as the meter needs them. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { array, lenient, object, string } from "../../../beacon/json/json-fields.js";
+import { array, lenient, object, string } from "../../../base/json/json-fields.js";
 import { LINUX } from "../../../sidecar/measure/counters/counter-reader.js";
 import { parseNetDev } from "../../../sidecar/measure/interfaces.js";
 import { chooseUplinks, CONTAINER_BRIDGES, DOCKER_BRIDGE, type HostInterface } from "./uplinks.js";

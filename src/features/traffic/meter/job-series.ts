@@ -1,7 +1,7 @@
 /** Exports traffic and its cost by job and destination, in a bounded number of Prometheus series. */
 import type { PricedTraffic } from "../../../beacon/proofs/usage-record.js";
 import { destinationName, knownPrice } from "../../../beacon/records/prices.js";
-import { DAY_MS } from "../../../beacon/text/time-text.js";
+import { DAY_MS } from "../../../base/text/time-text.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { TrafficMetrics } from "../metrics.js";
 import type { LocalAllocation } from "./counters.js";

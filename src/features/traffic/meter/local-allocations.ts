@@ -1,6 +1,6 @@
 /** Follows which of this node's allocations the meter must count, and how each is connected. */
 import type { NodeAllocation } from "../../../agents/nomad/api.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { type LocalAllocation, withValidAddresses } from "./counters.js";
 
 export class LocalAllocations {

@@ -13,7 +13,7 @@ import {
 } from "../../../beacon/proofs/usage-record.js";
 import { pinKey } from "../../../beacon/records/consul-documents.js";
 import { readUnverifiedKey } from "../../../beacon/records/envelope.js";
-import { toHex } from "../../../beacon/records/fields.js";
+import { toHex } from "../../../base/fields.js";
 import { verifyPinTerms } from "../../../beacon/trust/pin-terms.js";
 import { parsePin } from "../../../beacon/trust/pins.js";
 import type { Clock } from "../../../runtime/clock.js";

@@ -3,7 +3,7 @@
  * period ends. After a restart within the period, the stored report is continued.
  */
 import type { Signed } from "../../../beacon/records/envelope.js";
-import { RecordError } from "../../../beacon/records/fields.js";
+import { RecordError } from "../../../base/fields.js";
 import type { Price } from "../../../beacon/records/prices.js";
 import { isNotInFuture } from "../../../beacon/records/record.js";
 import {

@@ -3,7 +3,7 @@
  * current period is written at most once per publish interval, and a finished one as soon as the rate limit allows.
  */
 import { usagePrefix } from "../../../beacon/records/consul-documents.js";
-import { groupByKey } from "../../../beacon/group-by.js";
+import { groupByKey } from "../../../base/group-by.js";
 import { parseMonthStart } from "../../../beacon/proofs/monthly-total.js";
 import {
   type ByteCounts,

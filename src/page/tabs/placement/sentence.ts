@@ -1,5 +1,5 @@
 /** Words the sentence that leads the tab "Placement". */
-import { listText } from "../../../beacon/text/figure-text.js";
+import { listText } from "../../../base/text/figure-text.js";
 import type {
   PageAllocation,
   PagePlacement,

@@ -1,8 +1,8 @@
 /** Draws the zones as columns, with the database, the nodes and their allocations. */
 import { useState } from "preact/hooks";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
-import { groupBy } from "../../../beacon/group-by.js";
-import { listText } from "../../../beacon/text/figure-text.js";
+import { groupBy } from "../../../base/group-by.js";
+import { listText } from "../../../base/text/figure-text.js";
 import { rankWords } from "../../../cli/placement/jobs/rank-text.js";
 import type {
   PageAllocation,

@@ -5,7 +5,7 @@ import { networkInterfaces } from "node:os";
 import { promisify } from "node:util";
 import { COUNTER_SOURCES, type Kernel } from "../../../beacon/diagnosis/causes/sources.js";
 import type { SlowPort } from "../../../beacon/records/record.js";
-import { DEVICE_RULE } from "../../../beacon/records/fields.js";
+import { DEVICE_RULE } from "../../../base/fields.js";
 import { Semaphore } from "../../../runtime/limits/semaphore.js";
 
 export interface HostKernel extends Kernel {

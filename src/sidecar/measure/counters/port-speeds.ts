@@ -1,7 +1,7 @@
 /** Remembers the highest speed of each port on disk, because a bad cable often shows first after a reboot. */
 import { join } from "node:path";
 import type { Logger } from "pino";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import type { SlowPort } from "../../../beacon/records/record.js";
 import { readDocument, writeDocument } from "../../disk/atomic-file.js";
 import type { PortMode } from "./counter-reader.js";

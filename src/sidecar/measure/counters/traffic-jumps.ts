@@ -3,10 +3,10 @@ import { GRACE_PERIOD_MS, QUEUE_FILL_MS } from "../../../beacon/diagnosis/causes
 import { isDelay } from "../../../beacon/diagnosis/detect/delay.js";
 import { type CountedProbe, hasRtt } from "../../../beacon/diagnosis/detect/probes.js";
 import { median } from "../../../beacon/quality/statistics.js";
-import { MAX_U32 } from "../../../beacon/records/fields.js";
+import { MAX_U32 } from "../../../base/fields.js";
 import type { BusyPeriod, SignedLinkReport } from "../../../beacon/records/record.js";
 import { MAX_CAUSES } from "../../../beacon/records/codecs/state-codec.js";
-import { DAY_MS } from "../../../beacon/text/time-text.js";
+import { DAY_MS } from "../../../base/text/time-text.js";
 
 export interface TrafficTotals {
   receiveBytes: number;

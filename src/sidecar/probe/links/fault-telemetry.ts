@@ -4,9 +4,9 @@
  */
 import type { Logger } from "pino";
 import { FAULT_CLASSIFICATION } from "../../../beacon/diagnosis/kinds.js";
-import { groupBy } from "../../../beacon/group-by.js";
+import { groupBy } from "../../../base/group-by.js";
 import type { LinkFault, PeerFault } from "../../../beacon/records/record.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 
 interface FaultEntry extends PeerFault {
   /** When the fault first began, even if it has ended and recurred since. */

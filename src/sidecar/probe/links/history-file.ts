@@ -3,7 +3,7 @@
  * per link and five-minute step.
  */
 import { join } from "node:path";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import type { SavedHistory } from "./link-history.js";
 import { readPrivateFile, writeAtomically } from "../../disk/atomic-file.js";
 import { convertVersion1History } from "../../earlier-releases.js";

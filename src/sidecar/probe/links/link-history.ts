@@ -7,7 +7,7 @@ import type { StoredBaseline } from "../../../beacon/diagnosis/detect/link-judge
 import { measuredLinks, type LinkView } from "../../../beacon/quality/links.js";
 import type { SignedLinkReport } from "../../../beacon/records/record.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
 

@@ -13,7 +13,7 @@ import {
   type PeerFault,
   type SignedLinkReport,
 } from "../../../beacon/records/record.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
 import type { SavedObservations } from "../../disk/observation-file.js";

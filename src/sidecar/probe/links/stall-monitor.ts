@@ -6,7 +6,7 @@
  * The monitor has no timer of its own. It samples the probing loop, which sleeps for about a second at a time. The
  * share of late wake-ups equals the share of stalled time, so each late sleep counts with its whole length.
  */
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { median } from "../../../beacon/quality/statistics.js";
 import { MAX_RTT_US } from "../../../beacon/records/codecs/beacon-codec.js";
 import type { NodeState } from "../../../beacon/records/record.js";

@@ -1,7 +1,7 @@
 /** Saves the uptime histories. They have a file of their own, so that they also outlast a rollback to release 0.5. */
 import { join } from "node:path";
-import * as json from "../../../beacon/json/json-fields.js";
-import { flag, matching, optional } from "../../../beacon/records/fields.js";
+import * as json from "../../../base/json/json-fields.js";
+import { flag, matching, optional } from "../../../base/fields.js";
 import { readDocument, writeAtomically } from "../../disk/atomic-file.js";
 import { type NodeHistory, UptimeLog } from "./uptime-log.js";
 

@@ -1,7 +1,7 @@
 /** Remembers for how long this node has seen each other node up and down, in one total per UTC day. Pure. */
-import { PPM } from "../../../beacon/records/fields.js";
+import { PPM } from "../../../base/fields.js";
 import type { UptimeReport } from "../../../beacon/records/record.js";
-import { DAY_MS } from "../../../beacon/text/time-text.js";
+import { DAY_MS } from "../../../base/text/time-text.js";
 
 const WINDOW_DAYS = 30;
 /** Days are dropped by their number and not by their age, so that a jump of the clock erases nothing. */

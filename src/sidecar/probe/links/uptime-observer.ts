@@ -7,7 +7,7 @@
  * sidecars still has the node, and then it counts from its start.
  */
 import { keyIdOf } from "../../../beacon/records/keys.js";
-import { DAY_MS } from "../../../beacon/text/time-text.js";
+import { DAY_MS } from "../../../base/text/time-text.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
 import type { KnownPeers } from "../peers/known-peers.js";

@@ -10,7 +10,7 @@
 import { isSampledObserver, OBSERVERS_PER_NODE } from "../../../beacon/quality/draw.js";
 import { coordinateDistanceUs } from "../../../beacon/quality/coordinate.js";
 import type { NodeState, ProbeContact } from "../../../beacon/records/record.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../self/self.js";
 import type { PeerRecords } from "../../watch/peer-records.js";

@@ -5,7 +5,7 @@
 import type { FlowPorts } from "../../../beacon/diagnosis/detect/loss.js";
 import { MAX_TRACED_PORTS } from "../../../beacon/records/codecs/link-codec.js";
 import type { LinkFault, ScanCoverage } from "../../../beacon/records/record.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { TcpResult } from "../../self/tcp-test.js";
 import { LinkEstimator, type SmallProbe } from "./link-estimator.js";

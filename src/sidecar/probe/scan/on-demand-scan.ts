@@ -6,7 +6,7 @@
 import { type FlowPorts, judgeLoss } from "../../../beacon/diagnosis/detect/loss.js";
 import type { PathTrace } from "../../../beacon/records/codecs/link-codec.js";
 import { median } from "../../../beacon/quality/statistics.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { LinkScan } from "./link-scan.js";
 import type { PacketSizes } from "./packet-sizes.js";

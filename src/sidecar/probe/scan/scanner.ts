@@ -9,7 +9,7 @@
 import { mayContinue, type ScanResult, usualLossOf } from "../../../beacon/diagnosis/detect/loss.js";
 import { MIN_INTERRUPTION_PROBES } from "../../../beacon/diagnosis/detect/loss-window.js";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { TokenBucket } from "../../../runtime/limits/token-bucket.js";
 import { LinkScan } from "./link-scan.js";

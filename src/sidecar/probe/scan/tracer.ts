@@ -3,7 +3,7 @@
  * link in ten minutes. The targets come from the signed records of members, and the ports from the link's scan.
  */
 import type { FlowPorts } from "../../../beacon/diagnosis/detect/loss.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { type FlowTrace, MAX_TRACES, type PathTrace } from "../../../beacon/records/codecs/link-codec.js";
 import type { PeerFault } from "../../../beacon/records/record.js";
 import type { Clock } from "../../../runtime/clock.js";

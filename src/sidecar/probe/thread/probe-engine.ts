@@ -6,7 +6,7 @@
 import { isPeerUnresponsive } from "../../../beacon/quality/node-summary.js";
 import type { LinkSummary } from "../../../beacon/quality/statistics.js";
 import { ProbeWindow } from "../../../beacon/quality/window.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { childController } from "../../../runtime/child-signal.js";
 import { systemClock, msUntilTick } from "../../../runtime/clock.js";
 import { type ScanFigures, scanNow } from "../scan/on-demand-scan.js";

@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { Worker } from "node:worker_threads";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { Backoff } from "../../../runtime/limits/backoff.js";
 import { ReachHistory } from "./reach-history.js";
 import type { PingOptions, PingResult } from "./ping.js";

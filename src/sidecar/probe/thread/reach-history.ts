@@ -4,7 +4,7 @@
  */
 import type { CountedProbe } from "../../../beacon/diagnosis/detect/probes.js";
 import { UNRESPONSIVE_AFTER_PROBES } from "../../../beacon/quality/node-summary.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { TargetSample } from "./probe-report.js";
 
 /**

@@ -12,7 +12,7 @@ import type { OwnPin } from "./own-pin.js";
 import { type Identity, readIdentity } from "../../disk/identity.js";
 import { adoptNextKey, readNextKey, writeOwnRotations } from "../../disk/rotation-files.js";
 import type { NodeRef, Self } from "../../self/self.js";
-import { toHex } from "../../../beacon/records/fields.js";
+import { toHex } from "../../../base/fields.js";
 
 export interface KeyRotatorDeps {
   clock: Pick<Clock, "nowMs">;

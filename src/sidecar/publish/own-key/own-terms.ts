@@ -1,9 +1,9 @@
 /** Decides whether this machine may take its name from an earlier one, and signs the terms of its own pin. */
 import type { ConsulApi } from "../../../agents/consul/api.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { signRecord } from "../../../beacon/records/envelope.js";
-import { toBase64 } from "../../../beacon/records/fields.js";
-import { startOfMonth } from "../../../beacon/text/time-text.js";
+import { toBase64 } from "../../../base/fields.js";
+import { startOfMonth } from "../../../base/text/time-text.js";
 import {
   boundNodeIdOf,
   MAX_PREDECESSORS,

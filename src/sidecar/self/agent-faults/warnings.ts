@@ -6,7 +6,7 @@
  */
 import type { Member } from "../../../agents/consul/api.js";
 import type { AgentCauseName } from "../../../beacon/diagnosis/causes/agent-causes.js";
-import { groupBy } from "../../../beacon/group-by.js";
+import { groupBy } from "../../../base/group-by.js";
 
 interface Sign {
   cause: AgentCauseName;

@@ -39,7 +39,7 @@ import {
 import type { NodeState } from "../../../beacon/records/record.js";
 import { isUntimely, reject, type Rejection } from "../../../beacon/records/rejection.js";
 import { INVALID_ACKNOWLEDGEMENT_DATE } from "../../../beacon/trust/node-view.js";
-import { omitUndefined } from "../../../beacon/omit-undefined.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { VerificationCache } from "./verification-cache.js";
 

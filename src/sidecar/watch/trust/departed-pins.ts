@@ -4,9 +4,9 @@
  */
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { applyInOrder, deleteOperations } from "../../../agents/consul/kv-transactions.js";
-import * as json from "../../../beacon/json/json-fields.js";
+import * as json from "../../../base/json/json-fields.js";
 import { pinsPrefix, rotationsPrefix } from "../../../beacon/records/consul-documents.js";
-import { DAY_MS } from "../../../beacon/text/time-text.js";
+import { DAY_MS } from "../../../base/text/time-text.js";
 import { boundNodeIdOf } from "../../../beacon/trust/pin-terms.js";
 import { parsePin } from "../../../beacon/trust/pins.js";
 import { MAX_PIN_BYTES } from "../catalog.js";

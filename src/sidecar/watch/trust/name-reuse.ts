@@ -5,7 +5,7 @@
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import type { ConsulApi, ReadOptions } from "../../../agents/consul/api.js";
 import { MAX_CONCURRENT_READS } from "../../../agents/consul/complete-read.js";
-import { forEachConcurrently } from "../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { boundNodeIdOf, verifyPinTerms } from "../../../beacon/trust/pin-terms.js";
 import type { Pin, PinStore, PinUpdate } from "../../../beacon/trust/pins.js";
 

@@ -2,7 +2,7 @@ import { statSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type ConsulSettings, consulSettingsFrom } from "../../../../src/agents/consul/settings.js";
 import { displayAddress } from "../../../../src/agents/settings.js";
-import { SettingsError } from "../../../../src/agents/setting-text.js";
+import { SettingsError } from "../../../../src/base/node/setting-text.js";
 import { TokenSource } from "../../../../src/agents/consul/token.js";
 import { tempDir } from "../../../harness/temp-dir.js";
 

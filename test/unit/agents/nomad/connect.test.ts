@@ -466,7 +466,7 @@ describe("a plan with a workload identity, which Nomad before 2.0.4 cannot look 
   test("succeeds without ACLs, for a spawn and for a move", async () => {
     const nomad = await nomadThat(json({ FailedTGAllocs: null }));
     expect((await nomad.plan({ ID: "web" })).problems).toEqual([]);
-    expect(await nomad.eligibility.planExtraAllocation(job, "front")).toEqual([]);
+    expect(await nomad.steering.planExtraAllocation(job, "front")).toEqual([]);
   });
 
   test("asks for a token with ACLs", async () => {

@@ -8,7 +8,7 @@ import fc from "fast-check";
 import { connectNomad } from "../../../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../../../src/agents/nomad/settings.js";
 import { displayAddress } from "../../../../src/agents/settings.js";
-import { SettingsError } from "../../../../src/agents/setting-text.js";
+import { SettingsError } from "../../../../src/base/node/setting-text.js";
 import { tempDir } from "../../../harness/temp-dir.js";
 
 describe("nomadSettingsFrom", () => {

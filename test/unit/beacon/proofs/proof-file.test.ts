@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
-import { readJson } from "../../../../src/beacon/json/read-json.js";
+import { readJson } from "../../../../src/base/json/read-json.js";
 import { BEACON, signRecord, type Signed } from "../../../../src/beacon/records/envelope.js";
 import { PROOF, type ProofSegment } from "../../../../src/beacon/proofs/proof-record.js";
 import {

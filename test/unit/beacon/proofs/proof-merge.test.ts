@@ -1,7 +1,7 @@
 /** Tests merging and extracting proofs, and that any change to the resulting files is detected. */
 import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
-import { readJson } from "../../../../src/beacon/json/read-json.js";
+import { readJson } from "../../../../src/base/json/read-json.js";
 import { type ProofFile } from "../../../../src/beacon/proofs/proof-file.js";
 import {
   extractProof,
@@ -14,7 +14,7 @@ import {
   verifyMergedProofs,
 } from "../../../../src/beacon/proofs/proof-merge.js";
 import { signRotation } from "../../../../src/beacon/records/rotation.js";
-import { merkleRoot } from "../../../../src/beacon/merkle.js";
+import { merkleRoot } from "../../../../src/base/merkle.js";
 import { proofVerifyDocument, proofVerifyText } from "../../../../src/cli/proofs/proofs.js";
 import { verifyAndSummarizeDecision } from "../../../../src/policy/decision/decision-document.js";
 import { base64, fileOf, rootOver, segmentAfter } from "../../../harness/proofs.js";

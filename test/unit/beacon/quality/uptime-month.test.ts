@@ -4,7 +4,7 @@
  */
 import { isSampledObserver, observerSeeds } from "../../../../src/beacon/quality/draw.js";
 import { reputationsOf } from "../../../../src/beacon/quality/reputation.js";
-import { DAY_MS, HOUR_MS } from "../../../../src/beacon/text/time-text.js";
+import { DAY_MS, HOUR_MS } from "../../../../src/base/text/time-text.js";
 import type { Uptime } from "../../../../src/beacon/trust/node-view.js";
 import { choosePeers } from "../../../../src/sidecar/probe/peers/choose-peers.js";
 import { signedState, unsignedState } from "../../../harness/observers.js";

@@ -5,7 +5,7 @@ import { dependabilityOf } from "../../../../src/beacon/quality/uptime.js";
 import { keyIdOf } from "../../../../src/beacon/records/keys.js";
 import type { UptimeReport } from "../../../../src/beacon/records/record.js";
 import { encodeState } from "../../../../src/beacon/records/codecs/state-codec.js";
-import { DAY_MS } from "../../../../src/beacon/text/time-text.js";
+import { DAY_MS } from "../../../../src/base/text/time-text.js";
 import { keyOf } from "../../../harness/links.js";
 import { fullView } from "../../../harness/node-views.js";
 import { mesh, signedState, unsignedState } from "../../../harness/observers.js";

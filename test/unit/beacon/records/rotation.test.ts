@@ -21,7 +21,7 @@ import {
 import { beacon, identity, NOW_MS, verifiedBeacon } from "../../../harness/records.js";
 import { keyHex, rotation } from "../../../harness/rotations.js";
 import { flipped } from "../../../harness/tampering.js";
-import { RecordError } from "../../../../src/beacon/records/fields.js";
+import { RecordError } from "../../../../src/base/fields.js";
 import { clusterPin } from "../../../harness/pins.js";
 
 const place = { node: "n1", datacenter: "dc1" };

@@ -19,7 +19,7 @@ import { keyHex } from "../../../harness/rotations.js";
 import { flipped } from "../../../harness/tampering.js";
 import { tempDir } from "../../../harness/temp-dir.js";
 import { manualClock } from "../../../harness/manual-clock.js";
-import { RecordError } from "../../../../src/beacon/records/fields.js";
+import { RecordError } from "../../../../src/base/fields.js";
 
 const signedBeacon = (sequence: number, more: Parameters<typeof verifiedBeacon>[0] = {}, by = 1) =>
   verifiedBeacon({ node: "n1", sequence, ...more }, identity(by));

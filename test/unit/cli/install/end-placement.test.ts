@@ -7,7 +7,7 @@ const UNTIL_INELIGIBLE_S = 150;
 
 function uninstall(model: EligibilityModel, endsRanks = true) {
   const consul = Object.assign(model.kv, { nodeEntry: async () => null });
-  const nomad = { eligibility: model.nomad(), clients: async () => [] };
+  const nomad = { steering: model.nomad(), clients: async () => [] };
   return endPlacement({ consul, nomad, datacenter: "dc1" } as unknown as Connections, { endsRanks });
 }
 

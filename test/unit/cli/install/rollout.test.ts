@@ -61,7 +61,7 @@ async function rollOut(
   const withController = names.filter((name) => hostOf(name).lateStarts !== undefined);
   const isLate = (name: string) => stops.filter((stopped) => stopped === name).length < hostOf(name).lateStarts!;
   const nomad = {
-    eligibility: { stopAllocation: async (_: string, id: string) => stops.push(nameIn(id)) },
+    steering: { stopAllocation: async (_: string, id: string) => stops.push(nameIn(id)) },
     ...variableCalls(variables),
     volumes: {
       evaluateJob: async () => {},

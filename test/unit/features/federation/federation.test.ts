@@ -8,7 +8,7 @@ import { Metadata, Client, credentials, type ServiceError, status } from "@grpc/
 import { jest } from "@jest/globals";
 import { grpcService } from "../../../../src/api/server/calls.js";
 import { verifyDecision } from "../../../../src/policy/decision/decision-document.js";
-import { inclusionProof, verifyInclusion, merkleRoot, merkleTree } from "../../../../src/beacon/merkle.js";
+import { inclusionProof, verifyInclusion, merkleRoot, merkleTree } from "../../../../src/base/merkle.js";
 import type { MemberStatement } from "../../../../src/features/federation/record.js";
 import { callSidecar } from "../../../../src/api/client/client.js";
 import { federationCalls, FederationCallsDefinition } from "../../../../src/features/federation/service.js";

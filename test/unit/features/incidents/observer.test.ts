@@ -2,7 +2,7 @@ import type { Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import type { Incident } from "../../../../src/beacon/incidents/incident.js";
 import { withDueMessage, withSentCount } from "../../../../src/beacon/incidents/outbox.js";
 import { incidentText } from "../../../../src/beacon/incidents/wording.js";
-import { omitUndefined } from "../../../../src/beacon/omit-undefined.js";
+import { omitUndefined } from "../../../../src/base/omit-undefined.js";
 import { measuredLinks } from "../../../../src/beacon/quality/links.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import type { Core } from "../../../../src/feature.js";

@@ -1,6 +1,6 @@
 import { X509Certificate } from "node:crypto";
 import { reportedFailures } from "../../../../src/beacon/diagnosis/summary/own-failures.js";
-import { DAY_MS } from "../../../../src/beacon/text/time-text.js";
+import { DAY_MS } from "../../../../src/base/text/time-text.js";
 import { certificateNotice, readInstalledCertificates } from "../../../../src/features/watchdog/certificate-notice.js";
 import { TestCa } from "../../../harness/certificates.js";
 import { missing, testUnless } from "../../../harness/needs.js";

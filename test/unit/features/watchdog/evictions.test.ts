@@ -33,7 +33,7 @@ async function cluster() {
       },
       excludedClients: async () => world.excluded,
     },
-    eligibility: { client: async () => ({ consulNode: "web-1" }) },
+    steering: { client: async () => ({ consulNode: "web-1" }) },
     clients: async () => [{ id: "id-1", isEligible: world.isEligible }],
   };
   const evictions = new Evictions(partialDeps({ consul, clock, nomad: nomad as never }));

@@ -1,5 +1,5 @@
 import { X509Certificate } from "node:crypto";
-import { DAY_MS } from "../../../../src/beacon/text/time-text.js";
+import { DAY_MS } from "../../../../src/base/text/time-text.js";
 import { FILE_ITEMS, variableOf } from "../../../../src/cli/install/plan/settings.js";
 import { storedCertificates } from "../../../../src/features/watchdog/stored-certificates.js";
 import { TestCa } from "../../../harness/certificates.js";

@@ -3,7 +3,7 @@
  * does so, because other hosts can get other answers. Nothing is sent to the database.
  */
 import { CANCELLED, NODATA, NOTFOUND, Resolver, TIMEOUT } from "node:dns/promises";
-import { groupByKey } from "../../../../beacon/group-by.js";
+import { groupByKey } from "../../../../base/group-by.js";
 import { parseSelector } from "../../../../policy/file/service-selector.js";
 import { parseSubnets, type Subnet, zoneOfAddress } from "../../../../policy/file/subnets.js";
 import type { Instance } from "../instance.js";

@@ -2,8 +2,8 @@
  * Locates an instance by the sidecars' handshakes with its host's Consul agent, and says what to do if that fails. Only
  * the leader has these measurements (features/steering/hosts/).
  */
-import { groupByKey } from "../../../../beacon/group-by.js";
-import { timeText } from "../../../../beacon/text/figure-text.js";
+import { groupByKey } from "../../../../base/group-by.js";
+import { timeText } from "../../../../base/text/figure-text.js";
 import { type TargetContext, zoneOf } from "../../../../policy/evaluate/target-ends.js";
 import type { Instance, Measurement } from "../instance.js";
 import { listOf } from "../wording.js";

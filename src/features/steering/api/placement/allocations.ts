@@ -1,6 +1,6 @@
 /** Places allocations by the nodes' signed workloads. Those can lag, so the leader's ledger decides about moves. */
 import { type JobName, launcherOf } from "../../../../agents/nomad/job-name.js";
-import { groupByKey } from "../../../../beacon/group-by.js";
+import { groupByKey } from "../../../../base/group-by.js";
 import type { Workload } from "../../../../beacon/records/record.js";
 import { isCurrent, type NodeView } from "../../../../beacon/trust/node-view.js";
 import { movesIn } from "../../explain/leader-state.js";

@@ -4,7 +4,7 @@
  * That is at most 60 calls a minute.
  */
 import { undefinedOnError } from "../../../../agents/agent-error.js";
-import { forEachConcurrently } from "../../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../../base/for-each-concurrently.js";
 import { NomadError } from "../../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName } from "../../../../agents/nomad/job-name.js";

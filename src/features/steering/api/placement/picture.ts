@@ -1,5 +1,5 @@
 /** Joins the nodes, the jobs and the leader's documents into the picture of one policy. It does no I/O. */
-import { groupByKey } from "../../../../beacon/group-by.js";
+import { groupByKey } from "../../../../base/group-by.js";
 import { isCurrent, type NodeView } from "../../../../beacon/trust/node-view.js";
 import type { Decision } from "../../../../policy/decide.js";
 import { mainValueText } from "../../../../policy/explain/why.js";

@@ -1,5 +1,5 @@
 /** Sorts the nodes into zones, and marks those of the policy's target. It does no I/O. */
-import { groupByKey } from "../../../../beacon/group-by.js";
+import { groupByKey } from "../../../../base/group-by.js";
 import { median } from "../../../../beacon/quality/statistics.js";
 import type { Place } from "../../../placement/targets/target.js";
 import type { Sites } from "../../sites/site-latencies.js";

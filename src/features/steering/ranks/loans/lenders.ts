@@ -1,5 +1,5 @@
 /** Finds what each borrower gets under one policy. It is pure. */
-import { groupBy } from "../../../../beacon/group-by.js";
+import { groupBy } from "../../../../base/group-by.js";
 import type { NodeView } from "../../../../beacon/trust/node-view.js";
 import type { ClientValues } from "../../../../policy/file/among.js";
 import type { Place, Target } from "../../../placement/targets/target.js";

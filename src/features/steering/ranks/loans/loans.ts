@@ -1,6 +1,6 @@
 /** Decides which clients borrow their ranks, and until when. A loan covers all policies. */
 import { type ConsulApi, ConsulError } from "../../../../agents/consul/api.js";
-import { forEachConcurrently } from "../../../../agents/for-each-concurrently.js";
+import { forEachConcurrently } from "../../../../base/for-each-concurrently.js";
 import type { ClientDetails } from "../../../../agents/nomad/admin/clients.js";
 import type { NomadConnection } from "../../../../agents/nomad/connect.js";
 import type { LinkView } from "../../../../beacon/quality/links.js";

@@ -2,7 +2,7 @@
  * Records in Consul KV which policies can have keys in Nomad. A later leader removes the keys of those that it does not
  * rank by, and never has to ask Nomad if there are none.
  */
-import * as json from "../../../../beacon/json/json-fields.js";
+import * as json from "../../../../base/json/json-fields.js";
 import type { ConsulApi } from "../../../../agents/consul/api.js";
 import { placementPrefix } from "../../../../beacon/records/consul-documents.js";
 import { matchesPattern } from "./ranked-names.js";

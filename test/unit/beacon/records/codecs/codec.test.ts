@@ -1,6 +1,6 @@
 import Long from "long";
 import { decodeBeacon, encodeBeacon } from "../../../../../src/beacon/records/codecs/beacon-codec.js";
-import { int, message, name, payload, RecordError } from "../../../../../src/beacon/records/fields.js";
+import { int, message, name, payload, RecordError } from "../../../../../src/base/fields.js";
 import { decodeState, encodeState } from "../../../../../src/beacon/records/codecs/state-codec.js";
 import { ibrl } from "../../../../../src/proto/messages.js";
 import { ALLOW_LIST } from "../../../../../src/beacon/trust/allow-list.js";

@@ -1,6 +1,6 @@
 import { decodeState, encodeState } from "../../../../../src/beacon/records/codecs/state-codec.js";
 import { CHUNK_BYTES } from "../../../../../src/beacon/quality/exchange.js";
-import { RecordError } from "../../../../../src/beacon/records/fields.js";
+import { RecordError } from "../../../../../src/base/fields.js";
 import type { NodeState, SignedLinkReport } from "../../../../../src/beacon/records/record.js";
 import { identity, NOW_MS, state } from "../../../../harness/records.js";
 

@@ -1,5 +1,5 @@
 /** Tests workload batches: their encoding, their KV documents, and that only signed content is accepted. */
-import { RecordError } from "../../../../../src/beacon/records/fields.js";
+import { RecordError } from "../../../../../src/base/fields.js";
 import {
   batchDocuments,
   workloadBatchKey,

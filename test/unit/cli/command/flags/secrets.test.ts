@@ -1,4 +1,4 @@
-import { readTextFile } from "../../../../../src/agents/read-file.js";
+import { readTextFile } from "../../../../../src/base/node/read-file.js";
 import { withoutSecrets } from "../../../../../src/cli/command/flags/secrets.js";
 import { runCli } from "../../../../harness/built-cli.js";
 

@@ -1,4 +1,4 @@
-import { formatUtcTime } from "../../../../../src/beacon/text/time-text.js";
+import { formatUtcTime } from "../../../../../src/base/text/time-text.js";
 import { parseSinceFlag, parseTimeFlag } from "../../../../../src/cli/command/flags/time-flag.js";
 
 const NOW_MS = Date.parse("2026-12-26T16:00Z");

@@ -33,7 +33,7 @@ async function explained(
   });
   Object.assign(job.allocations.at(-1)!, last);
   const userJobs = { clientsOutside: async () => [], unpromotedCanaries: async () => new Map() };
-  const read = await new RankedJobReader({ eligibility: model.nomad(), userJobs, health: model.health() }).read({
+  const read = await new RankedJobReader({ steering: model.nomad(), userJobs, health: model.health() }).read({
     namespace: "default",
     jobId: "api",
   });

@@ -1,6 +1,6 @@
 import type { LostZone } from "../../../../../src/beacon/diagnosis/causes/lost-zones.js";
 import type { Incident } from "../../../../../src/beacon/incidents/incident.js";
-import { omitUndefined } from "../../../../../src/beacon/omit-undefined.js";
+import { omitUndefined } from "../../../../../src/base/omit-undefined.js";
 import type { DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import type { Message } from "../../../../../src/features/incidents/notify/messages.js";
 import { Notifier } from "../../../../../src/features/incidents/notify/notifier.js";

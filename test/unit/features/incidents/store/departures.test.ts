@@ -1,7 +1,7 @@
 import type { Member } from "../../../../../src/agents/consul/api.js";
 import type { EndedFault, Fault } from "../../../../../src/beacon/diagnosis/summary/faults.js";
 import { digestPrefix } from "../../../../../src/beacon/records/record-digest.js";
-import { DAY_MS, HOUR_MS } from "../../../../../src/beacon/text/time-text.js";
+import { DAY_MS, HOUR_MS } from "../../../../../src/base/text/time-text.js";
 import type { NodeFault } from "../../../../../src/beacon/trust/node-view.js";
 import { Departures, type LastState } from "../../../../../src/features/incidents/store/departures.js";
 import { readRoster, rosterKey } from "../../../../../src/sidecar/view/roster.js";

@@ -3,7 +3,7 @@ import type { Member, MemberStatus } from "../../../../../src/agents/consul/api.
 import type { Lapse } from "../../../../../src/beacon/incidents/gaps.js";
 import { stateDocument, stateKey } from "../../../../../src/beacon/records/consul-documents.js";
 import type { NodeState } from "../../../../../src/beacon/records/record.js";
-import { DAY_MS } from "../../../../../src/beacon/text/time-text.js";
+import { DAY_MS } from "../../../../../src/base/text/time-text.js";
 import { LeavingServers } from "../../../../../src/features/incidents/store/leaving-servers.js";
 import { RosterKeeper } from "../../../../../src/features/incidents/store/roster-keeper.js";
 import { deadServersOf, serversMissingFromQuorum } from "../../../../../src/sidecar/view/missing-nodes.js";

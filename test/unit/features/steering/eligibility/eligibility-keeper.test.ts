@@ -1,6 +1,6 @@
 /** Tests --nomad-eligibility in virtual time, against a model of Nomad. */
 import { type ClusterHealth, clusterHealthOf } from "../../../../../src/beacon/diagnosis/verdict.js";
-import { omitUndefined } from "../../../../../src/beacon/omit-undefined.js";
+import { omitUndefined } from "../../../../../src/base/omit-undefined.js";
 import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { maxIneligibleNodes } from "../../../../../src/features/steering/eligibility/eligibility-rules.js";
 import { classifyNodes } from "../../../../../src/features/steering/round/node-conditions.js";

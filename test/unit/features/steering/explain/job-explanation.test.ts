@@ -84,7 +84,7 @@ function scriptedNomad({
   };
   return {
     reader: new RankedJobReader({
-      eligibility: steeringCalls(send),
+      steering: steeringCalls(send),
       userJobs: userJobCalls(send),
       health: new EligibilityModel(0).health(),
     }),

@@ -10,7 +10,7 @@ import { GrpcApi } from "../../../../../src/api/server/grpc-server.js";
 import { statementName, type UsageRow, type UsageStatement } from "../../../../../src/beacon/proofs/usage-record.js";
 import { pinKey, rotationKey, usagePrefix } from "../../../../../src/beacon/records/consul-documents.js";
 import { rotationDocument } from "../../../../../src/beacon/records/rotation.js";
-import { DAY_MS, HOUR_MS } from "../../../../../src/beacon/text/time-text.js";
+import { DAY_MS, HOUR_MS } from "../../../../../src/base/text/time-text.js";
 import { ALLOW_LIST, allowListDocument, AllowListStore } from "../../../../../src/beacon/trust/allow-list.js";
 import { formatPin } from "../../../../../src/beacon/trust/pins.js";
 import { readStatementsFromFile } from "../../../../../src/cli/usage/usage-statements.js";

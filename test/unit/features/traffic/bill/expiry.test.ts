@@ -1,6 +1,6 @@
 import { MONTHLY_TOTAL } from "../../../../../src/beacon/proofs/monthly-total.js";
 import { signRecord } from "../../../../../src/beacon/records/envelope.js";
-import { DAY_MS, startOfMonth } from "../../../../../src/beacon/text/time-text.js";
+import { DAY_MS, startOfMonth } from "../../../../../src/base/text/time-text.js";
 import { findSpareReports } from "../../../../../src/features/traffic/bill/expiry.js";
 import { identity } from "../../../../harness/records.js";
 import { PERIOD_MS, START_MS, statement } from "../../../../harness/usage.js";

@@ -2,7 +2,7 @@
  * Checks that a traffic report is signed as it grows, closed at its period's end, continued after a restart, and not
  * lost to a full disk.
  */
-import { omitUndefined } from "../../../../../src/beacon/omit-undefined.js";
+import { omitUndefined } from "../../../../../src/base/omit-undefined.js";
 import type { Signed } from "../../../../../src/beacon/records/envelope.js";
 import type { UsageStatement } from "../../../../../src/beacon/proofs/usage-record.js";
 import { coverageOfPeriod } from "../../../../../src/features/traffic/bill/coverage.js";

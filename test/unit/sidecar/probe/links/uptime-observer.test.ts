@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { keyIdOf } from "../../../../../src/beacon/records/keys.js";
-import { DAY_MS, HOUR_MS } from "../../../../../src/beacon/text/time-text.js";
+import { DAY_MS, HOUR_MS } from "../../../../../src/base/text/time-text.js";
 import { readUptimeLog, UPTIME_FILE, writeUptimeLog } from "../../../../../src/sidecar/probe/links/uptime-file.js";
 import { addTime, UptimeLog } from "../../../../../src/sidecar/probe/links/uptime-log.js";
 import { keyOf } from "../../../../harness/links.js";

@@ -2,7 +2,7 @@
 import type { ReadOptions } from "../../../../../src/agents/consul/api.js";
 import { pinKey, rotationKey } from "../../../../../src/beacon/records/consul-documents.js";
 import { type Rotation, rotationDocument } from "../../../../../src/beacon/records/rotation.js";
-import { DAY_MS } from "../../../../../src/beacon/text/time-text.js";
+import { DAY_MS } from "../../../../../src/base/text/time-text.js";
 import { MAX_PREDECESSORS, verifyPinTerms } from "../../../../../src/beacon/trust/pin-terms.js";
 import { formatPin, type Pin, PinStore } from "../../../../../src/beacon/trust/pins.js";
 import { readPins as readPinFile, writePins } from "../../../../../src/sidecar/disk/pin-file.js";

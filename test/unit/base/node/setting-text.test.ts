@@ -1,4 +1,4 @@
-import { messageWithSource, SettingsError } from "../../../src/agents/setting-text.js";
+import { messageWithSource, SettingsError } from "../../../../src/base/node/setting-text.js";
 
 describe("messageWithSource", () => {
   const places = new Map([["--tls-key-file", '"tls-key-file" in $&.json']]);

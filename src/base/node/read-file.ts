@@ -1,6 +1,6 @@
 /** Reads files that the user names, up to a size limit. Errors name the file and the problem. */
 import { closeSync, fstatSync, openSync, readSync, accessSync, constants, statSync } from "node:fs";
-import { JsonError, readJson, decodeText } from "../beacon/json/read-json.js";
+import { JsonError, readJson, decodeText } from "../json/read-json.js";
 import { parsePathSetting, SettingsError, parseTokenSetting } from "./setting-text.js";
 
 /** The limit for settings, job templates, allow-lists, keys, certificates and tokens. */

@@ -3,7 +3,7 @@
  * value, a JSON value can have any type, and has no default. Unknown fields are ignored, so a later release can add
  * some. Reading throws RecordError, which names the field. Pure.
  */
-import { type Field, type Fields, list, MAX_TIME_MS, message, RecordError, type RecordOf } from "../records/fields.js";
+import { type Field, type Fields, list, MAX_TIME_MS, message, RecordError, type RecordOf } from "../fields.js";
 import { isObject, parseObject } from "./read-json.js";
 
 export type JsonObject = Readonly<Record<string, unknown>>;

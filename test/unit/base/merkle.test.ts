@@ -1,7 +1,7 @@
 /** Tests the Merkle trees of RFC 6962, including the vectors that Certificate Transparency's implementations share. */
 import { createHash } from "node:crypto";
 import fc from "fast-check";
-import { inclusionProof, verifyInclusion, merkleRoot } from "../../../src/beacon/merkle.js";
+import { inclusionProof, verifyInclusion, merkleRoot } from "../../../src/base/merkle.js";
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 /** These inputs come from the Merkle tree tests of certificate-transparency. */

@@ -9,7 +9,7 @@ import {
   jsonString,
   mapOf,
   validItems,
-} from "../../../../src/beacon/json/json-fields.js";
+} from "../../../../src/base/json/json-fields.js";
 
 const table = object({ nodeNames: array(text), inner: optional(object({ sent: count })), hint: lenient(count) });
 

@@ -1,4 +1,4 @@
-import { withCommas } from "../../../../src/beacon/text/figure-text.js";
+import { withCommas } from "../../../../src/base/text/figure-text.js";
 
 describe("withCommas", () => {
   test.each([0, 999, 1_000, 123_456, 1_234_567, Number.MAX_SAFE_INTEGER])("groups %d as English does", (count) => {

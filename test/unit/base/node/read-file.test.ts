@@ -2,11 +2,11 @@
 import { execFileSync, spawn } from "node:child_process";
 import { truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { readPemFile } from "../../../src/agents/pem.js";
-import { readJsonFile, readFileUpTo, readTokenFile } from "../../../src/agents/read-file.js";
-import { readPublicKeys } from "../../../src/runtime/settings/key-files.js";
-import { readConfigFile } from "../../../src/runtime/settings/setting-values.js";
-import { tempDir } from "../../harness/temp-dir.js";
+import { readPemFile } from "../../../../src/base/node/pem.js";
+import { readJsonFile, readFileUpTo, readTokenFile } from "../../../../src/base/node/read-file.js";
+import { readPublicKeys } from "../../../../src/runtime/settings/key-files.js";
+import { readConfigFile } from "../../../../src/runtime/settings/setting-values.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const folder = tempDir("ibrl-read-file-");
 const file = (content: string | Uint8Array): string => {

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { JsonError, readJson } from "../../../../src/beacon/json/read-json.js";
+import { JsonError, readJson } from "../../../../src/base/json/read-json.js";
 
 const utf16 = (text: string, mark = "\ufeff") => Buffer.from(mark + text, "utf16le");
 const fault = (text: string | Uint8Array): string => {

@@ -1,4 +1,4 @@
-import { nearestName } from "../../../../src/beacon/text/nearest-name.js";
+import { nearestName } from "../../../../src/base/text/nearest-name.js";
 
 describe("nearestName", () => {
   test.each([

@@ -1,4 +1,4 @@
-import { formatUtcTime } from "../../../../src/beacon/text/time-text.js";
+import { formatUtcTime } from "../../../../src/base/text/time-text.js";
 
 describe("formatUtcTime", () => {
   test("adds the date once the time is a day ago", () => {

@@ -1,8 +1,8 @@
 import { generateKeyPairSync } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { readPemFile } from "../../../src/agents/pem.js";
-import { tempDir } from "../../harness/temp-dir.js";
+import { readPemFile } from "../../../../src/base/node/pem.js";
+import { tempDir } from "../../../harness/temp-dir.js";
 
 const directory = tempDir("ibrl-pem-");
 
