@@ -5,6 +5,7 @@ import { packTarball } from "../../src/dev/agents/job-tarball.js";
 import { eventually } from "./cluster.js";
 import { printedCommands } from "./how-to-pages.js";
 import { fromJobPage, Journey, WAIT } from "./journey.js";
+import { ranksOf } from "./readers.js";
 
 export const fromInstallPage = (text: string) => printedCommands("install-as-nomad-job.md", text);
 
@@ -79,7 +80,7 @@ export class InstallLab extends Journey {
     const nodes = await Promise.all(
       ready.map(({ ID }) => this.readNomad<{ Meta: Record<string, string> }>(`/v1/node/${ID}`)),
     );
-    return nodes.map(({ Meta }) => Meta[`unique.ibrl.rank.${policy}`] ?? "-").join("");
+    return ranksOf(nodes, policy);
   }
 
   expectRanks(policy: string, ranks: string): Promise<void> {

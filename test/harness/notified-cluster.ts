@@ -3,60 +3,30 @@
  * namespace records what it is sent. node-1 runs the Consul server and has no URL, so another node writes incidents.
  */
 import { spawn } from "node:child_process";
-import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { LocalCluster, LocalClusterOptions, LocalNode } from "../../src/dev/local-cluster.js";
-import type { Message } from "../../src/features/incidents/notify/messages.js";
 import { builtProject, type Finished, finished, plainEnvironment } from "./built-cli.js";
 import { eventually, policyOf, SHIPPED_RULES, testRunFolder } from "./cluster.js";
 import { securedBy } from "./consul-security.js";
 import { type Host, Lab } from "./lab.js";
 import type { Namespace } from "./netns.js";
 import { sidecarOf } from "./observe.js";
+import { type Received, Webhook } from "./webhook.js";
 
 const NODES = 4;
 export const URL_SECRET = "s3cret-of-the-hook";
 
-/**
- * The webhook appends each message to a file, and responds with 503 while a second file exists.
- * It refuses each body that has the text of a third file.
- */
-export const WEBHOOK = `
-const { appendFileSync, existsSync, readFileSync } = require("node:fs");
-const [, messages, broken, refused] = process.argv;
-require("node:http").createServer(async (request, response) => {
-  const message = await require("node:stream/consumers").json(request);
-  const isRefused = existsSync(refused) && JSON.stringify(message).includes(readFileSync(refused, "utf8"));
-  const isAccepted = !existsSync(broken) && !isRefused;
-  appendFileSync(messages, JSON.stringify({ ...message, isAccepted, atMs: Date.now() }) + "\\n");
-  response.writeHead(isAccepted ? 200 : isRefused ? 400 : 503).end(request.url);
-}).listen(8080);`;
-
-export type Received = Message & {
-  finding: { kind: string; nodes: string[] } | null;
-  isAccepted: boolean;
-  atMs: number;
-};
-
 export class NotifiedCluster {
   readonly folder = testRunFolder();
+  readonly webhook = new Webhook(this.folder.path);
   #lab: Lab | undefined;
   #cluster: LocalCluster | undefined;
 
   async start(options: Partial<LocalClusterOptions> = {}): Promise<void> {
     this.#lab = await Lab.start(0, { spare: NODES + 1, folder: this.folder });
-    writeFileSync(this.path("messages"), "");
-    const space = this.space(NODES + 1);
-    await space.start(
-      "webhook",
-      process.execPath,
-      "-e",
-      WEBHOOK,
-      this.path("messages"),
-      this.path("broken"),
-      this.path("refused"),
-    );
-    writeFileSync(this.path("url"), `http://${space.address}:8080/hooks/${URL_SECRET}\n`);
+    const url = await this.webhook.start(this.space(NODES + 1));
+    writeFileSync(this.path("url"), `${url}hooks/${URL_SECRET}\n`);
     const role = options.nomad === true ? "placer" : "sidecar";
     this.#cluster = await this.#lab.startCluster({
       nodes: NODES,
@@ -123,19 +93,8 @@ export class NotifiedCluster {
     );
   }
 
-  setWebhookBroken(isBroken: boolean): void {
-    if (isBroken) writeFileSync(this.path("broken"), "");
-    else rmSync(this.path("broken"));
-  }
-
-  /** Returns every POST, also the refused ones. */
-  posts(): Received[] {
-    const lines = readFileSync(this.path("messages"), "utf8").split("\n").slice(0, -1);
-    return lines.map((line) => JSON.parse(line) as Received);
-  }
-
   messages(): Received[] {
-    return this.posts().filter(({ isAccepted }) => isAccepted);
+    return this.webhook.messages();
   }
 
   logs(): string {

@@ -2,20 +2,19 @@
  * Runs a secured cluster after `hypercore install`, with a webhook and a Prometheus that scrapes only the sidecars.
  * node-1 is the server and the workstation, and has no sidecar. node-2 is in zone a, 20 ms from the two clients of zone b.
  */
-import { readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
 import type { LeaderStatus } from "../../src/cli/placement/jobs/leader.js";
 import type { Program } from "../../src/dev/binaries/program.js";
 import { eventually, SHIPPED_RULES } from "./cluster.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "./install-lab.js";
 import type { Layout } from "./job-lab.js";
-import { type Received, WEBHOOK } from "./notified-cluster.js";
 import { startPrometheus } from "./prometheus.js";
+import { Webhook } from "./webhook.js";
 
 export const MINUTES = { timeoutMs: 420_000, everyMs: 5_000 };
 const ZONES = ["a", "a", "b", "b"];
 
 export class OperatedLab extends InstallLab {
+  readonly webhook = new Webhook(this.folder.path);
   query: (query: string) => Promise<string> = () => Promise.reject(new Error("Prometheus has not started"));
 
   /** Spare clients are in zone a, and run only Consul until a test starts their Nomad agent. */
@@ -26,11 +25,9 @@ export class OperatedLab extends InstallLab {
 
   override async start(): Promise<void> {
     await super.start();
-    const workstation = this.space(0);
     await this.separateZones();
-    this.forgetMessages();
-    await workstation.start("webhook", process.execPath, "-e", WEBHOOK, this.#messageFile, "", "");
-    await this.run("nomad node eligibility -disable $ID1", `echo http://${workstation.address}:8080/ > url`);
+    const url = await this.webhook.start(this.space(0));
+    await this.run("nomad node eligibility -disable $ID1", `echo ${url} > url`);
     await this.deploy();
   }
 
@@ -48,14 +45,13 @@ export class OperatedLab extends InstallLab {
 
   /** Returns each message that the webhook has got, as its status, its kind and its text on one line. */
   messages(): string[] {
-    const lines = readFileSync(this.#messageFile, "utf8").split("\n").filter(Boolean);
-    return lines
-      .map((line) => JSON.parse(line) as Received)
+    return this.webhook
+      .messages()
       .map(({ status, finding, text }) => `${status} ${finding?.kind}: ${text.replaceAll("\n", " ")}`);
   }
 
   forgetMessages(): void {
-    writeFileSync(this.#messageFile, "");
+    this.webhook.forget();
   }
 
   expectMessage(text: RegExp): Promise<void> {
@@ -109,9 +105,5 @@ export class OperatedLab extends InstallLab {
     await this.run(
       `curl -fsS -X PUT ${access} https://127.0.0.1:8500/v1/catalog/${action} -d '${JSON.stringify(body)}'`,
     );
-  }
-
-  get #messageFile(): string {
-    return join(this.folder.path, "messages");
   }
 }

@@ -7,11 +7,11 @@ import { join } from "node:path";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import { RunFolder } from "../../src/dev/run-folder.js";
-import { rankKey } from "../../src/features/steering/ranks/rank.js";
 import { builtProject, type Finished } from "./built-cli.js";
 import { failureDiagnostics, quiet } from "./cluster.js";
 import { FOLDER_PREFIX, newerNomad } from "./job-lab.js";
 import { type Host, Lab } from "./lab.js";
+import { ranksOf } from "./readers.js";
 import { ZonedLab } from "./zoned-lab.js";
 
 export interface PricedClient {
@@ -82,7 +82,7 @@ export class PricedLab {
   async ranks(policy: string): Promise<string> {
     const hosts = this.jobs.lab.hosts.filter((host) => host !== this.workstation);
     const clients = await Promise.all(hosts.map((host) => this.jobs.client(host)));
-    return clients.map(({ Meta }) => Meta[rankKey(policy)] ?? "-").join("");
+    return ranksOf(clients, policy);
   }
 
   /** Runs a line of shell on the workstation, and rejects if it fails. */

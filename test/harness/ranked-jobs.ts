@@ -2,9 +2,9 @@
 import { execFileSync } from "node:child_process";
 import type { NomadAgent } from "../../src/dev/agents/nomad-agent.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import { rankKey } from "../../src/features/steering/ranks/rank.js";
 import { plainEnvironment } from "./built-cli.js";
 import { eventually } from "./cluster.js";
+import { ranksOf } from "./readers.js";
 
 const nomadOf = (cluster: LocalCluster) => cluster.nodes[0]?.nomad as NomadAgent;
 
@@ -12,12 +12,11 @@ const nomadOf = (cluster: LocalCluster) => cluster.nodes[0]?.nomad as NomadAgent
 export async function shownRanks(cluster: LocalCluster, policy: string): Promise<string> {
   const nomad = nomadOf(cluster);
   const listed = await nomad.getJson<{ ID: string; Name: string }[]>("/v1/nodes");
-  const ranks = cluster.nodes.map(async ({ name }) => {
+  const clients = cluster.nodes.map(({ name }) => {
     const id = listed.find(({ Name }) => Name === name)?.ID;
-    const { Meta } = await nomad.getJson<{ Meta: Record<string, string> }>(`/v1/node/${id}`);
-    return Meta[rankKey(policy)] ?? "-";
+    return nomad.getJson<{ Meta: Record<string, string> }>(`/v1/node/${id}`);
   });
-  return (await Promise.all(ranks)).join("");
+  return ranksOf(await Promise.all(clients), policy);
 }
 
 export function waitForRanks(cluster: LocalCluster, policy: string, expected: string): Promise<void> {

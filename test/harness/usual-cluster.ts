@@ -2,12 +2,11 @@
  * Runs the cluster that the Nomad job leaves: dedicated Consul servers without sidecars, and clients in zones whose
  * sidecars have default settings and a webhook. The servers are the first hosts of the lab.
  */
-import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type StatusLine, statusLineOf } from "../../src/cli/faults/status-line.js";
 import { pageOf } from "./lab-outputs.js";
 import { type Host, Lab, type LabOptions } from "./lab.js";
-import { type Received, WEBHOOK } from "./notified-cluster.js";
+import { type Received, Webhook, webhookUrl } from "./webhook.js";
 
 export interface UsualClusterOptions extends Omit<LabOptions, "nomad"> {
   clients?: number;
@@ -30,14 +29,13 @@ export class UsualCluster {
     const setUp = (host: Host): void => {
       host.hasSidecar = host.number > servers;
       if (host.hasSidecar) host.consul["node_meta"] = { zone: zones[(host.number - servers - 1) % zones.length] };
-      host.env["IBRL_NOTIFY_URL"] = `http://${host.router.address}:8080/`;
+      host.env["IBRL_NOTIFY_URL"] = webhookUrl(host.router);
       before?.(host);
     };
     const lab = await Lab.start(0, { ...rest, servers, spare: servers + clients + spare, before: setUp });
     const cluster = new UsualCluster(lab, lab.hosts.slice(0, servers), lab.hosts.slice(servers, servers + clients));
     try {
-      writeFileSync(cluster.#messagesFile, "");
-      await cluster.host(1).router.start("webhook", process.execPath, "-e", WEBHOOK, cluster.#messagesFile, "", "");
+      await cluster.#webhook.start(cluster.host(1).router);
       await prepare?.(cluster);
       await Promise.all([...cluster.servers, ...cluster.clients].map((host) => host.start()));
       return cluster;
@@ -64,11 +62,10 @@ export class UsualCluster {
 
   /** Returns what the webhook has received, oldest first. */
   messages(): Received[] {
-    const lines = readFileSync(this.#messagesFile, "utf8").split("\n").slice(0, -1);
-    return lines.map((line) => JSON.parse(line) as Received);
+    return this.#webhook.messages();
   }
 
-  get #messagesFile(): string {
-    return join(this.host(1).agent.dataFolder, "../../messages");
+  get #webhook(): Webhook {
+    return new Webhook(join(this.host(1).agent.dataFolder, "../.."));
   }
 }

@@ -7,11 +7,11 @@ import { dirname, join } from "node:path";
 import type { NomadAgent } from "../../src/dev/agents/nomad-agent.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import type { Ledger } from "../../src/features/steering/ledger.js";
-import { RANK, rankKey } from "../../src/features/steering/ranks/rank.js";
+import { RANK } from "../../src/features/steering/ranks/rank.js";
 import { eventually, quiet } from "./cluster.js";
 import { type Host, Lab } from "./lab.js";
+import { ranksOf, storedLedger } from "./readers.js";
 import { tariffFlags } from "./tariffs.js";
-import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 
 const ZONES = ["a", "b", "c"] as const;
 export type AnyZone = (typeof ZONES)[number];
@@ -202,7 +202,7 @@ export class ZonedLab {
   /** Returns one character for each host: the rank that Nomad shows, or "-". */
   async ranks(policy: string): Promise<string> {
     const clients = await Promise.all(this.lab.hosts.map((host) => this.client(host)));
-    return clients.map(({ Meta }) => Meta[rankKey(policy)] ?? "-").join("");
+    return ranksOf(clients, policy);
   }
 
   /** Waits until Nomad shows the best rank by the policy for the hosts of this zone, and a worse one for the others. */
@@ -217,7 +217,7 @@ export class ZonedLab {
 
   /** Rejects if the leader has not written the ledger yet. */
   ledger(): Promise<Ledger> {
-    return this.leader.agent.getJson(`/v1/kv/${ledgerKey("dc1")}?raw`);
+    return storedLedger(this.leader.agent);
   }
 
   async client({ name }: Host): Promise<LabClient> {

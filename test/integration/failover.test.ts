@@ -14,6 +14,7 @@ import {
 import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { listedNode, sidecarOf } from "../harness/observe.js";
+import { placementLeader } from "../harness/readers.js";
 import { tempDir } from "../harness/temp-dir.js";
 
 const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
@@ -95,12 +96,6 @@ async function spawn(request: SpawnRequest): Promise<SpawnResponse & { decisionO
   return { ...answer, decisionOrder: order?.length ?? 0 };
 }
 
-/** Returns the node that holds the placement leader's lock. */
-async function placementLeader(): Promise<string> {
-  const [{ Value }] = await node(0).consul.getJson<[{ Value: string }]>("/v1/kv/ibrl/v1/placement/dc1/mover");
-  return (JSON.parse(Buffer.from(Value, "base64").toString()) as { node: string }).node;
-}
-
 async function metric(index: number, name: string): Promise<number> {
   const line = ((await node(index).sidecar?.getText("/metrics")) ?? "")
     .split("\n")
@@ -111,16 +106,16 @@ async function metric(index: number, name: string): Promise<number> {
 /** Makes `wanted` the placement leader, by stopping the other placement sidecar for a while. */
 async function makeLeader(wanted: "node-2" | "node-3"): Promise<void> {
   const other = wanted === "node-2" ? 2 : 1;
-  if ((await placementLeader()) !== wanted) {
+  if ((await placementLeader(node(0).consul)) !== wanted) {
     const { sidecar } = node(other);
     await sidecar?.stop();
-    await eventually(async () => expect(await placementLeader()).toBe(wanted));
+    await eventually(async () => expect(await placementLeader(node(0).consul)).toBe(wanted));
     await sidecar?.start();
     await sidecar?.waitReady();
   }
   await eventually(async () =>
     expect([
-      await placementLeader(),
+      await placementLeader(node(0).consul),
       await metric(3 - other, "hypercore_ibrl_placement_leader"),
       await metric(other, "hypercore_ibrl_placement_leader"),
     ]).toEqual([wanted, 1, 0]),
@@ -140,7 +135,7 @@ test(
       ).toBe(1),
     );
     expect(await metric(0, "hypercore_ibrl_placement_leader")).toBeNaN(); // node-1 is not a placement sidecar.
-    await makeLeader((await placementLeader()) === "node-3" ? "node-2" : "node-3");
+    await makeLeader((await placementLeader(node(0).consul)) === "node-3" ? "node-2" : "node-3");
   },
   TEST_TIMEOUT_MS,
 );
@@ -498,7 +493,7 @@ test("failover: if the leader's node is killed, each workload moves once, with o
     `failover, ms after the kill: overlap ${String(overlapMs)}, exclusive ${String(exclusiveMs)}; Nomad's word, to the second, ${String(StatusUpdatedAt * 1_000 - killedAtMs)}\n`,
   );
 
-  expect(await placementLeader()).toBe("node-2");
+  expect(await placementLeader(node(0).consul)).toBe("node-2");
   for (const { id = "", allocation_id: old } of [overlap, exclusive]) {
     expect(await nomad(`/v1/job/${id ?? ""}`)).toMatchObject({
       Meta: { ibrl_generation: "2" },

@@ -16,6 +16,7 @@ import { missing, testUnless } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";
 import { listed, listedNode, metric, sidecarOf } from "../harness/observe.js";
 import { Lab } from "../harness/lab.js";
+import { placementLeader } from "../harness/readers.js";
 
 const TEST_TIMEOUT_MS = 300_000;
 /** node-3 is the cheapest and node-2 the next. node-1 runs the servers and does not place. */
@@ -92,22 +93,17 @@ async function spawn(more: object): Promise<Workload> {
   return { id: id ?? "", first: first ?? "", node: at ?? "" };
 }
 
-async function placementLeader(): Promise<string> {
-  const [{ Value }] = await node(0).consul.getJson<[{ Value: string }]>("/v1/kv/ibrl/v1/placement/dc1/mover");
-  return (JSON.parse(Buffer.from(Value, "base64").toString()) as { node: string }).node;
-}
-
 test(
   "failover across a partition: exclusive workloads end before their replacements start, others overlap, and one of each remains",
   async () => {
     await eventually(async () => expect(await spawn({ dry_run: true })).toMatchObject({ node: "node-3" }), {
       timeoutMs: 60_000,
     });
-    await eventually(async () => expect(await placementLeader()).toMatch(/^node-[23]$/));
-    if ((await placementLeader()) === "node-2") {
+    await eventually(async () => expect(await placementLeader(node(0).consul)).toMatch(/^node-[23]$/));
+    if ((await placementLeader(node(0).consul)) === "node-2") {
       // The placement leader must be on the node that is cut off.
       await sidecarOf(node(1)).stop();
-      await eventually(async () => expect(await placementLeader()).toBe("node-3"));
+      await eventually(async () => expect(await placementLeader(node(0).consul)).toBe("node-3"));
       await sidecarOf(node(1)).restart();
       await eventually(async () => expect(await spawn({ dry_run: true })).toMatchObject({ node: "node-3" }), {
         timeoutMs: 60_000,
@@ -134,7 +130,7 @@ test(
     };
     const overlapNext = await eventually(() => nextOf(overlap), { timeoutMs: 90_000 });
     const replacedAfterMs = Date.now() - cutAtMs;
-    expect(await placementLeader()).toBe("node-2");
+    expect(await placementLeader(node(0).consul)).toBe("node-2");
     expect(await isListed(overlap.first)).toBe(true);
     await eventually(async () => expect(await isListed(overlapNext)).toBe(true), { timeoutMs: 60_000 });
     const exclusiveNext: string[] = [];

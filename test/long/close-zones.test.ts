@@ -3,7 +3,7 @@
  * README's commands after `hypercore install`, without prices or labels: the zones are only Nomad datacenters, and the
  * database's hosts have no Nomad. node-1 has both servers, outside the zones. The tests continue from one another.
  */
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import { availableParallelism, loadavg } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -16,10 +16,11 @@ import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
-import { type Received, WEBHOOK } from "../harness/notified-cluster.js";
 import { Patroni, whyNoPatroni } from "../harness/patroni.js";
+import { passingNodes } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
+import { Webhook } from "../harness/webhook.js";
 import type { Zone } from "../harness/zoned-lab.js";
 
 const TIMEOUT_MS = 2_400_000;
@@ -49,6 +50,7 @@ const zoneOf = (node: string) => ZONES[Number(node.replace("node-", "")) - 1] as
 const hostsIn = (zone: Zone) => [...ZONES.keys()].filter((index) => ZONES[index] === zone);
 
 let lab: InstallLab;
+let webhook: Webhook;
 let patroni: Patroni;
 let caller: Caller;
 let dnsmasq: ManagedProcess | undefined;
@@ -70,9 +72,9 @@ beforeAll(async () => {
     const [one, ...others] = hostsIn(zone).map((index) => lab.space(index));
     await one?.formZone(others, WIRE_US);
   }
-  writeFileSync(inScratch("messages"), "");
-  await lab.space(0).start("webhook", process.execPath, "-e", WEBHOOK, inScratch("messages"), "", "");
-  await lab.run("nomad node eligibility -disable $ID1", `echo http://${lab.space(0).address}:8080/ > url`);
+  webhook = new Webhook(lab.folder.path);
+  const url = await webhook.start(lab.space(0));
+  await lab.run("nomad node eligibility -disable $ID1", `echo ${url} > url`);
   await lab.install(`${CERTIFICATE_FLAGS} --notify-url-file url`);
   failureDiagnostics.add(() => lab.run("hypercore cluster explain 2>&1"));
   second = await leadersZone();
@@ -111,11 +113,10 @@ async function leadersZone(): Promise<Zone> {
 }
 
 /** Waits until the service has exactly this many passing instances, all in the zone. */
-function expectServedFrom(zone: Zone, service: string, count: number, tag = ""): Promise<void> {
+function expectServedFrom(zone: Zone, service: string, count: number, tag?: string): Promise<void> {
   return eventually(async () => {
-    const path = `/v1/health/service/${service}?passing${tag && `&tag=${tag}`}`;
-    const instances = await lab.node(0).consul.getJson<{ Node: { Node: string } }[]>(path);
-    expect(instances.map(({ Node }) => zoneOf(Node.Node)).join("")).toBe(zone.repeat(count));
+    const nodes = await passingNodes(lab.node(0).consul, service, tag);
+    expect(nodes.map(zoneOf).join("")).toBe(zone.repeat(count));
   }, WAIT);
 }
 
@@ -142,8 +143,7 @@ async function recordRanks(policy: string): Promise<string[]> {
 }
 
 function messages(): string[] {
-  const lines = readFileSync(inScratch("messages"), "utf8").split("\n").filter(Boolean);
-  return lines.map((line) => (JSON.parse(line) as Received).text);
+  return webhook.messages().map(({ text }) => text);
 }
 
 step("places each job in its database's zone", async () => {

@@ -5,7 +5,6 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import { rankKey } from "../../src/features/steering/ranks/rank.js";
 import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { printedBlock, printedCommands } from "../harness/how-to-pages.js";
 import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
@@ -13,6 +12,7 @@ import { fromJobPage, Journey, WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { Patroni, whyNoPatroni } from "../harness/patroni.js";
+import { ranksOf } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 900_000;
@@ -76,7 +76,7 @@ const zoneOf = ({ NodeName }: Allocation) => ZONES[Number(NodeName.at(-1)) - 1]?
 
 async function shownRanks(policy: string): Promise<string> {
   const clients = ZONES.map((_, i) => lab.readNomad<{ Meta: Record<string, string> }>(`/v1/node/$ID${i + 1}`));
-  return (await Promise.all(clients)).map(({ Meta }) => Meta[rankKey(policy)] ?? "-").join("");
+  return ranksOf(await Promise.all(clients), policy);
 }
 
 async function failureOf(...commands: string[]): Promise<string> {

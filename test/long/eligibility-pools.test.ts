@@ -12,7 +12,6 @@ import type { NomadSteering } from "../../src/agents/nomad/steering/calls.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
 import { disturbNode } from "../../src/dev/faults/disturb-node.js";
 import { type LocalCluster, type LocalNode, withoutClusterVariables } from "../../src/dev/local-cluster.js";
-import type { Ledger } from "../../src/features/steering/ledger.js";
 import {
   eventually,
   failureDiagnostics,
@@ -20,8 +19,8 @@ import {
   stopTestCluster,
   testRunFolder,
 } from "../harness/cluster.js";
+import { placementLeader, storedLedger } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
-import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 
 const MINUTE_MS = 60_000;
 const PREFIX = "hypercore-pools";
@@ -100,7 +99,7 @@ async function nodesOf(job: string): Promise<string[]> {
 }
 
 async function actions(): Promise<string[]> {
-  const ledger = await node(0).consul.getJson<Ledger>(`/v1/kv/${ledgerKey("dc1")}?raw`);
+  const ledger = await storedLedger(node(0).consul);
   return ledger.actions.map((action) => `${action.node} ${action.what}: ${action.reason}`);
 }
 
@@ -141,10 +140,8 @@ beforeAll(async () => {
   }
   await nomad(node(3), "node", "eligibility", "-self", "-enable");
   // The victim must not be the leader, because a new leader restarts the timers.
-  const leader = await within(1, () =>
-    node(0).consul.getJson<{ node: string }>("/v1/kv/ibrl/v1/placement/dc1/mover?raw"),
-  );
-  [victim, neighbour] = leader.node === node(1).name ? [node(2), node(1)] : [node(1), node(2)];
+  const leader = await within(1, () => placementLeader(node(0).consul));
+  [victim, neighbour] = leader === node(1).name ? [node(2), node(1)] : [node(1), node(2)];
 }, 15 * MINUTE_MS);
 
 afterAll(async () => {

@@ -12,7 +12,7 @@ import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { WEBHOOK } from "../harness/notified-cluster.js";
+import { Webhook } from "../harness/webhook.js";
 
 const TIMEOUT_MS = 900_000;
 /** The effect of one block can take some seconds to reach the next one. */
@@ -82,9 +82,8 @@ beforeAll(async () => {
   lab.clients[1] = { node_class: "compute" };
   await lab.start();
   lab.shellIndex = WORKSTATION;
-  const workstation = lab.space(WORKSTATION);
-  await workstation.start("webhook", process.execPath, "-e", WEBHOOK, join(lab.folder.path, "messages"), "", "");
-  await lab.run(`echo http://${workstation.address}:8080/ > notify-url`);
+  const webhookUrl = await new Webhook(lab.folder.path).start(lab.space(WORKSTATION));
+  await lab.run(`echo ${webhookUrl} > notify-url`);
   await lab.install(`${CERTIFICATE_FLAGS} --beacon-price 0.09 --notify-url-file notify-url`);
   await createExamples();
 }, TIMEOUT_MS);

@@ -15,8 +15,9 @@ import { drop, dropAbove, PROBE_PORT, repair, roundTripLoss } from "../harness/l
 import { missing } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";
 import { networkOf } from "../harness/network-check.js";
-import { NotifiedCluster, type Received, URL_SECRET } from "../harness/notified-cluster.js";
+import { NotifiedCluster, URL_SECRET } from "../harness/notified-cluster.js";
 import { sidecarOf } from "../harness/observe.js";
+import type { Received } from "../harness/webhook.js";
 
 const MINUTE_MS = 60_000;
 const skipReason = missing("nft", "haproxy", "jq", "curl") ?? (await whyNoNamespaces());
@@ -54,7 +55,7 @@ function scenario(
       );
       throw error;
     } finally {
-      for (const { atMs, sender, isAccepted, text } of lab.posts())
+      for (const { atMs, sender, isAccepted, text } of lab.webhook.posts())
         notes.push([atMs, `${isAccepted ? "POST" : "refused POST"} from ${sender}: ${text}`]);
       const lines = notes
         .sort(([a], [b]) => a - b)
@@ -224,14 +225,14 @@ scenario(
   async (lab, note) => {
     const writer = await lab.writer();
     const lossy = writer === 3 ? 4 : 3;
-    lab.setWebhookBroken(true);
+    lab.webhook.setBroken(true);
     await losePackets(lab, lossy);
     note(`node-${lossy} loses 15 %, and the webhook is broken`);
-    await within(4, () => expect(lab.posts().length).toBeGreaterThan(1));
+    await within(4, () => expect(lab.webhook.posts().length).toBeGreaterThan(1));
     sidecarOf(lab.node(writer)).kill("SIGKILL");
     note(`the sidecar of node-${writer} is killed`);
-    lab.setWebhookBroken(false);
-    const loss = await message(lab, "firing", (one) => one.id === lab.posts()[0]?.id);
+    lab.webhook.setBroken(false);
+    const loss = await message(lab, "firing", (one) => one.id === lab.webhook.posts()[0]?.id);
     expect(loss.sender).not.toBe(`node-${writer}`);
     const dead = await message(lab, "firing", (one) => one.text.includes(`The sidecar on node-${writer} is down`));
     await lab.cluster.startNode(lab.node(writer));

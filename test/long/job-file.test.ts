@@ -2,7 +2,7 @@
  * Follows an operator of nomad/sidecar.nomad.hcl from the install to the uninstall, on Nomad 1.11.3. Consul and Nomad have ACLs and mTLS. Every
  * token and setting comes from the manual, except for shorter waits. The tests continue from one another.
  */
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { killNode } from "../../src/dev/faults/disturb-node.js";
@@ -13,8 +13,8 @@ import { type Allocation, FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../
 import { fromJobPage, Journey, WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
-import { WEBHOOK } from "../harness/notified-cluster.js";
 import { scenario } from "../harness/scenario.js";
+import { Webhook } from "../harness/webhook.js";
 import { valueIn } from "../harness/soak/resource-usage.js";
 
 const TIMEOUT_MS = 900_000;
@@ -143,15 +143,14 @@ step("changed settings count traffic, and serve the web UI and the metrics only 
 });
 
 step("the webhook's URL is added beside the credentials, and gets a test message", async () => {
-  const receiver = lab.space(3);
-  const messages = join(lab.folder.path, "messages");
-  await receiver.start("webhook", process.execPath, "-e", WEBHOOK, messages, "", "");
+  const webhook = new Webhook(lab.folder.path);
+  const webhookUrl = await webhook.start(lab.space(3));
   const before = await scrape("process_start_time_seconds");
-  await lab.run(`echo http://${receiver.address}:8080/ > notify-url`, ...fromJobPage("notify_url="));
+  await lab.run(`echo ${webhookUrl} > notify-url`, ...fromJobPage("notify_url="));
   await eventually(async () => (await scrape("process_start_time_seconds")).every((at) => !before.includes(at)), WAIT);
   expect(await lab.keysWith("exec", 3)).toEqual(keys);
   await lab.run(`ALLOC=${(await sidecars())[0]?.ID}`, ...printedCommands("get-notified.md", "$ALLOC"));
-  expect(readFileSync(messages, "utf8")).toContain("test");
+  expect(JSON.stringify(webhook.messages())).toContain("test");
 });
 
 step("neither new certificates nor an outage of Consul restart a sidecar", async () => {

@@ -14,10 +14,10 @@ import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.j
 import { WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
-import { WEBHOOK } from "../harness/notified-cluster.js";
 import { beaconIn, instances } from "../harness/observe.js";
 import { Patroni, whyNoPatroni } from "../harness/patroni.js";
 import { scenario } from "../harness/scenario.js";
+import { Webhook } from "../harness/webhook.js";
 
 const TIMEOUT_MS = 900_000;
 const ZONES = ["b", "a", "b", "b", "a", "b"].map((letter) => `eu-west-1${letter}`);
@@ -148,14 +148,13 @@ step("Nomad's server survives plans of the job that it rejects", async () => {
 });
 
 step("one run adds a URL, a webhook and mTLS for the metrics", async () => {
-  const receiver = lab.space(6);
-  const messages = join(lab.folder.path, "messages");
-  await receiver.start("webhook", process.execPath, "-e", WEBHOOK, messages, "", "");
+  const webhook = new Webhook(lab.folder.path);
+  const webhookUrl = await webhook.start(lab.space(6));
   lab.env["ADDRESS"] = lab.node(1).address;
   const [withTls = "", scrape = ""] = printedCommands("monitor.md", "tls-cert-file=");
   const [withUrl = ""] = printedCommands("use-an-autoscaler.md", "--url $URL");
   const output = await lab.run(
-    `echo http://${receiver.address}:8080/secret-path > notify-url`,
+    `echo ${webhookUrl}secret-path > notify-url`,
     ...printedCommands("monitor.md", "openssl req"),
     `${withTls} ${withUrl.replace("hypercore install", "")} --create-volumes --notify-url-file notify-url 2>&1`,
   );
@@ -163,7 +162,7 @@ step("one run adds a URL, a webhook and mTLS for the metrics", async () => {
   expect(output + (await lab.run("nomad job inspect hypercore-ibrl"))).not.toContain("secret-path");
   expect(await lab.run(scrape)).toContain("hypercore_ibrl_");
   await lab.run(`ALLOC=${(await lab.sidecarIds())[0]}`, ...printedCommands("get-notified.md", "$ALLOC"));
-  expect(readFileSync(messages, "utf8")).toContain("test");
+  expect(JSON.stringify(webhook.messages())).toContain("test");
 });
 
 step("every client is replaced unattended, and the job is beside its database again", async () => {

@@ -1,14 +1,14 @@
 /** Tests on real agents that messages survive a refusal, a change of sender and an update, and that their failure shows. */
-import { rmSync, writeFileSync } from "node:fs";
 import type { IncidentListing } from "../../src/features/incidents/listing.js";
 import { eventually } from "../harness/cluster.js";
 import { drop, PROBE_PORT, repair } from "../harness/lab-faults.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";
-import { NotifiedCluster, type Received } from "../harness/notified-cluster.js";
+import { NotifiedCluster } from "../harness/notified-cluster.js";
 import { sidecarOf } from "../harness/observe.js";
 import { startPrometheus } from "../harness/prometheus.js";
 import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
+import type { Received } from "../harness/webhook.js";
 
 const TIMEOUT_MS = 1_200_000;
 const test = testUnless(missing("nft", "curl", "prometheus") ?? whyNoRelease(RELEASE_0_4) ?? (await whyNoNamespaces()));
@@ -35,7 +35,7 @@ beforeEach(async () => {
 }, TIMEOUT_MS);
 
 afterEach(async () => {
-  for (const { atMs, sender, isAccepted, text } of lab.posts())
+  for (const { atMs, sender, isAccepted, text } of lab.webhook.posts())
     process.stderr.write(
       `${new Date(atMs).toISOString()} ${sender} ${isAccepted ? "sent" : "failed"}: ${text.split("\n")[0]}\n`,
     );
@@ -45,12 +45,12 @@ afterEach(async () => {
 test(
   "pager: a refused message blocks neither the repair, nor a second fault, nor the sender's death",
   async () => {
-    writeFileSync(lab.path("refused"), "node-1");
+    lab.webhook.refuse("node-1");
     await cutLink(1, 2);
     await heard(/^FIRING.*has refused a message/);
-    rmSync(lab.path("refused"));
+    lab.webhook.refuse(undefined);
     await repair(lab.hosts(1, 2));
-    expect((await heard(/^RESOLVED/)).id).toBe(lab.posts()[0]?.id);
+    expect((await heard(/^RESOLVED/)).id).toBe(lab.webhook.posts()[0]?.id);
     await cutLink(3, 4);
     await heard(/^FIRING.*node-[34].*node-[34]/);
     const writer = await lab.writer();
@@ -67,14 +67,14 @@ test(
     const query = await startPrometheus(lab.space(5), lab.folder, targets);
     const alerts = () => query('ALERTS{alertstate="firing"}');
 
-    lab.setWebhookBroken(true);
+    lab.webhook.setBroken(true);
     await cutLink(1, 2);
     await soon(async () => expect(await alerts()).toContain("IbrlMessagesNotSent"));
     expect(await alerts()).not.toContain("IbrlNoIncidentWriter");
-    expect(new Set(lab.posts().map(({ sender }) => sender)).size).toBe(3);
+    expect(new Set(lab.webhook.posts().map(({ sender }) => sender)).size).toBe(3);
     for (const source of [[], ["--consul"]])
       await soon(async () => expect(await statusLine(...source)).toContain("not getting out"));
-    lab.setWebhookBroken(false);
+    lab.webhook.setBroken(false);
     await heard(/FIRING/);
     await soon(async () => expect(await statusLine()).not.toContain("not getting out"));
   },

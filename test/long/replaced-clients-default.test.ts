@@ -11,6 +11,7 @@ import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES } from "../harness/operated-lab.js";
+import { passingNodes } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 
@@ -44,8 +45,7 @@ afterAll(async () => {
 }, TIMEOUT_MS);
 
 async function expectJobOn(...numbers: number[]): Promise<void> {
-  const path = `/v1/health/service/${JOB.name}?passing`;
-  const nodes = (await lab.node(0).consul.getJson<{ Node: { Node: string } }[]>(path)).map(({ Node }) => Node.Node);
+  const nodes = await passingNodes(lab.node(0).consul, JOB.name);
   expect([nodes.length, new Set(nodes)]).toEqual([JOB.count, new Set(numbers.map((number) => `node-${number}`))]);
 }
 

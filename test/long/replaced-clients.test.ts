@@ -16,6 +16,7 @@ import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES } from "../harness/operated-lab.js";
+import { passingNodes } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 
@@ -71,26 +72,24 @@ const failedCalls = () => caller.outcomes().filter((line) => !line.endsWith(" ok
 const expectMessages = (...texts: RegExp[]) =>
   expect(lab.messages()).toEqual(texts.map((text) => expect.stringMatching(text)));
 
-async function passingNodes(service: string): Promise<string[]> {
-  const path = `/v1/health/service/${service}?passing`;
-  return (await lab.node(0).consul.getJson<{ Node: { Node: string } }[]>(path)).map(({ Node }) => Node.Node).sort();
-}
-
 function expectJobOn(...numbers: number[]): Promise<void> {
   return eventually(async () => {
-    const nodes = await passingNodes(JOB.name);
+    const nodes = await passingNodes(lab.node(0).consul, JOB.name);
     expect([nodes.length, new Set(nodes)]).toEqual([JOB.count, new Set(numbers.map((number) => `node-${number}`))]);
   }, MINUTES);
 }
 
 const awaitSidecar = (number: number) =>
-  eventually(async () => expect(await passingNodes("ibrl-beacon")).toContain(`node-${number}`), MINUTES);
+  eventually(
+    async () => expect(await passingNodes(lab.node(0).consul, "ibrl-beacon")).toContain(`node-${number}`),
+    MINUTES,
+  );
 
 async function observe(): Promise<void> {
   await collectReports();
   const now = [
-    `ranks ${await lab.ranks(POLICY)}, sidecars ${(await passingNodes("ibrl-beacon")).join()}`,
-    `job ${(await passingNodes(JOB.name)).join()}, ${failedCalls().length} failed calls`,
+    `ranks ${await lab.ranks(POLICY)}, sidecars ${(await passingNodes(lab.node(0).consul, "ibrl-beacon")).join()}`,
+    `job ${(await passingNodes(lab.node(0).consul, JOB.name)).join()}, ${failedCalls().length} failed calls`,
     ...lab.messages().map((text) => text.slice(0, 80)),
   ].join("; ");
   if (now !== progress) lab.note((progress = now));
@@ -118,7 +117,10 @@ function takeFailedCalls(): string[] {
 async function withStaleInstances(action: "powerOff" | "shutDown", number: number): Promise<void> {
   expect(takeFailedCalls()).toEqual([]);
   await lab[action](number);
-  await eventually(async () => expect(await passingNodes(JOB.name)).not.toContain(`node-${number}`), MINUTES);
+  await eventually(
+    async () => expect(await passingNodes(lab.node(0).consul, JOB.name)).not.toContain(`node-${number}`),
+    MINUTES,
+  );
   await sleep(6_000); // A call to a dead address times out after 5 s.
   takeFailedCalls();
 }

@@ -6,12 +6,12 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseLedger } from "../../src/features/steering/ledger.js";
 import { eventually, failureDiagnostics, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
+import { storedLedger } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 
@@ -70,10 +70,7 @@ const expectRanks = (ranks: RegExp) => eventually(async () => expect(await lab.r
 const report = (text: string) =>
   process.stderr.write(`${Math.round((Date.now() - failoverAtMs) / 1_000)} s: ${text}\n`);
 
-async function ledger() {
-  const key = "ibrl/v1/placement/dc1/eligibility";
-  return parseLedger(key, Buffer.from(await lab.node(0).consul.getText(`/v1/kv/${key}?raw`)));
-}
+const ledger = () => storedLedger(lab.node(0).consul);
 
 async function stopsSince(sinceMs: number): Promise<string[]> {
   const { actions } = await ledger();

@@ -1,5 +1,5 @@
 /** Tests mistakes in the set-up of hosts that look like faults of the network, with default settings and beside release 0.6. */
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { clockFindings } from "../../src/beacon/diagnosis/causes/clocks.js";
@@ -14,8 +14,8 @@ import { drop, repair } from "../harness/lab-faults.js";
 import { pageOf } from "../harness/lab-outputs.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { type Received, WEBHOOK } from "../harness/notified-cluster.js";
 import { builtRelease, RELEASE_0_6, whyNoRelease } from "../harness/released.js";
+import { Webhook } from "../harness/webhook.js";
 import { asStored, at, fault, WRITER } from "../unit/features/incidents/some-faults.js";
 
 const test = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_6));
@@ -58,7 +58,7 @@ test(
 
 describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
   let lab: Lab;
-  let messageFile: string;
+  let webhook: Webhook;
   const host = (number: number): Host => lab.hosts[number - 1] as Host;
   afterEach(() => lab.end(), 60_000);
 
@@ -72,10 +72,8 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
     lab = await Lab.start(0, { spare: hosts, servers, consul, agentsEnv: { ...process.env, ...choice } });
     folder ??= testRunFolder();
     const [{ router }, urlFile] = [host(1), join(folder.path, "url")];
-    messageFile = join(folder.path, "messages");
-    writeFileSync(messageFile, "");
-    writeFileSync(urlFile, `http://${router.address}:8080/hook`);
-    await router.start("webhook", process.execPath, "-e", WEBHOOK, messageFile, "", "");
+    webhook = new Webhook(folder.path);
+    writeFileSync(urlFile, `${await webhook.start(router)}hook`);
     for (const one of lab.hosts) {
       if (one.number === old) one.project = await (release ??= builtRelease(folder, RELEASE_0_6));
       else one.flags.push(`--notify-url-file=${urlFile}`);
@@ -83,8 +81,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
   }
 
   function messages(): string[] {
-    const lines = readFileSync(messageFile, "utf8").split("\n").slice(0, -1);
-    return lines.map((line) => (JSON.parse(line) as Received).text.replaceAll("`", ""));
+    return webhook.messages().map(({ text }) => text.replaceAll("`", ""));
   }
 
   async function statusOn(one: Host): Promise<string> {

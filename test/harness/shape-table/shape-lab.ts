@@ -6,10 +6,10 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Program } from "../../../src/dev/binaries/program.js";
 import type { JobExplanation } from "../../../src/features/steering/explain/job-explanation.js";
-import { parseLedger } from "../../../src/features/steering/ledger.js";
 import { eventually, failureDiagnostics, SHIPPED_RULES } from "../cluster.js";
 import { InstallLab } from "../install-lab.js";
 import type { Allocation } from "../job-lab.js";
+import { storedLedger } from "../readers.js";
 import { type Caller, startCaller } from "../service-caller.js";
 import { FOLLOW_ANYWHERE, type LabAllocation, taskBlock } from "../zoned-lab.js";
 import type { Shape } from "./shapes.js";
@@ -105,9 +105,8 @@ export class ShapeLab extends InstallLab {
     expect(response.status).toBe(200);
   }
 
-  async ledger() {
-    const key = "ibrl/v1/placement/dc1/eligibility";
-    return parseLedger(key, Buffer.from(await this.node(0).consul.getText(`/v1/kv/${key}?raw`)));
+  ledger() {
+    return storedLedger(this.node(0).consul);
   }
 
   /** Returns the allocations of the group `app` that should run, in Nomad's order. */

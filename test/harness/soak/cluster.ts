@@ -2,7 +2,6 @@
  * Runs the cluster of the long soak as an operator would. Three servers and a client stay, and two more clients take
  * turns. Consul has ACLs, mTLS and gossip encryption, and Nomad has ACLs. The sidecars have default timings and a webhook.
  */
-import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { packTarball } from "../../../src/dev/agents/job-tarball.js";
 import type { Program } from "../../../src/dev/binaries/program.js";
@@ -12,7 +11,7 @@ import { builtProject } from "../built-cli.js";
 import { eventually, SHIPPED_RULES } from "../cluster.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "../install-lab.js";
 import { FOLDER_PREFIX } from "../job-lab.js";
-import { type Received, WEBHOOK } from "../notified-cluster.js";
+import { type Received, Webhook, webhookUrl } from "../webhook.js";
 import { leaderOf } from "./servers.js";
 
 const NODES = 6;
@@ -26,7 +25,7 @@ async function leaveConsul({ consul }: LocalNode): Promise<void> {
 }
 
 export class SoakCluster extends InstallLab {
-  readonly #messageFile = join(this.folder.path, "messages");
+  readonly #webhook = new Webhook(this.folder.path);
   #turns = 0;
 
   constructor(nomad: Program) {
@@ -53,8 +52,7 @@ export class SoakCluster extends InstallLab {
   override async start(): Promise<void> {
     await super.start();
     await leaveConsul(this.node(NODES - 1));
-    writeFileSync(this.#messageFile, "");
-    await this.space(NODES).start("webhook", process.execPath, "-e", WEBHOOK, this.#messageFile, "", "");
+    await this.#webhook.start(this.space(NODES));
   }
 
   override startNomad(index: number): Promise<void> {
@@ -67,7 +65,7 @@ export class SoakCluster extends InstallLab {
     this.publish(await packTarball(release));
     const flags = `--url $URL --create-volumes --notify-url-file notify-url ${CERTIFICATE_FLAGS}`;
     await this.run(
-      `echo http://${this.space(NODES).address}:8080/ > notify-url`,
+      `echo ${webhookUrl(this.space(NODES))} > notify-url`,
       `${process.execPath} ${release}/bin/run.js install --yes ${flags}`,
     );
   }
@@ -112,7 +110,6 @@ export class SoakCluster extends InstallLab {
   }
 
   messages(): Received[] {
-    const lines = readFileSync(this.#messageFile, "utf8").split("\n").slice(0, -1);
-    return lines.map((line) => JSON.parse(line) as Received);
+    return this.#webhook.messages();
   }
 }
