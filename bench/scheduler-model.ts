@@ -4,7 +4,7 @@
  */
 import { randomUUID } from "node:crypto";
 import type { NomadAgent } from "../src/dev/agents/nomad-agent.js";
-import { rankAffinities, sideSpread } from "../src/features/steering/ranks/blocks.js";
+import { rankAffinities } from "../src/features/steering/ranks/blocks.js";
 import { isGood, type Rank, rankKey, sideKey } from "../src/features/steering/ranks/rank.js";
 import { eventually } from "../test/harness/cluster.js";
 import { bestChoice, gainPercent, meanCost, nodeCosts, sum } from "../test/harness/generated-clusters/costs.js";
@@ -15,6 +15,7 @@ import {
 } from "../test/harness/generated-clusters/generate.js";
 import { RunningCluster } from "../test/harness/generated-clusters/running-cluster.js";
 import { type Client, type Job, NODE_CAPACITY, Scheduler } from "../test/harness/generated-clusters/scheduler.js";
+import { evenSideSpread } from "../test/harness/released-blocks.js";
 import { seededRandom } from "../test/harness/seeded-random.js";
 import { CLIENT_SIZE, groupOf, type MockedServer, withServer } from "./rank-hits/mock-clients.js";
 import { runBench } from "./report.js";
@@ -43,7 +44,7 @@ async function allocationsAfter(nomad: NomadAgent, jobId: string, path: string, 
 function jobJson(prefix: string, job: Job, policy: string) {
   const group = groupOf(job.count, (job.size * CLIENT_SIZE) / NODE_CAPACITY, {
     Affinities: job.isRanked ? rankAffinities(policy) : [],
-    Spreads: job.hasSpread ? [sideSpread(policy)] : [],
+    Spreads: job.hasSpread ? [evenSideSpread(policy)] : [],
   });
   return {
     ID: `${prefix}-${job.id}`,

@@ -2,18 +2,29 @@
 # --nomad-policies cost-optimized, as those of `npm start` do (docs/how-to/place-jobs.md).
 
 job "cheapest" {
-  # `hypercore policy render cost-optimized` prints these two blocks.
+  # `hypercore policy render cost-optimized` prints these three blocks.
+
+  # Prefers the best nodes, which have rank 1.
   affinity {
     attribute = "${meta.unique.ibrl.rank.cost-optimized}"
     operator  = ">"
     value     = "1"
     weight    = -61
   }
+  # Then prefers the nodes of rank 2.
   affinity {
     attribute = "${meta.unique.ibrl.rank.cost-optimized}"
     operator  = ">"
     value     = "2"
     weight    = -40
+  }
+  # Uses faulty (6) and refused (9) nodes last. Keep target 0.
+  spread {
+    attribute = "${meta.unique.ibrl.rank.cost-optimized}"
+    weight    = 1
+    target "0" { percent = 1 }
+    target "6" { percent = 0 }
+    target "9" { percent = 0 }
   }
 
   group "work" {

@@ -9,19 +9,30 @@ job "api" {
     ibrl_cross_datacenters = "true" # only needed if your zones are Nomad datacenters
   }
 
-  # `hypercore policy render near-pg` prints these two blocks, which gather the job in the database's zone.
-  # To keep serving if that zone dies, render them with --spread.
+  # `hypercore policy render near-pg` prints these three blocks, which gather the job in the database's zone.
+  # To keep serving if that zone dies, replace all three with the output of --spread.
+
+  # Prefers the best nodes, which have rank 1.
   affinity {
     attribute = "${meta.unique.ibrl.rank.near-pg}"
     operator  = ">"
     value     = "1"
     weight    = -61
   }
+  # Then prefers the nodes of rank 2.
   affinity {
     attribute = "${meta.unique.ibrl.rank.near-pg}"
     operator  = ">"
     value     = "2"
     weight    = -40
+  }
+  # Uses faulty (6) and refused (9) nodes last. Keep target 0.
+  spread {
+    attribute = "${meta.unique.ibrl.rank.near-pg}"
+    weight    = 1
+    target "0" { percent = 1 }
+    target "6" { percent = 0 }
+    target "9" { percent = 0 }
   }
 
   group "web" {

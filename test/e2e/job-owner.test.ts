@@ -4,9 +4,9 @@ import { runCli } from "../harness/built-cli.js";
 const render = (...flags: string[]) => runCli(["policy", "render", "near-pg", "--grpc-addr=127.0.0.1:1", ...flags]);
 
 describe("policy render without a cluster", () => {
-  test("prints the affinities, names --spread, and warns that the name is unchecked", async () => {
+  test("prints the blocks, names --spread, and warns that the name is unchecked", async () => {
     const { code, stdout, stderr } = await render();
-    expect([code, stdout.match(/^\w+/gm)]).toEqual([0, ["affinity", "affinity"]]);
+    expect([code, stdout.match(/^\w+/gm)]).toEqual([0, ["affinity", "affinity", "spread"]]);
     expect(stdout).toMatch(/^# .*will run in one zone.*\n# .*--spread/m);
     expect(stderr).toContain("The name near-pg is unchecked");
   });
@@ -14,14 +14,26 @@ describe("policy render without a cluster", () => {
   test("prints the spread as JSON, and for a template", async () => {
     expect(JSON.parse((await render("--spread", "--templatefile", "--json")).stdout)).toMatchObject({
       hcl: expect.stringContaining('spread {\n  attribute = "$${meta.unique.ibrl.side.near-pg}"'),
-      spreads: [{ Attribute: "${meta.unique.ibrl.side.near-pg}", Weight: 100 }],
+      affinities: [{ LTarget: "${meta.unique.ibrl.rank.near-pg}", Operand: "!=", RTarget: "6", Weight: 100 }],
+      spreads: [
+        {
+          Attribute: "${meta.unique.ibrl.side.near-pg}",
+          Weight: 100,
+          SpreadTarget: [
+            { Value: "near", Percent: 32 },
+            { Value: "far", Percent: 22 },
+          ],
+        },
+        { Attribute: "${meta.unique.ibrl.rank.near-pg}", Weight: 1 },
+      ],
+      warnings: expect.arrayContaining([expect.stringContaining("both inside and outside the zone")]),
     });
   });
 
-  test("omits the spread for a single allocation, and says so", async () => {
+  test("omits the spread over the sides for a single allocation, and says so", async () => {
     const { stdout, stderr } = await render("--spread", "--count=1");
-    expect(stdout).not.toContain("spread");
-    expect(stderr).toContain("A single allocation cannot be spread");
+    expect(stdout).not.toContain("ibrl.side");
+    expect(stderr).toContain("without --spread, because a single allocation cannot be spread");
   });
 
   test("prints no constraint for an unchecked name", async () => {

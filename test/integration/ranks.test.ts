@@ -36,19 +36,26 @@ describe("policy render", () => {
     "warns of a policy whose ranks are not written, and prints no constraint unasked",
     async () => {
       const { code, stdout, stderr } = await hypercore("policy", "render", "balanced");
-      expect([code, stdout.match(/^\w+/gm)]).toEqual([0, ["affinity", "affinity"]]);
+      expect([code, stdout.match(/^\w+/gm)]).toEqual([0, ["affinity", "affinity", "spread"]]);
       expect(stderr).toContain("The ranks of balanced are not being written.");
     },
     TIMEOUT_MS,
   );
 
   test(
-    "prints a spread that blocks nothing while no client has a side, and warns of that",
+    "prints the plain blocks for --spread if the policy has no target, and says why",
     async () => {
       const { stdout, stderr } = await hypercore("policy", "render", "cost-optimized", "--spread");
-      expect(stdout.match(/^\w+/gm)).toEqual(["affinity", "affinity", "spread"]);
-      expect(stderr).toContain("The clients do not show both sides");
-      runJobFile(cluster, "spread", 2, stdout);
+      expect(stdout).toContain(rankBlocks("cost-optimized"));
+      expect(stderr).toContain("without --spread, because the policy has no target");
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
+    "has a spread that blocks nothing while no client has a side",
+    async () => {
+      runJobFile(cluster, "spread", 2, rankBlocks("cost-optimized", { spread: true }));
       await runningOn(cluster, "spread", 2);
     },
     TIMEOUT_MS,

@@ -2,27 +2,26 @@ import { Args, Flags } from "@oclif/core";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { sourceFlags } from "../../cli/command/flags/flags.js";
-import { readRenderWarnings } from "../../cli/placement/policies/render-warnings.js";
+import { checkRender } from "../../cli/placement/policies/render-warnings.js";
 import { printable } from "../../cli/terminal/printable.js";
 import {
   escapeForTemplatefile,
   followComment,
   ONE_ZONE_COMMENT,
-  rankAffinities,
   rankBlocks,
-  rankConstraint,
-  sideSpread,
+  rankBlocksJson,
 } from "../../features/steering/ranks/blocks.js";
 import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 
 export default class PolicyRender extends PlainCommand {
-  static override summary = "Print the affinities that place your Nomad job by a policy.";
+  static override summary = "Print the blocks that place your Nomad job by a policy.";
   static override description =
-    "Paste the affinities into a job or a group. Nomad then prefers the nodes that the policy ranks best. " +
+    "Paste the blocks into a job or a group, in place of any earlier ones for the policy. " +
+    "Nomad then prefers the nodes that the policy ranks best, and uses faulty nodes last. " +
     "`hypercore policy list` shows which policies steer jobs. Warnings go to standard error.\n\n" +
     "The command also works without access to the cluster, but cannot check the name then. " +
     "Only --hard needs the cluster, unless the policy is a shipped one.";
-  static override examples = this.examplesWith("cost-optimized", "near-db --spread --count 3", "low-latency --hard");
+  static override examples = this.examplesWith("cost-optimized", "near-db --spread", "low-latency --hard");
   static override args = {
     name: Args.string({ description: "Name of a stored or shipped policy, such as cost-optimized.", required: true }),
   };
@@ -34,7 +33,7 @@ export default class PolicyRender extends PlainCommand {
       min: 1,
     }),
     spread: Flags.boolean({
-      summary: "Add a spread that keeps up to half of each group outside the zone of the policy's target.",
+      summary: "Keep a third to a half of each group outside the zone of the policy's target.",
     }),
     hard: Flags.boolean({
       summary: "Add a constraint against nodes that the policy refuses. If it refuses all nodes, the job cannot start.",
@@ -53,24 +52,13 @@ export default class PolicyRender extends PlainCommand {
       throw new UsageError(
         `${printable(name)} is not a policy name. Store a file with \`hypercore policy put\` first.`,
       );
-    // A spread would send the canary of a single allocation to the far side.
-    const spread = flags.spread && count !== 1;
-    const warnings = await readRenderWarnings({ name, hard, spread }, flags);
-    if (flags.spread && !spread) warnings.push("A single allocation cannot be spread, so the output has no spread.");
+    const { spread, warnings } = await checkRender({ name, count, hard, spread: flags.spread }, flags);
     const blocks = rankBlocks(name, { count, hard, spread });
     const hcl = flags.templatefile ? escapeForTemplatefile(blocks) : blocks;
     this.logUnwrapped(hcl);
     this.logUnwrapped(followComment(count));
-    if (!spread && count !== 1) this.logUnwrapped(ONE_ZONE_COMMENT);
+    if (!flags.spread && count !== 1) this.logUnwrapped(ONE_ZONE_COMMENT);
     for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
-    return {
-      schemaVersion: 1,
-      policy: name,
-      hcl,
-      affinities: rankAffinities(name, count),
-      spreads: spread ? [sideSpread(name)] : [],
-      constraints: hard ? [rankConstraint(name)] : [],
-      warnings,
-    };
+    return { schemaVersion: 1, policy: name, hcl, ...rankBlocksJson(name, { count, hard, spread }), warnings };
   }
 }

@@ -1,5 +1,6 @@
 /** Writes the model's clients, jobs and allocations as the documents of Nomad's HTTP API. */
-import { rankAffinities, sideSpread } from "../../../src/features/steering/ranks/blocks.js";
+import { rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
+import { evenSideSpread } from "../released-blocks.js";
 import { NOW_MS } from "../records.js";
 import { type Allocation, MIGRATE } from "./allocation.js";
 import type { GroupSpec, JobSpec } from "./generate.js";
@@ -125,7 +126,7 @@ function groupJson({ spec, count }: ModelGroup) {
     Count: count,
     Meta: spec.minHealthy === undefined ? null : { ibrl_min_healthy: String(spec.minHealthy) },
     Affinities: rankAffinities(POLICY),
-    Spreads: spec.hasSpread ? [{ ...sideSpread(POLICY), SpreadTarget: null }] : null,
+    Spreads: spec.hasSpread ? [{ ...evenSideSpread(POLICY), SpreadTarget: null }] : null,
     Constraints: spec.hasDistinctHosts ? [{ LTarget: "", Operand: "distinct_hosts", RTarget: "true" }] : null,
     Update: strategy(spec.minHealthyTimeMs, UPDATE_DEADLINE_MS),
     Migrate: strategy(MIGRATE.minHealthyTimeMs, MIGRATE.healthyDeadlineMs),

@@ -15,17 +15,34 @@ export function rankStatusWarnings(name: string, status: RankStatus | undefined)
     : [`${notWritten} The placement leader says: ${status.problem}`];
 }
 
-/** Says why the block of --spread would leave a job in one zone. A WebAssembly module has no target. */
-export function spreadWarnings(policy: Policy | undefined, status: RankStatus | undefined): string[] {
-  if (status?.hasBothSides === true) return [];
-  const problem = "The clients do not show both sides, near and far, so the job can still gather in one zone.";
+export const SPREAD_NEEDS_SIDES =
+  "The blocks of --spread need healthy clients both inside and outside the zone of the policy's target.";
+
+export interface SpreadCheck {
+  /** True if the output gets the blocks of --spread. */
+  spread: boolean;
+  warnings: string[];
+}
+
+export function withoutSpread(reason: string): SpreadCheck {
+  return { spread: false, warnings: [`These are the blocks without --spread, because ${reason}`] };
+}
+
+/** Without both sides, the blocks of --spread would prefer no node. A WebAssembly module has no target. */
+export function checkSpread(policy: Policy | undefined, status: RankStatus | undefined): SpreadCheck {
   if (policy === undefined || policy.links.length === 0)
-    return [`${problem} Only a policy with a target has sides. Use a spread over your zones instead.`];
-  // Another warning gives the reason.
-  if (status === undefined || status.problem !== undefined) return [problem];
-  return status.hasBothSides === undefined
-    ? [`${problem} Update the placement leader, which writes the sides since release 0.12.`]
-    : [`${problem} The spread needs healthy clients in the target's zone, and others that are known to be outside it.`];
+    return withoutSpread("the policy has no target. To use several zones, add your own spread over them.");
+  if (status?.hasBothSides === true) return { spread: true, warnings: [] };
+  // The leader cannot tell before it has written the ranks.
+  if (status === undefined || status.problem !== undefined || (status.pendingClients ?? 0) > 0)
+    return { spread: true, warnings: [SPREAD_NEEDS_SIDES] };
+  if (status.hasBothSides === undefined) {
+    const update = "Update the placement leader, which tells these clients apart since release 0.12.";
+    return { spread: true, warnings: [`${SPREAD_NEEDS_SIDES} ${update}`] };
+  }
+  return withoutSpread(
+    "IBRL does not see healthy clients both inside and outside the target's zone. Render them again once it does.",
+  );
 }
 
 /** All jobs share one rank, so it cannot express what depends on a job. A WebAssembly module has no such rules. */

@@ -1,4 +1,4 @@
-/** Finds out why the blocks of `policy render` might not do what the user expects. */
+/** Finds out whether --spread suits the cluster, and why the blocks of `policy render` might not do what the user expects. */
 import { readTargets } from "../../../features/placement/targets/read-targets.js";
 import { problemsOf, selectorsOf, servicesOf } from "../../../features/placement/targets/target.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
@@ -11,12 +11,20 @@ import { AgentError } from "../../../agents/agent-error.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { UsageError } from "../../command/failure.js";
 import type { SourceFlags } from "../../command/flags/flags.js";
-import { rankStatusWarnings, spreadWarnings, unsharedRuleWarnings } from "./rank-warnings.js";
+import {
+  checkSpread,
+  rankStatusWarnings,
+  SPREAD_NEEDS_SIDES,
+  type SpreadCheck,
+  unsharedRuleWarnings,
+  withoutSpread,
+} from "./rank-warnings.js";
 import { type PlacementSource, withPlacementSource } from "../../sources/placement-source.js";
 import { readNodes } from "../../sources/source.js";
 
 interface RenderRequest {
   name: string;
+  count: number | undefined;
   hard: boolean;
   spread: boolean;
 }
@@ -25,25 +33,32 @@ interface RenderRequest {
  * A job's owner often has no access to Consul, and the blocks depend only on the name. Rejects with UsageError if the
  * cluster has no such policy, and with ApiError or ConsulError if the name for a constraint cannot be checked.
  */
-export async function readRenderWarnings(request: RenderRequest, flags: SourceFlags): Promise<string[]> {
-  const { name, hard, spread } = request;
+export async function checkRender(request: RenderRequest, flags: SourceFlags): Promise<SpreadCheck> {
+  const { name, count, hard, spread } = request;
+  // A spread would send the canary of a single allocation to the far side.
+  if (spread && count === 1) {
+    const { warnings } = await checkRender({ ...request, spread: false }, flags);
+    return {
+      spread: false,
+      warnings: [...warnings, ...withoutSpread("a single allocation cannot be spread.").warnings],
+    };
+  }
   try {
-    return await withPlacementSource(flags, (source) => warningsOfCluster(request, source));
+    return await withPlacementSource(flags, (source) => checkWithCluster(request, source));
   } catch (error) {
     if (error instanceof PlacementError) throw new UsageError(`Cannot render: ${error.message}.`);
     if (!(error instanceof ApiError || error instanceof AgentError)) throw error;
-    const written = spread ? "ranks and sides" : "ranks";
-    if (shippedPolicies().has(name))
-      return [`Cannot check whether the ${written} of ${name} are being written: ${error.message}`];
+    const isShipped = shippedPolicies().has(name);
     // With a misspelt name, the constraint would admit every client.
-    if (hard) throw error;
-    return [
-      `The name ${name} is unchecked, and blocks with a wrong name steer nothing. Cannot read the cluster: ${error.message}`,
-    ];
+    if (hard && !isShipped) throw error;
+    const unchecked = isShipped
+      ? `Cannot check whether the ranks of ${name} are being written: ${error.message}`
+      : `The name ${name} is unchecked, and blocks with a wrong name steer nothing. Cannot read the cluster: ${error.message}`;
+    return { spread, warnings: spread ? [unchecked, SPREAD_NEEDS_SIDES] : [unchecked] };
   }
 }
 
-async function warningsOfCluster({ name, spread }: RenderRequest, source: PlacementSource): Promise<string[]> {
+async function checkWithCluster({ name, spread }: RenderRequest, source: PlacementSource): Promise<SpreadCheck> {
   const named = new NamedPolicies({ stored: source.stored, wasm: {} });
   try {
     const policies = { spawn: await named.open(name) };
@@ -59,13 +74,15 @@ async function warningsOfCluster({ name, spread }: RenderRequest, source: Placem
       services: servicesOf(targets),
       nowMs: Date.now(),
     });
-    return [
+    const check = spread ? checkSpread(policies.spawn.policy, status) : { spread, warnings: [] };
+    const warnings = [
       ...rankStatusWarnings(name, status),
-      ...(spread ? spreadWarnings(policies.spawn.policy, status) : []),
+      ...check.warnings,
       ...problemsOf(targets),
       ...(priceWarning === undefined ? [] : [priceWarning]),
       ...unsharedRuleWarnings(policies.spawn.policy),
     ];
+    return { spread: check.spread, warnings };
   } finally {
     await named.close();
   }

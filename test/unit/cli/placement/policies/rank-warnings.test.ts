@@ -1,6 +1,6 @@
 import {
   rankStatusWarnings,
-  spreadWarnings,
+  checkSpread,
   unsharedRuleWarnings,
 } from "../../../../../src/cli/placement/policies/rank-warnings.js";
 import { parseRankStatus } from "../../../../../src/features/steering/ranks/rank-status.js";
@@ -19,19 +19,22 @@ describe("rankStatusWarnings", () => {
   });
 });
 
-describe("spreadWarnings", () => {
+describe("checkSpread", () => {
   const near = { rules: { links: [{ service: "pg" }] }, scoring: { link_weight: 1 } };
 
   test.each([
-    [near, { hasBothSides: true }, /^$/],
-    [near, { hasBothSides: false }, /do not show both sides.*known to be outside/],
-    [near, {}, /do not show both sides.*Update the placement leader/],
-    [near, { policy: "other" }, /gather in one zone\.$/],
-    [{ scoring: { price_weight: 1 } }, { hasBothSides: false }, /Only a policy with a target/],
-  ])("judges the policy %j with the status %j", (fields, reported, expected) => {
+    [near, { hasBothSides: true }, true, /^$/],
+    [near, { hasBothSides: false }, false, /without --spread, because.*both inside and outside/],
+    [near, { hasBothSides: false, problem: "no token" }, true, /--spread need healthy clients/],
+    [near, { hasBothSides: false, pendingClients: 2 }, true, /--spread need healthy clients/],
+    [near, {}, true, /--spread need healthy clients.*Update the placement leader/],
+    [near, { policy: "other" }, true, /--spread need healthy clients.*target\.$/],
+    [{ scoring: { price_weight: 1 } }, { policy: "other" }, false, /without --spread, because.*no target/],
+  ])("judges the policy %j with the status %j", (fields, reported, spread, expected) => {
     const { policy } = evaluator({ version: 2, name: "own", ...fields });
     const status = parseRankStatus(Buffer.from(JSON.stringify({ ranks: [{ policy: "own", ...reported }] })), "own");
-    expect(spreadWarnings(policy, status).join()).toMatch(expected);
+    const check = checkSpread(policy, status);
+    expect([check.spread, check.warnings.join()]).toEqual([spread, expect.stringMatching(expected)]);
   });
 });
 

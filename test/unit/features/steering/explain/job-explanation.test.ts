@@ -9,7 +9,8 @@ import { jobOverviewText } from "../../../../../src/cli/placement/jobs/job-overv
 import { explainJob, type ExplanationInputs } from "../../../../../src/features/steering/explain/job-explanation.js";
 import { RankedJobReader } from "../../../../../src/features/steering/explain/job-reader.js";
 import { parseRankedJob } from "../../../../../src/features/steering/explain/ranked-job.js";
-import { rankAffinities, rankConstraint, sideSpread } from "../../../../../src/features/steering/ranks/blocks.js";
+import { rankAffinities, rankConstraint } from "../../../../../src/features/steering/ranks/blocks.js";
+import { evenSideSpread } from "../../../../harness/released-blocks.js";
 import { findSites } from "../../../../../src/features/steering/sites/site-latencies.js";
 import { candidate, decideOver, evaluator } from "../../../../harness/candidates.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
@@ -342,7 +343,7 @@ const ZONED = {
     atMs: 0,
   }),
 };
-const SPREAD = { Spreads: [sideSpread("fast")] };
+const SPREAD = { Spreads: [evenSideSpread("fast")] };
 
 describe("a group with the spread over the sides", () => {
   test.each([

@@ -6,15 +6,44 @@ import { escapeForTemplatefile, followComment, rankBlocks } from "../../../../..
 const unindented = (text: string) => text.replace(/^ +/gm, "");
 
 describe("rankBlocks", () => {
-  test.each(["nomad/cheapest.nomad.hcl", "docs/how-to/place-jobs.md"])("gives the blocks that %s shows", (path) => {
+  test.each([
+    ["nomad/cheapest.nomad.hcl", "cost-optimized"],
+    ["nomad/near-database.nomad.hcl", "near-pg"],
+    ["docs/how-to/place-jobs.md", "cost-optimized"],
+  ])("gives the blocks that %s shows", (path, policy) => {
     const text = readFileSync(join(projectRoot(), path), "utf8");
-    expect(unindented(text)).toContain(unindented(rankBlocks("cost-optimized")));
+    expect(unindented(text)).toContain(unindented(rankBlocks(policy)));
   });
 
-  test("adds an even spread over the side to the same affinities", () => {
-    const spread = 'spread {\n  attribute = "${meta.unique.ibrl.side.pg_-eu}"\n  weight    = 100\n}';
-    expect(rankBlocks("pg.eu", { count: 4, spread: true })).toBe(`${rankBlocks("pg.eu", { count: 4 })}\n${spread}`);
+  test.each([undefined, 2, 12])("gives the same three blocks with the spread for a count of %s", (count) => {
+    expect(rankBlocks("pg.eu", { count, spread: true }).replace(/^#.*\n/gm, "")).toBe(`affinity {
+  attribute = "\${meta.unique.ibrl.rank.pg_-eu}"
+  operator  = "!="
+  value     = "6"
+  weight    = 100
+}
+spread {
+  attribute = "\${meta.unique.ibrl.side.pg_-eu}"
+  weight    = 100
+  target "near" { percent = 32 }
+  target "far" { percent = 22 }
+}
+spread {
+  attribute = "\${meta.unique.ibrl.rank.pg_-eu}"
+  weight    = 1
+  target "0" { percent = 1 }
+  target "5" { percent = 0 }
+  target "6" { percent = 0 }
+  target "9" { percent = 0 }
+}`);
   });
+
+  test.each([{}, { count: 1, hard: true }, { spread: true }])(
+    "puts one short comment above each block of %j",
+    (options) => {
+      expect(rankBlocks("pg", options)).toMatch(/^(# .{1,78}\n\w+ \{\n( {2}.*\n)+\}\n?)+$/);
+    },
+  );
 });
 
 describe("escapeForTemplatefile", () => {

@@ -1,7 +1,7 @@
 import type { PagePlacement } from "../../../../../../src/features/steering/api/placement/fields.js";
 import { PlacementReader } from "../../../../../../src/features/steering/api/placement/route.js";
 import { actionOf } from "../../../../../../src/features/steering/moves/move-step.js";
-import { sideSpread } from "../../../../../../src/features/steering/ranks/blocks.js";
+import { evenSideSpread } from "../../../../../harness/released-blocks.js";
 import { manualClock } from "../../../../../harness/manual-clock.js";
 import { NOW_MS } from "../../../../../harness/records.js";
 import { type ShownCluster, viewsOf } from "../../../../../harness/shown-cluster.js";
@@ -104,7 +104,7 @@ describe("PlacementReader", () => {
     { hosts: [3, 1, 2], reasons: 1 },
     { hosts: [3, 3, 4], reasons: 1 },
   ])("gives $reasons reasons for a job with the spread on the hosts $hosts", async ({ hosts, reasons }) => {
-    const jobs = [{ id: "api", hosts, group: { Spreads: [sideSpread("near-db")] } }];
+    const jobs = [{ id: "api", hosts, group: { Spreads: [evenSideSpread("near-db")] } }];
     const { picture } = await setUp({ jobs, far: [1, 2], ledger: { following: STAY } }).read();
     expect(picture?.stays).toHaveLength(reasons);
   });
