@@ -1,18 +1,19 @@
 /**
  * Limits how often allocations are stopped without a lasting gain. A move is a miss if Nomad puts the replacement on a node
- * that is no better, which can be chance. A gain does not last if the job spoils its new node's rank. For an outward move,
- * the far clients count as the better ones, and the two directions have separate limits. It does no I/O.
+ * that is no better, which can be chance. A gain does not last if the job spoils its new node's rank. For a move to the other
+ * side, its clients count as the better ones. Outward moves have limits of their own. It does no I/O.
  */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
-import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { FollowAttempt } from "../ledger.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { replacementsOf } from "../moves/move-progress.js";
 import { MARK_TTL_MS } from "../ranks/failing-clients.js";
-import { RANK, type RankedClient } from "../ranks/rank.js";
+import { RANK, type RankedClient, type Side } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import { countReachable, isSingle, policiesOf, type RankedAllocation } from "./follow-rules.js";
+import { renderedBlocksOf } from "./sides.js";
 
 export interface FollowedJob {
   job: MovableJob;
@@ -26,12 +27,12 @@ export interface FollowedJob {
   nowMs: number;
 }
 
-/** What an allocation of the group was stopped for: the far side, or else a better rank than `rank`. */
+/** What an allocation of the group was stopped for: a side, or else a better rank than `rank`. */
 interface Goal {
   group: string;
   policy: string;
   rank: number;
-  isOutward: boolean | undefined;
+  side: Side | undefined;
 }
 
 /** The limits on the misses of a group, and on the moves of each allocation. */
@@ -57,7 +58,7 @@ export function newAttempt(
   last: FollowAttempt | undefined,
 ): FollowAttempt {
   const { namespace, jobId, version } = followed.job;
-  const goal = { group: allocation.group, policy, rank, isOutward };
+  const goal = { group: allocation.group, policy, rank, side: wantedSide(group, rank, isOutward) };
   return {
     namespace,
     jobId,
@@ -105,7 +106,12 @@ function reviewGain(attempt: FollowAttempt, followed: FollowedJob): FollowAttemp
   if (hasServiceMoved(streak, followed.targetOf(policy))) return undefined;
   if (streak.misses === 0 && attempt.jobVersion !== job.version) return undefined;
   if (live.filter((one) => one.group === attempt.group).length < group.count) return attempt;
-  const goal = { group: attempt.group, policy, rank: attempt.rank, isOutward: streak.isOutward };
+  const goal = {
+    group: attempt.group,
+    policy,
+    rank: attempt.rank,
+    side: wantedSide(group, attempt.rank, streak.isOutward),
+  };
   // The whole group is counted, because a deployment can exchange the nodes of its allocations.
   const hasGained = countShortOf(goal, followed) < streak.worseCopies;
   const target = followed.clients.find(({ id }) => id === streak.target);
@@ -117,14 +123,21 @@ function reviewGain(attempt: FollowAttempt, followed: FollowedJob): FollowAttemp
   return hasGained || hasShifted ? { ...attempt, streak: { ...streak, misses: 0 } } : attempt;
 }
 
+/** With the blocks of `--spread`, a group leaves a good rank only for the other side. */
+function wantedSide(group: MovableGroup, rank: number, isOutward: boolean | undefined): Side | undefined {
+  if (isOutward) return "far";
+  return rank < RANK.poor && renderedBlocksOf(group) === "spread" ? "near" : undefined;
+}
+
 /** Clients outside the policy's selectors have the rank for no data, and no side. */
-function meets({ policy, rank, isOutward }: Goal, { ranks, sides }: RankedClient): boolean {
-  return isOutward ? sides?.get(policy) === "far" : (ranks.get(policy) ?? rank) < Math.min(rank, RANK.noData);
+function meets({ policy, rank, side }: Goal, { ranks, sides }: RankedClient): boolean {
+  return side ? sides?.get(policy) === side : (ranks.get(policy) ?? rank) < Math.min(rank, RANK.noData);
 }
 
 /** A client with a borrowed rank counts as better, because landing there says nothing about the job's rules. */
 function countShortOf(goal: Goal, { live, clients }: FollowedJob): number {
-  const isBorrowed = ({ borrowedPolicies }: RankedClient) => !goal.isOutward && borrowedPolicies?.includes(goal.policy);
+  const isBorrowed = ({ borrowedPolicies }: RankedClient) =>
+    goal.side !== "far" && borrowedPolicies?.includes(goal.policy);
   const better = new Set(clients.filter((one) => meets(goal, one) || isBorrowed(one)).map(({ id }) => id));
   return live.filter(({ group, clientId }) => group === goal.group && !better.has(clientId)).length;
 }
@@ -143,10 +156,10 @@ function hasServiceMoved({ serviceId }: { serviceId?: string }, now: TargetState
 }
 
 /** Returns true if the client for which the allocation was stopped is gone, or is no longer better. */
-function isTargetLost({ policy, rank, isOutward }: Goal, target: RankedClient | undefined): boolean {
+function isTargetLost({ policy, rank, side }: Goal, target: RankedClient | undefined): boolean {
   if (target?.isSchedulable !== true) return true;
   const now = target.ranks.get(policy) ?? RANK.noData;
-  if (isOutward) return now >= RANK.poor || target.sides?.get(policy) === "near";
+  if (side) return now >= RANK.poor || (target.sides?.get(policy) ?? side) !== side;
   return now >= rank && now !== RANK.noData;
 }
 

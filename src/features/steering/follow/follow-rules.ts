@@ -16,7 +16,7 @@ import {
   type RankedClient,
   type RankScope,
 } from "../ranks/rank.js";
-import { allowsMove, hasSideSpread, type Split, splitOf } from "./sides.js";
+import { allowsMove, hasSideSpread, renderedBlocksOf, type Split, splitOf } from "./sides.js";
 
 /** Describes a live allocation whose client has a rank by the policy of the allocation's group. */
 export interface RankedAllocation {
@@ -180,13 +180,8 @@ export function targetsOf(
   better: readonly RankedClient[],
   allRanked: readonly RankedAllocation[],
 ): Verdict<{ targets: string[] }> {
-  const spread = withinSpread(ranked, better);
-  if (spread.stay !== undefined) return spread;
-  // Leaving a poor or refused node is worth an attempt even if the affinities leave the outcome to chance.
-  const preferred = spread.clients.filter(
-    ({ ranks }) => ranked.rank >= RANK.poor || prefers(ranked, ranks.get(ranked.policy) ?? ranked.rank),
-  );
-  if (preferred.length === 0) return { stay: { code: "ranks-not-preferred" } };
+  const preferred = preferredClients(ranked, better);
+  if (preferred.stay !== undefined) return preferred;
   // Beside several best nodes, rank 2 is nearly as good, and Nomad often puts the replacement there again.
   if (isSingle(ranked) && ranked.rank === RANK.runnerUp && better.length > 1) return { stay: { code: "small-gain" } };
   const members = groupByKey(
@@ -196,7 +191,7 @@ export function targetsOf(
   const countOn = (id: string) => members.get(id)?.length ?? 0;
   const isInward = ({ sides }: RankedClient) =>
     ranked.client.sides?.get(ranked.policy) === "far" && sides?.get(ranked.policy) === "near";
-  const targets = preferred
+  const targets = preferred.clients
     .filter(({ id }) => !ranked.group.hasDistinctHosts || countOn(id) === 0)
     // The runner-up exists so that a lone best node does not get all allocations. A spread over the sides ensures that already.
     .filter(
@@ -209,18 +204,37 @@ export function targetsOf(
   return targets.length === 0 ? { stay: { code: "better-nodes-taken" } } : { targets };
 }
 
-/** Returns the `better` clients that the group's spread over the sides allows. It keeps nothing on a poor or refused node. */
-function withinSpread(
-  { split, client, policy, rank }: RankedAllocation,
-  better: readonly RankedClient[],
-): Verdict<{ clients: readonly RankedClient[] }> {
-  if (split === undefined || !isGood(rank) || client.sides?.has(policy) !== true) return { clients: better };
+type Choice = Verdict<{ clients: readonly RankedClient[] }>;
+
+/** Returns the `better` clients that the group's blocks prefer to the allocation's own. */
+function preferredClients(ranked: RankedAllocation, better: readonly RankedClient[]): Choice {
+  // Leaving a poor or refused node is worth an attempt even if the blocks leave the outcome to chance.
+  if (!isGood(ranked.rank)) return { clients: better };
+  const allowed = withinSpread(ranked, better);
+  if (allowed.stay !== undefined) return allowed;
+  if (renderedBlocksOf(ranked.group) === "spread") return inwardClients(ranked, allowed.clients);
+  const clients = allowed.clients.filter(({ ranks }) => prefers(ranked, ranks.get(ranked.policy) ?? ranked.rank));
+  return clients.length > 0 ? { clients } : { stay: { code: "ranks-not-preferred" } };
+}
+
+/** Returns the `better` clients that the group's spread over the sides allows. */
+function withinSpread({ split, client, policy }: RankedAllocation, better: readonly RankedClient[]): Choice {
+  if (split === undefined || client.sides?.has(policy) !== true) return { clients: better };
   const from = client.confirmedSides?.get(policy);
   if (from === undefined) return { stay: { code: "ranks-changing" } };
   const clients = better.filter(({ confirmedSides }) => allowsMove(split, from, confirmedSides?.get(policy)));
   if (clients.length > 0) return { clients };
   if (from === "near") return { stay: { code: "own-rules", rules: ["spread over the sides"] } };
   return { stay: { code: split.surplus === "far" ? "ranks-changing" : "far-by-design" } };
+}
+
+/** The blocks of `--spread` tell Nomad nothing about the good ranks, so only a move to the near side can gain. */
+function inwardClients({ split, client, policy }: RankedAllocation, allowed: readonly RankedClient[]): Choice {
+  const sideOf = ({ confirmedSides }: RankedClient) => confirmedSides?.get(policy);
+  const isFar = sideOf(client) === "far";
+  const clients = isFar ? allowed.filter((one) => sideOf(one) === "near") : [];
+  if (clients.length > 0) return { clients };
+  return { stay: { code: isFar && split?.surplus !== "far" ? "far-by-design" : "ranks-count-alike" } };
 }
 
 /** Returns true if one of the blocks of `policy render` penalizes the allocation's rank, but not the other one. */

@@ -5,6 +5,7 @@ import type { StayReason, Verdict } from "../moves/stay-reason.js";
 import type { RankedClient, RankScope } from "../ranks/rank.js";
 import type { FollowedJob } from "./attempts.js";
 import { alternatives, type RankedAllocation, reachableClients } from "./follow-rules.js";
+import { renderedBlocksOf } from "./sides.js";
 
 /** Returns the near allocations of each group with too many of them, those on the most crowded client first. */
 export function outwardAllocations({ allRanked, live }: Pick<FollowedJob, "allRanked" | "live">): RankedAllocation[] {
@@ -13,9 +14,10 @@ export function outwardAllocations({ allRanked, live }: Pick<FollowedJob, "allRa
     live.filter(({ id }) => !rankedIds.has(id)),
     ({ clientId, group }) => `${clientId}/${group}`,
   );
-  const near = allRanked.filter(
-    ({ split, client, policy }) => split?.surplus === "near" && client.confirmedSides?.get(policy) === "near",
-  );
+  const near = allRanked
+    .filter(({ split, client, policy }) => split?.surplus === "near" && client.confirmedSides?.get(policy) === "near")
+    // With mixed blocks, Nomad would often put the replacement back on the near side.
+    .filter(({ group }) => renderedBlocksOf(group) !== "mixed");
   return (
     [...groupByKey(near, ({ client, allocation }) => `${client.id}/${allocation.group}`).values()]
       // A client whose rank is changing is not in `allRanked`, but can be the most crowded one.

@@ -4,9 +4,9 @@
  */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
-import { policyOfAttribute } from "../ranks/rank.js";
+import { policyOfAttribute, RANK } from "../ranks/rank.js";
 import type { RankedAllocation } from "./follow-rules.js";
-import { isSideSpread } from "./sides.js";
+import { isRankBonus, ownSpreadsOf } from "./sides.js";
 
 export interface JobLayout {
   /** The live allocations of all groups. */
@@ -18,9 +18,6 @@ export interface JobLayout {
 const MATCHES_IF_EQUAL = new Map(Object.entries({ "=": true, "==": true, is: true, "!=": false, not: false }));
 
 const nameOf = (kind: string, { attribute }: { attribute: string }) => `${kind} on ${attribute}`;
-
-/** A failover changes the sides, so the follower takes them from each round, and not from a client's cached properties. */
-const ownSpreadsOf = (group: MovableGroup) => group.spreads.filter((one) => !isSideSpread(one, group));
 
 /** Names the blocks that Nomad applies beside the ranks, as in `spread on ${meta.zone}`. */
 export function ownRulesOf(group: MovableGroup): string[] {
@@ -35,15 +32,19 @@ export function ownRulesOf(group: MovableGroup): string[] {
   return [...new Set(names)];
 }
 
-/** Returns true if some of the job's own affinities can add up to exactly the penalty of a rank. */
+/** Returns true if some of the job's own affinities can add up to exactly the opposite of a rank's weight. */
 export function canCancelRanks({ affinities }: MovableGroup): boolean {
   const pasted = affinities.filter(({ attribute }) => policyOfAttribute(attribute) !== undefined);
   let ownSums = new Set([0]);
   for (const { weight } of affinities.filter((one) => !pasted.includes(one)))
     ownSums = new Set([...ownSums].flatMap((sum) => [sum, sum + weight]));
-  const penaltyAbove = (rank: string) =>
-    pasted.filter(({ value }) => value <= rank).reduce((sum, { weight }) => sum - weight, 0);
-  return pasted.map(({ value }) => penaltyAbove(value)).some((penalty) => penalty > 0 && ownSums.has(penalty));
+  const weightOf = (rank: number) =>
+    pasted
+      .filter((one) => (isRankBonus(one) ? rank !== RANK.poor : rank > Number(one.value)))
+      .reduce((sum, { weight }) => sum + weight, 0);
+  return Object.values(RANK)
+    .map(weightOf)
+    .some((weight) => weight !== 0 && ownSums.has(-weight));
 }
 
 /**
@@ -80,9 +81,11 @@ export function createRuleCheck(
       .reduce((sum, { weight }) => sum + weight, 0);
   const loses = (id: string, blocks: MovableGroup["affinities"]) =>
     scoreAt(id, blocks) < scoreAt(allocation.clientId, blocks);
-  const affinities = group.affinities.map((one) => ({
+  // The follower takes the ranks from each round, because a client's cached properties can show an old one.
+  const judged = group.affinities.filter((one) => !isRankBonus(one));
+  const affinities = judged.map((one) => ({
     name: nameOf("affinity", one),
-    isAgainst: (id: string) => loses(id, [one]) && loses(id, group.affinities),
+    isAgainst: (id: string) => loses(id, [one]) && loses(id, judged),
   }));
   const rules = isOnFaultyNode ? constraints : [...constraints, ...spreads, ...affinities];
   return (target) => rules.find(({ isAgainst }) => isAgainst(target))?.name;

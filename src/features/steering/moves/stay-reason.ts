@@ -69,6 +69,8 @@ const REASONS = {
     "better-nodes-taken": () =>
       "No better node with a measured rank runs fewer of the group's allocations than this node.",
     "far-by-design": () => "The job's spread keeps up to half of the group outside the target's zone.",
+    "ranks-count-alike": () =>
+      "The job's spread chooses a side, and treats all healthy nodes on that side alike, so a move would gain nothing.",
     "no-far-node": ({ needsToCross }: { needsToCross: boolean }) =>
       needsToCross
         ? "The other zones are other datacenters. To let the group spread out again, " +

@@ -1,11 +1,34 @@
 /** Tests in virtual time how the placement leader moves a group that has the spread over the sides. */
-import { surplusSide } from "../../../../../src/features/steering/follow/sides.js";
+import { decodeMovableJob } from "../../../../../src/agents/nomad/steering/jobs.js";
+import { canCancelRanks, ownRulesOf } from "../../../../../src/features/steering/follow/own-rules.js";
+import { renderedBlocksOf, surplusSide } from "../../../../../src/features/steering/follow/sides.js";
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
-import { type Rank, type Side, sideAttribute } from "../../../../../src/features/steering/ranks/rank.js";
+import { type Rank, rankAttribute, type Side, sideAttribute } from "../../../../../src/features/steering/ranks/rank.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 
 const Affinities = rankAffinities("near");
 const SPREAD = { Attribute: sideAttribute("near") };
+
+// Users' job files contain these blocks, so the leader must know them whatever `policy render` prints later.
+const RANKS = rankAttribute("near");
+const targeted = (Attribute: string, percents: Record<string, number>) => ({
+  Attribute,
+  SpreadTarget: Object.entries(percents).map(([Value, Percent]) => ({ Value, Percent })),
+});
+const SIDES = targeted(SPREAD.Attribute, { far: 22, near: 32 });
+const WITH_SPREAD = {
+  Affinities: [{ LTarget: RANKS, Operand: "!=", RTarget: "6", Weight: 100 }],
+  Spreads: [SIDES, targeted(RANKS, { 0: 1, 5: 0, 6: 0, 9: 0 })],
+};
+const PLAIN = { Affinities, Spreads: [targeted(RANKS, { 0: 1, 6: 0, 9: 0 })] };
+const RELEASED_SPREAD = { Affinities, Spreads: [SPREAD] };
+const RELEASED_PLAIN = { Affinities, Spreads: [] };
+const SSD = { LTarget: "${meta.disk}", Operand: "=", RTarget: "ssd", Weight: 50 };
+
+function groupWith(group: object, job: object = {}) {
+  const TaskGroups = [{ Name: "web", Count: 3, ...group }];
+  return decodeMovableJob({ Namespace: "default", ID: "api", Version: 0, TaskGroups, ...job }).groups.get("web")!;
+}
 
 interface Layout {
   onNodes: number[];
@@ -39,6 +62,101 @@ function spreading({ onNodes, ranks = [1, 1, 3, 3], sides = "nnff", replacesOn =
   return { model, job, live, after };
 }
 
+describe("renderedBlocksOf", () => {
+  test.each<[string, string | undefined, object, object?]>([
+    ["the blocks of --spread", "spread", WITH_SPREAD],
+    ["those blocks in the job", "spread", {}, WITH_SPREAD],
+    ["those blocks at both levels", "spread", WITH_SPREAD, WITH_SPREAD],
+    ["those blocks beside the job's own", "spread", WITH_SPREAD, { Affinities: [SSD], Spreads: [{ Attribute: "x" }] }],
+    ["the plain blocks", "plain", PLAIN],
+    ["the plain blocks in a job with released ones", "plain", PLAIN, RELEASED_PLAIN],
+    ["the released spread", "released-spread", RELEASED_SPREAD],
+    ["the released affinities", "released-plain", RELEASED_PLAIN],
+    ["a guard with other targets", "released-plain", { Affinities, Spreads: [targeted(RANKS, { 0: 1, 6: 0 })] }],
+    ["released affinities with the new spread", "mixed", { Affinities, Spreads: WITH_SPREAD.Spreads }],
+    ["new blocks in a job with the released spread", "mixed", WITH_SPREAD, RELEASED_SPREAD],
+    ["the new spread without its guard", "mixed", { ...WITH_SPREAD, Spreads: [SIDES] }],
+    ["the plain blocks with the released spread", "mixed", PLAIN, { Spreads: [SPREAD] }],
+    ["a group that names no rank", undefined, { Affinities: [SSD] }],
+  ])("takes %s for %s", (...[, expected, group, job]) => {
+    expect(renderedBlocksOf(groupWith(group, job))).toBe(expected);
+  });
+});
+
+describe("the job's own rules", () => {
+  test("include none of the rendered blocks", () => {
+    const all = [WITH_SPREAD, PLAIN, RELEASED_SPREAD, RELEASED_PLAIN];
+    expect(all.flatMap((blocks) => ownRulesOf(groupWith(blocks)))).toEqual([]);
+  });
+
+  test("include a spread over the sides with other targets", () => {
+    const Spreads = [targeted(SPREAD.Attribute, { near: 60, far: 40 })];
+    expect(ownRulesOf(groupWith({ ...WITH_SPREAD, Spreads }))).toEqual([`spread on ${SPREAD.Attribute}`]);
+  });
+
+  test.each([
+    [[-100], true, WITH_SPREAD],
+    [[-70, 20, -30], true, WITH_SPREAD],
+    [[100, -50], false, WITH_SPREAD],
+    [[61], true, PLAIN],
+    [[-61, 50], false, PLAIN],
+  ])("with the weights %j can cancel a rank's weight: %s", (weights, expected, blocks) => {
+    const own = { Affinities: weights.map((Weight) => ({ ...SSD, Weight })) };
+    expect(canCancelRanks(groupWith(blocks, own))).toBe(expected);
+  });
+});
+
+describe("a group with the blocks of --spread", () => {
+  test.each<Layout & { title: string; ends: string; codes?: string[] }>([
+    {
+      title: "moves inwards until half is near",
+      onNodes: [3, 3, 3, 4, 4, 4],
+      ends: "111444",
+      codes: ["far-by-design"],
+    },
+    { title: "moves outwards", onNodes: [1, 2, 2], replacesOn: 3, ends: "123", codes: ["far-by-design"] },
+    { title: "leaves rank 6", ranks: [1, 1, 6], sides: "nn-", onNodes: [1, 2, 3], ends: "112", codes: ["no-far-node"] },
+    { title: "leaves rank 9", ranks: [9, 1, 3], sides: "-nf", onNodes: [1, 2], replacesOn: 3, ends: "23" },
+    { title: "stays on rank 5", ranks: [1, 1, 5], sides: "nn-", onNodes: [1, 2, 3], ends: "123", codes: [] },
+    { title: "stays on a slow near node", ranks: [1, 3, 1, 1], onNodes: [1, 2, 3], ends: "123" },
+    { title: "stays on a slow far node", ranks: [1, 1, 2, 3], onNodes: [1, 2, 4], ends: "124" },
+    { title: "stays far if only far nodes are better", ranks: [4, 4, 1, 3], onNodes: [3, 4, 4], ends: "344" },
+    { title: "stays if no client has a side", sides: "", onNodes: [1, 3, 4], ends: "134" },
+  ])("$title", async ({ ends, codes, ...layout }) => {
+    const { model, after } = spreading({ replacesOn: 1, group: WITH_SPREAD, ...layout });
+    expect(await after(12)).toBe(ends);
+    const isWellPlaced = expect.stringMatching(/^(far-by-design|ranks-count-alike)$/);
+    expect(await model.stayCodes()).toEqual(codes ?? [isWellPlaced]);
+    if (ends === layout.onNodes.join("")) expect(model.calls).toEqual([]);
+  });
+
+  test("does not take room on a better far node for room on the near side", async () => {
+    const { model, job, after } = spreading({ ranks: [1, 1, 2, 3], onNodes: [4, 4, 4], group: WITH_SPREAD });
+    job.fitsOn = (id) => id === "client-3";
+    expect([await after(7), await model.stayCodes()]).toEqual(["444", ["no-room-on-better-nodes"]]);
+  });
+
+  test("counts an inward move that ends on a better far node as a miss", async () => {
+    const { model, after } = spreading({ ranks: [1, 1, 2, 3], onNodes: [4, 4, 4], group: WITH_SPREAD });
+    expect([await after(12), await model.stayCodes()]).toEqual(["344", ["retry-backoff"]]);
+  });
+
+  test("is not held back by a rank that the clients' properties still show", async () => {
+    const group = { ...WITH_SPREAD, Affinities: [...WITH_SPREAD.Affinities, SSD] };
+    const { model, after } = spreading({ onNodes: [1, 3, 4], replacesOn: 2, group });
+    for (const n of [1, 2]) model.client(n).properties = new Map([[RANKS, "6"]]);
+    expect(await after(7)).toBe("124");
+  });
+});
+
+describe("a group with the plain blocks", () => {
+  test("gathers on the best nodes, although its guard is a spread", async () => {
+    const { model, after } = spreading({ onNodes: [1, 2, 3], replacesOn: 1, group: PLAIN });
+    for (const [i, rank] of model.ranks.entries()) model.client(i + 1).properties = new Map([[RANKS, String(rank)]]);
+    expect(await after(7)).toBe("112");
+  });
+});
+
 describe("surplusSide", () => {
   const surplus = (count: number, near: number) =>
     surplusSide(count, Array<Side>(count).fill("far").fill("near", 0, near));
@@ -60,7 +178,7 @@ describe("surplusSide", () => {
   });
 });
 
-describe("a move for a better rank, with the spread over the sides", () => {
+describe("a move for a better rank, with the released spread over the sides", () => {
   test.each<Layout & { title: string; ends: string }>([
     { title: "ends when half is near", onNodes: [3, 3, 3, 4, 4, 4], ends: "111444" },
     { title: "takes a group of one inwards", onNodes: [3], ends: "1" },
@@ -135,6 +253,7 @@ describe("an outward move", () => {
       group: { Spreads: [{ ...SPREAD, SpreadTarget: [{ Value: "near", Percent: 90 }] }] },
       codes: [],
     },
+    { title: "with mixed blocks", group: { Spreads: WITH_SPREAD.Spreads }, codes: [] },
     { title: "for another policy's sides", group: { Spreads: [{ Attribute: sideAttribute("other") }] }, codes: [] },
     {
       title: "if only the survivors are near",
@@ -171,7 +290,7 @@ describe("an outward move", () => {
     { title: "beside a dead client that the leader never saw", sides: "nnfN", codes: ["unresponsive-node"] },
     {
       title: "against the job's own affinity",
-      group: { Affinities: [...Affinities, { LTarget: "${meta.disk}", Operand: "=", RTarget: "ssd", Weight: 50 }] },
+      group: { Affinities: [...Affinities, SSD] },
       onNodes: [1, 1],
       change: (model) => (model.client(1).properties = new Map([["${meta.disk}", "ssd"]])),
       codes: ["own-rules"],
