@@ -227,10 +227,18 @@ job "hypercore-ibrl" {
         }
       }
 
+      # Since Nomad 1.9.7, a watched variable kills its task five minutes into an outage of the servers. Before 2.0.3, that
+      # does not happen if every template has the change mode "noop". From 1.10.2, `once` ends the watch. Older agents
+      # reject that attribute, so `hypercore install` uncomments it only if there is none. It must be in all templates,
+      # because the watched ones would otherwise erase the environment that the others set.
+
       # This script is also the command for `nomad alloc exec`. `hypercore install` follows its progress by the files that it creates.
       template {
+        # once = true
+
         destination = "local/hypercore"
         perms       = "0755"
+        change_mode = "noop"
         data        = <<-EOT
           #!/bin/sh
           set -e
@@ -250,6 +258,8 @@ job "hypercore-ibrl" {
       }
 
       template {
+        # once = true
+
         destination = "secrets/env"
         perms       = "0600"
         env         = true
@@ -265,6 +275,8 @@ job "hypercore-ibrl" {
       dynamic "template" {
         for_each = { for name, data in local.secrets : name => data if name != "nomad_token" }
         content {
+          # once = true
+
           destination = "secrets/${template.key}"
           perms       = "0400"
           uid         = 65534

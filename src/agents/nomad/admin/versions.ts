@@ -9,6 +9,8 @@ export const NOMAD_SINCE = {
   /** The permission read-job no longer reveals the workload identities of a job's tasks. */
   privateWorkloadIdentities: "1.9.6",
   dynamicHostVolumes: "1.10",
+  /** A template accepts the attribute `once`, with which Nomad does not watch its variables. */
+  onceTemplates: "1.10.2",
   /** The update of a system job waits until the new allocations are healthy. */
   systemDeployments: "1.11",
   /** A workload identity may read /v1/agent/self. */

@@ -3,9 +3,11 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { JobFile } from "../../../agents/nomad/admin/jobs.js";
 import { varFile } from "../../../agents/nomad/admin/var-file.js";
+import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { projectRoot } from "../../../runtime/project-root.js";
 import type { TokenRole } from "../names.js";
 import type { Tarball } from "../program.js";
+import type { Survey } from "../survey.js";
 import type { Plan } from "./plan.js";
 
 /** There is no controller job if it would have no group. */
@@ -17,8 +19,7 @@ export function jobFilesOf(plan: Plan, tarballs: readonly Tarball[]): JobFiles {
   const file = (role: TokenRole, variables: object): JobFile => {
     const { settings, items } = plan.tasks[role];
     return {
-      // A checkout on Windows can have CRLF line endings, which would break the scripts in the job.
-      source: readFileSync(join(projectRoot(), "nomad/jobs", `${role}.nomad.hcl`), "utf8").replaceAll("\r\n", "\n"),
+      source: sourceOf(role, survey),
       variables: varFile({
         install: { id: plan.installId },
         clients: {
@@ -49,4 +50,14 @@ export function jobFilesOf(plan: Plan, tarballs: readonly Tarball[]): JobFiles {
         ? undefined
         : file("controller", { controllers, volume_flags: volumeTask === "none" ? [] : volumeFlags }),
   };
+}
+
+/** Any agent can be the one that parses the file, even a client that gets no sidecar. */
+function sourceOf(role: TokenRole, { serverVersions, clients }: Survey): string {
+  // A checkout on Windows can have CRLF line endings, which would break the scripts in the job.
+  const source = readFileSync(join(projectRoot(), "nomad/jobs", `${role}.nomad.hcl`), "utf8").replaceAll("\r\n", "\n");
+  const versions = [...serverVersions, ...clients.map(({ version }) => version)];
+  return versions.every((version) => nomadHas("onceTemplates", version))
+    ? source.replaceAll("# once = true", "once = true")
+    : source;
 }

@@ -240,6 +240,27 @@ describe("jobFilesOf", () => {
       expect(inherited).toEqual(["NOMAD_TOKEN"]);
     },
   );
+
+  const count = (text: string | undefined, line: RegExp) => text?.match(line)?.length ?? 0;
+  const ONCE = /^ *once = true$/gm;
+  const besideClient = (more: Parameters<typeof client>[1]) => ({ clients: [client("a"), client("b", more)] });
+
+  test.each(["1.10.2", "1.11.3", "2.0.5+ent"])("on Nomad %s, all templates of the sidecar render once", (version) => {
+    const { sidecar, controller } = planned(onNomad(version)).jobs;
+    expect(count(sidecar.source, ONCE)).toBe(count(sidecar.source, /^ *(template|dynamic "template") \{$/gm));
+    expect(count(controller?.source, ONCE)).toBe(0);
+  });
+
+  test.each([
+    ["an old cluster", onNomad("1.10.1")],
+    ["one old server", { serverVersions: ["1.11.3", "1.9.7"] }],
+    ["an old client that gets no sidecar", besideClient({ version: "1.6.3", hasExecDriver: false })],
+    ["an old client that is down", besideClient({ version: "1.10.1", isReady: false })],
+  ])("with %s, no template has `once`, and none restarts the sidecar", (_, cluster) => {
+    const { source } = planned(cluster).jobs.sidecar;
+    expect(count(source, ONCE)).toBe(0);
+    expect(count(source, /^ *change_mode = "noop"$/gm)).toBe(count(source, /^ *(template|dynamic "template") \{$/gm));
+  });
 });
 
 describe("programRefusals", () => {
