@@ -19,7 +19,7 @@ import { type ConsulRules, securedBy } from "./consul-security.js";
 import type { Namespace } from "./netns.js";
 import { nomadTls } from "./nomad-tls.js";
 import { beaconIn, instances, type ListedState } from "./observe.js";
-import { Lab } from "./lab.js";
+import { type Host, Lab } from "./lab.js";
 
 const NEWER_NOMAD = "1.11.3";
 /** An uploaded program needs these, which Nomad's default chroot has. */
@@ -207,6 +207,11 @@ export class JobLab {
 
   space(index: number): Namespace {
     return this.#lab?.space(index) as Namespace;
+  }
+
+  /** Returns the hosts of these nodes, for the faults of lab-faults.ts. */
+  hosts(indexes: readonly number[]): Host[] {
+    return indexes.map((index) => this.#lab?.hosts[index] as Host);
   }
 
   #startWebServer(): Promise<void> {
