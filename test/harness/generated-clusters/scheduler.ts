@@ -2,15 +2,19 @@
  * Models where Nomad's service scheduler puts an allocation, on equal nodes with one resource (scheduler/rank.go, select.go,
  * spread.go and stack.go). bench/scheduler-model.ts compares it with a real server.
  */
-import { rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
+import { type Affinity, rankBlocksJson, type Spread } from "../../../src/features/steering/ranks/blocks.js";
+import { rankAttribute } from "../../../src/features/steering/ranks/rank.js";
 import { type Random, shuffled } from "../seeded-random.js";
 
 export const NODE_CAPACITY = 100;
 const SAMPLE_WITH_AFFINITIES = 100;
 /** Nomad's sample passes over this many nodes without a positive score. */
 const MAX_SKIPPED = 3;
-const AFFINITIES = rankAffinities("any");
-const TOTAL_WEIGHT = AFFINITIES.reduce((sum, { Weight }) => sum + Math.abs(Weight), 0);
+const PLAIN_BLOCKS = rankBlocksJson("any");
+const SPREAD_BLOCKS = rankBlocksJson("any", { spread: true });
+const RANK_ATTRIBUTE = rankAttribute("any");
+/** Nomad counts all values that a spread does not list under this one. */
+const OTHER_VALUES = "*";
 
 export interface SchedulerConfig {
   algorithm: "binpack" | "spread";
@@ -23,10 +27,12 @@ export interface Job {
   count: number;
   /** An allocation takes this much of NODE_CAPACITY. */
   size: number;
-  /** The job has the default blocks of `policy render`. */
+  /** The job has the blocks of `policy render`. */
   isRanked: boolean;
-  /** True if the job also has the even spread of `--spread`. */
+  /** True if the blocks are those of `--spread`. */
   hasSpread?: boolean | undefined;
+  /** True for today's blocks. Those of release 0.12 lack the guard, and their `--spread` only adds an even spread. */
+  hasGuard?: boolean | undefined;
   /** The client of the running allocation that this placement replaces. */
   leaves?: number | undefined;
   /** With "*", the job may use all datacenters. */
@@ -56,6 +62,8 @@ export type Choice = (job: Job, feasible: readonly number[]) => number | undefin
 export class Scheduler {
   readonly #used: number[];
   readonly #allocations = new Map<string, (number | undefined)[]>();
+  /** Present during an evaluation. A spread's target of 0 % gets the lowest boost that any target has had in it so far. */
+  #evaluation: { lowestBoost: number } | undefined;
 
   constructor(
     private readonly config: SchedulerConfig,
@@ -86,13 +94,21 @@ export class Scheduler {
   }
 
   /** Stops the allocation if it runs, and places it anew. */
-  replace(job: Job, allocation: number, choose: Choice = this.#bestOfSample): void {
-    this.assign(job, allocation, undefined);
-    this.assign(job, allocation, choose(job, shuffled(this.feasible(job), this.random)));
+  replace(job: Job, allocation: number, choose?: Choice): void {
+    this.#evaluate(job, [allocation], choose);
   }
 
   deploy(job: Job, choose?: Choice): void {
-    for (let allocation = 0; allocation < job.count; allocation++) this.replace(job, allocation, choose);
+    this.#evaluate(job, [...Array(job.count).keys()], choose);
+  }
+
+  #evaluate(job: Job, allocations: readonly number[], choose: Choice = this.#bestOfSample): void {
+    this.#evaluation = { lowestBoost: -1 };
+    for (const allocation of allocations) {
+      this.assign(job, allocation, undefined);
+      this.assign(job, allocation, choose(job, shuffled(this.feasible(job), this.random)));
+    }
+    this.#evaluation = undefined;
   }
 
   feasible(job: Job): number[] {
@@ -103,22 +119,48 @@ export class Scheduler {
     return found;
   }
 
-  /** Returns the mean of the fit, the penalty for the job's other allocations, the affinities and the spread. */
+  /** Returns the mean of the fit, the penalty for the job's other allocations, the affinities and the spreads. */
   score(job: Job, client: number): number {
     const emptiness = (10 ** (1 - (this.usedOn(client) + job.size) / NODE_CAPACITY) - 1) / 9;
     const parts = [this.config.algorithm === "spread" ? emptiness : 1 - emptiness];
     const collisions = this.countOn(client, job);
     if (collisions > 0) parts.push(-(collisions + 1) / job.count);
     if (job.failedOn?.includes(client)) parts.push(-1);
+    const { affinities, spreads } = blocksOf(job);
     if (job.isRanked) {
-      const { rank: plain, ranksAmong } = this.clients[client] as Client;
-      const rank = (job.among === undefined ? plain : ranksAmong?.get(job.among)) ?? 0;
-      const weight = AFFINITIES.reduce((sum, { RTarget, Weight }) => (rank > Number(RTarget) ? sum + Weight : sum), 0);
-      if (weight !== 0 || this.config.countsZeroAffinity) parts.push(weight / TOTAL_WEIGHT);
+      const affinity = affinityScore(affinities, this.#rankOf(job, client));
+      if (affinity !== 0 || this.config.countsZeroAffinity) parts.push(affinity);
     }
-    const boost = job.hasSpread ? this.#evenSpreadBoost(job, client) : 0;
+    const boost =
+      job.hasSpread && !job.hasGuard
+        ? this.#evenSpreadBoost(job, client)
+        : sumOf(spreads, (spread) => this.#targetBoost(job, client, spread));
     if (boost !== 0) parts.push(boost);
     return parts.reduce((sum, part) => sum + part) / parts.length;
+  }
+
+  #rankOf({ among }: Job, client: number): number | undefined {
+    const { rank, ranksAmong } = this.clients[client] as Client;
+    return among === undefined ? rank : ranksAmong?.get(among);
+  }
+
+  /** Returns how far the client's target is from its share, with one more allocation. The result has no lower limit. */
+  #targetBoost(job: Job, client: number, { Attribute, Weight, SpreadTarget }: Spread): number {
+    const targetOf = (one: number | undefined) => {
+      if (one === undefined) return undefined;
+      const value = Attribute === RANK_ATTRIBUTE ? this.#rankOf(job, one)?.toString() : this.clients[one]?.side;
+      return value === undefined || SpreadTarget.some(({ Value }) => Value === value) ? value : OTHER_VALUES;
+    };
+    const target = targetOf(client);
+    if (target === undefined) return -1;
+    const percent =
+      SpreadTarget.find(({ Value }) => Value === target)?.Percent ?? 100 - sumOf(SpreadTarget, (one) => one.Percent);
+    if (percent === 0) return this.#evaluation?.lowestBoost ?? -1;
+    const desired = (percent / 100) * job.count;
+    const used = this.nodesOf(job).filter((one) => targetOf(one) === target).length + 1;
+    const boost = (((desired - used) / desired) * Weight) / sumOf(blocksOf(job).spreads, (one) => one.Weight);
+    if (this.#evaluation) this.#evaluation.lowestBoost = Math.min(this.#evaluation.lowestBoost, boost);
+    return boost;
   }
 
   /** An even spread ignores its weight, and has no limit of 1. */
@@ -147,6 +189,23 @@ export class Scheduler {
     const scored = [...sample, ...skipped].slice(0, limit);
     return scored.length === 0 ? undefined : scored.reduce((best, one) => (one.score > best.score ? one : best)).client;
   };
+}
+
+/** Leaves out the even spread of release 0.12. */
+function blocksOf({ isRanked, hasSpread, hasGuard }: Job): { affinities: Affinity[]; spreads: Spread[] } {
+  if (!isRanked || !hasGuard) return { affinities: PLAIN_BLOCKS.affinities, spreads: [] };
+  return hasSpread ? SPREAD_BLOCKS : PLAIN_BLOCKS;
+}
+
+/** A client without a rank matches only `!=`. */
+function affinityScore(affinities: readonly Affinity[], rank = 0): number {
+  const matches = ({ Operand, RTarget }: Affinity) =>
+    Operand === ">" ? rank > Number(RTarget) : rank !== Number(RTarget);
+  return sumOf(affinities, (one) => (matches(one) ? one.Weight : 0)) / sumOf(affinities, (one) => Math.abs(one.Weight));
+}
+
+function sumOf<T>(items: readonly T[], valueOf: (item: T) => number): number {
+  return items.reduce((sum, item) => sum + valueOf(item), 0);
 }
 
 function isAllowed({ datacenter, isDown }: Client, index: number, job: Job): boolean {
