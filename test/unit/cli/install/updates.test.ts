@@ -6,7 +6,7 @@ import { SIDECAR_JOB, VARIABLES_OF_0_8 } from "../../../../src/cli/install/names
 import { programRefusals } from "../../../../src/cli/install/plan/refusals.js";
 import { resolveDownloads } from "../../../../src/cli/install/program.js";
 import { SETTINGS } from "../../../../src/settings.js";
-import { client, DOWNLOAD, installed, planned } from "../../../harness/install-plans.js";
+import { client, DOWNLOAD, installed, onNomad, planned } from "../../../harness/install-plans.js";
 
 const set = { "consul-http-addr": "https://127.0.0.1:8501" };
 const manyClients = (length: number, version = "1.11.3") => ({
