@@ -216,6 +216,15 @@ export const LONG_SUITES = [
     tests: long("zone-loss"),
   },
   {
+    name: "full-zone",
+    purpose:
+      "Fills the database's zone, and lets a client in the other zone lose packets. Groups with and without " +
+      "`--spread` must leave that client without a wasted stop.",
+    needs: ["root", "micromamba"],
+    minutes: 15,
+    tests: long("full-zone"),
+  },
+  {
     name: "safe-moves",
     purpose:
       "Breaks checks, a disk and the Nomad agent of the leader while jobs follow a database under requests, after " +

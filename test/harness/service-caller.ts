@@ -15,13 +15,14 @@ export interface WebJob {
   /** True if the job has the blocks of `policy render --spread`, and nothing else keeps a pair apart. */
   hasSpread?: boolean;
   startsInS?: number;
+  memoryMb?: number;
 }
 
 /** An allocation passes its check while its task's directory has the file `healthy`. */
 export async function runWebJob(
   lab: JobLab,
   policy: string,
-  { name, count, provider, maxPerNode, hasSpread, startsInS = 0 }: WebJob,
+  { name, count, provider, maxPerNode, hasSpread, startsInS = 0, memoryMb = 64 }: WebJob,
 ): Promise<void> {
   const nodeLimit = `constraint {
     distinct_property = "\${node.unique.id}"
@@ -52,7 +53,7 @@ export async function runWebJob(
           timeout  = "3s"
         }
       }
-      ${taskBlock(["/bin/sh", "-c", `sleep ${startsInS} && ${serve}`], { cpu: 100, memory: 64 })}
+      ${taskBlock(["/bin/sh", "-c", `sleep ${startsInS} && ${serve}`], { cpu: 100, memory: memoryMb })}
     }
   }`;
   writeFileSync(join(lab.folder.path, "job.nomad.hcl"), job);

@@ -14,13 +14,22 @@ import { scenario } from "../harness/scenario.js";
 import { runWebJob } from "../harness/service-caller.js";
 
 const TIMEOUT_MS = 1_800_000;
-const NODES_OF_ZONE = { a: /^node-2$/, b: /^node-[34]$/ };
-/** node-4 has no price, so it ranks behind node-3 in the same zone. */
-const RANKS_FOR_ZONE = { a: /^.1[2-4]{2}$/, b: /^.[34]12$/ };
+/** Beside a lone best client, a group of three could stay with one allocation on each client. */
+const ZONES = ["a", "a", "b", "b", "a"];
+const NODES_OF_ZONE = { a: /^node-[25]$/, b: /^node-[34]$/ };
+const RANKS_FOR_ZONE = { a: /^.1[2-4]{2}1$/, b: /^.[2-4]11[2-4]$/ };
 const KEY_FILE = "$HOME/.config/hypercore-ibrl/operator.pem";
 const PUT_POLICY = "hypercore policy put near-orders --near orders";
 
 class RecoveryLab extends OperatedLab {
+  /** A node can delay its packets to only one other, so the delays form a ring. */
+  protected override async separateZones(): Promise<void> {
+    await this.space(1).delay(this.space(2), 20);
+    await this.space(2).delay(this.space(4), 20);
+    await this.space(4).delay(this.space(3), 20);
+    await this.space(3).delay(this.space(1), 20);
+  }
+
   protected override async deploy(): Promise<void> {
     await this.install(`${CERTIFICATE_FLAGS} --notify-url-file url`);
   }
@@ -32,7 +41,12 @@ const scratch = testRunFolder();
 let lab: RecoveryLab;
 
 beforeAll(async () => {
-  lab = new RecoveryLab(await newerNomad(scratch), { usesAutoEncrypt: true });
+  lab = new RecoveryLab(await newerNomad(scratch), {
+    nodes: ZONES.length,
+    zones: ZONES,
+    lacksPrices: true,
+    usesAutoEncrypt: true,
+  });
   await lab.start();
 }, TIMEOUT_MS);
 afterAll(async () => {
@@ -50,33 +64,18 @@ async function putDatabase(zone: "a" | "b"): Promise<void> {
   await eventually(async () => expect(await lab.ranks("near-orders")).toMatch(RANKS_FOR_ZONE[zone]), MINUTES);
 }
 
-/** Waits until all three instances pass, and `check` accepts their nodes. */
-function expectInstances(check: (nodes: string[]) => void): Promise<void> {
+/** A zone has fewer clients than the job has allocations, so one allocation can stay outside. */
+function expectJobIn(zone: "a" | "b"): Promise<void> {
   return eventually(
     async () => {
       const instances = await lab
         .node(0)
         .consul.getJson<{ Node: { Node: string } }[]>("/v1/health/service/web?passing");
       expect(instances).toHaveLength(3);
-      check(instances.map(({ Node }) => Node.Node));
+      expect(instances.filter(({ Node }) => NODES_OF_ZONE[zone].test(Node.Node)).length).toBeGreaterThanOrEqual(2);
     },
     { ...MINUTES, timeoutMs: 900_000 },
   );
-}
-
-/** A zone has fewer clients than the job has allocations, so one allocation can stay outside. */
-function expectJobIn(zone: "a" | "b"): Promise<void> {
-  return expectInstances((nodes) =>
-    expect(nodes.filter((node) => NODES_OF_ZONE[zone].test(node)).length).toBeGreaterThanOrEqual(2),
-  );
-}
-
-/** Beside a lone best client, the others have rank 2. They lose allocations only while they run more than it does. */
-function expectJobMovedTo(best: string): Promise<void> {
-  return expectInstances((nodes) => {
-    const countOn = (name: string) => nodes.filter((node) => node === name).length;
-    expect(countOn(best)).toBe(Math.max(...nodes.map(countOn)));
-  });
 }
 
 async function activeRoot() {
@@ -136,7 +135,9 @@ step("after a restore of Nomad to older tokens and allocations, the job follows 
   await lab.run("nomad operator snapshot restore nomad.snap");
   await lab.expectStatus(/hypercore install/);
   const { stderr } = await lab.attempt("hypercore install --yes");
-  expect(stderr).toMatch(/Nothing was changed.*has ended on node-2, node-3 and node-4.*restart the Nomad agent/s);
+  expect(stderr).toMatch(
+    /Nothing was changed.*has ended on node-2, node-3, node-4 and node-5.*restart the Nomad agent/s,
+  );
   await lab.run(/^ +(nomad node status .*)$/m.exec(stderr)?.[1] ?? "false");
   for (const node of lab.cluster.nodes.slice(1)) {
     await node.nomad?.stop();
@@ -170,7 +171,7 @@ step("a colleague's `trust allow` creates no operator key, and works with the in
   const allow = `XDG_CONFIG_HOME=$PWD/colleague NOMAD_TOKEN= CONSUL_HTTP_TOKEN=${token} hypercore trust allow --pinned`;
   expect(await lab.attempt(allow)).toMatchObject({ code: 1, stderr: expect.stringMatching(/--key-file[^]*--new-key/) });
   await lab.run("test ! -e colleague");
-  expect(await lab.run(`${allow} --key-file ${KEY_FILE}`)).toMatch(/serial 1,[^]*The list has 3 nodes/);
+  expect(await lab.run(`${allow} --key-file ${KEY_FILE}`)).toMatch(/serial 1,[^]*The list has 4 nodes/);
 });
 
 step("the operator key is replaced in the trust mode allow-list", async () => {
@@ -181,14 +182,14 @@ step("the operator key is replaced in the trust mode allow-list", async () => {
   const [oldKey = "", newKey = ""] = (await lab.run("cat both.pub")).split("\n");
   expect(await lab.run("nomad job inspect hypercore-ibrl")).not.toContain(oldKey);
   expect(await lab.run("hypercore trust allow --expires-days 30")).toContain(`signed by ${newKey}`);
-  for (const index of [1, 2, 3])
+  for (const index of [1, 2, 3, 4])
     await eventually(async () => expect(await lab.get(index, "/metrics")).toMatch(/allow_?list_serial 3$/m), MINUTES);
   await expectGood();
 });
 
 step("the job follows a failover, and each repaired failure has sent one message and its resolution", async () => {
   await putDatabase("a");
-  await expectJobMovedTo("node-2");
+  await expectJobIn("a");
   await expectGood();
   for (const kind of ["ranks-frozen", "certificate-expiring"]) {
     const statuses = lab.messages().flatMap((message) => new RegExp(`^(\\w+) ${kind}:`).exec(message)?.[1] ?? []);

@@ -172,7 +172,10 @@ independentCase("the new primary's clients have rank 1 within 150 s, while the d
   for (const node of clientsIn(zones.lost)) expect((await readClient(node)).Status).toBe("ready");
 });
 
-step("each job becomes complete on both sides of the new primary", () => expectShareIn(zones.next));
+step("each job becomes complete on both sides of the new primary", async () => {
+  await expectShareIn(zones.next);
+  note(await lab.run("hypercore cluster explain --consul"));
+});
 
 step("a drain of the last far client gathers each job, because the spread blocks nothing", async () => {
   for (const node of clientsIn("c")) await drain(node);
