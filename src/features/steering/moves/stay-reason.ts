@@ -57,9 +57,10 @@ const REASONS = {
       `No node outside the target's zone has room for it: ${obstacles.join(", ")}.`,
     "too-few-better-nodes": ({ needed, sampled }: { needed: number; sampled: number }) =>
       `Fewer than ${needed} better nodes have room for it. Nomad scores only ${sampled} nodes, and could miss them.`,
-    "too-many-misses": ({ moves }: { moves: number }) =>
-      `${moves === 1 ? "The last move" : `${moves} moves`} gained nothing, ` +
-      "so the group stays until the ranks or the job's placement rules change.",
+    "too-many-misses": tooManyMissesText,
+    "poor-node-chosen": ({ untilMs }: { untilMs: number }, nowMs) =>
+      `After the last stop, Nomad chose a node of rank 6 or 9 again, so the leader waits until ${formatUtcTime(untilMs, nowMs)} UTC. ` +
+      "The usual cause is a spread of the job's own, or older blocks than `hypercore policy render` prints now.",
     "no-lasting-gain": ({ moves }: { moves: number }) =>
       `The allocation moved ${moves} times without a lasting gain, so it stays. Its own traffic might spoil the ranks.`,
   },
@@ -92,8 +93,11 @@ const REASONS = {
     "ranks-not-written": () => "The move waits until the leader has written all changed ranks.",
     waiting: ({ untilMs }: { untilMs: number }, nowMs) =>
       `The allocation can move after ${formatUtcTime(untilMs, nowMs)} UTC, if its node stays worse.`,
-    "waiting-to-spread": ({ untilMs }: { untilMs: number }, nowMs) =>
-      `Too much of the group runs in the target's zone. It can spread out after ${formatUtcTime(untilMs, nowMs)} UTC.`,
+    "waiting-to-spread": ({ untilMs, isProlonged }: { untilMs: number; isProlonged?: boolean }, nowMs) =>
+      `Too much of the group runs in the target's zone. It can spread out after ${formatUtcTime(untilMs, nowMs)} UTC.` +
+      (isProlonged
+        ? " The wait is longer than usual, because the nodes outside that zone have had repeated faults."
+        : ""),
     "unresponsive-node": ({ node }: { node: string }) =>
       `The group waits to spread out, because Nomad could still choose ${node}, which is unresponsive or shows an outdated side.`,
     "retry-backoff": ({ backoffMs }: { backoffMs: number }) =>
@@ -150,6 +154,15 @@ export function failedCallText(call: { namespace: string; error: string; permiss
     `The leader may not move jobs in the namespace ${namespace}, because its token lacks ${permission} there. ` +
     `Run \`hypercore install --follow-namespace ${quoteForShell(namespace)}\`, and repeat the flag for each namespace ` +
     "that you have named before. If you use placers, extend their Nomad policy."
+  );
+}
+
+function tooManyMissesText({ moves, failsFar }: { moves: number; failsFar?: boolean | undefined }): string {
+  const misses = `${moves === 1 ? "The last move" : `${moves} moves`} gained nothing`;
+  if (!failsFar) return `${misses}, so the group stays until the ranks or the job's placement rules change.`;
+  return (
+    `${misses}, and replacements failed outside the target's zone. The leader tries again with the job's next version. ` +
+    "If the job cannot run on some nodes, exclude them with a constraint, or render its blocks without --spread."
   );
 }
 
