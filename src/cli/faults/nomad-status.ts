@@ -7,7 +7,7 @@ const ACTION_TEXTS: ReadonlyMap<string, readonly [done: string, dryRun?: string]
   ["ineligible", ["made ineligible", "would make ineligible"]],
   ["eligible", ["made eligible", "would make eligible"]],
   ["moved", ["moved off", "would move off"]],
-  ["followed", ["moved off to follow the ranks"]],
+  ["followed", ["moved off to follow the ranks", "would move off to follow the ranks"]],
   ["left-to-operator", ["left to the operator", "would leave to the operator"]],
   ["stays-eligible", ["left eligible", "would leave eligible"]],
   ["stays", ["did not move off", "would not move off"]],

@@ -108,14 +108,6 @@ const attemptFields = {
   ),
 };
 
-/** Holds the state of the jobs that follow their ranks. A leader of release 0.5 drops it when it writes the ledger. */
-export type Following = RecordOf<typeof followingFields>;
-const followingFields = {
-  attempts: arrayOrEmpty(object(attemptFields)),
-  /** Each entry tells `cluster explain` why an allocation has not moved to a better node. Release 0.8 stores no code. */
-  stays: arrayOrEmpty(object({ allocationId: text, code: optional(text), reason: string })),
-};
-
 /** An action is one entry in the history of eligibility changes and moves, which is kept for the operator. */
 export type LedgerAction = RecordOf<typeof actionFields>;
 const actionFields = {
@@ -128,6 +120,28 @@ const actionFields = {
   isDryRun: flag,
   /** The allocation that was moved. A leader of release 0.10 drops the field. */
   allocationId: optional(text),
+};
+
+/** The first move that a group in a dry run would have made after a change of the ranks (follow/dry-run.ts). */
+export type DryRunRecord = RecordOf<typeof dryRunFields>;
+const dryRunFields = {
+  ...actionFields,
+  namespace: text,
+  jobId: text,
+  /** The ID that the policy's target had (ranks/target-moves.ts). */
+  targetId: optional(text),
+  /** The group's allocations that have been waiting to move since then. */
+  waiting: arrayOrEmpty(text),
+};
+
+/** Holds the state of the jobs that follow their ranks. A leader of release 0.5 drops it when it writes the ledger. */
+export type Following = RecordOf<typeof followingFields>;
+const followingFields = {
+  attempts: arrayOrEmpty(object(attemptFields)),
+  /** Each entry tells `cluster explain` why an allocation has not moved to a better node. Release 0.8 stores no code. */
+  stays: arrayOrEmpty(object({ allocationId: text, code: optional(text), reason: string })),
+  /** A list of its own, so that dry runs cannot push the actions out. A leader of release 0.12 drops it. */
+  dryRuns: optional(arrayOrEmpty(object(dryRunFields))),
 };
 
 /** The leader declines to make a bad node ineligible (`stays-eligible`), or to move an allocation off it (`stays`). */
@@ -191,9 +205,9 @@ export function withRefusals(ledger: Ledger, present: readonly LedgerAction[], n
   return ended.length + lasting.length === 0 ? ledger : { ...ledger, refusals: [...ended, ...lasting] };
 }
 
-/** Returns what the leader did and what it declined to do, the oldest first. */
-export function actionsOf({ actions, refusals = [] }: Ledger): LedgerAction[] {
-  return [...actions, ...refusals]
+/** Returns what the leader did and what it declined to do, and the `others`, the oldest first. */
+export function actionsOf({ actions, refusals = [] }: Ledger, others: readonly LedgerAction[] = []): LedgerAction[] {
+  return [...actions, ...refusals, ...others]
     .map(({ atMs, node, what, reason, isDryRun }) => ({ atMs, node, what, reason, isDryRun }))
     .sort((a, b) => a.atMs - b.atMs);
 }

@@ -38,7 +38,7 @@ export function steeringCalls(send: SendNomadCall) {
   /** Lists the service jobs that have opted in with the key, in all namespaces that the token may list. */
   const jobsWith = (
     key: string,
-    optIn: "followsRanks" | "leavesBadHosts",
+    hasOptedIn: (keys: ReturnType<typeof readMoveKeys>) => boolean,
     options?: NomadCallOptions,
   ): Promise<JobRevision[]> => {
     const query = { meta: "true", namespace: "*", filter: `"${key}" in Meta` };
@@ -46,8 +46,8 @@ export function steeringCalls(send: SendNomadCall) {
       json
         .array(json.anyObject)
         .read(value)
-        .filter((job) => job["Type"] === "service" && job["Stop"] !== true && readMoveKeys(job)[optIn])
-        .map((job) => jobRevision.read(job));
+        .filter((job) => job["Type"] === "service" && job["Stop"] !== true && hasOptedIn(readMoveKeys(job)))
+        .map((job) => ({ ...(readMoveKeys(job).isDryRun && { isDryRun: true }), ...jobRevision.read(job) }));
     return send({ ...JOB_LIST, query }, decode, options);
   };
   const planWith = (job: PlannedJob, TaskGroups: readonly json.JsonObject[], options?: NomadCallOptions) => {
@@ -73,8 +73,10 @@ export function steeringCalls(send: SendNomadCall) {
       return send({ operation: "eligibility", needs: "node:write", method: "POST", path, body }, () => {}, options);
     },
     movableJobs: async (options?: NomadCallOptions) =>
-      (await jobsWith(LEAVE_BAD_HOSTS_META_KEY, "leavesBadHosts", options)).map(toJobName),
-    followingJobs: (options?: NomadCallOptions) => jobsWith(FOLLOW_META_KEY, "followsRanks", options),
+      (await jobsWith(LEAVE_BAD_HOSTS_META_KEY, (keys) => keys.leavesBadHosts, options)).map(toJobName),
+    /** Includes the jobs in a dry run. */
+    followingJobs: (options?: NomadCallOptions) =>
+      jobsWith(FOLLOW_META_KEY, (keys) => keys.followsRanks || keys.isDryRun, options),
     job: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
       send(jobRead("job", jobPath(jobId), { namespace }), decodeMovableJob, options),
     allocations: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>

@@ -15,6 +15,8 @@ export type MovableJob = ReturnType<typeof decodeMovableJob>;
 export interface JobRevision extends JobName {
   /** An index that changes whenever the job is edited, scaled or stopped. */
   modifyIndex?: number | undefined;
+  /** True if the whole job has ibrl_follow_ranks = "dry-run". */
+  isDryRun?: boolean;
 }
 
 const jobRevisionFields = { modifyIndex: json.at("JobModifyIndex", json.optional(json.count)), ...jobNameFields };
@@ -33,10 +35,11 @@ const movableJob = json.object({
 
 export function decodeMovableJob(value: unknown) {
   const document = json.anyObject.read(value);
-  const { followsRanks, crossesDatacenters } = readMoveKeys(document);
+  const { followsRanks, isDryRun, crossesDatacenters } = readMoveKeys(document);
   return {
     document,
     followsRanks,
+    isDryRun,
     crossesDatacenters,
     ...movableJob.read(document),
     /** A periodic or parameterized job has no allocations of its own, but launches other jobs. */

@@ -77,7 +77,7 @@ function groupParagraphs(
       ...(allocations.some(showsLoan) ? ["A new client has a borrowed rank until its sidecar has measured it."] : []),
       ...new Set(movable.flatMap(comparisonLines)),
       ...movable.flatMap(({ allocationId, reasonToStay }) =>
-        reasonToStay === null || !group.follows || group.pauses.includes(reasonToStay)
+        reasonToStay === null || group.reasonNotToFollow !== null || group.pauses.includes(reasonToStay)
           ? []
           : `${shortId(allocationId)}: ${reasonToStay}`,
       ),
@@ -129,12 +129,20 @@ function summaryText(group: GroupExplanation): string {
 
 export function followingText(group: GroupExplanation): string {
   if (group.movingFrom !== undefined) return `An allocation is moving off ${group.movingFrom}.`;
-  if (group.reasonNotToFollow !== null) return `Running allocations are not moved. ${group.reasonNotToFollow}`;
+  const obstacle = followingObstacleText(group);
+  if (group.isDryRun)
+    return `Dry run: no allocation is stopped for its rank. ${obstacle ?? "`hypercore cluster faults --since 7d` lists the moves that IBRL would have begun."}`;
+  return (
+    obstacle ?? `Running allocations follow the ranks${group.staysInDatacenter ? " within their datacenter" : ""}.`
+  );
+}
+
+function followingObstacleText(group: GroupExplanation): string | undefined {
+  if (group.reasonNotToFollow !== null)
+    return `${group.isDryRun ? "No move is recorded either." : "Running allocations are not moved."} ${group.reasonNotToFollow}`;
   if (group.reasonNotSteered !== null) return "The job asks to follow the ranks, but those do not fit it.";
   if (!group.areRanksCurrent) return "The job asks to follow the ranks, but those are frozen.";
-  return group.reasonToWait === null
-    ? `Running allocations follow the ranks${group.staysInDatacenter ? " within their datacenter" : ""}.`
-    : `The job asks to follow the ranks, but ${group.reasonToWait}.`;
+  return group.reasonToWait === null ? undefined : `The job asks to follow the ranks, but ${group.reasonToWait}.`;
 }
 
 function showsLoan(allocation: AllocationExplanation): boolean {

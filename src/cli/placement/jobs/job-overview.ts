@@ -81,6 +81,7 @@ function remarksOn(group: GroupExplanation): string[] {
 
 function followsText({ group }: Row): string {
   if (group.movingFrom !== undefined) return "moving";
+  if (group.isDryRun) return "dry run";
   if (!group.follows || group.reasonNotSteered !== null) return "no";
   if (!group.areRanksCurrent || group.reasonToWait !== null) return "not now";
   return group.staysInDatacenter ? "in its datacenter" : "yes";

@@ -112,7 +112,8 @@ export async function listRankedJobs({ endpoint }: PlacementSource, namespace = 
     const names = await nomad.userJobs.jobsNaming(`\${meta.${RANK_KEY_PREFIX}`, { namespace }, (name, job) => {
       const services = servicesThatRestart(job);
       if (services.length > 0) dependents.push({ services, ...name });
-      if (readMoveKeys(job).followsRanks) optedIn.push(name);
+      const { followsRanks, isDryRun } = readMoveKeys(job);
+      if (followsRanks || isDryRun) optedIn.push(name);
     });
     const byKey = new Map([...names, ...optedIn].map((name) => [jobKey(name), name]));
     await forEachConcurrently([...byKey.values()], MAX_CONCURRENT_READS, async (name) => {

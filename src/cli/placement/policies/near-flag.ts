@@ -7,6 +7,8 @@ import { PASSWORD_PARAMETER } from "../../command/flags/secrets.js";
 
 const SERVICE_SUFFIX = /\.service\.consul\.?$/i;
 const CONSUL_NAME = /\.(service|query|node|connect|virtual|ingress|addr)\.(?:[\w-]+\.)*consul\.?$/i;
+/** A path such as mysql/master/shop, but not HOST.DOMAIN/DATABASE or HOST:PORT/DATABASE. */
+const KEY_PATH = /^\/?[\w-]+\/./;
 const ANY_SUBNETS = "ZONE=CIDR,ZONE=CIDR";
 /** A zone and the blanks before its CIDR, as in a line of `aws … --output text`. A CIDR is not taken for a zone. */
 const ZONE_BEFORE_CIDR = /(?<![^\s,])([\w.:-]+)[ \t]+(?=[\da-f.:]+\/\d)/gi;
@@ -33,6 +35,12 @@ export function parseNear(near: string, flags: NearFlags, policy = "NAME"): Serv
   if (CONSUL_NAME.exec(host)?.[1]?.toLowerCase() === "query")
     throw refusal(`${quoted} is a prepared query, and IBRL needs the service that it selects`);
   const fields = serviceIn(near);
+  if (fields === undefined && KEY_PATH.test(near))
+    throw new UsageError(
+      `--near: ${quoted} looks like a key in Consul KV, and IBRL cannot follow a key. ` +
+        "Register a service whose check passes only on the primary, and name that service. The recipe is in " +
+        "docs/how-to/run-near-a-database.md#a-database-that-does-not-publish-its-role.",
+    );
   if (fields === undefined) throw refusal(`${quoted} is not SERVICE or TAG.SERVICE, such as primary.postgres`);
   return { ...fields, provider, namespace };
 }

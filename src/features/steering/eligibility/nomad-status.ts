@@ -22,6 +22,6 @@ export function nomadReportOf(documents: readonly StoredDocument[]) {
   return {
     status: { leader: leader?.node ?? null, mode: leader?.mode ?? null, ineligible, declined } satisfies NomadStatus,
     /** The oldest action comes first. */
-    actions: ledgers.flatMap(actionsOf),
+    actions: ledgers.flatMap((ledger) => actionsOf(ledger, ledger.following?.dryRuns)),
   };
 }

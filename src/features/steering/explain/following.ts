@@ -21,6 +21,8 @@ export interface FollowingInputs {
 export interface GroupFollowing {
   hasOptedIn: boolean;
   follows: boolean;
+  /** True if the group's moves are only recorded. `follows` is then false. */
+  isDryRun: boolean;
   reasonNotToFollow: string | null;
   /** A clause that says what holds back a group that follows, such as `moves are paused`. */
   reasonToWait: string | null;
@@ -32,19 +34,20 @@ export interface GroupFollowing {
 export function followingOf(job: RankedJob, group: RankedGroup, inputs: FollowingInputs): GroupFollowing {
   const permission = inputs.namespaces?.find(({ name }) => name === job.namespace);
   const hasOptedIn = group.hasOptedIn ?? job.hasOptedIn ?? group.reasonNotToFollow === undefined;
+  const isDryRun = group.isDryRun === true;
   const refusal = permission && hasOptedIn ? refusalText(permission) : undefined;
   const reasonNotToFollow = group.reasonNotToFollow ?? refusal ?? null;
   const warnings = (group.warnings ?? []).concat(group.callerWarning ?? [], refusal ?? []);
   if (hasOptedIn && group.policies.length > 1) warnings.push(severalPoliciesText(group.policies));
   if (reasonNotToFollow !== null)
-    return { hasOptedIn, follows: false, reasonNotToFollow, reasonToWait: null, warnings };
+    return { hasOptedIn, follows: false, isDryRun, reasonNotToFollow, reasonToWait: null, warnings };
   const isUntested = inputs.namespaces !== undefined && permission === undefined;
   if (isUntested)
     warnings.push(
       `The leader has yet to test its permissions in the namespace ${job.namespace}. Ask again in a minute.`,
     );
   const wait = isUntested ? "the leader might not be allowed to move it" : reasonToWait(job, group, inputs);
-  return { hasOptedIn, follows: true, reasonNotToFollow, reasonToWait: wait, warnings };
+  return { hasOptedIn, follows: !isDryRun, isDryRun, reasonNotToFollow, reasonToWait: wait, warnings };
 }
 
 /** Returns the node that an allocation is leaving, unless the group has more trouble than one move explains. */

@@ -3,6 +3,7 @@ import { stringMap } from "../../../agents/nomad/decode.js";
 import { BANDWIDTH_META_KEY, POLICY_META_KEY } from "../../../agents/nomad/job-meta.js";
 import {
   CROSS_DATACENTERS_META_KEY,
+  DRY_RUN,
   FOLLOW_META_KEY,
   LEAVE_BAD_HOSTS_META_KEY,
   LEAVE_DATA_META_KEY,
@@ -46,10 +47,18 @@ function adviceFor(key: string, value: string, level: Level, valueInJob: string 
   if (JOB_KEYS.includes(key)) return belongsIn("job");
   if (key === MIN_HEALTHY_META_KEY) return belongsIn("group");
   if (!SWITCHES.includes(key)) return spellingAdvice(key);
+  const isMode = (one: string | undefined) => key === FOLLOW_META_KEY && (one === "true" || one === DRY_RUN);
+  if (level === "group" && isMode(value) && valueInJob === DRY_RUN)
+    return value === DRY_RUN
+      ? undefined
+      : `has no effect, because the job's "${DRY_RUN}" applies to all of its groups.`;
+  if (level !== "job" && isMode(value) && value === DRY_RUN && !isMode(valueInJob))
+    return `has no effect. Set it to "${DRY_RUN}" in the job's meta.`;
   if (level !== "job" && OPT_INS.includes(key) && value === "true" && valueInJob !== "true")
     return 'has no effect. Set it to "true" in the job\'s meta, and to "false" in each group that must not have it.';
   if (level === "task") return belongsIn("group");
-  return value === "true" || value === "false" ? undefined : 'counts as "false". Write exactly "true" or "false".';
+  if (value === "true" || value === "false" || isMode(value)) return undefined;
+  return `counts as "false". Write exactly ${key === FOLLOW_META_KEY ? `"true", "${DRY_RUN}"` : '"true"'} or "false".`;
 }
 
 /** Returns undefined for a key that is probably meant for another program. */

@@ -26,7 +26,7 @@ const MAX_NAMED_JOBS = 10;
 
 export function moveWarnings(job: MovableJob, name: string, dependents: readonly DependentJob[]): string[] {
   const group = job.groups.get(name);
-  if (!group?.followsRanks || !job.isService) return [];
+  if (!(group?.followsRanks || group?.isDryRun) || !job.isService) return [];
   const services = servicesOfGroup(job.document, name);
   const restarted = [otherGroupsOf(job, name), ...dependents.filter((one) => jobKey(one) !== jobKey(job))];
   const delays = [

@@ -68,6 +68,8 @@ const groupFields = {
   /** A sidecar of release 0.11 omits the following fields. */
   hasSideSpread: optional(boolean),
   uncheckedServices: optional(array(string)),
+  /** Present if the group's moves for a rank are only recorded. */
+  isDryRun: optional(boolean),
 };
 
 export type RankedJob = RecordOf<typeof jobFields>;

@@ -38,7 +38,7 @@ export function policiesOf({ affinities }: MovableGroup): string[] {
   return [...new Set(affinities.flatMap(({ attribute }) => policyOfAttribute(attribute) ?? []))];
 }
 
-/** Returns why no allocation of the group follows the ranks, or undefined if they do. */
+/** Returns why no allocation of the group follows the ranks, or undefined if they do, if only in a dry run. */
 export function reasonNotToFollow(job: MovableJob, group: MovableGroup): GroupObstacle | undefined {
   return reasonNeverToMove(job, group) ?? riskOfMoving(group);
 }
@@ -46,10 +46,11 @@ export function reasonNotToFollow(job: MovableJob, group: MovableGroup): GroupOb
 /** Returns why the group does not even leave a faulty node for its rank. */
 function reasonNeverToMove(job: MovableJob, group: MovableGroup): GroupObstacle | undefined {
   if (!job.isService) return { code: "not-a-service" };
-  if (job.followsRanks && !group.followsRanks) return { code: "opted-out", key: FOLLOW_META_KEY };
+  const hasOptedIn = job.followsRanks || job.isDryRun;
+  if (hasOptedIn && !group.followsRanks && !group.isDryRun) return { code: "opted-out", key: FOLLOW_META_KEY };
   if (policiesOf(group).length !== 1) return { code: "not-one-policy" };
   const obstacle = tieToNode(group) ?? reasonTooSmall(group) ?? localData(group);
-  return obstacle ?? (job.followsRanks ? undefined : { code: "not-opted-in" });
+  return obstacle ?? (hasOptedIn ? undefined : { code: "not-opted-in" });
 }
 
 function reasonTooSmall({ count, minHealthy: text }: MovableGroup): GroupObstacle | undefined {

@@ -10,7 +10,7 @@ import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
 import { type SafeStop, StopGuard } from "../moves/stop-guard.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { JobTurns } from "../moves/job-turns.js";
-import type { AllocationMove, FollowAttempt } from "../ledger.js";
+import type { AllocationMove, DryRunRecord, FollowAttempt } from "../ledger.js";
 import type { RankedClient, RankScope } from "../ranks/rank.js";
 import type { Round } from "../round/round.js";
 import { type FollowedJob, lastAttempt, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
@@ -25,6 +25,7 @@ import {
   type RankedAllocation,
   targetsOf,
 } from "./follow-rules.js";
+import { reasonNotToRecord, reviewRecord, withRecord } from "./dry-run.js";
 import { FarClients } from "./far-clients.js";
 import { FollowingJobs } from "./following-jobs.js";
 import { JobClients } from "./job-clients.js";
@@ -61,7 +62,7 @@ export interface RankFollowerDeps extends WaitsDeps {
   logger: Pick<Logger, "warn">;
 }
 
-/** Holds what one search knows about the cluster. The search updates `attempts`. */
+/** Holds what one search knows about the cluster. The search updates `attempts` and `dryRuns`. */
 interface Search {
   clients: readonly RankedClient[];
   avoided: ReadonlySet<string>;
@@ -69,6 +70,7 @@ interface Search {
   usable: readonly RankedClient[];
   moves: PastMoves;
   attempts: readonly FollowAttempt[];
+  dryRuns: readonly DryRunRecord[];
   signal: AbortSignal;
 }
 
@@ -119,8 +121,9 @@ export class RankFollower implements MoveSearch {
     this.#noteFailure(name, reason);
   }
 
+  /** Leaves out the groups in a dry run, which must cause neither a notice nor an alert. */
   stays(): Stay[] {
-    return this.#jobs.names.flatMap((name) => this.#waits.stays(name));
+    return this.#staysOf({ isDryRun: false });
   }
 
   /** The jobs that had opted in at the last search. */
@@ -143,7 +146,8 @@ export class RankFollower implements MoveSearch {
     for (const name of this.#jobClients.withNewRanks(jobs, clients)) this.#turns.makeDue(name);
     const keys = new Set(jobs.map(jobKey));
     const attempts = (stored?.attempts ?? []).filter((attempt) => keys.has(jobKey(attempt)));
-    const search: Search = { clients, avoided, usable, moves, attempts, signal };
+    const dryRuns = (stored?.dryRuns ?? []).map((one) => (keys.has(jobKey(one)) ? one : { ...one, waiting: [] }));
+    const search: Search = { clients, avoided, usable, moves, attempts, dryRuns, signal };
     const step = await this.#turns.find(jobs, (name) => this.#nextMoveInJob(name, search), {
       hasTurn: (name) => hasTurn(name, moves, this.deps.clock.nowMs()),
       goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
@@ -152,11 +156,24 @@ export class RankFollower implements MoveSearch {
     // Allocations that are far by design stay for ever, and must not crowd out the other reasons.
     const stays = this.stays()
       .sort((a, b) => Number(isWellPlaced(a.reason)) - Number(isWellPlaced(b.reason)))
+      .concat(this.#staysOf({ isDryRun: true }))
       .slice(0, MAX_STAYS)
       .map(({ allocationId, reason }) => ({ allocationId, code: reason.code, reason: stayText(reason, nowMs) }));
-    const following = { attempts: search.attempts.slice(-MAX_ATTEMPTS), stays };
+    const following = {
+      attempts: search.attempts.slice(-MAX_ATTEMPTS),
+      stays,
+      ...(search.dryRuns.length > 0 && { dryRuns: [...search.dryRuns] }),
+    };
     if (step !== undefined) return { ...step, following };
     return stored === undefined && stays.length === 0 ? {} : { following };
+  }
+
+  #staysOf({ isDryRun }: { isDryRun: boolean }): Stay[] {
+    return this.#jobs.names.flatMap((name) => {
+      const waits = this.#waits.of(name).filter(({ ranked }) => ranked.group.isDryRun === isDryRun);
+      const ids = new Set(waits.map(({ ranked }) => ranked.allocation.id));
+      return this.#waits.stays(name).filter(({ allocationId }) => ids.has(allocationId));
+    });
   }
 
   async #nextMoveInJob(name: JobName, search: Search): Promise<MoveStep | undefined> {
@@ -172,6 +189,10 @@ export class RankFollower implements MoveSearch {
       return isLive && mayHaveBetterClient(ranked, rankNow, check.job, usable, this.deps.scopeOf(ranked.policy));
     });
     const waits = this.#waits.update(name, [...worse, ...outwardAllocations(check)], undecided);
+    const waiting = this.#waits.of(name).map(({ ranked }) => ranked);
+    search.dryRuns = search.dryRuns.map((one) =>
+      jobKey(one) === jobKey(name) ? reviewRecord(one, check, waiting) : one,
+    );
     for (const [index, wait] of waits.entries()) {
       const { ranked } = wait;
       const wanted = ranked.isOutward
@@ -181,9 +202,17 @@ export class RankFollower implements MoveSearch {
       if (verdict.stay === undefined && (await this.#jobs.hasChanged(check.job, search.signal))) return undefined;
       wait.reason = verdict.stay ?? { code: "moving" };
       if (verdict.stay !== undefined) continue;
+      const move = this.#moveOf(ranked, verdict, check);
+      if (!ranked.group.followsRanks) {
+        const ofGroup = waiting.filter(({ allocation }) => allocation.group === move.group);
+        search.dryRuns = withRecord(search.dryRuns, move, ofGroup, this.deps.targetOf(ranked.policy)?.id);
+        wait.reason = { code: "dry-run", atMs: move.atMs };
+        continue;
+      }
       // The job has no further check until the replacement is healthy, so earlier reasons would become outdated.
       for (const later of waits.slice(index + 1)) later.reason = { code: "queued" };
-      return { move: this.#beginMove(ranked, verdict, check, search), stop: verdict };
+      this.#recordAttempt(ranked, verdict, check, search);
+      return { move, stop: verdict };
     }
     return undefined;
   }
@@ -216,7 +245,7 @@ export class RankFollower implements MoveSearch {
     const { ranked } = wait;
     const allowed = await this.#applyOwnRules(ranked, wanted, check, search.signal);
     if (allowed.stay !== undefined) return allowed;
-    const held = this.#reasonToHold(ranked, check, search);
+    const held = reasonNotToRecord(ranked, check.job, search.dryRuns) ?? this.#reasonToHold(ranked, check, search);
     if (held !== undefined) return { stay: held };
     const due = this.#dueTargets(wait, allowed.targets, check);
     if (due.stay !== undefined) return due;
@@ -286,15 +315,18 @@ export class RankFollower implements MoveSearch {
     return { stay: { code: "own-rules", rules: [...new Set(rules)].filter((rule) => rule !== undefined) } };
   }
 
-  #beginMove(
+  #recordAttempt(
     ranked: RankedAllocation,
-    { targets: [target = ""], served }: AllowedStop,
+    { targets: [target = ""] }: AllowedStop,
     check: JobCheck,
     search: Search,
-  ): AllocationMove {
-    const { allocation, client, policy, rank } = ranked;
+  ): void {
     const last = lastAttempt(ranked, check.attempts);
     search.attempts = [...search.attempts.filter((one) => one !== last), newAttempt(ranked, target, check, last)];
+  }
+
+  #moveOf(ranked: RankedAllocation, { served }: AllowedStop, check: JobCheck): AllocationMove {
+    const { allocation, client, policy, rank } = ranked;
     return {
       kind: "rank",
       node: client.node ?? client.id,

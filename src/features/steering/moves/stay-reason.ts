@@ -88,6 +88,10 @@ const REASONS = {
     paused: () => "An operator has paused all moves.",
     queued: () => "The allocation waits for its turn, because a job moves one allocation at a time.",
     moving: () => "The allocation is being moved.",
+    "dry-run": ({ atMs }: { atMs: number }, nowMs) =>
+      `Without the dry run, the leader would have moved the allocation at ${formatUtcTime(atMs, nowMs)} UTC.`,
+    "dry-run-queued": () => "The dry run has recorded the group's first move, and cannot tell which would come next.",
+    "dry-run-full": () => "The dry run can record no more moves, because too many allocations are waiting in it.",
     "ranks-unknown": () => "The wait is paused, because the leader cannot read the policy or find its service.",
     "ranks-changing": () => "The wait is paused while the ranks change.",
     "ranks-not-written": () => "The move waits until the leader has written all changed ranks.",

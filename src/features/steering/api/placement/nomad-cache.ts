@@ -110,7 +110,8 @@ export class NomadCache {
     cached.error = job instanceof NomadError ? job : undefined;
     if (job instanceof NomadError) return;
     cached.readIndex = cached.index;
-    cached.outline = job && (scope === "all" || job.followsRanks) ? outlineOf(job, clock.nowMs()) : undefined;
+    cached.outline =
+      job && (scope === "all" || job.followsRanks || job.isDryRun) ? outlineOf(job, clock.nowMs()) : undefined;
   }
 }
 

@@ -28,6 +28,18 @@ describe("decodeMovableJob", () => {
   });
 
   test.each([
+    { job: "dry-run", group: undefined, isDryRun: true },
+    { job: "dry-run", group: "true", isDryRun: true },
+    { job: "true", group: "dry-run", isDryRun: true },
+    { job: "dry-run", group: "false", isDryRun: false },
+    { job: undefined, group: "dry-run", isDryRun: false },
+    { job: "dryrun", group: undefined, isDryRun: false },
+  ])("does not follow with $job in the job and $group in the group", ({ job, group, isDryRun }) => {
+    const metaOf = (value: string | undefined) => ({ Meta: { ibrl_follow_ranks: value } });
+    expect(decodeGroup(metaOf(group), metaOf(job))).toMatchObject({ followsRanks: false, isDryRun });
+  });
+
+  test.each([
     { title: "a task's service", group: { Tasks: [{ Services: [{}] }] }, isUnchecked: true },
     { title: "only a proxy's checks", group: { Services: [{ Connect: { SidecarService: {} } }] }, isUnchecked: true },
     { title: "a check in one of two services", group: { Services: [{}, { Checks: [{}] }] }, isUnchecked: false },

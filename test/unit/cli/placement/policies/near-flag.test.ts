@@ -33,12 +33,20 @@ describe("parseNear", () => {
     ["orders.query.dc2.consul:5432", "a prepared query", "TAG.SERVICE"],
     ["db-1.node.consul", "not SERVICE", "TAG.SERVICE"],
     [`${RDS}:5432`, "not SERVICE", `${RDS} --subnets`],
+    [`${RDS}/orders`, "not SERVICE", `${RDS} --subnets`],
     ["primary.pg.service.consul:5432", "not SERVICE", "primary.pg$"],
     [`postgres://${RDS}`, "a URL", `${RDS} --subnets`],
     ["postgres://app@primary.pg.service.consul/orders", "a URL", "primary.pg$"],
   ])("refuses %s as %s, and gives the command", (near, kind, advice) => {
     expect(() => parseNear(near, {}, "p")).toThrow(new RegExp(`${kind}.*policy put p --near ${advice}`, "s"));
   });
+
+  test.each(["mysql/master/shop", "/service/pg/leader", "mysql/master/"])(
+    "points from the key %s to the recipe",
+    (near) => {
+      expect(() => parseNear(near, {})).toThrow(/cannot follow a key.*#a-database-that-does-not-publish-its-role/);
+    },
+  );
 
   test.each([
     ["orders", subnets, "not a full DNS name"],

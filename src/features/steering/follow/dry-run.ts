@@ -1,0 +1,84 @@
+/**
+ * Keeps the records of the groups with ibrl_follow_ranks = "dry-run". Nothing moves in such a group, so a record also lists
+ * the allocations that were waiting to move. They get no further record until the ranks change. It does no I/O.
+ */
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
+import type { AllocationMove, DryRunRecord } from "../ledger.js";
+import { actionOf } from "../moves/move-step.js";
+import type { StayReason } from "../moves/stay-reason.js";
+import { RANK } from "../ranks/rank.js";
+import type { FollowedJob } from "./attempts.js";
+import type { RankedAllocation } from "./follow-rules.js";
+
+/** These limits keep the ledger far below the size limit of a KV value. */
+const MAX_RECORDS = 200;
+const MAX_WAITING = 1_000;
+
+/** An allocation whose node turns poor has a new reason to move. */
+function keyOf({ allocation, rank }: RankedAllocation): string {
+  return `${allocation.id}${rank >= RANK.poor ? "/poor" : ""}`;
+}
+
+/** Returns a reason if the allocation is in a dry run, and needs no record or cannot get one. */
+export function reasonNotToRecord(
+  ranked: RankedAllocation,
+  job: JobName,
+  records: readonly DryRunRecord[],
+): StayReason | undefined {
+  if (!ranked.group.isDryRun) return undefined;
+  const record = records.findLast((one) => jobKey(one) === jobKey(job) && one.waiting.includes(keyOf(ranked)));
+  if (record?.allocationId === ranked.allocation.id) return { code: "dry-run", atMs: record.atMs };
+  if (record !== undefined) return { code: "dry-run-queued" };
+  // Dropping a record whose allocations still wait would only make the leader record it again.
+  const current = records.filter(({ waiting }) => waiting.length > 0);
+  const isFull = current.length >= MAX_RECORDS || current.flatMap(({ waiting }) => waiting).length >= MAX_WAITING;
+  return isFull ? { code: "dry-run-full" } : undefined;
+}
+
+/** Adds the move that was not begun. `waiting` has the allocations of its group that would move, including its own. */
+export function withRecord(
+  records: readonly DryRunRecord[],
+  move: AllocationMove,
+  waiting: readonly RankedAllocation[],
+  targetId: string | undefined,
+): DryRunRecord[] {
+  const { namespace, jobId } = move;
+  const dropped = records.length >= MAX_RECORDS ? records.find((one) => one.waiting.length === 0) : undefined;
+  return [
+    ...records.filter((one) => one !== dropped),
+    {
+      namespace,
+      jobId,
+      ...(targetId && { targetId }),
+      waiting: [...new Set(waiting.map(keyOf))],
+      ...actionOf(move, true),
+    },
+  ];
+}
+
+/**
+ * Removes from a record the allocations that have ended, or whose ranks or target have changed. `waiting` has those of the
+ * job that would move now. A new leader does not know all ranks at once, so an allocation in doubt is kept.
+ */
+export function reviewRecord(
+  record: DryRunRecord,
+  { live, allRanked, clients, targetOf }: FollowedJob,
+  waiting: readonly RankedAllocation[],
+): DryRunRecord {
+  const stillWaits = (key: string) => {
+    const allocation = live.find(({ id }) => id === key.split("/")[0]);
+    const ranked = allRanked.find((one) => one.allocation === allocation);
+    if (ranked === undefined) return allocation !== undefined;
+    const { policy } = ranked;
+    const target = targetOf(policy);
+    if (target === undefined) return true;
+    if (target.id !== record.targetId || keyOf(ranked) !== key) return false;
+    const runsGroup = (id: string) => live.some((one) => one.clientId === id && one.group === ranked.allocation.group);
+    const isInDoubt = clients.some(
+      ({ id, isSchedulable, ranks, sides, confirmedSides }) =>
+        (isSchedulable && !ranks.has(policy)) || (sides?.has(policy) && !confirmedSides?.has(policy) && runsGroup(id)),
+    );
+    return isInDoubt || waiting.some((one) => one.allocation.id === ranked.allocation.id);
+  };
+  return { ...record, waiting: record.waiting.filter(stillWaits) };
+}
