@@ -1,5 +1,7 @@
 /** Runs a command in a task, over the WebSocket that `nomad alloc exec` uses. */
 import { once } from "node:events";
+import type { IncomingMessage } from "node:http";
+import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { WebSocket } from "ws";
@@ -34,8 +36,10 @@ const frame = json.object({
   exitCode: json.at("result.exit_code", json.withDefault(json.signedNumber, 0)),
 });
 
-/** Nomad answers 400 if a proxy has dropped the header Upgrade. The other statuses are a proxy's own. */
+/** Before 2.0.3, Nomad answers 400 if a proxy has dropped the header Upgrade. The other statuses are a proxy's own. */
 const UPGRADE_REFUSALS = new Set([400, 403, 405, 426, 501]);
+/** Later versions answer 500 with such a text, and also do so in FIPS mode. A proxy's page of HTML does not match. */
+const REFUSAL_TEXT = /^[\w ]*websocket[\w .:-]*/i;
 
 /**
  * The returned function rejects with NomadError if the command cannot be started, or the connection is lost. The code
@@ -94,10 +98,7 @@ function readResult(socket: WebSocket, address: string): Promise<TaskResult> {
   let stderr = "";
   return new Promise((resolve, reject) => {
     socket.on("error", reject);
-    socket.on("unexpected-response", (_, { statusCode: status = 0 }) => {
-      const problem = `alloc exec: ${address} answered ${status} instead of opening a WebSocket`;
-      reject(new NomadError(UPGRADE_REFUSALS.has(status) ? "rejected" : "server", "exec", problem, { status }));
-    });
+    socket.on("unexpected-response", (_, response) => void upgradeError(response, address).then(reject, reject));
     socket.on("close", (_, reason) => reject(new Error(reason.toString() || "the connection was closed")));
     socket.on("message", (data: Buffer) => {
       const message = json.parse(data, frame);
@@ -105,4 +106,12 @@ function readResult(socket: WebSocket, address: string): Promise<TaskResult> {
       if (message?.hasExited === true) resolve({ exitCode: message.exitCode, stderr: stderr.trim() });
     });
   });
+}
+
+async function upgradeError(response: IncomingMessage, address: string): Promise<NomadError> {
+  const { statusCode: status = 0 } = response;
+  const reason = status === 500 ? REFUSAL_TEXT.exec(await text(response))?.[0] : undefined;
+  const problem = `alloc exec: ${address} answered ${status} instead of opening a WebSocket${reason ? ` (${reason})` : ""}`;
+  const isRefusal = UPGRADE_REFUSALS.has(status) || reason !== undefined;
+  return new NomadError(isRefusal ? "rejected" : "server", "exec", problem, { status });
 }
