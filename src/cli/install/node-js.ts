@@ -6,13 +6,14 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { promisify } from "node:util";
+import { isVersionAtLeast } from "../../base/text/version.js";
 import { type NodeJs, runningNodeJs } from "../../runtime/program-archive.js";
 import { CommandError } from "../command/command-error.js";
 
 export type NodeArchitecture = keyof typeof NODE_JS.integrity;
 type CacheMode = "--prefer-offline" | "--offline";
 
-/** The newest LTS release that needs only libraries which every host has. Node.js 26 needs libatomic. */
+/** The newest LTS release that needs only libraries which every host has. */
 export const NODE_JS = {
   version: "24.24.0",
   integrity: {
@@ -20,6 +21,7 @@ export const NODE_JS = {
     arm64: "sha512-pxQg6NSyNSbDkc/kp1M+AiVWL5piml+GwA7qVlho/cwdJ/7EHbxWGlyM4rnaDtsSN6opRIRQb3mt0tzoslDotQ==",
   },
 };
+const NEEDS_LIBATOMIC_SINCE = "25";
 const MAX_PROGRAM_BYTES = 256 * 1024 * 1024;
 const execute = promisify(execFile);
 
@@ -75,7 +77,11 @@ export async function fetchNodeJs(
           "Run the command of an unpacked tarball, or use --url.",
       );
     }
-    note(`${problem}, so the command packs this machine's Node.js ${process.versions.node}.`);
+    const { node: version } = process.versions;
+    const libraries = isVersionAtLeast(version, NEEDS_LIBATOMIC_SINCE)
+      ? " That version starts only on clients that have the library libatomic, which is the package libatomic1 on Debian."
+      : "";
+    note(`${problem}, so the command packs this machine's Node.js ${version}.${libraries}`);
     return { ...runningNodeJs(), isFallback: true };
   }
 }

@@ -1,19 +1,22 @@
-/** Tests what the install says when it can neither download Node.js nor use the running one. */
+/** Tests what the install says when it cannot download Node.js. */
 import { execFileSync } from "node:child_process";
 
 interface Machine {
   platform: string;
   arch: string;
   config: { variables: Record<string, boolean | string> };
+  versions?: { node: string };
 }
 
-/** Asks for Node.js for x64 in a child process that describes itself as `machine`, and finds no npm. */
-function failureOn(machine: Machine): { code: string; message: string } {
+/** Asks for Node.js for x64 in a child process that describes itself as `machine`, and finds no npm. Returns the error or the last note. */
+function outcomeOn(machine: Machine): { code?: string; message: string } {
   const program = `
     import { fetchNodeJs } from ${JSON.stringify(new URL("../../../../src/cli/install/node-js.js", import.meta.url))};
     for (const [name, value] of Object.entries(${JSON.stringify(machine)}))
       Object.defineProperty(process, name, { value });
-    await fetchNodeJs("x64", () => {}).catch(({ code, message }) => console.log(JSON.stringify({ code, message })));`;
+    let outcome;
+    await fetchNodeJs("x64", (message) => (outcome = { message })).catch((error) => (outcome = error));
+    console.log(JSON.stringify({ code: outcome.code, message: outcome.message }));`;
   const options = { encoding: "utf8", env: { ...process.env, PATH: "" } } as const;
   return JSON.parse(execFileSync(process.execPath, ["--input-type=module", "-e", program], options));
 }
@@ -24,8 +27,18 @@ test.each([
   ["linux", "x64", { node_shared: true }, "needs libraries that they may lack"],
   ["linux", "x64", { node_shared: false, node_shared_openssl: "true" }, "needs libraries that they may lack"],
 ])("fetchNodeJs: after a failed download, the Node.js for %s %s with %j %s", (platform, arch, variables, obstacle) => {
-  const { code, message } = failureOn({ platform, arch, config: { variables } });
+  const { code, message } = outcomeOn({ platform, arch, config: { variables } });
   expect(code).toBe("binary-missing");
   expect(message).toMatch(/^Cannot get Node.js [\d.]+ for x64 from the npm registry: .*ENOENT\n/);
   expect(message).toContain(`which ${obstacle}. Run the command of an unpacked tarball, or use --url.`);
+});
+
+test.each([
+  ["24.24.0", false],
+  ["25.0.0", true],
+  ["26.10.0", true],
+])("fetchNodeJs: packing this machine's Node.js %s warns of libatomic: %s", (node, warns) => {
+  const { message } = outcomeOn({ platform: "linux", arch: "x64", config: { variables: {} }, versions: { node } });
+  expect(message).toContain(`packs this machine's Node.js ${node}.`);
+  expect(message.includes("libatomic")).toBe(warns);
 });
