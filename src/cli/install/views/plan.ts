@@ -47,7 +47,7 @@ function planSections(plan: Plan, details: PlanDetails) {
     Memory: memoryLines(plan),
     Disk: diskLines(plan),
     Time: timeLines(plan, workOf(plan, details)),
-    Settings: settingLines(plan, details),
+    Settings: [...settingLines(plan, details), ...zoneLines(plan)],
     TLS: certificateLines(plan, details),
     Changes: changeLines(plan),
     Access: accessLines(plan),
@@ -143,13 +143,9 @@ function programLines(
   ];
 }
 
-function settingLines({ survey, choices, tasks, parsed, clients }: Plan, { newKeyFile }: PlanDetails) {
+function settingLines({ choices, tasks }: Plan, { newKeyFile }: PlanDetails) {
   const { settings, hasPlacement } = choices;
   const used = Object.entries(settings).filter(([variable]) => hasPlacement || variable in tasks.sidecar.settings);
-  const zones = new Map(survey.consulNodes.map(({ node, nodeMeta }) => [node, nodeMeta?.["zone"]]));
-  const hasZones = clients.wanted.some(({ zone, consulNode = "" }) => (zone ?? zones.get(consulNode)) !== undefined);
-  const needsZones =
-    /(same|other)-zone/.test(parsed.beaconPriceTo + parsed.beaconPriceFrom) && !("IBRL_FALLBACK_ZONE" in settings);
   return [
     used
       .map(([variable, value]) => `${nameOf(variable)}=${settingText(variable, value)}`)
@@ -157,10 +153,23 @@ function settingLines({ survey, choices, tasks, parsed, clients }: Plan, { newKe
       .join(" "),
     newKeyFile !== undefined &&
       `A new operator key is saved in ${newKeyFile}. You need that key to approve a client's new key.`,
-    needsZones &&
-      !hasZones &&
-      "Zones have prices, but no client has a zone. If your Nomad datacenters are zones, add --zone-from-datacenter.",
   ];
+}
+
+function zoneLines({ survey, choices, parsed, clients }: Plan): string[] {
+  const zones = new Map(survey.consulNodes.map(({ node, nodeMeta }) => [node, nodeMeta?.["zone"]]));
+  const hasZones = clients.wanted.some(({ zone, consulNode = "" }) => (zone ?? zones.get(consulNode)) !== undefined);
+  if (hasZones || "IBRL_FALLBACK_ZONE" in choices.settings) return [];
+  const hasPrices = /(same|other)-zone/.test(parsed.beaconPriceTo + parsed.beaconPriceFrom);
+  const datacenters = [...new Set(clients.wanted.map(({ datacenter }) => datacenter))].sort();
+  if (datacenters.length > 1)
+    return [
+      `No client has a zone. If the Nomad datacenters ${someNames(datacenters)} are separate places, ` +
+        `add --zone-from-datacenter. Without it, no message names a lost zone${hasPrices ? ", and the zones' prices do not apply" : ""}.`,
+    ];
+  return hasPrices
+    ? ["Zones have prices, but no client has a zone. If your Nomad datacenters are zones, add --zone-from-datacenter."]
+    : [];
 }
 
 function certificateLines({ tasks }: Plan, { nowMs }: PlanDetails): string[] {

@@ -176,11 +176,24 @@ describe("planInstall: settings", () => {
     expect(() => planned({}, { set: { [name]: value } })).toThrow(text);
   });
 
-  test("the plan suggests datacenters as zones only if zones have prices and no client has one", () => {
+  test("the plan suggests datacenters as zones if zones have prices and no client has one", () => {
     const set = { "beacon-price-to": "other-zone=0.01" };
     expect(planned({}, { set }).text).toContain("--zone-from-datacenter");
     expect(planned().text).not.toContain("--zone-from-datacenter");
     expect(planned(onNomad("1.11.3", { zone: "z" }), { set }).text).not.toContain("--zone-from-datacenter");
+  });
+
+  test("the plan suggests several datacenters as zones, unless the clients have zones", () => {
+    const clients = [client("a"), client("b", { datacenter: "lis-b" })];
+    expect(planned({ clients }).text).toContain(
+      "If the Nomad datacenters lis-a and lis-b are separate places, add --zone-from-datacenter. Without it, no message names a lost zone.",
+    );
+    for (const { text } of [
+      planned({ clients: [...clients, client("c", { zone: "z" })] }),
+      planned({ clients }, { set: { "fallback-zone": "${node.datacenter}" } }),
+      planned({ clients }, { datacenters: ["lis-b"] }),
+    ])
+      expect(text).not.toContain("--zone-from-datacenter");
   });
 });
 
