@@ -65,6 +65,7 @@ export function surveyOf(more: Partial<Survey> = {}): Survey {
     namespaces: ["default", "shop"],
     record: undefined,
     clients: [client("a"), client("b"), client("c")],
+    knownObstacles: [],
     portUses: [],
     registeredJobs: [],
     foreignVolumes: [],

@@ -10,6 +10,8 @@ import type { PortUse, RegisteredJob } from "../../agents/nomad/admin/ports.js";
 import { nomadHas } from "../../agents/nomad/admin/versions.js";
 import { decodeJobMeta, JOB_PREFIX } from "../../agents/nomad/job-meta.js";
 import { CHECK_ID } from "../../beacon/records/consul-documents.js";
+import type { PoolObstacle } from "../../features/placement/install/scope.js";
+import { readStoredScope } from "../../features/placement/install/stored-scope.js";
 import { leaderLockKey } from "../../features/placement/leader/leader-lock.js";
 import { isPlacer } from "../../features/placement/leader/placers.js";
 import { readInstances } from "../../sidecar/watch/catalog.js";
@@ -42,6 +44,8 @@ export interface Survey extends Pick<
   namespaces: readonly string[];
   record: InstallRecord | undefined;
   clients: readonly ClientDetails[];
+  /** The obstacles that the last run has accepted. */
+  knownObstacles: readonly PoolObstacle[];
   portUses: readonly PortUse[];
   registeredJobs: readonly RegisteredJob[];
   /** IBRL's volumes that belong to another Nomad namespace. */
@@ -113,6 +117,7 @@ export async function surveyCluster(connections: Connections): Promise<Survey> {
     namespaces: await nomad.namespaces(),
     record,
     clients,
+    knownObstacles: (await readStoredScope(consul, datacenter, {}))?.scope?.knownObstacles ?? [],
     portUses: await nomad.portUses(),
     registeredJobs: await nomad.registeredJobs(),
     foreignVolumes: volumes.filter(

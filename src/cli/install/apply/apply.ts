@@ -3,12 +3,7 @@
  * was interrupted anywhere.
  */
 import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
-import { withKnownObstacles } from "../../../features/placement/install/scope.js";
-import {
-  readStoredScope,
-  storeSkippedNodes,
-  storeUnattendedScope,
-} from "../../../features/placement/install/stored-scope.js";
+import { storeSkippedNodes, storeUnattendedScope } from "../../../features/placement/install/stored-scope.js";
 import { systemClock } from "../../../runtime/clock.js";
 import { consulAdvice } from "../plan/agent-advice.js";
 import type { Connections } from "../connections.js";
@@ -138,10 +133,9 @@ export function createRollout(
 /** Tells the watchdog and the placement leader which of the clients that appear later should get a sidecar. */
 export async function tellStatusLine(
   { consul, datacenter }: Connections,
-  { survey, clients, choices, newClientsJoin }: Plan,
+  { survey, clients, choices, newClientsJoin, knownObstacles }: Plan,
 ) {
-  const earlier = await readStoredScope(consul, datacenter, {});
-  const scope = withKnownObstacles(choices, survey, earlier?.scope?.knownObstacles);
+  const scope = { ...choices, knownObstacles };
   if (newClientsJoin) return storeUnattendedScope(consul, datacenter, scope);
   const served = new Set(clients.wanted.map(({ consulNode }) => consulNode));
   const skipped = survey.consulNodes.map(({ node }) => node).filter((node) => !served.has(node));

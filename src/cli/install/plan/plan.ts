@@ -1,6 +1,7 @@
 /** Works out what an install consists of, from the cluster and the operator's choices. It makes no call. */
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { isVersionAtLeast } from "../../../base/text/version.js";
+import { obstaclesToAccept, type PoolObstacle } from "../../../features/placement/install/scope.js";
 import { isPattern } from "../../../features/steering/ranks/policies/ranked-names.js";
 import type { ReaderTrust } from "../../sources/consul-reader.js";
 import { STATE_VOLUME, type TokenRole } from "../names.js";
@@ -32,6 +33,8 @@ export interface Plan {
   choices: Choices;
   parsed: ParsedSettings;
   clients: ClientSelection;
+  /** After this run, a client with one of these obstacles causes no notice. */
+  knownObstacles: PoolObstacle[];
   /** The oldest version among the servers and the clients that can run the job. */
   nomadVersion: string;
   rights: Rights;
@@ -122,6 +125,7 @@ export function planInstall({ survey, installId, release, takeover, choices, fil
     choices,
     parsed,
     clients,
+    knownObstacles: obstaclesToAccept(choices, survey, survey.knownObstacles),
     nomadVersion,
     rights,
     listeners: listenersOf(choices.settings, parsed),

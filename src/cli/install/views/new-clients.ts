@@ -9,6 +9,7 @@ export function newClientLines(plan: Plan) {
     joinText(plan),
     createVolumesText(plan),
     prerequisitesText(plan),
+    ...obstacleLines(plan),
     plan.rebootsNeedInstall &&
       `With ACLs and Nomad before ${NOMAD_SINCE.evaluateJobPermission}, ` +
         "a client that returns after being down needs another `hypercore install`.",
@@ -45,6 +46,16 @@ function prerequisitesText({ choices, listeners, survey }: Plan): string {
     ...(probe === undefined ? [] : [`UDP port ${probe} open to the other clients`]),
   ];
   return `Each client needs ${listText(needs)}.`;
+}
+
+function obstacleLines({ knownObstacles }: Plan): string[] {
+  if (knownObstacles.length === 0) return [];
+  return [
+    ...knownObstacles.map(
+      ({ pool, reason }) => `From now on, IBRL does not report a client in the node pool ${pool} that ${reason}.`,
+    ),
+    "To have such clients reported again, repeat the install when their pool has only working clients.",
+  ];
 }
 
 function trustText({ parsed: { trustMode, allowNameReuse } }: Plan): string | false {

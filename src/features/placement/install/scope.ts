@@ -4,7 +4,7 @@ import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules
 import * as json from "../../../base/json/json-fields.js";
 
 const poolObstacle = json.object({ pool: json.string, reason: json.text });
-type PoolObstacle = ReturnType<typeof poolObstacle.read>;
+export type PoolObstacle = ReturnType<typeof poolObstacle.read>;
 
 /** The operator's choices that select clients. Reading drops all others, such as a download's URL. */
 export const installScope = json.object({
@@ -44,20 +44,27 @@ export function reasonIncapable(client: ClientDetails, datacenter: string, { dow
   return state === "volume" && !client.volumes.has(STATE_VOLUME) ? `lacks the host volume ${STATE_VOLUME}` : undefined;
 }
 
-/** Adds the obstacles of these clients to the `earlier` ones, which stay because a pool can be scaled to zero. */
-export function withKnownObstacles(
+/**
+ * Returns the obstacles that cause no notice after this install: those of the ready clients, and the `earlier` ones that
+ * may still apply. An earlier one ends when its pool has ready clients, and no client has it, not even one that is down.
+ */
+export function obstaclesToAccept(
   scope: InstallScope,
   { clients, datacenter }: { clients: readonly ClientDetails[]; datacenter: string },
-  earlier: readonly PoolObstacle[] = [],
-): InstallScope {
-  const next = { ...scope, knownObstacles: [...earlier] };
-  for (const client of clients) {
-    if (!client.isReady || reasonOutOfScope(client, scope) !== undefined) continue;
+  earlier: readonly PoolObstacle[],
+): PoolObstacle[] {
+  const inScope = clients.filter((client) => reasonOutOfScope(client, scope) === undefined);
+  const knownObstacles = earlier.filter(({ pool, reason }) => {
+    const members = inScope.filter((client) => client.pool === pool);
+    const isScaledToZero = !members.some(({ isReady }) => isReady);
+    return isScaledToZero || members.some((client) => reasonIncapable(client, datacenter, scope) === reason);
+  });
+  for (const client of inScope.filter(({ isReady }) => isReady)) {
     const reason = reasonIncapable(client, datacenter, scope);
-    if (reason !== undefined && isNewObstacle(client, reason, next))
-      next.knownObstacles.push({ pool: client.pool, reason });
+    if (reason !== undefined && isNewObstacle(client, reason, { ...scope, knownObstacles }))
+      knownObstacles.push({ pool: client.pool, reason });
   }
-  return next;
+  return knownObstacles;
 }
 
 /** Returns false for a scope without the list, whose plan may have named any obstacle. */

@@ -6,23 +6,43 @@ import { client, DOWNLOAD, planned } from "../../../harness/install-plans.js";
 import { KvStore } from "../../../harness/kv-store.js";
 
 describe("tellStatusLine", () => {
+  let consul: KvStore;
+  beforeEach(() => void (consul = new KvStore()));
+
+  const stored = async () => (await readStoredScope(consul, "lis", {}))?.scope?.knownObstacles;
+  /** Returns the text of the plan. */
+  async function install(others: ClientDetails[], newClientsJoin = true): Promise<string> {
+    const cluster = { clients: [client("a"), ...others], knownObstacles: (await stored()) ?? [] };
+    const plan = planned(cluster, { downloads: [DOWNLOAD], datacenters: ["lis-a"] });
+    await tellStatusLine({ consul, datacenter: "lis" } as unknown as Connections, { ...plan, newClientsJoin });
+    return plan.text;
+  }
+
   test("stores each obstacle that a plan has named once, and keeps it in both forms of the scope", async () => {
-    const consul = new KvStore();
-    const install = async (newClientsJoin: boolean, ...others: ClientDetails[]) => {
-      const plan = planned({ clients: [client("a"), ...others] }, { downloads: [DOWNLOAD], datacenters: ["lis-a"] });
-      await tellStatusLine({ consul, datacenter: "lis" } as unknown as Connections, { ...plan, newClientsJoin });
-      return (await readStoredScope(consul, "lis", {}))?.scope?.knownObstacles;
-    };
     const down = client("down", { hasExecDriver: false, isReady: false });
     const outside = client("outside", { hasExecDriver: false, datacenter: "lis-b" });
-    expect(await install(true, down, outside)).toEqual([]);
+    await install([down, outside]);
+    expect(await stored()).toEqual([]);
 
     const windows = ["w1", "w2"].map((name) => client(name, { pool: "windows", hasExecDriver: false }));
     const lacksExec = { pool: "windows", reason: "lacks the driver exec" };
-    expect(await install(false, ...windows)).toEqual([lacksExec]);
-    expect(await install(true, client("arm", { architecture: "arm64" }))).toEqual([
-      lacksExec,
-      { pool: "default", reason: "needs a tarball for arm64" },
-    ]);
+    await install(windows, false);
+    expect(await stored()).toEqual([lacksExec]);
+    const text = await install([client("arm", { architecture: "arm64" })]);
+    expect(await stored()).toEqual([lacksExec, { pool: "default", reason: "needs a tarball for arm64" }]);
+    expect(text).toContain("does not report a client in the node pool windows that lacks the driver exec.");
+    expect(text).toContain("does not report a client in the node pool default that needs a tarball for arm64.");
+  });
+
+  test.each([
+    ["ends once the client is repaired", [client("b")], 0],
+    ["ends once the client is gone", [], 0],
+    ["ends if only a client outside the install has it", [client("b", { hasExecDriver: false, datacenter: "x" })], 0],
+    ["stays while the client reboots", [client("b", { hasExecDriver: false, isReady: false })], 1],
+  ])("an accepted obstacle %s", async (_, later, count) => {
+    await install([client("b", { hasExecDriver: false })]);
+    const text = await install(later);
+    expect(await stored()).toHaveLength(count);
+    expect(text.includes("does not report")).toBe(count > 0);
   });
 });
