@@ -5,12 +5,13 @@ import { taskBlock } from "../../test/harness/zoned-lab.js";
 export const COPIES = 3;
 const UPLOAD_BYTES = 5_000_000;
 
+/** The lab finds its processes by their environment, which Redis would overwrite with a title. */
 export function databaseJob(placement: string): string {
   return `${placement}
     update { min_healthy_time = "1s" }
     group "db" {
       service { name = "db" }
-      ${taskBlock(["/usr/bin/redis-server", "--protected-mode", "no", "--save", ""])}
+      ${taskBlock(["/usr/bin/redis-server", "--protected-mode", "no", "--save", "", "--set-proc-title", "no"])}
     }`;
 }
 
