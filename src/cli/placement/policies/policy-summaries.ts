@@ -19,9 +19,9 @@ export async function readPolicySummaries(names: readonly string[], stored: Stor
       const { bytes, signed } = await fetchStoredPolicy(name, stored);
       const isShipped = signed === undefined;
       const steering = steeringOf({ name, hash: isShipped ? undefined : policyHash(bytes) }, statuses);
-      const { targets = [] } =
+      const { targets = [], hasBothSides } =
         statuses?.find(({ policy, hash }) => policy === name && hash === policyHash(bytes)) ?? {};
-      summaries.push({ name, isShipped, purpose: purposeOf(name, bytes), steering, targets });
+      summaries.push({ name, isShipped, purpose: purposeOf(name, bytes), steering, targets, hasBothSides });
     } catch (error) {
       // One damaged policy must not hide the others.
       if (!(error instanceof UsageError)) throw error;

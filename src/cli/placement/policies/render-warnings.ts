@@ -6,7 +6,12 @@ import { isLeaderLockKey } from "../../../features/placement/leader/leader-lock.
 import { PlacementError } from "../../../features/placement/placement-error.js";
 import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
 import { parseRankStatus } from "../../../features/steering/ranks/rank-status.js";
-import { decideForRanks } from "../../../features/steering/ranks/standings.js";
+import { decideForRanks, standingsOf } from "../../../features/steering/ranks/standings.js";
+import { otherRegionWarning } from "../../../features/steering/sites/other-regions.js";
+import type { NodeView } from "../../../beacon/trust/node-view.js";
+import type { Decision } from "../../../policy/decide.js";
+import { amongOf } from "../../../policy/file/among.js";
+import { nodesWithWarnings } from "../../../policy/node-warnings.js";
 import { AgentError } from "../../../agents/agent-error.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { UsageError } from "../../command/failure.js";
@@ -68,22 +73,27 @@ async function checkWithCluster({ name, spread }: RenderRequest, source: Placeme
     // A leader that ranks by the policy reports on its services, which this reader's token might not be able to see.
     const names = status === undefined ? selectorsOf(policies) : [];
     const targets = await readTargets(source, names, { nodes });
-    const { priceWarning } = await decideForRanks({
-      nodes,
-      policies,
-      services: servicesOf(targets),
-      nowMs: Date.now(),
-    });
+    const nowMs = Date.now();
+    const decision = await decideForRanks({ nodes, policies, services: servicesOf(status?.targets ?? targets), nowMs });
     const check = spread ? checkSpread(policies.spawn.policy, status) : { spread, warnings: [] };
     const warnings = [
       ...rankStatusWarnings(name, status),
       ...check.warnings,
+      check.spread ? otherRegionWarning(decision, healthyClients(decision, nodes, nowMs)) : undefined,
       ...problemsOf(targets),
-      ...(priceWarning === undefined ? [] : [priceWarning]),
+      decision.priceWarning,
       ...unsharedRuleWarnings(policies.spawn.policy),
-    ];
+    ].filter((warning) => warning !== undefined);
     return { spread: check.spread, warnings };
   } finally {
     await named.close();
   }
+}
+
+/** Returns no names for a policy with selectors, because only Nomad knows which clients match them. */
+function healthyClients(decision: Decision, nodes: readonly NodeView[], nowMs: number): Set<string> {
+  if (amongOf(decision.applied.at(-1)?.evaluator.policy).length > 0) return new Set();
+  const { byNode } = standingsOf(decision, nodesWithWarnings(nodes, nowMs));
+  const clients = nodes.filter(({ state }) => state?.record.nomadNodeId !== undefined).map(({ name }) => name);
+  return new Set(clients.filter((name) => byNode.get(name)?.state === "good"));
 }

@@ -1,5 +1,5 @@
 import { readPolicySummaries } from "../../../../../src/cli/placement/policies/policy-summaries.js";
-import { policySummaryList } from "../../../../../src/cli/placement/policies/summary-view.js";
+import { policySummaryList, steeringText } from "../../../../../src/cli/placement/policies/summary-view.js";
 import { storePolicy } from "../../../../../src/features/placement/policies/policy-requests.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { policyHash } from "../../../../../src/policy/stored-policy.js";
@@ -35,6 +35,14 @@ describe("readPolicySummaries", () => {
   ])("a stored policy is $state if the leader $leader", async ({ ranks, state }) => {
     expect(await readPolicySummaries(["cheap"], await clusterWith(ranks))).toMatchObject([{ steering: { state } }]);
   });
+
+  test.each([true, false, undefined])(
+    "names --spread only if the leader sees both sides (%s)",
+    async (hasBothSides) => {
+      const summaries = await readPolicySummaries(["cheap"], await clusterWith([{ ...current, hasBothSides }]));
+      expect(summaries.map(steeringText).join().includes("Add --spread")).toBe(hasBothSides === true);
+    },
+  );
 
   test("lists the steering policies first, and matches no shipped policy with a pattern", async () => {
     const summaries = await readPolicySummaries(["balanced", "cheap"], await clusterWith([{ policy: "*" }, current]));
