@@ -56,6 +56,18 @@ async function explained(
 }
 
 describe("jobExplanationText", () => {
+  test.each<Setting & { says: RegExp }>([
+    { says: /cluster faults --since 7d.*api-1: No better node has room/s },
+    {
+      namespaces: [{ name: "default", refusal: "plan: the Nomad ACL token lacks namespace:submit-job" }],
+      says: /No move is recorded either.*--follow-namespace default/,
+    },
+  ])("shows a dry run, and says $says", async ({ says, ...setting }) => {
+    const text = await explained([1, 4, 5], { Meta: { ibrl_follow_ranks: "dry-run" } }, true, setting);
+    expect(text).toContain("Dry run: no allocation is stopped for its rank.");
+    expect(text).toMatch(says);
+  });
+
   test("keeps the table's colours, and escapes the codes in a node's text", async () => {
     const text = await explained([4], {}, true, { color: true, warned: new Map([["node-4", "\u001b[2Jloss"]]) });
     expect(text).toContain("\u001b[1mALLOCATION");

@@ -23,8 +23,16 @@ describe("keyWarnings", () => {
     [{ group: { ibrl_leave_bad_hosts: "true" } }, `has no effect. Set it to "true" in the job's meta`],
     [{ task: { ibrl_follow_ranks: "false" } }, `the task "main" has no effect. Move it to the group's meta.`],
     [{ job: { ibrl_cross_datacenters: "yes" } }, 'counts as "false"'],
+    [{ job: { ibrl_follow_ranks: "dryrun" } }, 'Write exactly "true", "dry-run" or "false".'],
+    [{ job: { ibrl_leave_bad_hosts: "dry-run" } }, 'counts as "false". Write exactly "true" or "false".'],
+    [{ group: { ibrl_follow_ranks: "dry-run" } }, `has no effect. Set it to "dry-run" in the job's meta`],
+    [{ job: { ibrl_follow_ranks: "dry-run" }, group: { ibrl_follow_ranks: "true" } }, "applies to all of its groups"],
   ])("for %j, says: %s", (metas, warning) => {
     expect(warningsFor(metas)).toEqual([expect.stringContaining(warning)]);
+  });
+
+  test.each(["true", "dry-run"])("accepts a group's dry run in a job with %s", (mode) => {
+    expect(warningsFor({ job: { ibrl_follow_ranks: mode }, group: { ibrl_follow_ranks: "dry-run" } })).toEqual([]);
   });
 
   test("accepts each key in its place, and the keys of other programs", () => {
