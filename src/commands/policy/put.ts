@@ -22,6 +22,7 @@ import {
 import { parseNear } from "../../cli/placement/policies/near-flag.js";
 import { rejectMisreadName, rejectSecondNear } from "../../cli/placement/policies/near-target.js";
 import { purposeOf, readPolicySummaries } from "../../cli/placement/policies/policy-summaries.js";
+import { repeatedPutNote } from "../../cli/placement/policies/repeated-put.js";
 import { steeringText } from "../../cli/placement/policies/summary-view.js";
 import type { StoredRecords } from "../../features/placement/stored-records.js";
 import { placeTexts } from "../../features/placement/targets/place-text.js";
@@ -35,7 +36,8 @@ export default class PolicyPut extends PlainCommand {
     "To make a policy without a file, give a new name and --near or --like. " +
     "The command stores the policy, and waits until Nomad shows the policy's ranks. " +
     "If the ranks do not appear, the command explains why and exits with code 1. " +
-    "The policy stays stored in that case.\n\n" +
+    "The policy stays stored in that case. " +
+    "If a second primary has frozen the ranks, storing the policy again accepts several primaries.\n\n" +
     "Add --among if your jobs may use only some nodes, or if they use the node pool `all`. " +
     "--among affects only the ranks in Nomad.\n\n" +
     "To store a policy that you have written, give its file. " +
@@ -178,6 +180,10 @@ export default class PolicyPut extends PlainCommand {
 
   async #store(name: string, bytes: Uint8Array, flags: ChangeFlags) {
     const { storeNamedPolicy } = await import("../../cli/placement/policies/change-policy.js");
+    const note = await withPlacementSource(flags, ({ stored }) => repeatedPutNote(name, bytes, stored)).catch(
+      // The write has its own error, and may work without this read.
+      () => undefined,
+    );
     const { value } = await storeNamedPolicy(name, bytes, flags);
     const opened = verifyStoredPolicy(name, value);
     if (!opened.ok || opened.signed.record.hash !== policyHash(bytes)) {
@@ -187,6 +193,7 @@ export default class PolicyPut extends PlainCommand {
     this.log(
       process.stdout.isTTY ? printable(`Stored ${name}: ${purposeOf(name, bytes)}`) : storedPolicyText(opened.signed),
     );
+    if (note !== undefined) this.logToStderr(printable(note));
     return opened.signed;
   }
 

@@ -10,6 +10,7 @@ import { isIneligibleByUs } from "../../../features/steering/eligibility/eligibi
 import { encodeLedger, readLedger } from "../../../features/steering/ledger.js";
 import { noticesKey } from "../../../features/steering/notices/stored-notices.js";
 import { forgetWrittenPolicies } from "../../../features/steering/ranks/policies/written-policies.js";
+import { targetHistoryKey } from "../../../features/steering/ranks/target-history.js";
 import { targetHostsKey } from "../../../sidecar/view/target-hosts.js";
 import { LOAN_KEY } from "../../../features/steering/ranks/loans/mark.js";
 import { RANK_KEY_PREFIX, SIDE_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
@@ -41,7 +42,7 @@ export async function endPlacement(
     // Removing the ranks can take minutes. The sidecars report a lost leader as long as the written policies are listed.
     if (endsRanks) {
       await forgetWrittenPolicies(consul, datacenter);
-      for (const keyOf of [leaderProblemKey, pauseKey, targetHostsKey, noticesKey])
+      for (const keyOf of [leaderProblemKey, pauseKey, targetHostsKey, targetHistoryKey, noticesKey])
         await consul.kvDelete(keyOf(datacenter));
     }
     if ((await consul.nodeEntry(CONTROLLER_NODE)) !== null) await consulAdmin.deregister(CONTROLLER_NODE);

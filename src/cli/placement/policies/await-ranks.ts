@@ -23,6 +23,7 @@ export interface AwaitRanksDeps {
 interface AwaitedPolicy {
   name: string;
   hash: string;
+  putAtMs?: number;
   among?: string;
 }
 
@@ -92,13 +93,13 @@ async function readStatus(stored: AwaitRanksDeps["stored"], awaited: AwaitedPoli
   );
 }
 
-function phaseOf(status: RankStatus | undefined, { hash, among = "" }: AwaitedPolicy): Phase {
+function phaseOf(status: RankStatus | undefined, { hash, putAtMs = 0, among = "" }: AwaitedPolicy): Phase {
   const refused = (reason: string): Phase => ({ name: "refused", reason });
   if (status?.problem?.includes(".subnets: unknown field"))
     return refused(
       "The placement leader is of release 0.9 or earlier, which lacks --subnets. Run `hypercore install`.",
     );
-  if (status?.hash !== hash) return { name: "unread" };
+  if (status?.hash !== hash || (status.putAtMs ?? Infinity) < putAtMs) return { name: "unread" };
   const { problem, targets, pendingClients = 0, warnings, hasMatch } = status;
   if (problem !== undefined) return { name: "blocked", reason: problem };
   const locating = targets?.find(({ isBeingLocated }) => isBeingLocated)?.problem;

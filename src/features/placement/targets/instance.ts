@@ -8,6 +8,8 @@ export interface Instance extends TargetInstance {
   unknownAddress?: string | undefined;
   /** The error code of a DNS name that could not be resolved, such as ENOTFOUND. */
   dnsError?: string;
+  /** True if a recent answer for a DNS name was in another zone. */
+  isChanging?: boolean;
   /** Present in the leader if the instance's host has a Consul agent, but no sidecar. */
   measurement?: Measurement;
 }

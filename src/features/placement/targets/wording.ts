@@ -2,11 +2,14 @@
 import { hasTag, type TargetContext, zoneOf } from "../../../policy/evaluate/target-ends.js";
 import { parseSelector, selectorName } from "../../../policy/file/service-selector.js";
 import type { Instance } from "./instance.js";
+import { hasPrimaryTag, hostsOf } from "./primaries.js";
 import type { Target } from "./target.js";
 
 /** The texts end up in the leader's lock, and a catalog can have any number of tags. */
 const MAX_LISTED = 8;
 const MAX_LABEL_LENGTH = 40;
+/** The reason of a notice must also have room for the advice. */
+const MAX_LISTED_PRIMARIES = 3;
 
 export type Located = Pick<Target, "selector" | "places">;
 
@@ -43,7 +46,18 @@ export function validZonesText(context: TargetContext): string {
 
 /** `selected` has the instance of each place, in the same order. */
 export function warningTexts(target: Located, selected: readonly Instance[]): string[] {
-  return [severalZonesText(target, selected), unknownAddressText(target, selected)].flatMap((text) => text ?? []);
+  const hasSeveralPrimaries = hasPrimaryTag(target.selector) && hostsOf(target).length > 1;
+  const several = hasSeveralPrimaries
+    ? `${primariesText(target)}. Each counts as near.`
+    : severalZonesText(target, selected);
+  return [several, unknownAddressText(target, selected)].flatMap((text) => text ?? []);
+}
+
+/** Returns a sentence without its full stop. */
+export function primariesText(target: Located): string {
+  const { service, tag } = parseSelector(target.selector);
+  const hosts = hostsOf(target);
+  return `The service "${service}" has the tag "${tag}" on ${hosts.length} hosts: ${listOf(hosts, MAX_LISTED_PRIMARIES)}`;
 }
 
 function severalZonesText({ selector, places }: Located, selected: readonly Instance[]): string | undefined {
@@ -75,7 +89,7 @@ function tagsOf(instances: readonly Instance[]): string {
   return listOf(instances.flatMap(({ tags = [] }) => tags)) || "none";
 }
 
-export function listOf(labels: readonly string[]): string {
+export function listOf(labels: readonly string[], limit = MAX_LISTED): string {
   const all = [...new Set(labels.map((label) => label.slice(0, MAX_LABEL_LENGTH)))].sort();
-  return all.slice(0, MAX_LISTED).join(", ") + (all.length > MAX_LISTED ? " and others" : "");
+  return all.slice(0, limit).join(", ") + (all.length > limit ? " and others" : "");
 }

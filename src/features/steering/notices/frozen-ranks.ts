@@ -4,6 +4,8 @@ import { findRankStatus, type RankStatus } from "../ranks/rank-status.js";
 import { MAX_REASON_LENGTH, seenNow, type StoredNotices } from "./stored-notices.js";
 
 const WAIT_MS = 600_000;
+/** This outlasts the overlap of a switchover. It has its own start, because the target can have been missing before. */
+const SECOND_PRIMARY_WAIT_MS = 120_000;
 
 type FrozenRanks = Pick<StoredNotices, "frozenRanks" | "provenPolicies">;
 
@@ -19,9 +21,14 @@ export function reviewFrozenRanks(
     (policy) => findRankStatus(statuses, policy) !== undefined && lost.every((one) => one.policy !== policy),
   );
   const frozenRanks = provenPolicies.flatMap((policy) => {
-    const reason = findRankStatus(statuses, policy)?.problem?.slice(0, MAX_REASON_LENGTH);
+    const { problem, hasSecondPrimary } = findRankStatus(statuses, policy) ?? {};
+    if (problem === undefined) return [];
     const known = before.frozenRanks.find((one) => one.policy === policy);
-    return reason === undefined ? [] : { policy, reason, ...seenNow(known, WAIT_MS, nowMs) };
+    const entry = { policy, reason: problem.slice(0, MAX_REASON_LENGTH), ...seenNow(known, WAIT_MS, nowMs) };
+    if (!hasSecondPrimary) return entry;
+    const { secondPrimarySinceMs = nowMs } = known ?? {};
+    const isDue = entry.isDue || nowMs - secondPrimarySinceMs >= SECOND_PRIMARY_WAIT_MS;
+    return { ...entry, secondPrimarySinceMs, isDue };
   });
   return { frozenRanks: [...frozenRanks, ...lost], provenPolicies };
 }

@@ -43,7 +43,8 @@ export class LostPolicies {
     // A client without a sidecar of this datacenter can have the ranks of another leader.
     const ranked = inventory.readyClients.flatMap(({ node, ranks }) => (node === undefined ? [] : [...ranks.keys()]));
     const lost = [...new Set([...before.keys(), ...ranked])].filter(
-      (policy) => !inventory.known.includes(policy) && names.some((entry) => matchesPattern(entry, policy)),
+      (policy) =>
+        !inventory.known.includes(policy) && names.some((entry) => entry === policy || matchesPattern(entry, policy)),
     );
     if (lost.length === 0) return [];
     const mayBeUsed = (policy: string) => this.#attributes?.has(rankAttribute(policy)) ?? true;

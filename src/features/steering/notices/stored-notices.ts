@@ -37,7 +37,13 @@ const replacementFields = {
 export type BlockedMove = RecordOf<typeof blockedFields>;
 const blockedFields = { ...allocationFields, reason: json.string, ...timingFields };
 
-const frozenFields = { policy: json.text, reason: json.string, ...timingFields };
+const frozenFields = {
+  policy: json.text,
+  reason: json.string,
+  /** The Unix time since which the reason has been a second primary. */
+  secondPrimarySinceMs: json.optional(json.time),
+  ...timingFields,
+};
 
 export type StoredNotices = RecordOf<typeof noticesFields>;
 const noticesFields = {
@@ -77,12 +83,14 @@ export function dueNotices({ failedReplacements, blockedMoves, frozenRanks }: St
   ];
 }
 
-function summarize<Entry extends Timing & { reason?: string }>(
+function summarize<Entry extends Timing & { reason?: string; secondPrimarySinceMs?: number }>(
   kind: NoticeKind,
   entries: readonly Entry[],
   nameOf: (entry: Entry) => string,
 ): SignedNotice[] {
-  const due = entries.filter(({ isDue }) => isDue).sort((a, b) => a.sinceMs - b.sinceMs);
+  // A notice has room for one reason, and a second primary endangers data.
+  const urgency = (entry: Entry) => Number(entry.secondPrimarySinceMs !== undefined);
+  const due = entries.filter(({ isDue }) => isDue).sort((a, b) => urgency(b) - urgency(a) || a.sinceMs - b.sinceMs);
   const [oldest] = due;
   if (oldest === undefined) return [];
   const reason = sanitizeText(oldest.reason ?? "", MAX_REASON_LENGTH);

@@ -4,8 +4,11 @@ import type { NodeView } from "../../../beacon/trust/node-view.js";
 import type { Policies } from "../../../policy/decide.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { amongOf, type ClientValues } from "../../../policy/file/among.js";
+import { isDnsName } from "../../../policy/file/service-selector.js";
+import type { Instances } from "../../placement/targets/instance.js";
 import { locateTargets } from "../../placement/targets/locate.js";
 import { lookUpInstances, type Registries } from "../../placement/targets/look-up.js";
+import { hasPrimaryTag } from "../../placement/targets/primaries.js";
 import { problemsOf, selectorsOf, servicesOf } from "../../placement/targets/target.js";
 import type { HostRound } from "../hosts/host-keeper.js";
 import { HeldRanks, type RankRound } from "./held-ranks.js";
@@ -16,7 +19,8 @@ import type { RankStatus } from "./rank-status.js";
 import { selectClients } from "./policies/selected-clients.js";
 import type { Sites } from "../sites/site-latencies.js";
 import { decideForRanks, standingsOf } from "./standings.js";
-import type { TargetMoves, TargetState } from "./target-moves.js";
+import type { PolicyHistory } from "./target-history.js";
+import type { TargetState } from "./target-moves.js";
 
 /** The limit for a target in the status, which has to fit into one KV value. Readers look a larger one up. */
 const MAX_PUBLISHED_PLACES = 16;
@@ -40,14 +44,15 @@ export interface RoundView {
 export class PolicyRanks {
   readonly held: HeldRanks;
   #isTargetMissing = false;
+  #dnsName: TargetState["dnsName"];
   #outsiders: ReadonlySet<string> = new Set();
-  /** Nomad has not yet shown these clients' ranks by the policy with this hash. */
-  #pending: { hash: string; ids: ReadonlySet<string> } | undefined;
+  /** Nomad has not yet shown these clients' ranks by this version of the policy. */
+  #pending: { version: string; ids: ReadonlySet<string> } | undefined;
 
   constructor(
     private readonly policy: string,
     private readonly registries: Registries,
-    private readonly moves: TargetMoves,
+    private readonly history: PolicyHistory,
   ) {
     this.held = new HeldRanks(policy);
   }
@@ -57,9 +62,10 @@ export class PolicyRanks {
     return { isByDatacenter, isAcrossPools, outsiders: this.#outsiders };
   }
 
-  /** Returns undefined while the target is missing. */
+  /** Returns undefined while the target is missing, or has a second primary. */
   target(monoMs: number): TargetState | undefined {
-    return this.#isTargetMissing ? undefined : this.moves.state(monoMs);
+    if (this.#isTargetMissing) return undefined;
+    return { ...this.history.moves.state(monoMs), ...(this.#dnsName && { dnsName: this.#dnsName }) };
   }
 
   /**
@@ -86,8 +92,13 @@ export class PolicyRanks {
     return this.held.confirmsLowRank(client) ? RANK.next : undefined;
   }
 
-  /** Rejects with WasmPolicyError. */
-  async update(policies: Policies & { spawn: Evaluator }, view: RoundView, signal: AbortSignal): Promise<RankStatus> {
+  /** `putAtMs` is the time at which the policy was last stored. Rejects with WasmPolicyError. */
+  async update(
+    policies: Policies & { spawn: Evaluator },
+    putAtMs: number,
+    view: RoundView,
+    signal: AbortSignal,
+  ): Promise<RankStatus> {
     const { policy, held } = this;
     const { atMs, nowMs, nodes, warned, failing, sites } = view;
     const { clients, outsiders, among, noMatch } = selectClients(amongOf(policies.spawn.policy), view);
@@ -98,13 +109,22 @@ export class PolicyRanks {
     const hasBothSides = SIDES.every((side) =>
       clients.some((one) => one.isSchedulable && one.sides?.get(policy) === side),
     );
-    const status = { policy, hash, hasBothSides, ...(published.length > 0 && { targets: published }) };
+    const status: Omit<RankStatus, "warnings"> = {
+      policy,
+      hash,
+      ...(selectorsOf(policies).some(hasPrimaryTag) && { putAtMs }),
+      hasBothSides,
+      ...(published.length > 0 && { targets: published }),
+    };
+    const primaries = this.history.primaries.review(targets, putAtMs);
     const lending = { ...view, policy, clients, outsiders, targets };
     const round: RankRound = { clients, monoMs: atMs, failing, lend: (standingOf) => lend(lending, standingOf) };
-    this.#isTargetMissing = missing.length > 0;
+    this.#isTargetMissing = missing.length > 0 || primaries.problems.length > 0;
     if (this.#isTargetMissing) {
       // The other terms alone would rank the nodes, and jobs would follow them away from the target.
       held.keep(round, warned);
+      if (primaries.problems.length > 0)
+        return { ...status, hasSecondPrimary: true, problem: primaries.problems.join(" "), warnings: [] };
       if (targets.filter(({ isBeingLocated }) => isBeingLocated).length === missing.length)
         return {
           ...status,
@@ -117,10 +137,13 @@ export class PolicyRanks {
     const services = servicesOf(targets);
     const decision = await decideForRanks({ nodes, policies, services, sites, nowMs, ...(among && { among }) });
     // Only the registry can tell of a failover. A place also changes with what the sidecars measure.
-    const isFailover = this.moves.observe(instances, atMs, nowMs);
+    const isFailover = this.history.moves.observe(instances, atMs, nowMs);
+    this.#dnsName = dnsNameOf(instances);
     held.update(round, standingsOf(decision, warned), isFailover);
-    const warnings = noMatch ? [noMatch] : [...targets.flatMap((target) => target.warnings), ...held.warnings(clients)];
-    const pendingClients = this.#countPending(hash, view.clients);
+    const ofTargets = [...targets.flatMap((target) => target.warnings), ...primaries.warnings];
+    const warnings = noMatch ? [noMatch] : [...ofTargets, ...held.warnings(clients)];
+    // A `policy put` that accepts several primaries changes the ranks, but not the hash.
+    const pendingClients = this.#countPending(`${hash}/${status.putAtMs}`, view.clients);
     return { ...status, pendingClients, warnings, ...(among && { hasMatch: noMatch === undefined }) };
   }
 
@@ -138,12 +161,17 @@ export class PolicyRanks {
   }
 
   /** The count only falls until the policy is replaced, so that later changes of rank cause no write of the status. */
-  #countPending(hash: string, clients: readonly RankedClient[]): number {
-    const before = this.#pending?.hash === hash ? this.#pending.ids : undefined;
+  #countPending(version: string, clients: readonly RankedClient[]): number {
+    const before = this.#pending?.version === version ? this.#pending.ids : undefined;
     const pending = clients.filter(
       (one) => one.isSchedulable && before?.has(one.id) !== false && !this.held.confirms(one),
     );
-    this.#pending = { hash, ids: new Set(pending.map(({ id }) => id)) };
+    this.#pending = { version, ids: new Set(pending.map(({ id }) => id)) };
     return pending.length;
   }
+}
+
+function dnsNameOf(instances: Instances = new Map()): TargetState["dnsName"] {
+  if (![...instances.keys()].some(isDnsName)) return undefined;
+  return { isChanging: [...instances.values()].flat().some(({ isChanging }) => isChanging) };
 }

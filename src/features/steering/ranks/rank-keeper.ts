@@ -22,13 +22,14 @@ import { type ClientMetadata, type MetadataChange, WRITE_VISIBLE_AFTER_MS } from
 import type { FailingClients } from "./failing-clients.js";
 import { Loans, type LoansDeps } from "./loans/loans.js";
 import { LOAN_KEY, loanMark } from "./loans/mark.js";
-import type { NamedPolicies } from "./policies/named-policies.js";
+import { MissingPolicyError, type NamedPolicies } from "./policies/named-policies.js";
 import { PolicyRanks, type RoundView } from "./policy-ranks.js";
 import { isGood, type RankedClient, rankKey, type RankScope, sideKey, WITHIN_EACH_POOL } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import { expandNames, isPattern, matchesPattern } from "./policies/ranked-names.js";
 import { sitesOf } from "./standings.js";
-import { TargetMoves, type TargetState } from "./target-moves.js";
+import { TargetHistory } from "./target-history.js";
+import type { TargetState } from "./target-moves.js";
 import { UpdateGuard } from "./update-guard.js";
 import { readWrittenPolicies } from "./policies/written-policies.js";
 
@@ -40,7 +41,7 @@ const SHARED_POOL_WARNING = "Each Consul datacenter has its own best nodes, so t
 export interface RankKeeperDeps {
   /** The names and patterns in --nomad-policies. */
   names: readonly string[];
-  policies: Pick<NamedPolicies, "open" | "close" | "storedNames">;
+  policies: Pick<NamedPolicies, "open" | "putAtMs" | "close" | "storedNames">;
   clusterPolicy: ClusterPolicy | undefined;
   metadata: ClientMetadata;
   failingClients: FailingClients;
@@ -69,6 +70,7 @@ interface Term {
   names: readonly string[];
   namesSinceMs: number;
   guard: UpdateGuard;
+  history: TargetHistory;
   hosts: HostKeeper;
   loans: Loans;
   isIdle: boolean;
@@ -76,7 +78,7 @@ interface Term {
 
 /** What a complete round has found in Consul and in Nomad. */
 export interface PolicyInventory {
-  /** The policies that are stored, ranked or being removed. */
+  /** The policies that are stored, ranked or being removed. A name in --nomad-policies is not enough. */
   known: readonly string[];
   readyClients: readonly RankedClient[];
 }
@@ -86,8 +88,8 @@ export class RankKeeper {
   #term: Term | undefined;
   /** The policies that the last round could apply to `#view`. */
   readonly #ranks = new Map<string, PolicyRanks>();
-  /** These outlast a failed round, which often comes with a failover. */
-  readonly #targetMoves = new Map<string, TargetMoves>();
+  /** The policies that the last round found neither stored nor shipped. */
+  readonly #missing = new Set<string>();
   readonly #dns: DnsNames;
   #view: Pick<RoundView, "atMs" | "clients" | "sites"> | undefined;
   #status: readonly RankStatus[] | undefined;
@@ -162,6 +164,7 @@ export class RankKeeper {
       names: [],
       namesSinceMs: clock.monoMs(),
       guard: new UpdateGuard(this.deps),
+      history: new TargetHistory({ dns: this.#dns, ...this.deps }),
       hosts: new HostKeeper(consul, stillLeads),
       loans: new Loans(this.deps),
       isIdle: false,
@@ -188,14 +191,16 @@ export class RankKeeper {
     const { names, patterns } = expandNames(entries, stored, written.names);
     if (names.join() !== term.names.join()) {
       Object.assign(term, { names, namesSinceMs: clock.monoMs() });
-      for (const byPolicy of [this.#ranks, this.#targetMoves])
-        for (const name of byPolicy.keys()) if (!names.includes(name)) byPolicy.delete(name);
+      for (const name of this.#ranks.keys()) if (!names.includes(name)) this.#ranks.delete(name);
       await policies.close(names);
     }
+    await term.history.load(datacenter, signal);
+    term.history.retain(names);
     await this.#dns.refresh();
     const view = await this.#readView(datacenter, term, signal);
     const status: RankStatus[] = [];
-    for (const name of names) status.push(await this.#rank(name, view, signal));
+    this.#missing.clear();
+    for (const name of names) status.push(await this.#rank(name, term, view, signal));
     this.#view = { atMs: view.atMs, clients: view.clients, sites: view.sites };
 
     // The servers might not show the last writes for a removed policy yet, or those of the previous leader.
@@ -204,10 +209,13 @@ export class RankKeeper {
       (name) => !names.includes(name) && (isEarly || view.clients.some(({ ranks }) => ranks.has(name))),
     );
     const readyClients = view.clients.filter(({ id }) => this.deps.metadata.isReady(id));
-    this.#inventory = { known: [...stored, ...names, ...retired], readyClients };
+    const found = names.filter((name) => !this.#missing.has(name));
+    this.#inventory = { known: [...stored, ...found, ...retired], readyClients };
     await written.store([...names, ...retired], entries);
 
     const { warnings, ...failure } = await this.#apply(term, view, retired, signal);
+    // A write that hangs, as in an election of Consul, must not delay the next round.
+    void term.history.store(datacenter, signal);
     if (names.length === 0) term.hosts.forget();
     await view.hosts.store();
     const failingClients = this.deps.failingClients.marked();
@@ -267,20 +275,20 @@ export class RankKeeper {
   }
 
   /** A policy that fails keeps its ranks in Nomad, and does not stop the other policies. */
-  async #rank(policy: string, view: RoundView, signal: AbortSignal): Promise<RankStatus> {
+  async #rank(policy: string, { history }: Term, view: RoundView, signal: AbortSignal): Promise<RankStatus> {
     const { clusterPolicy } = this.deps;
     try {
       if (clusterPolicy?.fault !== undefined) throw new PlacementError("invalid", clusterPolicy.fault);
       const policies = { cluster: clusterPolicy?.evaluator, spawn: await this.deps.policies.open(policy, { signal }) };
-      const moves = this.#targetMoves.get(policy) ?? new TargetMoves();
-      this.#targetMoves.set(policy, moves);
-      const ranks = this.#ranks.get(policy) ?? new PolicyRanks(policy, { dns: this.#dns, ...this.deps }, moves);
-      const status = await ranks.update(policies, view, signal);
+      const ranks =
+        this.#ranks.get(policy) ?? new PolicyRanks(policy, { dns: this.#dns, ...this.deps }, history.of(policy));
+      const status = await ranks.update(policies, this.deps.policies.putAtMs(policy), view, signal);
       this.#ranks.set(policy, ranks);
       return status;
     } catch (error) {
       if (signal.aborted) throw error;
       this.#ranks.delete(policy);
+      if (error instanceof MissingPolicyError) this.#missing.add(policy);
       return { policy, problem: errorMessage(error), warnings: [] };
     }
   }

@@ -1,6 +1,9 @@
 /** Notices when a policy's target has moved, as a database does in a failover. It does no I/O. */
 import { createHash } from "node:crypto";
-import { selectedInstances, type ServiceNodes } from "../../../policy/evaluate/target-ends.js";
+import * as json from "../../../base/json/json-fields.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
+import { selectedInstances } from "../../../policy/evaluate/target-ends.js";
+import type { Instance, Instances } from "../../placement/targets/instance.js";
 
 /** A target that moves more often is flapping. */
 const QUICK_MOVES = { limit: 2, withinMs: 1_800_000 };
@@ -8,6 +11,8 @@ const QUICK_MOVES = { limit: 2, withinMs: 1_800_000 };
 const QUICK_FOR_MS = 600_000;
 /** A flapping target must stay in one place for this long. */
 const REST_MS = 1_200_000;
+/** The limit that keeps the stored record small. A service on more hosts hardly ever leaves them all at once. */
+const MAX_STORED_PLACES = 16;
 
 export interface TargetState {
   /** The ID changes when the target moves. It is undefined if the policy names no service. */
@@ -16,47 +21,93 @@ export interface TargetState {
   isFollowedQuickly: boolean;
   /** The target is flapping, and will have rested at this Unix time unless it moves again. */
   flapsUntilMs?: number;
+  /** Present if the target is a DNS name. It is changing if a recent answer was in another zone than the ranks assume. */
+  dnsName?: { isChanging: boolean };
 }
 
+type Place = ReturnType<typeof place.read>;
+/** The address is the first that the place had. It is only for display. */
+const place = json.object({ node: json.text, zone: json.optional(json.string), address: json.optional(json.string) });
+
+export type StoredMoves = ReturnType<typeof storedMoves.read>;
+export const storedMoves = json.object({
+  id: json.text,
+  targets: json.array(json.object({ selector: json.text, places: json.array(place) })),
+  /** The Unix times of the last moves, oldest first. */
+  movedAtMs: json.array(json.time),
+  /** True if the target was flapping at its last move. */
+  wasFlapping: json.boolean,
+});
+
 export class TargetMoves {
-  /** For each service, the map has the places that it has had in every observation since its last move. */
-  #placesByService = new Map<string, readonly string[]>();
+  /** For each selector, the map has the places that it has had in every observation since its last move. */
+  #placesBySelector = new Map<string, readonly Place[]>();
   #id: string | undefined;
-  /** The monotonic times of the last move, and of those in the half hour before it. */
-  #movesMs: readonly number[] = [];
-  #rest = { untilMonoMs: -Infinity, untilMs: 0 };
+  /** The last move, and the latest ones in the half hour before it. */
+  #moves: readonly { monoMs: number; unixMs: number }[] = [];
+  #wasFlapping = false;
 
   /**
    * Takes services that all have an instance. Returns true if one has just left all its former places, and is to be
    * followed quickly.
    */
-  observe(services: ServiceNodes | undefined, monoMs: number, nowMs: number): boolean {
-    const before = this.#placesByService;
-    const observed = [...(services?.keys() ?? [])].map((service) => {
-      const places = selectedInstances(service, services).map(({ node, zone = "" }) => `${node}/${zone}`);
+  observe(services: Instances | undefined, monoMs: number, nowMs: number): boolean {
+    const before = this.#placesBySelector;
+    const observed = [...(services?.keys() ?? [])].map((selector) => {
+      const places = selectedInstances(selector, services).map(placeOf);
+      const keys = new Set(places.map(keyOf));
       // The old and the new primary can both be registered for a moment, so a new place is no former one.
-      return { service, places: places.sort(), kept: before.get(service)?.filter((one) => places.includes(one)) };
+      return { selector, places, kept: before.get(selector)?.filter((one) => keys.has(keyOf(one))) };
     });
-    this.#placesByService = new Map(
-      observed.map(({ service, places, kept }) => [service, kept?.length ? kept : places]),
+    this.#placesBySelector = new Map(
+      observed.map(({ selector, places, kept }) => [selector, kept?.length ? kept : places]),
     );
     const hasMoved = observed.some(({ kept }) => kept?.length === 0);
-    if (hasMoved || observed.some(({ kept }) => kept === undefined)) this.#id = hashOf([...this.#placesByService]);
-    if (hasMoved) this.#movesMs = [...this.#movesMs.filter((atMs) => monoMs - atMs < QUICK_MOVES.withinMs), monoMs];
-    if (hasMoved && (this.#movesMs.length > QUICK_MOVES.limit || monoMs < this.#rest.untilMonoMs))
-      this.#rest = { untilMonoMs: monoMs + REST_MS, untilMs: nowMs + REST_MS };
-    return hasMoved && this.state(monoMs).isFollowedQuickly;
+    if (hasMoved || observed.some(({ kept }) => kept === undefined)) this.#id = hashOf(this.#placesBySelector);
+    if (!hasMoved) return false;
+    const recent = this.#moves.filter((move) => monoMs - move.monoMs < QUICK_MOVES.withinMs).slice(-QUICK_MOVES.limit);
+    this.#wasFlapping = recent.length === QUICK_MOVES.limit || this.state(monoMs).flapsUntilMs !== undefined;
+    this.#moves = [...recent, { monoMs, unixMs: nowMs }];
+    return !this.#wasFlapping;
   }
 
   state(monoMs: number): TargetState {
-    if (monoMs < this.#rest.untilMonoMs)
-      return { id: this.#id, isFollowedQuickly: false, flapsUntilMs: this.#rest.untilMs };
-    const isRecent = monoMs - (this.#movesMs.at(-1) ?? -Infinity) < QUICK_FOR_MS;
-    return { id: this.#id, isFollowedQuickly: isRecent };
+    const last = this.#moves.at(-1) ?? { monoMs: -Infinity, unixMs: 0 };
+    if (this.#wasFlapping && monoMs - last.monoMs < REST_MS)
+      return { id: this.#id, isFollowedQuickly: false, flapsUntilMs: last.unixMs + REST_MS };
+    return { id: this.#id, isFollowedQuickly: monoMs - last.monoMs < QUICK_FOR_MS };
+  }
+
+  /** Returns what the next leader needs, or undefined if there is nothing to store. */
+  toStored(): StoredMoves | undefined {
+    const targets = [...this.#placesBySelector]
+      .map(([selector, places]) => ({ selector, places }))
+      .filter(({ places }) => places.length <= MAX_STORED_PLACES);
+    if (this.#id === undefined || targets.length === 0) return undefined;
+    const movedAtMs = this.#moves.map(({ unixMs }) => unixMs);
+    return { id: this.#id, targets, movedAtMs, wasFlapping: this.#wasFlapping };
+  }
+
+  /** Continues from an earlier leader's observations. A time in the future comes from a wrong clock, and is ignored. */
+  restore({ id, targets, movedAtMs, wasFlapping }: StoredMoves, monoMs: number, nowMs: number): void {
+    const past = movedAtMs.filter((unixMs) => unixMs <= nowMs);
+    this.#id = id;
+    this.#placesBySelector = new Map(targets.map(({ selector, places }) => [selector, places]));
+    this.#moves = past.map((unixMs) => ({ unixMs, monoMs: monoMs - (nowMs - unixMs) }));
+    this.#wasFlapping = wasFlapping && past.length === movedAtMs.length;
   }
 }
 
-/** Each leader gets the same ID for the same places, so it also notices a move that happened before its term. */
-function hashOf(places: unknown): string {
-  return createHash("sha256").update(JSON.stringify(places)).digest("hex").slice(0, 16);
+function placeOf({ node, zone, address }: Instance): Place {
+  return { node, ...omitUndefined({ zone, address }) };
+}
+
+function keyOf({ node, zone = "" }: Place): string {
+  return `${node}/${zone}`;
+}
+
+/** Each leader gets the same ID for the same places, also one of release 0.12, which stores none. */
+function hashOf(placesBySelector: ReadonlyMap<string, readonly Place[]>): string {
+  const keys = [...placesBySelector].map(([selector, places]) => [selector, places.map(keyOf).sort()]);
+  return createHash("sha256").update(JSON.stringify(keys)).digest("hex").slice(0, 16);
 }

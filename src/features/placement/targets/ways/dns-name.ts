@@ -4,7 +4,7 @@
  */
 import { CANCELLED, NODATA, NOTFOUND, Resolver, TIMEOUT } from "node:dns/promises";
 import { groupByKey } from "../../../../base/group-by.js";
-import { parseSelector } from "../../../../policy/file/service-selector.js";
+import { isDnsName, parseSelector } from "../../../../policy/file/service-selector.js";
 import { parseSubnets, type Subnet, zoneOfAddress } from "../../../../policy/file/subnets.js";
 import type { Instance } from "../instance.js";
 
@@ -43,6 +43,13 @@ export class DnsNames {
     return name.instances;
   }
 
+  /** Starts a name from the zones that an earlier leader accepted, so that one stale answer is not a failover. */
+  resumeFrom(selector: string, accepted: readonly Instance[]): void {
+    if (!isDnsName(selector) || this.#bySelector.has(selector)) return;
+    const name = new FollowedName(() => query(selector, this.resolve), accepted);
+    this.#bySelector.set(selector, { name, usedInRound: this.#round });
+  }
+
   forget(): void {
     this.#bySelector.clear();
   }
@@ -53,21 +60,36 @@ class FollowedName {
   #accepted: readonly Instance[] | undefined;
   #latest = { zones: "", sinceRound: 0 };
   #left = { zones: "", inRound: 0 };
+  /** The last round whose answer contradicted the accepted zones. */
+  #contradictedInRound = -Infinity;
 
-  constructor(private readonly ask: () => Promise<Instance[]>) {}
+  constructor(
+    private readonly ask: () => Promise<Instance[]>,
+    accepted?: readonly Instance[],
+  ) {
+    this.#accepted = accepted;
+  }
 
   async update(round: number): Promise<void> {
     const answer = await this.ask();
     const zones = zonesOf(answer);
     if (zones !== this.#latest.zones) this.#latest = { zones, sinceRound: round };
-    this.instances = zones === "" ? answer : (this.#accepted = this.#settle(answer, round));
+    if (zones === "") {
+      this.instances = answer;
+      return;
+    }
+    this.#accepted = this.#settle(answer, round);
+    const isChanging = round - this.#contradictedInRound < ROUNDS_TO_SETTLE;
+    this.instances = isChanging ? this.#accepted.map((one) => ({ isChanging, ...one })) : this.#accepted;
   }
 
   #settle(answer: readonly Instance[], round: number): readonly Instance[] {
     const { zones, sinceRound } = this.#latest;
     if (this.#accepted === undefined || zonesOf(this.#accepted) === zones) return answer;
     const isReturn = zones === this.#left.zones && sinceRound - this.#left.inRound <= RETURN.withinRounds;
-    if (round - sinceRound + 1 < (isReturn ? RETURN.roundsToSettle : ROUNDS_TO_SETTLE)) return this.#accepted;
+    const isSettled = round - sinceRound + 1 >= (isReturn ? RETURN.roundsToSettle : ROUNDS_TO_SETTLE);
+    this.#contradictedInRound = isSettled ? -Infinity : round;
+    if (!isSettled) return this.#accepted;
     this.#left = { zones: zonesOf(this.#accepted), inRound: round };
     return answer;
   }

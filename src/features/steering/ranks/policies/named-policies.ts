@@ -3,7 +3,12 @@ import { readFileSync } from "node:fs";
 import type { ReadOptions } from "../../../../agents/consul/api.js";
 import type { Evaluator } from "../../../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../../../policy/open-policy.js";
-import { POLICY_NAME_RULE, policyHash, verifyStoredPolicy } from "../../../../policy/stored-policy.js";
+import {
+  POLICY_NAME_RULE,
+  policyHash,
+  type StoredPolicy,
+  verifyStoredPolicy,
+} from "../../../../policy/stored-policy.js";
 import type { WasmHostOptions } from "../../../../policy/wasm/wasm-host.js";
 import { problemText } from "../../../../policy/wording.js";
 import type { StoredRecords } from "../../../placement/stored-records.js";
@@ -15,24 +20,38 @@ export interface NamedPoliciesDeps {
   wasm: WasmHostOptions;
 }
 
+export class MissingPolicyError extends PlacementError {
+  constructor(name: string) {
+    super("invalid", `the policy ${name} is neither stored nor shipped. Store it with \`hypercore policy put\``);
+  }
+}
+
 /** Keeps policies open, because a WebAssembly module is large and runs in a worker thread. */
 export class NamedPolicies {
-  /** A shipped policy has no `storedHash`. */
-  readonly #open = new Map<string, { evaluator: Evaluator; storedHash: string | undefined }>();
+  /** A shipped policy has no `record`. */
+  readonly #open = new Map<string, { evaluator: Evaluator; record: StoredPolicy | undefined }>();
 
   constructor(private readonly deps: NamedPoliciesDeps) {}
 
   /** Returns the policy that has the name now. Rejects with PlacementError or ConsulError. */
   async open(name: string, options?: ReadOptions): Promise<Evaluator> {
-    const storedHash = await this.#storedHash(name, options);
+    const record = await this.#readRecord(name, options);
     const before = this.#open.get(name);
-    if (before !== undefined && before.storedHash === storedHash) return before.evaluator;
-    const bytes = storedHash === undefined ? readShipped(name) : await this.#readStored(name, storedHash, options);
+    if (before !== undefined && before.record?.hash === record?.hash) {
+      before.record = record;
+      return before.evaluator;
+    }
+    const bytes = record === undefined ? readShipped(name) : await this.#readStored(name, record.hash, options);
     const opened = openPolicy(bytes, name, this.deps.wasm, true);
     if (!opened.ok) throw unusable(name, `is not valid: ${opened.problems.map(problemText).join("; ")}`);
-    this.#open.set(name, { evaluator: opened.evaluator, storedHash });
+    this.#open.set(name, { evaluator: opened.evaluator, record });
     await before?.evaluator.close?.();
     return opened.evaluator;
+  }
+
+  /** Returns the Unix time at which an open policy was last stored, or 0 for a shipped one. */
+  putAtMs(name: string): number {
+    return this.#open.get(name)?.record?.putAtMs ?? 0;
   }
 
   /** Rejects with ConsulError. */
@@ -51,12 +70,12 @@ export class NamedPolicies {
     }
   }
 
-  async #storedHash(name: string, options?: ReadOptions): Promise<string | undefined> {
+  async #readRecord(name: string, options?: ReadOptions): Promise<StoredPolicy | undefined> {
     const document = POLICY_NAME_RULE.test(name) ? await this.deps.stored.policy(name, options) : undefined;
     if (document === undefined) return undefined;
     const verified = verifyStoredPolicy(name, document);
     if (!verified.ok) throw unusable(name, `fails verification: ${verified.reason}: ${verified.detail}`);
-    return verified.signed.record.hash;
+    return verified.signed.record;
   }
 
   async #readStored(name: string, hash: string, options?: ReadOptions): Promise<Uint8Array> {
@@ -69,7 +88,7 @@ export class NamedPolicies {
 
 function readShipped(name: string): Uint8Array {
   const path = shippedPolicies().get(name);
-  if (path === undefined) throw unusable(name, "is neither stored nor shipped. Store it with `hypercore policy put`");
+  if (path === undefined) throw new MissingPolicyError(name);
   return readFileSync(path);
 }
 

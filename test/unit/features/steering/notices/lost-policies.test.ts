@@ -45,8 +45,8 @@ function led(names = ["cost-optimized", "c*"], hosts: HostSpec[] = [{}, {}, {}])
   return { cluster, job, elect, dueAfter };
 }
 
-async function restored() {
-  const all = led();
+async function restored(names?: string[]) {
+  const all = led(names);
   const { cluster, job, dueAfter } = all;
   await cluster.store(NAME, POLICY);
   expect([await dueAfter(2), job.searches]).toEqual([[], 0]);
@@ -57,12 +57,15 @@ async function restored() {
 }
 
 describe("LostPolicies", () => {
-  test("reports a lost policy, whose ranks stay, until it is stored again", async () => {
-    const { cluster, job, dueAfter } = await restored();
-    expect([await dueAfter(6), cluster.ranks(NAME), job.searches]).toEqual([[NAME], "111", 3]);
-    await cluster.store(NAME, POLICY);
-    expect(await dueAfter(1)).toEqual([]);
-  });
+  test.each([["cost-optimized", "c*"], [NAME], [NAME, "*"]].map((names) => ({ names })))(
+    "reports a lost policy of $names, whose ranks stay, until it is stored again",
+    async ({ names }) => {
+      const { cluster, job, dueAfter } = await restored(names);
+      expect([await dueAfter(6), cluster.ranks(NAME), job.searches]).toEqual([[NAME], "111", 3]);
+      await cluster.store(NAME, POLICY);
+      expect(await dueAfter(1)).toEqual([]);
+    },
+  );
 
   test("ends the report when no job names the policy, and then searches rarely", async () => {
     const { job, dueAfter } = await restored();
@@ -79,6 +82,11 @@ describe("LostPolicies", () => {
     job.isReadable = true;
     for (const index of cluster.hosts.keys()) cluster.change(index, { lacksSidecar: true });
     expect(await dueAfter(4)).toEqual([NAME]);
+  });
+
+  test("ignores a listed name that means a shipped policy, or that has never had ranks", async () => {
+    const { cluster, job, dueAfter } = led(["cost-optimized", NAME]);
+    expect([await dueAfter(3), cluster.ranks("cost-optimized"), job.searches]).toEqual([[], "111", 0]);
   });
 
   test("ignores a policy that is being removed", async () => {

@@ -31,11 +31,12 @@ const UNREADABLE: StayReason = {
   problem: { code: "unreadable", error: "no" },
 };
 const FROZEN = { ranks: [{ policy: "near", problem: "no instance" }] };
+const SPLIT = { ranks: [{ policy: "near", problem: "two hosts", hasSecondPrimary: true }] };
 
 interface World {
   stay?: StayReason;
   replacing?: AllocationMove[];
-  ranks?: { policy: string; problem?: string }[];
+  ranks?: { policy: string; problem?: string; hasSecondPrimary?: boolean }[];
   lost?: string[];
   isNomadDown?: boolean;
 }
@@ -140,6 +141,30 @@ describe("NoticeKeeper", () => {
       expect(await lead(1, { ranks: [{ policy }] })).toEqual([]);
     },
   );
+
+  test("reports a second primary after two minutes, also across leaders", async () => {
+    const { lead } = cluster();
+    await lead(1);
+    expect(await lead(1, SPLIT)).toEqual([]);
+    expect(await lead(2, SPLIT)).toEqual(["ranks-frozen near"]);
+    expect(await lead(1)).toEqual([]);
+  });
+
+  test("does not report a short overlap of two primaries after a time without any", async () => {
+    const { lead } = cluster();
+    await lead(1);
+    for (const world of [SPLIT, FROZEN, FROZEN, FROZEN, SPLIT]) expect(await lead(1, world)).toEqual([]);
+  });
+
+  test("gives the reason of a second primary, although another policy has been frozen for longer", async () => {
+    const { consul, lead } = cluster();
+    const other = { policy: "other", problem: "no instance" };
+    await lead(1, { ranks: [{ policy: "near" }, { policy: "other" }] });
+    await lead(11, { ranks: [{ policy: "near" }, other] });
+    await lead(3, { ranks: [...SPLIT.ranks, other] });
+    const { notices } = await readNotices(consul, "dc1");
+    expect(dueNotices(notices)).toMatchObject([{ reason: "two hosts", first: ["near", "other"] }]);
+  });
 
   test("reports a lost policy that no leader has proven", async () => {
     const { lead } = cluster();

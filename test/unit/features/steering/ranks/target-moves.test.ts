@@ -41,6 +41,25 @@ describe("TargetMoves", () => {
     expect(stateAfter(20).flapsUntilMs).toBeUndefined();
   });
 
+  test.each([
+    { failovers: [1], minute: 10, expected: { isFollowedQuickly: true } },
+    { failovers: [1], minute: 11, expected: { isFollowedQuickly: false } },
+    { failovers: [1, 2, 3], minute: 22, expected: { isFollowedQuickly: false, flapsUntilMs: 23 * MINUTE_MS } },
+    { failovers: [1, 2, 3], minute: 23, expected: { isFollowedQuickly: false } },
+    { failovers: [7, 8, 9], minute: 5, expected: { isFollowedQuickly: false } },
+  ])("restores the failovers of the minutes $failovers in minute $minute", ({ failovers, minute, expected }) => {
+    const [first, next] = [new TargetMoves(), new TargetMoves()];
+    for (const at of [0, ...failovers]) first.observe(on(`node-${at}`), at * MINUTE_MS + 777, at * MINUTE_MS);
+    next.restore(first.toStored()!, 5, minute * MINUTE_MS);
+    expect(next.state(5)).toEqual({ id: first.state(0).id, ...expected });
+  });
+
+  test("stores nothing of a service on many hosts", () => {
+    const moves = new TargetMoves();
+    moves.observe(on([..."abcdefghijklmnopq"].join(" ")), 0, 0);
+    expect(moves.toStored()).toBeUndefined();
+  });
+
   test("gives each leader the same ID for the same place, and none without a service", () => {
     const idAfter = (...history: string[]) => {
       const moves = new TargetMoves();
