@@ -73,13 +73,15 @@ const WAITING_TESTS = [
 ].map(pathOf);
 /** The other test files that take more than a minute. */
 const LONG_BUSY_TESTS = [
-  "integration/workloads",
   "integration/usage",
   "integration/deployment",
   "integration/shape-table",
   "integration/journey",
   "e2e/page-states",
   "integration/lab-placement",
+  "integration/spawn",
+  "integration/workload-logs",
+  "integration/workload-proofs",
   "e2e/plugin-host",
   "e2e/dev",
   "e2e/kept-policies",

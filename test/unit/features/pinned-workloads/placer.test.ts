@@ -1,5 +1,5 @@
 /**
- * Tests a spawn from the request to the running job, against an in-memory Nomad. test/integration/workloads.test.ts
+ * Tests a spawn from the request to the running job, against an in-memory Nomad. test/integration/spawn.test.ts
  * covers the same with a real Nomad.
  */
 import { decodeJobMeta } from "../../../../src/agents/nomad/job-meta.js";
