@@ -1,10 +1,12 @@
 // Runs child processes for the scripts in this directory.
 import { spawn } from "node:child_process";
-import { constants } from "node:os";
+import { constants, homedir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 
 export const root = join(import.meta.dirname, "..");
+
+export const testCache = () => join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "hypercore-ibrl/tests");
 
 /** A check exits with this code if it has nothing to examine on this machine. */
 export const NOT_RUN = 77;

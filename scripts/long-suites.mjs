@@ -1,11 +1,20 @@
 // Lists the suites of `npm run test:long`. `npm run generate` writes the table in test/README.md from this list.
 // A workflow reads it before `npm ci`, so it must import no package and no built file.
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { root } from "./children.mjs";
 
 const long = (...names) => names.map((name) => `test/long/${name}.test.ts`);
 
+/** The unit tests of which `npm test` runs only a sample of the cases. */
+const SAMPLED_TESTS = readdirSync(join(root, "test/unit"), { recursive: true })
+  .map((name) => `test/unit/${name}`)
+  .filter((file) => file.endsWith(".test.ts") && readFileSync(join(root, file), "utf8").includes("/sampling.js"));
+
 /**
  * A suite runs either the paths in `tests` or the script in `command`, with the variables in `env`. `needs` leaves out
- * what `npm run test:setup` installs.
+ * what `npm run test:setup` installs. A suite with `gate` must pass before each release. One with `alone` runs beside no
+ * other, and one with `isBusy` keeps a core busy.
  */
 export const LONG_SUITES = [
   {
@@ -24,17 +33,20 @@ export const LONG_SUITES = [
       "`HYPERCORE_TEST_SECURED=1` for `npm test`.",
     needs: ["root", "micromamba"],
     minutes: 70,
+    alone: true,
     tests: ["test/integration", "test/e2e", ...long("churn", "placement-spread", "restarts")],
     env: { HYPERCORE_TEST_SECURED: "1" },
   },
   {
     name: "simulations",
     purpose:
-      "Runs the unit tests with all cases of their simulations and property tests. Run it after a change of the " +
+      "Runs all cases of the simulations and property tests that `npm test` samples. Run it after a change of the " +
       "diagnosis.",
     needs: [],
-    minutes: 15,
-    tests: ["test/unit"],
+    minutes: 8,
+    gate: true,
+    isBusy: true,
+    tests: SAMPLED_TESTS,
   },
   {
     name: "controller-runs",
@@ -43,6 +55,8 @@ export const LONG_SUITES = [
       "steering or of the leader's lock.",
     needs: [],
     minutes: 15,
+    gate: true,
+    isBusy: true,
     tests: long("controller-runs"),
   },
   {
@@ -50,6 +64,7 @@ export const LONG_SUITES = [
     purpose: "Takes five nodes through loss, delay, deaths and a partition, and compares all outputs.",
     needs: ["root"],
     minutes: 10,
+    gate: true,
     tests: long("lab-states", "lab-blame"),
   },
   {
@@ -66,6 +81,7 @@ export const LONG_SUITES = [
     purpose: "Restarts nodes, agents and leaders in quick succession, and looks for leaks.",
     needs: [],
     minutes: 2,
+    gate: true,
     tests: long("restarts"),
   },
   {
@@ -97,6 +113,7 @@ export const LONG_SUITES = [
     purpose: "Runs commands on a host without agents.",
     needs: ["root"],
     minutes: 3,
+    gate: true,
     tests: long("laptop"),
   },
   {
@@ -104,6 +121,7 @@ export const LONG_SUITES = [
     purpose: "Runs the code blocks of the how-to pages on a workstation, after `hypercore install` with ACLs and mTLS.",
     needs: ["root", "micromamba"],
     minutes: 15,
+    gate: true,
     tests: long("how-to"),
   },
   {
@@ -174,9 +192,20 @@ export const LONG_SUITES = [
     name: "soak",
     purpose:
       "Runs `hypercore install` over the last release on a secured cluster, with jobs that follow a policy under a " +
-      "client's requests, and a fault every ten minutes. `HYPERCORE_TEST_SOAK_MINUTES=10080` makes it last a week.",
+      "client's requests, and a fault every ten minutes. It has the first three of the nine faults.",
     needs: ["root", "micromamba"],
-    minutes: 90,
+    minutes: 40,
+    gate: true,
+    tests: long("soak"),
+    env: { HYPERCORE_TEST_SOAK_MINUTES: "30" },
+  },
+  {
+    name: "full-soak",
+    purpose:
+      "Runs the soak with all nine faults, and checks that memory stays flat. `HYPERCORE_TEST_SOAK_MINUTES=10080` " +
+      "makes it last a week.",
+    needs: ["root", "micromamba"],
+    minutes: 100,
     tests: long("soak"),
   },
   {
@@ -204,6 +233,7 @@ export const LONG_SUITES = [
       "zone. `HYPERCORE_TEST_BUSY_MINUTES` and `HYPERCORE_TEST_BUSY_LOOPS` set the load.",
     needs: ["root", "micromamba", "Patroni", "dnsmasq-base"],
     minutes: 45,
+    alone: true,
     tests: long("close-zones"),
   },
   {
@@ -213,6 +243,7 @@ export const LONG_SUITES = [
       "They must keep serving, and use both sides after the zone's return and after drains.",
     needs: ["root", "micromamba"],
     minutes: 40,
+    gate: true,
     tests: long("zone-loss"),
   },
   {
@@ -250,6 +281,7 @@ export const LONG_SUITES = [
       "1.11.3, and this suite repeats that on 1.6.3.",
     needs: ["root", "micromamba"],
     minutes: 55,
+    alone: true,
     tests: [...long("shape-table"), "test/integration/shape-table.test.ts"],
     env: { HYPERCORE_TEST_PINNED_NOMAD: "1" },
   },
@@ -291,6 +323,7 @@ export const LONG_SUITES = [
     purpose: 'Tests the packages, the Docker image, Docker jobs, the systemd unit and the check "Network".',
     needs: ["root", "Go", "docker.io", "debootstrap", "systemd-container"],
     minutes: 30,
+    gate: true,
     tests: ["test/long/deployed"],
   },
   {
@@ -298,6 +331,8 @@ export const LONG_SUITES = [
     purpose: "Follows incidents from the fault to a webhook, on three clusters with ACLs.",
     needs: ["root"],
     minutes: 10,
+    gate: true,
+    alone: true,
     tests: long("incidents"),
   },
   {
@@ -349,6 +384,7 @@ export const LONG_SUITES = [
     purpose: "Tests a flapping carrier, a full send queue, a download and CRC errors side by side.",
     needs: ["root"],
     minutes: 5,
+    alone: true,
     tests: long("causes"),
   },
   {
@@ -356,6 +392,7 @@ export const LONG_SUITES = [
     purpose: "Tests blocked server ports, TCP faults, traces and the report.",
     needs: ["root"],
     minutes: 8,
+    alone: true,
     tests: long("reach"),
   },
   {
@@ -392,13 +429,20 @@ export const LONG_SUITES = [
     name: "journey",
     purpose:
       "Follows `hypercore install` on Nomad 1.11.3 with ACLs and TLS through a reboot, new and replaced clients and " +
-      "a bad update, to the uninstall. It also updates an install of release 0.8 and changes its CA, takes over the " +
-      "job file of release 0.7, and installs without ACLs and on Nomad 1.6.3. A pipeline then meets proxies, a " +
-      "runner without npm and a forgotten volume. CI runs its short form, " +
-      "`test/integration/journey.test.ts`.",
-    needs: ["root", "micromamba", "Patroni", "nginx", "tinyproxy-bin"],
-    minutes: 55,
-    tests: long("journey", "install-again", "install-elsewhere", "install-pipeline"),
+      "a bad update, to the uninstall. CI runs its short form, `test/integration/journey.test.ts`.",
+    needs: ["root", "micromamba", "Patroni"],
+    minutes: 20,
+    gate: true,
+    tests: long("journey"),
+  },
+  {
+    name: "other-installs",
+    purpose:
+      "Updates an install of release 0.8 and changes its CA, takes over the job file of release 0.7, and installs " +
+      "without ACLs and on Nomad 1.6.3. A pipeline then meets proxies, a runner without npm and a forgotten volume.",
+    needs: ["root", "micromamba", "nginx", "tinyproxy-bin"],
+    minutes: 35,
+    tests: long("install-again", "install-elsewhere", "install-pipeline"),
   },
   {
     name: "replaced-clients",
@@ -417,6 +461,7 @@ export const LONG_SUITES = [
       "interrupted run, beside an old client, and after Nomad's own revert.",
     needs: ["root", "micromamba"],
     minutes: 15,
+    gate: true,
     tests: long("failed-updates"),
   },
   {
@@ -426,6 +471,7 @@ export const LONG_SUITES = [
       "and the status line without a leader.",
     needs: [],
     minutes: 10,
+    gate: true,
     tests: long("controller"),
   },
   {
@@ -469,6 +515,7 @@ export const LONG_SUITES = [
     purpose: "Runs the commands of the Nomad job's page on Nomad 1.6.3 and 1.11.3, without and with ACLs.",
     needs: ["root", "micromamba"],
     minutes: 25,
+    alone: true,
     tests: long("nomad-job"),
   },
   {
@@ -487,6 +534,7 @@ export const LONG_SUITES = [
       "and IPv6.",
     needs: ["root", "micromamba"],
     minutes: 20,
+    alone: true,
     tests: long("doctor"),
   },
 ];

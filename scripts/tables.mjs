@@ -49,8 +49,14 @@ const TABLES = {
   permissions: permissionTable,
   "long suites": () =>
     table(
-      ["Suite", "What it does", "Needs", "Minutes"],
-      LONG_SUITES.map(({ name, purpose, needs, minutes }) => [`\`${name}\``, purpose, needs.join(", "), minutes]),
+      ["Suite", "Tier", "What it does", "Needs", "Minutes"],
+      LONG_SUITES.toSorted((a, b) => Number(b.gate ?? false) - Number(a.gate ?? false)).map((suite) => [
+        `\`${suite.name}\``,
+        `${suite.gate ? "gate" : "rest"}${suite.alone ? ", alone" : ""}`,
+        suite.purpose,
+        suite.needs.join(", "),
+        suite.minutes,
+      ]),
     ),
 };
 

@@ -4,12 +4,12 @@
 import "./node-version.mjs";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { availableParallelism, tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { isDeepStrictEqual, parseArgs } from "node:util";
 import { createProgress, inBackground } from "../src/dev/progress.js";
 import { check } from "./check.mjs";
 import { capture, JEST_NODE_FLAGS, passThrough, root } from "./children.mjs";
-import { nameRun } from "./jest/kept-logs.mjs";
+import { nameRun, runDirectoriesOf } from "./jest/kept-logs.mjs";
 import { isMainScenario, isSlow, isUnit, stagesOnAgents } from "./jest/lanes.mjs";
 import { startSampling } from "./jest/sampling.mjs";
 import { findAgents } from "./jest/setup-agents.mjs";
@@ -50,6 +50,7 @@ if (jestArgs.some((arg) => arg.startsWith("-")) || (args.length > 0 && !args.som
 
 nameRun();
 const summary = new Summary({ noSkips: options["no-skips"] });
+const jestPids = [];
 let interrupted = false;
 try {
   await runAll(jestArgs);
@@ -150,6 +151,7 @@ async function runJest({ files, parallel }) {
     // On a terminal, jest redraws its status over the lines of the other jests. It prints no status to a pipe.
     onLine: () => {},
     onSpawn(child) {
+      jestPids.push(child.pid);
       let writtenAt;
       watch = setInterval(() => {
         writtenAt ??= existsSync(resultFile) ? performance.now() : undefined;
@@ -168,9 +170,14 @@ async function runJest({ files, parallel }) {
   return result?.testResults ?? [];
 }
 
-/** Stops the clusters that finished test processes left running, and returns their directories. */
+/**
+ * Stops the clusters that finished test processes left running. Returns the directories of those that this run left,
+ * because a long suite can run beside another.
+ */
 async function stopStaleClusters() {
   const { RunFolder } = await import(join(root, "build/src/dev/run-folder.js"));
+  const own = runDirectoriesOf(jestPids).map((path) => basename(path));
   // Clusters that run the Nomad job have the short prefix, because the path of a task's socket is limited.
-  return [...(await RunFolder.cleanStale("hypercore-test")), ...(await RunFolder.cleanStale("ibrl"))];
+  const stale = [...(await RunFolder.cleanStale("hypercore-test")), ...(await RunFolder.cleanStale("ibrl"))];
+  return stale.filter((path) => own.includes(basename(path)));
 }

@@ -36,10 +36,12 @@ jobs:
       - run: sudo apt-get install --yes patroni python3-consul postgresql dnsmasq-base nginx tinyproxy-bin
       - run: npm ci
       - run: sudo env "PATH=$PATH" npm run test:setup
-      # A long suite retries no test, so a flake fails this run.
-      - run: sudo env "PATH=$PATH" CI=true npm run test:long -- "$SUITE"
+      # With --no-repeat, a flake fails this run.
+      - run: sudo env "PATH=$PATH" CI=true npm run test:long -- --no-repeat "$SUITE"
         env:
           SUITE: ${{ matrix.suite }}
+      - if: always()
+        run: cat long-results/*.log
 
   audit:
     runs-on: ubuntu-24.04

@@ -1,17 +1,16 @@
 // Keeps the logs of a test file on real agents if it fails. A run directory also has tokens, private keys and mounts,
 // so nothing else is copied from it.
 import * as fs from "node:fs";
-import { homedir, tmpdir } from "node:os";
+import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
-import { root } from "../children.mjs";
+import { root, testCache } from "../children.mjs";
 
 const MAX_LOG_BYTES = 1024 * 1024;
 const MAX_FAILED_FILES = 10;
 /** The depth of `node-1/consul/log`, and one more. Deeper directories belong to containers and unpacked programs. */
 const MAX_DEPTH = 3;
 
-const failuresDirectory = () =>
-  join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "hypercore-ibrl/tests/failures");
+const failuresDirectory = () => join(testCache(), "failures");
 
 /** Names this run of the tests. Child processes inherit the name, so a retry shares the first attempt's directory. */
 export function nameRun() {
@@ -66,9 +65,15 @@ export class KeptLogs {
 
 async function ownRunDirectories() {
   const { descendantsOf } = await import(join(root, "build/src/dev/agents/process-identity.js"));
-  const pids = [process.pid, ...(ifReadable(() => descendantsOf([process.pid])) ?? [])];
-  const ownerOf = (path) => ifReadable(() => JSON.parse(fs.readFileSync(join(path, "run.json"), "utf8")).owner.pid);
-  return list(tmpdir()).directories.filter((path) => pids.includes(ownerOf(path)));
+  return runDirectoriesOf([process.pid, ...(ifReadable(() => descendantsOf([process.pid])) ?? [])]);
+}
+
+/** Returns the run directories that these processes, or their workers, have created. */
+export function runDirectoriesOf(pids) {
+  return list(tmpdir()).directories.filter((path) => {
+    const run = ifReadable(() => JSON.parse(fs.readFileSync(join(path, "run.json"), "utf8")));
+    return pids.includes(run?.owner?.pid) || pids.includes(run?.worksFor?.pid);
+  });
 }
 
 function logsUnder(directory, depth) {

@@ -34,3 +34,5 @@ export async function findAgents() {
     for (const signal of SIGNALS) process.removeListener(signal, end);
   }
 }
+
+if (process.argv[1] === import.meta.filename) await findAgents();

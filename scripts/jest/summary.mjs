@@ -11,6 +11,7 @@ const SKIP_TITLE_PREFIX = "not run: ";
 const LACKS_PACKAGE = /Debian package/;
 /** Only micromamba provides the newer Nomad. */
 const LACKS_AGENT = /^needs (Consul|micromamba)/;
+const SLOWEST_FILES = 10;
 const NO_REASON = "skipped without a reason, by `.only`, `.skip` or `.todo`";
 
 /** Names the failed tests in jest's result for one file. */
@@ -55,7 +56,7 @@ export class Summary {
   /** Takes jest's result for each file. */
   add(results) {
     for (const file of results) {
-      this.#files.push(file.name);
+      this.#files.push({ name: file.name, elapsedMs: file.endTime - file.startTime });
       this.#failed.push(...failuresOf(file));
       for (const { status, ancestorTitles, fullName } of file.assertionResults) {
         if (status === "passed") this.#passed += 1;
@@ -77,16 +78,26 @@ export class Summary {
   lines() {
     const skipped = this.#skipped;
     return [
+      ...this.#slowestLines(),
       ...[...new Set(skipped)].map((line) => `skipped: ${skipped.filter((each) => each === line).length} of ${line}`),
       ...(skipped.some((line) => LACKS_PACKAGE.test(line)) ? ["`npm run test:setup` installs these packages."] : []),
       ...this.notes,
       ...this.flaky.map((test) => `flaky, passed only on a retry: ${test}`),
       ...this.#failed.map((test) => `failed: ${test}`),
-      ...this.#files.map(keptLogsOf).flatMap((directory) => (existsSync(directory) ? `logs: ${directory}` : [])),
+      ...this.#files
+        .map(({ name }) => keptLogsOf(name))
+        .flatMap((directory) => (existsSync(directory) ? `logs: ${directory}` : [])),
       ...this.#checkLines(),
       [`Took ${formatElapsed(performance.now())}`, this.#stages.join(", ")].filter(Boolean).join(": "),
       `${this.#passed} passed, ${this.#failed.length} failed, ${skipped.length} skipped`,
     ];
+  }
+
+  #slowestLines() {
+    const slow = this.#files.filter(({ elapsedMs }) => elapsedMs >= 10_000).sort((a, b) => b.elapsedMs - a.elapsedMs);
+    if (slow.length < 2) return [];
+    const lineOf = ({ name, elapsedMs }) => `${formatElapsed(elapsedMs).padStart(13)}  ${relative(root, name)}`;
+    return ["Slowest files:", ...slow.slice(0, SLOWEST_FILES).map(lineOf)];
   }
 
   #checkLines() {

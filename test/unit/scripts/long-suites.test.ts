@@ -4,11 +4,17 @@ import { join } from "node:path";
 import { projectRoot } from "../../../src/runtime/project-root.js";
 
 const { LONG_SUITES } = await import(join(projectRoot(), "scripts/long-suites.mjs"));
+const { inOrderOfStart, plannedMinutes } = await import(join(projectRoot(), "scripts/long/schedule.mjs"));
 const listed = (LONG_SUITES as { tests?: string[] }[]).flatMap(({ tests = [] }) => tests);
 
 describe("LONG_SUITES", () => {
   test("names only tests that exist", () => {
     expect(listed.filter((path) => !existsSync(join(projectRoot(), path)))).toEqual([]);
+  });
+
+  test("has a gate that takes at most 150 minutes", () => {
+    const gate = (LONG_SUITES as { gate?: boolean }[]).filter((suite) => suite.gate);
+    expect(plannedMinutes(inOrderOfStart(gate))).toBeLessThanOrEqual(150);
   });
 
   test("has a suite for every long test", () => {

@@ -14,6 +14,19 @@ function summaryOfSkip(reason: string, noSkips: boolean) {
 }
 
 describe("Summary", () => {
+  test("lists the slowest files first, and leaves out the quick ones", () => {
+    const summary = new Summary({ noSkips: false });
+    for (const [file, elapsedS] of Object.entries({ quick: 2, slow: 45, slowest: 200 })) {
+      const times = { startTime: 1_000, endTime: 1_000 + elapsedS * 1_000 };
+      summary.add([{ name: join(projectRoot(), `test/${file}.test.ts`), assertionResults: [passed], ...times }]);
+    }
+    expect(summary.lines().slice(0, -2)).toEqual([
+      "Slowest files:",
+      "   3 min 20 s  test/slowest.test.ts",
+      "         45 s  test/slow.test.ts",
+    ]);
+  });
+
   test("names a missing package and its remedy, and passes", () => {
     const summary = summaryOfSkip("needs the Debian package jq", false);
     expect(summary.lines()).toEqual([
