@@ -5,17 +5,17 @@
  */
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
-import { copyFileSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execChroot, nodeJsLibraries } from "../../src/dev/agents/exec-chroot.js";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { isCondaPlatform } from "../../src/dev/binaries/conda.js";
 import { execute, findOnPath, type Program } from "../../src/dev/binaries/program.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject, type Finished, finished, localEnvironment, plainEnvironment } from "./built-cli.js";
 import { failureDiagnostics, SHIPPED_RULES, testRunFolder } from "./cluster.js";
 import { type ConsulRules, securedBy } from "./consul-security.js";
+import { TEST_CACHE } from "./needs.js";
 import type { Namespace } from "./netns.js";
 import { nomadTls } from "./nomad-tls.js";
 import { beaconIn, instances, type ListedState } from "./observe.js";
@@ -61,12 +61,25 @@ export interface Layout {
 export const whyNoNewerNomad =
   isCondaPlatform() && findOnPath("micromamba", process.env) !== null ? null : "needs micromamba on x64";
 
-/** Fetches a Nomad with deployments for system jobs. It stays out of the cache of agents, so no other test uses it. */
-export async function newerNomad(scratch: RunFolder): Promise<Program> {
-  const prefix = join(scratch.path, "conda");
-  const source = ["--override-channels", "--channel", "conda-forge", `nomad=${NEWER_NOMAD}`];
-  if (!existsSync(prefix)) await execute("micromamba", ["create", "--yes", "--quiet", "--prefix", prefix, ...source]);
+/** Fetches the Nomad that README asks for. It stays out of the cache of agents, from which `npm start` takes its own. */
+export async function newerNomad(): Promise<Program> {
+  const prefix = join(TEST_CACHE, `nomad-${NEWER_NOMAD}`);
+  if (!existsSync(prefix)) {
+    mkdirSync(TEST_CACHE, { recursive: true });
+    const scratch = `${prefix}-${process.pid}`;
+    const source = ["--override-channels", "--channel", "conda-forge", `nomad=${NEWER_NOMAD}`];
+    await execute("micromamba", ["create", "--yes", "--quiet", "--prefix", scratch, ...source]);
+    // Another test file can have fetched it meanwhile.
+    if (existsSync(prefix)) rmSync(scratch, { recursive: true });
+    else renameSync(scratch, prefix);
+  }
   return { name: "nomad", path: join(prefix, "bin/nomad"), version: NEWER_NOMAD };
+}
+
+/** Returns an environment in which `findBinary` finds the newer Nomad, or the usual one if this machine cannot fetch it. */
+export async function preferringNewerNomad(): Promise<NodeJS.ProcessEnv> {
+  const env = localEnvironment();
+  return whyNoNewerNomad === null ? { NOMAD_BIN: (await newerNomad()).path, ...env } : env;
 }
 
 export class JobLab {

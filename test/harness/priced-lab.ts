@@ -34,7 +34,7 @@ export class PricedLab {
     await RunFolder.cleanStale(FOLDER_PREFIX);
     // With the usual prefix, the path of an allocation's socket for Connect would be too long.
     const folder = RunFolder.create(FOLDER_PREFIX);
-    const nomadPath = process.env["NOMAD_BIN"] ?? (await newerNomad(folder)).path;
+    const nomadPath = process.env["NOMAD_BIN"] ?? (await newerNomad()).path;
     const consul = await findBinary("consul", { env: process.env, progress: quiet });
     // Nomad runs `consul` for a job with Connect, and the workstation runs the other two.
     const programs = { consul: consul.path, nomad: nomadPath, hypercore: join(builtProject(), "bin/run.js") };

@@ -3,6 +3,7 @@ import { ZONE_ATTRIBUTES } from "../../src/agents/nomad/decode.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { planned } from "../harness/install-plans.js";
+import { preferringNewerNomad } from "../harness/job-lab.js";
 import { nomadJob } from "../harness/nomad-job.js";
 import { allocationsOf, runningOn } from "../harness/ranked-jobs.js";
 
@@ -25,7 +26,7 @@ beforeAll(async () => {
     const zone = index < 2 ? "a" : "b";
     return { datacenter: zone, client: { meta: { zone } } };
   };
-  cluster = await startTestCluster({ sidecars: false, nomad: true, nomadConfig });
+  cluster = await startTestCluster({ env: await preferringNewerNomad(), sidecars: false, nomad: true, nomadConfig });
   const { source, variables } = planned().jobs.controller!;
   const job = (await post("/v1/jobs/parse", { JobHCL: source, Variables: variables })) as { TaskGroups: [Group] };
   const [{ Count, Constraints, Spreads, RestartPolicy, ReschedulePolicy }] = job.TaskGroups;

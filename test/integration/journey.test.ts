@@ -1,6 +1,5 @@
 /** Runs the short form of test/long/journey.test.ts, on two nodes with ACLs. The tests continue from one another. */
-import type { RunFolder } from "../../src/dev/run-folder.js";
-import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { eventually, SHIPPED_RULES } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS, fromInstallPage, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { WAIT } from "../harness/journey.js";
@@ -12,19 +11,16 @@ import { scenario } from "../harness/scenario.js";
 const TIMEOUT_MS = 600_000;
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl");
 const { step } = scenario(whyNot, TIMEOUT_MS);
-let scratch: RunFolder;
 let lab: InstallLab;
 let before: string[];
 
 beforeAll(async () => {
-  scratch = testRunFolder();
-  lab = new InstallLab(await newerNomad(scratch), true, { nodes: 2, servers: 1, rules: SHIPPED_RULES });
+  lab = new InstallLab(await newerNomad(), true, { nodes: 2, servers: 1, rules: SHIPPED_RULES });
   await lab.start();
   before = await lab.inventory();
 }, TIMEOUT_MS);
 afterAll(async () => {
   await lab?.end();
-  await scratch?.remove();
 }, TIMEOUT_MS);
 
 async function storedRecord() {

@@ -11,6 +11,7 @@ import { projectRoot } from "../../src/runtime/project-root.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, policyOf, runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { Haproxy, serveName } from "../harness/haproxy.js";
+import { preferringNewerNomad } from "../harness/job-lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { disturb, networkOf } from "../harness/network-check.js";
 import { metric, sidecarOf } from "../harness/observe.js";
@@ -31,6 +32,7 @@ const PRICE_KEY = "unique.ibrl.price_per_gb";
 let cluster: LocalCluster;
 beforeAll(async () => {
   cluster = await startTestCluster({
+    env: await preferringNewerNomad(),
     nomad: true,
     packetFaults: true,
     sidecarArgs: (index) => [...INTERVALS, "--nomad-metadata", `--beacon-price=${PRICES[index] ?? ""}`],

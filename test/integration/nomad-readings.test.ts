@@ -10,6 +10,7 @@ import { type LocalNomadReadings, readLocalNomad } from "../../src/sidecar/measu
 import { queueDepthOf, workloadsOf } from "../../src/sidecar/measure/workloads.js";
 import { measured } from "../../src/sidecar/measure/reading.js";
 import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { preferringNewerNomad } from "../harness/job-lab.js";
 import { nomadJob } from "../harness/nomad-job.js";
 
 const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
@@ -20,7 +21,7 @@ const IDLE_SERF = measured({ serfQueues: { intent: 0, event: 0, query: 0 } });
 let cluster: LocalCluster;
 
 beforeAll(async () => {
-  cluster = await startTestCluster({ nodes: 2, sidecars: false, nomad: true });
+  cluster = await startTestCluster({ env: await preferringNewerNomad(), nodes: 2, sidecars: false, nomad: true });
 }, START_TIMEOUT_MS);
 
 afterAll(() => stopTestCluster(cluster), WAIT_TIMEOUT_MS);

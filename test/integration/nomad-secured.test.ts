@@ -17,6 +17,7 @@ import { projectRoot } from "../../src/runtime/project-root.js";
 import { connectNomad } from "../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
 import { toNodeMeta } from "../../src/sidecar/publish/node-metadata.js";
+import { preferringNewerNomad } from "../harness/job-lab.js";
 import { nomadTls } from "../harness/nomad-tls.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
 import { stopTimeoutFields } from "../../src/features/pinned-workloads/job/client-stops.js";
@@ -65,7 +66,7 @@ let tls: Record<string, string>;
 let managementToken: string;
 
 beforeAll(async () => {
-  binary = (await findBinary("nomad", { env: process.env, progress: quiet })).path;
+  binary = (await findBinary("nomad", { env: await preferringNewerNomad(), progress: quiet })).path;
   ports = await reservePorts(1, defaultAddressing(), 5);
   run = RunFolder.create("hypercore-nomad-secured");
   const { address, ports: own } = ports.endpoints[0] as NodeEndpoints;

@@ -5,6 +5,7 @@ import { projectRoot } from "../../src/runtime/project-root.js";
 import { rankBlocks } from "../../src/features/steering/ranks/blocks.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+import { preferringNewerNomad } from "../harness/job-lab.js";
 import { runJobFile, runningOn, waitForRanks } from "../harness/ranked-jobs.js";
 
 const TIMEOUT_MS = 300_000;
@@ -13,6 +14,7 @@ const hypercore = (...args: string[]) => runCli(args, cluster.environment());
 
 beforeAll(async () => {
   cluster = await startTestCluster({
+    env: await preferringNewerNomad(),
     nomad: true,
     sidecarArgs: (index) => ["--nomad-policies=cost-optimized,near-db", `--beacon-price=${index === 0 ? 0.09 : 0.01}`],
   });

@@ -3,8 +3,7 @@
  * It uses Nomad 1.11.3. With HYPERCORE_TEST_PINNED_NOMAD=1, which the long suite `shape-table` sets, it uses 1.6.3.
  */
 import { findBinary } from "../../src/dev/binaries/binaries.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
-import { quiet, testRunFolder } from "../harness/cluster.js";
+import { quiet } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
@@ -21,17 +20,14 @@ const SHAPES = shapesNamed(
   "deploying",
 );
 const isPinned = process.env["HYPERCORE_TEST_PINNED_NOMAD"] === "1";
-let scratch: RunFolder;
 let lab: ShapeLab;
 
 afterAll(() => lab?.end(), TIMEOUT_MS);
-afterAll(() => scratch?.remove(), TIMEOUT_MS);
 
 testUnless(whyNoLab ?? (isPinned ? null : whyNoNewerNomad) ?? missing("/usr/bin/python3", "jq", "curl"))(
   "after a failover, each job follows without a failed request, or stays with its reason",
   async () => {
-    scratch = testRunFolder();
-    const nomad = await (isPinned ? findBinary("nomad", { env: process.env, progress: quiet }) : newerNomad(scratch));
+    const nomad = await (isPinned ? findBinary("nomad", { env: process.env, progress: quiet }) : newerNomad());
     lab = new ShapeLab(nomad, false, SHAPES);
     await lab.prepare("--url $URL --set nomad-follow-after=10s");
     const explained = await lab.run("hypercore cluster explain default/standby");

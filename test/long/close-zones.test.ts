@@ -62,7 +62,7 @@ let histories: Promise<string[][]>;
 beforeAll(async () => {
   if (whyNot !== null) return;
   const layout = { nodes: ZONES.length, servers: 1, spareClients: 2, zones: ZONES, lacksZoneLabels: true } as const;
-  lab = new InstallLab(withLabResolver(await newerNomad(scratch)), true, {
+  lab = new InstallLab(withLabResolver(await newerNomad()), true, {
     rules: SHIPPED_RULES,
     lacksPrices: true,
     ...layout,

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { killNode } from "../../src/dev/faults/disturb-node.js";
 import { type HostList, targetHostsKey } from "../../src/sidecar/view/target-hosts.js";
-import { eventually, failureDiagnostics, testRunFolder } from "../harness/cluster.js";
+import { eventually, failureDiagnostics } from "../harness/cluster.js";
 import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
@@ -31,7 +31,6 @@ class CloseZonesLab extends OperatedLab {
 }
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "nft", "prometheus");
-const scratch = testRunFolder();
 let lab: OperatedLab;
 let startMs = 0;
 
@@ -60,7 +59,7 @@ async function powerOff(index: number): Promise<void> {
 beforeAll(async () => {
   if (whyNot !== null) return;
   const layout = { nodes: 8, spareClients: 3, zones: ["a", "a", "a", "b", "b"], lacksPrices: true };
-  lab = new CloseZonesLab(await newerNomad(scratch), layout);
+  lab = new CloseZonesLab(await newerNomad(), layout);
   await lab.start();
   failureDiagnostics.add(async () => JSON.stringify([await list(), lab.messages(), await lab.statusLine()]));
   for (const index of [IN_A, IN_B, HIDDEN]) {
@@ -74,7 +73,6 @@ beforeAll(async () => {
 beforeEach(() => void (startMs = Date.now()));
 afterAll(async () => {
   await lab?.end();
-  await scratch.remove();
 }, TIMEOUT_MS);
 
 step("the first `policy put` waits for the location, and the primary's zone wins", async () => {

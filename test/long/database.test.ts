@@ -4,8 +4,7 @@
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { RunFolder } from "../../src/dev/run-folder.js";
-import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { eventually, SHIPPED_RULES } from "../harness/cluster.js";
 import { printedBlock, printedCommands } from "../harness/how-to-pages.js";
 import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { fromJobPage, Journey, WAIT } from "../harness/journey.js";
@@ -22,14 +21,12 @@ const fromPage = (text: string) => printedCommands("run-near-a-database.md", tex
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoPatroni ?? missing("/usr/bin/python3", "jq", "curl", "cc");
 const { step } = scenario(whyNot, TIMEOUT_MS);
-let scratch: RunFolder;
 let lab: Journey;
 let patroni: Patroni;
 let sidecarsBefore: string[];
 
 beforeAll(async () => {
-  scratch = testRunFolder();
-  lab = new Journey(await newerNomad(scratch), true, { nodes: 5, servers: 1, rules: SHIPPED_RULES, zones: ZONES });
+  lab = new Journey(await newerNomad(), true, { nodes: 5, servers: 1, rules: SHIPPED_RULES, zones: ZONES });
   patroni = new Patroni(lab);
   await lab.start();
   await delayBetweenZones();
@@ -55,7 +52,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await patroni?.end();
   await lab?.end();
-  await scratch?.remove();
 }, TIMEOUT_MS);
 
 /** Packets to an earlier zone take a slow detour through the lab's spare namespace. */

@@ -38,7 +38,7 @@ testUnless(notRoot ?? whyNoNewerNomad ?? missing("nft", "curl", "/usr/lib/cni/br
     cluster = await lab.startCluster({
       nodes: 1,
       nomad: true,
-      env: { ...process.env, NOMAD_BIN: (await newerNomad(lab.folder)).path },
+      env: { ...process.env, NOMAD_BIN: (await newerNomad()).path },
       nomadConfig: () => ({
         client: { network_interface: "eth0", cni_path: "/usr/lib/cni", bridge_network_subnet_ipv6: "fd00:a::/64" },
       }),

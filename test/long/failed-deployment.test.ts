@@ -1,6 +1,5 @@
 /** Follows the manual out of a failed deployment of the sidecar's job, on Nomad 1.11.3. */
-import type { RunFolder } from "../../src/dev/run-folder.js";
-import { eventually, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { fromJobPage, Journey, WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
@@ -8,17 +7,14 @@ import { missing, testUnless } from "../harness/needs.js";
 
 const TIMEOUT_MS = 900_000;
 const JOB = "/v1/job/hypercore-ibrl";
-let scratch: RunFolder;
 let lab: Journey;
 
 beforeAll(async () => {
-  scratch = testRunFolder();
-  lab = new Journey(await newerNomad(scratch), false);
+  lab = new Journey(await newerNomad(), false);
   await lab.start();
 }, TIMEOUT_MS);
 afterAll(async () => {
   await lab?.end();
-  await scratch?.remove();
 }, TIMEOUT_MS);
 
 const runJob = (flags = "") => lab.run(`nomad job run ${flags} -var-file=ibrl.vars.hcl nomad/sidecar.nomad.hcl`);

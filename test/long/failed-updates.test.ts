@@ -22,7 +22,7 @@ let keys: string[];
 
 beforeAll(async () => {
   oldCommand = join(await builtRelease(scratch, LAST_RELEASE), "bin/run.js");
-  lab = new InstallLab(await newerNomad(scratch), true, {
+  lab = new InstallLab(await newerNomad(), true, {
     nodes: 4,
     spareClients: 1,
     servers: 1,

@@ -3,7 +3,7 @@
  * `hypercore install` on Nomad 1.11.3, with ACLs and the shipped waits. The tests continue from one another.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { eventually, failureDiagnostics, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { eventually, failureDiagnostics, SHIPPED_RULES } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
@@ -19,13 +19,12 @@ const ONE_SERVICE = "the most round trips";
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl");
 const { step } = scenario(whyNot, TIMEOUT_MS);
-const scratch = testRunFolder();
 let lab: InstallLab;
 
 beforeAll(async () => {
   if (whyNot !== null) return;
   const layout = { nodes: 3, servers: 1, rules: SHIPPED_RULES, lacksPrices: true } as const;
-  lab = new InstallLab(await newerNomad(scratch), true, layout);
+  lab = new InstallLab(await newerNomad(), true, layout);
   await lab.start();
   await lab.install(CERTIFICATE_FLAGS);
   failureDiagnostics.add(() => hypercore("cluster explain"));
@@ -35,7 +34,6 @@ beforeAll(async () => {
 }, TIMEOUT_MS);
 afterAll(async () => {
   await lab?.end();
-  await scratch.remove();
 }, TIMEOUT_MS);
 
 async function register(index: number, Name: string, ...Tags: string[]): Promise<void> {

@@ -21,7 +21,7 @@ let keys: string[];
 
 beforeAll(async () => {
   oldCommand = join(await builtRelease(scratch, RELEASE_0_8), "bin/run.js");
-  lab = new InstallLab(await newerNomad(scratch), true, { nodes: 2, servers: 1, rules: SHIPPED_RULES });
+  lab = new InstallLab(await newerNomad(), true, { nodes: 2, servers: 1, rules: SHIPPED_RULES });
   await lab.start();
   before = await lab.inventory();
   await lab.run(

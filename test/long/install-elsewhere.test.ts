@@ -24,7 +24,7 @@ afterAll(() => scratch.remove(), TIMEOUT_MS);
 /** The tests of each lab continue from one another. */
 function useLab(nodes: number, { isNewer, secured }: { isNewer: boolean; secured: boolean }): void {
   beforeAll(async () => {
-    const nomad = await (isNewer ? newerNomad(scratch) : findBinary("nomad", { env: process.env, progress: quiet }));
+    const nomad = await (isNewer ? newerNomad() : findBinary("nomad", { env: process.env, progress: quiet }));
     lab = new InstallLab(nomad, secured, { nodes, servers: 1, rules: SHIPPED_RULES });
     await lab.start();
   }, TIMEOUT_MS);

@@ -34,7 +34,7 @@ let lab: InstallLab;
 
 beforeAll(async () => {
   const release = await builtRelease(scratch, RELEASE_0_11);
-  lab = new InstallLab(await newerNomad(scratch), false, { nodes: 3, servers: 1, rules: SHIPPED_RULES });
+  lab = new InstallLab(await newerNomad(), false, { nodes: 3, servers: 1, rules: SHIPPED_RULES });
   lab.clients[2] = { gc_volumes_on_node_gc: true };
   await lab.start();
   lab.shellIndex = 3;

@@ -6,8 +6,7 @@ import { writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { killNode } from "../../src/dev/faults/disturb-node.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
-import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { eventually, SHIPPED_RULES } from "../harness/cluster.js";
 import { printedCommands } from "../harness/how-to-pages.js";
 import { type Allocation, FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { fromJobPage, Journey, WAIT } from "../harness/journey.js";
@@ -37,21 +36,18 @@ group "api" {
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "nft", "openssl");
 const { step } = scenario(whyNot, TIMEOUT_MS);
-let scratch: RunFolder;
 let lab: Journey;
 let keys: string[];
 
 beforeAll(async () => {
-  scratch = testRunFolder();
   const nomadConfig = { plugin: [{ exec: [{ config: [{ allow_caps: CAPABILITIES.split(" ") }] }] }] };
   const layout = { nodes: 3, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, nomadConfig } as const;
-  lab = new Journey(await newerNomad(scratch), true, layout);
+  lab = new Journey(await newerNomad(), true, layout);
   await lab.start();
   lab.env["ADDRESS"] = lab.node(0).address;
 }, TIMEOUT_MS);
 afterAll(async () => {
   await lab?.end();
-  await scratch?.remove();
 }, TIMEOUT_MS);
 
 const sidecars = async () =>

@@ -5,9 +5,8 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { killNode } from "../../src/dev/faults/disturb-node.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject } from "../harness/built-cli.js";
-import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { eventually, SHIPPED_RULES } from "../harness/cluster.js";
 import { printedCommands } from "../harness/how-to-pages.js";
 import { CERTIFICATE_FLAGS, fromInstallPage, InstallLab } from "../harness/install-lab.js";
 import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
@@ -25,7 +24,6 @@ const FLAGS = `${CERTIFICATE_FLAGS} --beacon-price-to same-zone=0,other-zone=0.0
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoPatroni ?? missing("/usr/bin/python3", "jq", "curl", "openssl");
 const { step } = scenario(whyNot, TIMEOUT_MS);
-let scratch: RunFolder;
 let lab: InstallLab;
 let patroni: Patroni;
 let before: string[];
@@ -34,7 +32,6 @@ let keys: string[];
 beforeAll(async () => {
   // With the tests' usual single thread, no write can overtake a plan, and Nomad would never reject one.
   process.env["GOMAXPROCS"] = "2";
-  scratch = testRunFolder();
   const layout = {
     nodes: 6,
     spareClients: 3,
@@ -43,7 +40,7 @@ beforeAll(async () => {
     nomadHasTls: true,
     zones: ZONES,
   } as const;
-  lab = new InstallLab(await newerNomad(scratch), true, layout);
+  lab = new InstallLab(await newerNomad(), true, layout);
   patroni = new Patroni(lab);
   await lab.start();
   await lab.run("nomad node eligibility -disable $ID1");
@@ -53,7 +50,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await patroni?.end();
   await lab?.end();
-  await scratch?.remove();
 }, TIMEOUT_MS);
 
 const expectPrints = (text: RegExp, command: string) =>

@@ -43,7 +43,7 @@ afterAll(() => scratch.remove());
 function useLab(isNewer: boolean, secured: boolean, configure: () => void): void {
   beforeAll(async () => {
     lab = new JobLab(
-      await (isNewer ? newerNomad(scratch) : findBinary("nomad", { env: process.env, progress: quiet })),
+      await (isNewer ? newerNomad() : findBinary("nomad", { env: process.env, progress: quiet })),
       secured,
     );
     configure();

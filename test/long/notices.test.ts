@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { NOTICE_KINDS } from "../../src/beacon/records/codecs/watchdog-codec.js";
-import { eventually, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
@@ -22,11 +22,10 @@ const PUT_SECRET = "nomad var put nomad/jobs/api secret=1";
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "prometheus");
 const { step, independentCase } = scenario(whyNot, TIMEOUT_MS);
-const scratch = testRunFolder();
 let lab: OperatedLab;
 
 beforeAll(async () => {
-  lab = new OperatedLab(await newerNomad(scratch), { spareClients: 1 });
+  lab = new OperatedLab(await newerNomad(), { spareClients: 1 });
   await lab.start();
   for (const name of ["orders", "stock"]) await lab.putDatabase(name, "a");
   await Promise.all(["orders", "stock"].map((name) => lab.run(`hypercore policy put near-${name} --near ${name}`)));
@@ -35,7 +34,6 @@ beforeAll(async () => {
 }, TIMEOUT_MS);
 afterAll(async () => {
   await lab?.end();
-  await scratch.remove();
 }, TIMEOUT_MS);
 
 const explain = (args = "") => lab.run(`hypercore cluster explain ${args} 2>&1`);

@@ -10,7 +10,7 @@ import type { ListedFault } from "../../src/cli/faults/fault-list.js";
 import type { VerdictJson } from "../../src/cli/faults/verdict-json.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import { killNode } from "../../src/dev/faults/disturb-node.js";
-import { eventually, quiet, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { eventually, quiet, SHIPPED_RULES } from "../harness/cluster.js";
 import { InstallLab } from "../harness/install-lab.js";
 import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { type Host, whyNoLab } from "../harness/lab.js";
@@ -369,8 +369,7 @@ describe("with Nomad as a service on each host", () => {
 testUnless(whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl"))(
   "after hypercore install, a drained client leaves quietly, and a dead Nomad client is named",
   async () => {
-    const scratch = testRunFolder();
-    const lab = new InstallLab(await newerNomad(scratch), false, { nodes: 3, servers: 1, rules: SHIPPED_RULES });
+    const lab = new InstallLab(await newerNomad(), false, { nodes: 3, servers: 1, rules: SHIPPED_RULES });
     const top = async () => (await lab.attempt("hypercore cluster top")).stdout.replaceAll("\n", " ");
     try {
       await lab.start();
@@ -386,7 +385,6 @@ testUnless(whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "cur
       expect(faults.filter(({ nodes }) => nodes.includes("node-3") && nodes.length === 1)).toEqual([]);
     } finally {
       await lab.end();
-      await scratch.remove();
     }
   },
   TIMEOUT_MS,

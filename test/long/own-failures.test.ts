@@ -3,7 +3,7 @@
  * shipped ones. Each test leaves the cluster healthy, so that any of them can run alone.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { eventually, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
@@ -27,11 +27,10 @@ const sleepingTask = (memoryMb: string) => `task "main" {
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "prometheus");
 const { step, independentCase } = scenario(whyNot, TIMEOUT_MS);
-const scratch = testRunFolder();
 let lab: OperatedLab;
 
 beforeAll(async () => {
-  lab = new OperatedLab(await newerNomad(scratch));
+  lab = new OperatedLab(await newerNomad());
   await lab.start();
   await lab.putDatabase("orders", "b");
   await lab.run("hypercore policy put near-orders --near orders");
@@ -39,7 +38,6 @@ beforeAll(async () => {
 beforeEach(() => lab.forgetMessages());
 afterAll(async () => {
   await lab?.end();
-  await scratch.remove();
 }, TIMEOUT_MS);
 
 const expectRanks = (ranks: RegExp) =>

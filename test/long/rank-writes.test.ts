@@ -37,7 +37,7 @@ beforeAll(async () => {
   for (const index of [0, 1, 2]) configure(index, { "nomad-policies": ["near-*"] });
   cluster = await startTestCluster({
     nomad: true,
-    env: { ...localEnvironment(), NOMAD_BIN: (await newerNomad(folder)).path },
+    env: { ...localEnvironment(), NOMAD_BIN: (await newerNomad()).path },
     consulConfig: (index) => ({ node_meta: { zone: `zone-${index}` } }),
     sidecarArgs: (index) => [`--config=${configOf(index)}`, "--beacon-price-to=same-zone=0,other-zone=0.5"],
   });

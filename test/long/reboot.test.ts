@@ -1,6 +1,4 @@
 /** Reboots clients under README's Nomad job, on Nomad 1.11.3 without ACLs. The journey has this step with ACLs. */
-import type { RunFolder } from "../../src/dev/run-folder.js";
-import { testRunFolder } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { fromJobPage, Journey } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
@@ -8,12 +6,10 @@ import { missing, testUnless } from "../harness/needs.js";
 
 const TIMEOUT_MS = 900_000;
 const test = testUnless(whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl"));
-let scratch: RunFolder;
 let lab: Journey;
 
 beforeAll(async () => {
-  scratch = testRunFolder();
-  lab = new Journey(await newerNomad(scratch), false);
+  lab = new Journey(await newerNomad(), false);
   await lab.start();
   // The first node has the only servers, so it cannot reboot and must not get the volumes' task.
   await lab.run("nomad node eligibility -disable $ID1", ...fromJobPage("state=dynamic"));
@@ -21,7 +17,6 @@ beforeAll(async () => {
 }, TIMEOUT_MS);
 afterAll(async () => {
   await lab?.end();
-  await scratch?.remove();
 }, TIMEOUT_MS);
 
 for (const [title, choose] of [

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { LOAN_KEY } from "../../src/features/steering/ranks/loans/mark.js";
 import { rankKey } from "../../src/features/steering/ranks/rank.js";
 import { AutoscaledLab } from "../harness/autoscaled-lab.js";
-import { eventually, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
@@ -21,7 +21,6 @@ const JOB = { name: "api", count: 3, provider: "consul" };
 const LAST_CLIENT_STAYS_MS = 300_000;
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl");
-const scratch = testRunFolder();
 let lab: AutoscaledLab;
 let caller: Caller;
 
@@ -29,7 +28,7 @@ const { step } = scenario(whyNot, TIMEOUT_MS);
 
 beforeAll(async () => {
   if (whyNot !== null) return;
-  lab = new AutoscaledLab(await newerNomad(scratch));
+  lab = new AutoscaledLab(await newerNomad());
   await lab.start();
   await lab.putDatabase("stock", "a");
   await lab.run(`hypercore policy put ${POLICY} --near stock`);
@@ -41,7 +40,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await caller?.stop();
   await lab?.end();
-  await scratch.remove();
 }, TIMEOUT_MS);
 
 async function expectJobOn(...numbers: number[]): Promise<void> {

@@ -3,7 +3,7 @@
  * in the node pool "windows", but not in the default pool. The tests continue from one another.
  */
 import { AutoscaledLab } from "../harness/autoscaled-lab.js";
-import { eventually, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
@@ -16,7 +16,6 @@ const WITHOUT_EXEC = { options: { "driver.allowlist": "raw_exec" } };
 const WINDOWS = { ...WITHOUT_EXEC, node_pool: "windows" };
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl");
-const scratch = testRunFolder();
 let lab: AutoscaledLab;
 
 const { step } = scenario(whyNot, TIMEOUT_MS);
@@ -24,12 +23,11 @@ const { step } = scenario(whyNot, TIMEOUT_MS);
 beforeAll(async () => {
   if (whyNot !== null) return;
   const images = { 5: WINDOWS, 6: WITHOUT_EXEC, 7: WINDOWS };
-  lab = new AutoscaledLab(await newerNomad(scratch), { flags: FLAGS, hasStaticVolume: true, images });
+  lab = new AutoscaledLab(await newerNomad(), { flags: FLAGS, hasStaticVolume: true, images });
   await lab.start();
 }, TIMEOUT_MS);
 afterAll(async () => {
   await lab?.end();
-  await scratch.remove();
 }, TIMEOUT_MS);
 
 step("a new obstacle is reported after ten minutes, but not that of a pool which was scaled to zero", async () => {

@@ -11,7 +11,7 @@ import type { UsageDocument } from "../../src/cli/usage/usage.js";
 import { systemClock } from "../../src/runtime/clock.js";
 import { every } from "../../src/runtime/loops.js";
 import { AutoscaledLab } from "../harness/autoscaled-lab.js";
-import { eventually, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
@@ -33,7 +33,6 @@ const RETIRED = /^resolved no-answer: .*node-2 was down.*No recovery was seen: .
 const NOT_STARTED = /^firing sidecar-missing: .*node-3.*nomad alloc status [0-9a-f]{8}/;
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "nft");
-const scratch = testRunFolder();
 const observing = new AbortController();
 let lab: AutoscaledLab;
 let caller: Caller;
@@ -50,7 +49,7 @@ afterEach(() => expect(takeFailedCalls()).toEqual([]));
 
 beforeAll(async () => {
   if (whyNot !== null) return;
-  lab = new AutoscaledLab(await newerNomad(scratch), { flags: FLAGS, hasStaticVolume: true });
+  lab = new AutoscaledLab(await newerNomad(), { flags: FLAGS, hasStaticVolume: true });
   await lab.start();
   await lab.putDatabase("stock", "a");
   await lab.run(`hypercore policy put ${POLICY} --near stock`);
@@ -65,7 +64,6 @@ afterAll(async () => {
   await observed;
   await caller?.stop();
   await lab?.end();
-  await scratch.remove();
 }, TIMEOUT_MS);
 
 const failedCalls = () => caller.outcomes().filter((line) => !line.endsWith(" ok"));

@@ -6,7 +6,7 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { eventually, failureDiagnostics, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { eventually, failureDiagnostics, SHIPPED_RULES } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
@@ -27,7 +27,6 @@ const JOBS = [
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl");
 const { step } = scenario(whyNot, TIMEOUT_MS);
-const scratch = testRunFolder();
 let lab: InstallLab;
 let caller: Caller;
 let failoverAtMs = 0;
@@ -35,7 +34,7 @@ let failoverAtMs = 0;
 beforeAll(async () => {
   if (whyNot !== null) return;
   const layout = { nodes: ZONES.length, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, zones: ZONES } as const;
-  lab = new InstallLab(await newerNomad(scratch), true, layout);
+  lab = new InstallLab(await newerNomad(), true, layout);
   await lab.start();
   await lab.run("nomad node eligibility -disable $ID1");
   await lab.install(`${CERTIFICATE_FLAGS} --beacon-price-to same-zone=0,other-zone=0.02`);
@@ -50,7 +49,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await caller?.stop();
   await lab?.end();
-  await scratch.remove();
 }, TIMEOUT_MS);
 
 async function failOverTo(zone: string): Promise<void> {

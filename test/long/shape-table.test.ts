@@ -4,7 +4,7 @@
  */
 import { rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { eventually, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
@@ -16,10 +16,7 @@ import { SHAPES, shapesNamed } from "../harness/shape-table/shapes.js";
 const TIMEOUT_MS = 1_800_000;
 const whyNot =
   whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "iptables", "/usr/lib/cni/bridge");
-const scratch = testRunFolder();
 let lab: ShapeLab;
-
-afterAll(() => scratch.remove(), TIMEOUT_MS);
 
 async function endLab(): Promise<void> {
   const requests = lab?.requests() ?? [];
@@ -34,7 +31,7 @@ describe("all shapes side by side", () => {
   const { step, independentCase } = scenario(whyNot, TIMEOUT_MS);
 
   beforeAll(async () => {
-    lab = new ShapeLab(await newerNomad(scratch), false, SHAPES);
+    lab = new ShapeLab(await newerNomad(), false, SHAPES);
     await lab.prepare("");
   }, TIMEOUT_MS);
   afterAll(endLab, TIMEOUT_MS);
@@ -119,7 +116,7 @@ describe("with a token that lacks service:read for the jobs", () => {
   let policy: { ID: string; Rules: string };
 
   beforeAll(async () => {
-    lab = new ShapeLab(await newerNomad(scratch), true, [...hidden, ...others]);
+    lab = new ShapeLab(await newerNomad(), true, [...hidden, ...others]);
     await lab.prepare(CERTIFICATE_FLAGS);
     const { consul } = lab.node(0);
     const policies = await consul.getJson<{ ID: string; Name: string }[]>("/v1/acl/policies");

@@ -207,7 +207,7 @@ async function playRound(round: number, fault: Fault, endMs: number): Promise<vo
 }
 
 async function startCluster(): Promise<void> {
-  lab = new SoakCluster(await newerNomad(scratch));
+  lab = new SoakCluster(await newerNomad());
   const released = await builtRelease(scratch, LAST_RELEASE);
   await lab.start();
   note(`Until the end, the logs are in ${lab.cluster.folder}`);

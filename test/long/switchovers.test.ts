@@ -36,7 +36,7 @@ let released: Promise<string> | undefined;
 
 beforeAll(async () => {
   if (whyNot !== null) return;
-  const { path } = await newerNomad(folder);
+  const { path } = await newerNomad();
   const lab = await Lab.start(4, {
     nomad: 4,
     agentsEnv: { ...process.env, NOMAD_BIN: path },

@@ -6,11 +6,10 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
 import { LOAN_KEY } from "../../src/features/steering/ranks/loans/mark.js";
 import { rankKey } from "../../src/features/steering/ranks/rank.js";
 import { builtProject } from "../harness/built-cli.js";
-import { eventually, failureDiagnostics, policyOf, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { eventually, failureDiagnostics, policyOf, SHIPPED_RULES } from "../harness/cluster.js";
 import { printedCommands } from "../harness/how-to-pages.js";
 import { JobLab, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
@@ -35,15 +34,13 @@ const CLIENTS = [
 const { step } = scenario(whyNoLab ?? whyNoNewerNomad ?? missing("jq", "curl"), TIMEOUT_MS);
 const fromJobsPage = (text: string) => printedCommands("place-jobs.md", text);
 const sidecars = new Map<number, ManagedProcess>();
-let scratch: RunFolder;
 let lab: JobLab;
 /** Each line sets the Consul token of a role in the shell. */
 let as: Record<"operator" | "reader", string>;
 
 beforeAll(async () => {
-  scratch = testRunFolder();
   const zones = CLIENTS.map(({ zone }) => zone);
-  lab = new JobLab(await newerNomad(scratch), true, { nodes: zones.length, servers: 1, rules: SHIPPED_RULES, zones });
+  lab = new JobLab(await newerNomad(), true, { nodes: zones.length, servers: 1, rules: SHIPPED_RULES, zones });
   for (const [index, { zone: _, price: __, ...client }] of CLIENTS.entries()) lab.clients[index] = client;
   await lab.start();
   const exportOf = async (role: keyof typeof as) => `export CONSUL_HTTP_TOKEN=${await tokenOf(role)}`;
@@ -55,7 +52,6 @@ beforeAll(async () => {
 }, TIMEOUT_MS);
 afterAll(async () => {
   await lab?.end();
-  await scratch?.remove();
 }, TIMEOUT_MS);
 
 async function tokenOf(role: Parameters<typeof policyOf>[0]): Promise<string> {
