@@ -12,7 +12,7 @@ import { safeJson } from "../terminal/printable.js";
 import { BaseCommand, type FlagValues } from "./base-command.js";
 import { describeFailure, UsageError } from "./failure.js";
 import { withProgramName } from "./program-name.js";
-import { devClusterWarning, lineWithDevToken, refuseDevCluster } from "./flags/dev-cluster.js";
+import { devClusterWarning, lineWithDevToken, reachesDevCluster, refuseDevCluster } from "./flags/dev-cluster.js";
 import { isWorkstation } from "./other-host.js";
 import { withoutSecrets } from "./flags/secrets.js";
 import type { SidecarFlags } from "./flags/sidecar-flags.js";
@@ -144,9 +144,13 @@ const FLAGS_WITHOUT_FALLBACK = ["strict", "fail-on", "record"];
 /** A tunnel to the default address needs only a token. */
 const CONSUL_VARIABLES = ["CONSUL_HTTP_ADDR", "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"];
 
-/** Adds `fallsBackToConsul` of SourceFlags. It decides at its first call, because some commands can work offline. */
+/** Adds the two fallbacks of SourceFlags. They decide only when they are called, because some commands work offline. */
 function allowConsulFallback(flags: Record<string, unknown>, acceptsLocalAgent: boolean): void {
-  if (!CONSUL_VARIABLES.some((name) => process.env[name]) || FLAGS_WITHOUT_FALLBACK.some((name) => flags[name])) return;
+  if (FLAGS_WITHOUT_FALLBACK.some((name) => flags[name])) return;
+  const hasConsulVariable = CONSUL_VARIABLES.some((name) => process.env[name]);
+  // A node's own agent needs no variable. Beside `npm start`, the default address can belong to a real cluster instead.
+  flags["usesConsulIfRefused"] = async () => hasConsulVariable || !(await reachesDevCluster(flags as SidecarFlags));
+  if (!hasConsulVariable) return;
   let decision: Promise<boolean> | undefined;
   flags["fallsBackToConsul"] = () =>
     (decision ??= fallsBackToConsul(String(flags["grpc-addr"]), process.env, { acceptsLocalAgent }));

@@ -24,16 +24,20 @@ export function devClusterWarning(hasConsulFlag: boolean): () => void {
   };
 }
 
+/** Resolves with true if the sidecar of these flags belongs to the local cluster. */
+export async function reachesDevCluster(flags: SidecarFlags): Promise<boolean> {
+  const { isDevCluster } = await import("../../../api/client/client.js");
+  return isDevCluster({ ...sidecarFromFlags(flags), quiet: true });
+}
+
 /** Rejects with UsageError if the change would go to the local cluster. */
 export async function refuseDevCluster(flags: SidecarFlags, hasConsulFlag: boolean): Promise<void> {
-  const { isDevCluster } = await import("../../../api/client/client.js");
-  const sidecar = sidecarFromFlags(flags);
-  if (!(await isDevCluster({ ...sidecar, quiet: true }))) return;
+  if (!(await reachesDevCluster(flags))) return;
   const host = consulHostOf(process.env);
   const lines = [
     `The local cluster of \`npm start\` or \`hypercore dev\` is running, but CONSUL_HTTP_ADDR names ${host}. Nothing was changed.`,
     ...(hasConsulFlag ? [`To change the cluster at ${host}, add --consul.`] : []),
-    `To change the local cluster, add --grpc-addr ${sidecar.address}.`,
+    `To change the local cluster, add --grpc-addr ${sidecarFromFlags(flags).address}.`,
   ];
   throw new UsageError(lines.join("\n"));
 }

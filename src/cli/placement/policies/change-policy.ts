@@ -58,9 +58,13 @@ async function change<T>(
     try {
       return await ways.bySidecar(callOptionsFromFlags(flags));
     } catch (error) {
-      // The sidecar of an ordinary client may not change policies, but its operator may.
-      if (flags.fallsBackToConsul === undefined || flags["api-token-file"] || !isDenied(error)) throw error;
-      printNote(`${error.message}. Using Consul instead, as with --consul.`);
+      if (flags["api-token-file"] || !isDenied(error)) throw error;
+      // The sidecar of an ordinary client may not change policies, but its operator may. Consul's ACLs decide that.
+      if (!(await flags.usesConsulIfRefused?.())) {
+        error.message += "\nTo make the change in Consul, with your own Consul token, add --consul.";
+        throw error;
+      }
+      printNote("The local sidecar does not accept this change. Using Consul instead, as with --consul.");
       return change({ ...flags, consul: true }, ways);
     }
   });
