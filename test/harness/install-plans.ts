@@ -40,6 +40,7 @@ export function client(name: string, more: Partial<ClientDetails> = {}): ClientD
     consulDatacenter: "lis",
     hasVolumePlugin: true,
     hasCgroupV1: false,
+    isDraining: false,
     zone: undefined,
     ...more,
   };

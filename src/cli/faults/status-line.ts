@@ -87,6 +87,7 @@ function remarksOf(verdict: ClusterHealth, nowMs: number): Sentences {
     ...watchedHostsTexts(verdict),
     excludedNodesText(verdict),
     newClientsText(verdict),
+    ...(verdict.ineligibleClients ?? []).map(ineligibleClientsText),
   ];
 }
 
@@ -179,7 +180,11 @@ function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
       ],
     };
   if (state === "measuring") return statementOnWaitingLinks(verdict);
-  if (state === "over" && last !== undefined) return statementOnEndedFault(last, nowMs);
+  if (state === "over" && last !== undefined) {
+    const statement = statementOnEndedFault(last, nowMs);
+    // A client can return from its reboot ineligible, so "nothing to do" would contradict the remark on it.
+    return verdict.ineligibleClients?.some(({ cause }) => cause === "other") ? { ...statement, advice: [] } : statement;
+  }
   if (state === "nothing-measured")
     return hosts === 0 && aside["not-trusted"] > 0
       ? { text: "No node is trusted.", proof: [], advice: [TRUST_LIST_ADVICE] }
@@ -372,6 +377,19 @@ function excludedNodesText({ aside: all, watchedHosts = [] }: ClusterHealth): st
 function newClientsText({ newClients, notices }: ClusterHealth): string | undefined {
   if (newClients === undefined || notices?.some(({ kind }) => kind === "clients-waiting")) return undefined;
   return `${firstNamesText(newClients)} ${newClients.count === 1 ? "is new, and needs" : "are new, and need"} a second \`hypercore install\`.`;
+}
+
+function ineligibleClientsText(report: NonNullable<ClusterHealth["ineligibleClients"]>[number]): string {
+  const { cause, count, first, clientId } = report;
+  const [has, it, itIs] = count === 1 ? ["has", "it", "it is"] : ["have", "them", "they are"];
+  const subject = `${firstNamesText(report)} ${has} no sidecar`;
+  if (cause === "drain") return `${subject}, because Nomad is draining ${it}.`;
+  if (cause === "ibrl") return `${subject}, and IBRL keeps ${it} ineligible in Nomad.`;
+  const others = count === 1 ? "" : ` for ${first[0]}, and do the same for the rest`;
+  return (
+    `${subject}, because ${itIs} ineligible in Nomad. ` +
+    `If that is not intended, run \`nomad node eligibility -enable ${clientId}\`${others}.`
+  );
 }
 
 function joinSentences(parts: Sentences): string {

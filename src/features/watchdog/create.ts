@@ -4,7 +4,9 @@ import type { Core, Feature } from "../../feature.js";
 import { onTick } from "../../runtime/loops.js";
 import { CaRotation } from "./ca-rotation.js";
 import { certificateNotice, readInstalledCertificates, readInstalledFile } from "./certificate-notice.js";
+import { ClientLookup } from "./client-lookup.js";
 import { Evictions } from "./evictions.js";
+import { IneligibleClients } from "./ineligible-clients.js";
 import { LeaderWatch } from "./leader-watch.js";
 import { createWatchdogMetrics } from "./metrics.js";
 import { NewClients } from "./new-clients.js";
@@ -16,7 +18,8 @@ export function createWatchdog({ agents, runtime, self, watch }: Core): Feature 
   const metrics = createWatchdogMetrics(runtime.metrics.registry);
   const leader = new LeaderWatch({ consul, clock, metrics });
   const evictions = new Evictions({ consul, nomad, clock });
-  const newClients = new NewClients({ consul, nomad, clock });
+  const newClients = new NewClients({ consul, nomad, clock, lookup: new ClientLookup(nomad) });
+  const ineligibleClients = new IneligibleClients({ consul, clock, lookup: new ClientLookup(nomad) });
   const certificates = readInstalledCertificates(process.env);
   const rotation = new CaRotation({ consul, clock, cas: readInstalledFile(process.env, "CONSUL_CACERT") });
   const watchdog = new Watchdog({
@@ -25,6 +28,7 @@ export function createWatchdog({ agents, runtime, self, watch }: Core): Feature 
     leader,
     evictions,
     newClients,
+    ineligibleClients,
     certificateNotice: async (signal) => {
       await rotation.update(signal).catch((err: unknown) => logger.debug({ err }, "could not read the Connect CA"));
       return certificateNotice(certificates.concat(rotation.crossSigned ?? []), clock.nowMs());

@@ -5,22 +5,17 @@ import type { NomadConnection } from "../../agents/nomad/connect.js";
 import { SIDECAR_JOB } from "../../beacon/diagnosis/summary/members.js";
 import { firstNamesOf, type NoticeKind, type SignedNotice } from "../../beacon/records/codecs/watchdog-codec.js";
 import { pinKey, pinsPrefix } from "../../beacon/records/consul-documents.js";
-import { sanitizeText } from "../../base/fields.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type InstallScope, isNewObstacle, reasonIncapable, reasonOutOfScope } from "../placement/install/scope.js";
 import { readStoredScope } from "../placement/install/stored-scope.js";
+import { type ClientLookup, QUERY_INTERVAL_MS, restAfterLookupMs, shortId } from "./client-lookup.js";
 
 const NOTICE_AFTER_MS = 600_000;
-/** A watcher asks Nomad about this many names at once, and rests for the interval for each such query. */
-const NAMES_PER_QUERY = 100;
-const QUERY_INTERVAL_MS = 60_000;
-const SHORT_ID_CHARS = 8;
 
 export interface NewClientsDeps {
   consul: Pick<ConsulApi, "kvGet" | "kvKeys">;
-  nomad: Pick<NomadConnection, "clientsOnConsulNodes" | "clientDetails"> & {
-    evictions: Pick<NomadConnection["evictions"], "newestAllocations">;
-  };
+  nomad: { evictions: Pick<NomadConnection["evictions"], "newestAllocations"> };
+  lookup: ClientLookup;
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }
 
@@ -45,7 +40,6 @@ export class NewClients {
   /** The longest wait comes first. */
   #waits: Wait[] = [];
   #sidecars = 0;
-  #details = new Map<string, { modifyIndex: number; client: ClientDetails | undefined }>();
   #nextSearchAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly deps: NewClientsDeps) {}
@@ -82,7 +76,7 @@ export class NewClients {
       .filter(({ node }) => members.has(node))
       .map((wait) => ({ ...wait, isOverdue: clock.monoMs() - wait.sinceMonoMs >= NOTICE_AFTER_MS }));
     if (members.size === 0 || clock.monoMs() < this.#nextSearchAtMs) return;
-    this.#nextSearchAtMs = clock.monoMs() + QUERY_INTERVAL_MS * Math.ceil(members.size / NAMES_PER_QUERY);
+    this.#nextSearchAtMs = clock.monoMs() + restAfterLookupMs(members.size);
     const before = new Map(this.#waits.map((wait) => [wait.clientId ?? wait.node, wait]));
     this.#waits = (await this.#search(datacenter, [...members], signal))
       .map((client) => ({ ...(before.get(client.clientId ?? client.node) ?? now), ...client }))
@@ -101,7 +95,9 @@ export class NewClients {
       return members
         .filter((node) => !isPinned(node) && !skippedNodes.includes(node))
         .map((node) => ({ node, needsInstall: true }));
-    const clients = (await this.#readClients(members, signal)).filter((one) => needsSidecar(one, datacenter, scope));
+    const clients = (await this.deps.lookup.clientsOn(members, signal)).filter((one) =>
+      needsSidecar(one, datacenter, scope),
+    );
     // The list of allocations is large, and a normal start of an unattended sidecar does without it.
     const needsAllocations = clients.length > 0 && (!isUnattended || this.#hasLongWait());
     const allocations = needsAllocations
@@ -131,20 +127,6 @@ export class NewClients {
       ({ sinceMonoMs }) => sinceMonoMs + NOTICE_AFTER_MS <= this.#nextSearchAtMs + QUERY_INTERVAL_MS,
     );
   }
-
-  /** Reads a client again only if it has changed, because one that the install leaves out is listed each time. */
-  async #readClients(names: readonly string[], signal: AbortSignal): Promise<ClientDetails[]> {
-    const { nomad } = this.deps;
-    const listed = new Map<string, number>();
-    for (let start = 0; start < names.length; start += NAMES_PER_QUERY) {
-      const clients = await nomad.clientsOnConsulNodes(names.slice(start, start + NAMES_PER_QUERY), { signal });
-      for (const { id, modifyIndex } of clients) listed.set(id, modifyIndex);
-    }
-    this.#details = new Map([...this.#details].filter(([id, { modifyIndex }]) => listed.get(id) === modifyIndex));
-    for (const [id, modifyIndex] of listed)
-      if (!this.#details.has(id)) this.#details.set(id, { modifyIndex, client: await nomad.clientDetails(id) });
-    return [...this.#details.values()].flatMap(({ client }) => client ?? []);
-  }
 }
 
 /** A client of another Consul datacenter only shares its name with a member of this one. */
@@ -158,6 +140,6 @@ function needsSidecar(client: ClientDetails, datacenter: string, scope: InstallS
 function noticeOf(kind: NoticeKind, waits: readonly Wait[]): SignedNotice[] {
   const [oldest] = waits;
   if (oldest === undefined) return [];
-  const reason = sanitizeText(oldest.allocationId ?? "", SHORT_ID_CHARS);
+  const reason = shortId(oldest.allocationId ?? "");
   return [{ kind, sinceMs: oldest.sinceMs, reason, ...firstNamesOf(waits.map(({ node }) => node)) }];
 }

@@ -11,6 +11,7 @@ import { sanitizeText } from "../../base/fields.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { PeerRecords } from "../../sidecar/watch/peer-records.js";
 import type { Evictions } from "./evictions.js";
+import type { IneligibleClients } from "./ineligible-clients.js";
 import type { LeaderWatch } from "./leader-watch.js";
 import type { NewClients } from "./new-clients.js";
 
@@ -24,6 +25,7 @@ export interface WatchdogDeps {
   leader: LeaderWatch;
   evictions: Pick<Evictions, "sidecars" | "update">;
   newClients: NewClients;
+  ineligibleClients: IneligibleClients;
   certificateNotice: (signal: AbortSignal) => Promise<SignedNotice | undefined>;
 }
 
@@ -38,6 +40,7 @@ export class Watchdog {
 
   stateFields(): WatchdogState {
     const { leader, evictions, newClients } = this.deps;
+    const ineligibleClients = this.deps.ineligibleClients.reports;
     const notices = leader.notices.concat(newClients.notices, this.#certificateNotice ?? []);
     const byJob = groupBy(evictions.sidecars, ({ job }) => job)
       .map((group) => ({ job: sanitizeText(group[0].job), ...firstNamesOf(group.map(({ node }) => node).sort()) }))
@@ -47,6 +50,7 @@ export class Watchdog {
       ...(newClients.names.length > 0 && { newClients: firstNamesOf(newClients.names) }),
       ...(notices.length > 0 && { notices }),
       ...(byJob.length > 0 && { evictions: byJob.slice(0, MAX_EVICTING_JOBS) }),
+      ...(ineligibleClients.length > 0 && { ineligibleClients }),
     };
   }
 
@@ -60,16 +64,18 @@ export class Watchdog {
     await leader.check(nodeRef.datacenter, signal);
   }
 
-  /** Checks for evicted sidecars and new clients. Rejects with ConsulError or NomadError. */
+  /** Checks for evicted sidecars, and new and ineligible clients. Rejects with ConsulError, NomadError or LedgerError. */
   async checkClients(signal: AbortSignal): Promise<void> {
-    const { self, peerRecords, evictions, newClients } = this.deps;
+    const { self, peerRecords, evictions, newClients, ineligibleClients } = this.deps;
     const { nodeRef } = self;
     if (nodeRef === undefined) return;
     const members = this.#isWatcher(nodeRef.node) ? this.#aliveWithoutSidecar() : [];
-    await evictions.update(nodeRef.datacenter, new Set(members.map(({ name }) => name)), signal);
+    const names = new Set(members.map(({ name }) => name));
+    await evictions.update(nodeRef.datacenter, names, signal);
     const notEvicted = members.filter(({ name }) => evictions.sidecars.every(({ node }) => node !== name));
     const sidecars = [...(peerRecords.nodes?.keys() ?? [])].filter((node) => peerRecords.isAlive(node)).length;
     await newClients.update(nodeRef.datacenter, notEvicted, sidecars, signal);
+    await ineligibleClients.update(nodeRef.datacenter, names, signal);
   }
 
   #aliveWithoutSidecar(): Member[] {

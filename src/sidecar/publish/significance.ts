@@ -137,6 +137,7 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "evictions",
   "pause",
   "notices",
+  "ineligibleClients",
 ];
 
 function anyFieldDiffers<R>(before: R, now: R, fields: readonly (keyof R)[]): boolean {

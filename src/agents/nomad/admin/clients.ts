@@ -3,13 +3,14 @@ import * as json from "../../../base/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { nodePath, type SendNomadCall } from "../call.js";
 import { decodeNode, stringMap } from "../decode.js";
-import { listedClientFields } from "../steering/clients.js";
+import { isDraining, listedClientFields } from "../steering/clients.js";
 
 export interface ClientDetails {
   id: string;
   name: string;
   isReady: boolean;
   isEligible: boolean;
+  isDraining: boolean;
   datacenter: string;
   pool: string;
   zone: string | undefined;
@@ -76,6 +77,7 @@ const defaultAddresses = json.mapped(json.arrayOrEmpty(hostNetwork), (networks) 
 const client = json.object({
   ...listedClientFields,
   name: json.at("Name", json.text),
+  isDraining: json.at("", isDraining),
   attributes: json.at("Attributes", stringMap),
   meta: json.at("Meta", stringMap),
   jobAddresses: json.at("NodeResources.NodeNetworks", defaultAddresses),

@@ -47,7 +47,10 @@ const eligibilityChanges = json.mapped(json.arrayOrEmpty(json.anyObject), (event
     return isEligible === undefined ? [] : [{ isEligible, ...eventTime.read(event) }];
   }),
 );
-const isDraining = json.mapped(json.anyObject, (node) => node["Drain"] === true || Boolean(node["DrainStrategy"]));
+export const isDraining = json.mapped(
+  json.anyObject,
+  (node) => node["Drain"] === true || Boolean(node["DrainStrategy"]),
+);
 
 const client = json.object({
   ...listedClientFields,

@@ -1,6 +1,9 @@
 /** Finds, in the nodes' signed states, what the watchdog has noticed (features/watchdog/). */
 import {
   type Eviction,
+  INELIGIBLE_CAUSES,
+  type IneligibleCause,
+  type IneligibleReport,
   type LeaderProblem,
   NOTICE_KINDS,
   type NoticeKind,
@@ -17,6 +20,8 @@ export interface WatchdogReports {
   evictions?: readonly Eviction[];
   /** The clients that wait for another `hypercore install`. They affect no level until they cause a notice. */
   newClients?: NonNullable<WatchdogState["newClients"]>;
+  /** These clients have no sidecar because they are ineligible. That can be intended, so it affects no level. */
+  ineligibleClients?: readonly (IneligibleReport & { cause: IneligibleCause })[];
   /** A pause affects no level. */
   pause?: PauseStatus;
   /** What needs a person. It makes a good cluster degraded, and is no fault. */
@@ -42,11 +47,17 @@ export function watchdogReportsOf(nodes: readonly NodeView[], nowMs: number): Wa
   const { evictions } = newest("evictions") ?? {};
   const { pause } = newest("pause") ?? {};
   // A client's sidecar can be listed before the next check has found it.
-  const isWaiting = ({ name, trust }: NodeView) => trust === "no-sidecar" && newClients?.first.includes(name);
+  const lacksSidecar = ({ first }: { first: readonly string[] }) =>
+    nodes.some(({ name, trust }) => trust === "no-sidecar" && first.includes(name));
+  const ineligible = newest("ineligibleClients")?.ineligibleClients?.filter(lacksSidecar) ?? [];
+  const ineligibleClients = INELIGIBLE_CAUSES.flatMap((cause) =>
+    ineligible.filter((report) => report.cause === cause).map((report) => ({ ...report, cause })),
+  );
   return {
     ...(sinceMs !== undefined && { noLeader: { sinceMs, reporter, ...(problem && { problem }) } }),
     ...(evictions && { evictions }),
-    ...(newClients && nodes.some(isWaiting) && { newClients }),
+    ...(newClients && lacksSidecar(newClients) && { newClients }),
+    ...(ineligibleClients.length > 0 && { ineligibleClients }),
     ...(pause && pause.untilMs > nowMs && { pause }),
     ...(notices.length > 0 && { notices }),
   };

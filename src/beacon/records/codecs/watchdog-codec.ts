@@ -14,8 +14,8 @@ import {
 } from "../../../base/fields.js";
 
 const MAX_NAMES = 3;
-/** The limit leaves room for the kinds of later releases, which a reader ignores. */
-const MAX_NOTICES = 8;
+/** The limit leaves room for the kinds and causes of later releases, which a reader ignores. */
+const MAX_KINDS = 8;
 export const MAX_EVICTING_JOBS = 5;
 
 /** The first names of `count` clients, jobs or policies. */
@@ -57,6 +57,14 @@ export interface LeaderProblem extends RecordOf<typeof leaderProblemFields> {}
 const evictionFields = { job: text, ...namesFields };
 export interface Eviction extends RecordOf<typeof evictionFields> {}
 
+/** The placement leader keeps the client ineligible, Nomad is draining it, or neither. */
+export const INELIGIBLE_CAUSES = ["ibrl", "drain", "other"] as const;
+export type IneligibleCause = (typeof INELIGIBLE_CAUSES)[number];
+
+/** `clientId` is the short Nomad ID of the first client. */
+const ineligibleFields = { cause: text, ...namesFields, clientId: text };
+export interface IneligibleReport extends RecordOf<typeof ineligibleFields> {}
+
 export const watchdogFields = {
   /** Since when this node has found no placement leader, although there are ranks in Nomad. */
   leaderlessSinceMs: optional(time),
@@ -69,6 +77,8 @@ export const watchdogFields = {
   /** An operator has paused the moves. */
   pause: optional(message({ untilMs: time, isConfirmed: flag })),
   /** What needs a person, with one entry for each kind. */
-  notices: nonEmpty(list(message(noticeFields), MAX_NOTICES)),
+  notices: nonEmpty(list(message(noticeFields), MAX_KINDS)),
+  /** These clients have lost their sidecar, and are ineligible in Nomad. The list has one entry for each cause. */
+  ineligibleClients: nonEmpty(list(message(ineligibleFields), MAX_KINDS)),
 };
 export interface WatchdogState extends RecordOf<typeof watchdogFields> {}

@@ -113,4 +113,28 @@ describe("the status line with a watchdog's report", () => {
     const served = fullView({ name: "a", key: 2 });
     expect(statusWith({ newClients: { count, first } }, {}, served).proof).not.toContain("install");
   });
+
+  test.each([
+    [
+      "other",
+      ["a"],
+      "a has no sidecar, because it is ineligible in Nomad. If that is not intended, run `nomad node eligibility -enable 5f0c11aa`.",
+    ],
+    [
+      "other",
+      ["a", "b"],
+      "a and b have no sidecar, because they are ineligible in Nomad. " +
+        "If that is not intended, run `nomad node eligibility -enable 5f0c11aa` for a, and do the same for the rest.",
+    ],
+    ["drain", ["a"], "a has no sidecar, because Nomad is draining it."],
+    ["ibrl", ["a", "b"], "a and b have no sidecar, and IBRL keeps them ineligible in Nomad."],
+    ["of a later release", ["a"], ""],
+  ])("only adds a remark for the ineligible clients with the cause %s: %j", (cause, first, remark) => {
+    const report = { ineligibleClients: [{ cause, count: first.length, first, clientId: "5f0c11aa" }] };
+    const bare = bareView("a", { trust: "no-sidecar" });
+    const usual = statusWith({}, {}, bare);
+    expect(statusWith(report, {}, bare)).toEqual({ ...usual, proof: `${usual.proof} ${remark}`.trim() });
+    const served = fullView({ name: "a", key: 2 });
+    expect(statusWith(report, {}, served)).toEqual(statusWith({}, {}, served));
+  });
 });

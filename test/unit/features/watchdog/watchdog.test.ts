@@ -19,6 +19,10 @@ import { storePause } from "../../../../src/features/placement/leader/pause.js";
 import { LeaderWatch, type LeaderWatchDeps } from "../../../../src/features/watchdog/leader-watch.js";
 import { createWatchdogMetrics } from "../../../../src/features/watchdog/metrics.js";
 import { NewClients, type NewClientsDeps } from "../../../../src/features/watchdog/new-clients.js";
+import { ClientLookup } from "../../../../src/features/watchdog/client-lookup.js";
+import { IneligibleClients } from "../../../../src/features/watchdog/ineligible-clients.js";
+import { ledgerKey } from "../../../../src/features/placement/leader/ledger-key.js";
+import { encodeLedger, type LedgerEntry } from "../../../../src/features/steering/ledger.js";
 import { noticesKey } from "../../../../src/features/steering/notices/stored-notices.js";
 import type { ClientDetails } from "../../../../src/agents/nomad/admin/clients.js";
 import { KvStore } from "../../../harness/kv-store.js";
@@ -79,7 +83,7 @@ function cluster(sidecars = 3) {
     kvDelete: () => Promise.reject(new Error("the watchdog must not write")),
   };
   const clients: ClientDetails[] = [];
-  const nomad: NewClientsDeps["nomad"] = {
+  const nomad: NewClientsDeps["nomad"] & ConstructorParameters<typeof ClientLookup>[0] = {
     clientsOnConsulNodes: async (wanted) =>
       clients.filter(({ consulNode = "" }) => wanted.includes(consulNode)).map(({ id }) => ({ id, modifyIndex: 1 })),
     evictions: {
@@ -90,8 +94,8 @@ function cluster(sidecars = 3) {
     },
     clientDetails: async (id) => ((world.clientReads += 1), clients.find((one) => one.id === id)),
   };
-  const addClient = (name: string, more: Partial<ClientDetails> = {}) => {
-    members.push(member(name));
+  const addClient = (name: string, more: Partial<ClientDetails> = {}, inConsul: Partial<Member> = {}) => {
+    members.push(member(name, inConsul));
     clients.push({ ...SERVED_CLIENT, id: `id-${name}`, consulNode: name, ...more } as ClientDetails);
   };
   const registry = new Registry();
@@ -100,7 +104,8 @@ function cluster(sidecars = 3) {
   const samples = async () => (await registry.metrics()).match(/^hypercore.*/gm) ?? [];
   const watchdogOn = (node: string) =>
     new Watchdog({
-      newClients: new NewClients({ consul, nomad, clock }),
+      newClients: new NewClients({ consul, nomad, clock, lookup: new ClientLookup(nomad) }),
+      ineligibleClients: new IneligibleClients({ consul, clock, lookup: new ClientLookup(nomad) }),
       self: { nodeRef: { node, datacenter: "dc2" } },
       peerRecords: { nodes, members, isAlive: (name) => !world.dead.has(name) },
       leader: new LeaderWatch({ consul, clock, metrics }),
@@ -310,6 +315,65 @@ describe("Watchdog", () => {
       expect(await runFor(600)).toEqual({});
       const notices = first && [{ kind: "sidecar-missing", count: first.length, first, sinceMs: 0, reason: "" }];
       expect(await runFor(30)).toEqual({ notices });
+    });
+  });
+
+  describe("with an ineligible client", () => {
+    async function withLostSidecars(clients: Record<string, Partial<ClientDetails>>, inConsul: Partial<Member> = {}) {
+      const made = cluster();
+      await storeSkippedNodes(made.kv, "dc2", [], SCOPE);
+      for (const [name, more] of Object.entries(clients)) {
+        await made.kv.kvPut(pinKey("dc2", name), "pin");
+        made.addClient(name, { isEligible: false, ...more }, inConsul);
+      }
+      return made;
+    }
+
+    test.each([{}, { serverId: "1" }])("names the member %j without a notice, until it has a sidecar", async (more) => {
+      const { nodes, runFor } = await withLostSidecars({ rebooted: {}, drained: {} }, more);
+      expect(await runFor(900)).toEqual({
+        ineligibleClients: [{ cause: "other", count: 2, first: ["drained", "rebooted"], clientId: "id-drain" }],
+      });
+      for (const name of ["drained", "rebooted"]) nodes.set(name, { keyId: "f" } as RecordDigest);
+      expect(await runFor(30)).toEqual({});
+    });
+
+    test.each<[Partial<LedgerEntry>, boolean, string]>([
+      [{ phase: "ineligible" }, false, "ibrl"],
+      [{ phase: "enabling" }, false, "ibrl"],
+      [{ phase: "operator" }, false, "other"],
+      [{ isDryRun: true }, false, "other"],
+      [{ clientId: "id-b" }, false, "other"],
+      [{ clientId: "id-b" }, true, "drain"],
+    ])("with the ledger's entry %j and draining %s, gives the cause %s", async (entry, isDraining, cause) => {
+      const { kv, runFor } = await withLostSidecars({ a: { isDraining } });
+      const held = { node: "a", clientId: "id-a", atMs: 1, reason: "", clientIndex: 1, lastDrain: "", isDryRun: false };
+      await kv.kvPut(
+        ledgerKey("dc2"),
+        encodeLedger({ notes: [{ ...held, phase: "ineligible", ...entry }], actions: [] }),
+      );
+      expect((await runFor(30)).ineligibleClients).toMatchObject([{ cause, first: ["a"] }]);
+    });
+
+    test("leaves out one that is down, outside the install, or has never had a sidecar", async () => {
+      const { addClient, runFor } = await withLostSidecars({
+        excluded: {},
+        down: { isReady: false },
+        windows: { hasExecDriver: false },
+        namesake: { consulDatacenter: "dc3" },
+      });
+      addClient("new", { isEligible: false });
+      expect(await runFor(900)).toEqual({});
+    });
+
+    test("asks about a dedicated server only once", async () => {
+      const { world, members, runFor } = await withLostSidecars({});
+      const readsIn = async (seconds: number) => ((world.reads = 0), await runFor(seconds), world.reads);
+      await runFor(300);
+      const usual = await readsIn(600);
+      members.push(member("server", { serverId: "1" }));
+      await runFor(30);
+      expect(await readsIn(600)).toBe(usual);
     });
   });
 
