@@ -49,7 +49,14 @@ export interface ClusterSnapshot {
   nowMs: number;
 }
 
-type Statement = Pick<Problem, "text" | "proof"> & { advice: Sentences };
+/** The advice for the fault that `text` names. */
+interface Cure {
+  text: string;
+  advice: Sentences;
+}
+
+/** A statement on several faults also has its advice in `cures`, one for each fault. */
+type Statement = Pick<Problem, "text" | "proof"> & { advice: Sentences; cures?: readonly Cure[] };
 
 export function statusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine {
   const { state, level, tested } = verdict;
@@ -67,6 +74,9 @@ export function statusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine 
 /** Returns the status line for a terminal or the web UI, where a good cluster gets one fact as proof and no advice. */
 export function displayedStatusLineOf(verdict: ClusterHealth, nowMs: number): StatusLine {
   const line = statusLineOf(verdict, nowMs);
+  const { cures = [] } = statementOf(verdict, nowMs);
+  // The web UI's header has a fixed height, and so no room for a list.
+  if (cures.length > 1) return { ...line, advice: cures.map(({ advice }) => joinSentences(advice)).join(" • ") };
   if (line.look !== "good" || verdict.tested === undefined) return line;
   const fact = lastFaultText(verdict.ended.find(isBadFault), nowMs) ?? distanceText(verdict.tested);
   return {
@@ -96,17 +106,19 @@ const MAX_SHARED_HEADLINE_CHARS = 80;
 const MAX_NAMED_PROBLEMS = 3;
 
 function statementOf(verdict: ClusterHealth, nowMs: number): Statement {
-  const failures = reportedFailures(verdict, nowMs).map(({ text, proof, fix }) => ({
+  const failures: Statement[] = reportedFailures(verdict, nowMs).map(({ text, proof, fix }) => ({
     text,
     proof: [proof],
     advice: [fix],
   }));
   // A fault stays the headline, but must not hide that nothing moves away from it.
   const headline = statementOnFaults(verdict, nowMs) ?? failures.shift() ?? statementAtRest(verdict, nowMs);
+  const cures = [...(headline.cures ?? [headline]), ...failures].filter(({ advice }) => advice.some(Boolean));
   return {
     text: headline.text,
     proof: [...headline.proof, ...failures.flatMap(({ text, proof }) => [`Also: ${text}`, ...proof])],
     advice: [...new Set([headline, ...failures].flatMap(({ advice }) => advice))],
+    cures: groupBy(cures, ({ advice }) => joinSentences(advice)).map(([cure]) => cure),
   };
 }
 
@@ -140,7 +152,8 @@ function statementOnProblems(problems: readonly Problem[]): Statement | undefine
   const named = problems.slice(0, MAX_NAMED_PROBLEMS);
   const [first, second] = named;
   if (first === undefined) return undefined;
-  const advice = adviceOnProblems(named);
+  const cures = curesOf(named);
+  const advice = cures.flatMap((cure) => cure.advice);
   if (second === undefined) return { ...first, advice };
   const both = `${first.text} ${second.text}`;
   const isShared = first.level === second.level && both.length <= MAX_SHARED_HEADLINE_CHARS;
@@ -152,17 +165,18 @@ function statementOnProblems(problems: readonly Problem[]): Statement | undefine
       problems.length > named.length ? "`hypercore cluster faults` lists more." : undefined,
     ],
     advice,
+    cures,
   };
 }
 
 /** Gives each piece of advice once, even if it differs in the name of its node. */
-function adviceOnProblems(problems: readonly Problem[]): Sentences {
+function curesOf(problems: readonly Problem[]): Cure[] {
   const distinct = groupBy(problems, ({ cure }) => cure("first")).map(([problem]) => problem);
   const groups = groupBy(distinct, ({ cure, node = "" }) => cure("first")?.replaceAll(node, ""));
-  return groups.flatMap(([{ cure, workloads }, ...alike], index) => {
+  return groups.map(([{ text, cure, workloads }, ...alike], index) => {
     const others = alike.flatMap(({ node }) => node ?? []);
     const same = others.length > 0 ? `The same applies to ${others.join(" and ")}.` : undefined;
-    return index === 0 ? [cure("first"), workloads, same] : [cure("too"), same];
+    return { text, advice: index === 0 ? [cure("first"), workloads, same] : [cure("too"), same] };
   });
 }
 
@@ -309,7 +323,6 @@ export function statusHeaderLines(
   const lost = verdict.faults.filter((fault) => fault.lost && (fault.silence || verdict.missed.length <= 2));
   const named = new Set(lost.map(({ node }) => node));
   const more = [
-    advice,
     look === "good" && verdict.tested !== undefined ? testedText(verdict.tested) : "",
     ...outageLines(
       silent.filter((one) => !verdict.silent.includes(one)),
@@ -324,8 +337,19 @@ export function statusHeaderLines(
     ...wrapWords(verdictText(verdict, nowMs), columns).map((line) =>
       color && code !== undefined ? `\u001b[${code}m${line}\u001b[0m` : line,
     ),
+    ...(advice === "" ? [] : adviceLines(statementOf(verdict, nowMs), columns)),
     ...more.flatMap((line) => (line === "" ? [] : wrapWords(line, columns))),
   ];
+}
+
+/** With several faults, the advice is a list in which each item begins with its fault. */
+function adviceLines({ advice, cures = [] }: Statement, columns: number): string[] {
+  if (cures.length < 2) return wrapWords(joinSentences(advice), columns);
+  return cures.flatMap((cure) =>
+    wrapWords(joinSentences([cure.text, ...cure.advice]), columns - 2).map(
+      (line, i) => `${i === 0 ? "-" : " "} ${line}`,
+    ),
+  );
 }
 
 function lastFaultText(last: EndedFault | undefined, nowMs: number): string | undefined {

@@ -5,7 +5,7 @@ import { type ClusterHealthInputs, clusterHealthOf } from "../../../../src/beaco
 import type { LinkFault } from "../../../../src/beacon/records/record.js";
 import type { NodeView, DependencyOutage } from "../../../../src/beacon/trust/node-view.js";
 import { verdictJson } from "../../../../src/cli/faults/verdict-json.js";
-import { statusHeaderLines, statusLineOf } from "../../../../src/cli/faults/status-line.js";
+import { displayedStatusLineOf, statusHeaderLines, statusLineOf } from "../../../../src/cli/faults/status-line.js";
 
 const NOW_MS = Date.UTC(2026, 0, 2, 3, 12, 40);
 const at = (time: string, day = 2): number => Date.parse(`2026-01-0${String(day)}T${time}Z`);
@@ -773,6 +773,18 @@ describe("statusHeaderLines", () => {
     const verdict = clusterHealthOf(cluster());
     const snapshot = { ...cluster(), verdict: { ...verdict, tested: { ...verdict.tested!, maxLossRatio: 0.9 } } };
     expect(statusHeaderLines(snapshot, { columns: 80, color: false })[1]).toMatch(/^Passed: packets of 1,500 bytes/);
+  });
+
+  test("lists the advice for several faults, each after its fault", () => {
+    const inputs = cluster({ nodes: { 5: down("03:04:20") }, faults: all(slow, "1-3", "2-3", "3-4") });
+    expect(headerFor(inputs).slice(2)).toEqual([
+      "- node-5 is down. Start node-5. If it runs, look at the network there. If it is",
+      "  gone for good, run `hypercore cluster retire node-5`.",
+      "- node-3 is slow. Look at node-3 too.",
+    ]);
+    const { advice } = displayedStatusLineOf(clusterHealthOf(inputs), NOW_MS);
+    expect(advice.split(" • ")).toHaveLength(2);
+    expect(advice.replace(" • ", " ")).toBe(lineFor(inputs).advice);
   });
 
   test("names a far node in that line", () => {
