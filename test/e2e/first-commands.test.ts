@@ -17,26 +17,37 @@ const UNREACHABLE_SIDECAR = "--grpc-addr=127.0.0.1:1";
 /** Returns the names in the first column of a help text's lists. */
 const listed = (help: string): string[] =>
   [...help.matchAll(/^ {2}([a-z-]+(?: [a-z-]+)*)(?: {2,}|$)/gm)].map(([, name = ""]) => name);
+/** Returns the names under each heading of a help text. */
+const groupsOf = (help: string): Record<string, string[]> =>
+  Object.fromEntries(
+    help
+      .split("\n\n")
+      .map((section): [string, string[]] => [section.split("\n", 1).join(), listed(section)])
+      .filter(([, names]) => names.length > 0),
+  );
 /** Undoes the line wrapping of the output. */
 const oneLine = (text: string): string => text.replace(/\s+›?\s*/g, " ").trim();
 
-test("--help: lists the main commands, then the topics, and points to `help all`", async () => {
+test("--help: begins as README does, lists the main commands by task, then the topics, and points to `help all`", async () => {
   const help = await runCli(["--help"]);
   expect(help).toMatchObject({ code: 0, stderr: "" });
-  const first = [
-    "install",
-    "ui",
-    "cluster metrics",
-    "cluster links",
-    "cluster top",
-    "doctor",
-    "uninstall",
-    "dev",
-    "sidecar",
-  ];
-  expect(listed(help.stdout)).toEqual([...first, "cluster", "policy", "trust", "silence", "proof"]);
+  const readme = readFileSync(join(projectRoot(), "README.md"), "utf8");
+  expect(oneLine(help.stdout.split("\n\n")[0] ?? "")).toBe(/^\w[^]*?\./m.exec(readme)?.[0]);
+  expect(groupsOf(help.stdout)).toEqual({
+    "SET UP IBRL": ["install", "uninstall", "dev", "sidecar"],
+    "PLACE JOBS": ["policy put", "policy render", "cluster explain"],
+    "WATCH THE NETWORK": ["ui", "cluster metrics", "cluster links", "cluster top", "doctor"],
+    "MORE COMMANDS": ["cluster", "policy", "trust", "silence", "proof"],
+  });
   expect(oneLine(help.stdout)).toContain("To list all commands, run `hypercore help all`.");
   for (const args of [[], ["help"], ["-h"], ["-help"]]) expect(await runCli(args)).toEqual(help);
+});
+
+test("cluster --help: has each of its commands in one group", async () => {
+  const groups = groupsOf((await runCli(["cluster", "--help"])).stdout);
+  expect(Object.keys(groups)).toEqual(["PLACE JOBS", "WATCH THE NETWORK", "SPAWNED WORKLOADS"]);
+  const all = Object.keys(commands).filter((id) => id.startsWith("cluster:"));
+  expect(Object.values(groups).flat().sort()).toEqual(all.map((id) => id.replace(":", " ")).sort());
 });
 
 test("an error stays on one line in a pipe, so that its commands can be pasted", async () => {

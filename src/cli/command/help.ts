@@ -7,17 +7,20 @@ import { Config } from "@oclif/core/config";
 import { Help, standardizeIDFromArgv } from "@oclif/core/help";
 import { isHelpFlag } from "./flags/go-style.js";
 
-const MAIN_COMMANDS = [
-  "install",
-  "ui",
-  "cluster:metrics",
-  "cluster:links",
-  "cluster:top",
-  "doctor",
-  "uninstall",
-  "dev",
-  "sidecar",
-];
+/** Maps each heading to its commands, which are in the order in which a user needs them. */
+type Groups = Readonly<Record<string, readonly string[]>>;
+
+const MAIN_GROUPS: Groups = {
+  "SET UP IBRL": ["install", "uninstall", "dev", "sidecar"],
+  "PLACE JOBS": ["policy put", "policy render", "cluster explain"],
+  "WATCH THE NETWORK": ["ui", "cluster metrics", "cluster links", "cluster top", "doctor"],
+};
+const inCluster = (...names: string[]) => names.map((name) => `cluster ${name}`);
+const CLUSTER_GROUPS: Groups = {
+  "PLACE JOBS": inCluster("explain", "why-not", "pause", "resume", "leader", "route"),
+  "WATCH THE NETWORK": inCluster("metrics", "links", "top", "faults", "report", "usage", "retire", "prune"),
+  "SPAWNED WORKLOADS": inCluster("spawn", "run", "list", "logs", "stop"),
+};
 const MAIN_TOPICS = ["cluster", "policy", "trust", "silence", "proof"];
 /** Any of these words asks for the full help. The last two are the flags of oclif's `help` command. */
 const FULL_HELP_WORDS = new Set(["all", "--all", "--nested-commands", "-n"]);
@@ -44,24 +47,37 @@ class ProgramHelp extends Help {
   protected override async showRootHelp(): Promise<void> {
     if (this.opts.all === true) return super.showRootHelp();
     const { bin, pjson } = this.config;
-    const commands = MAIN_COMMANDS.map((id) => this.config.findCommand(id, { must: true }));
     const topics = MAIN_TOPICS.map((name) => this.config.findTopic(name, { must: true }));
-    const list = (rows: [string, string | undefined][]): string =>
-      this.renderList(rows, { indentation: 2, spacer: "\n" });
     this.log(
       [
         this.wrap(pjson.description ?? ""),
         this.section("USAGE", `$ ${bin} COMMAND`),
-        this.section(
-          "COMMANDS",
-          list(commands.map((command) => [command.id.replaceAll(":", " "), this.summary(command)])),
-        ),
-        this.section("MORE COMMANDS", list(topics.map(({ name, description }) => [name, description]))),
+        ...this.#groupSections(MAIN_GROUPS),
+        this.section("MORE COMMANDS", this.#list(topics.map(({ name, description }) => [name, description]))),
         this.wrap(
           `To read about a command or a topic, run \`${bin} COMMAND --help\`. To list all commands, run \`${bin} help all\`.`,
         ),
       ].join("\n\n"),
     );
+  }
+
+  protected override async showTopicHelp(topic: Interfaces.Topic): Promise<void> {
+    if (topic.name !== "cluster") return super.showTopicHelp(topic);
+    this.log(this.formatTopic(topic));
+    this.log(this.#groupSections(CLUSTER_GROUPS).join("\n\n"));
+  }
+
+  /** Pads all names to one width, so that the summaries of all groups line up. */
+  #groupSections(groups: Groups): string[] {
+    const width = Math.max(...Object.values(groups).flatMap((names) => names.map(({ length }) => length)));
+    const summaryOf = (name: string) => this.summary(this.config.findCommand(name.replace(" ", ":"), { must: true }));
+    return Object.entries(groups).map(([heading, names]) =>
+      this.section(heading, this.#list(names.map((name) => [name.padEnd(width), summaryOf(name)]))),
+    );
+  }
+
+  #list(rows: [string, string | undefined][]): string {
+    return this.renderList(rows, { indentation: 2, spacer: "\n" });
   }
 
   override async showCommandHelp(command: CommandWithMainFlags): Promise<void> {

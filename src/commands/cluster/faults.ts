@@ -23,7 +23,7 @@ import { parseSinceFlag } from "../../cli/command/flags/time-flag.js";
 import { withNomadName } from "../../cli/sources/nomad-names.js";
 
 export default class ClusterFaults extends ReadingCommand {
-  static override summary = "List the network faults of the last 24 hours, or the incidents of up to 30 days.";
+  static override summary = "List recent network faults, incidents and moved allocations.";
   static override description =
     "Ongoing faults come first, followed by past faults from newest to oldest. " +
     "Each row shows where the fault is, when it began and ended (UTC), and the measurements of its worst link. " +

@@ -6,7 +6,7 @@ import { WorkloadCommand, workloadIdArgument } from "../../cli/placement/spawn/w
 import { CONTROLLER_TASK_HELP } from "../../cli/command/task-advice.js";
 
 export default class ClusterLogs extends WorkloadCommand {
-  static override summary = "Print the output of a workload.";
+  static override summary = "Print the output of a spawned workload.";
   static override description =
     "The command prints the workload's stdout to stdout and its stderr to stderr, at most the last 256 KiB of each. " +
     "In a terminal, control characters are shown as escape sequences." +

@@ -3,7 +3,7 @@ import { WorkloadCommand, workloadIdArgument } from "../../cli/placement/spawn/w
 import { CONTROLLER_TASK_HELP } from "../../cli/command/task-advice.js";
 
 export default class ClusterStop extends WorkloadCommand {
-  static override summary = "Stop a workload.";
+  static override summary = "Stop a spawned workload.";
   static override description =
     "The command stops a workload that `cluster spawn` or `cluster run` has started." + CONTROLLER_TASK_HELP;
   static override examples = this.examplesWith("ibrl-1f2e3d4c5b6a79880011");
