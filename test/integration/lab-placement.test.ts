@@ -1,9 +1,9 @@
 /**
  * Tests that workloads go to nodes that the web UI shows as good, that they spread, and that a refused spawn reserves
- * nothing.
+ * nothing. The hosts use the default addresses, so it also tests `policy put` without any variable for Consul.
  */
 import { randomUUID } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { VerdictJson } from "../../src/cli/faults/verdict-json.js";
 import type { SpawnDocument } from "../../src/cli/placement/spawn/spawn-view.js";
@@ -51,6 +51,28 @@ test("cluster spawn: still spreads workloads if most nodes have bandwidth reserv
   expect(refused.code).not.toBe(0);
   expect(promised).not.toContain(await spawnAndGetNode("--bandwidth=900"));
 }, 180_000);
+
+test("policy put: stores a policy that the node's sidecar refuses in Consul, unless the user has chosen that sidecar", async () => {
+  expect(Object.keys(one.env).filter((name) => name.startsWith("CONSUL_"))).toEqual([]);
+  const program = join(one.project, "bin/run.js");
+  const file = join(one.project, `nomad/policies/${LOW_LATENCY}.json`);
+  const put = (name: string, ...flags: string[]) =>
+    one.exec(process.execPath, program, "policy", "put", file, `--name=${name}`, ...flags);
+  const wrongToken = join(lab.folder.path, "wrong.token");
+  writeFileSync(wrongToken, "wrong", { mode: 0o600 });
+
+  expect(await put("default")).toMatchObject({ code: 0, stderr: expect.stringContaining("Using Consul instead") });
+  expect(await put("named", "--grpc-addr=127.0.0.1:8000")).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining("add --consul"),
+  });
+  expect(await put("token", `--api-token-file=${wrongToken}`)).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining("wrong API token"),
+  });
+  const { stdout } = await one.exec("curl", "-s", "http://127.0.0.1:8500/v1/kv/ibrl/v1/policies/?keys");
+  expect(stdout.match(/\b(default|named|token)\b/g)).toEqual(["default"]);
+}, 60_000);
 
 test("cluster spawn: tries a program that fails at once on two nodes, and prints its last line", async () => {
   const ran = join(one.sidecar.stateFolder, "../ran");
