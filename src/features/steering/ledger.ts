@@ -104,6 +104,8 @@ const attemptFields = {
       hasFailed: optional(flag),
       /** The move was to the far side, which counts as the better one here. A leader of release 0.11 drops the flag. */
       isOutward: optional(flag),
+      /** The IDs of the poor client that the allocation left, and of the poor one that Nomad chose. Release 0.12 drops them. */
+      missedOn: optional(arrayOrEmpty(text)),
     }),
   ),
 };

@@ -12,8 +12,8 @@ import { replacementsOf } from "../moves/move-progress.js";
 import { MARK_TTL_MS } from "../ranks/failing-clients.js";
 import { RANK, type RankedClient, type Side } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
-import { countReachable, isSingle, policiesOf, type RankedAllocation } from "./follow-rules.js";
-import { renderedBlocksOf } from "./sides.js";
+import { countReachable, isSingle, policiesOf, type RankedAllocation, reachableClients } from "./follow-rules.js";
+import { isGuarded, renderedBlocksOf } from "./sides.js";
 
 export interface FollowedJob {
   job: MovableJob;
@@ -40,6 +40,8 @@ const MAX_TRIES = 3;
 const MAX_TRIES_ON_FAULTY_NODE = 5;
 /** By this time after a move, the ranks show the effect of the job's own traffic. */
 const LASTING_AFTER_MS = 1_800_000;
+/** Without the guard, Nomad keeps choosing the same poor client until the clients' loads have changed. */
+const RETRY_ON_POOR_NODE_AFTER_MS = 3_600_000;
 
 /** Returns the attempts of the allocation's group in the direction in which it would move. */
 function attemptsLike({ allocation, isOutward }: RankedAllocation, attempts: readonly FollowAttempt[]) {
@@ -82,45 +84,56 @@ export function newAttempt(
 
 /** Updates an attempt, and returns undefined if it says nothing about further moves. */
 export function reviewAttempt(attempt: FollowAttempt, followed: FollowedJob): FollowAttempt | undefined {
-  const reviewed = reviewGain(attempt, followed);
-  return reviewed && reviewFailure(reviewed, followed);
-}
-
-/** A miss after a failed replacement says nothing about the job's rules. It ends when the client can have its rank back. */
-function reviewFailure(attempt: FollowAttempt, { job, all, nowMs }: FollowedJob): FollowAttempt | undefined {
-  const { streak } = attempt;
-  const hasFailed = streak?.hasFailed ?? replacementsOf(attempt, all).some(({ status }) => status === "failed");
-  if (streak === undefined || !hasFailed) return attempt;
-  if (Math.abs(nowMs - streak.atMs) < MARK_TTL_MS) return { ...attempt, streak: { ...streak, hasFailed } };
-  // Each move of a group of one is an outage, so its moves still count toward their limit.
-  return job.groups.get(attempt.group)?.count === 1 ? { ...attempt, streak: { ...streak, misses: 0 } } : undefined;
-}
-
-function reviewGain(attempt: FollowAttempt, followed: FollowedJob): FollowAttempt | undefined {
-  const { job, live, nowMs } = followed;
-  const { streak } = attempt;
+  const { job, all, live, nowMs } = followed;
   const group = job.groups.get(attempt.group);
   const wasNotStopped = live.some(({ id }) => id === attempt.allocationId);
-  if (streak === undefined || streak.rulesHash !== group?.rulesHash || wasNotStopped) return undefined;
+  if (attempt.streak === undefined || attempt.streak.rulesHash !== group?.rulesHash || wasNotStopped) return undefined;
   const [policy = ""] = policiesOf(group);
-  if (hasServiceMoved(streak, followed.targetOf(policy))) return undefined;
-  if (streak.misses === 0 && attempt.jobVersion !== job.version) return undefined;
-  if (live.filter((one) => one.group === attempt.group).length < group.count) return attempt;
+  if (hasServiceMoved(attempt.streak, followed.targetOf(policy))) return undefined;
+  const hasFailed = attempt.streak.hasFailed ?? replacementsOf(attempt, all).some(({ status }) => status === "failed");
+  const streak = {
+    ...attempt.streak,
+    ...(hasFailed && { hasFailed }),
+    ...omitUndefined({ missedOn: attempt.streak.missedOn ?? poorClientsOfMiss(attempt, policy, followed) }),
+  };
+  const isNewVersion = attempt.jobVersion !== job.version;
+  const ageMs = Math.abs(nowMs - streak.atMs);
+  const isOld = ageMs >= (streak.missedOn ? RETRY_ON_POOR_NODE_AFTER_MS : LASTING_AFTER_MS);
   const goal = {
     group: attempt.group,
     policy,
     rank: attempt.rank,
     side: wantedSide(group, attempt.rank, streak.isOutward),
   };
+  const isComplete = live.filter((one) => one.group === attempt.group).length >= group.count;
   // The whole group is counted, because a deployment can exchange the nodes of its allocations.
-  const hasGained = countShortOf(goal, followed) < streak.worseCopies;
+  const hasGained = isComplete && countShortOf(goal, followed) < streak.worseCopies;
+  const withMisses = (misses: number) => ({ ...attempt, streak: { ...streak, misses } });
+
+  // Perhaps the job cannot run on the far side at all. A replacement that crashes there looks like a gain for a while.
+  if (hasFailed && streak.isOutward) return isNewVersion || (isOld && hasGained) ? undefined : withMisses(streak.moves);
+
+  if (streak.misses === 0 && isNewVersion) return undefined;
   const target = followed.clients.find(({ id }) => id === streak.target);
-  const hasShifted = isTargetLost(goal, target);
+  const hasShifted = isComplete && isTargetLost(goal, target);
   const mayBeSpoiled = live.some(({ clientId }) => clientId === streak.target);
-  const isOld = Math.abs(nowMs - streak.atMs) >= LASTING_AFTER_MS;
-  const hasMoreChoice = () => countBetterClients(goal, group.count, followed) > (streak.betterClients ?? Infinity);
+  const hasMoreChoice = () =>
+    isComplete && countBetterClients(goal, group.count, followed) > (streak.betterClients ?? Infinity);
   if (isOld && (hasGained || (streak.misses > 0 && hasMoreChoice()) || (hasShifted && !mayBeSpoiled))) return undefined;
-  return hasGained || hasShifted ? { ...attempt, streak: { ...streak, misses: 0 } } : attempt;
+  // A miss after a failed replacement says nothing about the job's rules. It ends when the client can have its rank back.
+  // Each move of a group of one is an outage, so its moves still count toward their limit.
+  if (hasFailed && ageMs >= MARK_TTL_MS) return group.count === 1 ? withMisses(0) : undefined;
+  return withMisses(hasGained || hasShifted ? 0 : streak.misses);
+}
+
+/** Returns the IDs of both clients, if Nomad has answered a stop on a poor client by choosing that one or another poor one. */
+function poorClientsOfMiss(attempt: FollowAttempt, policy: string, { all, clients }: FollowedJob) {
+  const stopped = all.find(({ id }) => id === attempt.allocationId);
+  if (stopped === undefined || attempt.rank < RANK.poor || !attempt.streak?.misses) return undefined;
+  const chosen = replacementsOf(attempt, all).find(({ isLive }) => isLive)?.clientId;
+  const rank = clients.find(({ id }) => id === chosen)?.ranks.get(policy) ?? RANK.noData;
+  const isMiss = chosen === stopped.clientId || rank >= RANK.poor;
+  return chosen !== undefined && isMiss ? [...new Set([stopped.clientId, chosen])] : undefined;
 }
 
 /** With the blocks of `--spread`, a group leaves a good rank only for the other side. */
@@ -169,21 +182,56 @@ function isTargetLost({ policy, rank, side }: Goal, target: RankedClient | undef
  */
 export function reasonNotToRepeat(
   ranked: RankedAllocation,
-  attempts: readonly FollowAttempt[],
+  targets: readonly string[],
+  followed: FollowedJob & { attempts: readonly FollowAttempt[] },
   waitMs: number,
-  nowMs: number,
 ): StayReason | undefined {
-  const { isOnFaultyNode } = ranked;
+  const { isOnFaultyNode, isOutward } = ranked;
+  const { attempts, nowMs } = followed;
   const limit = isOnFaultyNode ? MAX_TRIES_ON_FAULTY_NODE : MAX_TRIES;
-  const missed = attemptsLike(ranked, attempts)
-    .filter(({ rank }) => !isOnFaultyNode || rank >= RANK.poor)
-    .flatMap(({ streak }) => (streak?.misses ? streak : []));
+  const counted = attemptsLike(ranked, attempts).filter(({ rank }) => !isOnFaultyNode || rank >= RANK.poor);
+  const missed = counted.flatMap(({ streak }) => (streak?.misses ? streak : []));
   const misses = missed.reduce((sum, streak) => sum + streak.misses, 0);
-  if (misses >= (isSingle(ranked) ? 1 : limit)) return { code: "too-many-misses", moves: misses };
+  const hasMissedOffGoodNode = counted.some(({ rank, streak }) => rank < RANK.poor && streak?.misses);
+  const isHopeless = hasMissedOffGoodNode && crowdsLoneNearClient(ranked, targets, followed);
+  if (misses >= (isSingle(ranked) || isHopeless ? 1 : limit))
+    return { code: "too-many-misses", moves: misses, failsFar: isOutward && missed.some((one) => one.hasFailed) };
   const moves = lastAttempt(ranked, attempts)?.streak?.moves ?? 0;
   if (moves >= limit) return { code: "no-lasting-gain", moves };
   const backoffMs = waitMs * 2 ** misses;
-  return missed.some(({ atMs }) => Math.abs(nowMs - atMs) < backoffMs)
-    ? { code: "retry-backoff", backoffMs }
-    : undefined;
+  const isBackingOff = missed.some(({ atMs }) => Math.abs(nowMs - atMs) < backoffMs);
+  return (
+    reasonToAwaitLoads(ranked, counted, nowMs) ?? (isBackingOff ? { code: "retry-backoff", backoffMs } : undefined)
+  );
+}
+
+/** Returns true for an inward move to the only near client, if that runs as many of the group as the allocation's own. */
+function crowdsLoneNearClient(
+  ranked: RankedAllocation,
+  targets: readonly string[],
+  { job, live, clients }: FollowedJob,
+): boolean {
+  const { allocation, client, policy } = ranked;
+  const [near, second] = reachableClients(ranked, job, clients).filter(({ sides }) => sides?.get(policy) === "near");
+  if (client.sides?.get(policy) !== "far" || near === undefined || second !== undefined) return false;
+  const countOn = (id: string) => live.filter((one) => one.group === allocation.group && one.clientId === id).length;
+  return targets.includes(near.id) && countOn(near.id) >= countOn(client.id);
+}
+
+/**
+ * This depends on the rank alone, because a poor client need not be faulty itself. It can be in a zone that loses packets.
+ * Once the client is ineligible, Nomad cannot choose it again.
+ */
+function reasonToAwaitLoads(
+  { group, client, rank }: RankedAllocation,
+  attempts: readonly FollowAttempt[],
+  nowMs: number,
+): StayReason | undefined {
+  if (rank < RANK.poor || !client.isSchedulable || isGuarded(group)) return undefined;
+  const miss = attempts
+    .flatMap(({ streak }) => streak ?? [])
+    .findLast(
+      ({ missedOn, atMs }) => missedOn?.includes(client.id) && Math.abs(nowMs - atMs) < RETRY_ON_POOR_NODE_AFTER_MS,
+    );
+  return miss && { code: "poor-node-chosen", untilMs: miss.atMs + RETRY_ON_POOR_NODE_AFTER_MS };
 }

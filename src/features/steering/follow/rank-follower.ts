@@ -140,7 +140,7 @@ export class RankFollower implements MoveSearch {
     }
     this.#waits.resumeKnown();
     const usable = clients.filter(({ id }) => !avoided.has(id));
-    this.#farClients.observe(usable);
+    this.#farClients.observe(clients, avoided);
     const jobs = await this.#jobs.list(signal);
     this.#waits.retain(jobs);
     for (const name of this.#jobClients.withNewRanks(jobs, clients)) this.#turns.makeDue(name);
@@ -245,7 +245,9 @@ export class RankFollower implements MoveSearch {
     const { ranked } = wait;
     const allowed = await this.#applyOwnRules(ranked, wanted, check, search.signal);
     if (allowed.stay !== undefined) return allowed;
-    const held = reasonNotToRecord(ranked, check.job, search.dryRuns) ?? this.#reasonToHold(ranked, check, search);
+    const held =
+      reasonNotToRecord(ranked, check.job, search.dryRuns) ??
+      this.#reasonToHold(ranked, allowed.targets, check, search);
     if (held !== undefined) return { stay: held };
     const due = this.#dueTargets(wait, allowed.targets, check);
     if (due.stay !== undefined) return due;
@@ -260,13 +262,18 @@ export class RankFollower implements MoveSearch {
   }
 
   /** Returns a reason that holds however long the allocation has waited. */
-  #reasonToHold(ranked: RankedAllocation, check: JobCheck, { clients, avoided }: Search): StayReason | undefined {
+  #reasonToHold(
+    ranked: RankedAllocation,
+    targets: readonly string[],
+    check: JobCheck,
+    { clients, avoided }: Search,
+  ): StayReason | undefined {
     const { delays, targetOf, pause } = this.deps;
-    const { job, live, attempts, nowMs } = check;
+    const { job, live } = check;
     if (pause.isPaused) return { code: "paused" };
     return (
       reasonToStay(proposedStop(ranked, avoided), job, live) ??
-      reasonNotToRepeat(ranked, attempts, usualWaitMs(ranked, delays), nowMs) ??
+      reasonNotToRepeat(ranked, targets, check, usualWaitMs(ranked, delays)) ??
       reasonToAwaitRest(ranked, targetOf(ranked.policy), delays) ??
       (ranked.isOutward && reasonToAwaitClients(ranked, job, clients, avoided))
     );
@@ -278,7 +285,7 @@ export class RankFollower implements MoveSearch {
     const { group, policy, isOutward } = wait.ranked;
     if (isOutward) {
       const waits = this.#waits.of(job).filter(({ ranked }) => ranked.isOutward && ranked.group === group);
-      const healthy = new Map(targets.map((id) => [id, this.#farClients.healthySince(id, policy)]));
+      const healthy = new Map(targets.map((id) => [id, this.#farClients.healthOf(id, policy)]));
       return awaitFarTargets(waits, healthy, delays, clock.monoMs());
     }
     const stay = reasonToWait(wait, waitMs(wait.ranked, targetOf(policy), delays), clock.monoMs());

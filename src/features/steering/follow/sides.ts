@@ -49,6 +49,12 @@ export function renderedBlocksOf(group: Blocks): RenderedBlocks | undefined {
   return BLOCKS_BY_PARTS.get([...new Set([...affinities, ...spreads])].sort().join(" ")) ?? "mixed";
 }
 
+/** Returns true if the guard keeps the group off poor clients. Another spread's penalty has no lower bound, and can outweigh it. */
+export function isGuarded(group: Blocks): boolean {
+  const blocks = renderedBlocksOf(group);
+  return (blocks === "spread" || blocks === "plain") && ownSpreadsOf(group).length === 0;
+}
+
 /** Returns true for the affinity of `--spread`, which prefers every client that is not poor. */
 export function isRankBonus({ attribute, operator, value, weight }: Blocks["affinities"][number]): boolean {
   return policyOfAttribute(attribute) !== undefined && operator === "!=" && value === String(RANK.poor) && weight > 0;

@@ -4,6 +4,7 @@ import type { AllocationMove, Ledger } from "../ledger.js";
 import { isOverdue } from "../moves/move-progress.js";
 import type { StayReason, Verdict } from "../moves/stay-reason.js";
 import type { TargetState } from "../ranks/target-moves.js";
+import type { FarHealth } from "./far-clients.js";
 import { isSingle, type RankedAllocation } from "./follow-rules.js";
 import type { Since, Wait } from "./waits.js";
 
@@ -22,6 +23,8 @@ const MAX_WAIT_ON_FAULTY_NODE_MS = 60_000;
 /** If no replacement gets healthy, this many groups lose an allocation for a better rank in each hour. */
 const MAX_REPLACING = 5;
 const PAUSE_AFTER_FAILURE_MS = 300_000;
+/** Each recent fault after the first doubles the time for which a far client must be healthy, up to this limit. */
+const MAX_PROOF_MS = 3_600_000;
 
 export function usualWaitMs({ isOnFaultyNode }: RankedAllocation, { usualMs }: FollowDelays): number {
   return isOnFaultyNode ? Math.min(usualMs, MAX_WAIT_ON_FAULTY_NODE_MS) : usualMs;
@@ -39,22 +42,23 @@ export function reasonToWait(wait: Wait, forMs: number, monoMs: number): StayRea
 }
 
 /**
- * Returns the targets that have been healthy for the usual wait, once the group's surplus has lasted as long. The group's
- * `waits` count as one, so that a newer allocation on the most crowded client is not passed over.
+ * Returns the targets that have been healthy for long enough, once the group's surplus has lasted for the usual wait. The
+ * group's `waits` count as one, so that a newer allocation on the most crowded client is not passed over.
  */
 export function awaitFarTargets(
   waits: readonly Since[],
-  targets: ReadonlyMap<string, Since>,
+  targets: ReadonlyMap<string, FarHealth>,
   { usualMs }: FollowDelays,
   monoMs: number,
 ): Verdict<{ targets: string[] }> {
-  const hasLasted = ({ sinceMonoMs }: Since) => monoMs - sinceMonoMs >= usualMs;
-  const proven = [...targets].filter(([, since]) => hasLasted(since)).map(([id]) => id);
-  if (proven.length > 0 && waits.some(hasLasted)) return { targets: proven };
-  const firstMs = (all: readonly Since[]) => Math.min(...all.map(({ sinceMs }) => sinceMs));
-  return {
-    stay: { code: "waiting-to-spread", untilMs: Math.max(firstMs(waits), firstMs([...targets.values()])) + usualMs },
-  };
+  const proofMs = ({ faults }: FarHealth) => Math.max(usualMs, Math.min(usualMs * 2 ** (faults - 1), MAX_PROOF_MS));
+  const proven = [...targets].filter(([, one]) => monoMs - one.sinceMonoMs >= proofMs(one)).map(([id]) => id);
+  if (proven.length > 0 && waits.some((one) => monoMs - one.sinceMonoMs >= usualMs)) return { targets: proven };
+  const usualEndMs = (all: readonly Since[]) => Math.min(...all.map(({ sinceMs }) => sinceMs)) + usualMs;
+  const healthy = [...targets.values()];
+  const untilMs = Math.max(usualEndMs(waits), Math.min(...healthy.map((one) => one.sinceMs + proofMs(one))));
+  const isProlonged = untilMs > Math.max(usualEndMs(waits), usualEndMs(healthy));
+  return { stay: { code: "waiting-to-spread", untilMs, isProlonged } };
 }
 
 /** An outdated best rank would attract the replacement. */

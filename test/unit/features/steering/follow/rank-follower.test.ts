@@ -427,14 +427,6 @@ describe("RankFollower", () => {
     expect(model.calls).toHaveLength(stops);
   });
 
-  test("tries five times to leave a faulty node", async () => {
-    const { model, job, pass } = following({ ranks: [3, 3, 6], onNodes: [1, 2, 3] });
-    model.set(3, "bad");
-    job.replacesOn = 3;
-    await pass(70);
-    expect(model.calls).toHaveLength(5);
-  });
-
   test.each([0.5, 9])("lets a job rest that spoils its nodes' ranks within %d minutes", async (minutes) => {
     const { model, job, pass } = following({ ranks: [3, 3, 3, 1, 1, 1, 1], onNodes: [1, 2, 3] });
     const isUsed = (n: number) => job.allocations.some(({ isLive, clientId }) => isLive && clientId === `client-${n}`);

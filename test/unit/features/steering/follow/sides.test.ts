@@ -325,6 +325,29 @@ describe("an outward move", () => {
     expect(await after(1.5)).toBe("23");
   });
 
+  test("begins its wait again after a gap in which the leader could not see the far client", async () => {
+    const { model, after } = spreading({ onNodes: [1, 2] });
+    await after(4);
+    model.answers.view = false;
+    await after(2);
+    model.answers.view = true;
+    expect(await after(4.5)).toBe("12");
+    expect(await after(1.5)).toBe("23");
+  });
+
+  test("needs a far client that distinct_hosts leaves free", async () => {
+    const Constraints = [{ LTarget: "", Operand: "distinct_hosts", RTarget: "true" }];
+    const layout = { ranks: [1, 1, 1, 1, 3, 3] as Rank[], onNodes: [1, 2, 3, 4, 5], replacesOn: 6 };
+    const { model, after } = spreading({ ...layout, sides: "nnnnf-", group: { Constraints } });
+    expect([await after(7), model.calls, await model.stayCodes()]).toEqual([
+      "12345",
+      [],
+      ["far-by-design", "no-far-node"],
+    ]);
+    model.sides = "nnnnff";
+    expect([await after(6), model.plannedOn]).toEqual(["23456", [["client-6"]]]);
+  });
+
   test("crosses datacenters only with the job's consent, and names the key", async () => {
     const { model, job, after } = spreading({ onNodes: [1, 2] });
     for (const n of [3, 4]) model.client(n).datacenter = "dc2";
@@ -343,5 +366,175 @@ describe("an outward move", () => {
     model.ranks = [1, 3, 3, 3];
     job.replacesOn = 1;
     expect(await after(8)).toBe("111");
+  });
+});
+
+describe("an outward move to a far client that has been faulty", () => {
+  /** Lets the only far client fail `faults` times, and returns for how many minutes it then gets no work. */
+  async function waitAfter(faults: number, { isAvoided = true, restMinutes = 0 } = {}) {
+    const { model, after } = spreading({ ranks: [1, 1, 3], sides: "nnf", onNodes: [1, 2], group: WITH_SPREAD });
+    const fail = async () => {
+      Object.assign(model, { ranks: [1, 1, 6], sides: "nn-" }).set(3, isAvoided ? "bad" : "good");
+      await after(1);
+      // The rank outlasts the finding, and both are one fault.
+      model.set(3, "good");
+      await after(0.5);
+      Object.assign(model, { ranks: [1, 1, 3], sides: "nnf" });
+    };
+    model.pause.isPaused = true;
+    for (let earlier = 1; earlier < faults; earlier++) {
+      await fail();
+      await after(1);
+    }
+    await model.pass(60 * restMinutes);
+    await fail();
+    model.pause.isPaused = false;
+    await after(1);
+    const reason = (await model.ledger()).following?.stays[0]?.reason;
+    let minutes = 1;
+    while (minutes < 70 && (await after(1)) === "12") minutes++;
+    return { minutes, reason, stoppedAt: new Date(model.time.nowMs() - 60_000).toISOString().slice(11, 16) };
+  }
+
+  test.each([
+    [1, 5],
+    [2, 10],
+    [3, 20],
+    [6, 60],
+  ])("waits after fault %i for %i healthy minutes, and names the time", async (faults, expected) => {
+    const { minutes, reason, stoppedAt } = await waitAfter(faults);
+    expect([minutes, reason?.includes("repeated faults")]).toEqual([expected, faults > 1]);
+    expect(reason).toContain(`after ${stoppedAt}`);
+  });
+
+  test("counts a poor rank without a finding about the client", async () => {
+    expect((await waitAfter(2, { isAvoided: false })).minutes).toBe(10);
+  });
+
+  test("forgets a fault after six hours", async () => {
+    expect((await waitAfter(3, { restMinutes: 360 })).minutes).toBe(5);
+  });
+});
+
+describe("an outward move whose replacement fails", () => {
+  /** Each replacement runs on a far client for `runsMinutes`, fails, and is rescheduled to where its group was. */
+  function failingFar(runsMinutes: number) {
+    const setting = spreading({ onNodes: [1, 2, 2], group: WITH_SPREAD });
+    const { job, live, after } = setting;
+    const failFor = async (minutes: number) => {
+      for (let passed = 0; passed < minutes; passed++) {
+        await after(1);
+        const far = live().find(({ clientId }) => clientId === "client-3");
+        if (far === undefined) continue;
+        await after(runsMinutes);
+        job.allocations.push({ ...far, id: `${far.id}-again`, clientId: "client-2" });
+        Object.assign(far, { isLive: false, fields: { ClientStatus: "failed" } });
+      }
+    };
+    return { ...setting, failFor };
+  }
+
+  test.each([0, 2])("is tried three times per version of the job, if it runs for %i more minutes", async (minutes) => {
+    const { model, job, live, after, failFor } = failingFar(minutes);
+    await failFor(50);
+    model.startFollowingLeader();
+    await failFor(100);
+    expect([model.calls.length, await model.stayCodes()]).toEqual([3, ["too-many-misses"]]);
+    expect((await model.ledger()).following?.stays[0]?.reason).toContain(
+      "replacements failed outside the target's zone",
+    );
+    job.version++;
+    for (const allocation of live()) allocation.jobVersion++;
+    expect(await after(2)).toBe("123");
+  });
+});
+
+describe("a miss on a poor client", () => {
+  const OWN_SPREAD = { ...PLAIN, Spreads: [...PLAIN.Spreads, { Attribute: "${meta.rack}" }] };
+
+  function missing(group: object, { isAvoided = true, replacesOn = 3 } = {}) {
+    const setting = spreading({ ranks: [1, 1, 6, 6], sides: "nn--", onNodes: [1, 1, 2, 3, 3], replacesOn, group });
+    if (isAvoided) for (const n of [3, 4]) setting.model.set(n, "bad");
+    return setting;
+  }
+
+  test.each([
+    { title: "the released affinities", group: RELEASED_PLAIN },
+    { title: "the released spread", group: RELEASED_SPREAD },
+    { title: "a spread of its own", group: OWN_SPREAD },
+    { title: "the released affinities, although the client has no finding", group: RELEASED_PLAIN, isAvoided: false },
+    { title: "the released affinities, if it ends on a second poor client", group: RELEASED_PLAIN, replacesOn: 4 },
+  ])("holds for an hour a group with $title", async ({ group, ...options }) => {
+    const { model, after } = missing(group, options);
+    await after(30);
+    model.startFollowingLeader();
+    await after(30);
+    expect([model.calls.length, await model.stayCodes()]).toEqual([1, ["poor-node-chosen"]]);
+    await after(8);
+    expect(model.calls).toHaveLength(2);
+  });
+
+  test.each([PLAIN, WITH_SPREAD])("is repeated within minutes with the guard", async (group) => {
+    const { model, after } = missing(group);
+    await after(40);
+    expect([model.calls.length, await model.stayCodes()]).toEqual([5, ["too-many-misses"]]);
+  });
+
+  test("is repeated four times without the guard", async () => {
+    const { model, after } = missing(RELEASED_PLAIN);
+    await after(320);
+    expect([model.calls.length, await model.stayCodes()]).toEqual([5, ["too-many-misses"]]);
+  });
+
+  test("still counts when the client's fault returns within the hour", async () => {
+    const { model, after } = missing(RELEASED_PLAIN);
+    await after(4);
+    Object.assign(model, { ranks: [1, 1, 1, 6] }).set(3, "good");
+    await after(35);
+    Object.assign(model, { ranks: [1, 1, 6, 6] }).set(3, "bad");
+    await after(10);
+    expect(model.calls).toHaveLength(1);
+  });
+
+  test("keeps the group neither on another faulty client, nor on one that has become ineligible", async () => {
+    const { model, job, after } = spreading({
+      ranks: [1, 1, 6, 1],
+      sides: "",
+      onNodes: [1, 1, 2, 3, 4],
+      group: RELEASED_PLAIN,
+    });
+    model.set(3, "bad");
+    await after(5);
+    job.replacesOn = 1;
+    Object.assign(model, { ranks: [1, 1, 6, 6] }).set(4, "bad");
+    expect(await after(3)).toBe("11123");
+    model.drain(3);
+    expect(await after(2)).toBe("11112");
+  });
+});
+
+describe("a miss of an inward move", () => {
+  test.each<Layout & { title: string; stops: number }>([
+    { title: "the only near client runs as many", onNodes: [1, 2, 3], replacesOn: 2, stops: 1 },
+    {
+      title: "that is so with the released spread",
+      onNodes: [1, 2, 3],
+      replacesOn: 2,
+      group: RELEASED_SPREAD,
+      stops: 1,
+    },
+    { title: "the only near client runs fewer", onNodes: [1, 3, 3], stops: 3 },
+    {
+      title: "there are two near clients",
+      ranks: [1, 1, 3, 3],
+      sides: "nnff",
+      onNodes: [1, 3, 4],
+      replacesOn: 3,
+      stops: 3,
+    },
+  ])("allows $stops stops in all if $title", async ({ stops, ...layout }) => {
+    const { model, after } = spreading({ ranks: [1, 2, 2], sides: "nff", group: WITH_SPREAD, ...layout });
+    await after(80);
+    expect([model.calls.length, await model.stayCodes()]).toEqual([stops, ["too-many-misses"]]);
   });
 });
