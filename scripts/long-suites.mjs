@@ -256,6 +256,16 @@ export const LONG_SUITES = [
     tests: long("full-zone"),
   },
   {
+    name: "hard-outages",
+    purpose:
+      "Stops Nomad's server for seven minutes, lets a far zone lose packets, and registers a second primary, after " +
+      "`hypercore install`. It counts the stops and the messages.",
+    needs: ["root", "micromamba"],
+    minutes: 30,
+    gate: true,
+    tests: long("hard-outages"),
+  },
+  {
     name: "safe-moves",
     purpose:
       "Breaks checks, a disk and the Nomad agent of the leader while jobs follow a database under requests, after " +
