@@ -4,15 +4,14 @@
  * no `version` field. Packet loss is in percent, as in that format. rules.ts and scoring.ts apply the fields to nodes.
  */
 import { NAME_RULE } from "../../base/fields.js";
-import { AMONG_TAG_PREFIX } from "./among.js";
 import { choice, type ParsedFields, flag, list, number, object, required, text } from "./field-spec.js";
 import { NOMAD_NAMESPACE_RULE, SERVICE_TAG_RULE } from "./service-selector.js";
 import { MAX_SUBNETS, SUBNET_RULE } from "./subnets.js";
 import { LIMIT_NAMES } from "./values.js";
 
 /**
- * This tag switches the price to a logarithmic scale. It is a tag because release 0.4 refuses a policy with an unknown
- * field, and its placement leader could then not move the workload off a failed node.
+ * These options are tags because earlier releases refuse a policy with an unknown field, and their placement leader
+ * could then not move a workload off a failed node. docs/reference/policy-fields.md says what each one does.
  */
 export const RANK_BY_DATACENTER_TAG = "ibrl:rank-by-datacenter";
 export const PRICE_BY_RATIO_TAG = "ibrl:price-by-ratio";
@@ -141,13 +140,8 @@ export const VERSION_2_FIELDS = {
   }),
   description: description(1_024),
   tags: list(
-    `Labels that are shown with the cluster policy. With "${PRICE_BY_RATIO_TAG}", the score compares prices by ratio. ` +
-      `If you add "${UNSET_PRICE_AS_HIGHEST_TAG}" to that, an unset price ties with the highest one that is set. ` +
-      `With "${INTERNET_PRICE_TAG}" and no "traffic", the score uses the internet's price. ` +
-      `With "${RANK_BY_DATACENTER_TAG}", each Nomad datacenter has its own best nodes. ` +
-      `With "${PREFER_ZONE_TAG}", the ranks in Nomad prefer the zone of the links' target, however close the others are. ` +
-      `With "${AMONG_TAG_PREFIX}SELECTOR", the ranks in Nomad compare only the clients that match. ` +
-      `With "${PREFER_UPTIME_TAG}", a long and good uptime adds up to 1 to the score.`,
+    'Labels that are shown with the cluster policy. Tags that begin with "ibrl:" also change how nodes are ranked. ' +
+      "The section Tags in docs/reference/policy-fields.md lists them.",
     16,
     text("A tag.", { max: 64 }),
   ),
