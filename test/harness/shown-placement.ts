@@ -11,7 +11,7 @@ import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 import { pauseKey } from "../../src/features/placement/leader/pause.js";
 import { storedRecordsInConsul } from "../../src/features/placement/stored-records.js";
 import { type AllocationMove, encodeLedger, type Ledger } from "../../src/features/steering/ledger.js";
-import { rankAffinities } from "../../src/features/steering/ranks/blocks.js";
+import { guardSpread, rankAffinities } from "../../src/features/steering/ranks/blocks.js";
 import type { RankStatus } from "../../src/features/steering/ranks/rank-status.js";
 import { KvStore } from "./kv-store.js";
 import { nomadJob } from "./nomad-job.js";
@@ -132,7 +132,13 @@ function jobDocument({
 }: ShownJob) {
   return nomadJob(id, ["serve"], {
     job: { Namespace: "default", Version: 0, JobModifyIndex: index, Meta: { ibrl_follow_ranks: String(follows) } },
-    group: { Count: count, Affinities: rankAffinities(policy), ReschedulePolicy: { Unlimited: true }, ...group },
+    group: {
+      Count: count,
+      Affinities: rankAffinities(policy),
+      Spreads: [guardSpread(policy)],
+      ReschedulePolicy: { Unlimited: true },
+      ...group,
+    },
   });
 }
 

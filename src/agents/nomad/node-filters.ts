@@ -13,6 +13,8 @@ export interface NodeRequirement {
   filter?: string | undefined;
   /** Absent for a requirement that is not about an attribute, such as a volume. */
   constraint?: Constraint;
+  /** True for a driver, and for a constraint that Nomad has added. */
+  isImplicit?: true;
 }
 
 type Constraint = ReturnType<typeof constraint.read>;
@@ -51,7 +53,7 @@ function requirementsOf(group: json.JsonObject, job: json.JsonObject): NodeRequi
 /** A client has this attribute for each driver that it has detected. */
 function driverRequirement(driver: string): NodeRequirement {
   const detected = { attribute: `\${attr.driver.${driver}}`, operator: "=", value: "1" };
-  return { ...constraintRequirement(detected), name: `driver ${driver}` };
+  return { ...constraintRequirement(detected), name: `driver ${driver}`, isImplicit: true };
 }
 
 /** Nomad adds such constraints for services, secrets and bridges. Nearly every client with the attribute meets them. */
@@ -64,6 +66,7 @@ function constraintRequirement(given: Constraint): NodeRequirement {
     name: `constraint ${attribute} ${operator} ${value}`.trimEnd(),
     filter: filterOf(isImplicit ? { attribute, operator: "is_set", value: "" } : given),
     constraint: given,
+    ...(isImplicit && { isImplicit }),
   };
 }
 

@@ -19,10 +19,10 @@ import type { RankedJob } from "../../features/steering/explain/ranked-job.js";
 export default class ClusterExplain extends PlainCommand {
   static override summary = "Explain why a job or a workload runs on its nodes.";
   static override description =
-    "For a Nomad job with the affinities of `policy render`, the output shows each allocation's node and rank. " +
-    "The output also names the better nodes that the job may use. " +
+    "For a Nomad job with the blocks of `policy render`, the output shows each allocation's node and rank. " +
+    "The output also names the better nodes that the job may use, and says if the blocks are outdated. " +
     "On a workstation, the command reads the job from NOMAD_ADDR.\n\n" +
-    "Without an argument, the command reads all jobs from NOMAD_ADDR, and lists those that have the affinities. " +
+    "Without an argument, the command reads all jobs from NOMAD_ADDR, and lists those that have the blocks. " +
     "That list also warns of other jobs that a move would restart.\n\n" +
     "For a spawned workload, the output shows why the other nodes were not chosen. " +
     "The command verifies the decision's signature, and recomputes the decision from the inputs that are " +

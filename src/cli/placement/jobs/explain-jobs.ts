@@ -2,7 +2,7 @@
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { PlacementError } from "../../../features/placement/placement-error.js";
 import { noneIfUnreadable, readTargets } from "../../../features/placement/targets/read-targets.js";
-import { problemsOf, selectorsOf, servicesOf } from "../../../features/placement/targets/target.js";
+import { problemsOf, selectorsOf, servicesOf, type Target } from "../../../features/placement/targets/target.js";
 import { serviceAccessAdvice } from "../../../features/steering/explain/group-notes.js";
 import { explainJob, type JobExplanation } from "../../../features/steering/explain/job-explanation.js";
 import { leaderStateOf } from "../../../features/steering/explain/leader-state.js";
@@ -33,15 +33,22 @@ export async function explainJobs(
   const nowMs = Date.now();
   const { statusOf, inputs: fromLeader } = leaderStateOf(await source.stored.eligibility(), policies, nowMs);
   const { currentPolicies } = fromLeader;
-  const { decisions, incomparable, failures, sites } = await applyPolicies(rankings, source, nodes, nowMs);
+  const { decisions, incomparable, failures, sites } = await applyPolicies(
+    rankings,
+    fromLeader.targets,
+    source,
+    nodes,
+    nowMs,
+  );
   const warnings = policies.flatMap((policy) => {
     const [status, failure] = [statusOf(policy), failures.get(policy)];
     // No setting of the leader helps a policy that is gone.
     if (failure !== undefined && !currentPolicies.includes(policy)) return `The ranks are frozen, because ${failure}.`;
     // The leader's warnings do not name their policy.
     const prefix = policies.length > 1 && currentPolicies.includes(policy) ? `${policy}: ` : "";
+    const ofRanks = rankStatusWarnings(policy, status).concat(decisions.get(policy)?.priceWarning ?? []);
     return [
-      ...rankStatusWarnings(policy, status).map((warning) => prefix + warning),
+      ...ofRanks.map((warning) => prefix + warning),
       ...(failure === undefined ? [] : [`Cannot compare the nodes: ${failure}`]),
     ];
   });
@@ -58,6 +65,7 @@ export async function explainJobs(
 /** Applies each policy to the nodes as the leader does. `rankings` has the ranked clients by policy. */
 async function applyPolicies(
   rankings: ReadonlyMap<string, RankedJob["rankings"][number]["clients"]>,
+  leadersTargets: ReadonlyMap<string, readonly Target[]>,
   source: PlacementSource,
   nodes: readonly NodeView[],
   nowMs: number,
@@ -74,8 +82,10 @@ async function applyPolicies(
     const names = selectorsOf(policies);
     // Often only the placers may read the service. Consul then refuses the request, or shows no instance.
     const targets = await readTargets(source, names, { nodes: own, sites }).catch(noneIfUnreadable);
-    if (targets.length < names.length || problemsOf(targets).length > 0) incomparable.push(policy);
-    return decideForRanks({ nodes: own, policies, services: servicesOf(targets), sites, nowMs });
+    const isUnread = targets.length < names.length || problemsOf(targets).length > 0;
+    if (isUnread) incomparable.push(policy);
+    const services = servicesOf(isUnread ? (leadersTargets.get(policy) ?? []) : targets);
+    return decideForRanks({ nodes: own, policies, services, sites, nowMs });
   };
   try {
     for (const policy of rankings.keys()) {

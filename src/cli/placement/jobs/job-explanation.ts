@@ -1,6 +1,8 @@
 /** Formats what `cluster explain` says about a job that has the blocks of `policy render`. */
+import { groupByKey } from "../../../base/group-by.js";
 import { listText } from "../../../base/text/figure-text.js";
 import { jobArguments } from "../../../features/steering/explain/group-notes.js";
+import { adviceLines, outdatedBlocksAdvice } from "../../../features/steering/explain/group-summary.js";
 import type {
   AllocationExplanation,
   GroupExplanation,
@@ -26,6 +28,10 @@ const COLUMNS: Columns<AllocationExplanation> = {
 
 export function jobExplanationText(job: JobExplanation, options: TableOptions): string {
   const paragraphs = job.groups.flatMap((group) => groupParagraphs(job, group, options));
+  // A cure replaces the blocks too, with those of another policy.
+  const labelled = job.groups.filter(({ cure }) => cure.length === 0).map((group) => ({ label: group.group, group }));
+  for (const { labels, reason } of outdatedBlocksAdvice(labelled))
+    paragraphs.push([job.groups.length > 1 ? `${labels.join(", ")}: ${reason}` : reason]);
   const status = `nomad job status ${jobArguments({ ...job, jobId: job.job })}`;
   if (job.launchesJobs) paragraphs.push([`This job launches others. Explain one of those that \`${status}\` lists.`]);
   return paragraphsText(paragraphs);
@@ -76,24 +82,20 @@ function groupParagraphs(
     [
       ...(allocations.some(showsLoan) ? ["A new client has a borrowed rank until its sidecar has measured it."] : []),
       ...new Set(movable.flatMap(comparisonLines)),
-      ...movable.flatMap(({ allocationId, reasonToStay }) =>
-        reasonToStay === null || group.reasonNotToFollow !== null || group.pauses.includes(reasonToStay)
-          ? []
-          : `${shortId(allocationId)}: ${reasonToStay}`,
-      ),
+      ...(group.reasonNotToFollow === null ? stayLines(movable, group.pauses) : []),
     ],
     advice,
     group.cure,
   ];
 }
 
-/** Leaves out the warnings and notes that are part of the `shown` lines. */
-export function adviceLines({ warnings, moveNotes }: GroupExplanation, shown: readonly string[]): string[] {
-  const isNew = (text: string) => !shown.some((line) => line.includes(text));
-  return [
-    ...warnings.filter(isNew).map((one) => `Warning: ${one}`),
-    ...moveNotes.filter(isNew).map((one) => `Note: ${one}`),
-  ];
+/** Allocations that stay for the same reason share a line. The `pauses` have lines of their own. */
+function stayLines(allocations: readonly AllocationExplanation[], pauses: readonly string[]): string[] {
+  return [...groupByKey(allocations, ({ reasonToStay }) => reasonToStay)].flatMap(([reason, same]) =>
+    reason === null || pauses.includes(reason)
+      ? []
+      : `${same.map(({ allocationId }) => shortId(allocationId)).join(", ")}: ${reason}`,
+  );
 }
 
 /** Returns the notes that would make the list of all jobs too long. */

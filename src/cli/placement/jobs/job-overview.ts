@@ -1,10 +1,16 @@
 /** Formats what `cluster explain` says about all jobs that have the blocks of `policy render`. */
 import { launcherOf } from "../../../agents/nomad/job-name.js";
-import { groupBy, groupByKey } from "../../../base/group-by.js";
-import { groupLabel, obstacleLines } from "../../../features/steering/explain/group-summary.js";
+import { groupBy } from "../../../base/group-by.js";
+import {
+  adviceLines,
+  groupLabel,
+  obstacleLines,
+  outdatedBlocksAdvice,
+  shareReasons,
+} from "../../../features/steering/explain/group-summary.js";
 import type { GroupExplanation, JobExplanation } from "../../../features/steering/explain/job-explanation.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
-import { adviceLines, countAllocations, followingText, paragraphsText } from "./job-explanation.js";
+import { countAllocations, followingText, paragraphsText } from "./job-explanation.js";
 
 interface ListedGroup {
   /** A run has the name of the periodic or parameterized job that launched it. */
@@ -28,29 +34,26 @@ const COLUMNS: Columns<Row> = {
 };
 
 const NO_JOBS =
-  "No job has the affinities of `hypercore policy render`. With ACLs, Nomad shows only the jobs that NOMAD_TOKEN may read.";
+  "No job has the blocks of `hypercore policy render`. With ACLs, Nomad shows only the jobs that NOMAD_TOKEN may read.";
 
 /** Gathering can be a choice, so all such groups share this line. */
 const GATHERED =
   "Note: All allocations run in one zone or on one client, and would fail with it. " +
-  "If you did not choose that, see `hypercore cluster explain JOB`. A job without a spread needs `policy render --spread`.";
+  "If you did not choose that, `hypercore cluster explain JOB` says what to do.";
 
 export function jobOverviewText(jobs: readonly JobExplanation[], options: TableOptions): string {
   const listed = jobs.flatMap(listedGroups);
   const rows = rowsOf(listed);
   if (rows.length === 0) return NO_JOBS;
   const hidden = rows.every(({ job }) => job.namespace === "default") ? ["namespace"] : [];
-  const reasons = listed.flatMap(({ job, group }) =>
-    remarksOn(group).map((reason) => ({ reason, label: groupLabel(job, group) })),
-  );
-  for (const { job, group } of listed)
-    if (group.gatheringNote !== null) reasons.push({ reason: GATHERED, label: groupLabel(job, group) });
+  const labelled = listed.map(({ job, group }) => ({ label: groupLabel(job, group), group }));
+  const remarks = labelled.flatMap(({ label, group }) => remarksOn(group).map((reason) => ({ reason, label })));
+  for (const { label, group } of labelled) if (group.gatheringNote !== null) remarks.push({ reason: GATHERED, label });
+  const lines = [...shareReasons(remarks), ...outdatedBlocksAdvice(labelled)];
   const isFixable = rows.some(({ group }) => group.cure.length > 0);
   return paragraphsText([
     layOutTable(COLUMNS, rows, options, hidden),
-    [...groupByKey(reasons, ({ reason }) => reason)].map(
-      ([reason, same]) => `${[...new Set(same.map(({ label }) => label))].join(", ")}: ${reason}`,
-    ),
+    lines.map(({ labels, reason }) => `${labels.join(", ")}: ${reason}`),
     isFixable
       ? ["If the ranks do not fit a job, `hypercore cluster explain JOB` prints the commands that fix it."]
       : [],

@@ -1,4 +1,4 @@
-/** Words the steps that give a task group ranks of the nodes that it may use. It is pure. */
+/** Words the commands that give a task group the right blocks, and ranks of the nodes that it may use. It is pure. */
 import { quoteForShell } from "../../../base/text/shell-word.js";
 import { matchesPattern } from "../ranks/policies/ranked-names.js";
 import { policyOfAttribute } from "../ranks/rank.js";
@@ -14,8 +14,25 @@ export interface FixContext {
 
 const MAX_NAME_LENGTH = 64;
 
+/** Returns the command that prints the group's blocks for the policy `name`, with or without those of `--spread`. */
+export function renderCommand(
+  { group, policy }: GroupRanking,
+  { name = policy, spread }: { name?: string; spread: boolean },
+  context: FixContext,
+): string {
+  const isHard = group.requirements.some(({ constraint }) => policyOfAttribute(constraint?.attribute ?? "") === policy);
+  // A single allocation has weights of its own, and cannot be spread.
+  const shape = group.count === 1 ? ["--count", "1"] : spread ? ["--spread"] : [];
+  return commandLine(["policy", "render", name, ...shape, ...(isHard ? ["--hard"] : [])], context);
+}
+
 /** Returns sentences, and commands that are indented by two spaces. */
-export function fixLines({ selectors }: Mismatch, ranking: GroupRanking, context: FixContext): string[] {
+export function fixLines(
+  { selectors }: Mismatch,
+  ranking: GroupRanking,
+  spread: boolean,
+  context: FixContext,
+): string[] {
   const { job, group, policy } = ranking;
   if (!ranking.isCopyable)
     return ["To rank only the job's nodes, `hypercore policy put --among` needs a policy file of version 2."];
@@ -25,20 +42,22 @@ export function fixLines({ selectors }: Mismatch, ranking: GroupRanking, context
       "This command then prints the remaining steps.",
     ];
   const name = nameFor(policy, selectors);
-  const hypercore = (...words: string[]) =>
-    `  hypercore ${[...words, ...context.sourceArguments].map(quoteForShell).join(" ")}`;
+  const among = selectors.flatMap((selector) => ["--among", selector]);
   const isRanked = context.rankedNames.some((entry) => entry === name || matchesPattern(entry, name));
-  const isHard = group.requirements.some(({ constraint }) => policyOfAttribute(constraint?.attribute ?? "") === policy);
   // By default, the command asks what to do after an error, and so refuses to run in a script.
   const restart = `nomad job restart -reschedule -on-error=fail -group=${quoteForShell(group.name)} ${jobArguments(job)}`;
   return [
     ...(isRanked ? [] : ["First add the pattern * to --nomad-policies of each placer or controller."]),
     "To rank the nodes that the job may use, run:",
-    hypercore("policy", "put", name, "--like", policy, ...selectors.flatMap((selector) => ["--among", selector])),
-    hypercore("policy", "render", name, ...(group.hasSideSpread ? ["--spread"] : []), ...(isHard ? ["--hard"] : [])),
+    `  ${commandLine(["policy", "put", name, "--like", policy, ...among], context)}`,
+    `  ${renderCommand(ranking, { name, spread }, context)}`,
     `Replace the blocks of ${policy} in the job with that output, and run the job.`,
     ...(group.reasonNotToFollow === undefined ? [] : ["To move the allocations that run already:", `  ${restart}`]),
   ];
+}
+
+function commandLine(words: readonly string[], { sourceArguments }: FixContext): string {
+  return `hypercore ${[...words, ...sourceArguments].map(quoteForShell).join(" ")}`;
 }
 
 /** Jobs with the same limits get the same name, such as cost-optimized-class-compute, and so share one policy. */

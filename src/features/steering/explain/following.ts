@@ -59,7 +59,7 @@ export function healthyMoveFrom(job: RankedJob, group: RankedGroup, { moves }: F
 
 function severalPoliciesText(policies: readonly string[]): string {
   const commands = policies.map((policy) => `\`hypercore policy render ${quoteForShell(policy)}\``);
-  return `${ONE_TARGET_ADVICE} Keep only the affinities of ${commands.join(" or of ")}.`;
+  return `${ONE_TARGET_ADVICE} Replace the blocks of all policies with the output of either ${commands.join(" or ")}.`;
 }
 
 function refusalText({ name: namespace, refusal: error, permission }: NamespacePermission): string | undefined {

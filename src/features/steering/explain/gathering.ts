@@ -1,20 +1,27 @@
-/** Says which allocations a spread keeps far from the target, and whether a group can fail all at once. It is pure. */
-import { quoteForShell } from "../../../base/text/shell-word.js";
+/** Says which allocations a spread keeps far from the target, and whether one failure can take much of a group. It is pure. */
+import { groupBy } from "../../../base/group-by.js";
+import { listText } from "../../../base/text/figure-text.js";
+import type { Decision } from "../../../policy/decide.js";
 import { surplusSide } from "../follow/sides.js";
-import { isGood, type Side } from "../ranks/rank.js";
+import { isGood, RANK, type Side, sideAttribute } from "../ranks/rank.js";
+import { otherRegionWarning } from "../sites/other-regions.js";
 import type { Sites } from "../sites/site-latencies.js";
-import type { GroupRanking } from "./allowed-nodes.js";
+import { alternativesTo, type GroupRanking } from "./allowed-nodes.js";
+import { type FixContext, renderCommand } from "./fix.js";
 import { namespaceFlag } from "./group-notes.js";
 import type { ClientRank, RankedGroup } from "./ranked-job.js";
 
-export interface GatheringContext {
+export interface GatheringContext extends FixContext {
   allowed: readonly ClientRank[];
   /** The trusted nodes' names by the IDs of their Nomad clients. */
   names: ReadonlyMap<string | undefined, string>;
-  sites: Sites | undefined;
+  sites?: Sites;
   /** True if the leader may move the group's allocations to any zone. */
   followsAnywhere: boolean;
 }
+
+/** In a smaller group, a client with half of it runs only one or two allocations. */
+const MIN_CROWDED_COUNT = 4;
 
 /** Returns the side that has too much of the group, or undefined if the group lacks the spread over the sides. */
 export function balanceOf(ranking: GroupRanking): Side | "even" | undefined {
@@ -30,38 +37,99 @@ export function gatheringNote(ranking: GroupRanking, context: GatheringContext):
   const used = usedClients(ranking);
   const [first] = used;
   if (first === undefined || count < 2 || used.length < count) return undefined;
-  const nodeOf = (client: ClientRank | undefined) => names.get(client?.id ?? "") ?? "";
-  const zoneOf = (client: ClientRank | undefined) => sites?.of(nodeOf(client))?.zone;
+  const nodeOf = (client: ClientRank) => names.get(client.id) ?? "";
   const isElsewhere = (other: ClientRank) =>
     sites?.isInOtherZone(nodeOf(other), nodeOf(first)) || (isGood(first.rank) && sideOf(other) !== sideOf(first));
   const good = context.allowed.filter(({ rank }) => isGood(rank));
-  const zone = zoneOf(first);
-  const isInOneZone = zone !== undefined && used.every((one) => zoneOf(one) === zone) && good.some(isElsewhere);
+  const zone = zoneOf(first, context);
+  const isInOneZone =
+    zone !== undefined && used.every((one) => zoneOf(one, context) === zone) && good.some(isElsewhere);
   const isOnOneClient = used.every((one) => one === first) && good.some((other) => other !== first);
   if (!isInOneZone && !isOnOneClient) return undefined;
-  const place = isOnOneClient ? `on one client, ${nodeOf(first) || first.name}` : `in one zone, ${zone}`;
+  const place = isOnOneClient ? `on one client, ${nameOf(first, context)}` : `in one zone, ${zone}`;
   const hasBothSides = new Set(good.map(sideOf)).size > 1;
   const fix = hasBothSides ? fixBySides(ranking, context) : fixByOwnSpread(ranking, isInOneZone);
   return `All allocations run ${place}, and would fail with it. ${fix}`;
 }
 
-/** Returns a note if the group has the spread over the sides, but may use only one side. */
-export function idleSpreadNote({ group }: GroupRanking, { allowed, sites }: GatheringContext): string | undefined {
-  const sides = new Set(allowed.flatMap((client) => sideOf(client) ?? []));
-  if (!group.hasSideSpread || (group.count ?? 0) < 2 || sides.size !== 1 || sites?.hasLostZone) return undefined;
-  const cause = sides.has("far")
-    ? "is in the target's zone"
-    : "is known to be outside the target's zone. If you have several zones, label them or run " +
-      "`hypercore install --zone-from-datacenter`";
-  return `The job's spread has no effect, so the group can gather in one zone. No healthy client that it may use ${cause}.`;
+/** Returns a note if a client runs half of a complete service, while an equally good client runs none of it. */
+export function crowdingNote(ranking: GroupRanking, context: GatheringContext): string | undefined {
+  const { job, group, clients } = ranking;
+  const { count = 0 } = group;
+  const copies = withoutCanaries(group);
+  if (count < MIN_CROWDED_COUNT || copies.length < count || job.isDeploying || group.hasUnreadConstraints)
+    return undefined;
+  const unused = context.allowed.filter(({ id }) => copies.every(({ clientId }) => clientId !== id));
+  const crowded = groupBy(copies, ({ clientId }) => clientId).flatMap((own) => {
+    const client = clients.find(({ id }) => id === own[0].clientId);
+    if (client === undefined || own.length * 2 < copies.length) return [];
+    const equal = alternativesTo(client, unused, ranking).find((other) => areEquallyGood(client, other, group));
+    return equal === undefined ? [] : { name: nameOf(client, context), equal, own };
+  });
+  const [first] = crowded;
+  if (first === undefined) return undefined;
+  const unusedName = nameOf(first.equal, context);
+  return (
+    `${listText(crowded.map(({ name }) => name).sort())} ${crowded.length === 1 ? "runs" : "each run"} ${first.own.length} ` +
+    `of the group's ${copies.length} allocations, while ${unusedName} is equally good and runs none. IBRL does not even that out. ` +
+    `If ${unusedName} has room, let Nomad place one of them again with \`${stopCommand(ranking, first.own[0].id)}\`.`
+  );
 }
 
-function fixBySides(ranking: GroupRanking, { followsAnywhere }: GatheringContext): string {
-  const move = followsAnywhere ? "IBRL moves some of them once that is safe." : stopAdvice(ranking);
-  const render = `hypercore policy render ${quoteForShell(ranking.policy)} --spread`;
-  return ranking.group.hasSideSpread
-    ? move
-    : `To use other zones too, add the spread block that \`${render}\` prints, and run the job. ${move}`;
+/** Returns the only side that a group with the spread may use, unless an outage might have taken the other one. */
+export function onlySide({ group }: GroupRanking, context: GatheringContext): Side | undefined {
+  const { allowed, sites } = context;
+  const good = allowed.filter(({ rank }) => isGood(rank));
+  const [side, otherSide] = new Set(good.map(sideOf));
+  if (!group.hasSideSpread || (group.count ?? 0) < 2 || otherSide !== undefined) return undefined;
+  const goodZones = new Set(good.map((client) => zoneOf(client, context)));
+  const hasFaultyZone = allowed.some((client) => client.rank === RANK.poor && !goodZones.has(zoneOf(client, context)));
+  return sites?.hasLostZone || hasFaultyZone ? undefined : side;
+}
+
+/** Returns a note if the group has the spread over the sides, but may use only one side. */
+export function idleSpreadNote(ranking: GroupRanking, context: GatheringContext): string | undefined {
+  const side = onlySide(ranking, context);
+  if (side === undefined) return undefined;
+  const cause =
+    side === "far"
+      ? "No healthy client that the group may use is in the target's zone."
+      : "No healthy client that the group may use is known to be outside the target's zone.";
+  const advice =
+    ranking.group.blocks === "spread"
+      ? "The blocks of --spread therefore prefer none of these clients. " +
+        `Replace them with the output of \`${renderCommand(ranking, { spread: false }, context)}\`.`
+      : "The job's spread therefore has no effect, and the group can gather in one zone.";
+  const labels = "If you do have several zones, label them or run `hypercore install --zone-from-datacenter` instead.";
+  return [cause, advice, ...(side === "near" ? [labels] : [])].join(" ");
+}
+
+/** Returns a warning if the group's spread can send allocations to another region than the target's. */
+export function remoteWarning(
+  ranking: GroupRanking,
+  decision: Decision | undefined,
+  context: GatheringContext,
+): string | undefined {
+  const { hasSideSpread, hasUnreadConstraints } = ranking.group;
+  if (!hasSideSpread || hasUnreadConstraints || decision === undefined || onlySide(ranking, context) === "far")
+    return undefined;
+  const good = context.allowed.filter(({ rank }) => isGood(rank));
+  return otherRegionWarning(decision, new Set(good.map((client) => nameOf(client, context))));
+}
+
+/** The blocks of `--spread` prefer no rank within a side. */
+function areEquallyGood(own: ClientRank, other: ClientRank, { blocks, hasSideSpread }: RankedGroup): boolean {
+  if (!isGood(own.rank) || (hasSideSpread && sideOf(own) !== sideOf(other))) return false;
+  return blocks === "spread" || own.rank === other.rank;
+}
+
+function fixBySides(ranking: GroupRanking, context: GatheringContext): string {
+  const { hasSideSpread, blocks } = ranking.group;
+  const move = context.followsAnywhere ? "IBRL moves some of them once that is safe." : stopAdvice(ranking);
+  if (hasSideSpread) return blocks === "mixed" ? `Replace the job's mixed blocks first. ${move}` : move;
+  if (ranking.group.ownRules.includes(`spread on ${sideAttribute(ranking.policy)}`)) return stopAdvice(ranking);
+  const render = renderCommand(ranking, { spread: true }, context);
+  return `To use other zones too, replace all of the policy's blocks with the output of \`${render}\`, and run the job. ${move}`;
 }
 
 function fixByOwnSpread(ranking: GroupRanking, hasOtherZones: boolean): string {
@@ -71,9 +139,21 @@ function fixByOwnSpread(ranking: GroupRanking, hasOtherZones: boolean): string {
   return `To prevent that, run the job with a spread block over ${attribute}. ${stopAdvice(ranking)}`;
 }
 
-function stopAdvice({ job, group }: GroupRanking): string {
-  const stop = `nomad alloc stop ${namespaceFlag(job)}${withoutCanaries(group)[0]?.id.slice(0, 8)}`;
+function stopAdvice(ranking: GroupRanking): string {
+  const stop = stopCommand(ranking, withoutCanaries(ranking.group)[0]?.id ?? "");
   return `A spread places only new allocations, so stop up to half of the old ones, one at a time, as with \`${stop}\`.`;
+}
+
+function stopCommand({ job }: GroupRanking, allocationId: string): string {
+  return `nomad alloc stop ${namespaceFlag(job)}${allocationId.slice(0, 8)}`;
+}
+
+function nameOf({ id, name }: ClientRank, { names }: GatheringContext): string {
+  return names.get(id) ?? name ?? id;
+}
+
+function zoneOf(client: ClientRank | undefined, { names, sites }: GatheringContext): string | undefined {
+  return client && sites?.of(names.get(client.id) ?? "")?.zone;
 }
 
 /** Returns the client of each allocation, or undefined for one without a rank. */

@@ -1,9 +1,17 @@
 /** Names a task group, and says briefly what keeps it from its best nodes, for the list of jobs and the web UI. */
+import { groupByKey } from "../../../base/group-by.js";
 import type { GroupExplanation, JobExplanation } from "./job-explanation.js";
+
+const labelsOf = (groups: readonly { label: string }[]) => [...new Set(groups.map(({ label }) => label))];
 
 export function groupLabel(job: JobExplanation, group: GroupExplanation): string {
   const namespace = job.namespace === "default" ? "" : `${job.namespace}/`;
   return `${namespace}${job.job}${job.groups.length > 1 ? `.${group.group}` : ""}`;
+}
+
+/** Returns each reason once, with the groups to which it applies. */
+export function shareReasons(remarks: readonly { label: string; reason: string }[]) {
+  return [...groupByKey(remarks, ({ reason }) => reason)].map(([reason, same]) => ({ labels: labelsOf(same), reason }));
 }
 
 /** The leader's reason for a stay often names the problem or the pause already. */
@@ -11,6 +19,35 @@ export function obstacleLines(group: GroupExplanation): string[] {
   const reasons = reasonsOf(group);
   const isNew = (line: string) => !reasons.some((reason) => reason.includes(line));
   return [...group.problems.filter(isNew), ...group.pauses.filter(isNew), ...reasons];
+}
+
+/** Leaves out the warnings and notes that are part of the `shown` lines. */
+export function adviceLines(
+  { warnings, moveNotes, crowdingNote }: GroupExplanation,
+  shown: readonly string[],
+): string[] {
+  const isNew = (text: string) => !shown.some((line) => line.includes(text));
+  return [
+    ...warnings.filter(isNew).map((one) => `Warning: ${one}`),
+    ...moveNotes
+      .concat(crowdingNote ?? [])
+      .filter(isNew)
+      .map((one) => `Note: ${one}`),
+  ];
+}
+
+/** Returns one warning for all groups with outdated or mixed blocks, or nothing if there is no such group. */
+export function outdatedBlocksAdvice(groups: readonly { label: string; group: GroupExplanation }[]) {
+  const outdated = groups.filter(({ group }) => group.renderCommand !== null);
+  const byCommand = groupByKey(outdated, ({ group }) => group.renderCommand);
+  const commands = [...byCommand].map(
+    ([command, same]) => `\`${command}\`${byCommand.size > 1 ? ` (${labelsOf(same).join(", ")})` : ""}`,
+  );
+  const reason =
+    "Warning: The job has outdated blocks of `policy render`, or a mixture of blocks. When a zone is full, Nomad can then " +
+    "pile allocations onto one client, or use a faulty one. Replace all of them, in the job and in its groups, " +
+    `with the output of ${commands.join(" or ")}.`;
+  return outdated.length === 0 ? [] : [{ labels: labelsOf(outdated), reason }];
 }
 
 /** Returns the first obstacle, because the later ones matter only once it is gone. */

@@ -5,6 +5,8 @@ import { failuresOf } from "../../../policy/explain/no-match.js";
 import { EQUALLY_GOOD_TEXT, reasonsRankedLower } from "../../../policy/explain/why.js";
 import { amongOf, formatAmong } from "../../../policy/file/among.js";
 import type { Target } from "../../placement/targets/target.js";
+import type { RenderedBlocks } from "../follow/sides.js";
+import type { StayReason } from "../moves/stay-reason.js";
 import { rankByBands } from "../ranks/bands.js";
 import { isClearlyWorse, RANK, type Rank } from "../ranks/rank.js";
 import {
@@ -16,9 +18,9 @@ import {
 } from "../ranks/standings.js";
 import type { Sites } from "../sites/site-latencies.js";
 import { allowedClients, alternativesTo, findMismatch, type GroupRanking } from "./allowed-nodes.js";
-import { type FixContext, fixLines } from "./fix.js";
+import { type FixContext, fixLines, renderCommand } from "./fix.js";
 import { type FollowingInputs, followingOf, type GroupFollowing, healthyMoveFrom } from "./following.js";
-import { balanceOf, gatheringNote, idleSpreadNote } from "./gathering.js";
+import { balanceOf, crowdingNote, gatheringNote, idleSpreadNote, onlySide, remoteWarning } from "./gathering.js";
 import { deploymentWait, jobFileNotes, moveOutlook, rankNotes } from "./group-notes.js";
 import type { ClientRank, RankedJob } from "./ranked-job.js";
 
@@ -49,6 +51,12 @@ export interface GroupExplanation extends GroupFollowing {
   moveNotes: string[];
   /** Present if the group runs in one zone or on one client, although it may use others. It includes the fix. */
   gatheringNote: string | null;
+  /** Present if one client runs half of the group, while an equally good one runs none. It includes the fix. */
+  crowdingNote: string | null;
+  /** The blocks of `policy render` that the group has. It is null without any, or if a sidecar of 0.12 read the job. */
+  blocks: RenderedBlocks | null;
+  /** The command that prints today's blocks, if the group has outdated or mixed ones. */
+  renderCommand: string | null;
   /** The services with a port but no check, if other services of the group have one. */
   uncheckedServices: readonly string[];
   /** The node that an allocation is leaving in a healthy move. The JSON omits it. */
@@ -94,7 +102,7 @@ export interface ExplanationInputs extends FixContext, FollowingInputs {
   readsConsul?: boolean;
   /** Keyed by policy, without those that could not be applied. */
   decisions: ReadonlyMap<string, RankDecision>;
-  /** This reader cannot see the services of these policies, so its values would not explain the leader's ranks. */
+  /** This reader cannot see the services of these policies, so its values might not explain the leader's ranks. */
   incomparable: readonly string[];
   /** The leader's targets by policy. */
   targets?: ReadonlyMap<string, readonly Target[]>;
@@ -120,6 +128,9 @@ interface Comparison {
 }
 
 const MAX_BETTER_NODES = 5;
+const OUTDATED_BLOCKS = new Set<RenderedBlocks | null>(["released-plain", "released-spread", "mixed"]);
+/** With these reasons, the leader has stopped trying to move an allocation. */
+const GIVEN_UP = new Set<string | undefined>(["too-many-misses", "no-lasting-gain"] satisfies StayReason["code"][]);
 
 export function explainJob(job: RankedJob, inputs: ExplanationInputs): JobExplanation {
   const groups = job.groups.flatMap((group) =>
@@ -137,7 +148,7 @@ export function explainJob(job: RankedJob, inputs: ExplanationInputs): JobExplan
 
 function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupExplanation {
   const { job, group, policy } = ranking;
-  const { sites, readsConsul } = inputs;
+  const { readsConsul } = inputs;
   const allowed = allowedClients(ranking);
   const mismatch = allowed.length === 0 ? undefined : findMismatch(allowed, ranking);
   const names = new Map(
@@ -156,14 +167,19 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
   const following = followingOf(job, group, { ...inputs, stays });
   const outlook = moveOutlook(allowed, ranking, readsConsul);
   const followsAnywhere = following.follows && !outlook.staysInDatacenter && !ranking.isByDatacenter;
-  const gathering = { allowed, names, sites, followsAnywhere };
+  const gathering = { ...inputs, allowed, names, followsAnywhere };
+  const spread = group.hasSideSpread === true && onlySide(ranking, gathering) === undefined;
+  const { blocks = null } = group;
+  // Another warning has the commands for a group with several policies.
+  const isOutdated = OUTDATED_BLOCKS.has(blocks) && group.policies.length === 1;
   return {
     group: group.name,
     policy: policy || null,
     ...following,
+    warnings: following.warnings.concat(remoteWarning(ranking, inputs.decisions.get(policy), gathering) ?? []),
     areRanksCurrent: inputs.currentPolicies.includes(policy),
     reasonNotSteered: fixable?.reason ?? null,
-    cure: fixable === undefined ? [] : fixLines(fixable, ranking, inputs),
+    cure: fixable === undefined ? [] : fixLines(fixable, ranking, spread, inputs),
     deploymentWait: deploymentWait(job, group) ?? null,
     notes: [
       ...(fixable === undefined ? rankNotes(allowed, ranking, usedIds) : []),
@@ -172,6 +188,9 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
     ...outlook,
     moveNotes: outlook.moveNotes.concat(idleSpreadNote(ranking, gathering) ?? []),
     gatheringNote: gatheringNote(ranking, gathering) ?? null,
+    crowdingNote: crowdingNote(ranking, gathering) ?? null,
+    blocks,
+    renderCommand: isOutdated ? renderCommand(ranking, { spread }, inputs) : null,
     uncheckedServices: group.uncheckedServices ?? [],
     movingFrom: healthyMoveFrom(job, group, inputs),
     count: group.count ?? null,
@@ -207,7 +226,7 @@ function explainAllocation(
   comparison: Comparison,
   { warned, stays, failedJobs }: ExplanationInputs,
 ): AllocationExplanation {
-  const { ranking, names, decision, ownRanks, isMismatched, balance } = comparison;
+  const { ranking, names, decision, ownRanks, isMismatched } = comparison;
   const own = ranking.clients.find(({ id }) => id === clientId);
   const node = names.get(clientId) ?? null;
   const fault = warned.get(node ?? "") ?? null;
@@ -222,7 +241,7 @@ function explainAllocation(
     // A borrower has no values to compare.
     return own?.isBorrowed ? [] : whyWorse(node, other, isOtherBorrowed ? undefined : decision, warned);
   };
-  const leadersReason = stays.find((stay) => stay.allocationId === allocationId)?.reason;
+  const stay = stays.find((one) => one.allocationId === allocationId);
   return {
     allocationId,
     clientId,
@@ -233,13 +252,21 @@ function explainAllocation(
     isBorrowed: own?.isBorrowed === true,
     isCanary: ranking.group.canaries?.ids.includes(allocationId) === true,
     isOnBestNode: isMismatched && ownRanks === undefined ? null : isBest,
-    isFarByDesign: own?.isFar === true && !isBest && fault === null && (balance === "even" || balance === "near"),
+    isFarByDesign:
+      own !== undefined && !isBest && fault === null && !GIVEN_UP.has(stay?.code) && isWantedFar(own, comparison),
     betterNodes: better.map(({ id, name, rank, isBorrowed = false }) => {
       const other = names.get(id) ?? name ?? id;
       return { node: other, rank, isBorrowed, why: whyWorseThan(other, isBorrowed) };
     }),
-    reasonToStay: (own && reasonToStay(own, leadersReason, comparison)) ?? null,
+    reasonToStay: (own && reasonToStay(own, stay?.reason, comparison)) ?? null,
   };
+}
+
+/** Only the spread of release 0.12 tells far clients apart, and so lets the leader move an allocation to a better one. */
+function isWantedFar(own: ClientRank, { allowed, ranking, balance }: Comparison): boolean {
+  if (own.isFar !== true || (balance !== "even" && balance !== "near")) return false;
+  const isBetterFar = ({ isFar, rank }: ClientRank) => isFar === true && isClearlyWorse(own.rank, rank);
+  return ranking.group.blocks !== "released-spread" || !alternativesTo(own, allowed, ranking).some(isBetterFar);
 }
 
 /** If the ranks do not fit the group, only its best nodes are named. */

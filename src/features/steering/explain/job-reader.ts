@@ -14,7 +14,7 @@ import { isGood, RANK, rankKey, sideKey } from "../ranks/rank.js";
 import { policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
 import { stayText } from "../moves/stay-reason.js";
 import { canCancelRanks, ownRulesOf } from "../follow/own-rules.js";
-import { hasSideSpread } from "../follow/sides.js";
+import { hasSideSpread, renderedBlocksOf } from "../follow/sides.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { allowedClients } from "./allowed-nodes.js";
 import { groupHealth } from "./group-health.js";
@@ -72,6 +72,7 @@ export class RankedJobReader {
           reasonNotToFollow: obstacle && stayText(obstacle, Date.now()),
           callerWarning: obstacle === undefined ? callerWarning(members) : undefined,
           canaries: canaries.get(groupName),
+          blocks: renderedBlocksOf(group),
         }),
         ...(isJudged && { count: group.count }),
         ...groupHealth(isJudged ? group.count : 0, judged, (one) => healthOf(one).problem),

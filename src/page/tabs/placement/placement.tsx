@@ -100,7 +100,7 @@ function Overview({ policies, scope, gaps, picture, onChoose }: PagePlacement & 
 }
 
 function Reasons(picture: PolicyPicture) {
-  const { policy, status, stays, pauses } = picture;
+  const { policy, status, stays, advice, pauses } = picture;
   const warnings = rankStatusWarnings(policy, status);
   const homeRanks = homeZones(picture).flatMap(({ nodes }) => nodes.flatMap(({ rank }) => rank ?? []));
   const lag =
@@ -110,14 +110,15 @@ function Reasons(picture: PolicyPicture) {
     <>
       <Lines title="Paused" lines={pauses} />
       <Lines title="Ranks" lines={isBehind ? [lag, ...warnings] : warnings} />
-      <Lines title="Why allocations stay" lines={stays.map(({ labels, reason }) => `${jobsText(labels)}: ${reason}`)} />
+      <Lines title="Why allocations stay" lines={stays.map(sharedLine)} />
+      <Lines title="What to check" lines={advice.map(sharedLine)} />
     </>
   );
 }
 
-function jobsText(labels: readonly string[]): string {
+function sharedLine({ labels, reason }: PolicyPicture["stays"][number]): string {
   const more = labels.length - MAX_NAMED_JOBS;
-  return labels.slice(0, MAX_NAMED_JOBS).join(", ") + (more > 0 ? ` and ${more} more` : "");
+  return `${labels.slice(0, MAX_NAMED_JOBS).join(", ")}${more > 0 ? ` and ${more} more` : ""}: ${reason}`;
 }
 
 function FirstSteps() {

@@ -23,6 +23,8 @@ export interface PolicyPicture {
   total: number;
   /** Why allocations stay, with the groups to which each reason applies. */
   stays: { labels: string[]; reason: string }[];
+  /** The warnings and notes of `cluster explain`, with the groups to which each applies. */
+  advice: { labels: string[]; reason: string }[];
   pauses: readonly string[];
   /** Undefined if no leader ranks by the policy. */
   status: RankStatus | undefined;

@@ -1,9 +1,12 @@
 /** Reduces a job to what the web UI may show. Every local user can open that page, and a job file can hold secrets. */
+import { type NodeRequirement, requirementsByGroup } from "../../../../agents/nomad/node-filters.js";
 import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
+import { omitUndefined } from "../../../../base/omit-undefined.js";
 import type { RankedJob } from "../../explain/ranked-job.js";
 import { policiesOf, reasonNotToFollow } from "../../follow/follow-rules.js";
-import { hasSideSpread } from "../../follow/sides.js";
+import { hasSideSpread, renderedBlocksOf } from "../../follow/sides.js";
 import { type GroupObstacle, stayText } from "../../moves/stay-reason.js";
+import { policyOfAttribute } from "../../ranks/rank.js";
 
 /** The words of other obstacles can quote the job file, such as the path of a mount. */
 const PUBLIC_OBSTACLES: readonly GroupObstacle["code"][] = [
@@ -16,8 +19,10 @@ const PUBLIC_OBSTACLES: readonly GroupObstacle["code"][] = [
 /** Returns the job without allocations and ranks, or undefined if it names no policy. */
 export function outlineOf(job: MovableJob, nowMs: number): RankedJob | undefined {
   const { namespace, jobId, isParent, datacenters, pool, crossesDatacenters } = job;
+  const requirements = requirementsByGroup(job.document);
   const groups = [...job.groups].map(([name, group]) => {
     const obstacle = reasonNotToFollow(job, group);
+    const required = requirements.get(name) ?? [];
     return {
       name,
       policies: policiesOf(group),
@@ -25,9 +30,14 @@ export function outlineOf(job: MovableJob, nowMs: number): RankedJob | undefined
       ...(job.isService && { count: group.count }),
       crossesDatacenters: group.crossesDatacenters,
       hasSideSpread: hasSideSpread(group),
+      ...omitUndefined({ blocks: renderedBlocksOf(group) }),
+      hasUnreadConstraints: required.some((one) => !isOnRank(one) && !one.isImplicit),
       copies: [],
       ownRules: [],
-      requirements: [],
+      // The constraint of `policy render --hard` holds no secret, and rules out only refused nodes.
+      requirements: required
+        .filter(isOnRank)
+        .map(({ name: text, constraint }) => ({ name: text, ...omitUndefined({ constraint }), excludedIds: [] })),
       problems: [],
       hasUnreadChecks: false,
       canCancelRanks: false,
@@ -35,6 +45,10 @@ export function outlineOf(job: MovableJob, nowMs: number): RankedJob | undefined
   });
   if (groups.every(({ policies }) => policies.length === 0)) return undefined;
   return { namespace, jobId, isParent, datacenters, pool: pool || "default", crossesDatacenters, groups, rankings: [] };
+}
+
+function isOnRank({ constraint }: NodeRequirement): boolean {
+  return policyOfAttribute(constraint?.attribute ?? "") !== undefined;
 }
 
 function obstacleText(obstacle: GroupObstacle, nowMs: number): string {

@@ -5,8 +5,14 @@ import type { Decision } from "../../../../policy/decide.js";
 import { mainValueText } from "../../../../policy/explain/why.js";
 import { selectorName } from "../../../../policy/file/service-selector.js";
 import { selectorsOf } from "../../../placement/targets/target.js";
-import { groupLabel, obstacleLines } from "../../explain/group-summary.js";
-import { explainJob } from "../../explain/job-explanation.js";
+import {
+  adviceLines,
+  groupLabel,
+  obstacleLines,
+  outdatedBlocksAdvice,
+  shareReasons,
+} from "../../explain/group-summary.js";
+import { explainJob, type GroupExplanation } from "../../explain/job-explanation.js";
 import { type LeaderState, movesIn } from "../../explain/leader-state.js";
 import type { ClientRank, RankedJob } from "../../explain/ranked-job.js";
 import type { Sites } from "../../sites/site-latencies.js";
@@ -21,7 +27,7 @@ export interface PictureInput {
   sites: Sites;
   /** The network fault of each node that has one. */
   warned: ReadonlyMap<string, string>;
-  /** The policy's scores without its target. Undefined for a WebAssembly module, or if the policy is gone. */
+  /** The policy's scores, with the target where the leader has located it. Undefined for a WebAssembly module, or if the policy is gone. */
   decision: Decision | undefined;
   leader: LeaderState;
   /** The jobs that name the policy. Undefined if Nomad did not list the jobs. */
@@ -34,6 +40,8 @@ interface ShownGroup {
   total: number;
   allocations: LocatedAllocation[];
   reasons: string[];
+  /** Absent if Nomad did not list the jobs. */
+  explanation?: GroupExplanation;
 }
 
 export function pictureOf(input: PictureInput): PolicyPicture {
@@ -44,25 +52,28 @@ export function pictureOf(input: PictureInput): PolicyPicture {
   const places = target?.places.filter(({ how }) => how !== "unknown") ?? [];
   const groups = jobs === undefined ? groupsInLedger(input) : groupsOf(jobs, input);
   const stays = groups.flatMap(({ label, reasons }) => reasons.map((reason) => ({ label, reason })));
+  const explained = groups.flatMap(({ label, explanation: group }) => (group ? { label, group } : []));
+  const advice = groups.flatMap(({ label, explanation, reasons }) =>
+    explanation ? adviceLines(explanation, reasons).map((reason) => ({ label, reason })) : [],
+  );
   return {
     policy,
     target: target && selectorName(target.selector),
     zones: zonesOf(rankedNodes(groups, input), places, sites),
     groups: jobs === undefined ? 0 : groups.length,
     total: groups.reduce((sum, { total }) => sum + total, 0),
-    stays: [...groupByKey(stays, ({ reason }) => reason)]
-      .filter(([reason]) => !pauses.includes(reason))
-      .map(([reason, same]) => ({ reason, labels: [...new Set(same.map(({ label }) => label))] })),
+    stays: shareReasons(stays).filter(({ reason }) => !pauses.includes(reason)),
+    advice: [...shareReasons(advice), ...outdatedBlocksAdvice(explained)],
     pauses,
     status,
   };
 }
 
 function groupsOf(jobs: readonly RankedJob[], input: PictureInput): ShownGroup[] {
-  const { policy, nodes, clients, decision, warned, leader } = input;
+  const { policy, nodes, sites, clients, decision, warned, leader } = input;
   const allocationsOf = allocationFinder(nodes, leader.ledger);
   const decisions = new Map(decision && [[policy, decision]]);
-  const inputs = { ...leader.inputs, nodes, warned, decisions, incomparable: [policy], sourceArguments: [] };
+  const inputs = { ...leader.inputs, nodes, sites, warned, decisions, incomparable: [policy], sourceArguments: [] };
   return jobs.flatMap((job) => {
     const located = new Map(job.groups.map(({ name }) => [name, allocationsOf({ ...job, group: name })]));
     const groups = job.groups.map((group) => ({
@@ -79,6 +90,7 @@ function groupsOf(jobs: readonly RankedJob[], input: PictureInput): ShownGroup[]
           label: groupLabel(explained, group),
           total: Math.max(present.length, group.count ?? 0),
           allocations,
+          explanation: group,
           // Without ranks, every allocation would seem to be on a worse node.
           reasons: clients.length === 0 && group.areRanksCurrent ? [] : obstacleLines(group),
         };
@@ -115,7 +127,7 @@ function rankedNodes(groups: readonly ShownGroup[], { nodes, clients, decision, 
   const viewsById = new Map(
     nodes.flatMap((view) => (view.state?.record.nomadNodeId ? [[view.state.record.nomadNodeId, view]] : [])),
   );
-  // Even a price depends on where the target is, which the decision does not know.
+  // A policy with a target shows each zone's round trip instead.
   const hasTarget = selectorsOf({ spawn: decision?.applied.at(-1)?.evaluator }).length > 0;
   const hasLabels = nodes.some(({ state }) => state?.record.zone !== undefined);
   return [...new Set([...viewsById.keys(), ...clientsById.keys()])].map((id) => {

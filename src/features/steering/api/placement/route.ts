@@ -7,7 +7,7 @@ import { nodesWithWarnings } from "../../../../policy/node-warnings.js";
 import { Semaphore } from "../../../../runtime/limits/semaphore.js";
 import { PlacementError } from "../../../placement/placement-error.js";
 import type { StoredDocument, StoredRecords } from "../../../placement/stored-records.js";
-import { selectorsOf } from "../../../placement/targets/target.js";
+import { selectorsOf, servicesOf } from "../../../placement/targets/target.js";
 import { leaderStateOf } from "../../explain/leader-state.js";
 import type { RankedJob } from "../../explain/ranked-job.js";
 import { NamedPolicies } from "../../ranks/policies/named-policies.js";
@@ -102,9 +102,10 @@ export class PlacementReader {
       if (error instanceof PlacementError) return undefined;
       throw error;
     });
-    // A WebAssembly module has no value to show, so it is never run here.
-    const decision = spawn?.policy && (await decideForRanks({ nodes, policies: { spawn }, sites, nowMs }));
     const leader = leaderStateOf(documents, [policy], nowMs);
+    const services = servicesOf(leader.statusOf(policy)?.targets ?? []);
+    // A WebAssembly module has no value to show, so it is never run here.
+    const decision = spawn?.policy && (await decideForRanks({ nodes, policies: { spawn }, services, sites, nowMs }));
     const jobs = known.jobs?.filter((job) => policiesIn(job).includes(policy));
     const warned = nodesWithWarnings(nodes, nowMs, cache);
     return {

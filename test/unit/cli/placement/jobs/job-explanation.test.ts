@@ -2,7 +2,7 @@ import { jobExplanationText } from "../../../../../src/cli/placement/jobs/job-ex
 import { explainJob, type ExplanationInputs } from "../../../../../src/features/steering/explain/job-explanation.js";
 import { RankedJobReader } from "../../../../../src/features/steering/explain/job-reader.js";
 import { parseRankedJob } from "../../../../../src/features/steering/explain/ranked-job.js";
-import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
+import { guardSpread, rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import type { Rank } from "../../../../../src/features/steering/ranks/rank.js";
 import { candidate, decideOver, evaluator } from "../../../../harness/candidates.js";
@@ -29,7 +29,7 @@ async function explained(
   const job = model.addJob("api", on, {
     followsRanks,
     fields,
-    group: { Affinities: rankAffinities("near"), ...group },
+    group: { Affinities: rankAffinities("near"), Spreads: [guardSpread("near")], ...group },
   });
   Object.assign(job.allocations.at(-1)!, last);
   const userJobs = { clientsOutside: async () => [], unpromotedCanaries: async () => new Map() };

@@ -9,9 +9,16 @@ import { jobOverviewText } from "../../../../../src/cli/placement/jobs/job-overv
 import { explainJob, type ExplanationInputs } from "../../../../../src/features/steering/explain/job-explanation.js";
 import { RankedJobReader } from "../../../../../src/features/steering/explain/job-reader.js";
 import { parseRankedJob } from "../../../../../src/features/steering/explain/ranked-job.js";
-import { rankAffinities, rankConstraint } from "../../../../../src/features/steering/ranks/blocks.js";
+import {
+  guardSpread,
+  healthyAffinity,
+  rankAffinities,
+  rankConstraint,
+  sideSpread,
+} from "../../../../../src/features/steering/ranks/blocks.js";
 import { evenSideSpread } from "../../../../harness/released-blocks.js";
 import { findSites } from "../../../../../src/features/steering/sites/site-latencies.js";
+import type { CandidateLink } from "../../../../../src/policy/evaluate/candidate.js";
 import { candidate, decideOver, evaluator } from "../../../../harness/candidates.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 
@@ -41,6 +48,7 @@ const CLIENTS = LATENCIES_MS.map((_, i) => ({
   Datacenter: ["east", "east", "west", "north", "north", "north"][i],
   NodePool: i === 5 ? "edge" : "default",
 }));
+const PLAIN_BLOCKS = { Affinities: rankAffinities("fast"), Spreads: [guardSpread("fast")] };
 const where = (LTarget: string, Operand: string, RTarget = "") => ({ Constraints: [{ LTarget, Operand, RTarget }] });
 const ON_WORKERS = { group: where("${node.class}", "=", "worker"), failing: { worker: [1, 2] } };
 
@@ -56,7 +64,7 @@ function scriptedNomad({
   deployment,
 }: Setting) {
   const filters: string[] = [];
-  const TaskGroups = [{ Name: "web", Count: 3, Affinities: rankAffinities("fast"), ...group }];
+  const TaskGroups = [{ Name: "web", Count: 3, ...PLAIN_BLOCKS, ...group }];
   const Meta = { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" };
   const running = {
     TaskGroup: "web",
@@ -94,7 +102,10 @@ function scriptedNomad({
 }
 
 async function explanationOf(setting: Setting, name = { namespace: "default", jobId: "api" }) {
-  const read = await scriptedNomad(setting).reader.read(name);
+  return explainRead(await scriptedNomad(setting).reader.read(name), setting);
+}
+
+async function explainRead(read: unknown, setting: Partial<Setting>) {
   const spawn = evaluator({ tags: setting.tags ?? [], scoring: { latency_weight: 1 } });
   const candidates = LATENCIES_MS.map((ms, i) => candidate(i + 1, { latencyUs: ms * 1_000 }));
   return explainJob(parseRankedJob(Buffer.from(JSON.stringify(read))), {
@@ -312,7 +323,7 @@ describe("both forms of cluster explain, before a failover", () => {
     {
       group: { Affinities: [...rankAffinities("fast"), ...rankAffinities("cache")] },
       follows: "no",
-      says: "round trips. Keep only the affinities of `hypercore policy render fast` or of `hypercore policy render cache`.",
+      says: "round trips. Replace the blocks of all policies with the output of either `hypercore policy render fast` or `hypercore policy render cache`.",
     },
   ])("say: $says", async ({ follows, says, ...setting }) => {
     const job = await explanationOf({ on: [1, 1, 2], ...setting });
@@ -343,7 +354,11 @@ const ZONED = {
     atMs: 0,
   }),
 };
-const SPREAD = { Spreads: [evenSideSpread("fast")] };
+const SPREAD = {
+  Affinities: [healthyAffinity("fast")],
+  Spreads: [sideSpread("fast"), guardSpread("fast", { spread: true })],
+};
+const RELEASED_SPREAD = { Spreads: [evenSideSpread("fast")] };
 
 describe("a group with the spread over the sides", () => {
   test.each([
@@ -373,23 +388,57 @@ describe("a group with the spread over the sides", () => {
   });
 
   test("keeps the spread in the fix for ranks that do not fit", async () => {
-    const text = await explained({ on: [5], ...ON_WORKERS, group: { ...ON_WORKERS.group, ...SPREAD } });
-    expect(text).toContain("hypercore policy render fast-class-worker --spread");
+    const setting = { on: [5], ...ON_WORKERS, group: { ...ON_WORKERS.group, ...SPREAD } };
+    expect(await explained({ ...setting, far: [4, 5] })).toContain("policy render fast-class-worker --spread\n");
+    expect(await explained({ ...setting, far: [3, 4, 5] })).toContain("policy render fast-class-worker\n");
+  });
+
+  test.each(["too-many-misses", "no-lasting-gain"])("is not far by design after the leader's %s", async (code) => {
+    const stays = [{ allocationId: "alloc-0", code, reason: "It gained nothing." }];
+    for (const form of [explained, listed]) {
+      const text = await form({ ...ZONED, on: [3, 1, 2], group: SPREAD, stays });
+      expect(text).toMatch(/^(?!.*by design).*some allocations cannot move|^(?!.*by design).*not now/s);
+      expect(text).toContain(": It gained nothing.");
+    }
+  });
+
+  test("is far by design beside a better far client only if its blocks treat those alike", async () => {
+    const isByDesign = async (group: object) =>
+      (await explanationOf({ ...ZONED, on: [5, 1, 2], group })).groups[0]?.copies[0]?.isFarByDesign;
+    expect([await isByDesign(SPREAD), await isByDesign(RELEASED_SPREAD)]).toEqual([true, false]);
   });
 
   test.each<Setting & { cause: RegExp }>([
     { on: [1, 1, 2], far: [], cause: /is known to be outside the target's zone.*--zone-from-datacenter/ },
     { on: [4, 5, 5], job: { Datacenters: ["north"] }, cause: /is in the target's zone\./ },
-  ])("is told that the spread has no effect if no client $cause", async ({ cause, ...setting }) => {
+  ])("is told to render without --spread if no client $cause", async ({ cause, ...setting }) => {
     for (const form of [explained, listed])
       expect(await form({ ...ZONED, group: SPREAD, ...setting })).toMatch(
-        new RegExp(`spread has no effect.*${cause.source}`),
+        new RegExp(
+          `(?=.*${cause.source}).*prefer none of these clients.* output of \`hypercore policy render fast\`\\.`,
+        ),
       );
   });
 
-  test("is not told to label the zones while one is down", async () => {
-    const sites = { ...ZONED.sites, hasLostZone: true };
-    expect(await explained({ ...ZONED, on: [1, 1, 2], far: [], group: SPREAD, sites })).not.toContain("label them");
+  test.each<Partial<Setting>>([{ sites: { ...ZONED.sites, hasLostZone: true } }, { ranks: [1, 1, 6, 6, 6, 1] }])(
+    "keeps its spread while the other zones are down or faulty (case %#)",
+    async (outage) => {
+      const setting = { ...ZONED, on: [1, 1, 2], far: [], ...outage };
+      expect(await explained({ ...setting, group: SPREAD })).not.toMatch(/label them|policy render/);
+      expect(await explained({ ...setting, group: RELEASED_SPREAD })).toContain(
+        "`hypercore policy render fast --spread`",
+      );
+    },
+  );
+
+  test("is recognized in the answer of a sidecar of release 0.12, and gets no advice on its blocks", async () => {
+    const { reader } = scriptedNomad({ on: [1, 1, 2], far: ZONED.far, group: SPREAD });
+    const read = await reader.read({ namespace: "default", jobId: "api" });
+    const ownRules = SPREAD.Spreads.map(({ Attribute }) => `spread on ${Attribute}`);
+    const groups = read?.groups.map((group) => ({ ...group, blocks: undefined, hasSideSpread: false, ownRules }));
+    const job = await explainRead({ ...read, groups }, ZONED);
+    expect(jobExplanationText(job, PLAIN)).toMatch(/^(?!.*(policy render|competes)).*IBRL moves some of them/s);
+    expect(job.groups[0]).toMatchObject({ blocks: null, renderCommand: null });
   });
 
   test("shows why the leader has not spread it out", async () => {
@@ -405,6 +454,8 @@ describe("a gathered group", () => {
     { on: [2, 2, 2], job: { Meta: {} }, note: /on one client, node-2.*--spread.*`nomad alloc stop alloc-0`/ },
     { on: [1, 1, 2], job: { Meta: {} }, group: SPREAD, note: /fail with it. A spread places only new.*alloc stop/ },
     { on: [1, 1, 2], job: { Meta: { ibrl_follow_ranks: "true" } }, note: /alloc stop/ },
+    { on: [1, 1, 2], group: SPREAD, note: /^(?!.*--spread).*fail with it. IBRL moves/s },
+    { on: [1, 1, 2], group: { Spreads: SPREAD.Spreads }, note: /Replace the job's mixed blocks first. IBRL moves/ },
     { on: [4, 5, 5], far: [], note: /in one zone, north.*the attribute that has your zones.*alloc stop/ },
     { on: [1, 1, 1], job: { Datacenters: ["east"] }, note: /on one client.*over \$\{node.unique.id\}/ },
   ])("gets the note $note", async ({ note, ...setting }) => {
@@ -426,9 +477,109 @@ describe("a gathered group", () => {
     const api = await explanationOf({ ...ZONED, on: [1, 1, 2] });
     const shop = await explanationOf({ ...ZONED, on: [2, 2, 2], job: { Meta: {} } });
     expect(jobOverviewText([api, { ...shop, job: "shop" }], PLAIN)).toMatch(
-      /yes\n.*no\n\napi, shop: Note: All .*--spread`\.$/,
+      /yes\n.*no\n\napi, shop: Note: All .*says what to do\.$/,
     );
   });
+});
+
+describe("a group with outdated blocks", () => {
+  const hard = { Constraints: [rankConstraint("fast")] };
+
+  test.each<Partial<Setting> & { blocks: string; flags: string }>([
+    { group: { Spreads: [] }, blocks: "released-plain", flags: "" },
+    { group: RELEASED_SPREAD, job: hard, blocks: "released-spread", flags: " --spread --hard" },
+    { group: { ...RELEASED_SPREAD, Count: 1 }, on: [1], blocks: "released-spread", flags: " --count 1" },
+    { group: RELEASED_SPREAD, far: [], blocks: "released-spread", flags: "" },
+    { group: { Spreads: SPREAD.Spreads }, sourceArguments: ["--consul"], blocks: "mixed", flags: " --spread --consul" },
+    { group: SPREAD, job: { Affinities: rankAffinities("fast") }, blocks: "mixed", flags: " --spread" },
+  ])("gets the command for $blocks blocks, with$flags", async ({ blocks, flags, ...setting }) => {
+    const job = await explanationOf({ ...ZONED, on: [3, 1, 2], ...setting });
+    const renderCommand = `hypercore policy render fast${flags}`;
+    expect(jobDocument(job).groups[0]).toMatchObject({ blocks, renderCommand });
+    for (const text of [jobExplanationText(job, PLAIN), jobOverviewText([job], PLAIN)])
+      expect(text).toMatch(new RegExp(`Warning: .*outdated blocks.*output of \`${renderCommand}\`\\.$`));
+  });
+
+  test("shares one line of the list with the others", async () => {
+    const groups = { api: RELEASED_SPREAD, blog: { Spreads: [] }, cart: SPREAD, docs: { Spreads: SPREAD.Spreads } };
+    const jobs = await Promise.all(
+      Object.entries(groups).map(([jobId, group]) =>
+        explanationOf({ ...ZONED, on: [3, 1, 2], group }, { namespace: "default", jobId }),
+      ),
+    );
+    expect(jobOverviewText(jobs, PLAIN).match(/.*outdated.*/g)).toEqual([
+      expect.stringMatching(/^api, blog, docs: Warning: .*fast --spread` \(api, docs\) or `.* fast` \(blog\)\.$/),
+    ]);
+  });
+
+  test("gets only the fix for ranks that do not fit, which replaces the blocks too", async () => {
+    const text = await explained({ on: [5], ...ON_WORKERS, group: { ...ON_WORKERS.group, Spreads: [], Count: 1 } });
+    expect(text.match(/policy render.*/g)).toEqual(["policy render fast-class-worker --count 1"]);
+  });
+});
+
+describe("a far client in another region", () => {
+  const links = (ms: number) => [{ state: "measured", latencyUs: ms * 1_000 } as CandidateLink];
+
+  test.each<Partial<Setting> & { warns: boolean }>([
+    { group: SPREAD, warns: true },
+    { group: RELEASED_SPREAD, incomparable: ["fast"], warns: true },
+    { group: {}, warns: false },
+    { group: SPREAD, job: { Datacenters: ["east", "west"] }, warns: false },
+    { group: { ...SPREAD, ...ON_WORKERS.group }, failing: { worker: [5] }, warns: false },
+    { group: SPREAD, job: { Datacenters: ["north"] }, warns: false },
+    { group: SPREAD, ranks: [1, 1, 3, 3, 6, 1], warns: false },
+  ])("causes a warning only if the spread can use it: $warns (case %#)", async ({ warns, ...setting }) => {
+    const candidates = [0, 0, 2, 9, 80, 150].map((ms, i) => candidate(i + 1, { links: links(ms) }));
+    const spawn = evaluator({ rules: { links: [{ service: "db", max_latency_ms: 400 }] } });
+    const decisions = new Map([["fast", await decideOver(candidates, { spawn })]]);
+    for (const form of [explained, listed])
+      expect(
+        /Warning: (.*) from the policy's target.*`datacenters`/.exec(
+          await form({ ...ZONED, on: [3, 1, 2], decisions, ...setting }),
+        )?.[1],
+      ).toBe(warns ? "node-5 is 80 ms" : undefined);
+  });
+});
+
+describe("a crowded client", () => {
+  const noteOf = async ({ group, ...setting }: Setting) =>
+    (await explanationOf({ ...ZONED, ...setting, group: { Count: setting.on.length, ...group } })).groups[0]
+      ?.crowdingNote;
+
+  test.each<Setting & { note: RegExp }>([
+    { on: [3, 1, 1, 4], note: /^node-1 runs 2 of the group's 4 .* node-2 is equally good.*`nomad alloc stop alloc-1`/ },
+    { on: [3, 3, 3, 1, 1, 1], group: SPREAD, note: /^node-1 and node-3 each run 3 of the group's 6 allocations/ },
+    { on: [5, 5, 1, 2], group: SPREAD, note: /^node-5 runs 2 .* node-3 is equally good/ },
+  ])("gets the note $note", async ({ note, ...setting }) => {
+    expect(await noteOf(setting)).toMatch(note);
+  });
+
+  test.each<Setting>([
+    { on: [1, 1, 3] },
+    { on: [1, 1, 3, 4, 5] },
+    { on: [1, 1, 2, 2] },
+    { on: [5, 5, 1, 2] },
+    { on: [1, 1, 3, 4], group: { Count: 6 } },
+    { on: [1, 1, 3, 4], ranks: [6, 6, 1, 1, 3, 1] },
+    { on: [1, 1, 3, 4], ranks: [1, 6, 3, 3, 4, 1], group: SPREAD },
+    { on: [1, 1, 3, 4], group: ON_WORKERS.group, failing: { worker: [2] } },
+    { on: [1, 1, 3, 4], deployment: { Status: "running", TaskGroups: {} } },
+  ])("is not reported for %j", async (setting) => {
+    expect(await noteOf(setting)).toBeNull();
+  });
+
+  test("is named by both forms", async () => {
+    for (const form of [explained, listed])
+      expect(await form({ ...ZONED, on: [1, 1, 3, 4], group: { ...SPREAD, Count: 4 } })).toContain(
+        "Note: node-1 runs 2",
+      );
+  });
+});
+
+test("allocations that stay for the same reason share a line", async () => {
+  const stays = ["No room.", "It waits.", "No room."].map((reason, i) => ({ allocationId: `alloc-${i}`, reason }));
+  expect(await explained({ on: [3, 4, 5], stays })).toMatch(/\nalloc-0, alloc-2: No room.\nalloc-1: It waits.$/);
 });
 
 describe("a distinct_property constraint", () => {
@@ -547,6 +698,6 @@ describe("jobOverviewText", () => {
   });
 
   test("says that a token can hide jobs, if there are none", () => {
-    expect(jobOverviewText([], PLAIN)).toMatch(/^No job has the affinities.*NOMAD_TOKEN/);
+    expect(jobOverviewText([], PLAIN)).toMatch(/^No job has the blocks.*NOMAD_TOKEN/);
   });
 });

@@ -1,6 +1,12 @@
 import type { PagePlacement } from "../../../../../../src/features/steering/api/placement/fields.js";
 import { PlacementReader } from "../../../../../../src/features/steering/api/placement/route.js";
 import { actionOf } from "../../../../../../src/features/steering/moves/move-step.js";
+import {
+  guardSpread,
+  healthyAffinity,
+  rankConstraint,
+  sideSpread,
+} from "../../../../../../src/features/steering/ranks/blocks.js";
 import { evenSideSpread } from "../../../../../harness/released-blocks.js";
 import { manualClock } from "../../../../../harness/manual-clock.js";
 import { NOW_MS } from "../../../../../harness/records.js";
@@ -15,6 +21,10 @@ import {
 
 const API = { id: "api", hosts: [1, 2, 3] };
 const REPLACED = { ...API, hosts: [1, 2, 3, 4], count: 3 };
+const SPREAD = {
+  Affinities: [healthyAffinity("near-db")],
+  Spreads: [sideSpread("near-db"), guardSpread("near-db", { spread: true })],
+};
 const MOVE = firstMove(API);
 const STAY = { attempts: [], stays: [{ allocationId: allocationId(0, 1), reason: "No better node has room for it." }] };
 
@@ -104,9 +114,50 @@ describe("PlacementReader", () => {
     { hosts: [3, 1, 2], reasons: 1 },
     { hosts: [3, 3, 4], reasons: 1 },
   ])("gives $reasons reasons for a job with the spread on the hosts $hosts", async ({ hosts, reasons }) => {
-    const jobs = [{ id: "api", hosts, group: { Spreads: [evenSideSpread("near-db")] } }];
+    const jobs = [{ id: "api", hosts, group: SPREAD }];
     const { picture } = await setUp({ jobs, far: [1, 2], ledger: { following: STAY } }).read();
     expect(picture?.stays).toHaveLength(reasons);
+  });
+
+  test("names the groups with outdated blocks in one line, with the flags that they had", async () => {
+    const group = { Spreads: [evenSideSpread("near-db")], Constraints: [rankConstraint("near-db")] };
+    const jobs = [
+      { ...API, group },
+      { ...API, id: "blog" },
+      { ...API, id: "cart", group },
+    ];
+    expect((await setUp({ jobs, far: [1, 2] }).read()).picture?.advice).toContainEqual({
+      labels: ["api", "cart"],
+      reason: expect.stringMatching(/outdated blocks.*`hypercore policy render near-db --spread --hard`\.$/) as string,
+    });
+  });
+
+  test.each([
+    { hosts: [3, 3, 1, 2], far: [1, 2], says: "node-3 runs 2 of the group's 4 allocations" },
+    { hosts: [3, 4, 1], far: [], says: "with the output of `hypercore policy render near-db`" },
+  ])("advises a group with the spread: $says", async ({ hosts, far, says }) => {
+    const { picture } = await setUp({ jobs: [{ id: "api", hosts, group: SPREAD }], far }).read();
+    expect(picture?.advice).toContainEqual({ labels: ["api"], reason: expect.stringContaining(says) as string });
+  });
+
+  test("warns a group with the spread of the clients in another region", async () => {
+    const status = databaseOn(4, "west");
+    const statuses = [{ ...status, targets: status.targets?.map((target) => ({ ...target, selector: "db" })) }];
+    const { picture } = await setUp({
+      jobs: [{ id: "api", hosts: [3, 4, 1], group: SPREAD }],
+      far: [1, 2],
+      statuses,
+    }).read();
+    expect(picture?.advice.map(({ reason }) => reason)).toEqual([
+      expect.stringMatching(/^Warning: node-1, node-2 are up to 36/),
+    ]);
+  });
+
+  test("names no client that a constraint might rule out", async () => {
+    const group = { ...SPREAD, Constraints: [{ LTarget: "${node.class}", Operand: "=", RTarget: "secret" }] };
+    const result = await setUp({ jobs: [{ id: "api", hosts: [3, 3, 1, 2], group }], far: [1, 2] }).read();
+    expect(result.picture?.advice).toEqual([]);
+    expect(JSON.stringify(result)).not.toContain("secret");
   });
 
   test("quotes nothing from a job file", async () => {
