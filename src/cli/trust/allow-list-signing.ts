@@ -79,6 +79,19 @@ export function signAllowList(input: AllowListSigningRequest): SignedAllowListEd
 }
 
 /**
+ * Warns if the sidecars of an install do not accept the key in `path`. That is no error, because sidecars that run as a
+ * service can have other operator keys. `installed` is undefined if no install has recorded its keys.
+ */
+export function unknownOperatorWarnings(key: string, path: string, installed: readonly string[] | undefined): string[] {
+  if (installed === undefined || installed.includes(key)) return [];
+  return [
+    `the sidecars of \`hypercore install\` ignore a list that is signed with ${path}, because it is not their operator key. ` +
+      "Get operator.pem from the person who installed IBRL, and run this command again with --key-file. " +
+      'To use your own key instead, follow "Replace the operator key" in docs/how-to/manage-keys.md.',
+  ];
+}
+
+/**
  * Resolves the arguments of `trust allow`: `NODE` uses the pinned key, and `NODE=KEY` the given one. `currentKeys` maps
  * each node name to the key it currently signs with. Throws UsageError, or CommandError if a bare `NODE` has no pin or
  * signs with a different key.

@@ -8,7 +8,7 @@ import { readOperatorKeys } from "../../runtime/settings/key-files.js";
 import { repeatable } from "../../cli/command/flags/flags.js";
 import { putAllowListDocument, readCurrentKeys } from "../../cli/trust/trust-records.js";
 import { readAllowListDocument } from "../../cli/sources/allow-list-document.js";
-import { nodesToAllow, signAllowList } from "../../cli/trust/allow-list-signing.js";
+import { nodesToAllow, signAllowList, unknownOperatorWarnings } from "../../cli/trust/allow-list-signing.js";
 import { parseNodeName } from "../../cli/trust/trust-command.js";
 import { consulFlags, ConsulCommand } from "../../cli/sources/consul-command.js";
 import { CommandError } from "../../cli/command/command-error.js";
@@ -90,13 +90,16 @@ export default class TrustAllow extends ConsulCommand {
     return this.withConsul(flags.datacenter, async (consul, datacenter) => {
       const given = argv as string[];
       const withoutKey = given.filter((text) => !text.includes("=")).map(parseNodeName);
-      const [stored, { pins }, present] = await Promise.all([
+      const [stored, { pins }, present, install] = await Promise.all([
         readAllowListDocument(consul, datacenter, { consistency: "consistent" }),
         readPins(consul, datacenter, { consistency: "consistent" }, { nodes: flags.pinned ? undefined : withoutKey }),
         readCurrentKeys(consul, datacenter, withoutKey),
+        // A token may be too narrow for this key. That matters only if the command would have to create an operator key.
+        readStoredScope(consul, datacenter, { datacenter }).catch((error: unknown) => {
+          if (!existsSync(path)) throw error;
+        }),
       ]);
-      if (!existsSync(path) && (await readStoredScope(consul, datacenter, { datacenter })) !== undefined)
-        throw missingKeyError(path);
+      if (!existsSync(path) && install !== undefined) throw missingKeyError(path);
       if (onlySigns && stored === null) throw new CommandError("not-found", "Consul KV has no allow-list to sign.");
       const add = nodesToAllow(given, flags.pinned, pins, present);
       // A key is created only if KV has no list, because an existing list belongs to an operator who already has one.
@@ -127,6 +130,7 @@ export default class TrustAllow extends ConsulCommand {
       if (refusal !== null) process.exitCode = 1;
       const warnings = [
         ...signed.warnings,
+        ...unknownOperatorWarnings(operatorKey, path, install?.scope?.operatorKeys),
         ...(refusal === null ? [] : [`the list is stored in Consul KV, but not on this node. ${refusal}`]),
       ];
       const document = allowListChangeDocument(signed, operatorKey, written !== null, warnings);

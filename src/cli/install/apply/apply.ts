@@ -9,7 +9,7 @@ import { consulAdvice } from "../plan/agent-advice.js";
 import type { Connections } from "../connections.js";
 import { CONTROLLER_JOB, TOKEN_ROLES } from "../names.js";
 import { type JobFiles, jobFilesOf } from "../plan/job-files.js";
-import type { Plan } from "../plan/plan.js";
+import { type Plan, trustOf } from "../plan/plan.js";
 import type { Upload } from "../program.js";
 import { endPlacement, type Leftover } from "./end-placement.js";
 import { purgeJob } from "./purge-job.js";
@@ -131,11 +131,10 @@ export function createRollout(
 }
 
 /** Tells the watchdog and the placement leader which of the clients that appear later should get a sidecar. */
-export async function tellStatusLine(
-  { consul, datacenter }: Connections,
-  { survey, clients, choices, newClientsJoin, knownObstacles }: Plan,
-) {
-  const scope = { ...choices, knownObstacles };
+export async function tellStatusLine({ consul, datacenter }: Connections, plan: Plan) {
+  const { survey, clients, choices, newClientsJoin, knownObstacles } = plan;
+  // With these keys, `trust allow` can warn of a list that the sidecars would ignore.
+  const scope = { ...choices, knownObstacles, operatorKeys: [...trustOf(plan).operators] };
   if (newClientsJoin) return storeUnattendedScope(consul, datacenter, scope);
   const served = new Set(clients.wanted.map(({ consulNode }) => consulNode));
   const skipped = survey.consulNodes.map(({ node }) => node).filter((node) => !served.has(node));

@@ -15,6 +15,8 @@ export const installScope = json.object({
   downloads: json.array(json.object({ architecture: json.text })),
   /** The obstacles for which a plan has left a client out. Absent after an install of release 0.11 or earlier. */
   knownObstacles: json.optional(json.array(poolObstacle)),
+  /** The sidecars' public operator keys, in lower-case hex. Absent after an install of release 0.12 or earlier. */
+  operatorKeys: json.optional(json.array(json.string)),
 });
 export type InstallScope = ReturnType<typeof installScope.read>;
 

@@ -4,6 +4,7 @@ import type { Connections } from "../../../../src/cli/install/connections.js";
 import { readStoredScope } from "../../../../src/features/placement/install/stored-scope.js";
 import { client, DOWNLOAD, planned } from "../../../harness/install-plans.js";
 import { KvStore } from "../../../harness/kv-store.js";
+import { keyHex } from "../../../harness/rotations.js";
 
 describe("tellStatusLine", () => {
   let consul: KvStore;
@@ -32,6 +33,13 @@ describe("tellStatusLine", () => {
     expect(await stored()).toEqual([lacksExec, { pool: "default", reason: "needs a tarball for arm64" }]);
     expect(text).toContain("does not report a client in the node pool windows that lacks the driver exec.");
     expect(text).toContain("does not report a client in the node pool default that needs a tarball for arm64.");
+  });
+
+  test.each([true, false])("stores the sidecars' operator keys if newClientsJoin is %s", async (newClientsJoin) => {
+    const operatorKeys = [keyHex(1), keyHex(2)];
+    const plan = planned({}, { set: { IBRL_OPERATOR_KEYS: operatorKeys.join(",").toUpperCase() } });
+    await tellStatusLine({ consul, datacenter: "lis" } as unknown as Connections, { ...plan, newClientsJoin });
+    expect((await readStoredScope(consul, "lis", {}))?.scope).toMatchObject({ operatorKeys });
   });
 
   test.each([

@@ -7,6 +7,7 @@ import { formatPin } from "../../../../src/beacon/trust/pins.js";
 import {
   nodesToAllow,
   signAllowList,
+  unknownOperatorWarnings,
   type AllowListSigningRequest,
 } from "../../../../src/cli/trust/allow-list-signing.js";
 import { changeLocalPin, stateDirForPins } from "../../../../src/cli/trust/local-pins.js";
@@ -50,6 +51,19 @@ const add = (...nodes: [string, number][]) => ({
   remove: [],
 });
 const bytes = (document: string | null) => Buffer.from(document ?? "");
+
+describe("unknownOperatorWarnings", () => {
+  test.each([
+    [[keyHex(2)], 1],
+    [[], 1],
+    [[keyHex(2), keyHex(1)], 0],
+    [undefined, 0],
+  ])("with the installed keys %j, has %i warnings", (installed, count) => {
+    expect(unknownOperatorWarnings(keyHex(1), "my.pem", installed)).toEqual(
+      Array(count).fill(expect.stringContaining("ignore a list that is signed with my.pem")),
+    );
+  });
+});
 
 describe("signAllowList", () => {
   const first = sign({ edit: add(["n2", 2], ["n10", 10], ["n1", 1]) });
