@@ -75,8 +75,10 @@ async function readThroughSidecar(name: JobName, options: CallOptions): Promise<
   try {
     return await askSidecar(name, options);
   } catch (error) {
-    // The sidecar of an ordinary client often may not read users' jobs, but its operator may.
-    if (error instanceof ApiError && process.env["NOMAD_ADDR"]) return readFromNomad(name);
+    // The sidecar of an ordinary client often may not read users' jobs, but its operator may. On a node, Nomad's
+    // default address works, so a token is enough.
+    if (error instanceof ApiError && (process.env["NOMAD_ADDR"] || process.env["NOMAD_TOKEN"]))
+      return readFromNomad(name);
     throw error;
   }
 }
