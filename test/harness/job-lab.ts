@@ -145,7 +145,7 @@ export class JobLab {
         ...(this.secured && { acl: { enabled: true } }),
       }),
     });
-    const early = this.#cluster.nodes.slice(0, -(this.layout.spareClients ?? 1));
+    const early = this.#cluster.nodes.slice(0, nodes - (this.layout.spareClients ?? 1));
     await Promise.all([...early.map(({ index }) => this.startNomad(index)), this.#startWebServer()]);
     await this.#prepareShell(this.#cluster);
     failureDiagnostics.add(this.#diagnostics);
@@ -194,7 +194,8 @@ export class JobLab {
   /** Uses curl, which needs far less CPU time than the `nomad` command. */
   async readNomad<T>(path: string): Promise<T> {
     const tls = "${NOMAD_CACERT:+--cacert $NOMAD_CACERT --cert $NOMAD_CLIENT_CERT --key $NOMAD_CLIENT_KEY}";
-    return JSON.parse(await this.run(`curl -fsS ${tls} -H "X-Nomad-Token: $NOMAD_TOKEN" "$NOMAD_ADDR${path}"`)) as T;
+    const url = `\${NOMAD_ADDR:-http://127.0.0.1:4646}${path}`;
+    return JSON.parse(await this.run(`curl -fsS ${tls} -H "X-Nomad-Token: $NOMAD_TOKEN" "${url}"`)) as T;
   }
 
   /** Returns the running allocations of the groups whose name starts with `group`, in the order of the nodes. */

@@ -1,9 +1,11 @@
 /**
  * Runs the code blocks of the how-to pages on a workstation without agents, against a cluster from `hypercore install`
- * with ACLs and mTLS. A new page or block runs too, unless a table below excludes it. The tests continue from one another.
+ * with ACLs and mTLS. The pages for newcomers also run on one of three machines, without ACLs or variables. A new page
+ * or block runs too, unless a table below excludes it. The tests on each cluster continue from one another.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import type { VerdictJson } from "../../src/cli/faults/verdict-json.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { printedBlock, type ShellBlock, shellBlocks } from "../harness/how-to-pages.js";
@@ -17,11 +19,15 @@ import { Webhook } from "../harness/webhook.js";
 const TIMEOUT_MS = 900_000;
 /** The effect of one block can take some seconds to reach the next one. */
 const RETRY = { timeoutMs: 30_000, everyMs: 5_000 };
+const STATUS_WAIT = { ...WAIT, everyMs: 5_000 };
 const ZONES = ["us-east-1a", "us-east-1b"];
 const WORKSTATION = ZONES.length;
 
 /** These pages are for readers who do not use `hypercore install`. Other suites follow them. */
 const OTHER_PAGES = ["install.md", "run-the-job-file.md", "run-the-doctor.md"];
+
+/** docs/README.md sends a newcomer through these pages, in this order. */
+const NEWCOMER_PAGES = ["install-as-nomad-job.md", "run-near-a-database.md", "follow-ranks.md", "get-notified.md"];
 
 /** A block is left out if one of its commands matches. */
 const LEFT_OUT = [
@@ -74,23 +80,18 @@ const ADAPTATIONS = [
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "openssl", "dig");
 let scratch: RunFolder;
 let lab: InstallLab;
+let webhook: Webhook;
 
-beforeAll(async () => {
+beforeAll(() => {
   scratch = testRunFolder();
-  const layout = { nodes: ZONES.length, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, zones: ZONES } as const;
-  lab = new InstallLab(await newerNomad(scratch), true, layout);
-  lab.clients[1] = { node_class: "compute" };
-  await lab.start();
-  lab.shellIndex = WORKSTATION;
-  const webhookUrl = await new Webhook(lab.folder.path).start(lab.space(WORKSTATION));
-  await lab.run(`echo ${webhookUrl} > notify-url`);
-  await lab.install(`${CERTIFICATE_FLAGS} --beacon-price 0.09 --notify-url-file notify-url`);
-  await createExamples();
-}, TIMEOUT_MS);
-afterAll(async () => {
-  await lab?.end();
-  await scratch?.remove();
-}, TIMEOUT_MS);
+});
+afterAll(() => scratch?.remove(), TIMEOUT_MS);
+
+/** Starts a receiver in the namespace that has no agents, and writes its URL to the file notify-url. */
+async function startWebhook(): Promise<void> {
+  webhook = new Webhook(lab.folder.path);
+  await lab.run(`echo ${await webhook.start(lab.space(lab.cluster.nodes.length))} > notify-url`);
+}
 
 /** Creates the services, jobs and files that the pages assume the reader has. */
 async function createExamples(): Promise<void> {
@@ -147,7 +148,6 @@ async function runBlock({ script }: ShellBlock): Promise<void> {
   const adapted = ADAPTATIONS.reduce((text, { example, actual }) => text.replace(example, actual), script);
   // The reader keeps one shell, so later blocks can use the variables of this one.
   for (const [, name = "", value] of script.matchAll(/^(\w+)="([^"$]*)"$/gm)) lab.env[name] = value;
-  lab.shellIndex = ON_A_NODE.test(script) ? 0 : WORKSTATION;
   await eventually(async () => {
     if (!REMOVES.test(script)) await setPlaceholders();
     const output = await lab.run("exec 2>&1", "cp example-policy.json policy.json", adapted);
@@ -155,17 +155,120 @@ async function runBlock({ script }: ShellBlock): Promise<void> {
   }, RETRY);
 }
 
-const phaseOf = ({ script }: ShellBlock) => [RECONFIGURES, REMOVES].findIndex((phase) => phase.test(script));
-const blocks = shellBlocks()
-  .filter(({ page }) => !OTHER_PAGES.includes(page))
-  .sort((a, b) => phaseOf(a) - phaseOf(b));
-
-for (const block of blocks) {
-  const isLeftOut = LEFT_OUT.some(({ command }) => command.test(block.script));
-  if (!isLeftOut)
-    testUnless(whyNot)(
-      `${block.page}: ${block.script.split("\n", 1).join().slice(0, 100)}`,
-      () => runBlock(block),
-      TIMEOUT_MS,
-    );
+/** Returns the blocks that can run. Those that match one of the `phases` come last, in the order of the phases. */
+function inPhases(blocks: readonly ShellBlock[], phases: readonly RegExp[]): ShellBlock[] {
+  const phaseOf = ({ script }: ShellBlock) => phases.findIndex((phase) => phase.test(script));
+  return blocks
+    .filter(({ script }) => !LEFT_OUT.some(({ command }) => command.test(script)))
+    .sort((a, b) => phaseOf(a) - phaseOf(b));
 }
+
+function testBlock(block: ShellBlock, shellIndex: number): void {
+  testUnless(whyNot)(
+    `${block.page}: ${block.script.split("\n", 1).join().slice(0, 100)}`,
+    () => {
+      lab.shellIndex = shellIndex;
+      return runBlock(block);
+    },
+    TIMEOUT_MS,
+  );
+}
+
+describe("on a workstation, with ACLs and mTLS", () => {
+  beforeAll(async () => {
+    const layout = { nodes: ZONES.length, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, zones: ZONES } as const;
+    lab = new InstallLab(await newerNomad(scratch), true, layout);
+    lab.clients[1] = { node_class: "compute" };
+    await lab.start();
+    lab.shellIndex = WORKSTATION;
+    await startWebhook();
+    await lab.install(`${CERTIFICATE_FLAGS} --beacon-price 0.09 --notify-url-file notify-url`);
+    await createExamples();
+  }, TIMEOUT_MS);
+  afterAll(() => lab?.end(), TIMEOUT_MS);
+
+  testUnless(whyNot).each([
+    ["policy put near-web --near web", "CONSUL_HTTP_TOKEN"],
+    ["cluster leader", "CONSUL_HTTP_TOKEN"],
+    ["cluster pause --for 1h", "CONSUL_HTTP_TOKEN"],
+    ["silence add node-2 --kind loss --up-to 30% --for 1h", "CONSUL_HTTP_TOKEN"],
+    ["cluster explain", "NOMAD_TOKEN"],
+    ["policy remove cost-optimized", "TOKEN"],
+  ])(
+    "on a node without tokens, `hypercore %s` is refused, and names the %s",
+    async (command, token) => {
+      lab.shellIndex = 0;
+      const { code, stderr } = await lab.attempt("unset CONSUL_HTTP_TOKEN NOMAD_TOKEN", `hypercore ${command}`);
+      expect({ code, stderr }).toEqual({ code: 1, stderr: expect.stringContaining(token) });
+    },
+    TIMEOUT_MS,
+  );
+
+  testUnless(whyNot)(
+    "trust allow: warns of an operator key that the install has not given to the sidecars",
+    async () => {
+      lab.shellIndex = WORKSTATION;
+      const allow = (flags: string) => lab.run(`hypercore trust allow node-2 --dry-run ${flags} 2>&1`);
+      await lab.run("hypercore trust allow --new-key --key-file unrelated.pem");
+      expect(await allow("--key-file unrelated.pem")).toContain("ignore a list that is signed with unrelated.pem");
+      expect(await allow("")).not.toContain("warning");
+    },
+    TIMEOUT_MS,
+  );
+
+  const blocks = shellBlocks().filter(({ page }) => !OTHER_PAGES.includes(page));
+  for (const block of inPhases(blocks, [RECONFIGURES, REMOVES]))
+    testBlock(block, ON_A_NODE.test(block.script) ? 0 : WORKSTATION);
+});
+
+describe("on one of three machines that are servers and clients, without ACLs or variables", () => {
+  beforeAll(async () => {
+    lab = new InstallLab(await newerNomad(scratch), false, {
+      nodes: 3,
+      servers: 3,
+      spareClients: 0,
+      rules: SHIPPED_RULES,
+      zones: [...ZONES, ...ZONES],
+      lacksPrices: true,
+      nomadConfig: { addresses: { http: "0.0.0.0" } },
+    });
+    await lab.start();
+    for (const name of Object.keys(lab.env)) if (/^(CONSUL|NOMAD)_/.test(name)) delete lab.env[name];
+    expect(await lab.run("env")).not.toMatch(/^(CONSUL_|NOMAD_|IBRL_(GRPC|API))/m);
+    await startWebhook();
+    await lab.install();
+    await createExamples();
+  }, TIMEOUT_MS);
+  afterAll(() => lab?.end(), TIMEOUT_MS);
+
+  const pages = NEWCOMER_PAGES.flatMap((name) => shellBlocks().filter(({ page }) => page === name));
+  const blocks = inPhases(pages, [REMOVES]);
+  for (const block of blocks.filter(({ script }) => !REMOVES.test(script))) testBlock(block, 0);
+
+  testUnless(whyNot)(
+    "a client that stays ineligible after a drain is named without an alarm, and the printed command restores its sidecar",
+    async () => {
+      const status = async () =>
+        (JSON.parse(await lab.run("hypercore cluster top --json")) as { verdict: VerdictJson }).verdict;
+      await lab.run("nomad node drain -enable -yes -force $ID3");
+      const command = `nomad node eligibility -enable ${lab.env["ID3"]?.slice(0, 8)}`;
+      await eventually(async () => {
+        const { proof, bad } = await status();
+        expect(proof).toContain(
+          `node-3 has no sidecar, because it is ineligible in Nomad. If that is not intended, run \`${command}\`.`,
+        );
+        expect(bad).toBe(false);
+      }, STATUS_WAIT);
+
+      await lab.run(command);
+      await eventually(async () => {
+        expect(await lab.running("sidecar")).toHaveLength(3);
+        expect((await status()).proof).not.toContain("node-3 has no sidecar");
+      }, STATUS_WAIT);
+      expect(JSON.stringify(webhook.posts())).not.toMatch(/ineligible|sidecar-missing|clients-waiting/);
+    },
+    TIMEOUT_MS,
+  );
+
+  for (const block of blocks.filter(({ script }) => REMOVES.test(script))) testBlock(block, 0);
+});
