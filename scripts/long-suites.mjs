@@ -118,9 +118,10 @@ export const LONG_SUITES = [
   },
   {
     name: "how-to",
-    purpose: "Runs the code blocks of the how-to pages on a workstation, after `hypercore install` with ACLs and mTLS.",
+    purpose:
+      "Runs the code blocks of the how-to pages on a workstation with ACLs and mTLS, and a newcomer's pages on one of three machines.",
     needs: ["root", "micromamba"],
-    minutes: 15,
+    minutes: 25,
     gate: true,
     tests: long("how-to"),
   },
