@@ -12,7 +12,10 @@ import type { Since, Wait } from "./waits.js";
 export interface FollowDelays {
   usualMs: number;
   afterFailoverMs: number;
-  /** Nothing follows a flapping target until that has rested. An explicit --nomad-follow-after turns this off. */
+  /**
+   * Nothing follows a flapping target until that has rested, and a DNS name's settling counts as waiting. An explicit
+   * --nomad-follow-after turns both off.
+   */
   awaitsRest: boolean;
 }
 
@@ -23,6 +26,8 @@ const MAX_WAIT_ON_FAULTY_NODE_MS = 60_000;
 /** If no replacement gets healthy, this many groups lose an allocation for a better rank in each hour. */
 const MAX_REPLACING = 5;
 const PAUSE_AFTER_FAILURE_MS = 300_000;
+/** A DNS name has pointed to its new zone for this long when the leader accepts the failover. */
+const DNS_SETTLED_FOR_MS = 30_000;
 /** Each recent fault after the first doubles the time for which a far client must be healthy, up to this limit. */
 const MAX_PROOF_MS = 3_600_000;
 
@@ -33,7 +38,8 @@ export function usualWaitMs({ isOnFaultyNode }: RankedAllocation, { usualMs }: F
 /** A single allocation is down during its move, so it waits longer for a database that might return. */
 export function waitMs(ranked: RankedAllocation, target: TargetState | undefined, delays: FollowDelays): number {
   const isQuick = target?.isFollowedQuickly === true && !isSingle(ranked);
-  return Math.min(usualWaitMs(ranked, delays), isQuick ? delays.afterFailoverMs : Infinity);
+  const servedMs = target?.dnsName !== undefined && delays.awaitsRest ? DNS_SETTLED_FOR_MS : 0;
+  return Math.min(usualWaitMs(ranked, delays), isQuick ? delays.afterFailoverMs - servedMs : Infinity);
 }
 
 export function reasonToWait(wait: Wait, forMs: number, monoMs: number): StayReason | undefined {
@@ -69,14 +75,19 @@ export function reasonToAwaitRanks(
   return areWritesBehind && !isOnFaultyNode ? { code: "ranks-not-written" } : undefined;
 }
 
-/** Allocations that chase a flapping database arrive just before it leaves again. */
+/**
+ * Allocations that chase a flapping database arrive just before it leaves again. The ranks lag behind a DNS name that
+ * changes, so they can point to a zone that it has already left.
+ */
 export function reasonToAwaitRest(
   { isOnFaultyNode }: RankedAllocation,
   target: TargetState | undefined,
   { awaitsRest }: FollowDelays,
 ): StayReason | undefined {
-  const untilMs = awaitsRest && !isOnFaultyNode ? target?.flapsUntilMs : undefined;
-  return untilMs === undefined ? undefined : { code: "target-flapping", untilMs };
+  if (isOnFaultyNode) return undefined;
+  if (awaitsRest && target?.flapsUntilMs !== undefined)
+    return { code: "target-flapping", untilMs: target.flapsUntilMs };
+  return target?.dnsName?.isChanging ? { code: "dns-name-changing" } : undefined;
 }
 
 /** The cause of a failed replacement, such as an unreachable registry, can make the next replacement fail too. */

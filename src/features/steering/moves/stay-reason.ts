@@ -92,7 +92,8 @@ const REASONS = {
       `Without the dry run, the leader would have moved the allocation at ${formatUtcTime(atMs, nowMs)} UTC.`,
     "dry-run-queued": () => "The dry run has recorded the group's first move, and cannot tell which would come next.",
     "dry-run-full": () => "The dry run can record no more moves, because too many allocations are waiting in it.",
-    "ranks-unknown": () => "The wait is paused, because the leader cannot read the policy or find its service.",
+    "ranks-unknown": () =>
+      "The wait is paused, because the leader cannot read the policy, or its service is missing or has a second primary.",
     "ranks-changing": () => "The wait is paused while the ranks change.",
     "ranks-not-written": () => "The move waits until the leader has written all changed ranks.",
     waiting: ({ untilMs }: { untilMs: number }, nowMs) =>
@@ -108,6 +109,8 @@ const REASONS = {
       `The group's last move gained nothing. The leader tries again ${formatTimeSpan(backoffMs)} after that move.`,
     "target-flapping": ({ untilMs }: { untilMs: number }, nowMs) =>
       `The policy's service keeps failing over. Moves for a better rank are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
+    "dns-name-changing": () =>
+      "The policy's DNS name has pointed to several zones recently. Moves for a better rank wait until its answers settle.",
     "replacement-failed": ({ jobId, untilMs }: { jobId: string; untilMs: number }, nowMs) =>
       `A replacement in job ${jobId} has failed. Moves for a better rank are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
     "too-many-replacements": ({ count }: { count: number }) =>

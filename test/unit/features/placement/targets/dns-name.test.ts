@@ -13,14 +13,14 @@ const selectorOf = (subnets: string[]) => formatSelector({ service: HOST, subnet
 const failure = (code: string) => Object.assign(new Error("query failed"), { code });
 
 describe("DnsNames", () => {
-  // Each letter is one round's zone, and a hyphen is a timeout.
+  // Each letter is one round's zone, and a hyphen is a timeout. A capital is a zone that is marked as changing.
   test.each([
-    ["a failover", "abbbbb", "aaaabb"],
-    ["a flicker", "ababbbabbbbab", "aaaaaaaaaabbb"],
-    ["a cache that serves the old address for a minute", "abbbbaaaaaaab", "aaaabbbbbbbbb"],
-    ["a failback", "abbbbaaaaaaaa", "aaaabbbbbbbba"],
-    ["a second failover", "abbbbcccc", "aaaabbbbc"],
-    ["errors during a failover", "abb-bbbb", "aaa-aaab"],
+    ["a failover", "abbbbb", "aAAAbb"],
+    ["a flicker", "ababbbabbbbab", "aAAAAAAAAAbBB"],
+    ["a cache that serves the old address for a minute", "abbbbaaaaaaabbbb", "aAAAbBBBBBBBBBBb"],
+    ["a failback", "abbbbaaaaaaaa", "aAAAbBBBBBBBa"],
+    ["a second failover", "abbbbcccc", "aAAAbBBBc"],
+    ["errors during a failover", "abb-bbbb", "aAA-AAAb"],
   ])("settles %s", async (_, answers, expected) => {
     let accepted = "";
     const names = new DnsNames(async () => {
@@ -31,7 +31,8 @@ describe("DnsNames", () => {
     while (accepted.length < answers.length) {
       await names.refresh();
       const [instance] = await names.instancesOf(selectorOf(SUBNETS));
-      accepted += instance?.zone ?? "-";
+      const zone = instance?.zone ?? "-";
+      accepted += instance?.isChanging ? zone.toUpperCase() : zone;
     }
     expect(accepted).toBe(expected);
   });

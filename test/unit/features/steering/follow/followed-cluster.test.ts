@@ -226,6 +226,36 @@ describe("RankFollower while the database flaps", () => {
   });
 });
 
+describe("RankFollower near a DNS name", () => {
+  test.each([
+    { title: "30 s by default", on: [3, 3, 3], followAfterMs: undefined, seconds: 30 },
+    { title: "all of an explicit wait", on: [3, 3, 3], followAfterMs: 60_000, seconds: 60 },
+    { title: "five minutes with a group of one", on: [3], followAfterMs: undefined, seconds: 300 },
+  ])("after a failover, waits $title", async ({ on, followAfterMs, seconds }) => {
+    const { model, add } = cluster([1, 1, 3]);
+    model.target = { ...FAILED_OVER, dnsName: { isChanging: false } };
+    add("api", on, minHealthy(String(on.length - 1)));
+    model.startFollowingLeader("off", followAfterMs);
+    await model.pass(seconds - 5);
+    expect(model.calls).toEqual([]);
+    await model.pass(20);
+    expect(model.calls).toEqual(["stop api-0"]);
+  });
+
+  test.each([undefined, 120_000])("only leaves a faulty node while it changes, with the wait %s", async (afterMs) => {
+    const { model, add, pass } = cluster([1, 1, 3, 6]);
+    model.startFollowingLeader("off", afterMs);
+    model.target = { ...FAILED_OVER, dnsName: { isChanging: true } };
+    model.set(4, "bad");
+    add("api", [1, 3, 4]);
+    await pass(8);
+    expect([model.calls, await model.stayCodes()]).toEqual([["stop api-2"], ["dns-name-changing"]]);
+    model.target = { ...FAILED_OVER, dnsName: { isChanging: false } };
+    await pass(1);
+    expect(model.calls).toEqual(["stop api-2", "stop api-1"]);
+  });
+});
+
 describe("RankFollower with small groups", () => {
   test.each<{ title: string; ranks: Rank[]; on: number[]; group: object; stops: number; codes: string[] }>([
     { title: "a group of two with the key", ranks: [1, 1, 3], on: [3, 3], group: minHealthy("1"), stops: 2, codes: [] },
