@@ -14,6 +14,8 @@ export interface FollowingJobsDeps {
 export class FollowingJobs {
   /** The jobs of the last list. */
   names: readonly JobName[] = [];
+  /** The number of those that are not in a dry run. */
+  movingCount = 0;
   #listedAtMs = -Infinity;
   readonly #jobs = new Map<string, MovableJob>();
 
@@ -24,6 +26,7 @@ export class FollowingJobs {
     if (clock.monoMs() - this.#listedAtMs < JOB_RECHECK_INTERVAL_MS) return this.names;
     const listed = await nomad.followingJobs({ signal });
     this.names = listed.map(toJobName);
+    this.movingCount = listed.filter(({ isDryRun }) => !isDryRun).length;
     this.#listedAtMs = clock.monoMs();
     const unchanged = listed.filter((one) => one.modifyIndex === this.#jobs.get(jobKey(one))?.modifyIndex);
     retainJobs(this.#jobs, unchanged);

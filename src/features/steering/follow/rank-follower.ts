@@ -10,6 +10,7 @@ import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
 import { type SafeStop, StopGuard } from "../moves/stop-guard.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { JobTurns } from "../moves/job-turns.js";
+import { MoveLimit } from "../moves/move-limit.js";
 import type { AllocationMove, DryRunRecord, FollowAttempt } from "../ledger.js";
 import type { RankedClient, RankScope } from "../ranks/rank.js";
 import type { Round } from "../round/round.js";
@@ -91,6 +92,7 @@ const MAX_ATTEMPTS = 500;
 const MAX_STAYS = 200;
 
 export class RankFollower implements MoveSearch {
+  readonly limit = new MoveLimit();
   readonly #turns: JobTurns;
   readonly #waits: Waits;
   readonly #farClients: FarClients;
@@ -114,6 +116,8 @@ export class RankFollower implements MoveSearch {
   /** Pauses all waits until the next search, because the time in which the ranks were not observed must not count. */
   pauseWaits(): void {
     this.#waits.pauseAll();
+    // Another leader can have seen replacements fail meanwhile.
+    this.limit.reset();
   }
 
   postpone(name: JobName, forMs: number, reason: StayReason): void {
@@ -143,15 +147,19 @@ export class RankFollower implements MoveSearch {
     this.#farClients.observe(clients, avoided);
     const jobs = await this.#jobs.list(signal);
     this.#waits.retain(jobs);
+    const { replacing = [] } = moves;
+    this.limit.update(this.#jobs.movingCount, replacing, this.deps.clock.nowMs());
     for (const name of this.#jobClients.withNewRanks(jobs, clients)) this.#turns.makeDue(name);
     const keys = new Set(jobs.map(jobKey));
     const attempts = (stored?.attempts ?? []).filter((attempt) => keys.has(jobKey(attempt)));
     const dryRuns = (stored?.dryRuns ?? []).map((one) => (keys.has(jobKey(one)) ? one : { ...one, waiting: [] }));
     const search: Search = { clients, avoided, usable, moves, attempts, dryRuns, signal };
     const step = await this.#turns.find(jobs, (name) => this.#nextMoveInJob(name, search), {
-      hasTurn: (name) => hasTurn(name, moves, this.deps.clock.nowMs()),
+      hasTurn: (name) => hasTurn(name, moves, this.limit.value, this.deps.clock.nowMs()),
       goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
     });
+    // The replacements of this failover say nothing about those of the next one.
+    if (step === undefined && replacing.length === 0) this.limit.reset();
     const nowMs = this.deps.clock.nowMs();
     // Allocations that are far by design stay for ever, and must not crowd out the other reasons.
     const stays = this.stays()
@@ -254,7 +262,7 @@ export class RankFollower implements MoveSearch {
     const { targets } = due;
     const stay =
       reasonToAwaitRanks(ranked, this.deps.areWritesBehind()) ??
-      reasonToAwaitReplacements(ranked, search.moves, check.nowMs) ??
+      reasonToAwaitReplacements(ranked, search.moves, this.limit.value, check.nowMs) ??
       (await this.#reasonForNoRoom(ranked, targets, check, search));
     if (stay !== undefined) return { stay };
     const safe = await check.guard.judge(proposedStop(ranked, search.avoided), search.signal);

@@ -23,8 +23,6 @@ export type PastMoves = Pick<Ledger, "replacing" | "lastFailure">;
 
 /** With the minute for which a changed rank is held, a bad node is left about as soon as by --nomad-eligibility. */
 const MAX_WAIT_ON_FAULTY_NODE_MS = 60_000;
-/** If no replacement gets healthy, this many groups lose an allocation for a better rank in each hour. */
-const MAX_REPLACING = 5;
 const PAUSE_AFTER_FAILURE_MS = 300_000;
 /** A DNS name has pointed to its new zone for this long when the leader accepts the failover. */
 const DNS_SETTLED_FOR_MS = 30_000;
@@ -94,6 +92,7 @@ export function reasonToAwaitRest(
 export function reasonToAwaitReplacements(
   ranked: RankedAllocation,
   moves: PastMoves,
+  limit: number,
   nowMs: number,
 ): StayReason | undefined {
   const { replacing = [] } = moves;
@@ -102,7 +101,7 @@ export function reasonToAwaitReplacements(
   const awaited = replacing.find((move) => !isOnFaultyNode || move.isSingle === true || move.hasFailed === true);
   if (isSingle(ranked) && awaited !== undefined) return { code: "other-replacement", jobId: awaited.jobId };
   if (isOnFaultyNode) return undefined;
-  if (replacing.length >= MAX_REPLACING) return { code: "too-many-replacements", count: replacing.length };
+  if (replacing.length >= limit) return { code: "too-many-replacements", count: replacing.length };
   return pauseAfterFailure(moves, nowMs);
 }
 
@@ -116,9 +115,9 @@ export function pauseAfterFailure({ lastFailure }: PastMoves, nowMs: number): St
  * A job must wait for its own replacement, and for a place among the groups that recover side by side. A failed move for
  * a better rank takes no place, so that it keeps no job on a faulty node.
  */
-export function hasTurn(name: JobName, { replacing = [] }: PastMoves, nowMs: number): boolean {
+export function hasTurn(name: JobName, { replacing = [] }: PastMoves, limit: number, nowMs: number): boolean {
   const takesPlace = (move: AllocationMove) =>
     !isOverdue(move, nowMs) && (move.hasFailed !== true || move.isOffFaultyNode === true);
   const awaited = replacing.filter(takesPlace);
-  return awaited.length < MAX_REPLACING && !awaited.some((move) => jobKey(move) === jobKey(name));
+  return awaited.length < limit && !awaited.some((move) => jobKey(move) === jobKey(name));
 }

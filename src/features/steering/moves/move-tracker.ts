@@ -12,6 +12,8 @@ export interface MoveTrackerDeps {
   nomad: Pick<NomadSteering, "job" | "allocations">;
   health: HealthReader;
   clock: Pick<Clock, "nowMs">;
+  /** Gets each move that has ended in time with a replacement that serves. */
+  onServed?: (move: StoredMove) => void;
 }
 
 export class MoveTracker {
@@ -41,11 +43,16 @@ export class MoveTracker {
   /** Returns true if a replacement serves or none is needed, however long ago the stop was. Rejects with NomadError. */
   async isReplaced(stopped: Omit<StoredMove, "atMs" | "isStopped">, signal: AbortSignal): Promise<boolean> {
     // A move that has just begun cannot end by a deadline.
-    return (await this.#readPhase({ ...stopped, isStopped: true, atMs: this.deps.clock.nowMs() }, signal)) === "over";
+    const phase = await this.#readPhase({ ...stopped, isStopped: true, atMs: this.deps.clock.nowMs() }, signal);
+    return phase === "over" || phase === "served";
   }
 
   async #check(move: AllocationMove, signal: AbortSignal) {
     const phase = await this.#readPhase(move, signal);
+    if (phase === "served") {
+      this.deps.onServed?.(move);
+      return { phase: "over" as const, move };
+    }
     if (phase === "stopped") return { phase, move: { ...move, isStopped: true } };
     if (phase !== "failed" || move.hasFailed === true) return { phase, move };
     const lastFailure = { atMs: this.deps.clock.nowMs(), jobId: move.jobId };
@@ -53,19 +60,18 @@ export class MoveTracker {
   }
 
   /** Rejects only until the move's deadline, so that an unreadable job holds up the others no longer than an unhealthy one. */
-  async #readPhase(move: StoredMove, signal: AbortSignal): Promise<MovePhase> {
+  async #readPhase(move: StoredMove, signal: AbortSignal): Promise<MovePhase | "served"> {
     const { nomad, health, clock } = this.deps;
     try {
       const job = await undefinedOnError("not-found", nomad.job(move, { signal }));
       const group = job?.groups.get(move.group);
       if (job === undefined || job.isStopped || group === undefined) return "over";
       const all = await nomad.allocations(move, { signal });
-      const healthOf = await health.read(
-        job,
-        replacementsOf(move, all).filter(({ isLive }) => isLive),
-        signal,
-      );
-      return moveProgress(move, group, all, healthOf, clock.nowMs());
+      const live = replacementsOf(move, all).filter(({ isLive }) => isLive);
+      const phase = moveProgress(move, group, all, await health.read(job, live, signal), clock.nowMs());
+      // A move is also over if its stop was lost, its group has shrunk, or the leader has given up on it.
+      const hasServed = phase === "over" && move.isStopped && live.length > 0 && !isOverdue(move, clock.nowMs());
+      return hasServed ? "served" : phase;
     } catch (error) {
       if (!isOverdue(move, clock.nowMs())) throw error;
       return isRefusal(error) || isAbandoned(move, clock.nowMs()) ? "over" : "starting";

@@ -7,6 +7,7 @@ import type { PauseReader } from "../../placement/leader/pause.js";
 import { type AllocationMove, CALL_LOST_AFTER_MS } from "../ledger.js";
 import type { Round } from "../round/round.js";
 import { Evacuator, type EvacuatorDeps } from "./evacuator.js";
+import type { MoveLimit } from "./move-limit.js";
 import { allocationText, type MoveSearch, type MoveStep } from "./move-step.js";
 import { MoveTracker } from "./move-tracker.js";
 import { failedCall, type Stay } from "./stay.js";
@@ -14,7 +15,7 @@ import { stayText } from "./stay-reason.js";
 
 export interface MoverDeps extends EvacuatorDeps {
   /** The follower is absent without --nomad-policies. */
-  follower?: MoveSearch | undefined;
+  follower?: (MoveSearch & { limit: Pick<MoveLimit, "noteServed"> }) | undefined;
   pause: Pick<PauseReader, "isPaused" | "allowsMoves">;
   logger: Pick<Logger, "warn">;
 }
@@ -31,7 +32,7 @@ export class Mover {
   constructor(private readonly deps: MoverDeps) {
     this.#evacuator = new Evacuator(deps);
     this.#searches = [this.#evacuator, deps.follower ?? []].flat();
-    this.#tracker = new MoveTracker(deps);
+    this.#tracker = new MoveTracker({ ...deps, onServed: (move) => deps.follower?.limit.noteServed(move) });
   }
 
   /** Returns true if the round's ledger is out of date. Rejects with ConsulError or NomadError. */

@@ -18,6 +18,8 @@ const SETTLED_AFTER_MS = 300_000;
 export interface BlockedMovesDeps {
   nomad: Pick<NomadSteering, "job" | "allocations">;
   isFrozen: (policy: string) => boolean;
+  /** Returns how many moves may wait for their replacements at once. */
+  moveLimit: () => number;
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }
 
@@ -52,11 +54,11 @@ export class BlockedMoves {
 
   /** A job also seems unblocked if the leader has not been able to compare its nodes, or has not come to check it. */
   async #stateOf(entry: BlockedMove, ledger: Ledger, signal: AbortSignal) {
-    const { nomad, isFrozen, clock } = this.deps;
+    const { nomad, isFrozen, moveLimit, clock } = this.deps;
     try {
       const allocations = await nomad.allocations(entry, { signal });
       if (!allocations.some(({ id, isLive }) => id === entry.allocationId && isLive)) return "gone";
-      if (ledger.move !== undefined || !hasTurn(entry, ledger, clock.nowMs())) return "unknown";
+      if (ledger.move !== undefined || !hasTurn(entry, ledger, moveLimit(), clock.nowMs())) return "unknown";
       const { groups } = await nomad.job(entry, { signal });
       return [...groups.values()].flatMap(policiesOf).some(isFrozen) ? "unknown" : "unblocked";
     } catch (error) {

@@ -17,7 +17,7 @@ const INTERVAL_MS = 20_000;
 
 export interface SteeringParts {
   ranks: Pick<RankKeeper, "status" | "inventory">;
-  follower: Pick<RankFollower, "jobs">;
+  follower: Pick<RankFollower, "jobs" | "limit">;
   rounds: Pick<RoundLoop, "stays">;
   health: HealthReader;
   leads: () => string | undefined;
@@ -39,6 +39,7 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
       userJobs: agents.nomad.userJobs,
       clock,
     }),
+    moveLimit: () => follower.limit.value,
     stays: () => rounds.stays,
     rankStatus: () => ranks.status(),
     leads,

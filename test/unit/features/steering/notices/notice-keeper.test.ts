@@ -56,6 +56,7 @@ function cluster() {
       consul,
       nomad,
       clock,
+      moveLimit: () => 5,
       tracker: new MoveTracker({ nomad, health: model.health(), clock }),
       lostPolicies: { review: async () => lost.map((policy) => ({ policy, reason: "lost", sinceMs: 0, isDue: true })) },
       stays: () => (stay === undefined ? [] : [{ reason: stay, ...ALLOCATION }]),

@@ -1,0 +1,37 @@
+/**
+ * Says how many moves for a rank may wait for their replacements at once. Like TCP's slow start, the limit grows with each
+ * success. It is kept in memory, so a new leader begins with the minimum. It does no I/O.
+ */
+import type { StoredMove } from "../ledger.js";
+import { isOverdue } from "./move-progress.js";
+
+/** If no replacement gets healthy, this many groups lose an allocation for a better rank in each hour. */
+const MIN_LIMIT = 5;
+/** If starts begin to hang after many have succeeded, at most this many groups lose one, and at most a tenth of the jobs. */
+const MAX_LIMIT = 20;
+const JOBS_PER_MOVE = 10;
+
+export class MoveLimit {
+  /** The stopped allocations whose replacements have served. A round whose write fails sees the same ones again. */
+  readonly #served = new Set<string>();
+  #followingJobs = 0;
+
+  get value(): number {
+    const share = Math.floor(this.#followingJobs / JOBS_PER_MOVE);
+    return Math.max(MIN_LIMIT, Math.min(MIN_LIMIT + this.#served.size, share));
+  }
+
+  noteServed({ allocationId }: StoredMove): void {
+    if (MIN_LIMIT + this.#served.size < MAX_LIMIT) this.#served.add(allocationId);
+  }
+
+  /** The limit stays at its minimum while one of the `open` moves has failed or is overdue. */
+  update(followingJobs: number, open: readonly StoredMove[], nowMs: number): void {
+    this.#followingJobs = followingJobs;
+    if (open.some((move) => move.hasFailed === true || isOverdue(move, nowMs))) this.reset();
+  }
+
+  reset(): void {
+    this.#served.clear();
+  }
+}
