@@ -1,9 +1,11 @@
 /**
  * Plays generated runs of two controllers, and counts those in which a property fails (test/harness/controller-runs).
  * Seeds below 100,000 are for development. With `--runs 1`, it prints the run's timeline. With `--turnover 1`, clients
- * come and go. With `--spread 1`, jobs have the blocks of `--spread`, and zones lose power.
+ * come and go. With `--spread 1`, jobs have the blocks of `--spread`, and zones lose power. With `--jobs N`, that many jobs
+ * follow a failover, and their starts begin to hang.
  */
 import { generateScenario, MINUTE_MS } from "../test/harness/controller-runs/generate.js";
+import { generateManyJobs } from "../test/harness/controller-runs/many-jobs.js";
 import { playScenario, type Run } from "../test/harness/controller-runs/play.js";
 import { PROPERTIES } from "../test/harness/controller-runs/properties/judge.js";
 import { generateTurnover } from "../test/harness/controller-runs/turnover.js";
@@ -11,17 +13,18 @@ import { generateZones } from "../test/harness/controller-runs/zones.js";
 import { sum } from "../test/harness/generated-clusters/costs.js";
 import { runBench } from "./report.js";
 
-const FLAGS = { first: 580_000, runs: 200, turnover: 0, spread: 0 };
+const FLAGS = { first: 580_000, runs: 200, turnover: 0, spread: 0, jobs: 0 };
 
-await runBench(FLAGS, async ({ first, runs: count, turnover, spread }, signal) => {
-  if (turnover && spread) throw new Error("Choose either --turnover or --spread.");
+await runBench(FLAGS, async ({ first, runs: count, turnover, spread, jobs }, signal) => {
+  if ([turnover, spread, jobs].filter(Boolean).length > 1)
+    throw new Error("Choose one of --turnover, --spread and --jobs.");
   const generate = spread ? generateZones : turnover ? generateTurnover : generateScenario;
   const runs: Omit<Run, "timeline">[] = [];
   // Each aborted signal creates an error, and their stack traces take a tenth of the time.
   if (count > 1) Error.stackTraceLimit = 0;
   const cpuBefore = process.cpuUsage();
   for (let seed = first; seed < first + count && !signal.aborted; seed += 1) {
-    const { timeline, ...run } = await playScenario(generate(seed));
+    const { timeline, ...run } = await playScenario(jobs ? generateManyJobs(seed, jobs) : generate(seed));
     runs.push(run);
     if (count === 1) console.error(timeline.join("\n"));
     else if (seed % 20 === 0) console.error(`At seed ${seed}`);

@@ -10,6 +10,7 @@ const SCENARIOS: readonly [name: string, differences: Partial<Failovers>][] = [
   ["1 job", { jobs: 1 }],
   ["10 jobs", {}],
   ["30 jobs", { jobs: 30 }],
+  ["100 jobs on 24 nodes", { jobs: 100, nodes: 24, staysMinutes: [60] }],
   ["1 job of two allocations", { jobs: 1, count: 2 }],
   ["1 single allocation", { jobs: 1, count: 1 }],
   ["10 single allocations", { count: 1 }],

@@ -1,13 +1,14 @@
 /**
  * Bounded harm: after a move whose replacement does not serve, at most four more allocations are stopped for a rank
- * without a serving replacement, and no group loses a second one. A replacement's failure also pauses the moves.
+ * without a serving replacement, and no group loses a second one. A replacement's failure also pauses the moves. Only
+ * from 60 following jobs on can more moves be open.
  */
 import type { Allocation } from "../allocation.js";
 import { MINUTE_MS } from "../generate.js";
 import type { World } from "../world.js";
 import type { Stop } from "./safety.js";
 
-const MAX_OPEN_MOVES = 5;
+const OPEN_MOVES = { always: 5, atMost: 20, shareOfJobs: 0.1 };
 /** The leader waits this long for a replacement. */
 const MOVE_OPEN_FOR_MS = 60 * MINUTE_MS;
 /** The leader looks for failed allocations every 30 s, in rounds of up to 10 s. */
@@ -63,5 +64,14 @@ export function harmViolation(
   const { group, index } = allocation.placed;
   const sibling = open.find(({ allocation: { placed } }) => placed.group === group && placed.index !== index);
   if (sibling !== undefined) return `${stopped} before a replacement of ${sibling.allocation.label} has served`;
-  return open.length < MAX_OPEN_MOVES ? undefined : `${stopped} while ${open.length} moves lack a replacement`;
+  if (open.length < maxOpenMoves(earlier, world)) return undefined;
+  return `${stopped} while ${open.length} moves lack a replacement`;
+}
+
+/** Each replacement that has served allows one more open move. */
+function maxOpenMoves(earlier: readonly Stop[], { nomad }: World): number {
+  const { always, atMost, shareOfJobs } = OPEN_MOVES;
+  const served = earlier.filter(({ allocation }) => allocation.next?.firstHealthyAtMs !== undefined).length;
+  const following = nomad.jobs.filter(({ followsRanks }) => followsRanks).length;
+  return Math.max(always, Math.min(always + served, atMost, Math.floor(following * shareOfJobs)));
 }
