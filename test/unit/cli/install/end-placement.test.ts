@@ -1,6 +1,7 @@
 /** Tests which clients an uninstall makes eligible, with the ledger that a real leader left when it died. */
 import type { Connections } from "../../../../src/cli/install/connections.js";
 import { endPlacement } from "../../../../src/cli/install/apply/end-placement.js";
+import { targetHistoryKey } from "../../../../src/features/steering/ranks/target-history.js";
 import { EligibilityModel } from "../../../harness/eligibility-model.js";
 
 const UNTIL_INELIGIBLE_S = 150;
@@ -47,6 +48,13 @@ describe("endPlacement", () => {
     };
     await endPlacement({ consul, nomad, datacenter: "dc1" } as unknown as Connections, { endsRanks: true });
     expect([...meta.keys()]).toEqual(["ibrl_price"]);
+  });
+
+  test.each([true, false])("deletes the targets' history only if it ends the ranks: %s", async (endsRanks) => {
+    const model = new EligibilityModel(0);
+    await model.kv.kvPut(targetHistoryKey("dc1"), "{}");
+    await uninstall(model, endsRanks);
+    expect(model.kv.entries.has(targetHistoryKey("dc1"))).toBe(!endsRanks);
   });
 
   test.each<{ title: string; operate: (model: EligibilityModel) => void; left: number[] }>([
