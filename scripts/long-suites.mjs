@@ -285,6 +285,15 @@ export const LONG_SUITES = [
     tests: long("first-policy"),
   },
   {
+    name: "dry-run",
+    purpose:
+      "Follows the manual's recipe for Redis with Sentinel, and compares a job in a dry run with a following twin " +
+      "through a failover and a change of the leader.",
+    needs: ["root", "micromamba", "redis-server", "redis-sentinel"],
+    minutes: 10,
+    tests: long("dry-run"),
+  },
+  {
     name: "shape-table",
     purpose:
       "Takes 28 shapes of jobs, some with a broken allocation, through one failover under requests, and checks the " +

@@ -33,7 +33,7 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/lab
       - run: sudo apt-get update && sudo apt-get install --yes debootstrap systemd-container busybox-static
-      - run: sudo apt-get install --yes patroni python3-consul postgresql dnsmasq-base nginx tinyproxy-bin
+      - run: sudo apt-get install --yes patroni python3-consul postgresql dnsmasq-base nginx tinyproxy-bin redis-server redis-sentinel
       - run: npm ci
       - run: sudo env "PATH=$PATH" npm run test:setup
       # With --no-repeat, a flake fails this run.
