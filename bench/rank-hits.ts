@@ -5,7 +5,7 @@
 import { randomUUID } from "node:crypto";
 import type { NomadAgent } from "../src/dev/agents/nomad-agent.js";
 import { rankByBands } from "../src/features/steering/ranks/bands.js";
-import { rankAffinities } from "../src/features/steering/ranks/blocks.js";
+import { rankBlocksJson } from "../src/features/steering/ranks/blocks.js";
 import { rankKey } from "../src/features/steering/ranks/rank.js";
 import { eventually } from "../test/harness/cluster.js";
 import { type Random, seededRandom } from "../test/harness/seeded-random.js";
@@ -18,9 +18,9 @@ const CLIENTS = 300;
 const DATACENTER_SIZE = 10;
 const MAX_FILL = 0.9;
 const BLOCKS = {
-  none: () => [],
-  default: (policy: string) => rankAffinities(policy),
-  counted: rankAffinities,
+  none: () => ({ affinities: [], spreads: [] }),
+  default: (policy: string) => rankBlocksJson(policy),
+  counted: (policy: string, count: number) => rankBlocksJson(policy, { count }),
 };
 type Blocks = keyof typeof BLOCKS;
 
@@ -81,13 +81,15 @@ async function runTrial(nomad: NomadAgent, { name, layout, datacenter, bandByCli
   const attribute = `\${meta.${bandKey(name)}}`;
   const firstBand = excludesBest ? 1 : 0;
   const targets = spread === "targets" ? ["0", "1"].map((Value) => ({ Value, Percent: 50 })) : [];
-  const groups = counts.map((count) =>
-    groupOf(count, 10, {
-      Affinities: BLOCKS[blocks](name, count),
+  const ownSpreads = spread ? [{ Attribute: attribute, Weight: 50, SpreadTarget: targets }] : [];
+  const groups = counts.map((count) => {
+    const { affinities, spreads } = BLOCKS[blocks](name, count);
+    return groupOf(count, 10, {
+      Affinities: affinities,
       Constraints: [{ LTarget: attribute, Operand: ">=", RTarget: String(firstBand) }],
-      Spreads: spread && [{ Attribute: attribute, Weight: 50, SpreadTarget: targets }],
-    }),
-  );
+      Spreads: [...ownSpreads, ...spreads],
+    });
+  });
   return (await place(nomad, `${name}-${blocks}`, datacenter, groups)).map((ids) => {
     const bands = ids.map((id) => bandByClient.get(id) ?? -1);
     if (bands.some((band) => band < firstBand)) throw new Error(`${name} breaks the job's own constraint`);

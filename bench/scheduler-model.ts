@@ -2,11 +2,7 @@
  * Checks the generated clusters' model of Nomad's scheduler against a real server, which NOMAD_BIN selects. The server
  * places the clusters' jobs on mock clients that have the real keeper's ranks.
  */
-import { randomUUID } from "node:crypto";
-import type { NomadAgent } from "../src/dev/agents/nomad-agent.js";
-import { rankAffinities } from "../src/features/steering/ranks/blocks.js";
-import { isGood, type Rank, rankKey, sideKey } from "../src/features/steering/ranks/rank.js";
-import { eventually } from "../test/harness/cluster.js";
+import { isGood, type Rank } from "../src/features/steering/ranks/rank.js";
 import { bestChoice, gainPercent, meanCost, nodeCosts, sum } from "../test/harness/generated-clusters/costs.js";
 import {
   FIRST_UNSEEN_SEED,
@@ -14,90 +10,27 @@ import {
   generateCluster,
 } from "../test/harness/generated-clusters/generate.js";
 import { RunningCluster } from "../test/harness/generated-clusters/running-cluster.js";
-import { type Client, type Job, NODE_CAPACITY, Scheduler } from "../test/harness/generated-clusters/scheduler.js";
-import { evenSideSpread } from "../test/harness/released-blocks.js";
+import { type Client, type Job, Scheduler } from "../test/harness/generated-clusters/scheduler.js";
 import { seededRandom } from "../test/harness/seeded-random.js";
-import { CLIENT_SIZE, groupOf, type MockedServer, withServer } from "./rank-hits/mock-clients.js";
+import { type MockedServer, withServer } from "./rank-hits/mock-clients.js";
 import { runBench } from "./report.js";
+import { countsZeroAffinity, RealScheduler, tallyText } from "./scheduler-model/real-scheduler.js";
 
 const THREE_BY_THREE = { size: 9, zoneCount: 3, hasEqualZones: true, hasDatacenters: true, boundShare: 0 };
-const ROUNDING_ERROR = 1e-6;
 
-async function put(nomad: NomadAgent, path: string, body: object): Promise<unknown> {
-  const response = await nomad.request(path, { method: "PUT", body: JSON.stringify(body) });
-  if (!response.ok) throw new Error(await response.text());
-  return response.json();
-}
-
-/** Makes a change, and returns the job's live allocations in the order of their placement. */
-async function allocationsAfter(nomad: NomadAgent, jobId: string, path: string, body: object) {
-  const { EvalID } = (await put(nomad, path, body)) as { EvalID: string };
-  const status = async () => (await nomad.getJson<{ Status: string }>(`/v1/evaluation/${EvalID}`)).Status;
-  await eventually(async () => (await status()) === "complete", { everyMs: 20 });
-  type Listed = Record<"ID" | "Name" | "NodeID" | "DesiredStatus", string>;
-  return (await nomad.getJson<Listed[]>(`/v1/job/${jobId}/allocations`))
-    .filter(({ DesiredStatus }) => DesiredStatus === "run")
-    .sort((a, b) => a.Name.localeCompare(b.Name, "en", { numeric: true }));
-}
-
-/** `prefix` sets a run apart from the others. */
-function jobJson(prefix: string, job: Job, policy: string) {
-  const group = groupOf(job.count, (job.size * CLIENT_SIZE) / NODE_CAPACITY, {
-    Affinities: job.isRanked ? rankAffinities(policy) : [],
-    Spreads: job.hasSpread ? [evenSideSpread(policy)] : [],
-  });
-  return {
-    ID: `${prefix}-${job.id}`,
-    Type: "service",
-    Datacenters: [`${prefix}-${job.datacenter}`],
-    TaskGroups: [group],
-  };
-}
-
-/**
- * `agreed` says for each copy with the blocks whether Nomad chose a node that the model scores highest. A job with the
- * spread then sees another datacenter become the near one, and each of its copies is stopped once.
- */
+/** A job with the spread then sees another datacenter become the near one, and each of its copies is stopped once. */
 async function placeForReal(server: MockedServer, cluster: GeneratedCluster, clients: readonly Client[]) {
-  const { nomad, register, reportEnd } = server;
-  const { policy } = cluster;
-  const prefix = randomUUID();
-  const ids: string[] = clients.map(() => randomUUID());
-  const mirror = new Scheduler(cluster, clients, seededRandom(cluster.seed));
-  const agreed: boolean[] = [];
-  const record = (job: Job, copy: number, clientId = "") => {
-    const chosen = ids.indexOf(clientId);
-    const highest = Math.max(...mirror.feasible(job).map((client) => mirror.score(job, client)));
-    if (job.isRanked) agreed.push(Math.abs(highest - mirror.score(job, chosen)) < ROUNDING_ERROR);
-    mirror.assign(job, copy, chosen);
-  };
+  const real = new RealScheduler(server, cluster, clients);
   let failovers = 0;
-  const failOver = () => {
-    mirror.clients = withSides(clients, failovers++);
-    return register(
-      mirror.clients.map(({ datacenter, rank, side }, i) => ({
-        id: ids[i] as string,
-        datacenter: `${prefix}-${datacenter}`,
-        meta: { [rankKey(policy)]: String(rank), ...(side && { [sideKey(policy)]: side }) },
-      })),
-    );
-  };
+  const failOver = () => real.setClients(withSides(clients, failovers++));
   await failOver();
-  await put(nomad, "/v1/operator/scheduler/configuration", { SchedulerAlgorithm: cluster.algorithm });
   for (const job of cluster.jobs) {
-    const Job = jobJson(prefix, job, policy);
-    const placed = await allocationsAfter(nomad, Job.ID, "/v1/jobs", { Job });
-    placed.forEach(({ NodeID }, copy) => record(job, copy, NodeID));
+    await real.deploy(job);
     if (!job.hasSpread) continue;
     await failOver();
-    for (const [copy, { ID, NodeID }] of placed.entries()) {
-      const replaced = await allocationsAfter(nomad, Job.ID, `/v1/allocation/${ID}/stop`, {});
-      await reportEnd({ ID, NodeID });
-      mirror.assign(job, copy, undefined);
-      record({ ...job, leaves: ids.indexOf(NodeID) }, copy, replaced[copy]?.NodeID);
-    }
+    for (let copy = 0; copy < job.count; copy++) await real.replace(job, copy);
   }
-  return { mirror, agreed };
+  return real;
 }
 
 /** The datacenters take turns as the near one. The ranks stay, so that they also pull against the sides. */
@@ -138,21 +71,17 @@ async function compare(server: MockedServer, cluster: GeneratedCluster) {
 
 await runBench({ clusters: 12, seed: FIRST_UNSEEN_SEED }, (flags, signal) =>
   withServer(async (server) => {
-    const countsZeroAffinity = server.version.localeCompare("1.10.2", "en", { numeric: true }) >= 0;
     const results: Awaited<ReturnType<typeof compare>>[] = [];
     for (let seed = flags.seed; results.length < flags.clusters; seed++) {
       signal.throwIfAborted();
       const cluster = generateCluster(seed, {
         ...THREE_BY_THREE,
-        countsZeroAffinity,
+        countsZeroAffinity: countsZeroAffinity(server),
         algorithm: seed % 2 === 0 ? "binpack" : "spread",
       });
       if (nodeCosts(cluster) !== undefined) results.push(await compare(server, cluster));
     }
-    const tally = (field: "agreed" | "agreedWithSpread") => {
-      const agreed = results.flatMap((one) => one[field]);
-      return `${agreed.filter(Boolean).length} of ${agreed.length}`;
-    };
+    const tally = (field: "agreed" | "agreedWithSpread") => tallyText(results.flatMap((one) => one[field]));
     return {
       title: `The model of the scheduler against Nomad ${server.version}`,
       method:

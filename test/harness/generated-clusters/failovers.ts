@@ -79,5 +79,12 @@ export async function playFailovers(seed: number, scenario: Failovers) {
 /** In a small cluster, all allocations fit into one zone. In a large one, ten allocations fill a node. */
 function jobsOf({ nodes, jobs, count }: Failovers): Job[] {
   const size = nodes > 100 ? NODE_CAPACITY / 10 : 2;
-  return Array.from({ length: jobs }, (_, i) => ({ id: `job-${i}`, count, size, isRanked: true, datacenter: "*" }));
+  return Array.from({ length: jobs }, (_, i) => ({
+    id: `job-${i}`,
+    count,
+    size,
+    isRanked: true,
+    hasGuard: true,
+    datacenter: "*",
+  }));
 }

@@ -138,6 +138,7 @@ function drawJobs(traits: Traits, nodes: readonly GeneratedNode[], random: Rando
       count: pick(nodes.length < 20 ? [1, 1, 2, 3, 3, 4, 6] : [1, 2, 3, 3, 4, 6, 12], random),
       size: pick([3, 5, 8, 12, 20], random),
       isRanked: jobs.length === 0 || random() < traits.rankedShare,
+      hasGuard: true,
       datacenter: random() < traits.boundShare ? pick(nodes, random).datacenter : "*",
     };
     const all = [...jobs, job];

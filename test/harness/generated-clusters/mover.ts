@@ -3,7 +3,7 @@ import { steeringCalls, type NomadSteering } from "../../../src/agents/nomad/ste
 import { RoundLoop } from "../../../src/features/steering/round-loop.js";
 import { RankFollower } from "../../../src/features/steering/follow/rank-follower.js";
 import { HealthReader } from "../../../src/features/steering/health/health-reader.js";
-import { rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
+import { guardSpread, rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
 import type { RunningCluster } from "./running-cluster.js";
 import type { Job, Scheduler } from "./scheduler.js";
 
@@ -120,6 +120,7 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
         Count: count,
         Meta: smallGroupsFollow && count < 3 ? { ibrl_min_healthy: String(count - 1) } : {},
         Affinities: rankAffinities(generated.policy),
+        Spreads: [guardSpread(generated.policy)],
       },
     ],
   });
