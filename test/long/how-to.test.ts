@@ -6,8 +6,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { VerdictJson } from "../../src/cli/faults/verdict-json.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
-import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { eventually, SHIPPED_RULES } from "../harness/cluster.js";
 import { printedBlock, type ShellBlock, shellBlocks } from "../harness/how-to-pages.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
@@ -78,14 +77,8 @@ const ADAPTATIONS = [
 ];
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "openssl", "dig");
-let scratch: RunFolder;
 let lab: InstallLab;
 let webhook: Webhook;
-
-beforeAll(() => {
-  scratch = testRunFolder();
-});
-afterAll(() => scratch?.remove(), TIMEOUT_MS);
 
 /** Starts a receiver in the namespace that has no agents, and writes its URL to the file notify-url. */
 async function startWebhook(): Promise<void> {
@@ -177,7 +170,7 @@ function testBlock(block: ShellBlock, shellIndex: number): void {
 describe("on a workstation, with ACLs and mTLS", () => {
   beforeAll(async () => {
     const layout = { nodes: ZONES.length, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, zones: ZONES } as const;
-    lab = new InstallLab(await newerNomad(scratch), true, layout);
+    lab = new InstallLab(await newerNomad(), true, layout);
     lab.clients[1] = { node_class: "compute" };
     await lab.start();
     lab.shellIndex = WORKSTATION;
@@ -223,7 +216,7 @@ describe("on a workstation, with ACLs and mTLS", () => {
 
 describe("on one of three machines that are servers and clients, without ACLs or variables", () => {
   beforeAll(async () => {
-    lab = new InstallLab(await newerNomad(scratch), false, {
+    lab = new InstallLab(await newerNomad(), false, {
       nodes: 3,
       servers: 3,
       spareClients: 0,
