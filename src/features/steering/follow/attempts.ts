@@ -27,6 +27,8 @@ export interface FollowedJob {
   nowMs: number;
 }
 
+type Streak = NonNullable<FollowAttempt["streak"]>;
+
 /** What an allocation of the group was stopped for: a side, or else a better rank than `rank`. */
 interface Goal {
   group: string;
@@ -84,7 +86,7 @@ export function newAttempt(
 
 /** Updates an attempt, and returns undefined if it says nothing about further moves. */
 export function reviewAttempt(attempt: FollowAttempt, followed: FollowedJob): FollowAttempt | undefined {
-  const { job, all, live, nowMs } = followed;
+  const { job, all, live } = followed;
   const group = job.groups.get(attempt.group);
   const wasNotStopped = live.some(({ id }) => id === attempt.allocationId);
   if (attempt.streak === undefined || attempt.streak.rulesHash !== group?.rulesHash || wasNotStopped) return undefined;
@@ -96,6 +98,17 @@ export function reviewAttempt(attempt: FollowAttempt, followed: FollowedJob): Fo
     ...(hasFailed && { hasFailed }),
     ...omitUndefined({ missedOn: attempt.streak.missedOn ?? poorClientsOfMiss(attempt, policy, followed) }),
   };
+  return reviewGain({ ...attempt, streak }, group, followed);
+}
+
+function reviewGain(
+  attempt: FollowAttempt & { streak: Streak },
+  group: MovableGroup,
+  followed: FollowedJob,
+): FollowAttempt | undefined {
+  const { job, live, nowMs } = followed;
+  const { streak } = attempt;
+  const [policy = ""] = policiesOf(group);
   const isNewVersion = attempt.jobVersion !== job.version;
   const ageMs = Math.abs(nowMs - streak.atMs);
   const isOld = ageMs >= (streak.missedOn ? RETRY_ON_POOR_NODE_AFTER_MS : LASTING_AFTER_MS);
@@ -111,7 +124,8 @@ export function reviewAttempt(attempt: FollowAttempt, followed: FollowedJob): Fo
   const withMisses = (misses: number) => ({ ...attempt, streak: { ...streak, misses } });
 
   // Perhaps the job cannot run on the far side at all. A replacement that crashes there looks like a gain for a while.
-  if (hasFailed && streak.isOutward) return isNewVersion || (isOld && hasGained) ? undefined : withMisses(streak.moves);
+  if (streak.hasFailed && streak.isOutward)
+    return isNewVersion || (isOld && hasGained) ? undefined : withMisses(streak.moves);
 
   if (streak.misses === 0 && isNewVersion) return undefined;
   const target = followed.clients.find(({ id }) => id === streak.target);
@@ -122,7 +136,7 @@ export function reviewAttempt(attempt: FollowAttempt, followed: FollowedJob): Fo
   if (isOld && (hasGained || (streak.misses > 0 && hasMoreChoice()) || (hasShifted && !mayBeSpoiled))) return undefined;
   // A miss after a failed replacement says nothing about the job's rules. It ends when the client can have its rank back.
   // Each move of a group of one is an outage, so its moves still count toward their limit.
-  if (hasFailed && ageMs >= MARK_TTL_MS) return group.count === 1 ? withMisses(0) : undefined;
+  if (streak.hasFailed && ageMs >= MARK_TTL_MS) return group.count === 1 ? withMisses(0) : undefined;
   return withMisses(hasGained || hasShifted ? 0 : streak.misses);
 }
 
@@ -164,7 +178,7 @@ function countBetterClients(goal: Goal, groupSize: number, followed: FollowedJob
 }
 
 /** After a failover, neither a miss nor the end of a gain says anything about the job. */
-function hasServiceMoved({ serviceId }: { serviceId?: string }, now: TargetState | undefined): boolean {
+function hasServiceMoved({ serviceId }: Streak, now: TargetState | undefined): boolean {
   return now !== undefined && now.id !== serviceId;
 }
 
@@ -195,7 +209,11 @@ export function reasonNotToRepeat(
   const hasMissedOffGoodNode = counted.some(({ rank, streak }) => rank < RANK.poor && streak?.misses);
   const isHopeless = hasMissedOffGoodNode && crowdsLoneNearClient(ranked, targets, followed);
   if (misses >= (isSingle(ranked) || isHopeless ? 1 : limit))
-    return { code: "too-many-misses", moves: misses, failsFar: isOutward && missed.some((one) => one.hasFailed) };
+    return {
+      code: "too-many-misses",
+      moves: misses,
+      isAfterFailures: isOutward && missed.some((one) => one.hasFailed),
+    };
   const moves = lastAttempt(ranked, attempts)?.streak?.moves ?? 0;
   if (moves >= limit) return { code: "no-lasting-gain", moves };
   const backoffMs = waitMs * 2 ** misses;

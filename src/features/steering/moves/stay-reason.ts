@@ -164,12 +164,18 @@ export function failedCallText(call: { namespace: string; error: string; permiss
   );
 }
 
-function tooManyMissesText({ moves, failsFar }: { moves: number; failsFar?: boolean | undefined }): string {
+function tooManyMissesText({
+  moves,
+  isAfterFailures,
+}: {
+  moves: number;
+  isAfterFailures?: boolean | undefined;
+}): string {
   const misses = `${moves === 1 ? "The last move" : `${moves} moves`} gained nothing`;
-  if (!failsFar) return `${misses}, so the group stays until the ranks or the job's placement rules change.`;
+  if (!isAfterFailures) return `${misses}, so the group stays until the ranks or the job's placement rules change.`;
   return (
-    `${misses}, and replacements failed outside the target's zone. The leader tries again with the job's next version. ` +
-    "If the job cannot run on some nodes, exclude them with a constraint, or render its blocks without --spread."
+    `${misses}, and a replacement failed. The leader tries to spread the group out again after the job's next deployment. ` +
+    "If the job cannot run outside the target's zone, exclude those nodes with a constraint, or render its blocks without --spread."
   );
 }
 

@@ -440,9 +440,7 @@ describe("an outward move whose replacement fails", () => {
     model.startFollowingLeader();
     await failFor(100);
     expect([model.calls.length, await model.stayCodes()]).toEqual([3, ["too-many-misses"]]);
-    expect((await model.ledger()).following?.stays[0]?.reason).toContain(
-      "replacements failed outside the target's zone",
-    );
+    expect((await model.ledger()).following?.stays[0]?.reason).toContain("after the job's next deployment");
     job.version++;
     for (const allocation of live()) allocation.jobVersion++;
     expect(await after(2)).toBe("123");
