@@ -90,11 +90,11 @@ step("a second --near gets a command for each service", async () => {
 
 step("one label in Nomad ends a tie of the zones, and gives the spread both sides", async () => {
   const render = () => lab.run("hypercore policy render near-pg --spread 2>&1");
-  expect(await render()).toContain("do not show both sides");
+  expect(await render()).toContain("These are the blocks without --spread");
   const command = advised(await tieWarning("near-pg"), "nomad node meta apply");
   for (const n of [1, 2, 3]) await lab.run(command.replace("ID", `$ID${n}`).replace("NAME", `zone-${n}`));
   await expectBest("near-pg", ONLY_FIRST);
-  await eventually(async () => expect(await render()).not.toContain("both sides"), WAIT);
+  await eventually(async () => expect(await render()).toMatch(/^(?!.*--spread).*target "near"/s), WAIT);
 });
 
 step("a policy whose two targets tie the zones gets a command for one", async () => {

@@ -13,7 +13,7 @@ const POLL_INTERVAL_MS = 2_000;
 const MAX_NAMED_JOBS = 5;
 const FIRST_COMMANDS = [
   "hypercore policy put near-pg --near primary.postgres",
-  "hypercore policy render near-pg    # prints affinities: paste them into your job file",
+  "hypercore policy render near-pg    # prints three blocks: paste them into your job file",
   "nomad job run api.nomad.hcl",
 ];
 
