@@ -11,7 +11,7 @@ import { writeFileSync } from "node:fs";
 import { loadavg } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { eventually, failureDiagnostics, testRunFolder } from "../harness/cluster.js";
+import { eventually, failureDiagnostics } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS } from "../harness/install-lab.js";
 import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { drop, repair, roundTripLoss } from "../harness/lab-faults.js";
@@ -46,7 +46,6 @@ class ThreeZones extends OperatedLab {
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "nft");
 const { step, independentCase } = scenario(whyNot, TIMEOUT_MS);
-const scratch = testRunFolder();
 let lab: OperatedLab;
 
 beforeAll(async () => {
@@ -54,7 +53,7 @@ beforeAll(async () => {
   // The first is Nomad's default, which the local cluster shortens. With the second, lost packets end no allocation.
   const server = { failover_heartbeat_ttl: "5m", heartbeat_grace: "2m" };
   const layout = { nodes: ZONES.length, spareClients: 2, zones: ZONES, lacksPrices: true, nomadConfig: { server } };
-  lab = new ThreeZones(await newerNomad(scratch), layout);
+  lab = new ThreeZones(await newerNomad(), layout);
   // The difference is too small to change a rank.
   lab.clients[PRICED] = { meta: { ibrl_price: "0.0901" } };
   await lab.start();
@@ -62,7 +61,6 @@ beforeAll(async () => {
 }, TIMEOUT_MS);
 afterAll(async () => {
   await lab?.end();
-  await scratch.remove();
 }, TIMEOUT_MS);
 
 function note(text: string): void {
