@@ -6,11 +6,15 @@ import { runBench } from "./report.js";
 
 const USUAL: Failovers = { nodes: 12, jobs: 10, count: 3, staysMinutes: [45] };
 const LARGE = { nodes: 500, staysMinutes: [25] };
+const MANY_JOBS = { jobs: 100, nodes: 24, staysMinutes: [90] };
 const SCENARIOS: readonly [name: string, differences: Partial<Failovers>][] = [
   ["1 job", { jobs: 1 }],
   ["10 jobs", {}],
   ["30 jobs", { jobs: 30 }],
-  ["100 jobs on 24 nodes", { jobs: 100, nodes: 24, staysMinutes: [60] }],
+  ["100 jobs on 24 nodes", MANY_JOBS],
+  // A shutdown delay of 10 s, a start of 7 s, and a `min_healthy_time` of 10 s.
+  ["100 jobs, healthy after 27 s", { ...MANY_JOBS, healthyAfterMs: 27_000 }],
+  ["100 jobs, healthy after 60 s", { ...MANY_JOBS, healthyAfterMs: 60_000 }],
   ["1 job of two allocations", { jobs: 1, count: 2 }],
   ["1 single allocation", { jobs: 1, count: 1 }],
   ["10 single allocations", { count: 1 }],

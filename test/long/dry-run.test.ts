@@ -7,7 +7,7 @@ import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import type { LedgerAction } from "../../src/features/steering/ledger.js";
-import { eventually, failureDiagnostics, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { eventually, failureDiagnostics, SHIPPED_RULES } from "../harness/cluster.js";
 import { printedBlock, printedCommands } from "../harness/how-to-pages.js";
 import { InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
@@ -31,7 +31,6 @@ const whyNoRedis =
     : "needs the Debian packages redis-server and redis-sentinel";
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoRedis ?? missing("/usr/bin/python3", "jq", "curl");
 const { step } = scenario(whyNot, TIMEOUT_MS);
-const scratch = testRunFolder();
 const programs = new Map<string, ManagedProcess>();
 let lab: InstallLab;
 let dryAllocations: string[];
@@ -39,7 +38,7 @@ let dryAllocations: string[];
 beforeAll(async () => {
   if (whyNot !== null) return;
   const layout = { nodes: 3, servers: 1, rules: SHIPPED_RULES, lacksPrices: true, zones: ZONES } as const;
-  lab = new InstallLab(await newerNomad(scratch), false, layout);
+  lab = new InstallLab(await newerNomad(), false, layout);
   await lab.start();
   // Without the setting, a new leader would wait for five minutes before it could repeat a record.
   await lab.install("--set nomad-follow-after=1m");
@@ -49,7 +48,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await Promise.all([...programs.values()].map((program) => program.stop()));
   await lab?.end();
-  await scratch.remove();
 }, TIMEOUT_MS);
 
 function save(name: string, text: string): string {

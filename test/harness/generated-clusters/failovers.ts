@@ -24,6 +24,8 @@ export interface Failovers {
   staysMinutes: readonly number[];
   /** Only this many nodes of the second zone have room. By default, all have. */
   nodesWithRoom?: number;
+  /** The time from a stop until its replacement is healthy. The default is 15 s. */
+  healthyAfterMs?: number;
 }
 
 export async function playFailovers(seed: number, scenario: Failovers) {
@@ -42,7 +44,8 @@ export async function playFailovers(seed: number, scenario: Failovers) {
   full.forEach((node, allocation) => scheduler.assign(filler, allocation, node));
   for (const job of jobs) scheduler.deploy(job);
 
-  const mover = startMover(running, scheduler, { healthyAfterMs: HEALTHY_AFTER_MS, smallGroupsFollow: true });
+  const { healthyAfterMs = HEALTHY_AFTER_MS } = scenario;
+  const mover = startMover(running, scheduler, { healthyAfterMs, smallGroupsFollow: true });
   await time.pass(Math.round(MAX_OFFSET_MS * random()));
   const shareOutside = (zone: number) =>
     jobs.flatMap((job) => scheduler.nodesOf(job)).filter((node) => zoneOf(node) !== zone).length /
@@ -63,7 +66,7 @@ export async function playFailovers(seed: number, scenario: Failovers) {
   const stops = await mover.end();
   const last = failovers.at(-1) as (typeof failovers)[number];
   const zoneWhenStopped = (healthyAtMs: number) =>
-    failovers.findLast(({ atMs }) => atMs <= healthyAtMs - HEALTHY_AFTER_MS)?.zone;
+    failovers.findLast(({ atMs }) => atMs <= healthyAtMs - healthyAfterMs)?.zone;
   return {
     /** The last replacement was healthy this long after the last failover. */
     minutes: (Math.max(last.atMs, ...stops.map(({ healthyAtMs }) => healthyAtMs)) - last.atMs) / MINUTE_MS,
