@@ -1,9 +1,11 @@
 /**
  * Plays generated runs of two controllers, and counts those in which a property fails (test/harness/controller-runs).
  * Seeds below 100,000 are for development. With `--runs 1`, it prints the run's timeline. With `--turnover 1`, clients
- * come and go. With `--spread 1`, jobs have the blocks of `--spread`, and zones lose power. With `--jobs N`, that many jobs
- * follow a failover, and their starts begin to hang.
+ * come and go. With `--spread 1`, jobs have the blocks of `--spread`, and zones lose power. With `--full 1`, other work
+ * fills the clients, and faults repeat or last. With `--return 1`, an empty zone returns beside busy clients. With
+ * `--jobs N`, that many jobs follow a failover, and their starts begin to hang.
  */
+import { generateFull, generateReturn } from "../test/harness/controller-runs/full-clients.js";
 import { generateScenario, MINUTE_MS } from "../test/harness/controller-runs/generate.js";
 import { generateManyJobs } from "../test/harness/controller-runs/many-jobs.js";
 import { playScenario, type Run } from "../test/harness/controller-runs/play.js";
@@ -13,12 +15,15 @@ import { generateZones } from "../test/harness/controller-runs/zones.js";
 import { sum } from "../test/harness/generated-clusters/costs.js";
 import { runBench } from "./report.js";
 
-const FLAGS = { first: 580_000, runs: 200, turnover: 0, spread: 0, jobs: 0 };
+const FLAGS = { first: 580_000, runs: 200, turnover: 0, spread: 0, full: 0, return: 0, jobs: 0 };
+const GENERATORS = { turnover: generateTurnover, spread: generateZones, full: generateFull, return: generateReturn };
 
-await runBench(FLAGS, async ({ first, runs: count, turnover, spread, jobs }, signal) => {
-  if ([turnover, spread, jobs].filter(Boolean).length > 1)
-    throw new Error("Choose one of --turnover, --spread and --jobs.");
-  const generate = spread ? generateZones : turnover ? generateTurnover : generateScenario;
+await runBench(FLAGS, async ({ first, runs: count, ...kinds }, signal) => {
+  if (Object.values(kinds).filter(Boolean).length > 1)
+    throw new Error("Choose one of --turnover, --spread, --full, --return and --jobs.");
+  const { jobs } = kinds;
+  const kind = (Object.keys(GENERATORS) as (keyof typeof GENERATORS)[]).find((name) => kinds[name]);
+  const generate = kind === undefined ? generateScenario : GENERATORS[kind];
   const runs: Omit<Run, "timeline">[] = [];
   // Each aborted signal creates an error, and their stack traces take a tenth of the time.
   if (count > 1) Error.stackTraceLimit = 0;
@@ -29,8 +34,8 @@ await runBench(FLAGS, async ({ first, runs: count, turnover, spread, jobs }, sig
     if (count === 1) console.error(timeline.join("\n"));
     else if (seed % 20 === 0) console.error(`At seed ${seed}`);
     for (const { property, text } of run.violations) console.error(`Seed ${seed} fails "${property}": ${text}`);
-    for (const { near, count: all, reason } of run.spreadGroups)
-      if (reason !== undefined) console.error(`Seed ${seed} ends with ${near} of ${all} near: ${reason}`);
+    for (const { near, count: all, hasGuard, hasSpread } of run.groups.filter(({ hasGivenUp }) => hasGivenUp))
+      console.error(`Seed ${seed} gives up at ${near} of ${all} near, with ${blocksText(hasGuard, hasSpread)}`);
   }
   const { user, system } = process.cpuUsage(cpuBefore);
   const minutes = runs.flatMap(({ recoveryMs }) => (recoveryMs === undefined ? [] : recoveryMs / MINUTE_MS));
@@ -54,7 +59,8 @@ await runBench(FLAGS, async ({ first, runs: count, turnover, spread, jobs }, sig
         figure: "most stops without a serving replacement at one time",
         value: Math.max(...runs.map(({ maxOpenMoves }) => maxOpenMoves)),
       },
-      ...(spread ? spreadRows(runs) : []),
+      { figure: "runs that recover", value: minutes.length },
+      ...(kind === undefined || kind === "turnover" ? [] : [...stopRows(runs), ...groupRows(runs)]),
       { figure: "median recovery, min", value: minutes[minutes.length >> 1] ?? "none" },
       { figure: "longest recovery, min", value: minutes.at(-1) ?? "none" },
       { figure: "CPU time of a run, ms", value: (user + system) / 1_000 / runs.length },
@@ -62,24 +68,74 @@ await runBench(FLAGS, async ({ first, runs: count, turnover, spread, jobs }, sig
   };
 });
 
-function spreadRows(runs: readonly Omit<Run, "timeline">[]) {
-  const groups = runs.flatMap(({ spreadGroups }) => spreadGroups);
-  const stopRows = (direction: string, isOutward: boolean) => {
-    const stops = runs.flatMap(({ crossings }) => crossings).filter((one) => one.isOutward === isOutward);
-    return [
-      { figure: `${direction} stops`, value: stops.length },
-      { figure: `wasted ${direction} stops`, value: stops.filter(({ isWasted }) => isWasted).length },
-    ];
+function blocksText(hasGuard: boolean, hasSpread: boolean): string {
+  return `${hasGuard ? "today's" : "0.12's"} ${hasSpread ? "spread" : "plain blocks"}`;
+}
+
+function shareRow<T>(figure: string, items: readonly T[], matches: (item: T) => boolean | undefined) {
+  return { figure, value: `${items.filter(matches).length} of ${items.length}` };
+}
+
+function stopRows(runs: readonly Omit<Run, "timeline">[]) {
+  const crossings = runs.flatMap((run) => run.crossings);
+  const offPoor = runs.flatMap((run) => run.stopsOffPoorClients);
+  const stops = {
+    "inward stops": crossings.filter(({ isOutward }) => !isOutward),
+    "outward stops": crossings.filter(({ isOutward }) => isOutward),
+    "stops on a faulty client, with the guard": offPoor.filter(({ hasGuard }) => hasGuard),
+    "stops on a faulty client, without the guard": offPoor.filter(({ hasGuard }) => !hasGuard),
   };
-  return [
-    ...stopRows("inward", false),
-    ...stopRows("outward", true),
-    { figure: "following groups with the spread", value: groups.length },
-    { figure: "groups that end unbalanced", value: groups.filter(({ isBalanced }) => !isBalanced).length },
-    {
-      figure: "groups that end on one side",
-      value: groups.filter(({ near, count }) => near === 0 || near === count).length,
-    },
-    { figure: "mean share near, %", value: (100 * sum(groups.map(({ near, count }) => near / count))) / groups.length },
-  ];
+  return Object.entries<{ isWasted: boolean | undefined }[]>(stops).map(([name, list]) =>
+    shareRow(`wasted ${name}`, list, ({ isWasted }) => isWasted),
+  );
+}
+
+function groupRows(runs: readonly Omit<Run, "timeline">[]) {
+  return [true, false].flatMap((hasSpread) =>
+    [true, false].flatMap((hasGuard) => {
+      const groups = runs
+        .flatMap((run) => run.groups)
+        .filter((one) => one.hasGuard === hasGuard && one.hasSpread === hasSpread);
+      if (groups.length === 0) return [];
+      const isOnOneSide = ({ near, count }: (typeof groups)[number]) => near === 0 || near === count;
+      const large = groups.filter(({ count }) => count >= 4);
+      const rows = [
+        shareRow("given up", groups, ({ hasGivenUp }) => hasGivenUp),
+        {
+          figure: "mean share near, %",
+          value: (100 * sum(groups.map(({ near, count }) => near / count))) / groups.length,
+        },
+        ...(hasSpread
+          ? [
+              shareRow(
+                "pairs on one side",
+                groups.filter(({ count }) => count === 2),
+                isOnOneSide,
+              ),
+              shareRow(
+                "larger groups on one side",
+                groups.filter(({ count }) => count > 2),
+                isOnOneSide,
+              ),
+            ]
+          : []),
+        busiestRow("of four or more", large),
+        busiestRow(
+          "of four or more beside a full near zone",
+          large.filter(({ isNearFull }) => isNearFull),
+        ),
+      ];
+      return rows.map(({ figure, value }) => ({ figure: `${blocksText(hasGuard, hasSpread)}: ${figure}`, value }));
+    }),
+  );
+}
+
+function busiestRow(which: string, groups: Run["groups"]) {
+  const percentOf = (key: "busiest" | "busiestAlone") =>
+    Math.round((100 * sum(groups.map((one) => one[key]))) / sum(groups.map(({ count }) => count)));
+  return {
+    figure: `on the busiest client, ${groups.length} groups ${which}`,
+    value:
+      groups.length === 0 ? "none" : `${percentOf("busiest")} %, and ${percentOf("busiestAlone")} % with Nomad alone`,
+  };
 }

@@ -1,9 +1,11 @@
 /** Plays many generated runs of two controllers. test/README.md says how to replay a seed. */
-import { generateScenario } from "../harness/controller-runs/generate.js";
+import { generateFull, generateReturn } from "../harness/controller-runs/full-clients.js";
+import { generateScenario, type Scenario } from "../harness/controller-runs/generate.js";
 import { generateManyJobs } from "../harness/controller-runs/many-jobs.js";
-import { playScenario } from "../harness/controller-runs/play.js";
+import { playScenario, type Run } from "../harness/controller-runs/play.js";
 import { generateTurnover } from "../harness/controller-runs/turnover.js";
 import { generateZones } from "../harness/controller-runs/zones.js";
+import { sum } from "../harness/generated-clusters/costs.js";
 
 const SEEDS = Array.from({ length: 200 }, (_, i) => i + 1);
 
@@ -39,4 +41,43 @@ test.each([
     expect(maxOpenMoves).toBe(limit);
   },
   900_000,
+);
+
+const SERIES_TIMEOUT_MS = 1_800_000;
+
+/** Checks the properties of each run, and returns the following groups that have today's blocks of `--spread`. */
+async function spreadGroupsOf(generate: (seed: number) => Scenario, runs: number): Promise<Run["groups"]> {
+  const all: Run["groups"] = [];
+  for (const seed of SEEDS.slice(0, runs)) {
+    const { violations, groups } = await playScenario(generate(seed));
+    expect({ seed, violations }).toEqual({ seed, violations: [] });
+    all.push(...groups.filter(({ hasSpread, hasGuard }) => hasSpread && hasGuard));
+  }
+  return all;
+}
+
+test(
+  "two controllers: on full clients, few groups are given up, and the busiest client has about as much as with Nomad alone",
+  async () => {
+    const groups = await spreadGroupsOf(generateFull, 40);
+    expect(groups.filter(({ hasGivenUp }) => hasGivenUp).length / groups.length).toBeLessThanOrEqual(0.15);
+    const crowded = groups.filter(({ count, isNearFull }) => count >= 4 && isNearFull);
+    const excess = sum(crowded.map(({ busiest, busiestAlone }) => busiest - busiestAlone));
+    expect(crowded.length).toBeGreaterThanOrEqual(5);
+    expect(excess / sum(crowded.map(({ count }) => count))).toBeLessThanOrEqual(0.1);
+  },
+  SERIES_TIMEOUT_MS,
+);
+
+test(
+  "two controllers: after an empty zone has returned, at most a tenth of the pairs and no larger group stay in one zone",
+  async () => {
+    const groups = await spreadGroupsOf(generateReturn, 40);
+    const pairs = groups.filter(({ count }) => count === 2);
+    const inOneZone = groups.filter(({ near, count }) => near === 0 || near === count);
+    expect(pairs.length).toBeGreaterThanOrEqual(20);
+    expect(inOneZone.filter(({ count }) => count > 2)).toEqual([]);
+    expect(inOneZone.length / pairs.length).toBeLessThanOrEqual(0.1);
+  },
+  SERIES_TIMEOUT_MS,
 );

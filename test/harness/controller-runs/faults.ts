@@ -32,7 +32,11 @@ export function beginFault(fault: Fault, world: World, controllers: readonly Con
   });
 }
 
-function apply({ kind, seed, atMs, forMs = 0 }: Fault, world: World, controllers: readonly Controller[]): Effect {
+function apply(
+  { kind, seed, node: victim, atMs, forMs = 0 }: Fault,
+  world: World,
+  controllers: readonly Controller[],
+): Effect {
   const { nomad } = world;
   const random = seededRandom(seed);
   const group = pick(nomad.groups, random);
@@ -57,15 +61,22 @@ function apply({ kind, seed, atMs, forMs = 0 }: Fault, world: World, controllers
       return someAllocations(nomad.groups, world, random);
     case "nothing starts on a node":
       return onNode(random() < 0.5 ? world.database : client.index);
+    case "nothing starts far away":
+      return { victims: [...nomad.clients.keys()].filter((node) => !world.zoneAround(world.database).includes(node)) };
     case "lossy node":
-      return onNode(client.index);
+      return onNode(victim ?? client.index);
     case "slow node":
       world.remeasure();
       return { undo: () => world.remeasure(), ...onNode(client.index) };
     case "dead node":
-      return cutPower([client.index], world, controllers, random);
+      return cutPower([victim ?? client.index], world, controllers, random);
     case "dead zone":
-      return cutPower(world.zoneAround(random() < 0.5 ? world.database : client.index), world, controllers, random);
+      return cutPower(
+        world.zoneAround(victim ?? (random() < 0.5 ? world.database : client.index)),
+        world,
+        controllers,
+        random,
+      );
     case "dead Nomad agent":
       return onNode(random() < 0.8 ? leader.node : client.index);
     case "paused leader": {

@@ -5,6 +5,8 @@ import type { Turnover } from "./turnover.js";
 
 export const MINUTE_MS = 60_000;
 export const MAX_COUNT = 5;
+/** In percent of a client. */
+export const ALLOCATION_SIZE = 4;
 /** A job that starts this slowly misses the deadline of Nomad's default `migrate` block. */
 export const SLOWEST_START_MS = 6 * MINUTE_MS;
 export const LONGEST_MIN_HEALTHY_TIME_MS = 2 * MINUTE_MS;
@@ -27,6 +29,8 @@ export interface GroupSpec {
   /** The value of ibrl_min_healthy. */
   minHealthy: number | undefined;
   hasDistinctHosts: boolean;
+  /** True for today's blocks, and false for those of release 0.12. */
+  hasGuard?: boolean;
   /** True if the blocks are those of `policy render --spread`. */
   hasSpread?: boolean;
   /** True if the user has pasted the spread only after the first placement. */
@@ -82,7 +86,7 @@ const FAULT_KINDS = [
 ] as const;
 /** With these faults, Nomad calls a replacement healthy although it does not serve. */
 const HIDDEN_FAULTS = ["new allocations fail ignored checks", "warnings near the database"] as const;
-type ZoneFault = "dead zone" | "dead node" | "slow node" | "missing database";
+type ZoneFault = "dead zone" | "dead node" | "slow node" | "missing database" | "nothing starts far away";
 export type FaultKind = (typeof FAULT_KINDS | typeof HIDDEN_FAULTS)[number] | ZoneFault | "leader killed in a move";
 
 export interface Fault {
@@ -92,6 +96,8 @@ export interface Fault {
   forMs: number | undefined;
   /** This seed chooses the fault's victims when it begins. */
   seed: number;
+  /** The node that a lossy or dead fault must hit. */
+  node?: number;
 }
 
 export interface Scenario extends SchedulerConfig {
@@ -100,6 +106,8 @@ export interface Scenario extends SchedulerConfig {
   nodes: number;
   /** Labelled zones. The default is two distant ones, which have labels only with a turnover. */
   zones?: { count: number; areClose: boolean };
+  /** Other work takes this percentage of each client. By default, the clients are empty. */
+  loads?: readonly number[];
   eligibility: "on" | "dry-run" | "off";
   groups: readonly GroupSpec[];
   failovers: readonly { atMs: number; node: number }[];
@@ -122,6 +130,7 @@ export function generateScenario(seed: number): Scenario {
   const quietAtMs = Math.max(...times, ...faults.map(({ atMs, forMs = 0 }) => atMs + forMs)) + 1_000;
   // A last failover gives work to a controller that has stalled. It also erases the count of moves, which can hide a bug.
   if (random() < 0.5) times.push(quietAtMs);
+  const blocksRandom = seededRandom(seed + 2 ** 28);
   const nodesIn = (zone: number) => [...Array(nodes).keys()].filter((node) => zoneOf(node) === zone);
   return {
     seed,
@@ -129,7 +138,7 @@ export function generateScenario(seed: number): Scenario {
     algorithm: random() < 0.7 ? "binpack" : "spread",
     countsZeroAffinity: random() < 0.5,
     eligibility: pick(["on", "on", "on", "dry-run", "off", "off"] as const, random),
-    groups,
+    groups: groups.map((group) => ({ ...group, hasGuard: blocksRandom() < 0.7 })),
     failovers: times.map((atMs, i) => ({ atMs, node: pick(nodesIn((i + 1) % 2), random) })),
     faults,
     quietAtMs,

@@ -9,12 +9,11 @@ import { seededRandom } from "../seeded-random.js";
 import type { ActiveFaults } from "./active-faults.js";
 import { Allocation, MIGRATE } from "./allocation.js";
 import { Deployment } from "./deployment.js";
-import { type GroupSpec, type JobSpec, MAX_COUNT, MINUTE_MS, type Scenario } from "./generate.js";
+import { ALLOCATION_SIZE, type GroupSpec, type JobSpec, MAX_COUNT, MINUTE_MS, type Scenario } from "./generate.js";
 import type { Timeline } from "./timeline.js";
 
 export const POLICY = "near-db";
 export const UPDATE_DEADLINE_MS = 9 * MINUTE_MS;
-const ALLOCATION_SIZE = 4;
 const CLIENT_DOWN_AFTER_MS = 20_000;
 const FAILOVER_HEARTBEAT_TTL_MS = 5 * MINUTE_MS;
 /** Nomad's defaults. The delay doubles with each failure, and the scheduler avoids the last clients. */
@@ -59,12 +58,30 @@ export class ModelNomad {
   #electedAtMs = -Infinity;
 
   constructor(
-    scenario: Scenario,
+    private readonly scenario: Scenario,
     private readonly faults: ActiveFaults,
     private readonly timeline: Timeline,
   ) {
     this.clients = Array.from({ length: scenario.nodes }, (_, index) => createClient(uuid("c", index + 1), index, 1));
-    this.#scheduler = new Scheduler(scenario, this.#schedulerClients(), seededRandom(-scenario.seed));
+    this.#scheduler = this.#newScheduler();
+  }
+
+  /** Returns each group's clients if Nomad placed all groups now, without the blocks of IBRL. */
+  placementsAlone(): Map<ModelGroup, readonly (number | undefined)[]> {
+    const scheduler = this.#newScheduler();
+    return new Map(
+      this.groups.map((group) => {
+        const job = {
+          id: group.spec.name,
+          count: group.count,
+          size: ALLOCATION_SIZE,
+          isRanked: false,
+          datacenter: "*",
+        };
+        scheduler.deploy(job);
+        return [group, scheduler.nodesOf(job)];
+      }),
+    );
   }
 
   register(spec: GroupSpec): void {
@@ -198,6 +215,7 @@ export class ModelNomad {
       cannotStart:
         faults.has("nothing starts anywhere") ||
         faults.has("nothing starts on a node", allocation.placed.client) ||
+        faults.has("nothing starts far away", allocation.placed.client) ||
         group.brokenVersions.has(allocation.version),
       crashes: faults.has("crashing tasks", allocation) || faults.has("new allocations crash", allocation),
       hasBrokenProxy: faults.has("broken proxies", allocation),
@@ -276,8 +294,25 @@ export class ModelNomad {
   #request(group: ModelGroup): Job {
     const taken = group.spec.hasDistinctHosts ? this.live(group).map(({ placed }) => placed.client) : [];
     const nodes = new Set([...this.clients.keys()].filter((client) => !taken.includes(client)));
-    const { name: id, hasSpread } = group.spec;
-    return { id, count: group.count, size: ALLOCATION_SIZE, isRanked: true, hasSpread, datacenter: "*", nodes };
+    const { name: id, hasSpread, hasGuard } = group.spec;
+    return {
+      id,
+      count: group.count,
+      size: ALLOCATION_SIZE,
+      isRanked: true,
+      hasSpread,
+      hasGuard,
+      datacenter: "*",
+      nodes,
+    };
+  }
+
+  #newScheduler(): Scheduler {
+    const { scenario } = this;
+    const scheduler = new Scheduler(scenario, this.#schedulerClients(), seededRandom(-scenario.seed));
+    for (const [client, size] of scenario.loads?.entries() ?? [])
+      scheduler.assign({ id: `load-${client}`, count: 1, size, isRanked: false, datacenter: "*" }, 0, client);
+    return scheduler;
   }
 
   #schedulerClients() {

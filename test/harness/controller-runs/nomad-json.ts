@@ -1,5 +1,5 @@
 /** Writes the model's clients, jobs and allocations as the documents of Nomad's HTTP API. */
-import { rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
+import { rankAffinities, rankBlocksJson } from "../../../src/features/steering/ranks/blocks.js";
 import { evenSideSpread } from "../released-blocks.js";
 import { NOW_MS } from "../records.js";
 import { type Allocation, MIGRATE } from "./allocation.js";
@@ -106,6 +106,15 @@ function otherTasksOf({ hasOtherTasks, hasProxy, serviceIn }: GroupSpec) {
   ];
 }
 
+function blocksJson({ hasGuard, hasSpread = false }: GroupSpec) {
+  const { affinities, spreads } = rankBlocksJson(POLICY, { spread: hasSpread });
+  if (hasGuard) return { Affinities: affinities, Spreads: spreads };
+  return {
+    Affinities: rankAffinities(POLICY),
+    Spreads: hasSpread ? [{ ...evenSideSpread(POLICY), SpreadTarget: null }] : null,
+  };
+}
+
 function groupJson({ spec, count }: ModelGroup) {
   const task = (Name: string, Lifecycle: object | null, Services: object | null = null) => ({
     Name,
@@ -125,8 +134,7 @@ function groupJson({ spec, count }: ModelGroup) {
     Name: spec.name,
     Count: count,
     Meta: spec.minHealthy === undefined ? null : { ibrl_min_healthy: String(spec.minHealthy) },
-    Affinities: rankAffinities(POLICY),
-    Spreads: spec.hasSpread ? [{ ...evenSideSpread(POLICY), SpreadTarget: null }] : null,
+    ...blocksJson(spec),
     Constraints: spec.hasDistinctHosts ? [{ LTarget: "", Operand: "distinct_hosts", RTarget: "true" }] : null,
     Update: strategy(spec.minHealthyTimeMs, UPDATE_DEADLINE_MS),
     Migrate: strategy(MIGRATE.minHealthyTimeMs, MIGRATE.healthyDeadlineMs),

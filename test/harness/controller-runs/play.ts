@@ -40,7 +40,8 @@ export async function playScenario(scenario: Scenario) {
     for (const controller of controllers) controller.start();
     await pass(world, scenario.quietAtMs);
     const recovery = new Recovery(world);
-    const recoveryMs = await awaitRecovery(world, judge, recovery);
+    const settledAfterMs = await awaitRecovery(world, judge, recovery);
+    const groups = recovery.groups();
     return {
       violations: judge.violations,
       timeline: world.timeline.lines,
@@ -48,10 +49,11 @@ export async function playScenario(scenario: Scenario) {
       failedMoves: judge.stops.filter((stop) => failureTimeOf(stop) !== undefined).length,
       loans: loans?.borrowers.size ?? 0,
       crossings: judge.sides?.crossings.map(({ isOutward, isWasted }) => ({ isOutward, isWasted })) ?? [],
-      spreadGroups: recovery.spreadGroups(),
+      stopsOffPoorClients: judge.holdingBack.stopsOffPoorClients(),
+      groups,
       maxOpenMoves: judge.maxOpenMoves,
-      /** The time is undefined if the cluster has not recovered. */
-      recoveryMs,
+      /** The time is undefined if the cluster has not recovered, or the leader has given up on a group. */
+      recoveryMs: groups.some(({ hasGivenUp }) => hasGivenUp) ? undefined : settledAfterMs,
     };
   } finally {
     for (const { process } of controllers) process?.kill();

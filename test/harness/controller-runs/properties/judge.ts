@@ -7,12 +7,13 @@ import { timeText } from "../timeline.js";
 import type { World } from "../world.js";
 import { FailingClients } from "./failing-clients.js";
 import { falseFailure, harmViolation, openMoves } from "./harm.js";
+import { HoldingBack } from "./holding-back.js";
 import type { Loans } from "./loans.js";
 import { OneAtATime } from "./one-at-a-time.js";
 import { Safety, type Stop, UNNOTICED_MS } from "./safety.js";
 import { Sides } from "./sides.js";
 
-export const PROPERTIES = ["safety", "bounded harm", "recovery", "borrowed ranks", "sides"] as const;
+export const PROPERTIES = ["safety", "bounded harm", "recovery", "borrowed ranks", "sides", "holding back"] as const;
 
 interface Violation {
   property: (typeof PROPERTIES)[number];
@@ -26,6 +27,7 @@ export class Judge {
   /** At most this many moves lacked a serving replacement at one time. */
   maxOpenMoves = 0;
   readonly sides: Sides | undefined;
+  readonly holdingBack: HoldingBack;
   readonly #lossyAtMs = new Map<number, number>();
   readonly #failingClients: FailingClients;
   readonly #safety: Safety;
@@ -38,7 +40,8 @@ export class Judge {
     this.#failingClients = new FailingClients(world);
     this.#safety = new Safety(world);
     this.#oneAtATime = new OneAtATime(world);
-    this.sides = world.scenario.zones && new Sides(world);
+    this.holdingBack = new HoldingBack(world);
+    this.sides = world.scenario.zones && new Sides(world, this.holdingBack);
   }
 
   /** Call this once a second. */
@@ -47,6 +50,7 @@ export class Judge {
     this.#safety.observe();
     this.#oneAtATime.observe();
     this.sides?.observe();
+    this.holdingBack.observe();
     this.report("borrowed ranks", this.loans?.violations()[0]);
     if (timeline.nowMs % 10_000 === 0) void this.loans?.falseMiss().then((text) => this.report("borrowed ranks", text));
     for (const { index } of nomad.clients) {
@@ -65,6 +69,8 @@ export class Judge {
     this.report("bounded harm", harmViolation(stop, stops, world));
     this.report("borrowed ranks", this.loans?.stopViolation(stop));
     this.report("sides", this.sides?.violation(stop, stops));
+    const isOutward = this.sides?.crossings.some((one) => one.allocation === allocation && one.isOutward) === true;
+    this.report("holding back", this.holdingBack.violation(stop, isOutward));
     stops.push(stop);
     this.maxOpenMoves = Math.max(this.maxOpenMoves, openMoves(stops, world).length);
   }

@@ -1,4 +1,7 @@
-/** Recovery: within a stated time after the last fault, the ranks are right and every job that can follow has followed. */
+/**
+ * Recovery: within a stated time after the last fault, the ranks are right and every job that can follow has followed.
+ * A run in which the leader has given up on a group ends too, but has not recovered.
+ */
 import type { Following } from "../../../../src/features/steering/ledger.js";
 import type { Allocation } from "../allocation.js";
 import { LONGEST_MIN_HEALTHY_TIME_MS, MAX_COUNT, MINUTE_MS, SLOWEST_START_MS } from "../generate.js";
@@ -10,7 +13,9 @@ import { DEFAULT_MIN_HEALTHY } from "./safety.js";
 const RECOVERY_MS = {
   /** A failure counts for ten minutes, and marks its client for an hour. All other pauses end within that time. */
   afterFailedAllocation: 70 * MINUTE_MS,
-  /** Without a failed allocation, the longest pause is that for a flapping database. */
+  /** A far client must be healthy for up to an hour after faults that repeat. */
+  afterRepeatedFaults: 60 * MINUTE_MS,
+  /** The longest other pause is that for a flapping database. */
   otherwise: 20 * MINUTE_MS,
   /** A new rank is held for a minute, and then written. */
   ranks: 2 * MINUTE_MS,
@@ -21,15 +26,18 @@ const RECOVERY_MS = {
   moves: MAX_COUNT * (SLOWEST_START_MS + LONGEST_MIN_HEALTHY_TIME_MS),
 };
 
+const GIVING_UP = new Set<string | undefined>(["too-many-misses", "no-lasting-gain"]);
+
 export class Recovery {
   #stays: Following["stays"] = [];
 
   constructor(private readonly world: World) {}
 
   get limitMs(): number {
-    const { afterFailedAllocation, otherwise, ranks, followAfter, retries, moves } = RECOVERY_MS;
+    const { afterFailedAllocation, afterRepeatedFaults, otherwise, ranks, followAfter, retries, moves } = RECOVERY_MS;
     const hasFailure = this.world.nomad.allocations.some(({ firstExitAtMs }) => firstExitAtMs !== undefined);
-    return (hasFailure ? afterFailedAllocation : otherwise) + ranks + followAfter + retries + moves;
+    const pauseMs = this.world.scenario.loads ? afterRepeatedFaults : otherwise;
+    return (hasFailure ? afterFailedAllocation : pauseMs) + ranks + followAfter + retries + moves;
   }
 
   /** Returns what has not recovered yet. */
@@ -38,22 +46,39 @@ export class Recovery {
     return [...this.#wrongClients(), ...this.world.nomad.groups.flatMap((group) => this.#unrecoveredIn(group))];
   }
 
-  /** Returns the state of each following group of several that has the spread. */
-  spreadGroups() {
+  /** Returns the state of each following group. `busiest` is the most allocations that share a client. */
+  groups() {
     if (this.#nearClients === 0) return [];
-    return this.world.nomad.groups.filter((one) => follows(one) && isSpread(one)).map((one) => this.#balanceOf(one));
+    const { nomad } = this.world;
+    const alone = nomad.placementsAlone();
+    const busiestOf = (clients: readonly (number | undefined)[] = []) =>
+      Math.max(...clients.map((client) => clients.filter((one) => one === client).length));
+    return nomad.groups.filter(follows).map((group) => ({
+      ...this.#balanceOf(group),
+      hasSpread: isSpread(group),
+      hasGuard: group.spec.hasGuard === true,
+      hasGivenUp: this.#staysOf(group).some(({ code }) => GIVING_UP.has(code)),
+      isNearFull: !nomad.feasible(group, { isSameGroup: false }).some((client) => this.#isNear(client)),
+      busiest: busiestOf(nomad.live(group).map(({ placed }) => placed.client)),
+      busiestAlone: busiestOf(alone.get(group)),
+    }));
+  }
+
+  #staysOf(group: ModelGroup): Following["stays"] {
+    const live = this.world.nomad.live(group);
+    return this.#stays.filter(({ allocationId }) => live.some(({ placed }) => placed.id === allocationId));
   }
 
   #balanceOf(group: ModelGroup) {
     const { count } = group;
-    const live = this.world.nomad.live(group);
-    const near = live.filter(({ placed }) => this.#isNear(placed.client)).length;
+    const near = this.world.nomad.live(group).filter(({ placed }) => this.#isNear(placed.client)).length;
     const isBalanced = 2 * near >= count && 4 * near <= 3 * count;
-    const stays = this.#stays.filter(({ allocationId }) => live.some(({ placed }) => placed.id === allocationId));
-    // The leader must state a reason. While the short side has room, the only valid one is that it has tried.
+    // The leader must state a reason. While the short side has room, the only valid one is that it has given up.
     const isNearShort = 2 * near < count;
     const hasRoom = this.world.nomad.feasible(group).some((client) => this.#isNear(client) === isNearShort);
-    const reason = isBalanced ? undefined : stays.find(({ code }) => !hasRoom || code === "too-many-misses")?.code;
+    const reason = isBalanced
+      ? undefined
+      : this.#staysOf(group).find(({ code }) => !hasRoom || GIVING_UP.has(code))?.code;
     return { count, near, isBalanced, reason };
   }
 
@@ -85,14 +110,16 @@ export class Recovery {
     const healthy = this.world.nomad.live(group).filter((one) => one.isHealthy && one.version === version);
     if (healthy.length < count) return [`${healthy.length} of ${count} allocations of ${spec.name} are healthy`];
     if (!follows(group) || this.#nearClients === 0) return [];
+    const stays = this.#staysOf(group);
+    const hasLoads = this.world.scenario.loads !== undefined;
+    if (hasLoads && stays.some(({ code }) => code === "retry-backoff")) return [`${spec.name} waits for another try`];
     if (isSpread(group)) {
       const { near, isBalanced, reason } = this.#balanceOf(group);
       return isBalanced || reason ? [] : [`${near} of ${count} allocations of ${spec.name} are near`];
     }
-    // A group of one gets a single try, which can miss while a slow client blurs the ranks. The leader must then say so.
-    const hadSlowNode = this.world.scenario.faults.some(({ kind }) => kind === "slow node");
-    const stay = this.#stays.find(({ allocationId }) => allocationId === healthy[0]?.placed.id);
-    if (count === 1 && hadSlowNode && stay?.code === "too-many-misses") return [];
+    // Bin packing can defeat the affinities. A group of one gets a single try, which can miss while a slow client blurs the ranks.
+    const mayMiss = hasLoads || (count === 1 && this.world.scenario.faults.some(({ kind }) => kind === "slow node"));
+    if (mayMiss && stays.some(({ code }) => GIVING_UP.has(code))) return [];
     return healthy.filter((one) => this.#canFollow(one, healthy)).map(({ label }) => `${label} has not followed`);
   }
 

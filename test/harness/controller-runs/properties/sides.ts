@@ -1,12 +1,11 @@
 /** Sides: when a group with the blocks of `--spread` may move inwards or outwards, and that it does not oscillate. */
 import type { Allocation } from "../allocation.js";
-import { MINUTE_MS } from "../generate.js";
 import type { ModelGroup } from "../model-nomad.js";
 import { servesCallers } from "../registry.js";
 import type { World } from "../world.js";
+import type { HoldingBack } from "./holding-back.js";
 import type { Stop } from "./safety.js";
 
-const USUAL_WAIT_MS = 5 * MINUTE_MS;
 /** The leader acts on the last round of the ranks, and so cannot know of a newer change. */
 const UNNOTICED_MS = 20_000;
 const MAX_MISSES = 3;
@@ -28,7 +27,10 @@ export class Sides {
   readonly #respondedAtMs = new Map<number, number>();
   #hadDatabaseAtMs = 0;
 
-  constructor(private readonly world: World) {}
+  constructor(
+    private readonly world: World,
+    private readonly holdingBack: Pick<HoldingBack, "proofMs">,
+  ) {}
 
   /** Call this once a second. */
   observe(): void {
@@ -58,9 +60,11 @@ export class Sides {
     const [group, side] = [nomad.groupOf(allocation), nomad.sideOf(client)];
     if (!isForRank || side === undefined || !nomad.clients[client]?.isEligible) return undefined;
     const better = nomad.feasible(group).filter((one) => nomad.rankOf(one)! < nomad.rankOf(client)!);
-    // Any group may leave a slow client.
-    if (better.some((one) => !group.spec.hasSpread || side === "near" || nomad.sideOf(one) === side)) return undefined;
-    if (!group.spec.hasSpread) return `${allocation.label} has no spread, and is stopped without a better client`;
+    const { hasSpread, hasGuard } = group.spec;
+    // A group may leave a slow client, unless its blocks treat all clients of a side alike.
+    if (better.some((one) => !hasSpread || (!hasGuard && (side === "near" || nomad.sideOf(one) === side))))
+      return undefined;
+    if (!hasSpread) return `${allocation.label} has no spread, and is stopped without a better client`;
     const crossing = { allocation, isOutward: side === "near", circumstances: this.#circumstances(group, earlier) };
     const wrong =
       (crossing.isOutward ? this.#wrongOutwards(group, allocation) : this.#wrongInwards(group)) ??
@@ -89,16 +93,26 @@ export class Sides {
     if (dead !== undefined) return `while Nomad can choose the dead node-${dead + 1}`;
     const hasTarget = choices.some((client) => {
       const { sinceMs = Infinity, untilMs } = this.#healthy.get(client) ?? {};
-      return nomad.sideOf(client) === "far" && this.#isRecent(untilMs) && timeline.nowMs - sinceMs >= USUAL_WAIT_MS;
+      const isProven = this.#isRecent(untilMs) && timeline.nowMs - sinceMs >= this.holdingBack.proofMs(client);
+      return nomad.sideOf(client) === "far" && isProven;
     });
-    return hasTarget ? undefined : "although no far client with room has been healthy for five minutes";
+    return hasTarget ? undefined : "although no far client with room has been healthy for long enough";
   }
 
-  #unrest({ isOutward, circumstances }: Crossing): string | undefined {
+  #unrest({ allocation, isOutward, circumstances }: Crossing): string | undefined {
     const series = this.crossings.filter((one) => one.circumstances === circumstances);
     if (series.some((one) => one.isOutward !== isOutward)) return "and back, although nothing has changed";
     const misses = series.length - 1 - series.findLastIndex(({ isWasted }) => !isWasted);
-    return misses < MAX_MISSES ? undefined : `after ${misses} wasted stops in a row`;
+    const limit = !isOutward && this.#crowdsLoneNearClient(allocation) ? 1 : MAX_MISSES;
+    return misses < limit ? undefined : `after ${misses} wasted stops in a row`;
+  }
+
+  #crowdsLoneNearClient(allocation: Allocation): boolean {
+    const { nomad } = this.world;
+    const near = nomad.clients.filter(({ index }) => nomad.sideOf(index) === "near");
+    const live = nomad.live(nomad.groupOf(allocation));
+    const countOn = (client = -1) => live.filter(({ placed }) => placed.client === client).length;
+    return near.length === 1 && countOn(near[0]?.index) >= countOn(allocation.placed.client);
   }
 
   #circumstances({ spec, version }: ModelGroup, stops: readonly Stop[]): string {
