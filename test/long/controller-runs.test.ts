@@ -43,6 +43,16 @@ test.each([
   900_000,
 );
 
+// Each run fails without its safeguard. After a change of the generator, choose such seeds again.
+test.each([
+  { seed: 90, safeguard: "a group without the guard waits an hour after a miss on a faulty client" },
+  { seed: 15_201, safeguard: "one inward miss is enough beside a crowded near client" },
+  { seed: 209, safeguard: "failed outward moves count toward the limit" },
+  { seed: 792, safeguard: "a flaky far client must stay healthy for longer" },
+])("two controllers: $safeguard", async ({ seed }) => {
+  expect((await playScenario(generateFull(seed))).violations).toEqual([]);
+});
+
 const SERIES_TIMEOUT_MS = 1_800_000;
 
 /** Checks the properties of each run, and returns the following groups that have today's blocks of `--spread`. */
