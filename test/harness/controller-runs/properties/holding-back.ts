@@ -7,12 +7,12 @@ import type { Stop } from "./safety.js";
 const POOR_RANK = 6;
 const HOUR_MS = 60 * MINUTE_MS;
 const USUAL_WAIT_MS = 5 * MINUTE_MS;
+const FAILOVER_NOTICED_AFTER_MS = 30_000;
 const MAX_MISSES_ON_POOR_CLIENT = 5;
 const MAX_FAILED_OUTWARD = 3;
 
 interface JudgedStop extends Stop {
-  /** A failover or a new version lets the leader begin again, and changes this text. */
-  period: string;
+  version: number;
   isOffPoorClient: boolean;
   isOutward: boolean;
 }
@@ -23,15 +23,15 @@ export class HoldingBack {
   readonly #faults = new Map<number, { count: number; isOpen: boolean }>();
   #leader: number | undefined;
   #database = 0;
-  #failovers = 0;
+  #failedOverAtMs = -Infinity;
 
   constructor(private readonly world: World) {}
 
   /** Call this once a second. */
   observe(): void {
-    const { nomad, leader, database } = this.world;
+    const { nomad, leader, database, timeline } = this.world;
     if (leader !== this.#leader) this.#faults.clear();
-    if (database !== this.#database) this.#failovers++;
+    if (database !== this.#database) this.#failedOverAtMs = timeline.nowMs;
     [this.#leader, this.#database] = [leader, database];
     for (const { index } of nomad.clients) {
       const { count = 0, isOpen = true } = this.#faults.get(index) ?? {};
@@ -61,10 +61,13 @@ export class HoldingBack {
     const { nomad } = this.world;
     const { allocation } = stop;
     const { client, group } = allocation.placed;
-    const period = [group.name, nomad.groupOf(allocation).version, this.#failovers].join();
+    const { version } = nomad.groupOf(allocation);
     const isOffPoorClient = nomad.rankOf(client) === POOR_RANK && nomad.clients[client]?.isEligible === true;
-    const earlier = this.#stops.filter((one) => one.period === period);
-    this.#stops.push({ ...stop, period, isOffPoorClient, isOutward });
+    // A new version or a failover lets the leader begin again.
+    const earlier = this.#stops
+      .filter((one) => one.allocation.placed.group === group && one.version === version)
+      .filter(({ atMs }) => atMs - this.#failedOverAtMs > FAILOVER_NOTICED_AFTER_MS);
+    this.#stops.push({ ...stop, version, isOffPoorClient, isOutward });
     const wrong = isOffPoorClient ? this.#wrongOffPoorClient(stop, earlier) : isOutward && this.#wrongOutwards(earlier);
     return wrong ? `${allocation.label} is stopped ${wrong}` : undefined;
   }
