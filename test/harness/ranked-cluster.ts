@@ -82,6 +82,8 @@ export class RankedCluster {
   allocations: { JobID: string; ClientStatus: string }[] = [];
   /** A replacement for the round trips of zones that are 10 ms apart. */
   rttOf: ((a: HostSpec, b: HostSpec) => { minUs: number; p50Us: number }) | undefined;
+  /** Says which links lose packets, besides those of a host that `isLossy`. */
+  losesPackets: ((a: HostSpec, b: HostSpec) => boolean) | undefined;
   isViewStale = false;
   holdsLock = true;
   writes = 0;
@@ -197,9 +199,10 @@ export class RankedCluster {
           const { minUs = us, p50Us = us } = this.rttOf?.(host, peer) ?? {};
           const rtt = { minUs, p50Us, p95Us: p50Us, p99Us: p50Us };
           const probes = Math.min(host.probes ?? Infinity, peer.probes ?? Infinity);
+          const isLosing = isLossy || peer.isLossy || this.losesPackets?.(host, peer);
           return {
-            ...(isLossy || peer.isLossy ? lossy : report),
-            ...(probes < report.sent && { sent: isLossy || peer.isLossy ? 2 * probes : probes, received: probes }),
+            ...(isLosing ? lossy : report),
+            ...(probes < report.sent && { sent: isLosing ? 2 * probes : probes, received: probes }),
             peer: peer.name,
             peerKey: peer.signed.state.key.hex,
             rtt,

@@ -9,6 +9,7 @@ import { leaderStateOf } from "../../../features/steering/explain/leader-state.j
 import type { RankedJob } from "../../../features/steering/explain/ranked-job.js";
 import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
 import { decideForRanks, sitesOf } from "../../../features/steering/ranks/standings.js";
+import { lossyBoundaryWarning, withLossyZones } from "../../../features/steering/sites/lossy-zones.js";
 import type { Decision } from "../../../policy/decide.js";
 import { nodesWithWarnings } from "../../../policy/node-warnings.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
@@ -57,7 +58,9 @@ export async function explainJobs(
     warnings.push(
       `Cannot read the service of policy ${policy}, and so cannot say why a node is worse. ${serviceAccessAdvice(readsConsul)}`,
     );
-  const warned = nodesWithWarnings(nodes, nowMs);
+  warnings.push(...sites.lossyBoundaries.map(lossyBoundaryWarning));
+  const clients = [...rankings.values()].flat();
+  const warned = withLossyZones(nodesWithWarnings(nodes, nowMs), sites.lossyBoundaries, nodes, clients);
   const inputs = { ...fromLeader, nodes, sites, decisions, incomparable, warned, readsConsul, sourceArguments };
   return { jobs: jobs.map((job) => explainJob(job, inputs)), warnings: [...new Set(warnings)] };
 }

@@ -89,6 +89,7 @@ export class HeldRanks {
     this.#standings = standings;
     const ownStanding = ({ id, node = "" }: RankedClient) => standingOf(byNode.get(node), failing.has(id));
     const borrowed = lend(ownStanding);
+    const lossyIds = new Set(clients.filter(({ node = "" }) => standings.lossyNodes?.has(node)).map(({ id }) => id));
     const contenderOf = (client: RankedClient): Contender => {
       const { id, isSchedulable } = client;
       const judged = borrowed.has(id) ? borrowed.get(id)?.lender : client;
@@ -107,7 +108,8 @@ export class HeldRanks {
       for (const { id, rank } of contenders) {
         const next = borrowed.get(id)?.rank ?? (computed.get(id) as Rank);
         const skipsHoldDown = hasNewBest || ((isFailover || hasNewFailing) && isGood(rank));
-        const isDue = skipsHoldDown && (isGood(next) || failing.has(id));
+        // A zone that the target has left for its loss must not keep the best rank.
+        const isDue = skipsHoldDown && (isGood(next) || failing.has(id) || lossyIds.has(id));
         const held = isDue ? { rank: next } : this.#hold(id, rank, next, monoMs);
         updated.set(id, { ...held, withoutBorrowers: withoutBorrowers?.get(id) });
       }

@@ -17,6 +17,7 @@ import { PREFER_ZONE_TAG, RANK_BY_DATACENTER_TAG } from "../../../policy/file/po
 import { oneTargetText } from "../../placement/targets/one-target.js";
 import { fillInReputations } from "./missing-reputations.js";
 import type { RankedClient } from "./rank.js";
+import { findLossyBoundaries, nodesBehindLoss } from "../sites/lossy-zones.js";
 import { findSites, type Sites, type TimedLink } from "../sites/site-latencies.js";
 import { findTargetZone, type TargetZone, zonePenaltyPpm } from "../sites/zone-rule.js";
 
@@ -41,6 +42,8 @@ export interface Standings {
   sparedOutsiders: ReadonlySet<string>;
   /** The nodes that are known to be outside the target's zone. Undefined if the policy has no target. */
   farNodes: ReadonlySet<string> | undefined;
+  /** The nodes whose zone loses packets on the way to the target. */
+  lossyNodes: ReadonlySet<string> | undefined;
 }
 
 interface SitesInput extends Pick<DecideInput, "nodes" | "nowMs"> {
@@ -50,18 +53,24 @@ interface SitesInput extends Pick<DecideInput, "nodes" | "nowMs"> {
   atMs?: number;
 }
 
-export type RankDecision = Decision & { targetZone?: TargetZone; farNodes?: ReadonlySet<string> };
+export type RankDecision = Decision & {
+  targetZone?: TargetZone;
+  farNodes?: ReadonlySet<string>;
+  lossyNodes?: ReadonlySet<string>;
+};
 
 /** `before` is the result of the previous call. */
 export function sitesOf(input: SitesInput, cache?: ClusterCache, before?: Sites): Sites {
   const { nodes, clients = [], nowMs, atMs = 0 } = input;
-  const links = (cache?.links(nodes, nowMs) ?? measuredLinks(nodes, nowMs)).flatMap(timedLink);
+  const probed = cache?.links(nodes, nowMs) ?? measuredLinks(nodes, nowMs);
   const datacenters = new Map(clients.map(({ id, datacenter }) => [id, datacenter]));
   const zones = new Map(
     nodes.map(({ name, state }) => [name, state?.record.zone ?? datacenters.get(state?.record.nomadNodeId ?? "")]),
   );
   const labelled = new Set(nodes.filter(({ state }) => state?.record.zone !== undefined).map(({ name }) => name));
-  return findSites({ links, zones, labelled, hasLostZone: hasLostZone(input), atMs }, before);
+  const links = probed.flatMap(timedLink);
+  const lossyBoundaries = findLossyBoundaries(nodes, probed, zones, nowMs);
+  return findSites({ links, zones, labelled, hasLostZone: hasLostZone(input), lossyBoundaries, atMs }, before);
 }
 
 /** Consul's view counts too, because Nomad calls a dead client ready for five minutes after an election. */
@@ -119,7 +128,17 @@ export async function decideForRanks(
   const names = decision.table.candidates.map(({ node }) => node);
   const targetZone = findTargetZone(targets, names, sites);
   // A target that only a rule names gives the nodes their sides, but leaves their scores alone.
-  return Object.assign(decision, { farNodes: targetZone.outsiders }, policy.scoring.weights.link > 0 && { targetZone });
+  const ofTarget = { farNodes: targetZone.outsiders, lossyNodes: lossyNodesOf(targets, sites) };
+  return Object.assign(decision, ofTarget, policy.scoring.weights.link > 0 && { targetZone });
+}
+
+/** A target whose place is in doubt could be inside the lossy zone. */
+function lossyNodesOf(targets: readonly TargetEnds[], sites: Sites): Set<string> {
+  const ends = targets.map(({ hosts, standIns, isZoneUncertain }) =>
+    isZoneUncertain ? [] : [...hosts, ...standIns].filter((end) => sites.of(end) !== undefined),
+  );
+  if (ends.some(({ length }) => length === 0)) return new Set();
+  return nodesBehindLoss(sites.lossyBoundaries, ends.flat(), (node) => sites.of(node)?.zone);
 }
 
 /** Returns true if the policy has the zone rule, and the node is outside its target's zone. */
@@ -158,7 +177,7 @@ export function standingsOf(decision: RankDecision, warned: ReadonlyMap<string, 
       applied.filter(({ evaluation }) => evaluation.resultsFor(index).some(({ verdict }) => verdict === outcome));
     const broken = policiesWith("fail");
     if (broken.some(({ evaluator }) => evaluator.identity.mode === "enforce")) return "refused";
-    if (broken.length > 0 || warned.has(candidate.node)) return "poor";
+    if (broken.length > 0 || warned.has(candidate.node) || decision.lossyNodes?.has(candidate.node)) return "poor";
     const lacksValue = policiesWith("unknown-fails").length > 0 || termsByIndex[index]?.some(isMissing);
     return lacksValue && !isAlone ? "noData" : "good";
   };
@@ -179,6 +198,7 @@ export function standingsOf(decision: RankDecision, warned: ReadonlyMap<string, 
     reasonForTie: reasonForTie(termsByIndex[0] ?? [], decision),
     sparedOutsiders: new Set([...(targetZone?.outsiders ?? [])].filter((node) => !losesByZone(decision, node))),
     farNodes: decision.farNodes,
+    lossyNodes: decision.lossyNodes,
   };
 }
 

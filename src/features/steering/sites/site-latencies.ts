@@ -6,6 +6,7 @@
 import { groupByKey } from "../../../base/group-by.js";
 import { median } from "../../../beacon/quality/statistics.js";
 import { guessZones } from "./guessed-zones.js";
+import type { LossyBoundary } from "./lossy-zones.js";
 import type { Nearest } from "./nearest.js";
 
 /** A link that is faster than this joins its ends into one group. */
@@ -61,6 +62,7 @@ export interface Sites {
   guesses: ReadonlyMap<string, Nearest>;
   /** True if every client of some zone is down or ineligible. */
   hasLostZone: boolean;
+  lossyBoundaries: readonly LossyBoundary[];
 }
 
 /** Maps a node and one of its peers to their round-trip time in microseconds. */
@@ -73,12 +75,14 @@ export interface SiteInputs {
   /** The nodes whose zone is from a label or from the cloud, and not only their Nomad datacenter. */
   labelled: ReadonlySet<string>;
   hasLostZone?: boolean;
+  lossyBoundaries?: readonly LossyBoundary[];
   /** Monotonic time. */
   atMs: number;
 }
 
 /** `before` is the result of the previous call. */
-export function findSites({ links, zones, labelled, hasLostZone = false, atMs }: SiteInputs, before?: Sites): Sites {
+export function findSites(inputs: SiteInputs, before?: Sites): Sites {
+  const { links, zones, labelled, hasLostZone = false, lossyBoundaries = [], atMs } = inputs;
   const probed = pairsOf(links, "rttUs");
   const minUs = pairsOf(links, "minUs");
   const guesses = guessZones(minUs, zones, before?.guesses, atMs);
@@ -125,6 +129,7 @@ export function findSites({ links, zones, labelled, hasLostZone = false, atMs }:
     },
     guesses,
     hasLostZone,
+    lossyBoundaries,
   };
 }
 

@@ -13,6 +13,7 @@ import type { RankedJob } from "../../explain/ranked-job.js";
 import { NamedPolicies } from "../../ranks/policies/named-policies.js";
 import { isPattern } from "../../ranks/policies/ranked-names.js";
 import { decideForRanks, sitesOf } from "../../ranks/standings.js";
+import { withLossyZones } from "../../sites/lossy-zones.js";
 import { forPage } from "../ranking-routes.js";
 import type { PagePlacement } from "./fields.js";
 import { jobGaps, nomadGap, targetGaps, workloadGaps } from "./gaps.js";
@@ -107,7 +108,7 @@ export class PlacementReader {
     // A WebAssembly module has no value to show, so it is never run here.
     const decision = spawn?.policy && (await decideForRanks({ nodes, policies: { spawn }, services, sites, nowMs }));
     const jobs = known.jobs?.filter((job) => policiesIn(job).includes(policy));
-    const warned = nodesWithWarnings(nodes, nowMs, cache);
+    const warned = withLossyZones(nodesWithWarnings(nodes, nowMs, cache), sites.lossyBoundaries, nodes, clients);
     return {
       picture: pictureOf({ policy, nodes, sites, warned, decision, leader, jobs, clients }),
       gaps: [
