@@ -151,7 +151,8 @@ function summaryOf(whole: Diagnosis, { ended, outageStartsMs }: History, inputs:
   // A fault of a Consul agent, or of a target's host, must not change where work runs.
   const reporters = heeds === countsForWork ? [] : nodes;
   const hints = agentHintsOf(reporters);
-  const watched = judgeWatchedHosts(reporters, whole.findings);
+  const findingsWithin = (ms: number) => diagnoseCluster({ ...inputs, badAfterMs: nowMs - ms }).findings;
+  const watched = judgeWatchedHosts(reporters, whole.findings, findingsWithin);
   const ofNodes = nodeFindingsOf(whole, inputs, isConsulSilent);
   const ofAgents = agentFindings(hints, [...whole.findings, ...ofNodes], lost);
   const allFindings = [...withTraces(whole.findings, whole.present), ...ofNodes, ...ofAgents, ...watched.findings];

@@ -1,4 +1,5 @@
 /** Decides whether two faults can be the same one, although their diagnosis differs. Pure. */
+import type { BoundarySide } from "../diagnosis/boundaries.js";
 import { isAboutClock } from "../diagnosis/causes/clocks.js";
 import type { FindingKind } from "../diagnosis/kinds.js";
 import { isOutage } from "../diagnosis/link-issue.js";
@@ -17,6 +18,9 @@ const FAMILIES: readonly (readonly FindingKind[])[] = [
 ];
 /** A sick link goes back and forth between loss, late replies and none. For a node, each of these is news. */
 const LINK_FAMILY: readonly FindingKind[] = ["no-answer", "host-stalled", "flapping", "loss", "some-paths", "disputed"];
+
+/** From this round-trip loss on, links can lose many probes in a row, and notice the repair minutes apart. */
+export const HEAVY_LOSS_RATIO = 0.25;
 
 /** The nodes' clocks and the times that links need to notice a fault differ by up to this much. */
 const TIME_TOLERANCE_MS = 60_000;
@@ -47,11 +51,24 @@ export function accountsFor(incident: Incident, ended: EndedFault): boolean {
   if (ended.untilMs < sinceMs - TIME_TOLERANCE_MS || ended.sinceMs > untilMs + TIME_TOLERANCE_MS) return false;
   const relation = relationOf(ended, incident);
   if (ended.sinceMs > untilMs && relation === "same") return false;
-  if (relation !== undefined || isUnannouncedRestart(incident, ended)) return true;
+  if (relation !== undefined || isUnannouncedRestart(incident, ended) || isWithinHeavyLoss(incident, ended))
+    return true;
   // An outage or a bad fault has side effects of other kinds, but a milder fault does not explain a worse one.
   const hadNoReply = ended.finding.level === "bad" && ended.finding.kind === "no-answer";
   const isSideEffect = finding.level === "bad" && (!hadNoReply || isAboutClock(finding));
   return isSideEffect && (contains(finding, ended.finding) || contains(ended.finding, finding));
+}
+
+/** Returns whether heavy loss alone can cause a fault of this kind. */
+export function isEffectOfLoss({ kind }: { kind: FindingKind }): boolean {
+  return kind === "probe-port" || LINK_FAMILY.includes(kind);
+}
+
+function isWithinHeavyLoss({ finding }: Incident, { finding: effect }: EndedFault): boolean {
+  const { scope, kind, nodes, worst } = finding;
+  const isHeavy = scope === "boundary" && kind === "loss" && (worst?.lossRatio ?? 0) >= HEAVY_LOSS_RATIO;
+  const isLocal = effect.scope === "link" || effect.scope === "host";
+  return isHeavy && isLocal && isEffectOfLoss(effect) && effect.nodes.every((node) => nodes.includes(node));
 }
 
 /** A sidecar that cannot publish cannot announce its restart either. */
@@ -83,12 +100,14 @@ export function signedEndOf(incident: Incident, ended: readonly EndedFault[]): E
 function isSamePlace(a: Place, b: Place): boolean {
   if (a.sides === undefined || b.sides === undefined) return contains(a, b);
   // The members of a side change as links are sampled, and the two sides can swap if they are equally large.
-  const [side] = a.sides;
-  const isLike = ({ label, nodes }: typeof side): boolean =>
+  const isLike = (side: BoundarySide, { label, nodes }: BoundarySide): boolean =>
     label !== undefined && side.label !== undefined
       ? label.name === side.label.name
       : nodes.filter((node) => side.nodes.includes(node)).length * 2 > Math.min(nodes.length, side.nodes.length);
-  return isLike(b.sides[0]) || (isLike(b.sides[1]) && b.sides[1].nodes.length <= side.nodes.length + 1);
+  const [[small, large], [first, second]] = [a.sides, b.sides];
+  // While the links recover one by one, the larger side can shrink to the smaller one.
+  const isSwapped = second.nodes.length <= small.nodes.length + 1 || isLike(large, first);
+  return isLike(small, first) || (isLike(small, second) && isSwapped);
 }
 
 function contains(outer: Place, inner: Place): boolean {

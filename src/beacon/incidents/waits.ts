@@ -14,6 +14,7 @@ export const ROUND_INTERVAL_MS = 5_000;
 
 // 3. The fault of a link waits for a finding on its node, and the outage of a node that has reached no peers yet waits
 //    for a finding on its group (locating.ts, observer.ts, tracker.ts). A missing Consul agent waits for its restart.
+//    What a lossy boundary can cause waits for a finding on that boundary, or for its end (side-effects.ts).
 
 /** The wait grows with the signs on the node's other links. After `short`, the message still comes within 30 s. */
 export const LINK_WAIT_MS = { short: 17_000, scan: 60_000, long: 90_000, check: 150_000, max: 300_000 };

@@ -30,7 +30,6 @@ export interface LinkEvidence {
 export function waitForNodeMs(finding: Finding, { links, findings, undecided }: LinkEvidence): number {
   const others = findings.filter((other) => other !== finding);
   const losesElsewhere = (minRatio: number): boolean =>
-    finding.kind === "loss" &&
     finding.nodes.some((node) => {
       const rest = links.filter(
         ({ a, b }) => (a.name === node || b.name === node) && ![a, b].every(({ name }) => finding.nodes.includes(name)),
@@ -40,7 +39,8 @@ export function waitForNodeMs(finding: Finding, { links, findings, undecided }: 
       );
       return lossy.length > 0 && lossy.length * 2 >= rest.length;
     });
-  if (losesElsewhere(BAD_LINK_LOSS_RATIO)) {
+  const isLoss = finding.kind === "loss";
+  if (isLoss && losesElsewhere(BAD_LINK_LOSS_RATIO)) {
     const confirmingMs = CONFIRMING_MS_AT_TOTAL_LOSS / (finding.worst?.lossRatio ?? 1);
     return Math.min(LINK_WAIT_MS.max, Math.max(LINK_WAIT_MS.long, confirmingMs));
   }
@@ -51,12 +51,14 @@ export function waitForNodeMs(finding: Finding, { links, findings, undecided }: 
   const isShared = others.some(
     ({ kind, nodes }) => kind === finding.kind && nodes.some((node) => finding.nodes.includes(node)),
   );
-  if (isShared || losesElsewhere(SUSPICIOUS_LOSS_RATIO)) return LINK_WAIT_MS.long;
+  if (isShared || (isLoss && losesElsewhere(SUSPICIOUS_LOSS_RATIO))) return LINK_WAIT_MS.long;
   // A node scans its links in turn, so the others show nothing yet. This kind takes long to confirm.
   if (finding.kind === "some-paths") return LINK_WAIT_MS.scan;
   // The other links of a lossy node look clean until one of their ends publishes a new record.
-  if (finding.kind === "loss") return LINK_WAIT_MS.short;
+  if (isLoss) return LINK_WAIT_MS.short;
   if (undecided > 0 || others.length > 0 || KINDS[finding.kind].test === "scan") return LINK_WAIT_MS.short;
+  // Heavy loss can look like an outage at first.
+  if (isOutage(finding) && losesElsewhere(SUSPICIOUS_LOSS_RATIO)) return LINK_WAIT_MS.short;
   // A node that returns from a short outage leaves one dead link, until that peer too has published the recovery.
   return isOutage(finding) && sharedItsOutage(finding, links) ? LINK_WAIT_MS.short : 0;
 }

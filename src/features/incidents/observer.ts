@@ -18,6 +18,7 @@ import { AgentRestarts } from "./notify/agent-restarts.js";
 import { UnannouncedRestarts } from "./notify/unannounced-restarts.js";
 import { type FaultStatus, type LinkEvidence, statusOnLinks, waitForNodeMs } from "./locating.js";
 import { Restarts } from "./restarts.js";
+import { SideEffectWaits } from "./side-effects.js";
 import { SustainedLoss } from "./sustained-loss.js";
 import type { WriterDeps } from "./writer.js";
 
@@ -29,6 +30,7 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
   const { clock } = core.runtime;
   const readActions = actionReader(core);
   const linkWaits = new LinkWaits();
+  const sideEffectWaits = new SideEffectWaits();
   const outageWait = new OutageWait();
   const agentRestarts = new AgentRestarts();
   const unannouncedRestarts = new UnannouncedRestarts();
@@ -52,6 +54,7 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
     const others = [...rekeyed, ...(verdict.watchedHosts ?? [])].map(({ node }) => node);
     const measured = new Set([...namesOf(nodes.filter(isMeasured)), ...others]);
     const awaitsNode = linkWaits.update(present, { links, undecided: verdict.undecided }, clock.monoMs());
+    const awaitsBoundary = sideEffectWaits.update(present, { nodes, links, nowMs }, clock.monoMs());
     const awaitsAgent = agentRestarts.update(verdict.faults, nodes, clock.monoMs());
     const awaitsSidecar = unannouncedRestarts.update(nodes, nowMs);
     const awaitsGroup = outageWait.update(nodes, clock.monoMs());
@@ -63,6 +66,7 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
       statusOf: faultStatusLookup(nodes, links, restarts.update(nodes, clock.monoMs()), nowMs),
       isBeingLocated: (fault) =>
         awaitsSidecar(fault) ||
+        awaitsBoundary(fault) ||
         (fault.finding.scope === "link" ? awaitsNode(fault) : awaitsGroup(fault) || awaitsAgent(fault)),
       isMeasured: (node) => measured.has(node),
       isMember: (node) => nodes.some(({ name, alive }) => name === node && alive !== false),

@@ -101,6 +101,7 @@ class Round {
     return wholes.some((whole) => {
       // The return of a node's fault shows on one link first, so that link waits for the diagnosis.
       if (!isOngoing(whole)) return whole.finding.scope === "host" && this.nowMs - sinceMs < LOCATING_MS / 2;
+      if (this.#isSplitInto(whole, fault)) return true;
       const { narrowedAtMs = this.nowMs } = whole;
       const isHeld = this.#continued.has(whole.id) ? whole.narrowedAtMs !== undefined : whole.partOf === undefined;
       if (!isHeld || this.nowMs - narrowedAtMs >= LOCATING_MS) return false;
@@ -253,6 +254,13 @@ class Round {
         (node) => relationOf(one, { finding: { ...fault.finding, scope: "host", nodes: [node] } }) === "narrower",
       );
     return [...this.#open.values()].some(isFirstLink);
+  }
+
+  /** On overloaded nodes, the diagnosis can list the parts of a boundary whose links all still have its fault. */
+  #isSplitInto(whole: Incident, part: Fault): boolean {
+    const { scope, kind } = whole.finding;
+    const isAlike = scope === "boundary" && kind === part.finding.kind && whole.level === part.finding.level;
+    return isAlike && !this.#continued.has(whole.id) && this.observation.statusOf?.(whole) === "ongoing";
   }
 
   #isFree({ id, partOf }: Incident): boolean {

@@ -18,6 +18,8 @@ import {
 export const MAX_TARGET_HOSTS = 32;
 /** The number of handshakes that a report covers. It has fewer than `first` only if they show a fault. */
 export const REPORTED_HANDSHAKES = { first: 10, full: 100 };
+/** A sidecar tests the hosts that show or suggest a fault at this interval, but only so many at a time. */
+export const FAST_HANDSHAKES = { intervalMs: 1_000, hosts: 2 };
 
 const faultFields = {
   sinceMs: time,

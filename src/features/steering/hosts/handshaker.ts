@@ -1,6 +1,6 @@
 /** Lets a sidecar test the listed hosts, if the placement leader has made it a measurer. README.md has the reasons. */
 import type { ConsulApi } from "../../../agents/consul/api.js";
-import type { HandshakeReport } from "../../../beacon/records/codecs/handshake-codec.js";
+import { FAST_HANDSHAKES, type HandshakeReport } from "../../../beacon/records/codecs/handshake-codec.js";
 import { childController } from "../../../runtime/child-signal.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../../sidecar/self/self.js";
@@ -11,8 +11,7 @@ import { type Handshake, HandshakeWindow } from "./handshake-window.js";
 
 /** The interval of the list's reads, which add up to at most 20 a second in the cluster. */
 const READ_INTERVAL_MS = { min: 10_000, perSidecar: 50 };
-const TEST_INTERVAL_MS = { fast: 1_000, usual: 4_000, perHost: 500, hidden: 60_000 };
-const MAX_FAST_HOSTS = 2;
+const TEST_INTERVAL_MS = { usual: 4_000, perHost: 500, hidden: 60_000 };
 /** Just under the second after which the kernel repeats a SYN. */
 const RETRANSMITTED_AFTER_MS = 950;
 const STALL_TIMER = { ms: 500, maxLateMs: 250 };
@@ -96,7 +95,7 @@ export class Handshaker {
     if (watch.window.isHidden) return TEST_INTERVAL_MS.hidden;
     const nowMs = this.deps.clock.nowMs();
     const undecided = [...this.#watches.values()].filter(({ window }) => window.isUndecided(nowMs));
-    if (undecided.slice(0, MAX_FAST_HOSTS).includes(watch)) return TEST_INTERVAL_MS.fast;
+    if (undecided.slice(0, FAST_HANDSHAKES.hosts).includes(watch)) return FAST_HANDSHAKES.intervalMs;
     return Math.max(TEST_INTERVAL_MS.usual, this.#watches.size * TEST_INTERVAL_MS.perHost);
   }
 
