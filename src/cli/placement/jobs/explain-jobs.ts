@@ -9,7 +9,7 @@ import { leaderStateOf } from "../../../features/steering/explain/leader-state.j
 import type { RankedJob } from "../../../features/steering/explain/ranked-job.js";
 import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
 import { decideForRanks, sitesOf } from "../../../features/steering/ranks/standings.js";
-import { lossyBoundaryWarning, withLossyZones } from "../../../features/steering/sites/lossy-zones.js";
+import { lossyBoundaryWarning, withLossyZones } from "../../../features/steering/explain/lossy-zones.js";
 import type { Decision } from "../../../policy/decide.js";
 import { nodesWithWarnings } from "../../../policy/node-warnings.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";

@@ -13,7 +13,7 @@ import type { RankedJob } from "../../explain/ranked-job.js";
 import { NamedPolicies } from "../../ranks/policies/named-policies.js";
 import { isPattern } from "../../ranks/policies/ranked-names.js";
 import { decideForRanks, sitesOf } from "../../ranks/standings.js";
-import { withLossyZones } from "../../sites/lossy-zones.js";
+import { withLossyZones } from "../../explain/lossy-zones.js";
 import { forPage } from "../ranking-routes.js";
 import type { PagePlacement } from "./fields.js";
 import { jobGaps, nomadGap, targetGaps, workloadGaps } from "./gaps.js";

@@ -2,7 +2,7 @@
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import type { Rank } from "../../../../../src/features/steering/ranks/rank.js";
 import { sitesOf } from "../../../../../src/features/steering/ranks/standings.js";
-import { lossyBoundaryWarning, withLossyZones } from "../../../../../src/features/steering/sites/lossy-zones.js";
+import { lossyBoundaryWarning, withLossyZones } from "../../../../../src/features/steering/explain/lossy-zones.js";
 import { nodesWithWarnings } from "../../../../../src/policy/node-warnings.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 import { type HostSpec, RankedCluster } from "../../../../harness/ranked-cluster.js";
