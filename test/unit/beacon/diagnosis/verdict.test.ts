@@ -244,6 +244,18 @@ describe("statusLineOf", () => {
     expect(lineFor(of)).toMatchObject({ suspect, proof, advice });
   });
 
+  test.each([
+    ["other", ""],
+    ["drain", "Nothing to do now."],
+  ] as const)("after a fault, advises beside an ineligible client with the cause %s: %j", (cause, advice) => {
+    const ended = cluster({ faults: all({ ...slow, sinceMs: at("02:41:07"), untilMs: at("03:12:02") }, "1-3", "2-3") });
+    const ineligibleClients = [{ cause, count: 1, first: ["node-6"], clientId: "5f0c11aa" }];
+    expect(statusLineOf({ ...clusterHealthOf(ended), ineligibleClients }, NOW_MS)).toMatchObject({
+      look: "over",
+      advice,
+    });
+  });
+
   test("quotes the suspect's own worst link even if another link is worse", () => {
     const faults = { ...all(slow, "1-3", "2-3", "3-4", "3-5"), "1-4": { what: "loss", lossRatio: 0.5 } as const };
     expect(lineFor({ faults })).toMatchObject({
