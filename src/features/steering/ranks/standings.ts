@@ -19,6 +19,7 @@ import { fillInReputations } from "./missing-reputations.js";
 import type { RankedClient } from "./rank.js";
 import { findLossyBoundaries, nodesBehindLoss } from "../sites/lossy-zones.js";
 import { findSites, type Sites, type TimedLink } from "../sites/site-latencies.js";
+import { targetLatencyUs } from "../sites/target-latency.js";
 import { findTargetZone, type TargetZone, zonePenaltyPpm } from "../sites/zone-rule.js";
 
 /** The minimum of fewer round trips is too noisy to tell close zones apart. */
@@ -105,9 +106,9 @@ export async function decideForRanks(
   const steadyLink = (node: string, link: CandidateLink, { hosts, standIns }: TargetEnds): CandidateLink => {
     // A probed link that gets no reply must not look as good as its neighbours.
     if (link.lossPpm === PPM) return link;
-    const rttsUs = [...hosts, ...standIns].flatMap((end) => sites.betweenUs(node, end) ?? []);
-    if (rttsUs.length === 0) return link;
-    return { ...link, state: link.state === "unknown" ? "estimated" : link.state, latencyUs: Math.min(...rttsUs) };
+    const latencyUs = targetLatencyUs(node, [...hosts, ...standIns], sites);
+    if (latencyUs === undefined) return link;
+    return { ...link, state: link.state === "unknown" ? "estimated" : link.state, latencyUs };
   };
   const decision = await decide({
     ...input,
