@@ -7,6 +7,7 @@ import {
   type Candidate,
   type CandidateLink,
   configuredPrice,
+  isScoredPriceUnset,
   isVerifiedAndUp,
 } from "../../../policy/evaluate/candidate.js";
 import { buildCandidates } from "../../../policy/evaluate/candidates.js";
@@ -49,7 +50,8 @@ export interface Standings {
 
 interface SitesInput extends Pick<DecideInput, "nodes" | "nowMs"> {
   /** A node that signs no zone has the Nomad datacenter of its client as its zone. */
-  clients?: readonly (Pick<RankedClient, "id" | "datacenter"> & Partial<RankedClient>)[];
+  clients?: readonly (Pick<RankedClient, "id" | "datacenter"> &
+    Partial<RankedClient> & { name?: string | undefined })[];
   /** Monotonic time, which only a series of calls needs. */
   atMs?: number;
 }
@@ -77,8 +79,10 @@ export function sitesOf(input: SitesInput, cache?: ClusterCache, before?: Sites)
 /** Consul's view counts too, because Nomad calls a dead client ready for five minutes after an election. */
 function hasLostZone({ nodes, clients = [] }: SitesInput): boolean {
   const views = new Map(nodes.map((view) => [view.name, view]));
-  const located = clients.map(({ node = "", datacenter, isSchedulable = true }) => {
-    const { state, presumedZone, alive } = views.get(node) ?? {};
+  // A command knows only a client's ID and its name in Nomad.
+  const viewsById = new Map(nodes.map((view) => [view.state?.record.nomadNodeId, view]));
+  const located = clients.map(({ id, node, name, datacenter, isSchedulable = true }) => {
+    const { state, presumedZone, alive } = views.get(node ?? "") ?? viewsById.get(id) ?? views.get(name ?? "") ?? {};
     return { zone: state?.record.zone ?? presumedZone ?? datacenter, isUp: isSchedulable && alive !== false };
   });
   const remaining = new Set(located.filter(({ isUp }) => isUp).map(({ zone }) => zone));
@@ -209,6 +213,8 @@ function reasonForTie(terms: readonly ScoreTermResult[], decision: RankDecision)
   if (main === "link") return reasonForLatencyTie(decision);
   if (main === "price" && decision.table.candidates.every((candidate) => configuredPrice(candidate) === undefined))
     return "None has a price. Set --beacon-price.";
+  if (main === "price" && decision.table.candidates.some(isScoredPriceUnset))
+    return "Only some have a price. Set --beacon-price on the others, to 0 if their traffic is free.";
   return `Their ${main ?? "score"} is about the same.`;
 }
 

@@ -71,6 +71,7 @@ describe("RankKeeper", () => {
     { warning: "Each Consul datacenter has its own best nodes", hosts: [CHEAP, DEAR, { consulDatacenter: "dc2" }] },
     { warning: "All healthy nodes tie. Their price is about the same", hosts: [DEAR, DEAR, { lacksSidecar: true }] },
     { warning: "All healthy nodes tie. None has a price", hosts: [{}, {}] },
+    { warning: "All healthy nodes tie. Only some have a price", hosts: [DEAR, {}, {}] },
     { warning: "No node has a good rank", hosts: [{ usdPerGb: 2 }, { lacksSidecar: true }] },
   ])("warns: $warning", async ({ warning, hosts }) => {
     expect((await ranked(hosts, COST)).keeper.status()[0]?.warnings).toEqual([expect.stringContaining(warning)]);

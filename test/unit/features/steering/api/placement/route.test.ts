@@ -153,6 +153,14 @@ describe("PlacementReader", () => {
     ]);
   });
 
+  test("advises no other blocks while a zone within the only Nomad datacenter is down", async () => {
+    const jobs = [{ id: "api", hosts: [3, 4, 4], group: SPREAD }];
+    const adviceIf = async (isDown: (host: number) => boolean) =>
+      (await setUp({ jobs, ranks: [1, 1, 1, 1] }, "following", { isDown }).read()).picture?.advice;
+    expect(await adviceIf((host) => host === 1)).toHaveLength(1);
+    expect(await adviceIf((host) => host < 3)).toEqual([]);
+  });
+
   test("names no client that a constraint might rule out", async () => {
     const group = { ...SPREAD, Constraints: [{ LTarget: "${node.class}", Operand: "=", RTarget: "secret" }] };
     const result = await setUp({ jobs: [{ id: "api", hosts: [3, 3, 1, 2], group }], far: [1, 2] }).read();
