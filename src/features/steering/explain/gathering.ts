@@ -1,6 +1,7 @@
 /** Says which allocations a spread keeps far from the target, and whether one failure can take much of a group. It is pure. */
 import { groupBy } from "../../../base/group-by.js";
 import { listText } from "../../../base/text/figure-text.js";
+import type { NodeView } from "../../../beacon/trust/node-view.js";
 import type { Decision } from "../../../policy/decide.js";
 import { surplusSide } from "../follow/sides.js";
 import { isGood, RANK, type Side, sideAttribute } from "../ranks/rank.js";
@@ -15,6 +16,9 @@ export interface GatheringContext extends FixContext {
   allowed: readonly ClientRank[];
   /** The trusted nodes' names by the IDs of their Nomad clients. */
   names: ReadonlyMap<string | undefined, string>;
+  nodes: readonly NodeView[];
+  /** The network fault of each node that has one. */
+  warned: ReadonlyMap<string, string>;
   sites?: Sites;
   /** True if the leader may move the group's allocations to any zone. */
   followsAnywhere: boolean;
@@ -55,11 +59,16 @@ export function gatheringNote(ranking: GroupRanking, context: GatheringContext):
 /** Returns a note if a client runs half of a complete service, while an equally good client runs none of it. */
 export function crowdingNote(ranking: GroupRanking, context: GatheringContext): string | undefined {
   const { job, group, clients } = ranking;
+  const { nodes, warned } = context;
   const { count = 0 } = group;
   const copies = withoutCanaries(group);
   if (count < MIN_CROWDED_COUNT || copies.length < count || job.isDeploying || group.hasUnreadConstraints)
     return undefined;
-  const unused = context.allowed.filter(({ id }) => copies.every(({ clientId }) => clientId !== id));
+  // A client keeps its rank for a minute after a fault, and a dead one keeps it for good.
+  const healthy = new Set(nodes.flatMap(({ name, alive }) => (alive === false || warned.has(name) ? [] : name)));
+  const unused = context.allowed.filter(
+    (client) => healthy.has(nameOf(client, context)) && copies.every(({ clientId }) => clientId !== client.id),
+  );
   const crowded = groupBy(copies, ({ clientId }) => clientId).flatMap((own) => {
     const client = clients.find(({ id }) => id === own[0].clientId);
     if (client === undefined || own.length * 2 < copies.length) return [];

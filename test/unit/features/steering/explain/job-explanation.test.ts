@@ -561,6 +561,8 @@ describe("a crowded client", () => {
     { on: [1, 1, 2, 2] },
     { on: [5, 5, 1, 2] },
     { on: [1, 1, 3, 4], group: { Count: 6 } },
+    { on: [1, 1, 3, 4], warned: new Map([["node-2", "it loses packets"]]) },
+    { on: [1, 1, 3, 4], nodes: CLIENTS.map(({ Name }) => ({ name: Name, alive: Name !== "node-2" }) as NodeView) },
     { on: [1, 1, 3, 4], ranks: [6, 6, 1, 1, 3, 1] },
     { on: [1, 1, 3, 4], ranks: [1, 6, 3, 3, 4, 1], group: SPREAD },
     { on: [1, 1, 3, 4], group: ON_WORKERS.group, failing: { worker: [2] } },
