@@ -16,8 +16,11 @@ export function reviewFrozenRanks(
   lost: FrozenRanks["frozenRanks"],
   nowMs: number,
 ): FrozenRanks {
-  const current = statuses.filter(({ policy, problem }) => problem === undefined && !isPattern(policy));
-  const provenPolicies = [...new Set([...before.provenPolicies, ...current.map(({ policy }) => policy)])].filter(
+  // A policy with a second primary has found its target too, even if no round here has seen its ranks current.
+  const working = statuses.filter(
+    (one) => (one.problem === undefined || one.hasSecondPrimary) && !isPattern(one.policy),
+  );
+  const provenPolicies = [...new Set([...before.provenPolicies, ...working.map(({ policy }) => policy)])].filter(
     (policy) => findRankStatus(statuses, policy) !== undefined && lost.every((one) => one.policy !== policy),
   );
   const frozenRanks = provenPolicies.flatMap((policy) => {

@@ -143,9 +143,8 @@ describe("NoticeKeeper", () => {
     },
   );
 
-  test("reports a second primary after two minutes, also across leaders", async () => {
+  test("reports a second primary after two minutes, also across leaders and right after the first put", async () => {
     const { lead } = cluster();
-    await lead(1);
     expect(await lead(1, SPLIT)).toEqual([]);
     expect(await lead(2, SPLIT)).toEqual(["ranks-frozen near"]);
     expect(await lead(1)).toEqual([]);
