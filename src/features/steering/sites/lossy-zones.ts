@@ -1,5 +1,6 @@
 /** Finds the boundaries that lose packets, and the zone that a policy's jobs should leave because of one. It is pure. */
 import { formatSinceUtc } from "../../../base/text/time-text.js";
+import type { BoundarySide } from "../../../beacon/diagnosis/boundaries.js";
 import { FAULT_MERGE_WINDOW_MS } from "../../../beacon/diagnosis/detect/fault-log.js";
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import type { FindingKind } from "../../../beacon/diagnosis/kinds.js";
@@ -47,9 +48,9 @@ export function findLossyBoundaries(
   return health.findings.flatMap((finding) => {
     const { level, kind, sides } = finding;
     if (sides === undefined || level !== "bad" || !LOSS_KINDS.includes(kind)) return [];
-    const named = sides.map((side) => ({ ...side, zones: zonesOf(side.nodes, zones) }));
+    const [small, large] = [withZones(sides[0], zones), withZones(sides[1], zones)];
     // The smaller side need not be the faulty one.
-    const [inner, outer] = named.toSorted((a, b) => a.zones.length - b.zones.length) as [Side, Side];
+    const [inner, outer] = small.zones.length <= large.zones.length ? [small, large] : [large, small];
     const [name, second] = inner.zones;
     const members = [...zones].flatMap(([node, zone]) => (zone === name ? node : []));
     // The sides need not cover the cluster, but a few nodes do not stand for their zone.
@@ -66,11 +67,6 @@ export function findLossyBoundaries(
   });
 }
 
-interface Side {
-  nodes: readonly string[];
-  zones: readonly string[];
-}
-
 /**
  * Returns the nodes that reach the target only across a lossy boundary. `targetNodes` run the target or stand in for it,
  * and must not be empty. `zoneOf` can guess.
@@ -85,8 +81,8 @@ export function nodesBehindLoss(
   return new Set(boundaries.flatMap(({ zone }) => (zone !== undefined && excludesTarget(zone) ? [...zone.nodes] : [])));
 }
 
-function zonesOf(nodes: readonly string[], zones: Zones): string[] {
-  return [...new Set(nodes.flatMap((node) => zones.get(node) ?? []))].sort();
+function withZones({ nodes }: BoundarySide, zones: Zones) {
+  return { nodes, zones: [...new Set(nodes.flatMap((node) => zones.get(node) ?? []))].sort() };
 }
 
 function outerText(zones: readonly string[]): string {

@@ -21,6 +21,14 @@ async function warningsFor(policies: string[], nodes: NodeView[] = []): Promise<
 }
 
 describe("explainJobs", () => {
+  test("names a boundary that loses packets, whatever the policy", async () => {
+    const cluster = new RankedCluster([..."aabb"].map((zone) => ({ zone, label: zone })));
+    cluster.losesPackets = (a, b) => a.zone !== b.zone;
+    const now = jest.spyOn(Date, "now").mockReturnValue(cluster.time.nowMs());
+    const warnings = await warningsFor(["balanced"], cluster.resample(0)).finally(() => now.mockRestore());
+    expect(warnings.at(-1)).toMatch(/^The line between zone a and zone b has lost packets since /);
+  });
+
   test("advises only to store a policy that is gone, once for all its jobs", async () => {
     expect(await warningsFor(["near-ledger", "near-ledger"])).toEqual([
       "The ranks are frozen, because the policy near-ledger is neither stored nor shipped. Store it with `hypercore policy put`.",
