@@ -26,8 +26,6 @@ export class SideEffectWaits {
     const waitedMs = (fault: Fault): number => monoMs - (firstSeenMs.get(keyOf(fault)) ?? monoMs);
     const waitMs = (fault: Fault): number => {
       const { finding, condition } = fault;
-      // Handshakes show a lossy boundary sooner than the links do, but only from one of its sides.
-      if (finding.hint?.type === "target-host") return isSeenByAllMeasurers(finding, nodes) ? 0 : LOCATING_MS;
       const isConfirmedByConsul = condition !== undefined && condition !== "silent";
       const isLocal = finding.scope === "link" || (finding.scope === "host" && finding.kind !== "loss");
       if (isConfirmedByConsul || !isLocal || !isEffectOfLoss(finding)) return 0;
@@ -38,7 +36,11 @@ export class SideEffectWaits {
       const isFirstNews = finding.kind === "loss" && ageMs - waitedMs(fault) < LOCATING_MS;
       return isFirstNews ? LINK_WAIT_MS.check : LINK_WAIT_MS.max;
     };
-    return (fault: Fault): boolean => waitedMs(fault) < waitMs(fault);
+    // Handshakes show a lossy boundary sooner than the links do, but only from one of its sides.
+    const awaitsLinks = ({ finding }: Fault): boolean =>
+      nowMs - (finding.sinceMs ?? 0) < LINK_WAIT_MS.check && !isSeenByAllMeasurers(finding, nodes);
+    return (fault: Fault): boolean =>
+      fault.finding.hint?.type === "target-host" ? awaitsLinks(fault) : waitedMs(fault) < waitMs(fault);
   }
 }
 
@@ -61,6 +63,6 @@ function endsOfSharedLoss(heavy: readonly string[][]): Set<string> {
   return new Set(heavy.filter((ends) => ends.every((node) => (counts.get(node) ?? 0) > 1)).flat());
 }
 
-function keyOf({ finding: { kind, scope, nodes, hint } }: Fault): string {
-  return JSON.stringify([hint?.type === "target-host" || kind, scope, nodes.toSorted()]);
+function keyOf({ finding: { kind, scope, nodes } }: Fault): string {
+  return JSON.stringify([kind, scope, nodes.toSorted()]);
 }

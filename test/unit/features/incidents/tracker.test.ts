@@ -227,6 +227,17 @@ describe("trackIncidents", () => {
     expect(night.pass(10).incidents.map(({ untilMs }) => untilMs)).toEqual([at(630), at(630)]);
   });
 
+  test("a boundary stays one incident while the diagnosis lists its links, as long as those have its fault", () => {
+    const sides = [{ nodes: ["a", "b"] }, { nodes: ["c", "d"] }] as const;
+    const night = new Night().pass(60, fault(["a", "b", "c", "d"], 0, { scope: "boundary", sides }));
+    const links = [fault(["a", "c"], 0), fault(["b", "d"], 0)];
+    night.rest.statusOf = () => "ongoing";
+    expect(night.pass(600, ...links).incidents).toMatchObject([{ finding: { scope: "boundary" } }]);
+    night.rest.statusOf = ({ finding }) => (finding.scope === "link" ? "ongoing" : "ended");
+    const ongoing = night.pass(180, ...links).incidents.filter(({ untilMs }) => untilMs === undefined);
+    expect(ongoing.map(({ finding }) => finding.scope)).toEqual(["link", "link"]);
+  });
+
   test("keeps an older fault of a link apart from that of its node", () => {
     const link = fault(["a", "b"], 0);
     const night = new Night()

@@ -1,3 +1,4 @@
+import { jest } from "@jest/globals";
 import type { Finding } from "../../../../../src/beacon/diagnosis/findings.js";
 import { judgeWatchedHosts } from "../../../../../src/beacon/diagnosis/summary/watched-hosts.js";
 import { clusterHealthOf, healthForWorkOf } from "../../../../../src/beacon/diagnosis/verdict.js";
@@ -73,6 +74,17 @@ describe("a host without a sidecar", () => {
   ])("beside the finding %j, with the losses %j, has %d findings", (other, db, count) => {
     const cause: Finding = { kind: "loss", level: "bad", scope: "host", nodes: [], links: 3, ...other };
     expect(judgeWatchedHosts(cluster({ db }), [cause]).findings).toHaveLength(count);
+  });
+
+  test.each<[string, number[], number]>([
+    ["excuses the signers of one of its sides", [0.3, 0.3], 0],
+    ["does not excuse a loss that both sides see", [0.3, 0.3, 0.3], 1],
+    ["does not excuse a host that has stopped answering", [1, 1], 1],
+  ])("a boundary that has ended within the handshakes' window %s", (_, db, count) => {
+    const ended: Finding = { kind: "loss", level: "bad", scope: "boundary", nodes: [], links: 4, sides };
+    const findingsWithin = jest.fn((_ms: number) => [ended]);
+    expect(judgeWatchedHosts(cluster({ db }), [], findingsWithin).findings).toHaveLength(count);
+    expect(findingsWithin.mock.calls).toEqual([[130_000]]);
   });
 
   test("can be silenced, which hides no other host's fault", () => {
