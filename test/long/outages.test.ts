@@ -123,7 +123,7 @@ test(
 
     await fillDisk(dedicated);
     const lines = await linesUntil(cluster.clients, (all) =>
-      all.every((line) => line.startsWith("bad: Consul accepts no writes")),
+      all.every((line) => /^bad: Consul accepts no writes\. Its leader is [a-z][\w-]*\. /.test(line)),
     );
     expect(lines.filter((line) => /cut off|TCP 8300/.test(line))).toEqual([]);
     await soon(async () => expect(await lineFromConsul(reader)).toMatch(/^bad: All records have stopped changing/));

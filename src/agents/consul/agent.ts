@@ -75,12 +75,12 @@ export function agentCalls(transport: Transport): AgentCalls {
         query: { prune: "true" },
         decode: expectEmptyBody,
       }),
-    hasLeader: (options) =>
+    leaderAddress: (options) =>
       transport.call(options, {
         operation: "status.leader",
         needs: "no rule",
         request: requests.status.leader(),
-        decode: (response) => response.json() !== "",
+        decode: (response) => String(response.json()) || undefined,
       }),
     warnings: (signal) =>
       transport.lines({

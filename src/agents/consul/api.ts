@@ -90,8 +90,8 @@ export interface ConsulDiagnostics {
   warnings(signal: AbortSignal): AsyncIterable<string>;
   /** Only a server has WAN members. */
   wanMembers(options?: CallOptions): Promise<Member[]>;
-  /** Returns whether a server knows a leader. The call needs no token. */
-  hasLeader(options?: CallOptions): Promise<boolean>;
+  /** Returns the leader's RPC address as HOST:PORT, or undefined if the server knows none. The call needs no token. */
+  leaderAddress(options?: CallOptions): Promise<string | undefined>;
 }
 
 /** The calls that clean up after a dead node. */

@@ -152,7 +152,7 @@ function readNodeFault(message: NodeStateMessage): NodeFault | undefined {
  */
 export function readDependencyOutages({ silent_sources: outages }: NodesStateMessage): DependencyOutage[] {
   return (outages ?? []).flatMap((outage) => {
-    const { detail, down_servers: servers } = outage;
+    const { detail, down_servers: servers, leader } = outage;
     const source = DEPENDENCY_NAMES.find((known) => known === outage.source);
     if (source === undefined) return [];
     return {
@@ -162,6 +162,7 @@ export function readDependencyOutages({ silent_sources: outages }: NodesStateMes
       forMs: Math.max(0, Number(outage.for_ms ?? 0)),
       ...(detail ? { detail: sanitizeServerText(detail) } : {}),
       ...(servers?.length ? { downServers: servers.map(sanitizeServerText) } : {}),
+      ...(leader ? { leader: sanitizeServerText(leader) } : {}),
     };
   });
 }

@@ -99,7 +99,15 @@ function isShallowEqual(a: object, b: object, isNested = false): boolean {
 
 const isReference = (value: unknown): value is object => typeof value === "object" && value !== null;
 
-function outageMessage({ source, reason, detail, sinceMs, forMs, downServers }: DependencyOutage): OutageMessage {
+function outageMessage({
+  source,
+  reason,
+  detail,
+  sinceMs,
+  forMs,
+  downServers,
+  leader,
+}: DependencyOutage): OutageMessage {
   return {
     source,
     reason,
@@ -107,6 +115,7 @@ function outageMessage({ source, reason, detail, sinceMs, forMs, downServers }: 
     since_ms: sinceMs,
     for_ms: forMs,
     ...(downServers && { down_servers: [...downServers] }),
+    ...(leader && { leader }),
   };
 }
 

@@ -55,6 +55,8 @@ export interface DependencyOutage {
   forMs: number;
   /** Gossip reports these servers as failed, and the others are too few for a quorum. */
   downServers?: readonly string[];
+  /** The name or else the address of Consul's leader, while writes fail. Slow followers can be the cause too. */
+  leader?: string;
 }
 
 /**

@@ -43,15 +43,15 @@ export async function readAgent(consul: LocalAgent, signal: AbortSignal): Promis
 
 /** Never rejects. It returns undefined as soon as a server reports a leader. */
 export async function readAgentState(
-  consul: Pick<LocalAgent, "hasLeader">,
+  consul: Pick<LocalAgent, "leaderAddress">,
   agent: AgentSelf | undefined,
   signal: AbortSignal,
   { count, intervalMs } = STATE_CHECKS.lasting,
 ): Promise<OwnAgentState | undefined> {
   let confirmations = 0;
   for (let check = 0; check < confirmations + MAX_INCONCLUSIVE_CHECKS; check += 1) {
-    const error = await consul.hasLeader({ signal, timeoutMs: STATE_TIMEOUT_MS }).then(
-      (hasLeader) => (hasLeader ? undefined : new ConsulError("no-leader", "status.leader", "no leader")),
+    const error = await consul.leaderAddress({ signal, timeoutMs: STATE_TIMEOUT_MS }).then(
+      (leader) => (leader ? undefined : new ConsulError("no-leader", "status.leader", "no leader")),
       (failure: unknown) => failure,
     );
     if (isInconclusive(error)) continue;
@@ -77,7 +77,7 @@ async function readSelf(consul: LocalAgent, signal: AbortSignal): Promise<AgentS
     }
   }
   // A server without a leader can take over a minute to describe itself, but says at once that it has none.
-  if (!(await consul.hasLeader({ signal, timeoutMs: STATE_TIMEOUT_MS }).catch(() => true)))
+  if (!(await consul.leaderAddress({ signal, timeoutMs: STATE_TIMEOUT_MS }).catch(() => true)))
     throw new CommandError(
       "timeout",
       `The Consul agent at ${consul.address} sees no leader and hangs, so nothing was tested.\n` +

@@ -115,14 +115,15 @@ export function invalidKnownDateWarnings(nodes: readonly NodeView[]): string[] {
     .map(({ name }) => printable(`warning: ${name}: ${INVALID_KNOWN_DATE_WARNING}`));
 }
 
-function outageSentence({ source, reason, detail = "" }: DependencyOutage, when: string): string {
+function outageSentence({ source, reason, detail = "", leader }: DependencyOutage, when: string): string {
   // The name of the failed API call is removed from the start of the message.
   const why = detail === "" ? "" : `: ${splitAdvice(detail).failure.replace(/^[a-z.]+: /, "")}`;
   if (source === "this-host") return printable(detail || "This host is not in the cluster.");
   const ofAgent = ownAgentText({ detail });
   if (ofAgent !== undefined && isOwnAgentFaulty({ detail })) return ofAgent;
   if (reason === "no-leader") return `No Consul leader has been reachable ${when}.`;
-  if (reason === "no-writes") return `Consul has accepted no write ${when}.`;
+  if (reason === "no-writes")
+    return printable(`Consul has accepted no write ${when}.${leader ? ` Its leader is ${leader}.` : ""}`);
   if (reason === "refused") return printable(`Consul has refused the sidecar ${when}${why}.`);
   if (source === "consul-catalog") return printable(`Consul's catalog could not be read ${when}${why}.`);
   return `${source === "consul-agent" ? "The Consul agent has" : "Consul's servers have"} not answered ${when}.`;

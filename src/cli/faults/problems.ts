@@ -316,8 +316,9 @@ const OUTAGE_WORDS = {
 const NUMBER_WORDS = ["Two", "Three", "Four", "Five", "Six"];
 
 /** Returns a sentence such as `Consul has no leader.` */
-export function outageText({ source, reason, detail = "", downServers }: DependencyOutage): string {
+export function outageText({ source, reason, detail = "", downServers, leader }: DependencyOutage): string {
   if (downServers !== undefined) return `Consul has no leader: ${lostQuorumWords(downServers).clause}.`;
+  if (leader !== undefined) return `Consul ${OUTAGE_WORDS[reason].now}. Its leader is ${leader}.`;
   return source === "this-host" ? detail : (ownAgentText({ detail }) ?? `Consul ${OUTAGE_WORDS[reason].now}.`);
 }
 

@@ -58,6 +58,7 @@ export function connectAgents(settings: CoreSettings, runtime: Runtime, connect 
     },
     onError: metrics.consulError,
     unreachedServer: () => serverPorts.consul.unreached,
+    leaderAddress: (options) => consul.leaderAddress(options),
     failedJoin: () => witness.failedJoin,
     // A workstation has no agent of its own to test.
     ...(!settings.isViewer && {

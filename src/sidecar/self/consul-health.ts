@@ -11,7 +11,13 @@ import type { UnreachedServer } from "../../beacon/records/codecs/link-codec.js"
 import type { OutageReason, DependencyOutage, DependencyName } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";
-import { type AgentSelf, type CallOptions, type ConsulApi, ConsulError } from "../../agents/consul/api.js";
+import {
+  type AgentSelf,
+  type CallOptions,
+  type ConsulApi,
+  type ConsulDiagnostics,
+  ConsulError,
+} from "../../agents/consul/api.js";
 import { type FailedJoin, ownAgentCure } from "./agent-faults/failed-join.js";
 import type { OwnAgent } from "./agent-faults/own-agent.js";
 import type { OwnProblems } from "./own-problems.js";
@@ -68,6 +74,7 @@ export interface ConsulHealthDeps {
   onError: (error: unknown) => void;
   /** Returns a server whose RPC port is closed to this node, if that explains the outage. */
   unreachedServer?: () => UnreachedServer | undefined;
+  leaderAddress?: ConsulDiagnostics["leaderAddress"];
   failedJoin?: () => FailedJoin | undefined;
   ownAgent?: Pick<OwnAgent, "state" | "observe">;
   writes?: Pick<WriteHealth, "isFailing" | "outage" | "reset" | "wroteAtMs">;
@@ -84,6 +91,8 @@ export class ConsulHealth {
   #pendingPoll: Promise<void> | undefined;
   #polledAtMs = Number.NEGATIVE_INFINITY;
   #leaderLagMs = 0;
+  /** The leader's last known address, while writes fail. */
+  #leaderAddress: string | undefined;
   /** The agent last sent any response, even an error, at this monotonic time. */
   #agentRespondedAtMs = Number.NEGATIVE_INFINITY;
   /** At this monotonic time, a poll last found that the servers had been away for longer than an election. */
@@ -161,7 +170,11 @@ export class ConsulHealth {
     const outage = this.deps.writes?.outage;
     if (outage === undefined) return ofReads;
     const detail = withAdvice("Consul has a leader, but this sidecar's writes fail", NO_WRITES_CURE);
-    return [{ source: "consul-servers", reason: "no-writes", detail, ...outage }, ...ofReads];
+    const leader = this.#leaderAddress;
+    return [
+      { source: "consul-servers", reason: "no-writes", detail, ...outage, ...(leader && { leader }) },
+      ...ofReads,
+    ];
   }
 
   /** Returns the Unix time at which Consul last accepted a write of this sidecar. */
@@ -272,6 +285,7 @@ export class ConsulHealth {
     const [self, leader] = await Promise.all([
       this.#request(this.#agent, () => consul.self(options)),
       this.#request(this.#servers, () => this.#readLeaderLagMs(options)),
+      this.#updateLeaderAddress(options),
     ]);
     if (signal.aborted) return;
     this.#polledAtMs = clock.monoMs();
@@ -298,6 +312,14 @@ export class ConsulHealth {
     }
     const isUp = "value" in leader && this.#agent.health.state !== "down";
     onPoll(isUp, this.#leaderLagMs + clock.monoMs() - this.#servers.lastSuccess.monoMs);
+  }
+
+  /** Asks only while writes fail, because no other outage names the leader. Never rejects. */
+  async #updateLeaderAddress(options: CallOptions): Promise<void> {
+    const { writes, leaderAddress } = this.deps;
+    this.#leaderAddress = writes?.isFailing
+      ? await leaderAddress?.(options).catch(() => this.#leaderAddress)
+      : undefined;
   }
 
   /** Makes a health request, and marks the dependency as pending while it runs. */

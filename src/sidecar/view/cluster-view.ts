@@ -35,7 +35,7 @@ import type { ConsulHealth } from "../self/consul-health.js";
 import type { FailedAgents } from "./failed-agents.js";
 import { FormerStates } from "./former-states.js";
 import { type ConsulReports, judgeLiveness } from "./liveness.js";
-import { type MissingNode, serversMissingFromQuorum } from "./missing-nodes.js";
+import { type MissingNode, serverNameAt, serversMissingFromQuorum } from "./missing-nodes.js";
 import type { MissingReader } from "./missing-reader.js";
 import { attachSilences, type SilenceReader } from "./silence-reader.js";
 
@@ -172,7 +172,8 @@ export class ClusterView {
     return consulHealth.outages().map((outage) => {
       if (outage.source === "this-host" || outage.reason === "refused") return outage;
       const downServers = serversMissingFromQuorum(peerRecords.members);
-      return downServers.length === 0 ? outage : { downServers, ...outage };
+      const leader = outage.leader && serverNameAt(outage.leader, peerRecords.members);
+      return { ...(downServers.length > 0 && { downServers }), ...outage, ...(leader && { leader }) };
     });
   }
 

@@ -2,6 +2,7 @@
  * Finds the nodes that are down although no check of a sidecar says so: Consul's servers, clients that Consul has
  * forgotten, and targets' hosts. Sidecars, commands with --consul and the doctor all use these rules. Pure.
  */
+import { hostPortText } from "../../base/text/figure-text.js";
 import type { CatalogNode, Member, MemberStatus } from "../../agents/consul/api.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import { DAY_MS } from "../../base/text/time-text.js";
@@ -118,6 +119,13 @@ export function serversMissingFromQuorum(members: readonly Member[]): string[] {
   const reachesNoOther = alive.length <= 1;
   const hasOnlyServers = alive.every(isVoter) && failed.every(isVoter);
   return reachesNoOther && !hasOnlyServers ? [] : failedServers.map(({ name }) => name).sort();
+}
+
+/** Returns the name of the server with this RPC address, or else the address. */
+export function serverNameAt(rpcAddress: string, members: readonly Member[]): string {
+  const isThere = ({ address, rpcPort, status }: Member) =>
+    status === "alive" && rpcPort !== undefined && hostPortText(address, rpcPort) === rpcAddress;
+  return members.find(isThere)?.name ?? rpcAddress;
 }
 
 /** Consul reads this setting only when the cluster is founded, so it can be out of date. */

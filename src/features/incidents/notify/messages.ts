@@ -221,7 +221,7 @@ export function consulMessage(
   const { node } = from;
   const { advice, cure, ...texts } =
     outage?.reason === "no-writes"
-      ? noWritesWords(node, formatSinceUtc(outage.sinceMs, nowMs))
+      ? noWritesWords(node, formatSinceUtc(outage.sinceMs, nowMs), outage.leader)
       : unreachedWords(node, formatSinceUtc(sinceMs, nowMs), outage?.downServers);
   const text = texts[status];
   const finding = { kind: "consul-unreachable", scope: "host", level: "bad", nodes: [node], sinceMs, text, detail };
@@ -242,11 +242,13 @@ function unreachedWords(node: string, since: string, downServers: readonly strin
   };
 }
 
-function noWritesWords(node: string, since: string) {
+function noWritesWords(node: string, since: string, leader: string | undefined) {
+  const state =
+    leader === undefined ? "It has a leader, and serves reads." : `Its leader is ${leader}, and reads still work.`;
   return {
     firing: `Consul has accepted no write of ${node} ${since}.`,
     resolved: "Consul accepts writes again.",
-    advice: "It has a leader, and serves reads. Until it accepts writes, faults are not reported.",
+    advice: `${state} Until Consul accepts writes, faults are not reported.`,
     cure: NO_WRITES_CURE.replaceAll("`", "").replace("this node", node),
   };
 }

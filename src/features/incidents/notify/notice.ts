@@ -35,12 +35,15 @@ export class Notice {
     return ended?.isTold === true ? { status: "resolved", ...ended } : undefined;
   }
 
-  /** Takes a description of the trouble, or undefined while there is none. Returns what must be told now. */
-  update(detail: string | undefined): NoticeChange | undefined {
+  /**
+   * Takes a description of the trouble, or undefined while there is none. Returns what must be told now.
+   * `hasLasted` skips the wait, for a trouble that its source reports only after a wait of its own.
+   */
+  update(detail: string | undefined, hasLasted = false): NoticeChange | undefined {
     const nowMs = this.clock.monoMs();
     if (detail !== undefined) {
       const before = this.#trouble ?? { sinceMs: this.clock.nowMs(), firstSeenMs: nowMs, detail, isTold: false };
-      const isTold = nowMs - before.firstSeenMs >= this.waits.firingMs;
+      const isTold = before.isTold || hasLasted || nowMs - before.firstSeenMs >= this.waits.firingMs;
       this.#trouble = { ...before, lastSeenMs: nowMs, detail: detail || before.detail, isTold };
       return isTold && !before.isTold ? { status: "firing", ...this.#trouble } : undefined;
     }

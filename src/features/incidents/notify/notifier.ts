@@ -252,7 +252,8 @@ export class Notifier {
     const outages = isConcerned ? this.deps.outages() : [];
     // A revoked token has its own notice (failure-notices.ts).
     const outage = outages.some(isTokenRevoked) ? undefined : outages.find(blocksReading);
-    const ofConsul = this.#consulNotice.update(outage && (outage.detail ?? ""));
+    // Failing writes count as an outage only after two minutes. Other outages can be the restart of an agent.
+    const ofConsul = this.#consulNotice.update(outage && (outage.detail ?? ""), outage?.reason === "no-writes");
     if (ofConsul?.status === "firing") this.#toldOutage = outage;
     if (ofConsul !== undefined) this.queue(consulMessage(ofConsul, from, nowMs, this.#toldOutage));
     // The next sender does not know this notice, and opens its own if the faults are still too many.

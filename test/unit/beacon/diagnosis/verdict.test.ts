@@ -667,6 +667,16 @@ describe("statusLineOf: servers that die in turn", () => {
   });
 });
 
+describe("statusLineOf: Consul's writes fail", () => {
+  test.each([
+    [{ leader: "node-4" }, "Consul accepts no writes. Its leader is node-4."],
+    [{}, "Consul accepts no writes."],
+  ])("names the leader if the sidecar knows it: %j", (known, suspect) => {
+    const inputs = cluster({ silent: [{ ...noLeader("03:12:13"), reason: "no-writes", ...known }] });
+    expect(lineFor(inputs).suspect).toBe(suspect);
+  });
+});
+
 describe("statusLineOf: links without a result", () => {
   const undecided = (of: Cluster): ClusterHealthInputs => {
     const inputs = cluster(of);

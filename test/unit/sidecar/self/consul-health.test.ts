@@ -1,4 +1,5 @@
 /** These tests run ConsulHealth on a virtual clock, against a fake Consul that fails in different ways. */
+import { jest } from "@jest/globals";
 import {
   type AgentSelf,
   ConsulError,
@@ -283,6 +284,19 @@ describe("ConsulHealth with WriteHealth", () => {
       expect(await play([110, code], [20, code], [10, "ok"])).toEqual(["", "no-writes", ""]);
     },
   );
+
+  test("asks for the leader only while writes fail, and keeps its address if that request fails too", async () => {
+    const leaderAddress = jest.fn((): Promise<string> => Promise.reject(fault("timeout")));
+    leaderAddress.mockResolvedValueOnce("10.0.0.2:8300");
+    const writes = { isFailing: false, outage: { sinceMs: 0, forMs: 120_000 }, reset() {}, wroteAtMs: undefined };
+    const { sources, clock } = fixture({ writes, leaderAddress });
+    for (const isFailing of [false, true, true]) {
+      writes.isFailing = isFailing;
+      await sources.poll(never);
+      clock.ms += 5_000;
+    }
+    expect([leaderAddress.mock.calls.length, sources.outages()[0]?.leader]).toEqual([2, "10.0.0.2:8300"]);
+  });
 
   test("does not take a refused token for an outage", async () => {
     expect(await play([600, "permission"])).toEqual([""]);

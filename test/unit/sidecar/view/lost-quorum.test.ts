@@ -1,5 +1,6 @@
 import { type AgentSelf, ConsulError, type Member } from "../../../../src/agents/consul/api.js";
 import { withDownServers } from "../../../../src/sidecar/view/lost-quorum.js";
+import { serverNameAt } from "../../../../src/sidecar/view/missing-nodes.js";
 
 const NO_LEADER = new ConsulError("no-leader", "catalog.nodes", "No cluster leader");
 const HUNG = new ConsulError("timeout", "agent.self", "no complete answer");
@@ -35,4 +36,17 @@ describe("withDownServers", () => {
     expect(await explain(NO_LEADER, ["s2", "s3"], "ams")).toBe(NO_LEADER);
     expect(await explain(denied, ["s2", "s3"])).toBe(denied);
   });
+});
+
+describe("serverNameAt", () => {
+  const members: Member[] = [
+    { name: "old", address: "10.0.0.1", rpcPort: 8_300, status: "left" },
+    { name: "s1", address: "10.0.0.1", rpcPort: 8_300, status: "alive" },
+    { name: "s2", address: "fd00::2", rpcPort: 8_300, status: "alive" },
+  ];
+  test.each([
+    ["10.0.0.1:8300", "s1"],
+    ["[fd00::2]:8300", "s2"],
+    ["10.0.0.1:9300", "10.0.0.1:9300"],
+  ])("returns for %s the text %s", (address, name) => expect(serverNameAt(address, members)).toBe(name));
 });

@@ -335,15 +335,19 @@ describe("Notifier", () => {
     expect(received[1]?.id).toBe(received[0]?.id);
   });
 
-  test("says once that Consul accepts no writes, and when it does again", async () => {
+  test("says once and without a wait that Consul accepts no writes, and when it does again", async () => {
     const { pass, world, received } = cluster();
     await pass(5_000);
-    world.outages = [{ ...NO_SERVERS, reason: "no-writes" }];
+    world.outages = [{ ...NO_SERVERS, reason: "no-writes", leader: "server-2" }];
+    await pass(2_000);
+    expect(received).toHaveLength(1);
     await pass(10 * MINUTE_MS);
     world.outages = [];
     await pass(30_000);
     expect(received.map(({ text }) => text)).toEqual([
-      expect.stringMatching(/^FIRING in dc1: Consul has accepted no write of node-1 since[^]*disks/),
+      expect.stringMatching(
+        /^FIRING in dc1: Consul has accepted no write of node-1 since[^]*Its leader is server-2[^]*disks/,
+      ),
       "RESOLVED in dc1: Consul accepts writes again.",
     ]);
   });
