@@ -14,7 +14,6 @@ const SCENARIOS: readonly [name: string, differences: Partial<Failovers>][] = [
   ["100 jobs on 24 nodes", MANY_JOBS],
   // A shutdown delay of 10 s, a start of 7 s, and a `min_healthy_time` of 10 s.
   ["100 jobs, healthy after 27 s", { ...MANY_JOBS, healthyAfterMs: 27_000 }],
-  ["100 jobs, healthy after 60 s", { ...MANY_JOBS, healthyAfterMs: 60_000 }],
   ["1 job of two allocations", { jobs: 1, count: 2 }],
   ["1 single allocation", { jobs: 1, count: 1 }],
   ["10 single allocations", { count: 1 }],
