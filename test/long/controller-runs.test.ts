@@ -3,6 +3,7 @@ import { generateFull, generateReturn } from "../harness/controller-runs/full-cl
 import { generateScenario, type Scenario } from "../harness/controller-runs/generate.js";
 import { generateManyJobs } from "../harness/controller-runs/many-jobs.js";
 import { playScenario, type Run } from "../harness/controller-runs/play.js";
+import { generateTargetChange, playTargetChange } from "../harness/controller-runs/target-changes.js";
 import { generateTurnover } from "../harness/controller-runs/turnover.js";
 import { generateZones } from "../harness/controller-runs/zones.js";
 import { sum } from "../harness/generated-clusters/costs.js";
@@ -91,3 +92,8 @@ test(
   },
   SERIES_TIMEOUT_MS,
 );
+
+test.each(SEEDS.slice(0, 60))("two controllers: all properties hold in run %i, with a timed failover", async (seed) => {
+  const { violations } = await playTargetChange(generateTargetChange(seed));
+  expect(violations).toEqual([]);
+});

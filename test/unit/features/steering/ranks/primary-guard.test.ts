@@ -30,7 +30,8 @@ async function ranked(primaries: number[], fields: Partial<ServiceFields> = {}) 
     return { name: NAME, hash: policyHash(bytes), putAtMs: cluster.time.nowMs() };
   };
   const tag = async (hosts: number[]) => {
-    for (const i of cluster.hosts.keys()) cluster.change(i, { tags: [hosts.includes(i) ? target.tag : "replica"] });
+    for (const i of cluster.hosts.keys())
+      cluster.change(i, { tags: [hosts.includes(i) ? (target.tag ?? "") : "replica"] });
     await cluster.time.pass(90_000);
     return cluster.ranks(NAME);
   };
