@@ -107,7 +107,7 @@ describe("a host without a sidecar", () => {
       agents: {},
     } as unknown as Core);
     let incidents: Incident[] = [];
-    for (const db of [[0.3, 0.3], []]) {
+    for (const db of [[0.3, 0.3, 0.3, 0.3], []]) {
       nodes = cluster({ db });
       const observation = (await observe(new AbortController().signal))!;
       const tracked = trackIncidents(incidents, { ...observation, previous: observation.present }, NOW_MS);
