@@ -1,5 +1,5 @@
 /** Plays many generated runs of two controllers. test/README.md says how to replay a seed. */
-import { generateFull, generateReturn } from "../harness/controller-runs/full-clients.js";
+import { generateFull, generateFullNearZone, generateReturn } from "../harness/controller-runs/full-clients.js";
 import { generateScenario, type Scenario } from "../harness/controller-runs/generate.js";
 import { generateManyJobs } from "../harness/controller-runs/many-jobs.js";
 import { playScenario, type Run } from "../harness/controller-runs/play.js";
@@ -56,26 +56,38 @@ test.each([
 
 const SERIES_TIMEOUT_MS = 1_800_000;
 
-/** Checks the properties of each run, and returns the following groups that have today's blocks of `--spread`. */
+/** Checks the properties of each run, and returns the following groups that have the blocks of `--spread`. */
 async function spreadGroupsOf(generate: (seed: number) => Scenario, runs: number): Promise<Run["groups"]> {
   const all: Run["groups"] = [];
   for (const seed of SEEDS.slice(0, runs)) {
     const { violations, groups } = await playScenario(generate(seed));
     expect({ seed, violations }).toEqual({ seed, violations: [] });
-    all.push(...groups.filter(({ hasSpread, hasGuard }) => hasSpread && hasGuard));
+    all.push(...groups.filter(({ hasSpread }) => hasSpread));
   }
   return all;
 }
 
 test(
-  "two controllers: on full clients, few groups are given up, and the busiest client has about as much as with Nomad alone",
+  "two controllers: on full clients, at most a tenth of the groups with today's spread are given up",
   async () => {
-    const groups = await spreadGroupsOf(generateFull, 40);
-    expect(groups.filter(({ hasGivenUp }) => hasGivenUp).length / groups.length).toBeLessThanOrEqual(0.15);
-    const crowded = groups.filter(({ count, isNearFull }) => count >= 4 && isNearFull);
-    const excess = sum(crowded.map(({ busiest, busiestAlone }) => busiest - busiestAlone));
-    expect(crowded.length).toBeGreaterThanOrEqual(5);
-    expect(excess / sum(crowded.map(({ count }) => count))).toBeLessThanOrEqual(0.1);
+    const groups = (await spreadGroupsOf(generateFull, 40)).filter(({ hasGuard }) => hasGuard);
+    expect(groups.filter(({ hasGivenUp }) => hasGivenUp).length / groups.length).toBeLessThanOrEqual(0.1);
+  },
+  SERIES_TIMEOUT_MS,
+);
+
+test(
+  "two controllers: beside a full near zone, only the released spread crowds a client more than Nomad alone",
+  async () => {
+    const all = await spreadGroupsOf(generateFullNearZone, 30);
+    const excessShare = (hasGuard: boolean) => {
+      const groups = all.filter((one) => one.hasGuard === hasGuard);
+      return (
+        sum(groups.map(({ busiest, busiestAlone }) => busiest - busiestAlone)) / sum(groups.map(({ count }) => count))
+      );
+    };
+    expect(excessShare(true)).toBeLessThanOrEqual(0.1);
+    expect(excessShare(false)).toBeGreaterThan(0.2);
   },
   SERIES_TIMEOUT_MS,
 );

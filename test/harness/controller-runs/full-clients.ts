@@ -62,6 +62,29 @@ export function generateReturn(seed: number): Scenario {
   };
 }
 
+/** Nothing fails, and the near zone has room for only one allocation of a large group with the blocks of `--spread`. */
+export function generateFullNearZone(seed: number): Scenario {
+  const base = generateZones(seed);
+  const random = seededRandom(seed + 2 ** 25);
+  const farLoad = () => drawLoad(5, 50, random);
+  const loads = [95, farLoad(), farLoad(), 100, farLoad(), farLoad()];
+  const group = base.groups[0] as GroupSpec;
+  const job = { ...group.job, followsRanks: true };
+  return {
+    ...base,
+    nodes: loads.length,
+    loads,
+    zones: { count: 3, areClose: random() < 0.7 },
+    groups: thatFit(
+      [{ ...group, job, count: pick([6, 8, 12], random), hasSpread: true, startsGathered: false }],
+      loads,
+    ),
+    failovers: [],
+    faults: [],
+    quietAtMs: 2 * MINUTE_MS,
+  };
+}
+
 function drawLoad(min: number, max: number, random: Random): number {
   return Math.round(min + (max - min) * random());
 }

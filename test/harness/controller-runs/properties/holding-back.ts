@@ -75,7 +75,10 @@ export class HoldingBack {
   #wrongOffPoorClient({ allocation, atMs }: Stop, earlier: readonly JudgedStop[]): string | undefined {
     const { client, group } = allocation.placed;
     const tries = earlier.filter((one) => one.isOffPoorClient && one.allocation.placed.client === client);
-    const miss = tries.findLast((one) => hasReturned(one.allocation));
+    // A miss is over once its replacement has moved, as it can while the client is ineligible.
+    const miss = tries.findLast(
+      (one) => hasReturned(one.allocation) && !earlier.some((later) => later.allocation === one.allocation.next),
+    );
     // The leader dates a move up to a few seconds before Nomad gets the stop.
     if (!group.hasGuard && miss !== undefined && atMs - miss.atMs < HOUR_MS - MINUTE_MS)
       return `without the guard, ${Math.round((atMs - miss.atMs) / MINUTE_MS)} minutes after a miss on that client`;
