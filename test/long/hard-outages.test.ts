@@ -93,7 +93,7 @@ async function runJob(name: string, blocks: string): Promise<void> {
   await lab.run("nomad job run -detach job.nomad.hcl");
 }
 
-/** Begins a part. The returned function gives the number of new allocations of each job, and the messages, since then. */
+/** Begins a part. The returned function counts each job's replaced or restarted tasks since then, and lists the messages. */
 async function startCounting() {
   type Listed = Allocation & { TaskStates: Record<string, { Restarts: number }> | null };
   const starts = async (job: string) =>
@@ -155,6 +155,8 @@ independentCase("the sidecars report a fault in the sixth of seven minutes witho
     await lab.cluster.startNode(server);
   }
   note("Nomad's server is back");
+  // By the end of this wait, the server no longer lists an ended controller as running.
+  await awaitResolved();
   await eventually(async () => {
     const controllers = (await lab.running("controller")).map(({ ID }) => ID);
     expect(controllers).toHaveLength(2);
@@ -163,10 +165,14 @@ independentCase("the sidecars report a fault in the sixth of seven minutes witho
   }, MINUTES);
   note(`a controller leads\n${await lab.run("nomad job allocs hypercore-ibrl-controller")}`);
   await expectRanks(HEALTHY_RANKS);
-  await awaitResolved();
   const { stops, messages } = await count();
   expect(stops).toEqual({ following: 0, plain: 0, sidecars: 0 });
-  expect(messages.filter((one) => one.endsWith(" loss"))).toEqual(["firing loss", "resolved loss"]);
+  expect(messages.sort()).toEqual([
+    "firing loss",
+    "firing no-placement-leader",
+    "resolved loss",
+    "resolved no-placement-leader",
+  ]);
 });
 
 independentCase("the following job leaves a far zone that loses packets, with one message and its end", async () => {
