@@ -20,7 +20,7 @@ const FAMILIES: readonly (readonly FindingKind[])[] = [
 const LINK_FAMILY: readonly FindingKind[] = ["no-answer", "host-stalled", "flapping", "loss", "some-paths", "disputed"];
 
 /** From this round-trip loss on, links can lose many probes in a row, and notice the repair minutes apart. */
-export const HEAVY_LOSS_RATIO = 0.25;
+export const HEAVY_LOSS_RATIO = 0.12;
 
 /** The nodes' clocks and the times that links need to notice a fault differ by up to this much. */
 const TIME_TOLERANCE_MS = 60_000;

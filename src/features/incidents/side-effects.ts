@@ -1,6 +1,6 @@
 /**
  * Holds back the faults that a lossy boundary brings with it, so that the boundary's incident is the only one. Each is
- * reported if it outlasts its wait.
+ * reported if it outlasts its wait, or the loss.
  */
 import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { isSeenByAllMeasurers } from "../../beacon/diagnosis/summary/watched-hosts.js";
@@ -31,6 +31,8 @@ export class SideEffectWaits {
       if (isConfirmedByConsul || !isLocal || !isEffectOfLoss(finding)) return 0;
       const isOfLossyNode = finding.scope === "host" && heavy.some((ends) => ends.includes(finding.nodes[0] ?? ""));
       if (!finding.nodes.every((node) => shared.has(node))) return isOfLossyNode ? LINK_WAIT_MS.short : 0;
+      // A link counts as flapping for as long as the loss lasts.
+      if (finding.kind === "flapping") return Infinity;
       // A loss that has been a link's own from its start may be the first news. Others are slow to notice a repair.
       const ageMs = nowMs - (finding.sinceMs ?? nowMs);
       const isFirstNews = finding.kind === "loss" && ageMs - waitedMs(fault) < LOCATING_MS;
