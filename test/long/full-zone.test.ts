@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 import type { JobExplanation } from "../../src/features/steering/explain/job-explanation.js";
 import type { Ledger } from "../../src/features/steering/ledger.js";
-import { eventually, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS } from "../harness/install-lab.js";
 import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
@@ -50,7 +50,6 @@ class TwoZones extends OperatedLab {
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "iptables");
 const { step, independentCase } = scenario(whyNot, TIMEOUT_MS);
-const scratch = testRunFolder();
 let lab: TwoZones;
 let lossy: string;
 let lossBeganAtMs: number;
@@ -59,13 +58,12 @@ let affected: Allocation[];
 
 beforeAll(async () => {
   if (whyNot !== null) return;
-  lab = new TwoZones(await newerNomad(scratch), { nodes: ZONES.length, zones: ZONES, lacksPrices: true });
+  lab = new TwoZones(await newerNomad(), { nodes: ZONES.length, zones: ZONES, lacksPrices: true });
   for (const index of ZONES.keys()) lab.clients[index] = { memory_total_mb: CLIENT_MB };
   await lab.start();
 }, TIMEOUT_MS);
 afterAll(async () => {
   await lab?.end();
-  await scratch.remove();
 }, TIMEOUT_MS);
 
 const idsOf = (allocations: readonly Allocation[]) => allocations.map(({ ID }) => ID).sort();

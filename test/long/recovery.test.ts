@@ -3,7 +3,7 @@
  * Each repair is what the message or the manual says. All waits are the shipped ones.
  */
 import { X509Certificate } from "node:crypto";
-import { eventually, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { printedBlock, printedCommands } from "../harness/how-to-pages.js";
 import { CERTIFICATE_FLAGS } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
@@ -37,11 +37,10 @@ class RecoveryLab extends OperatedLab {
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "openssl");
 const { step } = scenario(whyNot, TIMEOUT_MS);
-const scratch = testRunFolder();
 let lab: RecoveryLab;
 
 beforeAll(async () => {
-  lab = new RecoveryLab(await newerNomad(scratch), {
+  lab = new RecoveryLab(await newerNomad(), {
     nodes: ZONES.length,
     zones: ZONES,
     lacksPrices: true,
@@ -51,7 +50,6 @@ beforeAll(async () => {
 }, TIMEOUT_MS);
 afterAll(async () => {
   await lab?.end();
-  await scratch.remove();
 }, TIMEOUT_MS);
 
 const follow = (script: string) => lab.run("exec 2>&1", script.replaceAll("hypercore install", "$& --yes"));

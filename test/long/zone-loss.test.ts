@@ -11,7 +11,7 @@ import type { LocalNode } from "../../src/dev/local-cluster.js";
 import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 import type { Ledger } from "../../src/features/steering/ledger.js";
 import { rankKey, sideKey } from "../../src/features/steering/ranks/rank.js";
-import { eventually, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS } from "../harness/install-lab.js";
 import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
@@ -49,7 +49,6 @@ class ThreeZones extends OperatedLab {
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl");
 const { step, independentCase, safetyCheck } = scenario(whyNot, TIMEOUT_MS);
-const scratch = testRunFolder();
 let lab: ThreeZones;
 let caller: Caller;
 /** The database's zone before and after the power cut. */
@@ -60,7 +59,7 @@ beforeAll(async () => {
   if (whyNot !== null) return;
   // This restores Nomad's default, which the local cluster shortens.
   const nomadConfig = { server: { failover_heartbeat_ttl: "5m" } };
-  lab = new ThreeZones(await newerNomad(scratch), {
+  lab = new ThreeZones(await newerNomad(), {
     nodes: ZONES.length,
     zones: ZONES,
     lacksPrices: true,
@@ -71,7 +70,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await caller?.stop();
   await lab?.end();
-  await scratch.remove();
 }, TIMEOUT_MS);
 
 const clients = () => lab.cluster.nodes.slice(1);

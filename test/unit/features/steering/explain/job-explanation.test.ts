@@ -519,7 +519,7 @@ describe("a group with outdated blocks", () => {
 });
 
 describe("a far client in another region", () => {
-  const links = (ms: number) => [{ state: "measured", latencyUs: ms * 1_000 } as CandidateLink];
+  const links = (ms: number): CandidateLink[] => [{ state: "agreed", latencyUs: ms * 1_000, lossPpm: 0 }];
 
   test.each<Partial<Setting> & { warns: boolean }>([
     { group: SPREAD, warns: true },

@@ -142,7 +142,7 @@ describe("PlacementReader", () => {
 
   test("warns a group with the spread of the clients in another region", async () => {
     const status = databaseOn(4, "west");
-    const statuses = [{ ...status, targets: status.targets?.map((target) => ({ ...target, selector: "db" })) }];
+    const statuses = [{ ...status, targets: (status.targets ?? []).map((target) => ({ ...target, selector: "db" })) }];
     const { picture } = await setUp({
       jobs: [{ id: "api", hosts: [3, 4, 1], group: SPREAD }],
       far: [1, 2],
