@@ -27,6 +27,10 @@ testUnless(missing("chromium"))(
       await see("primary.postgres is in zone-a. No job follows the policy near-pg.");
       await run(runJob);
       await see("3 of 3 allocations run beside primary.postgres in zone-a.");
+      // The zones are as far apart as regions.
+      expect(await run("node bin/run.js policy render near-pg --spread 2>&1")).toMatch(
+        /target "near".*warning: node-3, node-4 are up to \d+ ms from/s,
+      );
       // Other local clusters may run at the same time.
       await run(`${failOver} DIRECTORY`);
       await see(/ beside primary\.postgres in zone-b\. One is moving\.$/);
