@@ -61,7 +61,8 @@ export class FailureNotices {
       } else if (!notifier.isSender || (failure === undefined && isComplete)) {
         this.#tracked.delete(id);
       } else if (failure !== undefined) {
-        const change = notice.update("");
+        // The leader has already waited before it reports frozen ranks, and a second primary is urgent.
+        const change = notice.update("", failure.kind === "ranks-frozen");
         if (change !== undefined) tracked.sent = this.#fire(failure, change.sinceMs, from);
       }
     }

@@ -22,6 +22,13 @@ const noticeOf = (kind: string, first = ["api"]) => ({
   report: { notices: [{ kind, count: first.length, first, sinceMs: NOW_MS, reason: "" }] },
 });
 
+const FAILURES = [
+  { id: "no-placement-leader", failure: NO_LEADER },
+  { id: "sidecar-evicted-logs", failure: evictedFor("logs") },
+  { id: "token-revoked-web-1", failure: { outages: [REVOKED] } },
+  ...NOTICE_KINDS.map((id) => ({ id, failure: noticeOf(id) })),
+];
+
 function sidecar(stateDir = tempDir("notices-")) {
   const clock = new VirtualTime(NOW_MS);
   const received: string[] = [];
@@ -59,12 +66,7 @@ function sidecar(stateDir = tempDir("notices-")) {
 }
 
 describe("FailureNotices", () => {
-  describe.each([
-    { id: "no-placement-leader", failure: NO_LEADER },
-    { id: "sidecar-evicted-logs", failure: evictedFor("logs") },
-    { id: "token-revoked-web-1", failure: { outages: [REVOKED] } },
-    ...NOTICE_KINDS.map((id) => ({ id, failure: noticeOf(id) })),
-  ])("for $id", ({ id, failure }) => {
+  describe.each(FAILURES)("for $id", ({ id, failure }) => {
     test("sends one message and one resolution, although the fix restarts the sender and ends its lease", async () => {
       const { start, live } = sidecar();
       expect(await live(10, failure)).toEqual([`firing ${id}`]);
@@ -75,12 +77,25 @@ describe("FailureNotices", () => {
       expect(await live(3, HEALTHY)).toEqual([]);
     });
 
-    test("sends nothing for short failures, or from a sidecar that is not the writer", async () => {
+    test("sends nothing from a sidecar that is not the writer", async () => {
       const { start, live } = sidecar();
-      for (const world of [failure, HEALTHY, failure, HEALTHY]) expect(await live(1, world)).toEqual([]);
       start({ isWriter: false });
       expect(await live(5, failure)).toEqual([]);
     });
+  });
+
+  test.each(FAILURES.filter(({ id }) => id !== "ranks-frozen"))(
+    "sends nothing for a short $id",
+    async ({ failure }) => {
+      const { live } = sidecar();
+      for (const world of [failure, HEALTHY, failure, HEALTHY]) expect(await live(1, world)).toEqual([]);
+    },
+  );
+
+  test("adds no wait to the leader's for frozen ranks, and sends one message if they thaw briefly", async () => {
+    const { live } = sidecar();
+    expect(await live(0.25, noticeOf("ranks-frozen"))).toEqual(["firing ranks-frozen"]);
+    for (const world of [HEALTHY, noticeOf("ranks-frozen")]) expect(await live(1, world)).toEqual([]);
   });
 
   test("does not take an outage of Consul for the end of a failure", async () => {
