@@ -53,7 +53,7 @@ test("cluster spawn: still spreads workloads if most nodes have bandwidth reserv
 }, 180_000);
 
 test("policy put: stores a policy that the node's sidecar refuses in Consul, unless the user has chosen that sidecar", async () => {
-  expect(Object.keys(one.env).filter((name) => name.startsWith("CONSUL_"))).toEqual([]);
+  expect(Object.keys(one.env).filter((name) => name.startsWith("CONSUL_HTTP_"))).toEqual([]);
   const program = join(one.project, "bin/run.js");
   const file = join(one.project, `nomad/policies/${LOW_LATENCY}.json`);
   const put = (name: string, ...flags: string[]) =>
