@@ -149,7 +149,7 @@ independentCase("the leader has stopped each allocation on that client once, and
   const { actions } = await lab.node(0).consul.getJson<Ledger>(`/v1/kv/${ledgerKey("dc1")}?raw`);
   const moves = actions.filter(({ what }) => what === "followed");
   note(moves.map(({ node, reason }) => `${node}: ${reason}`).join("\n"));
-  expect(moves.map(({ allocationId }) => allocationId).sort()).toEqual(idsOf(affected));
+  expect(moves.map(({ allocationId = "" }) => allocationId).sort()).toEqual(idsOf(affected));
   const all = (await lab.readNomad<Allocation[]>("/v1/allocations")).filter(({ JobID }) => JobID.startsWith("web"));
   expect(all).toHaveLength(JOBS.length * COUNT + affected.length);
   expect(idsOf(all.filter(({ NodeName }) => NodeName === lossy))).toEqual(idsOf(affected));

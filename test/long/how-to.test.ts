@@ -108,6 +108,7 @@ async function createExamples(): Promise<void> {
   );
   await lab.run(
     "consul services register -name postgres -tag primary -port 5432",
+    "consul services register -name redis-role -tag primary -port 6379",
     "consul services register -name web -port 8080",
     "nomad job run -detach cache.nomad.hcl",
   );

@@ -110,7 +110,7 @@ describe("a dry run", () => {
     await model.pass(400);
     const ledger = await model.ledger();
     const { actions } = nomadReportOf([{ name: ledgerKey("dc1"), value: Buffer.from(encodeLedger(ledger)) }]);
-    expect(actions.map(({ isDryRun }) => isDryRun).sort()).toEqual([false, true]);
+    expect(actions.map(({ isDryRun }) => String(isDryRun)).sort()).toEqual(["false", "true"]);
     expect(actionsOf(ledger).map(({ isDryRun }) => isDryRun)).toEqual([false]);
   });
 

@@ -56,7 +56,7 @@ describe("TargetMoves", () => {
 
   test("stores nothing of a service on many hosts", () => {
     const moves = new TargetMoves();
-    moves.observe(on([..."abcdefghijklmnopq"].join(" ")), 0, 0);
+    moves.observe(on("abcdefghijklmnopq".split("").join(" ")), 0, 0);
     expect(moves.toStored()).toBeUndefined();
   });
 

@@ -20,7 +20,7 @@ const around =
 
 /** `zones` has one letter for each client. The database runs on the first one. */
 async function ranked(zones: string, specOf = labelled) {
-  const cluster = new RankedCluster([...zones].map(specOf));
+  const cluster = new RankedCluster(zones.split("").map(specOf));
   cluster.change(0, { runsDatabase: true });
   await cluster.store(COST, { scoring: { price_weight: 1 } });
   const keeper = cluster.lead(NEAR, COST);
