@@ -249,6 +249,7 @@ export class AgentHttp {
     if (errno.startsWith("HPE_")) return failure("protocol", `${this.address} does not answer in HTTP (${errno})`);
     if (errno === "ERR_INVALID_CHAR")
       return this.#createError(call, "rejected", "a header contains a character that is not allowed");
+    // The words "cannot reach Consul" are data: `hypercore install` of any release searches a task's log for them.
     return failure("unreachable", `cannot reach ${agent} at ${this.#route}: ${excerpt(message) || errno}`);
   }
 

@@ -218,7 +218,7 @@ export function numericEnum<const T extends string>(all: readonly T[], first = 1
     read(value) {
       const found = all[((value ?? 0) as number) - first];
       if (found !== undefined) return found;
-      throw new RecordError("", `${value} is none of ${all.join(", ")}`);
+      throw new RecordError("", `${value} is not one of ${all.join(", ")}`);
     },
     write: (value) => all.indexOf(value) + first,
   };
@@ -246,7 +246,7 @@ export function list<T>(
       if (listed.length > max) throw new RecordError("", `${listed.length} entries; at most ${max}`);
       const all = listed.map((each) => item.read(each));
       if (all.every((each, i) => i === 0 || isInOrder(all[i - 1] as T, each))) return all;
-      throw new RecordError("", "must be in their order, each once");
+      throw new RecordError("", "must be sorted and have no duplicates");
     },
     write: (all) => all.map((each) => item.write(each as Exclude<T, undefined>)),
   };
@@ -305,7 +305,10 @@ export function allOrNone<F extends Fields>(
       const has = (wire: string): boolean => wasOnWire(value as ProtobufMessage, wire);
       if (!names.some(has)) return undefined;
       if (names.every(has)) return all.read(value);
-      throw new RecordError(names.find((wire) => !has(wire)) ?? "", `is missing beside ${names.join(", ")}`);
+      throw new RecordError(
+        names.find((wire) => !has(wire)) ?? "",
+        `is missing; these fields must be set together: ${names.join(", ")}`,
+      );
     },
   } as Field<RecordOf<F> | undefined>;
 }

@@ -27,8 +27,9 @@ export default class Install extends PlainCommand {
   static override summary = "Install IBRL on a Nomad cluster, or change or update it.";
   static override description =
     "The command reads the CONSUL_* and NOMAD_* variables, and needs management tokens if there are ACLs. It shows a plan, " +
-    "asks once, and waits until each client has a trusted sidecar and a rank.\n\n" +
-    "Nomad keeps your choices, so a later run needs only the flags that change something. An empty value restores a default. " +
+    "asks for confirmation, and waits until each client has a trusted sidecar and a rank.\n\n" +
+    "Your options are saved in Nomad, so later runs need only the flags that you want to change. " +
+    "An empty value restores a default. " +
     "Run the command again to install a new release, or to add a new client. See docs/how-to/install-as-nomad-job.md.";
   static override examples = this.examplesWith(
     "",
@@ -37,7 +38,7 @@ export default class Install extends PlainCommand {
     "--set nomad-eligibility=on --dry-run --output ibrl/",
   );
   static override flags = {
-    yes: Flags.boolean({ char: "y", summary: "Do not ask." }),
+    yes: Flags.boolean({ char: "y", summary: "Do not ask for confirmation." }),
     "dry-run": Flags.boolean({ summary: "Only show the plan.", exclusive: ["yes"] }),
     output: Flags.string({
       summary: "With --dry-run, write the jobs, their variables and the ACL policies into this directory.",
@@ -45,7 +46,7 @@ export default class Install extends PlainCommand {
       dependsOn: ["dry-run"],
     }),
     timeout: Flags.integer({
-      summary: "Give up if no client has advanced for this many seconds.",
+      summary: "Give up if no client makes progress for this many seconds.",
       helpValue: "SECONDS",
       default: 180,
       min: 10,
@@ -78,7 +79,7 @@ export default class Install extends PlainCommand {
     "client-consul-ca": text(
       "Clients",
       "PATH",
-      "CAs of the clients' Consul agents. Default: yours, and those of auto_encrypt.",
+      "CA certificates of the clients' Consul agents. Default: those from CONSUL_CACERT and auto_encrypt.",
     ),
     "client-consul-cert": text("Clients", "PATH", "Client certificate that the tasks present to Consul."),
     "client-consul-key": text("Clients", "PATH", "Private key of that certificate."),
@@ -91,7 +92,7 @@ export default class Install extends PlainCommand {
     sha256: Flags.string({
       helpGroup: "Program",
       helpValue: "SUM",
-      summary: "Checksum for each --url. Default: that of a download to this machine.",
+      summary: "Checksum for each --url. Default: computed by downloading the file to this machine.",
       dependsOn: ["url"],
       ...repeatable,
     }),

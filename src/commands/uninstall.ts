@@ -5,8 +5,10 @@ import { stdoutTableOptions } from "../cli/terminal/columns.js";
 export default class Uninstall extends PlainCommand {
   static override summary = "Remove what `hypercore install` has created.";
   static override description =
-    "The command shows what it will delete, and asks. It stops both jobs, removes the ranks, and deletes the install's " +
-    "tokens, ACL policies and Nomad variables. It prints the commands for anything that was made by hand. " +
+    "The command shows what it will delete, and asks for confirmation. " +
+    "It stops both jobs, removes the ranks, and deletes the install's " +
+    "tokens, ACL policies and Nomad variables. " +
+    "For anything that you created manually, it prints the commands to delete it. " +
     "It needs the same variables and tokens as `hypercore install`.";
   static override examples = this.examplesWith("", "--purge");
   static override flags = {
@@ -14,7 +16,7 @@ export default class Uninstall extends PlainCommand {
       summary: "Also delete the nodes' keys, and all of IBRL's data in Consul KV, including the bills.",
       default: false,
     }),
-    yes: Flags.boolean({ char: "y", summary: "Do not ask." }),
+    yes: Flags.boolean({ char: "y", summary: "Do not ask for confirmation." }),
     "dry-run": Flags.boolean({ summary: "Only show what would be deleted.", exclusive: ["yes"] }),
   };
 

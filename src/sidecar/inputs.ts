@@ -84,6 +84,6 @@ function readProbeKey(path: string, logger: Logger): Uint8Array | undefined {
   const fields = { file: path, sha256: createHash("sha256").update(file.key).digest("hex").slice(0, 8) };
   logger.info(fields, "probing with a shared key, whose hash must be the same on all hosts");
   if (file.isNearlyHex)
-    logger.warn(fields, "the key file does not begin with hex: and its whole text is the key, not the digits in it");
+    logger.warn(fields, "the key file looks like hex but has no hex: prefix, so its content is used as raw bytes");
   return file.key;
 }

@@ -524,7 +524,7 @@ describe("Nomad system job", () => {
       emptyVolumes();
       await deploy("3");
       try {
-        const advice = "run that program's `identity adopt` as root";
+        const advice = "run `identity adopt` as root with that sidecar's program";
         for (const node of cluster.nodes) {
           await eventually(
             async () => expect(await readiness(node)).toMatch(new RegExp(`^503 .*${advice}`)),

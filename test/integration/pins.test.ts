@@ -142,7 +142,7 @@ test("pinned keys: a sidecar logs an error at its start if KV has another key fo
     const line = sidecarOf(victim)
       .tail(200)
       .split("\n")
-      .find((text) => text.includes("the others expect its former key"));
+      .find((text) => text.includes("the other nodes expect its previous key"));
     expect(JSON.parse(line ?? "{}")).toMatchObject({ level: "error", key: KEY, pinned: OTHER_KEY });
   }, SEEN_WITHIN);
   await putByHand(other.consul, KEY, honestPin);

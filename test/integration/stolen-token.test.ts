@@ -225,7 +225,7 @@ describe("what a stolen node token can do", () => {
       [
         "node-2",
         "pinned",
-        "its state in KV: oversized: more is stored below ibrl/v1/nodes/node-2/ than is read for one node",
+        "its state in KV: oversized: the data below ibrl/v1/nodes/node-2/ exceeds the limit for one node",
       ],
       ["node-3", "pinned", null],
     ]);

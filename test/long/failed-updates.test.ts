@@ -42,7 +42,9 @@ afterAll(async () => {
 async function expectReverted(flags: string, spared: number, command = "hypercore"): Promise<string> {
   const running = await lab.sidecarIds();
   const { code, stdout } = await lab.attempt(`${command} install --yes --timeout 90 ${flags} 2>&1`);
-  expect(stdout).toMatch(/is not complete[^]*Reverting[^]*has reverted the jobs.*\nThe sidecars are healthy again/);
+  expect(stdout).toMatch(
+    /is not complete[^]*Reverting[^]*The jobs and your saved install options were reverted.*\nThe sidecars are healthy again/,
+  );
   expect(code).toBe(1);
   expect((await lab.sidecarIds()).filter((id) => running.includes(id)).length).toBeGreaterThanOrEqual(spared);
   expect(await lab.keysWith("exec", 3)).toEqual(keys);

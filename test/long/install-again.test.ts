@@ -52,7 +52,7 @@ async function failWithWrongCa(command: string): Promise<string> {
 
 step("a wrong CA during the update from 0.8 reaches one client, and the message names the flag", async () => {
   expect(await failWithWrongCa("hypercore")).toMatch(
-    /consul-ca-file is replaced[^]*^node-\d.*certificate.*--client-consul-ca[^]*reverted the jobs.*\n.*healthy again/m,
+    /consul-ca-file is replaced[^]*^node-\d.*certificate.*--client-consul-ca[^]*install options were reverted.*\n.*healthy again/m,
   );
 });
 
@@ -119,7 +119,7 @@ step("after a failed deployment, the command itself stops a bad update", async (
   await sleep(90_000);
   const running = await lab.sidecarIds();
   const { stdout, stderr } = await lab.attempt("hypercore install --yes --client-consul-addr https://127.0.0.1:8599");
-  expect(stdout + stderr).toMatch(/An earlier deployment[^]*8599[^]*has reverted the job/);
+  expect(stdout + stderr).toMatch(/An earlier deployment[^]*8599[^]*The job.* reverted/);
   expect(await lab.keysWith("exec", 2)).toEqual(keys);
   expect((await lab.sidecarIds()).filter((id) => running.includes(id))).toHaveLength(1);
   expect(await lab.install("--client-consul-addr ''")).toContain("IBRL runs on 2 clients");

@@ -46,7 +46,7 @@ describe("over the job file of the last release, with ACLs and placers", () => {
     await lab.expectRanks("cost-optimized", "321");
     keys = await lab.keysWith("gpu", 3);
     await lab.run(...fromJobPage("cluster spawn"));
-    expect(await lab.refusal("install")).toMatch(/would lose their failover: ibrl-/);
+    expect(await lab.refusal("install")).toMatch(/would no longer fail over: ibrl-/);
     expect(await lab.refusal("install --url $URL")).toContain("not a tarball of this version");
     expect(await lab.refusal("uninstall")).toContain("did not submit the job");
     await lab.run("nomad job stop -purge $(nomad operator api '/v1/jobs?prefix=ibrl-' < /dev/null | jq -r '.[].ID')");
@@ -89,7 +89,7 @@ describe("on Nomad 1.11.3 without ACLs", () => {
     await lab.run(
       `nomad job run - <<END\njob "shop" {\ngroup "g" {\nnetwork {\nport "web" { static = 8000 }\n}\n${task}\n}\n}\nEND`,
     );
-    expect(await lab.refusal("install")).toMatch(/Port 8000 is taken on node-\d \(job shop\).*--grpc-port/);
+    expect(await lab.refusal("install")).toMatch(/Port 8000 is already in use on node-\d \(job shop\).*--grpc-port/);
     await lab.run("nomad job stop shop");
     expect(await lab.refusal("install")).toContain("Port 8000 is a static port of the job shop");
   });
@@ -125,7 +125,9 @@ describe("on Nomad 1.6.3", () => {
     const before = await lab.inventory();
     lab.publish(await packTarball(builtProject()));
     expect(await lab.refusal("install")).toContain("needs --url");
-    expect(await lab.install("--url $URL")).toMatch(/A drain can lose the key[^]*IBRL runs on 2 clients/);
+    expect(await lab.install("--url $URL")).toMatch(
+      /The node keys are not stored on a host volume[^]*IBRL runs on 2 clients/,
+    );
     await lab.expectRanks("cost-optimized", "21");
     const spawn = "cluster spawn --policy cost-optimized --cpu 1 --mem 32 --image-ref 'exec:///usr/bin/sleep?arg=600'";
     const [controller] = await lab.running("controller");

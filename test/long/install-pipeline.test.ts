@@ -193,7 +193,7 @@ independentCase("a runner without npm is refused before any change, and one with
   const before = await state();
   const runner = "HOME=$PWD/runner XDG_CONFIG_HOME=$PWD/runner";
   expect(await install(`${runner} npm_config_cache=$PWD/empty npm_config_offline=true`)).toMatchObject(
-    failure(/^Nothing was changed.\nThe download of Node.js/),
+    failure(/^Nothing was changed.\nNode.js could not be downloaded/),
   );
   expect(await state()).toEqual(before);
   expect(await install(runner)).toEqual(success(false));
@@ -224,7 +224,9 @@ step("the volumes of a client that returns after `nomad system gc` are named as 
   }, WAIT);
   await lab.cluster.startNode(lab.node(2));
   await lab.awaitClients(3);
-  expect(await install()).toMatchObject(failure(/^node-3: .*forgotten its volumes .*-state and .*-program.*$/));
+  expect(await install()).toMatchObject(
+    failure(/^node-3: .*no longer have a record of this client's volumes .*-state and .*-program.*$/),
+  );
 });
 
 step("the way out in the messages gives that client its sidecar back", async () => {
@@ -238,7 +240,9 @@ step("the way out in the messages gives that client its sidecar back", async () 
   await lab.run("nomad node eligibility -enable $ID3");
   const { message } = await install();
   // A sidecar that finds its host unchanged in Consul publishes nothing, and the message then has its key.
-  expect(message).toMatch(/^node-3: .*(Its name is pinned to another key|the others expect its former key)/);
+  expect(message).toMatch(
+    /^node-3: .*(A different key is pinned for this node name|the other nodes expect its previous key)/,
+  );
   const [, show] = /`(nomad alloc exec .*?)`/.exec(message) ?? [];
   const [key = ""] = /\b[\da-f]{64}\b/.exec(show === undefined ? message : await lab.run(show)) ?? [];
   const [, allow = "false"] = /`(hypercore trust allow .*?)`/.exec(message) ?? [];

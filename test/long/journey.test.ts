@@ -180,7 +180,7 @@ step("uninstall keeps keys and policies, so that a new install continues with th
   const keysNow = async () => (await instances(lab.node(0).consul)).slice(-2).map((one) => beaconIn(one).key);
   const kept = await keysNow();
   const [uninstall = ""] = fromInstallPage("hypercore uninstall");
-  expect(await lab.run(`echo y | ${uninstall}`)).toMatch(/name ranks.*api[^]*nomad node meta apply/);
+  expect(await lab.run(`echo y | ${uninstall}`)).toMatch(/use IBRL's ranks.*api[^]*nomad node meta apply/);
   await lab.expectRanks("near-pg", "---");
   await lab.expectRunsOn("hypercore-ibrl");
   await lab.install(FLAGS);

@@ -146,7 +146,7 @@ describe.each([
       const drained = await sidecarOn(1);
       await drainAndCollect(drained);
       await lab.run(`nomad node eligibility -enable ${drained.NodeID}`);
-      await eventually(async () => (await lab.get(1, "/readyz")).includes("former key"), WAIT);
+      await eventually(async () => (await lab.get(1, "/readyz")).includes("previous key"), WAIT);
       const advice = await lab.run(`nomad alloc logs -stderr ${(await sidecarOn(1)).ID}`);
       expect(advice).not.toContain("sudo");
       await lab.run(/`(hypercore trust allow node-2=\w+)`/.exec(advice)?.[1] ?? "false");
@@ -246,7 +246,7 @@ describe.each([
       await lab.run("rm state-1/*.*", `nomad alloc stop ${(await sidecarOn(1)).ID}`);
       // Without -detach, the command fails if the old allocation still has its ports.
       await lab.run("nomad job eval -detach hypercore-ibrl");
-      await eventually(async () => (await lab.get(1, "/readyz")).includes("former key"), WAIT);
+      await eventually(async () => (await lab.get(1, "/readyz")).includes("previous key"), WAIT);
       const [, command = "false"] = /`(nomad alloc exec ALLOC .*?)`/.exec(await lab.get(1, "/readyz")) ?? [];
       await eventually(async () => expect(await lab.running()).toHaveLength(2), WAIT);
       for (const { ID } of await lab.running()) await lab.run(command.replace("ALLOC", ID));

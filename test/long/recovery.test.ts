@@ -134,7 +134,7 @@ step("after a restore of Nomad to older tokens and allocations, the job follows 
   await lab.expectStatus(/hypercore install/);
   const { stderr } = await lab.attempt("hypercore install --yes");
   expect(stderr).toMatch(
-    /Nothing was changed.*has ended on node-2, node-3, node-4 and node-5.*restart the Nomad agent/s,
+    /Nothing was changed.*has stopped on node-2, node-3, node-4 and node-5.*restart the Nomad agent/s,
   );
   await lab.run(/^ +(nomad node status .*)$/m.exec(stderr)?.[1] ?? "false");
   for (const node of lab.cluster.nodes.slice(1)) {

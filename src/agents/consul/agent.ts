@@ -221,7 +221,7 @@ export function agentCalls(transport: Transport): AgentCalls {
  * server responded.
  */
 function expectEmptyBody({ text: body }: ConsulResponse): void {
-  if (!/^\s*(true|null)?\s*$/.test(body)) throw new ShapeError("a body where Consul sends none");
+  if (!/^\s*(true|null)?\s*$/.test(body)) throw new ShapeError("expected an empty response body");
 }
 
 export function expectTrue(response: ConsulResponse): void {

@@ -67,7 +67,7 @@ export function kvCalls(transport: Transport): KvCalls {
         decode: (response) => {
           const done = decodeWriteResult(response);
           // Consul refuses a write with `false` only if the write has `cas`.
-          if (!done && cas === undefined) throw new ShapeError("false for a put without cas");
+          if (!done && cas === undefined) throw new ShapeError("a put without cas returned false");
           return done;
         },
       }),
@@ -90,7 +90,7 @@ export function kvCalls(transport: Transport): KvCalls {
       const decode = (response: ConsulResponse) => {
         // A transaction that was rolled back has status 409, so a successful response must have no errors.
         if (json.anyObject.read(response.json())["Errors"] !== null)
-          throw new ShapeError("errors in an answer of success");
+          throw new ShapeError("a successful response contains errors");
       };
       await transport.call(options, { operation: "kv.txn", needs: "key:write", request, decode });
     },
@@ -106,7 +106,7 @@ export function kvCalls(transport: Transport): KvCalls {
 
 function decodeWriteResult(response: ConsulResponse): boolean {
   const done = response.json();
-  if (typeof done !== "boolean") throw new ShapeError("neither true nor false");
+  if (typeof done !== "boolean") throw new ShapeError("expected true or false");
   return done;
 }
 

@@ -225,7 +225,7 @@ async function toHttpRequest(operation: string, request: CallSpec<unknown>["requ
     throw new ConsulError(
       "rejected",
       operation,
-      `${operation}: cannot be asked: ${(cause as Error).message}`,
+      `${operation}: cannot build the request: ${(cause as Error).message}`,
       {},
       { cause },
     );

@@ -286,7 +286,7 @@ export function decodePlan(value: unknown) {
     // Our own constraint always excludes all other nodes.
     const filtered = ConstraintFiltered.filter((constraint) => !constraint.startsWith("${node.unique.id} "));
     const found = [...filtered, ...DimensionExhausted.map((dimension) => `${dimension} exhausted`)];
-    return found.length > 0 ? found : ["no node takes it"];
+    return found.length > 0 ? found : ["no node can run the job"];
   });
   return { problems, answer };
 }

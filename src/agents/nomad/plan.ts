@@ -8,7 +8,8 @@ import { NomadError, type SendNomadCall } from "./call.js";
 const PLACEHOLDER_TOKEN = "00000000-0000-0000-0000-000000000000";
 
 const IDENTITY_REFUSED =
-  "plan: Nomad before 2.0.4 plans no job for a workload identity. With ACLs, give the placers a nomad_token. " +
+  "plan: Nomad before 2.0.4 does not accept a workload identity for planning a job. " +
+  "With ACLs, give the placers a nomad_token. " +
   "Without ACLs, set the job's nomad_addr";
 
 /** Returns a function like `send` for plans. It rejects with `permission` if only an ACL token would help. */

@@ -127,7 +127,10 @@ export class GrpcPort {
       name,
       (call: AnyServerCall, done?: UnaryCallback) =>
         void this.#handleCall(name, method, handlers[name] as Handler, call, done).catch((error: unknown) =>
-          this.options.logger.error({ err: error, call: name }, "grpc call failed, and its status too"),
+          this.options.logger.error(
+            { err: error, call: name },
+            "grpc call failed, and its error status could not be sent",
+          ),
         ),
     ];
     this.server.addService(
@@ -167,7 +170,7 @@ export class GrpcPort {
   }
 
   #statusOfUnknownError(call: string, error: unknown, { aborted }: AbortSignal) {
-    if (aborted) return { code: status.CANCELLED, details: "ended before the answer" };
+    if (aborted) return { code: status.CANCELLED, details: "the call was cancelled before the response was ready" };
     this.options.logger.error({ err: error, call }, "grpc call failed");
     return { code: status.INTERNAL, details: errorMessage(error) };
   }

@@ -52,7 +52,7 @@ export type Route = {
 export type Routes = Readonly<Record<string, Route>>;
 
 export const READ_METHODS: readonly HttpMethod[] = ["GET", "HEAD"];
-export const WEB_UI_NOT_FOUND = errorResponse(404, "this server has no page. /list has the nodes");
+export const WEB_UI_NOT_FOUND = errorResponse(404, "this server has no web UI. Use /list to get the nodes");
 
 /** A route's handler returns this description of an HTTP response, which http-server.ts then sends. */
 export interface HttpResponse {

@@ -98,7 +98,10 @@ export function readJson(
       );
     values += 1;
     if (values > MAX_DENSE_VALUES + at / MIN_CHARS_PER_VALUE)
-      throw new JsonError("", `has more than ${MAX_DENSE_VALUES} tiny values. Is it the right file?`);
+      throw new JsonError(
+        "",
+        `has too many values for its size (more than ${MAX_DENSE_VALUES}). Is it the right file?`,
+      );
     if (takeToken(QUOTE) !== undefined) return string();
     const literal = takeToken(LITERAL_PATTERN);
     if (literal !== undefined) return JSON.parse(literal);

@@ -83,7 +83,7 @@ export function checkChain(segments: readonly Signed<ProofSegment>[]): ChainChec
     return {
       ok: false,
       position: 1,
-      detail: `begins with segment ${index}; the node kept them from ${final.record.keptFrom} on`,
+      detail: `begins with segment ${index}, but the node's oldest stored segment is ${final.record.keptFrom}`,
     };
   }
   return {
@@ -102,17 +102,18 @@ function checkFirstSegment(record: ProofSegment): string | undefined {
 
 function checkSuccessor(before: Signed<ProofSegment>, { record }: Signed<ProofSegment>): string | undefined {
   const last = before.record;
-  if (record.index !== last.index + 1) return `segment ${record.index} stands after ${last.index}`;
+  if (record.index !== last.index + 1) return `segment ${last.index} is followed by segment ${record.index}`;
   if (record.previousHash !== before.hash)
-    return `names ${record.previousHash} as the one before; that is ${before.hash}`;
+    return `refers to the previous segment by hash ${record.previousHash}, but that segment's hash is ${before.hash}`;
   if (last.ended !== "") return "a segment follows the one that ended the allocation";
   if (record.fromMs !== segmentEndMs(last))
     return `starts at ${record.fromMs}; the one before ended at ${segmentEndMs(last)}`;
   if (record.epoch < last.epoch) return `epoch ${record.epoch} is older than ${last.epoch}`;
-  if (record.keptFrom < last.keptFrom) return `what was pruned is kept again, from ${record.keptFrom} on`;
+  if (record.keptFrom < last.keptFrom)
+    return `claims that segment ${record.keptFrom} is still stored, but it was pruned earlier`;
   if (record.jobVersion < last.jobVersion) return `job version ${record.jobVersion} is older than ${last.jobVersion}`;
   if (record.jobVersion === last.jobVersion && record.jobHash !== last.jobHash)
-    return "another job has the same version";
+    return "the job's hash changed, but its version did not";
   const other = SUBJECT_FIELDS.find((field) => record[field] !== last[field]);
   if (other !== undefined) return `${other} is ${record[other]}; before it was ${last[other]}`;
   return checkTotals(last.totals, record);

@@ -157,19 +157,22 @@ export function verifyProofFileOrThrow(
 ): VerifiedChain[] {
   const file = parseStrictly(PROOF_FILE_CODEC, content);
   if (file === undefined) throw new VerificationError("file", "is not a proof file");
-  if (file.chains.length === 0) throw new VerificationError("file", "holds no chain");
+  if (file.chains.length === 0) throw new VerificationError("file", "contains no run records");
   const { rotations, unreached } = verifyRotations(file.rotations, trusted);
   let before: string | undefined;
   const chains = verifyEachChain(file.chains, (one) => {
     const verified = verifyChain(one, { trusted, rotations, verifyDecision });
     const { allocation } = verified.last.record;
     if (before !== undefined && before >= allocation)
-      throw new VerificationError("file", `allocation ${allocation} stands after ${before}`);
+      throw new VerificationError(
+        "file",
+        `allocation ${allocation} is duplicated or out of order: it follows ${before}`,
+      );
     before = allocation;
     return verified;
   });
   if (unreached !== undefined)
-    throw new VerificationError("rotations", "it leads to none of the given keys", unreached);
+    throw new VerificationError("rotations", "the key rotation is not linked to any of the given keys", unreached);
   return chains;
 }
 
@@ -190,7 +193,7 @@ function verifyRotations(
     const [byOld, byNew] = [Buffer.from(old, "base64"), Buffer.from(next, "base64")];
     const ends = [byOld, byNew].map((seal) => Buffer.from(readUnverifiedKey(ROTATION, seal) ?? "").toString("hex"));
     if (ends.includes("") || ends[0] === ends[1])
-      throw new VerificationError("rotations", "it is not sealed by an old and a new key", i + 1);
+      throw new VerificationError("rotations", "the key rotation is not signed by both an old and a new key", i + 1);
     waiting.set(i + 1, { byOld, byNew, ends });
   }
   for (;;) {
@@ -273,7 +276,10 @@ function verifyPlacementDecision(
   const found = verifyDecision(Buffer.from(sealed, "base64"), node);
   if (!found.ok) throw new VerificationError("decision", found.detail);
   if (found.decision.id === decisionId) return found.decision;
-  throw new VerificationError("decision", `decision ${found.decision.id}; the chain names ${decisionId ?? "none"}`);
+  throw new VerificationError(
+    "decision",
+    `the file contains decision ${found.decision.id}, but the run record refers to ${decisionId ?? "none"}`,
+  );
 }
 
 /**
@@ -289,13 +295,21 @@ function verifyBeacons(
     const { record, hash } = verifyNodeRecord(BEACON, sealed, trust, ["beacon", "beacon"], i + 1);
     const [expected, segment] = named[i] ?? [];
     if (hash !== expected)
-      throw new VerificationError("beacon", `sha256 ${hash}; the chain names ${expected ?? "no more"}`, i + 1);
+      throw new VerificationError(
+        "beacon",
+        `the beacon has sha256 ${hash}, but the run record refers to ${expected ?? "no further beacon"}`,
+        i + 1,
+      );
     if (!isSameNode(record, segment))
       throw new VerificationError("beacon", `a beacon of ${record.datacenter}/${record.node}`, i + 1);
     return record;
   });
   if (records.length === named.length) return records;
-  throw new VerificationError("beacon", `the chain names ${named.length} beacons`, records.length + 1);
+  throw new VerificationError(
+    "beacon",
+    `a beacon is missing: the run record refers to ${named.length}`,
+    records.length + 1,
+  );
 }
 
 /**
@@ -314,7 +328,7 @@ function verifyRoot(
   const at = verifiedRecords.findLastIndex(({ hash }) =>
     verifyInclusion(Buffer.from(hash, "hex"), index, record.count, path, Buffer.from(record.root, "hex")),
   );
-  if (at === -1) throw new VerificationError("root", "it holds none of the chain's segments");
+  if (at === -1) throw new VerificationError("root", "the Merkle root includes none of the run record's segments");
   return { aggregate: record, position: at + 1 };
 }
 
@@ -339,10 +353,10 @@ export function untrustedKeyReason(
     const step = (from: number) => own.find(({ oldKey, newKey }) => oldKey === line[from] && newKey === line[from + 1]);
     const [into, out] = [step(at - 1), step(at)];
     if (into !== undefined && record.epoch < into.epoch)
-      return `key ${key.hex} spoke from epoch ${into.epoch} on; this is ${record.epoch}`;
+      return `key ${key.hex} is valid only from epoch ${into.epoch}, but the record has epoch ${record.epoch}`;
     if (out !== undefined && record.epoch >= out.epoch)
-      return `key ${key.hex} was given up at epoch ${out.epoch}; this is ${record.epoch}`;
+      return `key ${key.hex} was replaced at epoch ${out.epoch}, but the record has epoch ${record.epoch}`;
     return undefined;
   }
-  return `signed by key ${key.hex}, which is none of the given keys, nor one before or after them`;
+  return `signed by key ${key.hex}, which is neither one of the given keys nor linked to one by a key rotation`;
 }

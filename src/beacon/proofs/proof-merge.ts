@@ -105,7 +105,7 @@ export function mergeProofs(
       if (other !== undefined && serializeProofFile(other.file) !== serializeProofFile(file)) {
         throw new MergeError(
           "contradiction",
-          `allocation ${allocation} is in ${other.name} and, not the same, in ${name}: leave the older one out`,
+          `allocation ${allocation} has different records in ${other.name} and ${name}: leave out the older file`,
         );
       }
       found.set(allocation, { file, name });
@@ -139,7 +139,7 @@ export function extractProof(content: unknown, workload: string): MergedProofs {
   if (found.length > 1)
     throw new MergeError("ambiguous", `${workload} is the beginning of ${found.length} allocation IDs`);
   if (!isIncludedInMerkleRoot(proof, merged.aggregate))
-    throw new MergeError("damaged-proof", `allocation ${proof.allocation} does not stand under the root of its file`);
+    throw new MergeError("damaged-proof", `allocation ${proof.allocation} is not included in the file's Merkle root`);
   return { ...merged, proofs: [proof] };
 }
 
@@ -152,23 +152,33 @@ export function verifyMergedProofs(
 ): MergedProofsResult {
   return catchVerificationError(() => {
     const merged = parseMergedProofs(content);
-    if (merged === undefined) throw new VerificationError("file", "is not a file of proofs under a root");
+    if (merged === undefined)
+      throw new VerificationError("file", "is not a file from `proof merge` or `proof extract`");
     const { aggregate, proofs } = merged;
     if (root !== undefined && root !== aggregate.root)
       throw new VerificationError("aggregate", `root ${aggregate.root}; the one that you gave is ${root}`);
     const chains = verifyEachChain(proofs, (proof, i) => {
       const [chain, ...more] = verifyProofFileOrThrow(proof.file, trusted, verifyDecision);
       if (chain === undefined || more.length > 0)
-        throw new VerificationError("aggregate", "more than one allocation at one place");
+        throw new VerificationError("aggregate", "an entry must contain exactly one allocation");
       const { allocation } = chain.last.record;
       if (allocation !== proof.allocation)
-        throw new VerificationError("aggregate", `named ${proof.allocation}; it is of ${allocation}`);
+        throw new VerificationError(
+          "aggregate",
+          `the entry for allocation ${proof.allocation} contains the records of ${allocation}`,
+        );
       const before = proofs[i - 1];
       if (before !== undefined && (before.allocation >= allocation || before.index >= proof.index))
-        throw new VerificationError("aggregate", `allocation ${allocation} stands after ${before.allocation}`);
+        throw new VerificationError(
+          "aggregate",
+          `allocation ${allocation} is duplicated or out of order: it follows ${before.allocation}`,
+        );
       if (isIncludedInMerkleRoot(proof, aggregate)) return chain;
-      const place = `number ${proof.index} of the ${aggregate.count}`;
-      throw new VerificationError("aggregate", `is not ${place} under root ${aggregate.root}`);
+      const place = `entry ${proof.index} of ${aggregate.count}`;
+      throw new VerificationError(
+        "aggregate",
+        `the Merkle root ${aggregate.root} does not include this allocation as ${place}`,
+      );
     });
     return { aggregate, chains };
   });

@@ -106,7 +106,7 @@ const segmentFields = {
   spans: list(
     message(spanFields, ({ gap, cpuPpm, memoryBytes }) => {
       if (gap !== undefined && (cpuPpm ?? memoryBytes) !== undefined)
-        throw new RecordError("gap", "figures stand in a span at which nobody looked");
+        throw new RecordError("gap", "a span that is marked as a gap must not have CPU or memory values");
     }),
     MAX_SPANS_PER_SEGMENT,
   ),
@@ -127,13 +127,13 @@ export const PROOF: Purpose<ProofSegment> = {
 };
 
 function checkSegment({ index, previousHash, keptFrom, fromMs, spans }: ProofSegment): void {
-  if (keptFrom > index) throw new RecordError("kept_from", "is after the segment itself");
+  if (keptFrom > index) throw new RecordError("kept_from", "must not be greater than the segment's index");
   if ((previousHash === undefined) !== (index === 0))
-    throw new RecordError("previous", "stands in every segment but the first");
+    throw new RecordError("previous", "must be absent in the first segment, and set in all others");
   let atMs = fromMs;
   for (const { endMs, traffic: carried } of spans) {
     if (endMs <= atMs) throw new RecordError("spans.end_ms", `${endMs} is not after ${atMs}`);
-    if ((carried?.meteredMs ?? 0) > endMs - atMs) throw new RecordError("spans.metered_ms", "is more than the span");
+    if ((carried?.meteredMs ?? 0) > endMs - atMs) throw new RecordError("spans.metered_ms", "is longer than the span");
     atMs = endMs;
   }
 }

@@ -156,11 +156,12 @@ export const USAGE: Purpose<UsageStatement> = {
   ...payload(
     () => ibrl.v1.UsageStatement,
     message(usageStatementFields, ({ periodStartMs, periodMs, untilMs, rows, seen: others }) => {
-      if (periodStartMs % periodMs !== 0) throw new RecordError("period_start_ms", "does not begin a period");
+      if (periodStartMs % periodMs !== 0)
+        throw new RecordError("period_start_ms", "is not a multiple of the period's length");
       if (untilMs < periodStartMs || untilMs > periodStartMs + periodMs)
         throw new RecordError("until_ms", "is not in its period");
       if ([...rows, ...others].some(({ meteredMs }) => meteredMs > periodMs))
-        throw new RecordError("metered_ms", "is more than the period");
+        throw new RecordError("metered_ms", "is longer than the period");
     }),
   ),
 };

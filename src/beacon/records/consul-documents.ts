@@ -311,9 +311,12 @@ export function attachWorkloadBatches(
   if (batches === undefined)
     return received.length === 0
       ? { ok: true, verified: state }
-      : reject("readable-mismatch", "batches of workloads came with a state that names none");
+      : reject("readable-mismatch", "received workload batches, but the node's state lists none");
   if (received.length !== batches.hashes.length)
-    return reject("incomplete", `${received.length} batches of workloads; the state names ${batches.hashes.length}`);
+    return reject(
+      "incomplete",
+      `received ${received.length} workload batches, but the node's state lists ${batches.hashes.length}`,
+    );
   // The bytes are copied because the caller may reuse its buffer.
   const bytes = received.map((each) => Uint8Array.from(each));
   for (const [i, each] of bytes.entries()) {

@@ -145,7 +145,7 @@ function openEnvelope(purpose: PurposeWithoutCodec, bytes: Uint8Array): OpenEnve
   // The bytes are copied because decoded fields share memory with the input, which the caller may reuse.
   const sealed = new Uint8Array(bytes);
   const envelope = parseEnvelope(sealed);
-  if (envelope === null) return reject("malformed-envelope", "not an ibrl.v1.Envelope in its one encoding");
+  if (envelope === null) return reject("malformed-envelope", "not a canonically encoded ibrl.v1.Envelope");
   if (envelope.payload_type !== purpose.type) {
     return reject("wrong-purpose", `payload type ${envelope.payload_type}; expected ${purpose.type}`);
   }
@@ -157,7 +157,11 @@ function openEnvelope(purpose: PurposeWithoutCodec, bytes: Uint8Array): OpenEnve
 
 function decodeIfSigned<S>(purpose: Purpose<S>, opened: OpenEnvelope, isSigned: boolean): VerifiedStatement<S> {
   const { sealed, key, payload, signature } = opened;
-  if (!isSigned) return reject("bad-signature", `for ${purpose.domain} by key ${beaconId(key)}`);
+  if (!isSigned)
+    return reject(
+      "bad-signature",
+      `the signature of this ${purpose.domain} record does not match key ${beaconId(key)}`,
+    );
   let record: S;
   try {
     record = purpose.decode(payload);
@@ -192,14 +196,14 @@ export function verifyRecord<R extends RecordHeader>(
     return reject("wrong-node", `is for datacenter ${record.datacenter}; this is ${context.datacenter}`);
   }
   if (context.node !== undefined && record.node !== context.node) {
-    return reject("wrong-node", `is for ${record.node}, in the place of ${context.node}`);
+    return reject("wrong-node", `is for node ${record.node}; expected ${context.node}`);
   }
   // An epoch counts starts, so it cannot exceed the seconds since 1970. Without this limit, a thief of the key could
   // sign an epoch so high that the node could never sign a newer record.
   if (record.epoch > record.issuedAtMs / 1_000) {
     return reject(
       "malformed-payload",
-      `epoch ${record.epoch}; at most the second of its issue, ${Math.floor(record.issuedAtMs / 1_000)}`,
+      `epoch ${record.epoch} is greater than the record's Unix time in seconds, ${Math.floor(record.issuedAtMs / 1_000)}`,
     );
   }
   const ageMs = nowMs - record.issuedAtMs;

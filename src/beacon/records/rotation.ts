@@ -41,10 +41,11 @@ export const ROTATION: Purpose<KeyRotation> = {
   ...payload(
     () => ibrl.v1.KeyRotation,
     message(keyRotationFields, ({ oldKey, newKey, epoch, issuedAtMs }) => {
-      if (oldKey === newKey) throw new RecordError("new_key", "is the old one");
+      if (oldKey === newKey) throw new RecordError("new_key", "must differ from old_key");
       // An epoch counts the sidecar's starts, so it cannot exceed the seconds since 1970. `verifyRecord` checks the
       // same.
-      if (epoch > issuedAtMs / 1_000) throw new RecordError("epoch", `${epoch}; at most the second of its issue`);
+      if (epoch > issuedAtMs / 1_000)
+        throw new RecordError("epoch", `${epoch} is greater than the record's Unix time in seconds`);
     }),
   ),
 };
@@ -90,7 +91,7 @@ export function verifyRotation(
   if (expected !== undefined && (record.node !== expected.node || record.datacenter !== expected.datacenter)) {
     return reject(
       "wrong-node",
-      `a rotation of ${record.datacenter}/${record.node}, in the place of ${expected.datacenter}/${expected.node}`,
+      `the key rotation is for ${record.datacenter}/${record.node}; expected ${expected.datacenter}/${expected.node}`,
     );
   }
   // Each rotation has one encoding, so equal payloads are equal statements.

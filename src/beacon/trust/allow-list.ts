@@ -51,7 +51,7 @@ export const ALLOW_LIST: Purpose<AllowList> = {
     () => ibrl.v1.AllowList,
     message(allowListFields, ({ nodes }) => {
       if (new Set(nodes.map(({ publicKey }) => publicKey)).size !== nodes.length)
-        throw new RecordError("nodes.public_key", "one key for two nodes");
+        throw new RecordError("nodes.public_key", "two nodes have the same key");
     }),
   ),
 };

@@ -69,7 +69,7 @@ export const ATTESTATION: Purpose<Attestation> = {
     () => ibrl.v1.Attestation,
     message(attestationFields, ({ type, workload: attested }) => {
       if ((type === "WORKLOAD") !== (attested !== undefined))
-        throw new RecordError("allocation", `does not go with ${type}`);
+        throw new RecordError("allocation", `is required for WORKLOAD and not allowed otherwise; the type is ${type}`);
     }),
   ),
 };
@@ -117,13 +117,16 @@ export function checkAttestation(
     return reject(
       "wrong-audience",
       `it is for a caller with certificate ${record.audience ?? "none"}, not ${request.audience ?? "none"}: ` +
-        "somebody is between this caller and the node",
+        "a proxy or an attacker is relaying the connection to the node",
     );
   if (record.type !== request.type) return reject("wrong-type", `it is a ${record.type}, not a ${request.type}`);
   if (key.hex !== state.key.hex)
     return reject("wrong-key", `signed by ${key.hex}; the node's state by ${state.key.hex}`);
   if (record.nodeId !== state.record.nodeId)
-    return reject("wrong-node", `for the Consul node ${record.nodeId}; the state is that of ${state.record.nodeId}`);
+    return reject(
+      "wrong-node",
+      `it is for Consul node ID ${record.nodeId}, but the node's state has ID ${state.record.nodeId}`,
+    );
   const order = compareRecordOrder(record, state.record);
   if (order < 0) return reject("superseded", "it is for an older state than the one that was read");
   if (order > 0)

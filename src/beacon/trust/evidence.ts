@@ -99,7 +99,9 @@ export function verifyEvidence(evidence: Contradiction): EvidenceResult {
   const isDuplicateProcess = first.record.node !== second.record.node || isOutOfOrder(first, second);
   const contradicts =
     evidence.kind === "duplicate-process" ? isDuplicateProcess : isEquivocation(evidence, first, second);
-  return contradicts ? { ok: true, records } : { ok: false, reason: "one process may have signed both records" };
+  return contradicts
+    ? { ok: true, records }
+    : { ok: false, reason: "the records do not conflict: a single process could have signed both" };
 }
 
 function isEquivocation({ records: [a, b] }: Contradiction, first: SignedRecord, second: SignedRecord): boolean {
@@ -122,7 +124,7 @@ function verifyIdCollision(pinnedKey: string, records: readonly SignedRecord[]):
   const isByPinnedKey = pinnedRecord === undefined || pinnedRecord.key.hex === pinnedKey;
   return isCollidingKey && isByPinnedKey && records.length < 3
     ? { ok: true, records }
-    : { ok: false, reason: "the two keys do not have one ID" };
+    : { ok: false, reason: "the records do not show two different keys with the same key ID" };
 }
 
 export function evidenceDocument({

@@ -69,7 +69,7 @@ export interface KeyClaim {
 
 /** Returns the decision for a key that is not the expected one. `accept` is the command that would approve the key. */
 export function pinConflict(expected: string, accept: string): KeyTrustDecision {
-  const detail = `it has another key than ${expected.slice(0, 16)}, which is expected. If you reinstalled it, run ${accept}`;
+  const detail = `its key differs from the expected key ${expected.slice(0, 16)}. If you reinstalled it, run ${accept}`;
   return { ...createRejectionDecision("pin-conflict", detail), expected };
 }
 
@@ -367,7 +367,7 @@ export class PinStore {
   describeKvConflict(node: string, datacenter: string): string | undefined {
     const found = this.#entryOf({ node, datacenter })?.conflictingKey;
     if (found === undefined) return undefined;
-    return found === null ? "its pin is gone from KV" : `KV has key ${found} as its pin, and had another one before`;
+    return found === null ? "its pin is gone from KV" : `its pinned key in KV was changed to ${found}`;
   }
 
   /** Returns the instruction that tells an operator how to pin this key for the node. */

@@ -219,12 +219,15 @@ export class Registry {
       };
     const { evidence, verified, carrier } = entry;
     if (evidence !== undefined)
-      return { trust: "equivocation", detail: `also signed ${evidence.hash} with the same sequence` };
+      return {
+        trust: "equivocation",
+        detail: `it signed a second record (${evidence.hash}) with the same sequence number`,
+      };
     const { trust, refused, detail: ofKey } = this.#decideKeyTrust(verified, carrier);
     if (isExpired && trust !== "equivocation")
       return {
         trust: "expired",
-        detail: `its last record is of ${new Date(verified.record.issuedAtMs).toISOString()}`,
+        detail: `its last record was signed at ${new Date(verified.record.issuedAtMs).toISOString()}`,
       };
     const detail =
       (hasVisibleValues(trust) ? describeStateProblem(state, verified) : undefined) ??

@@ -77,7 +77,7 @@ export class TrustPolicy {
     if (this.reader === "command") return `${allow}, or if the sidecars know no operator key, ${pin}`;
     // A Nomad job installs no `hypercore` on the nodes, so the advice names the script in its tasks.
     const command = `nomad alloc exec ALLOC /local/hypercore trust pin ${node} ${publicKeyHex} --replace`;
-    return `\`${command}\` for each sidecar, first ${node}'s`;
+    return `\`${command}\` for each sidecar, starting with the one on ${node}`;
   }
 
   get version(): string {

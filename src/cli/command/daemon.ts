@@ -96,7 +96,10 @@ async function runUntilStopped(logger: Logger, run: (signal: AbortSignal) => Pro
   };
   const onHangup = (name: NodeJS.Signals) => {
     if (terminals.length === 0)
-      return logger.info({ signal: name }, "continuing; token and certificate files reload by themselves");
+      return logger.info(
+        { signal: name },
+        "ignoring the signal; token and certificate files are reloaded automatically",
+      );
     // Both the kernel and the shell can report the same hangup.
     if (stop.signal.aborted) return;
     process.once("exit", releaseTerminals);

@@ -117,7 +117,7 @@ export function refuseIfTargetKeyIsPinned(from: string, to: string): void {
   if (isTargetPinned === true && isSourcePinned === false)
     throw new CommandError(
       "other-key",
-      `The other nodes expect the key of ${to}, not that of ${from}. Use it as it is.`,
+      `The other nodes expect the key of ${to}, not that of ${from}. Keep the current key: there is nothing to adopt.`,
     );
 }
 

@@ -69,8 +69,8 @@ function assertCanOpen(dir: string, { uid }: Stats, isRoot: boolean): void {
   } catch (error) {
     // The caller's own access will report any other error.
     if ((error as NodeJS.ErrnoException).code !== "EACCES") return;
-    const found = `belongs to ${userName(uid)}${isRoot ? ", who cannot get there" : ""}`;
-    const fix = isRoot ? "Let that user pass the directories above it (mode 0711)." : "Use sudo.";
+    const found = `belongs to ${userName(uid)}${isRoot ? ", who cannot access it" : ""}`;
+    const fix = isRoot ? "Give that user execute permission on its parent directories (mode 0711)." : "Use sudo.";
     throw new StateError("unreadable", dir, found, fix, { cause: error });
   }
 }

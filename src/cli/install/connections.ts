@@ -33,7 +33,7 @@ const tokenAdvice = (variable: string) =>
 export async function withConnections<T>(use: (connections: Connections) => Promise<T>): Promise<T> {
   const nomadSettings = nomadSettingsOfShell();
   const namespace = nomadSettings.namespace ?? "default";
-  if (namespace === "*") throw new UsageError("NOMAD_NAMESPACE must name the one namespace for IBRL's jobs.");
+  if (namespace === "*") throw new UsageError("NOMAD_NAMESPACE cannot be *. Set it to the namespace for IBRL's jobs.");
   const nomad = connectNomadAdmin({ ...nomadSettings, namespace });
   const consulSettings = consulSettingsFrom(process.env);
   const consulAdmin = connectConsulAdmin(consulSettings);
@@ -42,7 +42,7 @@ export async function withConnections<T>(use: (connections: Connections) => Prom
     const nomadHasAcls = await checkNomad(nomad);
     const { datacenter, version, hasAcls = false } = await consul.self().catch(rethrowWithTokenAdvice);
     if (named !== undefined && named !== datacenter)
-      throw new UsageError(`CONSUL_HTTP_ADDR names an agent in ${datacenter}. Set it to an agent in ${named}.`);
+      throw new UsageError(`CONSUL_HTTP_ADDR points to an agent in ${datacenter}. Set it to an agent in ${named}.`);
     if (hasAcls) await checkConsulToken(consul);
     const facts = { datacenter, consulVersion: version, consulHasAcls: hasAcls, consulTls: consulSettings.tls };
     return await use({ consul, consulAdmin, nomad, namespace, nomadHasAcls, ...facts });
@@ -77,7 +77,10 @@ async function checkConsulToken(consul: ConsulConnection): Promise<void> {
   ]);
   if (denied.length === 0) return;
   const rights = denied.map(({ resource }) => `${resource}:write`).join(", ");
-  throw new CommandError("permission", `The Consul token lacks ${rights}.\n${tokenAdvice("CONSUL_HTTP_TOKEN")}`);
+  throw new CommandError(
+    "permission",
+    `The Consul token is missing these permissions: ${rights}.\n${tokenAdvice("CONSUL_HTTP_TOKEN")}`,
+  );
 }
 
 function rethrowWithTokenAdvice(error: unknown): never {

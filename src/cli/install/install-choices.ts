@@ -45,7 +45,7 @@ const CHOICES = {
     initial: [],
     isInEveryRecord: true,
     flagName: "follow-namespace",
-    flag: list("Placement", "NAME", "Additional Nomad namespace whose jobs may follow their ranks."),
+    flag: list("Placement", "NAME", "Additional Nomad namespace in which IBRL may move jobs to better-ranked clients."),
   }),
   datacenters: choice({
     field: json.array(json.text),

@@ -37,7 +37,7 @@ export async function downloadNodeJs(
   const archive = join(directory, `${name}-${NODE_JS.version}.tgz`);
   const found = `sha512-${createHash("sha512").update(readFileSync(archive)).digest("base64")}`;
   if (found === NODE_JS.integrity[architecture]) return archive;
-  throw new Error(`${name}@${NODE_JS.version} is not the pinned file: it has ${found}`);
+  throw new Error(`${name}@${NODE_JS.version} does not match the expected checksum: got ${found}`);
 }
 
 /**
@@ -70,18 +70,20 @@ export async function fetchNodeJs(
       ([name, value]) => name.startsWith("node_shared") && String(value) === "true",
     );
     if (!isThisMachine(architecture) || !isSelfContained) {
-      const obstacle = isThisMachine(architecture) ? "needs libraries that they may lack" : "is for another platform";
+      const obstacle = isThisMachine(architecture)
+        ? "needs shared libraries that may be missing on the clients"
+        : "is built for a different platform";
       throw new CommandError(
         "binary-missing",
         `${problem}: ${(error as Error).message.trim()}\nThe clients cannot use this machine's Node.js, which ${obstacle}. ` +
-          "Run the command of an unpacked tarball, or use --url.",
+          "Unpack the release tarball and run its `hypercore` command, or use --url.",
       );
     }
     const { node: version } = process.versions;
     const libraries = isVersionAtLeast(version, NEEDS_LIBATOMIC_SINCE)
-      ? " That version starts only on clients that have the library libatomic, which is the package libatomic1 on Debian."
+      ? " That version requires the libatomic library on every client (on Debian, the package libatomic1)."
       : "";
-    note(`${problem}, so the command packs this machine's Node.js ${version}.${libraries}`);
+    note(`${problem}, so the clients will get this machine's Node.js ${version}.${libraries}`);
     return { ...runningNodeJs(), isFallback: true };
   }
 }

@@ -76,7 +76,7 @@ export async function resolveDownloads(
   { release, stored }: { release: string; stored: readonly Download[] },
 ): Promise<Download[]> {
   if (checksums.length > 0 && checksums.length !== urls.length)
-    throw new UsageError("Give one --sha256 for each --url, in the same order.");
+    throw new UsageError("Pass one --sha256 for each --url, in the same order.");
   if (checksums.some((checksum) => !/^[\da-f]{64}$/i.test(checksum)))
     throw new UsageError("--sha256 must be 64 hex digits, as in the file SHA256SUMS.");
   const tarballs: Download[] = [];
@@ -84,7 +84,9 @@ export async function resolveDownloads(
     checkUrl(url, checksums.length > 0);
     const architecture = /(arm64|aarch64)[^/]*$/.test(url) ? "arm64" : "amd64";
     if (tarballs.some((other) => other.architecture === architecture))
-      throw new UsageError(`Two --url are for ${architecture}. The name of the file for Arm must contain arm64.`);
+      throw new UsageError(
+        `Two --url values are for ${architecture}. The file name of the Arm tarball must contain arm64.`,
+      );
     const sha256 = checksums[index]?.toLowerCase();
     const known = stored.find((one) => one.sha256 === sha256)?.release ?? RELEASE_IN_NAME.exec(url)?.[1];
     const content = sha256 === undefined ? await inspectTarball(url) : { sha256, release: known ?? release };
@@ -97,7 +99,9 @@ function checkUrl(url: string, hasChecksum: boolean): void {
   if (!/^([a-z\d]+::)?[a-z\d]+:\/\/\S+$/i.test(url))
     throw new UsageError("--url must be a URL, such as https://HOST/FILE.");
   if (/\/\/[^/]*@|[?&][^=]*(secret|token|sig|key)[^=]*=/i.test(url))
-    throw new UsageError("--url cannot have a password or a signature, because every reader of the job sees it.");
+    throw new UsageError(
+      "--url must not contain a password or a signature, because anyone who can read the job can see the URL.",
+    );
   // A longer path can be s3://HOST/BUCKET/FILE, which Nomad reads.
   const [, name, path] = /^s3:\/\/([^/]+)\/([^/]+)$/i.exec(url) ?? [];
   if (name !== undefined && !name.includes(".amazonaws.com")) {
@@ -108,7 +112,7 @@ function checkUrl(url: string, hasChecksum: boolean): void {
     );
   }
   if (!hasChecksum && !/^https?:\/\//i.test(url))
-    throw new CommandError("download", `Only the clients can download ${url}, so add --sha256.`);
+    throw new CommandError("download", `This command cannot download ${url} to compute its checksum, so add --sha256.`);
 }
 
 async function inspectTarball(url: string): Promise<Pick<Download, "sha256" | "release">> {
@@ -121,14 +125,14 @@ async function inspectTarball(url: string): Promise<Pick<Download, "sha256" | "r
     const reason = errorMessage((error as Error).cause ?? error);
     throw new CommandError(
       "download",
-      `Cannot download ${url}: ${reason}.\nIf only the clients reach it, add --sha256.`,
+      `Cannot download ${url}: ${reason}.\nIf the URL is reachable only from the clients, add --sha256.`,
     );
   }
   const release = await releaseIn(tarball).catch(() => undefined);
   if (release !== undefined) return { sha256: sha256Of(tarball), release };
   throw new CommandError(
     "download",
-    `${url} is not a tarball of this version. \`npm run package -- --tarball\` makes one in a checkout.`,
+    `${url} is not a tarball of this version. To build one, run \`npm run package -- --tarball\` in a source checkout.`,
   );
 }
 

@@ -187,7 +187,8 @@ function parseFilter(expression: string): NodeFilter | string {
     return wrong("write FIELD, a comparison (< <= > >= = !=) and a value, such as latency<=20 or capability=vm");
   const operator = sign === "==" ? "=" : sign;
   const isEquality = operator === "=" || operator === "!=";
-  const noOrder = (what: string): string => wrong(`${what} has no order. Write ${name}=${value} or ${name}!=${value}`);
+  const noOrder = (what: string): string =>
+    wrong(`${what} cannot be compared with < or >. Write ${name}=${value} or ${name}!=${value}`);
 
   if (Object.hasOwn(NUMBER_FIELDS, name)) {
     const { read, expects, parse }: NumberField = NUMBER_FIELDS[name as keyof typeof NUMBER_FIELDS];

@@ -54,7 +54,8 @@ export function signAllowList(input: AllowListSigningRequest): SignedAllowListEd
   if (inCluster === null) {
     if (store.current !== undefined)
       warnings.push(
-        `Consul KV has no list. The last one that was signed here is edited: serial ${store.current.record.serial}.`,
+        "Consul KV has no list. " +
+          `Editing the last list that was signed on this machine: serial ${store.current.record.serial}.`,
       );
   } else {
     const offer = store.offer(inCluster, datacenter);
@@ -74,7 +75,7 @@ export function signAllowList(input: AllowListSigningRequest): SignedAllowListEd
   if (before !== undefined && !edited.differs && store.current?.key.hex === ownKey && warnings.length === 0)
     return { ...edited, list: before, document: null, warnings };
   const opened = verifyStatement(ALLOW_LIST, signRecord(ALLOW_LIST, edited.list, operator));
-  if (!opened.ok) throw new Error(`the new list does not open: ${opened.detail}`);
+  if (!opened.ok) throw new Error(`the new list fails verification: ${opened.detail}`);
   return { ...edited, document: allowListDocument(opened.signed), warnings };
 }
 
@@ -115,7 +116,8 @@ export function nodesToAllow(
     if (now !== publicKey && !given.some((text) => text.startsWith(`${node}=`)))
       throw new CommandError(
         "pinned-otherwise",
-        `${node} has another key now than Consul KV has for it. If you reinstalled it, write ${node}=${now}. ` +
+        `${node} now uses a key that differs from its pinned key in Consul KV. ` +
+          `If you reinstalled it, write ${node}=${now}. ` +
           "If not, find out who uses that key.",
       );
   }

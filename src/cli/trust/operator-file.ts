@@ -43,7 +43,7 @@ export function readLastAllowList(path: string): Uint8Array | null {
       "unreadable",
       `${path}.list`,
       (error as Error).message,
-      "Without this file an older list in Consul KV could be edited by mistake.",
+      "Make the file readable. It is needed to detect an outdated allow-list in Consul KV.",
       { cause: error },
     );
   }

@@ -8,7 +8,7 @@ const REASONS: Record<MissingReason, string> = {
   "not-stored": "no report of this time is stored",
   "hours-only": "release 0.5 and earlier keep no monthly total",
   stopped: "the sidecar has stopped",
-  "other-jobs": "the monthly total has too many jobs to name each",
+  "other-jobs": "the monthly total has too many jobs to list them all",
   gap: "not counted, or not stored",
   "not-started": "before the first report",
   left: "left the cluster",

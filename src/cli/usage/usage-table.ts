@@ -149,14 +149,15 @@ function explanations({ rows, total, remainder, missing, rejected, broken, scope
   }
   if (rows.some(({ kind }) => kind === "other-jobs"))
     lines.push(
-      `${ROW_LABELS["other-jobs"]}: the cheapest jobs of nodes that ran too many to name. This can include jobs above.`,
+      `${ROW_LABELS["other-jobs"]}: the sum of the cheapest jobs on nodes that ran too many jobs to list. ` +
+        "It can include traffic of the jobs above.",
     );
   if (total.bytesIn > 0 && amountText(total) !== undefined) {
     const charged = printable(total.downloadsChargedFrom.join(", "));
     lines.push(charged === "" ? "Downloads were not charged." : `Downloads were charged from: ${charged}.`);
   }
   if (missing.length > 0 && amountText(total)?.endsWith("+"))
-    lines.push("An amount with + can lack traffic from the missing times below.");
+    lines.push("An amount with + may be too low, because the periods listed below are missing.");
   const hasAllReports = [missing, rejected, broken, scope.assumedJobless ?? []].every(({ length }) => length === 0);
   if (rows.length > 0 && hasAllReports && !total.incomplete && total.unsetPriceBytes === 0)
     lines.push("The total is complete.");
@@ -174,11 +175,13 @@ export function missingLines(document: UsageDocument): string[] {
     lines.push(printable(`left out: ${assumedJoblessText(scope.assumedJobless, MAX_NODES_IN_LINE)}`));
   const wholeMonths = wholeMonthsFlags(document);
   if (wholeMonths !== undefined)
-    lines.push(`A range ends before --until, and a monthly total cannot be divided. Try ${wholeMonths}.`);
+    lines.push(`--until is exclusive, and a monthly total cannot be split. Try ${wholeMonths}.`);
   else if (missing.some(({ reason }) => reason === "not-stored") && scope.fromMs !== startOfMonth(scope.fromMs))
     lines.push("The cluster has totals of this month and the last: use --since this-month, or --since last-month.");
   if (missing.some(({ reason }) => reason === "no-reports") && scope.readAtMs - scope.fromMs < HOUR_MS)
-    lines.push("A range has only the reports that begin in it, by default on the hour. Try --since 1h.");
+    lines.push(
+      "Only reports that start within the range are included. By default, reports start on the hour. Try --since 1h.",
+    );
   return lines;
 }
 

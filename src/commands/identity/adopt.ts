@@ -77,7 +77,7 @@ export default class IdentityAdopt extends PlainCommand {
     const user = userName(owner.uid);
     return this.show(
       { schemaVersion: 1, stateDir: serviceDir, movedFrom: null, replaced: null, user },
-      () => `There was no trial. ${serviceDir} belongs to ${user}, and has no key yet.`,
+      () => `There was no manual run to adopt. ${serviceDir} belongs to ${user}, and has no key yet.`,
     );
   }
 

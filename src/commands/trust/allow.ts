@@ -139,7 +139,7 @@ export default class TrustAllow extends ConsulCommand {
         allowListChangeText(document, `${allowListKey(datacenter)}${refusal === null ? ` and ${path}.list` : ""}`),
       );
       if (isFirst)
-        this.log(`Created ${path}. The list counts for sidecars that are started with --operator-key ${operatorKey}`);
+        this.log(`Created ${path}. The list applies to sidecars that are started with --operator-key ${operatorKey}`);
       return document;
     });
   }

@@ -110,7 +110,7 @@ async function withCacheLock<T>(
       rmSync(lockFile, { force: true });
       continue;
     }
-    const step = progress.step(`Waiting for process ${holder.pid}, which gets the same program`);
+    const step = progress.step(`Waiting for process ${holder.pid}, which is already fetching the same program`);
     while (existsSync(lockFile) && isStillRunning(holder)) await sleep(LOCK_POLL_INTERVAL_MS, undefined, { signal });
     step.done("The other process has ended");
     waited = true;

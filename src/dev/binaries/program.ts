@@ -49,7 +49,7 @@ export async function inspectProgram(
     const { stdout } = await execute(path, ["version"], { timeout: timeoutMs });
     const version = new RegExp(`^${DISPLAY_NAMES[name]} v(\\S+)`, "m").exec(stdout)?.[1];
     if (version === undefined)
-      return `\`version\` does not answer as ${name}: ${stdout.slice(0, 80).trim() || "nothing"}`;
+      return `its \`version\` output is not that of ${name}: ${stdout.slice(0, 80).trim() || "nothing"}`;
     return { name, path, version };
   } catch (error) {
     const { message, killed } = error as ExecFileException;

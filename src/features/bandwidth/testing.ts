@@ -149,7 +149,7 @@ export class BandwidthTesting {
     if (result.ok)
       logger.debug(
         { node: peer.name, mbit: result.kbit / 1_000, steady: result.isSteady },
-        "measured what a node can send",
+        "measured a peer's outgoing bandwidth",
       );
     else logger.debug({ node: peer.name, reason: result.reason }, "a node was not tested: trying again later");
     const endedAtMs = clock.nowMs();
@@ -172,7 +172,7 @@ export class BandwidthTesting {
     this.#endTest(octets);
     const peer = known(result?.tester ?? "");
     metrics.bandwidthTest("sent", octets);
-    logger.debug({ node: peer?.name ?? "", octets }, "a node measured what this one can send");
+    logger.debug({ node: peer?.name ?? "", octets }, "a peer measured this node's outgoing bandwidth");
     if (result === undefined || peer === undefined) return this.#saveResultsToDisk();
     const { id, kbit, isSteady } = result;
     this.#addResult({ id, peer: peer.name, endedAtMs: clock.nowMs(), kbit, isSteady, hasSent: true });

@@ -57,7 +57,11 @@ export class Uplink {
       if (name === undefined) return unmeasured("uplink-not-found", `no network interface has the address ${address}`);
       const counters = await interfaces();
       const own = counters.value?.find((each) => each.name === name);
-      if (own === undefined) return unmeasured("uplink-not-counted", counters.reason ?? `the kernel counts no ${name}`);
+      if (own === undefined)
+        return unmeasured(
+          "uplink-not-counted",
+          counters.reason ?? `the kernel has no counters for the interface ${name}`,
+        );
       this.#addSample(
         {
           atMs: clock.monoMs(),

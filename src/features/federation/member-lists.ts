@@ -44,7 +44,10 @@ export class MemberLists {
           throw unusableListError(path, `is for datacenter ${datacenter}; before it was for ${before.datacenter}`);
         const isSame = serial === before.serial && issuedAtMs === before.issuedAtMs;
         if (!isSame && serial <= before.serial)
-          throw unusableListError(path, `has serial ${serial}; the list that counts has ${before.serial}`);
+          throw unusableListError(
+            path,
+            `has serial ${serial}, which is not newer than the current list's serial ${before.serial}`,
+          );
         this.#loggedErrors.delete(path);
         if (isSame) return before;
         logger.info({ path, datacenter, serial, nodes: nodes.length }, "using a newer allow-list");
@@ -52,7 +55,7 @@ export class MemberLists {
       } catch (error) {
         const reason = errorMessage(error);
         if (this.#loggedErrors.get(path) !== reason)
-          logger.error({ path, reason }, "cannot use an allow-list: the one before it counts until it expires");
+          logger.error({ path, reason }, "cannot use an allow-list: still using the previous one until it expires");
         this.#loggedErrors.set(path, reason);
         return this.#isExpired(before) && before.nodes.length > 0 ? { ...before, nodes: [] } : before;
       }

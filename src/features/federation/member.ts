@@ -85,7 +85,7 @@ export class FederationMember {
     if (serverKeys.size > 0 ? !serverKeys.has(key.hex) : key.hex !== (this.#serverKey ?? key.hex)) {
       throw new Error(`the federation's root is signed by ${key.hex}, which is not the key that is expected`);
     }
-    if (this.#serverKey === undefined) logger.info({ key: key.hex }, "the federation signs with this key");
+    if (this.#serverKey === undefined) logger.info({ key: key.hex }, "received the federation server's signing key");
     this.#serverKey = key.hex;
     const accepted: Verified<Beacon>[] = [];
     let refused = 0;

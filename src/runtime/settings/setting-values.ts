@@ -89,7 +89,10 @@ export function lookUpSetting(spec: SettingSpec, { flags, env, file }: SettingSo
     if (typeof value !== "string" || spec.secret === true) return { spec, where, value };
     if (spec.kind !== "path") return { spec, where, value: trimAndUnquote(value) };
     if (value === "" && spec.name === "state-dir" && existsSync("identity.pem"))
-      throw new SettingsError(where, `is empty. The state of earlier starts is in ${process.cwd()}: write this path`);
+      throw new SettingsError(
+        where,
+        `is empty. Earlier runs stored their state in ${process.cwd()}, so set it to that path`,
+      );
     return { spec, where, value: checkPathForTypos(where, parsePathSetting(where, value, env["HOME"] || undefined)) };
   };
   const flag = flags[spec.name];

@@ -511,7 +511,7 @@ function parseProbeBind(setting: RawSetting): HostPort | null | undefined {
   if (isIP(address.host) > 0) return address;
   throw new SettingsError(
     setting.where,
-    `${JSON.stringify(value)} has a name. Write an IP address of this host, or 0.0.0.0 for all.`,
+    `${JSON.stringify(value)} contains a host name. Write an IP address of this host, or 0.0.0.0 for all.`,
   );
 }
 

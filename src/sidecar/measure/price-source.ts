@@ -39,7 +39,7 @@ export function createPriceSource(
     "using prices by time of day (UTC), and the constant price at other times",
   );
   if (missed !== undefined)
-    logger.warn({ missed }, "the price schedule leaves out a minute: a range ends before the time of its end");
+    logger.warn({ missed }, "the price schedule has a one-minute gap: the end time of a range is exclusive");
   return scheduledPrice(schedule, constant, clock);
 }
 

@@ -151,7 +151,7 @@ export class OnDemandProbes {
   async #scan(peer: ProbePeer & { keys: AgreedKeys }, host: ProbedNode, signal: AbortSignal): Promise<ScanFigures> {
     const { prober, scanTargetOf, tracer, clock, port } = this.deps;
     const target = scanTargetOf(peer);
-    if (target === undefined) throw new ProberError("NO-SCANS", "one of the two nodes takes no scans");
+    if (target === undefined) throw new ProberError("NO-SCANS", "one of the two nodes does not accept scans");
     // A node that does not know this one drops probes until it has read this node's record. A warm-up probe keeps those
     // drops out of the scan's loss.
     if (host.isGuest) await prober.ping(pingOptions(SCAN_WARM_UP_PING, host, peer.keys), () => {}, signal);

@@ -25,6 +25,7 @@ export class PublishTelemetry {
   ) {
     runtime.metrics.duplicateProcess.set(false);
     runtime.metrics.publishingYielded.set(false);
+    // The next two dependency names are data: `hypercore install` searches a task's log for them.
     this.#joinHealth = health("joining the cluster");
     this.#healthByWriteTarget = Object.fromEntries(
       WRITE_TARGETS.map((target) => [target, health(`publishing ${target}`)]),
@@ -115,7 +116,7 @@ export class PublishTelemetry {
     if (outcome === "stays")
       this.runtime.logger.error(
         { node, epoch, sequence },
-        "another process uses this node's key: the other one is to stop publishing, and this one continues",
+        "another process uses this node's key: this sidecar keeps publishing, and expects the other process to stop",
       );
   };
 

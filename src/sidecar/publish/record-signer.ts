@@ -79,7 +79,7 @@ export class RecordSigner {
   #withWorkloads(signed: Verified<NodeState>, batches: readonly Uint8Array[]): Verified<NodeState> {
     const whole = attachWorkloadBatches(signed, batches);
     if (!whole.ok)
-      throw new Error(`this node's signed state does not fit its workloads: ${whole.reason}: ${whole.detail}`);
+      throw new Error(`this node's signed state does not match its workload batches: ${whole.reason}: ${whole.detail}`);
     return whole.verified;
   }
 

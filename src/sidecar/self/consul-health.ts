@@ -110,6 +110,7 @@ export class ConsulHealth {
     });
     this.#startedAtMs = clock.monoMs();
     const read = (dependency: string): DependencyHealth => track(this.health(dependency));
+    // The next two dependency names are data: `hypercore install` searches a task's log for them.
     this.#agent = track(new HealthLog({ dependency: "consul", logger, clock, advice: connectionAdviceForError }));
     this.#servers = track(
       new HealthLog({ dependency: "consul leader", logger, clock, advice: connectionAdviceForError }),

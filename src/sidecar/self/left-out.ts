@@ -46,7 +46,7 @@ export class LeftOutItems {
     this.#items.set(key, { shown, monoMs: this.clock.monoMs() });
     if (known !== undefined) return;
     this.count(part);
-    if (!isLogged) this.logger.warn(facts, "an item is left out");
+    if (!isLogged) this.logger.warn(facts, "skipping an item because of an error");
   }
 
   /** Removes an item from the list, because it has been processed without an error. */

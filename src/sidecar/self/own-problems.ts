@@ -16,19 +16,22 @@ const PLACER_TOKEN_ADVICE = "Give it the tokens of a placer (docs/how-to/secure-
 const PROBLEM_MESSAGES = {
   "other-process": () => `${NOT_IN_CLUSTER_PREFIX} another sidecar uses its key. Stop that one, then restart this one.`,
   "other-key": (howToAccept: string) =>
-    `${NOT_IN_CLUSTER_PREFIX} the others expect its former key. Stop this sidecar. If the host's service has that key, start the ` +
+    `${NOT_IN_CLUSTER_PREFIX} the other nodes expect its previous key. ` +
+    "Stop this sidecar. If the host's service has that key, start the " +
     `service. If a sidecar of another user has it, run \`sudo hypercore identity adopt --replace\`. ` +
     `If the host was reinstalled, run ${howToAccept}.`,
   "job-key": (howToAccept: string) =>
-    `${NOT_IN_CLUSTER_PREFIX} the others expect its former key. If that key is gone, run ${howToAccept}. ` +
-    "If a manual run has it and the job has a static host volume, run that program's `identity adopt` as root.",
+    `${NOT_IN_CLUSTER_PREFIX} the other nodes expect its previous key. If that key is gone, run ${howToAccept}. ` +
+    "If a manually started sidecar has that key and the job uses a static host volume, " +
+    "run `identity adopt` as root with that sidecar's program.",
   "name-in-use": (node: string) =>
     `${NOT_IN_CLUSTER_PREFIX} Consul has not yet passed the name ${node} from an earlier machine to this one. ` +
     "If this lasts for over a minute, make sure that the earlier machine is off, then restart this host's Consul agent.",
   copied: (node: string) =>
     `${NOT_IN_CLUSTER_PREFIX} its state directory is a copy of ${node}'s. Stop the sidecar, delete the directory, then start it.`,
   "other-host": (node: string) =>
-    `${NOT_IN_CLUSTER_PREFIX} its Consul agent ${node} runs on another host, whose name this sidecar must not take. Set ` +
+    `${NOT_IN_CLUSTER_PREFIX} its Consul agent ${node} runs on another host, ` +
+    "and this sidecar must not publish under that host's name. Set " +
     `CONSUL_HTTP_ADDR to an agent on this host. If the sidecar runs in a container on ${node}, set --advertise-addr ` +
     `to that host's address.`,
   "node-id": (twin: string) => `This node has the Consul node ID of ${twin}: ${NODE_ID_CURE}`,
@@ -42,7 +45,7 @@ const PROBLEM_MESSAGES = {
   policy: (reason: string) => `${NOT_PLACING_PREFIX} ${reason}`,
   placer: (reason: string) => `This host cannot move workloads: ${reason}. ${PLACER_TOKEN_ADVICE}`,
   "node-write": (reason: string) =>
-    `This host cannot rank or take out Nomad's nodes: ${reason}. ${PLACER_TOKEN_ADVICE}`,
+    `This host cannot rank Nomad's clients or mark them ineligible: ${reason}. ${PLACER_TOKEN_ADVICE}`,
 } as const;
 
 export type ProblemName = keyof typeof PROBLEM_MESSAGES;

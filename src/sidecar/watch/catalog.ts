@@ -108,7 +108,7 @@ export async function ingestInstances(
     if (excessive === true) {
       registry.recordCatalogResult(
         node,
-        reject("oversized", "Consul's catalog has more instances of this node than are read"),
+        reject("oversized", "this node has too many instances of IBRL's service in Consul's catalog"),
       );
       continue;
     }

@@ -117,7 +117,7 @@ export function createWatch(
     onRejected: (node, rejection) => telemetry.rejected("kv", node, rejection),
     onEquivocation: (earlier, later) => registry.reportEquivocation(earlier, later),
     onUndated: (key) =>
-      logger.warn({ key }, "a key for a known trouble has no effect: its value must be a date as YYYY-MM-DD"),
+      logger.warn({ key }, "ignoring a KV key that marks a fault as known: its value must be a date as YYYY-MM-DD"),
   });
   const rotations = new RotationReader();
   const syncPin = async (node: NodeRef, until: AbortSignal) => {

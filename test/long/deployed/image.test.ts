@@ -302,7 +302,7 @@ describeIfPossible(`Docker image${skipReason === null ? "" : ` (not run here: ${
     for (const { space } of lab.hosts)
       await eventually(async () => {
         const readiness = await space.exec("curl", "-s", "http://127.0.0.1:8001/readyz");
-        expect(readiness).toContain("run that program's `identity adopt` as root");
+        expect(readiness).toContain("run `identity adopt` as root with that sidecar's program");
       }, WITHIN);
     expect(await instances()).toEqual([]);
     const containers = () => Promise.all(engines.map((engine) => engine.docker("ps", "--quiet")));

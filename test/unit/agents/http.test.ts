@@ -43,3 +43,14 @@ testUnless(missing("openssl"))("AgentHttp.reloadTls: uses a new certificate once
     server.close();
   }
 });
+
+test('AgentHttp.call: a failed connection says "cannot reach Consul", which the install searches logs for', async () => {
+  const settings = consulSettingsFrom({ CONSUL_HTTP_ADDR: `unix://${tempDir("ibrl-no-agent-")}/consul.sock` });
+  const http = new AgentHttp({ agent: "Consul", ErrorType: ConsulError, ...settings });
+  try {
+    const call = { operation: "name", needs: "", path: "/", timeoutMs: 10_000, maxBytes: 100 };
+    await expect(http.call(call, ({ text }) => text)).rejects.toThrow("cannot reach Consul");
+  } finally {
+    http.close();
+  }
+});

@@ -32,7 +32,7 @@ describe("readKeysAndPrices", () => {
 
   test("warns of a probe key that has text before its `hex:`", () => {
     const { lines } = read({ "probe-key-file": writeKeyFile(" hex:00ff\n") });
-    expect(lines.at(-1)).toMatchObject({ message: expect.stringContaining("does not begin with hex:") as string });
+    expect(lines.at(-1)).toMatchObject({ message: expect.stringContaining("has no hex: prefix") as string });
   });
 
   test("refuses a probe key that other users can read", () => {

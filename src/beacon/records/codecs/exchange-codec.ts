@@ -23,7 +23,7 @@ export const probeExchangesField = message(
   (record) => {
     const count = record.lastChunk - record.firstChunk + 1;
     if (count < 1 || count > MAX_CHUNKS || record.chunks.length > count * CHUNK_BYTES)
-      throw new RecordError("chunks", `are not 1 to ${MAX_CHUNKS}, or outside their range`);
+      throw new RecordError("chunks", `must lie within a range of 1 to ${MAX_CHUNKS} chunks`);
   },
 );
 
@@ -63,7 +63,10 @@ function readExchanges(reader: Reader, length: number): PackedExchangesMessage {
     const isWhole =
       readVarintField(reader, 26, chunkEnd) === HASH_BYTES && reader.pos + HASH_BYTES <= chunkEnd && chunkEnd <= end;
     if (!isWhole || bitmap === 0 || bitmap > FULL_BITMAP || at < minOffset || at >= all.length)
-      throw new RecordError("chunks", "must be in their range and order, each once, with a bitmap and a hash");
+      throw new RecordError(
+        "chunks",
+        "must be sorted, unique and within the declared range, and each must have a bitmap and a hash",
+      );
     all[at] = bitmap >> 8;
     all[at + 1] = bitmap;
     for (let i = 0; i < HASH_BYTES; i += 1) all[at + BITMAP_BYTES + i] = buf[reader.pos + i] ?? 0;

@@ -260,5 +260,6 @@ export const linkReportField = message(reportFields, ({ sent, received, startMs,
   if (received > sent) throw new RecordError("received", `${received} of ${sent} sent`);
   if (endMs < startMs) throw new RecordError("end_ms", "before start_ms");
   // The opposite case is valid: a reply has no round-trip time if the event loop stalled while it arrived.
-  if (rtt !== undefined && received === 0) throw new RecordError("rtt_p50_us", "a round trip without an answer");
+  if (rtt !== undefined && received === 0)
+    throw new RecordError("rtt_p50_us", "is set, although no reply was received");
 });

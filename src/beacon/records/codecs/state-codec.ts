@@ -57,7 +57,7 @@ const uint32Field = int(MAX_U32);
 const workloadListField = converted(
   message({ workloadCount: optional(int(MAX_WORKLOADS)), workloads: list(workloadField, MAX_WORKLOADS) }, (counted) => {
     if (counted.workloads.length !== (counted.workloadCount ?? 0))
-      throw new RecordError("workload_count", `is not that of the ${counted.workloads.length} workloads`);
+      throw new RecordError("workload_count", `does not match the ${counted.workloads.length} listed workloads`);
   }),
   (counted) => (counted.workloadCount === undefined ? undefined : counted.workloads),
   (listed) => ({ workloadCount: listed.length, workloads: listed }),
@@ -257,7 +257,7 @@ const nodeStateFields = {
   workOutcomes: nonEmpty(
     list(
       message(workOutcomeFields, ({ ran, failed }) => {
-        if (ran + failed === 0) throw new RecordError("ran", "there is no outcome");
+        if (ran + failed === 0) throw new RecordError("ran", "ran and failed must not both be 0");
       }),
       MAX_WORK_OUTCOMES,
       (a, b) => a.peerKey < b.peerKey,
@@ -341,7 +341,7 @@ const nodeStateCodec = payload(
   () => ibrl.v1.NodeState,
   message(nodeStateFields, (state) => {
     if (state.batches !== undefined && state.workloads !== undefined)
-      throw new RecordError("workload_batches", "are with workloads in the state itself");
+      throw new RecordError("workload_batches", "must not be set if the state lists its workloads inline");
   }),
 );
 /** Throws RecordError if the payload is not a valid state. */

@@ -119,7 +119,10 @@ export interface WorkloadBatches extends RecordOf<typeof batchFields> {
 export const workloadBatchesField: Field<WorkloadBatches | undefined> = allOrNone(batchFields, "", (named) => {
   const { size } = new Set(named.hashes);
   if (size !== named.hashes.length || size !== Math.ceil(named.count / BATCH_SIZE))
-    throw new RecordError("workload_batches", `${size} different ones for ${named.count} workloads`);
+    throw new RecordError(
+      "workload_batches",
+      `must have one unique hash per batch, but has ${size} for ${named.count} workloads`,
+    );
 });
 
 const workloadBatchCodec = payload(
@@ -166,6 +169,6 @@ export function batchReferences(batches: readonly Uint8Array[], count: number): 
 
 function requireSortedById<W extends readonly Workload[]>(workloads: W): W {
   if (workloads.some(({ id }, i) => i > 0 && id <= (workloads[i - 1]?.id ?? "")))
-    throw new RecordError("workloads", "must be in the order of their IDs, each once");
+    throw new RecordError("workloads", "must be sorted by ID and have no duplicates");
   return workloads;
 }

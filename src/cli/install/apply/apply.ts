@@ -112,7 +112,9 @@ export function createRollout(
   const onProblem = (client: string, problem: string) =>
     onStep(`The sidecar on ${client} is not healthy yet: ${problem}. ${consulAdvice(plan, problem) ?? ""}`.trimEnd());
   const onClosedPort = (finding: string) =>
-    onStep(`${finding} Open UDP port ${plan.listeners.ports["probe"]} between the clients. The command keeps waiting.`);
+    onStep(
+      `${finding} Open UDP port ${plan.listeners.ports["probe"]} between the clients. The install continues to wait.`,
+    );
   const onObstacle = (clients: string, obstacle: string) => onStep(`${clients}: ${obstacle}`);
   const supply = new Supply(connections.nomad, plan, uploads, onUpload, working);
   return {

@@ -42,9 +42,11 @@ function replacedError(jobId: string, current: SubmittedJob | undefined): Comman
   const what =
     current === undefined || current.isStopped
       ? `The job ${jobId} was stopped during this run.`
-      : `Version ${current.version} of the job ${jobId} has replaced the one of this run. See \`nomad job history -p ${jobId}\`.`;
+      : `Version ${current.version} of the job ${jobId} has replaced the version that this run submitted. ` +
+        `See \`nomad job history -p ${jobId}\`.`;
   return new CommandError(
     "job-replaced",
-    `${what}\nThe install is not complete. Unless a colleague is changing it, run \`hypercore install\` again now.`,
+    `${what}\nThe install is not complete. ` +
+      "If no one else is working on the install, run `hypercore install` again now.",
   );
 }

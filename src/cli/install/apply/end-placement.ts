@@ -50,7 +50,9 @@ export async function endPlacement(
   if (!endsRanks) return [];
   await restoreEligibility(connections, sharesConsul);
   const commands = await removeRanks(connections);
-  return commands.length === 0 ? [] : [{ what: "Ranks on clients that are down. If they return", commands }];
+  return commands.length === 0
+    ? []
+    : [{ what: "Some clients are down and still have ranks. When they are back", commands }];
 }
 
 async function restoreEligibility({ consul, nomad, datacenter }: Connections, sharesConsul: boolean): Promise<void> {

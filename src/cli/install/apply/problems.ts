@@ -31,7 +31,7 @@ export async function problemsOf(context: Context, { clients, missingTasks, canS
   for (const progress of clients.filter(({ stage }) => stage !== "done")) {
     const { id, name } = progress.client;
     const now = await nomad.clientDetails(id);
-    if (now?.isReady !== true || !now.isEligible) leftOut.push({ name, reason: "has stopped taking work" });
+    if (now?.isReady !== true || !now.isEligible) leftOut.push({ name, reason: "went down or became ineligible" });
     else problems.push({ name, reason: await clientReason(context, progress, isUpdateHeld) });
   }
   for (const { group, allocation } of missingTasks) {
@@ -53,28 +53,32 @@ async function clientReason(
     return `Its volume is not ready: ${supply.problems.get(client.id) ?? "the client does not report it"}.`;
   if (stage === "program")
     return (
-      `It lacks the program: ${supply.problems.get(client.id) ?? "the upload has not begun"}. ` +
-      "Without `nomad alloc exec`, use --url."
+      `The program has not been uploaded: ${supply.problems.get(client.id) ?? "the upload has not started"}. ` +
+      "If `nomad alloc exec` is not available, use --url."
     );
   if (allocation === undefined) {
     if (!state.runsEarlierVersion) return placementReason(context, SIDECAR_JOB);
-    return `It still runs the previous version${isUpdateHeld ? ", because the update stops at an unhealthy sidecar" : ""}.`;
+    return (
+      "The client is still running the previous " +
+      `version${isUpdateHeld ? ", because an unhealthy sidecar is blocking the update" : ""}.`
+    );
   }
   if (state.phase === "verifying" || state.phase === "unpacking")
-    return taskReason(context, allocation, "It has not finished unpacking the program");
+    return taskReason(context, allocation, "The task has not finished unpacking the program");
   if (view?.trust === "unlisted")
     return `Its key is not on your allow-list. To add the key, run \`hypercore trust allow ${view.name}\`.`;
   if (view?.trust === "pin-conflict")
     return (
-      `Its name is pinned to another key. If the node was rebuilt, run \`nomad alloc exec ${allocation.id.slice(0, 8)} ` +
+      "A different key is pinned for this node name. " +
+      `If the node was rebuilt, run \`nomad alloc exec ${allocation.id.slice(0, 8)} ` +
       `/local/hypercore identity show\`, and then \`hypercore trust allow ${view.name}=KEY\`.`
     );
   if (stage === "pin" && view?.detail !== undefined) return `Its beacon is not trusted: ${view.detail}`;
   if (stage !== "rank")
-    return taskReason(context, allocation, stage === "nomad" ? "Its sidecar cannot read Nomad" : undefined);
+    return taskReason(context, allocation, stage === "nomad" ? "The sidecar cannot read from Nomad" : undefined);
   return state.ranks?.length === 0
-    ? "It has no rank. `hypercore policy list` and the controllers' logs can say why."
-    : "Its rank is 5 or borrowed, because it has no measurements. " +
+    ? "The client has no rank. To find out why, check `hypercore policy list` and the controllers' logs."
+    : "The client has no network measurements, so it has only rank 5 or a temporary rank borrowed from other clients. " +
         `Open UDP port ${plan.listeners.ports["probe"] ?? 8_862} between the clients.`;
 }
 
@@ -87,14 +91,14 @@ async function taskReason(
   const log = `\`nomad alloc logs -stderr ${allocation.id.slice(0, 8)}\``;
   if (problem === undefined) {
     if (!supply.hasProgram(allocation.clientId) && supply.problems.has(allocation.clientId))
-      return "The task waits for the program.";
-    return `${what}. See ${log}. If the client is only slow, raise --timeout.`;
+      return "The task is waiting for the program to be uploaded.";
+    return `${what}. See ${log}. If the client is just slow, increase --timeout.`;
   }
   return `${what}: ${problem}. ${consulAdvice(plan, problem) ?? `See ${log}.`}`;
 }
 
 async function placementReason({ connections }: Context, jobId: string): Promise<string> {
   const exhausted = [...new Set(await connections.nomad.exhaustedResources(jobId))];
-  const reason = exhausted.length === 0 ? "" : `, for lack of ${listText(exhausted)}`;
+  const reason = exhausted.length === 0 ? "" : `, because these resources are exhausted: ${listText(exhausted)}`;
   return `Nomad has not placed the task${reason}. See \`nomad job status ${jobId}\`.`;
 }

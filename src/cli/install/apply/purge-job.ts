@@ -17,7 +17,10 @@ export async function purgeJob(nomad: NomadAdmin, jobId: string, clock: Pick<Clo
     const running = (await nomad.taskAllocations(jobId)).find(({ hasEnded }) => !hasEnded);
     if (running === undefined) return nomad.stop(jobId, { purge: true });
     if (clock.monoMs() > deadlineMs)
-      throw new CommandError("timeout", `The allocation ${running.id} of ${jobId} still runs. Run the command again.`);
+      throw new CommandError(
+        "timeout",
+        `The allocation ${running.id} of ${jobId} is still running. Run the command again.`,
+      );
     await clock.sleep(POLL_INTERVAL_MS);
   }
 }

@@ -17,7 +17,8 @@ export async function storeSecrets(nomad: NomadAdmin, { tasks }: Plan, tokens: T
       const items = new Map([...stored].filter(([item]) => inUse.get(path)?.has(item)));
       for (const [name, item] of Object.entries(tasks[role].items)) {
         const content = contents.get(name);
-        if (content === undefined) throw new Error(`The plan has no content for the ${role}s' ${name}.`);
+        if (content === undefined)
+          throw new Error(`The install plan is missing the content of ${name} for the ${role} job.`);
         items.set(item, content);
       }
       return items;

@@ -122,8 +122,8 @@ export class Supply {
     }
     if (reportedId !== undefined && reportedId !== listed.id) return "forgotten";
     if (listed.state === "unavailable") {
-      const advice = `If the client has lost it, run \`nomad volume delete -type host ${listed.id}\``;
-      this.problems.set(id, `the client does not report ${name}. ${advice}`);
+      const advice = `If the volume no longer exists on the client, run \`nomad volume delete -type host ${listed.id}\``;
+      this.problems.set(id, `the client does not report the volume ${name}. ${advice}`);
     }
     return listed.state === "ready" ? "ready" : "pending";
   }

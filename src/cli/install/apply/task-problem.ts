@@ -25,7 +25,10 @@ const ROUTINE_EVENTS = new Set([
   "Waiting for shutdown delay",
 ]);
 
-/** A task cannot become healthy without these dependencies. Others, such as a webhook, do not hold it up. */
+/**
+ * A task cannot become healthy without these dependencies. Others, such as a webhook, do not hold it up. The names are
+ * data: they are read from the logs of old and new tasks, so they must not be reworded.
+ */
 const REQUIRED_DEPENDENCIES = /^(consul|consul leader|joining the cluster|publishing (?!event).*|controller's agents)$/;
 const SHELL_ERROR = /not found|No such file|No space left|denied|error while loading|FAILED|^gzip:/;
 

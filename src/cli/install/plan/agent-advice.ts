@@ -7,7 +7,8 @@ import type { Plan } from "./plan.js";
 export function execAdvice({ clients }: Plan): string[] {
   if (!clients.leftOut.some(({ reason }) => reason === LACKS_EXEC)) return [];
   return [
-    'Add exec to the option "driver.allowlist" of each such client, or remove it from "driver.denylist", and restart Nomad. ' +
+    'On each of these clients, add exec to the "driver.allowlist" option, ' +
+      'or remove it from "driver.denylist", and restart Nomad. ' +
       "The driver needs Linux, and Nomad must run as root. Otherwise use the Debian package: see docs/how-to/install.md.",
   ];
 }
@@ -19,13 +20,15 @@ export function loopbackRisks(plan: Plan): string[] {
   const hosts = plan.survey.consulAgent[url.protocol === "https:" ? "httpsHosts" : "httpHosts"];
   if (hosts.length === 0 || hosts.some((host) => isLoopback(host) || host === "0.0.0.0" || host === "::")) return [];
   return [
-    `The sidecars will call ${url.origin}, but your Consul agent listens only on ${listText(hosts)}. ${hostAddressAdvice(url)}`,
+    `The sidecars will connect to ${url.origin}, but your Consul agent listens only on ${listText(hosts)}. ` +
+      `${hostAddressAdvice(url)}`,
   ];
 }
 
 /** Returns undefined unless a task's problem is its connection to Consul. */
 export function consulAdvice(plan: Plan, problem: string): string | undefined {
   const address = plan.choices.settings["CONSUL_HTTP_ADDR"] ?? "";
+  // This text is data: tasks of earlier releases log it too (see agents/http.ts).
   if (!problem.includes("cannot reach Consul") && (address === "" || !problem.includes(address))) return undefined;
   const url = loopbackUrl(plan);
   if (url === undefined || !problem.includes("ECONNREFUSED"))
@@ -44,7 +47,7 @@ function hostAddressAdvice({ protocol, port }: URL): string {
   const address = `${protocol}//\${attr.unique.network.ip-address}${port && `:${port}`}`;
   const serverName =
     protocol === "https:"
-      ? " If their certificates lack that address, also add --set consul-tls-server-name=localhost."
+      ? " If the agents' certificates do not include that address, also add --set consul-tls-server-name=localhost."
       : "";
   return `If the clients' Consul agents do not listen on loopback, run the command with --client-consul-addr '${address}'.${serverName}`;
 }

@@ -76,7 +76,7 @@ export function applyRequest(
 
 function clientIds(wanted: string, { clients }: Survey): string[] {
   const found = clients.filter(({ id, name }) => name === wanted || (wanted.length >= 8 && id.startsWith(wanted)));
-  if (found.length === 0) throw new UsageError(`--exclude: Nomad has no client ${wanted}.`);
+  if (found.length === 0) throw new UsageError(`--exclude: no Nomad client has the name or ID ${wanted}.`);
   return found.map(({ id }) => id);
 }
 

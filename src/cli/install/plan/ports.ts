@@ -33,7 +33,7 @@ function conflictOnClients({ survey, clients: { wanted } }: Plan, port: number):
     .map(({ name }) => `${name} (reserved)`);
 
   const taken = [...used, ...reserved];
-  return taken.length === 0 ? undefined : `Port ${port} is taken on ${someNames(taken)}.`;
+  return taken.length === 0 ? undefined : `Port ${port} is already in use on ${someNames(taken)}.`;
 }
 
 function conflictWithJobs(plan: Plan, port: number): string | undefined {

@@ -48,8 +48,10 @@ export function programRefusals({ survey, release }: Plan, uploads: readonly Omi
   );
   if (!replacesProgram || !runsUploadOf(survey, release)) return [];
   return [
-    `The download of Node.js has failed, and this machine's Node.js would replace the program of release ${release} on the clients. ` +
-      "Let npm reach its registry, or run the command of the unpacked tarball, which contains Node.js.",
+    "Node.js could not be downloaded. Using this machine's Node.js instead would " +
+      `change the build of release ${release} that the clients already run. ` +
+      "Make sure that npm can reach its registry, " +
+      "or run `hypercore` from the unpacked release tarball, which includes Node.js.",
   ];
 }
 
@@ -71,8 +73,8 @@ function* secondInstallRefusals({ survey, clients, takeover }: Plan): Generator<
       .filter((volume) => volume.namespace === namespace)
       .map(({ name, clientId }) => `${name} on ${names.get(clientId)}`);
     yield (
-      `An earlier install has kept volumes in the namespace ${namespace}: ${someNames(volumes.sort())}. ` +
-      `To continue with the nodes' keys, set NOMAD_NAMESPACE to ${namespace}. ` +
+      `An earlier install left volumes in the namespace ${namespace}: ${someNames(volumes.sort())}. ` +
+      `To reuse the nodes' keys, set NOMAD_NAMESPACE to ${namespace}. ` +
       "To delete the keys and all of IBRL's data, run `hypercore uninstall --purge` in that namespace."
     );
   }
@@ -81,12 +83,16 @@ function* secondInstallRefusals({ survey, clients, takeover }: Plan): Generator<
 function* releaseRefusals({ survey, release, choices }: Plan, { mayDowngrade }: InstallRequest): Generator<string> {
   const installed = installedRelease(survey);
   if (installed !== undefined && isOlderRelease(release, installed) && mayDowngrade !== true)
-    yield `The cluster has release ${installed}, and this command is ${release}. Update the command, or add --downgrade.`;
+    yield (
+      `The cluster runs release ${installed}, but this command is the older release ${release}. ` +
+      "Update the command, or add --downgrade."
+    );
   for (const download of choices.downloads)
     if (download.release !== release)
       yield (
-        `${download.url} is not a tarball of this version: it has ${download.release}, and this command is ${release}. ` +
-        "Give the matching tarball with --url, or add --upload."
+        `${download.url} is not a tarball of this version: it contains release ${download.release}, ` +
+        `but this command is release ${release}. ` +
+        "Pass the matching tarball with --url, or add --upload."
       );
 }
 
@@ -100,7 +106,7 @@ function* memoryRefusals({ survey, clients, choices: { sidecarMemoryMb } }: Plan
   if (survey.ownsSidecarJob && full.length > 0)
     yield (
       `A sidecar with ${sidecarMemoryMb} MB does not fit on ${someNames(full.map(({ name }) => name))}. ` +
-      "Free some memory there, or give a smaller --sidecar-memory."
+      "Free up memory there, or reduce --sidecar-memory."
     );
 }
 
@@ -108,33 +114,34 @@ function* sizeRefusals({ tasks }: Plan): Generator<string> {
   const task = Object.values(tasks).find(({ sizeBytes }) => sizeBytes > MAX_VARIABLE_BYTES);
   if (task === undefined) return;
   const sizes = [...task.files].map(
-    ([file, content]) => `${settingOfFile(file)} has ${Buffer.byteLength(content)} bytes`,
+    ([file, content]) => `${settingOfFile(file)} is ${Buffer.byteLength(content)} bytes`,
   );
   yield (
     `The old and new files need ${task.sizeBytes} bytes together, but a Nomad variable holds only ${MAX_VARIABLE_BYTES}. ` +
     `Of the new files, ${listText(sizes)}. Change one file per run, or use smaller files. ` +
-    "For example, give only Consul's own CA with --client-consul-ca."
+    "For example, pass only Consul's own CA with --client-consul-ca."
   );
 }
 
 function* clusterRefusals({ survey, choices, nomadVersion }: Plan): Generator<string> {
   if (!nomadHas("nodePools", nomadVersion))
-    yield `The install needs Nomad ${NOMAD_SINCE.nodePools}, and this cluster has ${nomadVersion}.`;
+    yield `The install requires Nomad ${NOMAD_SINCE.nodePools} or later, but this cluster runs ${nomadVersion}.`;
   const versions = [...survey.serverVersions, ...survey.clients.map(({ version }) => version)];
   if (choices.pool === "all" && versions.some(hasAllPoolsBug))
     yield "On Nomad 2.0.1, a job in all node pools blocks the updates of every job. Upgrade Nomad, or add --node-pool.";
   for (const namespace of [survey.namespace, ...choices.followNamespaces])
-    if (!survey.namespaces.includes(namespace)) yield `Nomad has no namespace ${namespace}.`;
+    if (!survey.namespaces.includes(namespace)) yield `The Nomad namespace ${namespace} does not exist.`;
   if (survey.controllerJob?.isStopped === false && !survey.ownsControllerJob)
     yield `The job ${CONTROLLER_JOB} belongs to another install. Stop it first.`;
   const isHttps = choices.settings["CONSUL_HTTP_ADDR"]?.startsWith("https:") === true;
   if (isHttps && survey.consulAgent.wantsClientCertificate && !("CONSUL_CLIENT_CERT" in choices.settings))
     yield (
-      "Consul asks for a client certificate. Give one for the sidecars with --client-consul-cert and " +
-      "--client-consul-key. If your clients' agents ask for none, give their plain address with --client-consul-addr."
+      "Consul requires a client certificate. Provide one for the sidecars with --client-consul-cert and " +
+      "--client-consul-key. If the clients' Consul agents do not require one, " +
+      "pass their HTTP address with --client-consul-addr."
     );
   if (choices.mayCreateVolumes && choices.downloads.length === 0)
-    yield "--create-volumes needs --url, because a new client cannot get an uploaded program by itself.";
+    yield "--create-volumes needs --url, because new clients must be able to download the program on their own.";
 }
 
 function* clientRefusals(plan: Plan): Generator<string> {
@@ -153,8 +160,10 @@ function* placementRefusals({ survey, choices, parsed, endsPlacement }: Plan): G
   const theirs = policiesOfOtherLeader(survey);
   if (theirs === undefined || isSameList(ours, theirs)) return;
   yield (
-    `The placers on ${someNames(survey.otherPlacers)} rank by ${listText(theirs) || "no policy"}, and each leader ` +
-    "removes the ranks that it does not list. Give their list with --nomad-policies, or add --no-placement."
+    `The placers on ${someNames(survey.otherPlacers)} (sidecars with --enable-placement) ` +
+    `rank clients by ${listText(theirs) || "no policy"}. Whichever becomes the leader ` +
+    "removes the ranks of all policies that are not in its own list. " +
+    "Pass the same policies with --nomad-policies, or add --no-placement."
   );
 }
 
@@ -176,8 +185,8 @@ function isSameList(...lists: [readonly string[], readonly string[]]): boolean {
 export function spawnedWorkloadRefusal({ spawnedWorkloads, otherPlacers }: Survey): string[] {
   if (spawnedWorkloads.length === 0 || otherPlacers.length > 0) return [];
   return [
-    `Workloads from \`cluster spawn\` would lose their failover: ${someNames(spawnedWorkloads)}. ` +
-      "First stop each with `nomad job stop`.",
+    `Workloads from \`cluster spawn\` would no longer fail over: ${someNames(spawnedWorkloads)}. ` +
+      "Stop them first with `nomad job stop`.",
   ];
 }
 
@@ -190,9 +199,15 @@ function* takeoverRefusals(
   for (const { text, variable = "" } of takeover.obstacles) if (!changed.has(variable)) yield text;
   if (takeover.choices.hasPlacement) yield* spawnedWorkloadRefusal(survey);
   if (takeover.choices.hasPlacement && unservedNamespaces.length > 0 && request.choices.followNamespaces === undefined)
-    yield `Its placers may be moving jobs in ${listText(unservedNamespaces)}. Give --follow-namespace with each that may still follow.`;
+    yield (
+      `The existing job may be moving other jobs in ${listText(unservedNamespaces)}. ` +
+      "Add --follow-namespace for each namespace in which IBRL should keep moving jobs."
+    );
   if (takeover.servedNewClients && request.choices.downloads === undefined)
-    yield "Its new clients join unattended. To keep that, give this version's tarball with --url. Otherwise add --upload.";
+    yield (
+      "With the existing job, new clients get a sidecar automatically. " +
+      "To keep this behavior, pass this release's tarball with --url. Otherwise add --upload."
+    );
   const running = new Set(survey.allocations.filter(({ hasEnded }) => !hasEnded).map(({ clientId }) => clientId));
   for (const client of survey.clients.filter(({ id }) => running.has(id))) {
     const reason = reasonIncapable(client, survey.datacenter, choices);

@@ -132,9 +132,10 @@ function plainValue(variable: string, value: string): string {
     throw refuse("cannot be a socket, because the tasks do not see the host's sockets");
   const hasProxyPassword = /_proxy$/i.test(variable) && value.includes("@");
   if (spec?.secret === true || hasProxyPassword || /\/\/[^/]*@/.test(value))
-    throw refuse("cannot have a token or password, because every reader of the job sees the settings");
-  if (spec?.kind === "path") throw refuse("names a file or directory on each host, which the job cannot see");
-  if (spec !== undefined && FIXED_SETTINGS.has(spec.name)) throw refuse("is chosen by the install");
+    throw refuse("must not contain a token or password, because anyone who can read the job can see its settings");
+  if (spec?.kind === "path") throw refuse("is a path on the host, which the job's tasks cannot access");
+  if (spec !== undefined && FIXED_SETTINGS.has(spec.name))
+    throw refuse("is managed by the install and cannot be changed");
   return spec?.name === "operator-key" ? [...readOperatorKeys([value])].join(",") : value;
 }
 
@@ -148,14 +149,20 @@ function readSettingFile(name: string, item: string, path: string): string {
   if (item.endsWith("_key")) return readPemFile(name, path, "private key").toString();
   const content = readFileUpTo(path, MAX_FILE_BYTES, name);
   if (isUtf8(content) && content.length > 0) return content.toString();
-  throw new SettingsError(name, `${path} must be a text, because a Nomad variable carries it to the clients`);
+  throw new SettingsError(
+    name,
+    `${path} must be a non-empty text file, because it is sent to the clients in a Nomad variable`,
+  );
 }
 
 /** Parses the settings as a sidecar does at its start. Throws SettingsError or BindError, which name the flag. */
 export function parseSettings(settings: Settings, files: Files) {
   const missing = Object.entries(FILE_ITEMS).find(([, item]) => itemsOf(settings).includes(item) && !files.has(item));
   if (missing !== undefined)
-    throw new SettingsError(nameOf(missing[0]), "its file is not stored in Nomad. Give it again");
+    throw new SettingsError(
+      nameOf(missing[0]),
+      "the file for this setting is no longer stored in Nomad. Pass the file again",
+    );
   const known = Object.entries(settings).flatMap(([variable, value]): [string, string][] => {
     if (variable.endsWith("_ADDR")) return [[variable, value.replace(INTERPOLATION, "127.0.0.1")]];
     return value.search(INTERPOLATION) >= 0 || variable === "IBRL_NOTIFY_URL_FILE" ? [] : [[variable, value]];
@@ -181,7 +188,7 @@ export function parseSettings(settings: Settings, files: Files) {
   for (const owner of ["consul", "nomad", "tls", "beacon"]) {
     const [cert, key] = [`${owner}_cert`, `${owner}_key`].map((item) => files.get(item));
     if (itemsOf(settings).includes(`${owner}_key`))
-      rethrowAsSettingsError(`${owner}_key`, "is not the key of its certificate", () =>
+      rethrowAsSettingsError(`${owner}_key`, "does not match its certificate", () =>
         createSecureContext({ cert, key }),
       );
   }
@@ -225,7 +232,7 @@ export function listenersOf(
     ...(healthBind !== undefined && { health: healthBind.port }),
   };
   if (new Set(Object.values(ports)).size < Object.keys(ports).length || Object.values(ports).includes(0))
-    throw new SettingsError("ports", `each needs a number of its own, but they are ${Object.values(ports).join(", ")}`);
+    throw new SettingsError("ports", `must all be different and not 0, but are ${Object.values(ports).join(", ")}`);
   const { host } = healthBind ?? httpBind;
   const interpolated =
     healthBind === undefined ? settings["IBRL_HTTP_BIND_ADDR"]?.match(INTERPOLATION)?.[0] : undefined;

@@ -28,10 +28,11 @@ export async function staleSidecarRefusals(
   if (stale.size === 0) return [];
   const names = someNames(clients.filter(({ id }) => stale.has(id)).map(({ name }) => name));
   return [
-    `Nomad's servers list a sidecar as running that has ended on ${names}, as after a restore of Nomad. ` +
-      "A new sidecar would collide with its ports, and Nomad would then place no job there. " +
-      "Let the clients forget their ended allocations:",
+    `A sidecar has stopped on ${names}, but the Nomad servers still list it as running. ` +
+      "This can happen after a snapshot restore. " +
+      "A new sidecar would cause a port collision, and Nomad could then no longer place any job there. " +
+      "Garbage-collect the stopped allocations on the clients:",
     "  nomad node status -quiet | xargs -I ID nomad operator api -X PUT '/v1/client/gc?node_id=ID'",
-    "Then restart the Nomad agent on each named client, and run `hypercore install` again.",
+    "Then restart the Nomad agent on each affected client, and run `hypercore install` again.",
   ];
 }

@@ -51,7 +51,9 @@ export function readTakeover(
       .filter(([variable]) => !isPlacementSetting(variable))
       .map(([variable]) => ({
         variable,
-        text: `Only its placers have ${variable}. Use --set ${nameOf(variable)}=VALUE for all nodes, or with no value to drop it.`,
+        text:
+          `${variable} is set only in the job's placer group. ` +
+          `Add --set ${nameOf(variable)}=VALUE to set it on all nodes, or leave VALUE empty to remove it.`,
       })),
   ];
   if (survey.consulHasAcls && !hasSharedToken && sidecar?.env.get("CONSUL_HTTP_TOKEN_FILE"))
@@ -91,7 +93,7 @@ function settingsOf(env: ReadonlyMap<string, string>, items: Files): Settings {
 }
 
 function taskObstacles(task: Task | undefined): string[] {
-  if (task?.driver !== "exec") return ["It does not run the sidecar with the driver exec."];
+  if (task?.driver !== "exec") return ["That job does not run the sidecar with the exec driver."];
   const differences = [
     ...(task.artifacts.length === 0 ? ["a package that is installed on the hosts"] : []),
     ...(task.user === "nobody" ? [] : [`the user ${task.user}, who owns the nodes' keys`]),
@@ -113,7 +115,7 @@ function hostFileObstacles(settings: Settings): Takeover["obstacles"] {
     .filter(namesHostFile)
     .map(([variable, value]) => {
       const canBeCopied = variable in FILE_ITEMS || variable === "IBRL_OPERATOR_KEYS";
-      const cure = canBeCopied ? ` Give one for all nodes with --set ${nameOf(variable)}=FILE.` : "";
-      return { variable, text: `It reads ${value} on each host.${cure}` };
+      const cure = canBeCopied ? ` To use the same file on all nodes, add --set ${nameOf(variable)}=FILE.` : "";
+      return { variable, text: `That job reads ${value} from each host.${cure}` };
     });
 }

@@ -17,7 +17,12 @@ export async function manualLeftovers(
     commands.push(...(await consulCommands(connections)), ...(await nomadCommands(connections)));
   return commands.length === 0
     ? []
-    : [{ what: "Variables, tokens and policies that were made by hand. If nothing else uses them", commands }];
+    : [
+        {
+          what: "Manually created variables, tokens and policies were not deleted. If nothing else uses them",
+          commands,
+        },
+      ];
 }
 
 async function consulCommands({ consulAdmin, consulHasAcls }: Connections): Promise<string[]> {

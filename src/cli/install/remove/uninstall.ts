@@ -39,7 +39,8 @@ export async function planRemoval(connections: Connections, purges: boolean): Pr
   if (survey.sidecarJob !== undefined && !survey.ownsSidecarJob && (record === undefined || purges))
     throw new CommandError(
       "not-ours",
-      `\`hypercore install\` did not submit the job ${SIDECAR_JOB}. docs/how-to/run-the-job-file.md says how to remove it.`,
+      `\`hypercore install\` did not submit the job ${SIDECAR_JOB}. ` +
+        "To remove that job, see docs/how-to/run-the-job-file.md.",
     );
   if (record === undefined) return undefined;
   // If the operator has gone back to the old job file, its placers own the ranks and the workloads.
@@ -51,11 +52,15 @@ export async function planRemoval(connections: Connections, purges: boolean): Pr
     ...(endsRanks ? spawnedWorkloadRefusal(survey) : []),
     ...(purges && otherSidecars.length > 0
       ? [
-          `--purge would delete the data of the sidecars that still run on ${someNames(otherSidecars)}. Stop them first.`,
+          `--purge would delete the data of the sidecars that are still running on ${someNames(otherSidecars)}. ` +
+            "Stop them first.",
         ]
       : []),
     ...(othersFailed.length > 0
-      ? [`Removing the ranks would spread the failed update of ${someNames(othersFailed)}. Revert that job first.`]
+      ? [
+          "Removing the ranks changes client metadata, which would make Nomad roll out the " +
+            `failed update of ${someNames(othersFailed)} to more clients. Revert that job first.`,
+        ]
       : []),
   ];
   refuseFor(refusals);
@@ -97,7 +102,9 @@ async function removeVolumes(volumes: NomadVolumes, purges: boolean): Promise<Le
     if (failed.length > 0)
       commands.push(...(await volumes.named(name)).map(({ id }) => `nomad volume delete -type host ${id}`));
   }
-  return commands.length === 0 ? [] : [{ what: "Volumes on clients that are down. If they return", commands }];
+  return commands.length === 0
+    ? []
+    : [{ what: "Some clients are down and still have volumes. When they are back", commands }];
 }
 
 /** A federation server's data is not the install's. */

@@ -55,7 +55,8 @@ function* fileChanges({ survey, takeover, tasks, choices }: Plan): Generator<str
     const sentences = [
       `The file ${settingOfFile(file)} is ${verb}.`,
       isAutomatic &&
-        "The new file has the CAs of this workstation's CONSUL_CACERT and of auto_encrypt. To use others, add --client-consul-ca.",
+        "The new file contains the CA certificates from this workstation's CONSUL_CACERT and from auto_encrypt. " +
+          "To use others, add --client-consul-ca.",
       certificatesOnlyIn(current, old, "Added"),
       certificatesOnlyIn(old, current, "Removed"),
     ];

@@ -23,8 +23,9 @@ export function memoryLines({ survey, clients, choices }: Plan): string[] {
   const recommendedMb = INITIAL_CHOICES.sidecarMemoryMb + steps * MEMORY_STEPS.mb;
   if (choices.sidecarMemoryMb >= recommendedMb) return [];
   return [
-    `For ${pluralize(nodes, "node")}, we recommend --sidecar-memory ${recommendedMb}. Any sidecar can become the writer of ` +
-      `the incidents, which reads all nodes, and may need more than ${choices.sidecarMemoryMb} MB.`,
+    `For ${pluralize(nodes, "node")}, we recommend --sidecar-memory ${recommendedMb}. ` +
+      "Any sidecar can be elected to record " +
+      `incidents. That sidecar reads the data of all nodes, and may need more than ${choices.sidecarMemoryMb} MB.`,
   ];
 }
 

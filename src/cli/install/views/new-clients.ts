@@ -12,7 +12,7 @@ export function newClientLines(plan: Plan) {
     ...obstacleLines(plan),
     plan.rebootsNeedInstall &&
       `With ACLs and Nomad before ${NOMAD_SINCE.evaluateJobPermission}, ` +
-        "a client that returns after being down needs another `hypercore install`.",
+        "you must run `hypercore install` again when a client comes back after being down.",
     trustText(plan),
   ];
 }
@@ -20,12 +20,15 @@ export function newClientLines(plan: Plan) {
 function joinText({ choices, newClientsJoin, newClientsNeedVolume }: Plan): string {
   const volume = `the empty host volume ${STATE_VOLUME}`;
   if (newClientsJoin)
-    return `New clients join unattended${newClientsNeedVolume ? ` if their machine image has ${volume}` : ""}.`;
+    return `New clients get a sidecar automatically${newClientsNeedVolume ? ` if their machine image has ${volume}` : ""}.`;
   const steps = [
     ...(choices.downloads.length === 0 ? ["add --url"] : []),
     ...(newClientsNeedVolume ? [`put ${volume} into your machine image`] : []),
   ];
-  return `A new client needs another \`hypercore install\`, unless you ${listText(steps)}. See docs/how-to/use-an-autoscaler.md.`;
+  return (
+    "You must run `hypercore install` again after adding a client, " +
+    `unless you ${listText(steps)}. See docs/how-to/use-an-autoscaler.md.`
+  );
 }
 
 function createVolumesText({ newClientsNeedVolume, clients, nomadVersion }: Plan): string | false {
@@ -33,14 +36,15 @@ function createVolumesText({ newClientsNeedVolume, clients, nomadVersion }: Plan
     return false;
   const risk = nomadHas("safeVolumeCreation", nomadVersion)
     ? ""
-    : `, but before Nomad ${NOMAD_SINCE.safeVolumeCreation} its permission can give root on every client (CVE-2026-7474)`;
+    : `, but before Nomad ${NOMAD_SINCE.safeVolumeCreation} the permission ` +
+      "that it needs can be used to gain root on every client (CVE-2026-7474)";
   return `--create-volumes makes that volume unnecessary${risk}.`;
 }
 
 function prerequisitesText({ choices, listeners, survey }: Plan): string {
   const { probe } = listeners.ports;
   const needs = [
-    "the driver exec",
+    "the exec driver",
     `a Consul agent in ${survey.datacenter}`,
     ...(choices.downloads.length > 0 ? ["access to the URL"] : []),
     ...(probe === undefined ? [] : [`UDP port ${probe} open to the other clients`]),
@@ -52,18 +56,20 @@ function obstacleLines({ knownObstacles }: Plan): string[] {
   if (knownObstacles.length === 0) return [];
   return [
     ...knownObstacles.map(
-      ({ pool, reason }) => `From now on, IBRL does not report a client in the node pool ${pool} that ${reason}.`,
+      ({ pool, reason }) => `From now on, IBRL will not warn about a client in the node pool ${pool} that ${reason}.`,
     ),
-    "To have such clients reported again, repeat the install when their pool has only working clients.",
+    "To get these warnings again, rerun the install once all clients in that pool can run a sidecar.",
   ];
 }
 
 function trustText({ parsed: { trustMode, allowNameReuse } }: Plan): string | false {
   if (trustMode === "open") return false;
-  if (trustMode === "allow-list") return "The key of each new client needs `hypercore trust allow`.";
+  if (trustMode === "allow-list") return "You must approve each new client's key with `hypercore trust allow`.";
   return allowNameReuse
-    ? "A new machine can take a departed machine's name without your approval. Anyone who can write both that node and " +
-        "IBRL's records in Consul can therefore take a name too. To approve such machines yourself, add --set allow-name-reuse=false."
-    : "A new machine with a departed machine's name needs `hypercore trust allow`. " +
-        "To let today's clients pass on their names, add --set allow-name-reuse=true. SECURITY.md describes the risks.";
+    ? "A new machine can reuse the node name of a removed machine without your approval. " +
+        "So can anyone with write access to both that node and " +
+        "IBRL's records in Consul. To approve such machines yourself, add --set allow-name-reuse=false."
+    : "If a new machine reuses the node name of a removed machine, you must approve it with `hypercore trust allow`. " +
+        "To allow the names of the current clients to be reused without approval, " +
+        "add --set allow-name-reuse=true. SECURITY.md describes the risks.";
 }

@@ -26,14 +26,14 @@ const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
 };
 
 const REVERT_TEXTS: Readonly<Record<RevertResult, string>> = {
-  all: "The command has reverted the jobs and your stored choices to the version that works.",
+  all: "The jobs and your saved install options were reverted to the last working version.",
   sidecars:
-    `The command has reverted the job ${SIDECAR_JOB}, but Nomad no longer has the earlier controllers or choices. ` +
+    `The job ${SIDECAR_JOB} was reverted, but Nomad no longer has the previous controller job or install options. ` +
     "The next run uses the new values again, unless you change them.",
   "no-working-version": "Nothing was reverted, because Nomad has no version of this install with a healthy sidecar.",
   "files-deleted":
     "Nothing was reverted, because the files of the healthy sidecars are no longer in their Nomad variable.",
-  overtaken: "Nothing was reverted, because another run of the command has begun.",
+  overtaken: "Nothing was reverted, because another `hypercore install` has started.",
 };
 
 export function progressText(stages: readonly Stage[]): string {
@@ -69,17 +69,19 @@ export function adviceText(plan: Plan, canSpread: boolean, revert: Revert | unde
 
 function repairLines({ result, problems }: Revert): string[] {
   return [
-    problems.length === 0 ? "The sidecars are healthy again." : "These have not recovered:",
+    problems.length === 0 ? "The sidecars are healthy again." : "The following have not recovered:",
     ...problemLines(problems),
-    "Wait two minutes before the next run, because a rank that changes meanwhile could spread another bad update.",
-    `Fix the cause, and run \`hypercore install\` again${result === "all" ? " with all flags of your change" : ""}.`,
+    "Wait two minutes before you retry. Ranks may still change during that time, " +
+      "which could make Nomad roll out another bad update to more clients.",
+    "Fix the cause, and run `hypercore install` " +
+      `again${result === "all" ? " with all the flags for your change" : ""}.`,
   ];
 }
 
 function unrevertedLines(plan: Plan, canSpread: boolean): string[] {
   return [
-    canSpread && "Nomad does not stop this update, so the update can reach every client.",
-    "The jobs stay registered and keep trying.",
+    canSpread && "Nomad will not stop this update, so it may be rolled out to every client.",
+    "The jobs remain registered, and Nomad keeps trying to run them.",
     "Fix the cause, and run `hypercore install` again.",
     plan.survey.sidecarJob !== undefined && wayBackText(plan),
     "To remove the jobs, run `hypercore uninstall`.",
@@ -87,11 +89,11 @@ function unrevertedLines(plan: Plan, canSpread: boolean): string[] {
 }
 
 export function wayBackText({ survey, release, takeover }: Plan): string {
-  if (takeover !== undefined) return "To go back, run your old job file again.";
+  if (takeover !== undefined) return "To roll back, run your old job file again.";
   const installed = installedRelease(survey) ?? release;
-  if (installed === release) return "To go back, run `hypercore install` with the previous values.";
+  if (installed === release) return "To roll back, run `hypercore install` with the previous values.";
   const flag = installed === FIRST_RELEASE ? "" : " --downgrade";
-  return `To go back, run \`hypercore install${flag}\` of release ${installed} with the previous values.`;
+  return `To roll back, run \`hypercore install${flag}\` from release ${installed} with the previous values.`;
 }
 
 export function leftoversText(leftovers: readonly Leftover[]): string {
@@ -116,18 +118,20 @@ export function removalText({ survey, record, purges, endsRanks, steeredJobs }: 
         jobs.length > 0 && `The jobs ${listText(jobs)}.`,
         `The tokens, policies, variables and uploaded programs of the install ${record.id}.`,
         endsRanks && "All ranks. Clients that IBRL has made ineligible become eligible.",
-        purges && `For good, the ${data}.`,
+        purges && `The ${data}. This cannot be undone.`,
       ],
       Keeps: [
-        !purges && `The ${data}. --purge deletes them, and the variable ${RECORD_VARIABLE}.`,
+        !purges && `The ${data}. Add --purge to delete these and the variable ${RECORD_VARIABLE}.`,
         !purges &&
           isSticky &&
-          "The keys have no volume, so they are lost all the same. Use --purge before you install again.",
-        "Your operator key, and everything that was made by hand.",
+          "The nodes' keys are not on a volume, so they will be lost even without --purge. " +
+            "Uninstall with --purge before you install again.",
+        "Your operator key, and everything that you created manually.",
       ],
       Affects: [
         steered.length > 0 &&
-          `These jobs name ranks, and are not steered any more: ${someNames(steered)}. Remove a constraint on a rank first.`,
+          `These jobs use IBRL's ranks, which will no longer affect their placement: ${someNames(steered)}. ` +
+            "If a job has a constraint on a rank, remove the constraint first.",
       ],
     },
     columns,

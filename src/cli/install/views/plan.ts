@@ -127,19 +127,21 @@ function programLines(
 ) {
   const source =
     downloads.length === 0
-      ? "This version is uploaded to each client that lacks it."
+      ? "This version will be uploaded to each client that does not have it yet."
       : `Each new allocation downloads ${listText(downloads.map(({ url }) => url))}, so that address must stay available.`;
   return [
-    isNewProgram && "This program differs from the program that runs now.",
+    isNewProgram && "This build differs from the one that is currently running.",
     nodeJsDownloads.length > 0 &&
       `The command will download Node.js ${NODE_JS.version} for ${listText(nodeJsDownloads)} ` +
         "from the npm registry, and verify its checksum. " +
         (runsUploadOf(survey, release)
-          ? "If the download fails, the command continues only if this machine's Node.js gives the program that runs now."
+          ? "If the download fails, the install continues only if this machine's " +
+            "Node.js is identical to the one that the clients already run."
           : "If the download fails, the clients get this machine's Node.js, provided that they can run it."),
     source,
     downloads.some(({ url }) => /^s3:\/\/[^./:]+\//i.test(url)) &&
-      "Nomad takes the name after s3:// for a host. If it is a bucket, use s3::https://BUCKET.s3.REGION.amazonaws.com/FILE.",
+      "Nomad treats the name after s3:// as a host name. " +
+        "If it is a bucket name, use s3::https://BUCKET.s3.REGION.amazonaws.com/FILE.",
   ];
 }
 
@@ -164,11 +166,14 @@ function zoneLines({ survey, choices, parsed, clients }: Plan): string[] {
   const datacenters = [...new Set(clients.wanted.map(({ datacenter }) => datacenter))].sort();
   if (datacenters.length > 1)
     return [
-      `No client has a zone. If the Nomad datacenters ${someNames(datacenters)} are separate places, ` +
-        `add --zone-from-datacenter. Without it, no message names a lost zone${hasPrices ? ", and the zones' prices do not apply" : ""}.`,
+      `No client has a zone. If the Nomad datacenters ${someNames(datacenters)} are separate locations, ` +
+        "add --zone-from-datacenter. Otherwise, IBRL cannot report an outage as " +
+        `the loss of a zone${hasPrices ? ", and zone prices do not apply" : ""}.`,
     ];
   return hasPrices
-    ? ["Zones have prices, but no client has a zone. If your Nomad datacenters are zones, add --zone-from-datacenter."]
+    ? [
+        "Zone prices are set, but no client has a zone. If your Nomad datacenters are zones, add --zone-from-datacenter.",
+      ]
     : [];
 }
 
@@ -192,7 +197,8 @@ function accessLines({ survey, choices, parsed, controllers, volumeTask, unserve
         "Nomad has no narrower permissions, so they can also drain any client, and run or stop any job " +
         `in the ${namespaces.length === 1 ? "namespace" : "namespaces"} ${listText(namespaces)}.`,
     unservedNamespaces.length > 0 &&
-      `Jobs in ${listText(unservedNamespaces)} ask to be moved, and stay unless you add --follow-namespace.`,
+      `Jobs in ${listText(unservedNamespaces)} have opted in to automatic moves, ` +
+        "but IBRL will not move them unless you add --follow-namespace.",
     volumeTask !== "none" &&
       `The helper task: read and evaluate the jobs in the namespace ${survey.namespace}` +
         (volumeTask === "creates" ? ", and create volumes." : "."),
@@ -210,13 +216,15 @@ function tokenRisks({ survey, tasks, controllers, volumeTask, nomadVersion }: Pl
       "All nodes share one Consul token, so each node can erase or replace the measurements and public keys of the others.",
     nomadHasAcls &&
       controllers > 0 &&
-      `Root on a controller's client, which Nomad chooses, and anyone with ${rights} in the namespace ${namespace} can obtain ` +
-        "the controllers' tokens. --no-placement installs without them.",
-    !nomadHasAcls && hasSecrets && "Nomad has no ACLs, so anyone who reaches its API can read the tokens and files.",
+      "The controllers' tokens are exposed to root on any client where Nomad places a controller, " +
+        `and to anyone with ${rights} in the namespace ${namespace}. ` +
+        "To install without controllers, add --no-placement.",
+    !nomadHasAcls && hasSecrets && "Nomad has no ACLs, so anyone who can reach its API can read the tokens and files.",
     nomadHasAcls &&
       volumeTask === "creates" &&
       !nomadHas("safeVolumeCreation", nomadVersion) &&
-      `Before Nomad ${NOMAD_SINCE.safeVolumeCreation}, the permission to create volumes can give root on every client (CVE-2026-7474).`,
+      `Before Nomad ${NOMAD_SINCE.safeVolumeCreation}, ` +
+        "the permission to create volumes can be used to gain root on every client (CVE-2026-7474).",
   ];
 }
 
@@ -224,8 +232,8 @@ function portRisks(plan: Plan): string[] {
   const { grpc, http } = plan.listeners.ports;
   return [
     ...portConflicts(plan).map(({ text }) => text),
-    `A later job with the static port ${grpc} or ${http} will conflict with the sidecars. ` +
-      "--grpc-port and --http-port move the sidecars' ports.",
+    `Any future job that uses the static port ${grpc} or ${http} will conflict with the sidecars. ` +
+      "To change the sidecars' ports, use --grpc-port and --http-port.",
   ];
 }
 
@@ -239,9 +247,10 @@ function interfaceRisks({ survey, clients }: Plan): string[] {
   const [first] = affected;
   if (first === undefined) return [];
   return [
-    `On ${someNames(affected.map(({ name }) => name))}, Nomad gives jobs another address than Consul's, such as ${first.example}. ` +
-      "IBRL does not measure a job's network if that is on another interface than Consul's, and can move jobs to a " +
-      "client on which that interface is broken.",
+    `On ${someNames(affected.map(({ name }) => name))}, ` +
+      `Nomad assigns jobs a different IP address than the one Consul uses, such as ${first.example}. ` +
+      "IBRL measures only the interface that Consul uses. If jobs use a different interface, IBRL may move them to a " +
+      "client where their interface is broken.",
   ];
 }
 
@@ -284,14 +293,19 @@ function updateRisks(plan: Plan): string[] {
 function otherRisks({ survey, choices, parsed, controllers }: Plan) {
   return [
     choices.state === "sticky" &&
-      "No client has a volume for its key. A drain can lose the key, and `nomad alloc fs` can read it. " +
+      "The node keys are not stored on a host volume. " +
+        "A key can be lost when its client is drained, and can be read with `nomad alloc fs`. " +
         "For production, first give each client the host volume hypercore-ibrl-state.",
-    parsed.beaconEvents && "Events multiply Consul's gossip, and no uninstall can remove them.",
+    parsed.beaconEvents &&
+      "--beacon-events greatly increases Consul's gossip traffic, " +
+        "and that traffic continues even after you uninstall IBRL.",
     parsed.countTraffic &&
-      "The meter needs the capability net_admin, which each client must allow for the driver exec.",
+      "The traffic meter needs the net_admin capability, which each client must allow for the exec driver.",
     controllers > 0 &&
       parsed.placement.eligibility === "on" &&
-      "The controllers make clients with a bad network ineligible.",
-    controllers > 0 && survey.otherPlacers.length > 0 && "Your other placers must keep the same --nomad-policies.",
+      "The controllers will mark clients with a bad network as ineligible.",
+    controllers > 0 &&
+      survey.otherPlacers.length > 0 &&
+      "Your other sidecars with --enable-placement must use the same --nomad-policies.",
   ];
 }

@@ -13,7 +13,7 @@ const MAX_CONCURRENT_CHANGES = 4;
 const RELEASE_TIMEOUT_MS = 60_000;
 const READY_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 2_000;
-const CLIENT_GONE = "Nomad cannot reach it. If it is gone for good, run `hypercore volume delete --force`";
+const CLIENT_GONE = "Nomad cannot reach this client. If it is permanently gone, run `hypercore volume delete --force`";
 
 /** The fields have the meaning of the job's variables. A datacenter can contain `*`, and the pool can be `all`. */
 export interface VolumeRequest {
@@ -62,7 +62,10 @@ export async function waitUntilReady(
     // A client that is down can have the name of the one that replaced it.
     pending = pending.filter((client) => without.some(({ name, isReady }) => isReady && name === client));
   }
-  const late = pending.map((client) => ({ client, reason: "its volume is created, but not ready after a minute" }));
+  const late = pending.map((client) => ({
+    client,
+    reason: "its volume was created, but is still not ready after a minute",
+  }));
   return { done: done.filter((client) => !pending.includes(client)), failed: [...failed, ...late] };
 }
 

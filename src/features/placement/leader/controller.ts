@@ -28,6 +28,7 @@ export function createControllerMembership(core: Core): Feature {
   };
   const pauseMs = () => (isReady ? JOINED_INTERVAL_MS : JOIN_RETRY_INTERVAL_MS);
   return {
+    // The dependency name is data: `hypercore install` searches a task's log for it.
     loops: { membership: every(runtime.clock, pauseMs, join, consulHealth.health("controller's agents")) },
     status: () => ({ ready: isReady }),
   };

@@ -141,10 +141,16 @@ export class OwnCauses {
     for (const cause of counters?.causes ?? []) {
       const { counter, device, count } = cause;
       if (this.#isNews(`${counter} ${device}`))
-        logger.warn({ counter, device, count, advice: causeText(node, cause) }, "a counter rose with a network fault");
+        logger.warn(
+          { counter, device, count, advice: causeText(node, cause) },
+          "a host counter increased during a network fault",
+        );
     }
     if (faults.length > 0 && counters?.causes.length === 0 && this.#isNews("none"))
-      logger.info({ text: noCauseText([{ node, ...counters }]) }, "no counter has risen with the network fault so far");
+      logger.info(
+        { text: noCauseText([{ node, ...counters }]) },
+        "no host counter has increased during the network fault so far",
+      );
   }
 
   #isNews(subject: string): boolean {

@@ -164,7 +164,7 @@ export class StateStore {
   async #ingest(response: NodeKvEntries, datacenter: string): Promise<string[]> {
     const { excessive } = response;
     if (excessive !== undefined) {
-      const detail = `more is stored below ${NODES_PREFIX}${excessive}/ than is read for one node`;
+      const detail = `the data below ${NODES_PREFIX}${excessive}/ exceeds the limit for one node`;
       this.#store(excessive, reject("oversized", detail));
       return [excessive];
     }

@@ -43,7 +43,7 @@ describe("decodePlan", () => {
   test.each([
     [{ ConstraintFiltered: { ...pinned, "missing drivers": 1 } }, ["missing drivers"]],
     [{ ConstraintFiltered: pinned, DimensionExhausted: { cpu: 1 } }, ["cpu exhausted"]],
-    [{ ConstraintFiltered: pinned }, ["no node takes it"]],
+    [{ ConstraintFiltered: pinned }, ["no node can run the job"]],
   ])("ignores the constraint on the node ID in %j", (metric, problems) => {
     expect(decodePlan({ FailedTGAllocs: { web: metric } }).problems).toEqual(problems);
   });

@@ -110,7 +110,7 @@ describe("readJson", () => {
 
 describe("readJson with very many values", () => {
   test.each(["{}", "[]", "0", '""'])("refuses a list of %s before it reaches the end", (value) => {
-    expect(() => readJson(`[${`${value},`.repeat(400_000)}`)).toThrow("tiny values");
+    expect(() => readJson(`[${`${value},`.repeat(400_000)}`)).toThrow("too many values for its size");
   });
 
   test("accepts the counts of a large export without white space", () => {

@@ -66,16 +66,26 @@ describe("checkChain", () => {
   const pruned = chainOf(5, { keep: 3 });
   test.each([
     ["nothing", [], 1, /no segment/],
-    ["a segment left out", [a, c], 2, /segment 2 stands after 0/],
-    ["the first left out, which the node kept", [b, c, d], 1, /begins with segment 1; the node kept them from 0 on/],
-    ["one more left out than was pruned", pruned.slice(3), 1, /begins with segment 3; the node kept them from 2 on/],
-    ["two in the wrong order", [b, a], 2, /segment 0 stands after 1/],
-    ["one twice", [a, a], 2, /segment 0 stands after 0/],
+    ["a segment left out", [a, c], 2, /segment 0 is followed by segment 2/],
+    [
+      "the first left out, which the node kept",
+      [b, c, d],
+      1,
+      /begins with segment 1, but the node's oldest stored segment is 0/,
+    ],
+    [
+      "one more left out than was pruned",
+      pruned.slice(3),
+      1,
+      /begins with segment 3, but the node's oldest stored segment is 2/,
+    ],
+    ["two in the wrong order", [b, a], 2, /segment 1 is followed by segment 0/],
+    ["one twice", [a, a], 2, /segment 0 is followed by segment 0/],
     [
       "another history before",
       [segmentAfter(undefined, { epoch: 1, spans: [{ endMs: STARTED_MS + 60_000 }] }), b],
       2,
-      /names .* as the one before/,
+      /refers to the previous segment by hash/,
     ],
     ["a segment after the end", [a, b, c, d, segmentAfter(d)], 5, /follows the one that ended/],
     ["a hole in time", [a, sealed({ ...b.record, fromMs: b.record.fromMs + 1 })], 2, /starts at/],
@@ -98,11 +108,11 @@ describe("checkChain", () => {
       "pruned segments that are kept again",
       [...pruned.slice(2, 4), sealed({ ...segmentAfter(pruned[3]).record, keptFrom: 0 })],
       3,
-      /what was pruned is kept again, from 0 on/,
+      /claims that segment 0 is still stored, but it was pruned earlier/,
     ],
     ["another allocation", [a, segmentAfter(a, { allocation: "other" })], 2, /allocation is other/],
     ["another node", [a, segmentAfter(a, { node: "node-2" })], 2, /node is node-2/],
-    ["another job of the same version", [a, segmentAfter(a, { jobHash: "33".repeat(32) })], 2, /same version/],
+    ["another job of the same version", [a, segmentAfter(a, { jobHash: "33".repeat(32) })], 2, /its version did not/],
     [
       "totals of its own",
       [a, sealed({ ...b.record, totals: { ...b.record.totals, watchedMs: 1_000_000 } })],
@@ -142,7 +152,7 @@ describe("checkChain", () => {
 describe("PROOF codec", () => {
   test.each([
     ["spans that go back", { spans: [{ endMs: STARTED_MS + 10 }, { endMs: STARTED_MS + 10 }] }, /end_ms/],
-    ["figures in a gap", { spans: [{ endMs: STARTED_MS + 10, gap: "x", cpuPpm: 1 }] }, /nobody looked/],
+    ["figures in a gap", { spans: [{ endMs: STARTED_MS + 10, gap: "x", cpuPpm: 1 }] }, /must not have CPU or memory/],
     [
       "bytes counted for longer than the span",
       { spans: [{ endMs: STARTED_MS + 10, traffic: { bytesIn: 1, bytesOut: 1, meteredMs: 11 } }] },

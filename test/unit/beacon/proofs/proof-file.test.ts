@@ -158,7 +158,7 @@ describe("verifyProofFile", () => {
       ok: false,
       step: "root",
       chain: 1,
-      detail: expect.stringContaining("none of the chain's"),
+      detail: expect.stringContaining("none of the run record's"),
     });
   });
 
@@ -224,13 +224,13 @@ describe("verifyProofFile: key rotated at epoch 5", () => {
       ok: false,
       step: "key",
       position: 2,
-      detail: expect.stringContaining("given up at epoch 5"),
+      detail: expect.stringContaining("replaced at epoch 5"),
     });
     expect(verify(fileOf([segmentAfter(undefined, { epoch: 4 }, identity(2))], { rotations }), 2)).toMatchObject({
       ok: false,
       step: "key",
       position: 1,
-      detail: expect.stringContaining("from epoch 5 on"),
+      detail: expect.stringContaining("valid only from epoch 5"),
     });
   });
 
@@ -257,7 +257,7 @@ describe("verifyProofFile: key rotated at epoch 5", () => {
       ok: false,
       step: "rotations",
       position: 1,
-      detail: "it leads to none of the given keys",
+      detail: "the key rotation is not linked to any of the given keys",
     });
     expect(
       verify({ ...rotated, rotations: Array.from({ length: 300 }, () => rotations[0] as [string, string]) }),
@@ -390,7 +390,7 @@ describe("verifyProofFile: beacons and decision", () => {
     const only = { segments: [base64(signRecord(PROOF, unplaced, identity(1)))], decision: base64(sealed) };
     expect(verify({ ...whole, chains: [only] })).toMatchObject({
       step: "decision",
-      detail: `decision ${id}; the chain names none`,
+      detail: `the file contains decision ${id}, but the run record refers to none`,
     });
   });
 
@@ -413,7 +413,7 @@ describe("verifyProofFile: beacons and decision", () => {
     expect(verify(changed({ decision: base64(mine.sealed) }))).toMatchObject({
       ok: false,
       step: "decision",
-      detail: expect.stringContaining(`the chain names ${decisionId}`),
+      detail: expect.stringContaining(`the run record refers to ${decisionId}`),
     });
   });
 });

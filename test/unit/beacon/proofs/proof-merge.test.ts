@@ -222,7 +222,7 @@ describe("mergeProofs and verifyMergedProofs", () => {
     expect(() => merge([...FILES, { v: 1, chains: [proofOf(3, 3, 3)], rotations: [] }])).toThrow(
       expect.objectContaining({
         code: "contradiction",
-        message: expect.stringMatching(/is in file-3 and, not the same, in file-4/) as string,
+        message: expect.stringMatching(/has different records in file-3 and file-4/) as string,
       }) as Error,
     );
   });
@@ -268,7 +268,9 @@ describe("verifyMergedProofs", () => {
 
 describe("mergeProofs: error messages", () => {
   test("name no chain if the file as a whole is invalid, and no entry if a chain as a whole is", () => {
-    expect(() => merge([{ v: 1, chains: [], rotations: [] }])).toThrow("file-1 does not verify: file: holds no chain");
+    expect(() => merge([{ v: 1, chains: [], rotations: [] }])).toThrow(
+      "file-1 does not verify: file: contains no run records",
+    );
     expect(() => merge([{ v: 1, chains: [proofOf(2), proofOf(1)], rotations: [] }])).toThrow(
       "file-1 does not verify: file (chain 2): allocation",
     );

@@ -173,8 +173,11 @@ describe("ATTESTATION", () => {
   };
 
   test.each<[Partial<Attestation>, string]>([
-    [{ type: "WORKLOAD" }, "allocation: does not go with WORKLOAD"],
-    [{ workload: attested }, "allocation: does not go with NODE_IDENTITY"],
+    [{ type: "WORKLOAD" }, "allocation: is required for WORKLOAD and not allowed otherwise; the type is WORKLOAD"],
+    [
+      { workload: attested },
+      "allocation: is required for WORKLOAD and not allowed otherwise; the type is NODE_IDENTITY",
+    ],
     [{ nonce: "ab" }, "nonce: 1 bytes; it must have 16 to 64"],
   ])("rejects an attestation with %j", (change, message) => {
     expect(() => ATTESTATION.encode({ ...valid(), ...change })).toThrow(message);

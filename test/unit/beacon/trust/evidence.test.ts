@@ -198,7 +198,10 @@ describe("storedEvidence", () => {
 describe("verifyEvidence: ID collision", () => {
   test("rejects one that names no pinned key", () => {
     const { pinnedKey: _, ...withoutKey } = collision;
-    expect(verifyEvidence(withoutKey)).toEqual({ ok: false, reason: "the two keys do not have one ID" });
+    expect(verifyEvidence(withoutKey)).toEqual({
+      ok: false,
+      reason: "the records do not show two different keys with the same key ID",
+    });
   });
 
   test("rejects one whose earlier record is not by the pinned key", () => {

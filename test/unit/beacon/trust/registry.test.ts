@@ -262,7 +262,7 @@ describe("Registry: untrusted input", () => {
     registry.recordCatalogResult("n1", { ok: true });
     expect(registry.trustOf("n1", 400_000)).toEqual({
       trust: "expired",
-      detail: `its last record is of ${new Date(NOW_MS).toISOString()}`,
+      detail: `its last record was signed at ${new Date(NOW_MS).toISOString()}`,
     });
   });
 });

@@ -85,7 +85,7 @@ describe("runAsDirectoryOwner", () => {
   asRoot("tells root if the owner cannot traverse a parent directory", () => {
     chmodSync(dir, 0o700);
     expect(() => runAsDirectoryOwner(service, () => readOwnIdentity(service))).toThrow(
-      "belongs to uid 54321, who cannot get there. Let that user pass the directories above it",
+      "belongs to uid 54321, who cannot access it. Give that user execute permission on its parent directories",
     );
   });
 

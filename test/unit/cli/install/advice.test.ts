@@ -21,23 +21,23 @@ describe("planText: new clients", () => {
   const mixed = { clients: [client("a", { volumes: STATIC_VOLUME }), client("b")] };
 
   test.each<[string, Partial<Survey>, Flags, RegExp]>([
-    ["ACLs", {}, {}, /unless you add --url and put the empty host volume.*--create-volumes.*can give root/],
-    ["ACLs and a URL", {}, url, /unless you put the empty host volume.*--create-volumes.*can give root/],
+    ["ACLs", {}, {}, /unless you add --url and put the empty host volume.*--create-volumes.*can be used to gain root/],
+    ["ACLs and a URL", {}, url, /unless you put the empty host volume.*--create-volumes.*can be used to gain root/],
     ["a volume on only some clients", mixed, url, /unless you put the empty host volume/],
     [
       "a volume on all clients",
       withVolumes,
       url,
-      /unattended if their machine image has the empty host volume \S+ Each/,
+      /automatically if their machine image has the empty host volume \S+ Each/,
     ],
     ["no ACLs", { nomadHasAcls: false }, {}, /unless you add --url\. See \S+ Each/],
     ["Nomad 2.0.1", onNomad("2.0.1"), url, /--create-volumes makes that volume unnecessary\./],
-    ["Nomad 2.0.2", onNomad("2.0.2"), url, /unattended\. Each client needs .* the URL and UDP port 8862/],
+    ["Nomad 2.0.2", onNomad("2.0.2"), url, /automatically\. Each client needs .* the URL and UDP port 8862/],
     [
       "an allow-list",
       {},
       { set: { "trust-mode": "allow-list", "operator-key": keyOf(1) } },
-      /each new client needs `hypercore trust allow`/,
+      /each new client's key with `hypercore trust allow`/,
     ],
   ])("says what they need with %s", (_, facts, flags, text) => {
     expect(planned(facts, flags).text).toMatch(text);
@@ -46,7 +46,7 @@ describe("planText: new clients", () => {
   test("a new install allows the reuse of names, and says how to turn that off", () => {
     const { jobs, text } = planned();
     expect(jobs.sidecar.variables).toContain('"IBRL_ALLOW_NAME_REUSE": "true"');
-    expect(text).toMatch(/can take a departed machine's name.*--set allow-name-reuse=false/);
+    expect(text).toMatch(/can reuse the node name of a removed machine.*--set allow-name-reuse=false/);
   });
 
   test("an update leaves the reuse of names off, and says how to turn it on", () => {
@@ -72,7 +72,7 @@ describe("resolveDownloads: S3", () => {
 
   test("the plan warns of a name that can be a host or a bucket", () => {
     const downloads = [{ ...DOWNLOAD, url: "s3://builds/tools/ibrl.tar.gz" }];
-    expect(planned({}, { downloads }).text).toContain("If it is a bucket, use s3::https://");
+    expect(planned({}, { downloads }).text).toContain("If it is a bucket name, use s3::https://");
   });
 
   test.each([

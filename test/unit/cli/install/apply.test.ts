@@ -31,8 +31,8 @@ describe("tellStatusLine", () => {
     expect(await stored()).toEqual([lacksExec]);
     const text = await install([client("arm", { architecture: "arm64" })]);
     expect(await stored()).toEqual([lacksExec, { pool: "default", reason: "needs a tarball for arm64" }]);
-    expect(text).toContain("does not report a client in the node pool windows that lacks the driver exec.");
-    expect(text).toContain("does not report a client in the node pool default that needs a tarball for arm64.");
+    expect(text).toContain("will not warn about a client in the node pool windows that lacks the driver exec.");
+    expect(text).toContain("will not warn about a client in the node pool default that needs a tarball for arm64.");
   });
 
   test.each([true, false])("stores the sidecars' operator keys if newClientsJoin is %s", async (newClientsJoin) => {
@@ -51,6 +51,6 @@ describe("tellStatusLine", () => {
     await install([client("b", { hasExecDriver: false })]);
     const text = await install(later);
     expect(await stored()).toHaveLength(count);
-    expect(text.includes("does not report")).toBe(count > 0);
+    expect(text.includes("will not warn about")).toBe(count > 0);
   });
 });

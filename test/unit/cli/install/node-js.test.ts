@@ -22,15 +22,22 @@ function outcomeOn(machine: Machine): { code?: string; message: string } {
 }
 
 test.each([
-  ["linux", "arm64", {}, "is for another platform"],
-  ["darwin", "x64", {}, "is for another platform"],
-  ["linux", "x64", { node_shared: true }, "needs libraries that they may lack"],
-  ["linux", "x64", { node_shared: false, node_shared_openssl: "true" }, "needs libraries that they may lack"],
+  ["linux", "arm64", {}, "is built for a different platform"],
+  ["darwin", "x64", {}, "is built for a different platform"],
+  ["linux", "x64", { node_shared: true }, "needs shared libraries that may be missing on the clients"],
+  [
+    "linux",
+    "x64",
+    { node_shared: false, node_shared_openssl: "true" },
+    "needs shared libraries that may be missing on the clients",
+  ],
 ])("fetchNodeJs: after a failed download, the Node.js for %s %s with %j %s", (platform, arch, variables, obstacle) => {
   const { code, message } = outcomeOn({ platform, arch, config: { variables } });
   expect(code).toBe("binary-missing");
   expect(message).toMatch(/^Cannot get Node.js [\d.]+ for x64 from the npm registry: .*ENOENT\n/);
-  expect(message).toContain(`which ${obstacle}. Run the command of an unpacked tarball, or use --url.`);
+  expect(message).toContain(
+    `which ${obstacle}. Unpack the release tarball and run its \`hypercore\` command, or use --url.`,
+  );
 });
 
 test.each([
@@ -39,6 +46,6 @@ test.each([
   ["26.10.0", true],
 ])("fetchNodeJs: packing this machine's Node.js %s warns of libatomic: %s", (node, warns) => {
   const { message } = outcomeOn({ platform: "linux", arch: "x64", config: { variables: {} }, versions: { node } });
-  expect(message).toContain(`packs this machine's Node.js ${node}.`);
+  expect(message).toContain(`will get this machine's Node.js ${node}.`);
   expect(message.includes("libatomic")).toBe(warns);
 });

@@ -49,7 +49,7 @@ describe("planInstall: rights", () => {
   test("jobs can be moved only in the install's namespace and in the named ones", () => {
     const { nomadRules, refusals } = planned({}, { followNamespaces: ["shop", "shpo"] });
     expect(nomadRules.match(/"\S+(?=" \{.*submit-job)/g)).toEqual(['"shop', '"shpo', '"default']);
-    expect(refusals).toBe("Nomad has no namespace shpo.");
+    expect(refusals).toBe("The Nomad namespace shpo does not exist.");
   });
 });
 
@@ -90,7 +90,7 @@ describe("planInstall: clients", () => {
       true,
     ]);
     const without = planned(onNomad("1.8.4", { hasVolumePlugin: false }), { downloads: [DOWNLOAD] });
-    expect(without.text).toContain("A drain can lose the key");
+    expect(without.text).toContain("A key can be lost when its client is drained");
   });
 
   test.each<{ title: string; facts: Partial<Survey>; flags: Flags; text: string }>([
@@ -165,12 +165,12 @@ describe("planInstall: settings", () => {
     { name: "nomad-policies", value: "policies/near.json", text: "is not a policy name" },
     { name: "traffic-meter", value: "on", text: "--traffic-meter" },
     { name: "http-bind-addr", value: "0.0.0.0:8001", text: "no TLS" },
-    { name: "http-bind-addr", value: "127.0.0.1:8000", text: "number of its own" },
-    { name: "consul-token", value: "secret", text: "every reader of the job" },
-    { name: "HTTPS_PROXY", value: "http://me:secret@proxy:3128", text: "every reader of the job" },
-    { name: "https_proxy", value: "me:secret@proxy:3128", text: "every reader of the job" },
+    { name: "http-bind-addr", value: "127.0.0.1:8000", text: "must all be different" },
+    { name: "consul-token", value: "secret", text: "anyone who can read the job" },
+    { name: "HTTPS_PROXY", value: "http://me:secret@proxy:3128", text: "anyone who can read the job" },
+    { name: "https_proxy", value: "me:secret@proxy:3128", text: "anyone who can read the job" },
     { name: "consul-http-addr", value: "unix:///run/consul.sock", text: "cannot be a socket" },
-    { name: "job-templates", value: "/etc/templates", text: "on each host" },
+    { name: "job-templates", value: "/etc/templates", text: "a path on the host" },
     { name: "consul-client-cert", value: "/nowhere.pem", text: "/nowhere.pem" },
   ])("refuses $name=$value", ({ name, value, text }) => {
     expect(() => planned({}, { set: { [name]: value } })).toThrow(text);
@@ -186,7 +186,7 @@ describe("planInstall: settings", () => {
   test("the plan suggests several datacenters as zones, unless the clients have zones", () => {
     const clients = [client("a"), client("b", { datacenter: "lis-b" })];
     expect(planned({ clients }).text).toContain(
-      "If the Nomad datacenters lis-a and lis-b are separate places, add --zone-from-datacenter. Without it, no message names a lost zone.",
+      "If the Nomad datacenters lis-a and lis-b are separate locations, add --zone-from-datacenter. Otherwise, IBRL cannot report an outage as the loss of a zone.",
     );
     for (const { text } of [
       planned({ clients: [...clients, client("c", { zone: "z" })] }),
@@ -285,7 +285,7 @@ describe("readTakeover", () => {
     {
       title: "a placer's own price",
       job: { placer: { ...PLACER, IBRL_BEACON_PRICE: "1" } },
-      text: "Only its placers have IBRL_BEACON_PRICE",
+      text: "IBRL_BEACON_PRICE is set only in the job's placer group",
     },
     { title: "the installed package", job: { task: { artifacts: [] } }, text: "installed on the hosts" },
     { title: "another user", job: { task: { user: "ibrl" } }, text: "the user ibrl" },
@@ -296,7 +296,7 @@ describe("readTakeover", () => {
 
   test("does not strand the following jobs of another namespace unasked", () => {
     const facts = { ...oldJob({ placer: PLACER }), movingNamespaces: ["default", "shop"] };
-    expect(planned(facts, { downloads: [] }).refusals).toContain("moving jobs in shop");
+    expect(planned(facts, { downloads: [] }).refusals).toContain("moving other jobs in shop");
     expect(planned(facts, { downloads: [], followNamespaces: ["shop"] }).refusals).toBe("");
   });
 

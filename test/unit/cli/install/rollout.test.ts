@@ -198,11 +198,11 @@ describe("Rollout", () => {
       hosts: { a: { stepMs: 400_000 } },
       problems: /unpacking.*--timeout/,
     },
-    { title: "waits for a rank", hosts: { a: { rank: 5 } }, problems: /Its rank is 5/ },
+    { title: "waits for a rank", hosts: { a: { rank: 5 } }, problems: /it has only rank 5/ },
     {
       title: "waits for the end of a loan",
       hosts: { a: { meta: [["unique.ibrl.borrowed_until", "measured"]] } },
-      problems: /borrowed, because it has no measurements/,
+      problems: /has no network measurements, so .* borrowed/,
     },
     { title: "does not wait for a marked client's rank", hosts: { a: { rank: 5, isMarked: true } }, problems: /^$/ },
     {
@@ -271,7 +271,10 @@ describe("Rollout", () => {
 
 describe("Supply", () => {
   test.each<[Host, RegExp]>([
-    [{ listedVolumeId: null }, /^b: .*forgotten its volumes hypercore-ibrl-state and .*state\.db.*$/],
+    [
+      { listedVolumeId: null },
+      /^b: .*no longer have a record of this client's volumes hypercore-ibrl-state and .*state\.db.*$/,
+    ],
     [{ listedVolumeId: "from-a-snapshot" }, /^b: .*forgotten.*$/],
     [{ isBehindProxy: true }, /^b: .*WebSocket.*proxy.*$/],
   ])("names the obstacle of %j at once, and waits only for the other clients", async (b, text) => {

@@ -94,6 +94,14 @@ describe("taskProblem", () => {
   ])("names $title", ({ allocation, log, problem }) => {
     expect(taskProblem(allocation, log)).toBe(problem);
   });
+
+  test.each(["consul", "consul leader", "joining the cluster", "publishing kv", "controller's agents"])(
+    "recognizes the dependency name %j, which released tasks log",
+    (dependency) => {
+      const log = logOf({ level: "warn", msg: "Dependency is down", dependency, reason: "refused" });
+      expect(taskProblem(withEvents(["Started", ""]), log)).toBe("refused");
+    },
+  );
 });
 
 describe("stageOf", () => {

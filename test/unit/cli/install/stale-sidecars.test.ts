@@ -22,7 +22,7 @@ describe("staleSidecarRefusals", () => {
     ["that the servers want", [on("a", "healthy"), on("b", "ended")]],
     ["beside its running successor", [on("b", "ended", { isWanted: false }), on("b", "healthy")]],
   ])("names the client of an ended sidecar %s, and the way out", async (_, allocations) => {
-    expect((await refusals(allocations)).join("\n")).toMatch(/ended on web-8,.*client\/gc.*restart the Nomad agent/s);
+    expect((await refusals(allocations)).join("\n")).toMatch(/stopped on web-8,.*client\/gc.*restart the Nomad agent/s);
   });
 
   test.each([

@@ -47,7 +47,7 @@ describe("planInstall: files and tokens", () => {
   test.each([
     { oldBytes: 30_000, newBytes: 31_000, refusal: /^$/ },
     { oldBytes: 45_000, newBytes: 45_000, refusal: /^$/ },
-    { oldBytes: 45_000, newBytes: 21_000, refusal: /consul-ca-file has 21000 bytes/ },
+    { oldBytes: 45_000, newBytes: 21_000, refusal: /consul-ca-file is 21000 bytes/ },
   ])(
     "a file of $oldBytes bytes, and then one of $newBytes: the refusal is $refusal",
     ({ oldBytes, newBytes, refusal }) => {
@@ -108,7 +108,7 @@ describe("planInstall: the jobs' interface", () => {
         address: `10.0.0.${index + 1}`,
       })),
     });
-    expect(text).toMatch(/On b, Nomad gives .* 172.16.0.2 instead of 10.0.0.2. IBRL does not measure/);
+    expect(text).toMatch(/On b, Nomad assigns .* 172.16.0.2 instead of 10.0.0.2. IBRL measures only/);
   });
 });
 
@@ -142,7 +142,9 @@ describe("planInstall: releases", () => {
   test("a stored URL serves only its own release", () => {
     const cluster = installed({}, { downloads: [DOWNLOAD] });
     expect(planned(cluster).refusals).toBe("");
-    expect(planned(cluster, { release: "1.5.0" }).refusals).toContain("it has 1.4.0, and this command is 1.5.0");
+    expect(planned(cluster, { release: "1.5.0" }).refusals).toContain(
+      "contains release 1.4.0, but this command is release 1.5.0",
+    );
     expect(planned(cluster, { release: "1.5.0", downloads: [] }).refusals).toBe("");
   });
 
@@ -210,7 +212,9 @@ describe("planText", () => {
   test("estimates only a long run, and says how to go back on an old Nomad", () => {
     expect(planned(manyClients(50)).text).not.toContain("takes about");
     expect(planned(manyClients(500)).text).toMatch(/24(.0+)? GB to 500 clients takes about 42 min.*--url/);
-    expect(planned(installed(manyClients(100, "1.10.5"))).text).toMatch(/100 sidecars takes about 50 min.*To go back/);
+    expect(planned(installed(manyClients(100, "1.10.5"))).text).toMatch(
+      /100 sidecars takes about 50 min.*To roll back/,
+    );
   });
 
   test("names only a new namespace as a change", () => {

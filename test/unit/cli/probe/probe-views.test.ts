@@ -151,7 +151,7 @@ describe("diagnoseUnansweredRun", () => {
       { ...REPORT, isKnown: false, isGuest: true },
       {},
       "no-answer",
-      "a sidecar of an older release answers only some",
+      "a sidecar of an older release replies to probes from only some",
     ],
     [
       "an unresponsive host of a small cluster",
@@ -225,7 +225,7 @@ describe("diagnoseUnansweredRun", () => {
       { at: SIDECAR_ADDRESS, failure: sidecarCannotProbeText(SIDECAR_ADDRESS) },
       {},
       "no-answer",
-      "is of an older release. Update it.",
+      "runs an older release. Update it.",
     ],
   ])("uses the sidecar's report to explain %s", (_, sidecarReport, more, code, message) => {
     const found = findings([lost(0), lost(1)], { ...more, sidecarReport });

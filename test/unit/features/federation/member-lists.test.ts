@@ -54,7 +54,11 @@ describe("MemberLists", () => {
   });
 
   test.each<[string, () => void, RegExp]>([
-    ["an older list", () => writeList({ serial: 4 }), /has serial 4; the list that counts has 5/],
+    [
+      "an older list",
+      () => writeList({ serial: 4 }),
+      /has serial 4, which is not newer than the current list's serial 5/,
+    ],
     ["a different list with the same serial", () => writeList({ serial: 5, issuedAtMs: NOW_MS + 1 }), /has serial 5/],
     ["another datacenter's list", () => writeList({ serial: 6, datacenter: "dc2" }), /is for datacenter dc2/],
     [

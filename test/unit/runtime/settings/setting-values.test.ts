@@ -101,7 +101,7 @@ describe("resolveSettings: paths", () => {
 
   test("points to an existing key in the working directory if --state-dir is empty", () => {
     writeFileSync("identity.pem", "");
-    expect(() => resolve({ "state-dir": "" })).toThrow(`The state of earlier starts is in ${directory}`);
+    expect(() => resolve({ "state-dir": "" })).toThrow(`Earlier runs stored their state in ${directory}`);
   });
 
   test("applies the same path rules to the files that other commands read", async () => {

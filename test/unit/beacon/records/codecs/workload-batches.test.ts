@@ -120,7 +120,7 @@ describe("state codec: workload batches", () => {
       [second, first, ...others],
       [first, first, ...others],
     ])
-      expect(() => encodeState(state({ workloads }))).toThrow(/order of their IDs/);
+      expect(() => encodeState(state({ workloads }))).toThrow(/sorted by ID/);
     expect(() => encodeState(state({ workloads: [first, { ...second, job: "a\u001b[2J" }, ...others] }))).toThrow(
       /workloads\.job/,
     );

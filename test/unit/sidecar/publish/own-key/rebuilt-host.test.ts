@@ -77,7 +77,7 @@ describe("TrustPolicy with a reinstalled node", () => {
     [[keyHex(OPERATOR)], `\`hypercore trust allow n1=${keyHex(2)}\``],
     [
       [],
-      `\`nomad alloc exec ALLOC /local/hypercore trust pin n1 ${keyHex(2)} --replace\` for each sidecar, first n1's`,
+      `\`nomad alloc exec ALLOC /local/hypercore trust pin n1 ${keyHex(2)} --replace\` for each sidecar, starting with the one on n1`,
     ],
   ])("in a Nomad job, names a command that needs no login to a node", (operators, advice) => {
     const { pins, trust } = reader(operators);

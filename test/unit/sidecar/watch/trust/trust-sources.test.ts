@@ -73,7 +73,7 @@ describe("syncPins", () => {
   test("reports a conflict if the leader has no pin, or an invalid one", async () => {
     expect(await read(book(), consul([]))).toMatch(/gone from KV/);
     expect(await read(book(), consul([entry(clusterPin("n1", 1), "rubbish")]))).toMatch(/gone from KV/);
-    expect(await read(book(), consul([entry(clusterPin("n1", 2))]))).toMatch(/KV has key/);
+    expect(await read(book(), consul([entry(clusterPin("n1", 2))]))).toMatch(/pinned key in KV was changed/);
   });
 
   test("keeps a pin that the token may not read", async () => {
