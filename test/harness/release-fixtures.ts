@@ -1,0 +1,28 @@
+/** What make-release-fixture.ts and the test of its fixtures share. */
+import { mkdirSync, readdirSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { projectRoot } from "../../src/runtime/project-root.js";
+import { identity } from "./records.js";
+
+export const RELEASE_FIXTURES = join(projectRoot(), "test/vectors/releases");
+
+/** Each node-N starts with the key `identity(N)`. Then node-1 rotates its key. */
+export const KEY_NUMBERS = { rotated: 11, operator: 9 };
+
+export function publicKeyOf(number: number): string {
+  return Buffer.from(identity(number).publicKey).toString("hex");
+}
+
+/** Returns the relative paths of all files, also in subdirectories. */
+export function filesBelow(directory: string): string[] {
+  const names = readdirSync(directory, { recursive: true, encoding: "utf8" });
+  return names.filter((name) => statSync(join(directory, name)).isFile()).sort();
+}
+
+/** Writes the private key `identity(number)` as the product stores keys, and returns the file's path. */
+export function writeKey(directory: string, name: string, number: number): string {
+  const path = join(directory, name);
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  writeFileSync(path, identity(number).privateKey.export({ format: "pem", type: "pkcs8" }), { mode: 0o600 });
+  return path;
+}
