@@ -509,7 +509,7 @@ function badPeriodsText(isBad: readonly boolean[], columns: readonly TimeRange[]
     const end = isBad.indexOf(false, column);
     return [end === -1 ? `since ${timeOf(column)}` : `${timeOf(column)} to ${timeOf(end)}`];
   });
-  return spans.length === 0 ? "not bad in this time" : `bad ${spans.slice(-4).join(" and ")} UTC`;
+  return spans.length === 0 ? "never bad in this period" : `bad ${spans.slice(-4).join(" and ")} UTC`;
 }
 
 interface ChartProps {

@@ -34,13 +34,13 @@ import { hostStateText, isOneWay, linkValue, valueText } from "./words.js";
 const LINK_STATE_TEXTS: Readonly<Record<PageLink["state"], string>> = {
   agreed: "Both nodes saw the same packets.",
   disputed: "The two nodes contradict each other",
-  unconfirmed: "Only one node has measured.",
+  unconfirmed: "Only one node has measured this link.",
   estimated: "Estimated, not measured.",
   unknown: "Not measured.",
 };
 
 const EVIDENCE_TEXTS = {
-  equivocation: "Two records with the same number say different things",
+  equivocation: "Two different records have the same sequence number",
   "id-collision": "Another key has the same key ID",
   "duplicate-process": "Two processes sign with this key",
 } as const satisfies Readonly<Record<NonNullable<PageNode["evidence"]>[number]["kind"], string>>;

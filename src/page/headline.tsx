@@ -49,13 +49,13 @@ function headerContent(): Omit<StatusLine, "look"> & { mark: StatusIcon; isBand:
   }
   if (isLost)
     return {
-      suspect: `This page has had no news for ${formatDuration(stateAgeMs.value)}.`,
-      proof: `All below is as it was at ${formatUtcTime(state.atMs, state.atMs)} UTC.`,
+      suspect: `This page has not been updated for ${formatDuration(stateAgeMs.value)}.`,
+      proof: `Everything below shows the state at ${formatUtcTime(state.atMs, state.atMs)} UTC.`,
       advice: isViewer.value ? "Is `hypercore ui` still running?" : `Is the sidecar on ${state.self} running?`,
       basis: "",
       mark: "lost",
       isBand: false,
-      title: "No news",
+      title: "No updates",
     };
   const outage = isViewer.value ? viewerOutageLine(state) : undefined;
   if (outage !== undefined) return { ...outage, basis: "", mark: "lost", isBand: false, title: outage.suspect };

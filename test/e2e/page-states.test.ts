@@ -52,7 +52,7 @@ const WITH_DOWN_WORKLOAD: ShownCluster = {
 };
 const STATES: Record<string, [shown: ShownCluster, says: string]> = {
   "all good": [{ hosts: 5 }, "All 10 links are good."],
-  measuring: [{ hosts: 5, sent: 9 }, "Still measuring: 0 of 10 links are known."],
+  measuring: [{ hosts: 5, sent: 9 }, "Still measuring: 0 of 10 links have results."],
   "one bad link": [
     { hosts: 5, faultOf: (a, b) => (a + b === 5 && a * b === 4 ? LOSSY : undefined) },
     "node-1 ↔ node-4 loses packets.",
@@ -179,7 +179,7 @@ for (const [name, [shown, says]] of Object.entries(STATES)) {
 
 test("web UI: lists a workload that is down with its reason, and the sidecars only on request", async () => {
   await withPage(WITH_DOWN_WORKLOAD, async (page) => {
-    expect(await page.locator(".who").innerText()).toBe("1 workload does not run.");
+    expect(await page.locator(".who").innerText()).toBe("1 workload is not running.");
     await page.getByRole("tab", { name: "Workloads 1" }).click();
     expect(await page.locator(".works li").allInnerTexts()).toEqual([expect.stringContaining(DOWN.reason)]);
     await page.getByRole("button", { name: "Show the sidecars" }).click();
@@ -489,12 +489,13 @@ test("web UI: reports a lost connection, and marks all values as stale", async (
   await withPage({ hosts: 5 }, async (page, { close }) => {
     await close();
     await eventually(
-      async () => expect(await page.locator(".who").innerText()).toMatch(/^This page has had no news for \d+ s\.$/),
+      async () =>
+        expect(await page.locator(".who").innerText()).toMatch(/^This page has not been updated for \d+ s\.$/),
       {
         timeoutMs: 60_000,
       },
     );
-    expect(await page.title()).toBe("No news");
+    expect(await page.title()).toBe("No updates");
     expect(await page.locator("[role=grid].old").count()).toBe(1);
     expect(await accessibilityViolations(page)).toEqual([]);
   });

@@ -149,7 +149,7 @@ test("web UI: keeps showing the nodes if Consul does not respond, and reports a 
     node(0).consul.resume();
   }
   await node(0).sidecar?.stop();
-  await eventually(async () => expect(await suspect()).toMatch(/^This page has had no news for /), {
+  await eventually(async () => expect(await suspect()).toMatch(/^This page has not been updated for /), {
     timeoutMs: 30_000,
   });
 }, 120_000);

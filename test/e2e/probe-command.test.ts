@@ -128,7 +128,7 @@ test("probe --key-file: succeeds with the shared key, and explains a wrong key o
     keyFile("right", KEY),
   );
   expect(unsigned.code).toBe(1);
-  expect(unsigned.stdout).toMatch(/\d answers? had no HMAC or one of another key/);
+  expect(unsigned.stdout).toMatch(/\d answers? had no HMAC, or an HMAC made with a different key/);
 });
 
 const hasIpv6 = Object.values(networkInterfaces())

@@ -173,7 +173,7 @@ test("probe: if large packets are dropped, --size points to the MTU and --scan f
   try {
     await eventually(async () => {
       const { code, stdout } = await probe(name, "-c", "1", "--size", "1472");
-      expect([code, stdout]).toEqual([1, expect.stringContaining("Look at the MTU")]);
+      expect([code, stdout]).toEqual([1, expect.stringContaining("Check the MTU")]);
     });
     await eventually(
       async () => {
@@ -206,7 +206,7 @@ test("probe: the sidecar serves one command at a time, and refuses more than 300
   const second = await probe(node(2).name, "-c", "1", "-W", "100ms");
   first.kill("SIGINT");
   expect(second.code).toBe(1);
-  expect(flat(second.stdout)).toContain("sends probes for another user now");
+  expect(flat(second.stdout)).toContain("is busy sending probes for another user");
   expect(await finished(first)).toMatchObject({ code: 0, stdout: expect.stringContaining(`PROBE ${node(1).name} `) });
   await eventually(async () => (await probe(node(2).name, "-c", "1", ...LONG_TIMEOUT_FLAGS)).code === 0);
   expect(await probe(node(1).name, "-c", "301")).toMatchObject({ code: 2, stderr: expect.stringContaining("-c 300") });

@@ -80,7 +80,7 @@ testUnless(missing("tmux"))(
     const shown = () => tmux("capture-pane", "-p", "-t", "watch");
     await eventually(async () => expect(await shown()).toContain("All 3 links are good."), { timeoutMs: 60_000 });
     await sidecar.stop();
-    await eventually(async () => expect(await shown()).toMatch(/These are the last values[\s\S]*^node-1 /m));
+    await eventually(async () => expect(await shown()).toMatch(/Showing the last known values[\s\S]*^node-1 /m));
     expect(await shown()).not.toContain("are good");
   },
   120_000,

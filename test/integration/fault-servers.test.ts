@@ -200,9 +200,9 @@ test("Consul without quorum: every output reports it, the log has one line per c
   const before = (await writes(survivor, "kv")) ?? Number.NaN;
   const [text, json] = await Promise.all([cli(survivor, "list"), cli(halted, "metrics", "--json", "--strict")]);
   // The first line gains this advice once gossip has called both servers failed, which can be before or after now.
-  const advice = ` Start Consul on ${halted.name} and ${dead.name}. If it runs there, look at the network in between.`;
+  const advice = ` Start Consul on ${halted.name} and ${dead.name}. If it is already running, check the network in between.`;
   expect(text.stdout.replace(advice, "")).toMatch(
-    /^No Consul leader has been reachable since .* ago\)\.\nConsul cannot say which nodes are alive\./,
+    /^No Consul leader has been reachable since .* ago\)\.\nConsul cannot report which nodes are alive\./,
   );
   expect(text).toMatchObject({
     code: 0,
@@ -303,7 +303,7 @@ test("paused sidecar: the others report it as down and its node as alive", async
       stderr: expect.stringContaining(`--strict: the values are not current for ${still.name}`) as string,
     });
     expect(strict.stdout).toMatch(
-      new RegExp(`^${still.name}: sidecar down since .* ago\\)\\. Its values are its last\\.\n`),
+      new RegExp(`^${still.name}: sidecar down since .* ago\\)\\. Showing its last known values\\.\n`),
     );
   } finally {
     sidecarOf(still).resume();

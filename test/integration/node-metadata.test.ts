@@ -205,7 +205,7 @@ testUnless(missing("haproxy", "jq", "curl"))(
       const repair = disturb(cluster, lossy, "lossy");
       await eventually(async () => {
         expect(await shown(lossy)).toMatchObject({ status: "warning", state: "bad", tags: ["network-bad"] });
-        expect((await shown(lossy)).output).toMatch(/^node-3 loses packets\. Worst link at .* % loss\. Look at /);
+        expect((await shown(lossy)).output).toMatch(/^node-3 loses packets\. Worst link at .* % loss\. Check /);
         // Only the output of this check changes, which Consul alone would hold back for minutes.
         expect(await shown(second)).toMatchObject({ status: "passing", state: "good", tags: ["network-good"] });
         expect((await shown(second)).output).toMatch(/^Bad link at .*node-3.* % loss\.$/);

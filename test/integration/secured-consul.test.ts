@@ -111,7 +111,7 @@ describe("secured Consul with the shipped ACL policy", () => {
     const { code, stdout, stderr } = await runCli(["cluster", "metrics", "--consul", "--json"], env);
     expect([code, stderr]).toEqual([
       0,
-      expect.stringMatching(/not whose keys.*\n.*reputation and workloads are unknown/),
+      expect.stringMatching(/keys could not be matched to the nodes.*\n.*reputation and workloads are unknown/),
     ]);
     expect(JSON.parse(stdout)).toMatchObject({
       nodes: NAMES.map((node) => ({ node, trust: "first-use" })),
@@ -305,7 +305,7 @@ describe("sidecar's Consul token", () => {
     expect({ code, first: stdout.split("\n")[0] }).toEqual({
       code: 3,
       first: expect.stringMatching(
-        /^Consul has refused the sidecar since .*: Consul does not know the ACL token/,
+        /^Consul has refused the sidecar's requests since .*: Consul does not know the ACL token/,
       ) as string,
     });
   }

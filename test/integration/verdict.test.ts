@@ -77,7 +77,7 @@ test(
     fourth.consul?.kill("SIGCONT");
     await pollFor(30);
     await expectStatusLine("All 10 links are good.");
-    expect([...looks]).toContain("The Consul agent on node-4 runs, but does not respond.");
+    expect([...looks]).toContain("The Consul agent on node-4 is running, but does not respond.");
     expect([...looks]).not.toContain("The sidecar on node-4 is down.");
   },
   TEST_TIMEOUT_MS,

@@ -173,7 +173,7 @@ test(
 
         await faulty.lose(0.15);
         const none =
-          /^Look at host-3 first\. No counter of host-3 rose with it \(checked: carrier, CRC, ring, send queue, /;
+          /^Check host-3 first\. No error counter on host-3 rose during the fault \(checked: carrier, CRC, ring, send queue, /;
         await eventually(async () => expect((await statusOf(reader)).advice).toMatch(none), WITHIN);
         write(CRC, 4_112);
         await expectAdvice(hosts, `eth0 of host-3 has counted 4,100 CRC errors ${SINCE} Replace its cable`);

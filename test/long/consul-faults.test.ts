@@ -25,7 +25,7 @@ const ROOT_TOKEN = "0b7c1f52-93ad-4e60-8a17-5d2e6c4f9b38";
 const [FIRST_KEY, OTHER_KEY] = [1, 7].map((byte) => Buffer.alloc(32, byte).toString("base64"));
 /** Only a new mount of /sys shows the interfaces of a network namespace. */
 const WITH_OWN_SYSFS = ["unshare", "--mount", "sh", "-c", 'mount -t sysfs sysfs /sys && exec "$@"', "sh"] as const;
-const AGENT_FAULT = /advertises|gossip key|over UDP|certificate|Raft d|not joined|calls fail|not respond/;
+const AGENT_FAULT = /advertises|gossip key|over UDP|certificate|Raft replication|not joined|calls fail|not respond/;
 
 let releaseFolder: RunFolder | undefined;
 let release: Promise<string> | undefined;
@@ -165,7 +165,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
     await sleep(40_000);
     const said = await doctor(one);
     for (const text of texts) expect(said).toContain(text);
-    expect(said).not.toContain("needs no restart");
+    expect(said).not.toContain("do not need to restart Consul");
   }
 
   /** Waits for all checks, so that one failure does not hide the others. */
@@ -193,9 +193,9 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
       const udp = "Consul's gossip over UDP fails at host-4.";
       const all = [
         udp,
-        "host-5 has another gossip key.",
+        "host-5 has a different gossip key.",
         "reject the certificate of host-6.",
-        "host-7 runs, but does not respond.",
+        "host-7 is running, but does not respond.",
       ];
       await expectAll(
         oldSidecarStarts,
@@ -208,7 +208,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
         sidecarNames(host(4), udp),
         doctorNames(host(4), udp),
         sidecarNames(host(7), "This node's Consul agent runs, but does not respond."),
-        doctorNames(host(7), "processor, memory and disk"),
+        doctorNames(host(7), "CPU, memory and disk"),
       );
       expect(await call("GET", "catalog/node/host-4")).toContain('"network-good"');
       await eventually(
@@ -242,7 +242,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
           await reconfigure(host(4 + i), { advertise_addr });
         }),
       );
-      const raft = `Raft does not reach the Consul server ${follower.name}.`;
+      const raft = `Raft replication to the Consul server ${follower.name} is failing.`;
       const [local, unreachable] = ["host-4 advertises 172.29.0.1", "host-5 advertises 10.77.0.231"];
       await expectAll(
         sidecarNames(leader, raft, local, unreachable),
@@ -272,7 +272,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
         host(5).consul["encrypt"] = "";
       });
       const halfway = await doctor(host(4), "--for=25s");
-      expect(halfway).toMatch(/0 findings[^]*host-5 have another gossip key[^]*pods0 has an MTU of 9000/);
+      expect(halfway).toMatch(/0 findings[^]*host-5 use a different gossip key[^]*pods0 has an MTU of 9000/);
       await reconfigure(host(5), { encrypt: FIRST_KEY });
       // Each server restarts, so one of the restarts causes an election.
       for (const one of lab.hosts) {
@@ -302,7 +302,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
         one.placeWith(nomad.path);
         await one.nomad?.start();
       }
-      const advertiser = "Nomad's server on host-1 answers at its node's address, but advertises another";
+      const advertiser = "Nomad's server on host-1 answers at its node's address, but advertises a different one";
       const reportNames = async () => {
         const report = (await host(3).run("cluster", "report")).stdout.replace(/\s+/g, " ");
         expect(report).toContain("host-4 routes host-5 to its own bridge pods0.");
@@ -311,7 +311,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
       };
       await expectAll(
         doctorNames(host(4), "routes host-5 to its bridge pods0"),
-        sleep(40_000).then(() => doctorNames(host(2), advertiser, "WAN gossip calls host-3.dc1 failed")),
+        sleep(40_000).then(() => doctorNames(host(2), advertiser, "WAN gossip reports host-3.dc1 as failed")),
         eventually(reportNames, { timeoutMs: NAMED_WITHIN_MS, everyMs: 20_000 }),
       );
     },

@@ -39,7 +39,7 @@ const COST = "cost-optimized";
 const PLACEMENT_FLAGS = [`--nomad-policies=${COST}`, "--job-drivers=raw_exec"];
 const PLACER_FLAGS = ["--enable-placement", ...PLACEMENT_FLAGS];
 const LOCK_HELD = "hypercore_ibrl_placement_lock_held";
-const NO_LEADER = "Ranks have no placement leader.";
+const NO_LEADER = "There is no placement leader.";
 const SLEEPER = ["--image-ref=raw_exec:///bin/sleep?arg=3600", "--cpu=1", "--mem=32", `--policy=${COST}`];
 
 const folder = testRunFolder();
@@ -285,7 +285,7 @@ describe("hypercore controller", () => {
     const env = await environmentWithRules(cluster, "installer", 'key_prefix "ibrl/" { policy = "write" }');
     const consul = connectConsul(consulSettingsFrom(env));
     await storeSkippedNodes(consul, "dc1", []);
-    const note = "node-4 is new, and needs a second `hypercore install`.";
+    const note = "node-4 is new, and has no sidecar yet: run `hypercore install` again.";
     await eventually(async () => expect((await verdict()).proof).toContain(note), PATIENTLY);
     expect((await verdict("--consul")).proof).toContain(note);
     expect(await runCli(["cluster", "metrics", "--consul"], cluster.environment(), released)).toMatchObject({

@@ -165,7 +165,7 @@ describe.each([
       const lossy = await doctor(...keyring());
       await repair([own()]);
       expect(placesOf(lossy)).toEqual(["loss this-node host-3"]);
-      expect(lossy.verdict.advice).toMatch(/No counter of host-3 rose/);
+      expect(lossy.verdict.advice).toMatch(/No error counter on host-3 rose/);
       await dropAt(own(), "udp dport 8301");
       const blocked = await doctor(...keyring(), "--for=15s");
       await repair([own()]);

@@ -231,7 +231,7 @@ step("a workload is placed by policy, and survives a drain and then a death", as
 
 step("a workload without any node is reported with the reason, and runs again when a node returns", async () => {
   await lab.run("nomad node eligibility -disable $ID1", "nomad node drain -enable -yes -ignore-system $ID3");
-  await expectPrints(/1 workload does not run[^]*reports web down.*not eligible/, "hypercore cluster top --consul");
+  await expectPrints(/1 workload is not running[^]*reports web down.*not eligible/, "hypercore cluster top --consul");
   const metrics = `${READER} https://$ADDRESS:8001/metrics`;
   await expectPrints(/^hypercore_ibrl_workload_down_seconds\{.*"web"/m, metrics);
   await lab.run("nomad node eligibility -enable $ID3");

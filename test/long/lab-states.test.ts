@@ -86,7 +86,7 @@ test("status line: goes from measuring to good after the start, and is never bad
   }, WITHIN);
   expect(
     [...earlyStatusLines].filter(
-      (said) => !/^(Still measuring: |Checking N of |No link is measured yet)|too busy to judge/.test(said),
+      (said) => !/^(Still measuring: |Checking N of |No link is measured yet)|too busy to measure/.test(said),
     ),
   ).toEqual(["All N links are good."]);
   await expectStatusLine("All 10 links are good.");
@@ -192,8 +192,8 @@ test("status line: a cut-off node reports that nobody responds, and the others r
   await expectStatusLine("Four nodes and Consul do not answer.", [five]);
   const top = await five.json<{ verdict: OutputSnapshot["verdict"] }>("cluster", "top");
   expect(top).toHaveProperty("verdict");
-  expect(top.verdict.proof).toMatch(/^They vanished together at .*, as in a partition\./);
-  expect(top.verdict.advice).toBe("No other node answers: look at host-5's own network first.");
+  expect(top.verdict.proof).toMatch(/^They disappeared together at .*, which suggests a network partition\./);
+  expect(top.verdict.advice).toBe("No other node answers: check host-5's own network first.");
 }, 300_000);
 
 test("force-leave: the node is not reported as down, counted or routed to", async () => {

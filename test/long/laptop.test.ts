@@ -120,7 +120,7 @@ test(
     for (const command of ["top", "metrics", "faults"])
       await eventually(async () => {
         const { code, stdout } = await run(laptop, `cluster ${command} --consul --fail-on=bad --json`);
-        expect([code, stdout]).toEqual([3, expect.stringContaining("No sidecar is in the cluster.")]);
+        expect([code, stdout]).toEqual([3, expect.stringContaining("The cluster has no sidecars.")]);
       });
   },
   TIMEOUT_MS,

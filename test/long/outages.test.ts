@@ -123,11 +123,13 @@ test(
 
     await fillDisk(dedicated);
     const lines = await linesUntil(cluster.clients, (all) =>
-      all.every((line) => /^bad: Consul accepts no writes\. Its leader is [a-z][\w-]*\. /.test(line)),
+      all.every((line) => /^bad: Consul is not accepting writes\. Its leader is [a-z][\w-]*\. /.test(line)),
     );
     expect(lines.filter((line) => /cut off|TCP 8300/.test(line))).toEqual([]);
-    await soon(async () => expect(await lineFromConsul(reader)).toMatch(/^bad: All records have stopped changing/));
-    await expectMessage(/^FIRING.*Consul has accepted no write[^]*disks/);
+    await soon(async () =>
+      expect(await lineFromConsul(reader)).toMatch(/^bad: All nodes have stopped publishing measurements/),
+    );
+    await expectMessage(/^FIRING.*Consul has not accepted any writes[^]*disks/);
 
     for (const server of [watched, dedicated]) rmSync(join(server.agent.dataFolder, "filler"));
     const later = await linesUntil(cluster.clients, (all) => all.every((line) => line.startsWith("good")));
@@ -186,7 +188,7 @@ test(
     await other.space.exec("nft", rules("8301, 8862"));
     await sleep(10_000);
     await other.space.exec("nft", rules("8301"));
-    await expectLine(reader, /takes? no new flows.*New TCP connections pass: open the probe port/);
+    await expectLine(reader, /drops? new connections.*New TCP connections work: open the probe port/);
     expect(await lineOn(reader)).not.toContain("nf_conntrack_max");
   },
   TIMEOUT_MS,
@@ -293,7 +295,7 @@ describe("with Nomad as a service on each host", () => {
       const untilMs = Date.now() + EXPIRY_AND_HISTORY_MS;
       const lines = await linesUntil([reader, crashed], () => Date.now() > untilMs);
       expect(lines.filter((line) => line.startsWith("bad"))).toEqual([]);
-      const deadClient = /^degraded: The Nomad client on host-3 is down.*not the network's fault/;
+      const deadClient = /^degraded: The Nomad client on host-3 is down.*not a network problem/;
       for (const line of [await lineOn(reader), await lineOn(crashed), await lineFromConsul(reader)])
         expect(line).toMatch(deadClient);
       expect((await reader.run("cluster", "top")).stdout).toContain("host-4: drained, and gone");

@@ -70,7 +70,7 @@ const FAILURES = [
     cause: RUN_GREEDY_JOB,
     repair: "nomad job stop -purge proxy",
     kind: "sidecar-evicted",
-    words: "evicted the sidecar on node-2 for the job proxy.*hypercore install",
+    words: "evicted the sidecar on node-2 to make room for the job proxy.*hypercore install",
   },
   {
     title: "a revoked Nomad token of the controllers",

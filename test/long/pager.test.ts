@@ -73,10 +73,10 @@ test(
     expect(await alerts()).not.toContain("IbrlNoIncidentWriter");
     expect(new Set(lab.webhook.posts().map(({ sender }) => sender)).size).toBe(3);
     for (const source of [[], ["--consul"]])
-      await soon(async () => expect(await statusLine(...source)).toContain("not getting out"));
+      await soon(async () => expect(await statusLine(...source)).toContain("not being delivered"));
     lab.webhook.setBroken(false);
     await heard(/FIRING/);
-    await soon(async () => expect(await statusLine()).not.toContain("not getting out"));
+    await soon(async () => expect(await statusLine()).not.toContain("not being delivered"));
   },
   TIMEOUT_MS,
 );

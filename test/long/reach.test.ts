@@ -91,10 +91,9 @@ sideBySide(
       expect(verdict.silent[0]?.sinceMs).toBeLessThanOrEqual(blockedAtMs + 5_000);
       expect(logOf(three.sidecar)).toMatch(/host-1.*:8300/);
       const nomad = `A connection to Nomad's server host-1 at ${one.address}:4647 has no route or is rejected by a firewall.`;
-      for (const host of [one, two])
-        await expectStatus(host, "host-2 runs, but is cut off from Nomad's servers.", nomad);
+      for (const host of [one, two]) await expectStatus(host, "host-2 is up, but cut off from Nomad's servers.", nomad);
       expect(logOf(two.sidecar)).toMatch(/:4647/);
-      await expectStatus(one, "host-3 runs, but is cut off from Consul's servers.");
+      await expectStatus(one, "host-3 is up, but cut off from Consul's servers.");
 
       await faults.repair([one]);
       for (const host of [one, three])
@@ -108,7 +107,7 @@ sideBySide(
   () =>
     inLab(3, {}, async ([one, two, three]) => {
       await faults.drop([[two], [three]], "meta l4proto tcp tcp flags & (syn|rst) == 0");
-      await expectStatus(one, "host-2 ↔ host-3 drops TCP.", "TCP connects, but no later packet passes");
+      await expectStatus(one, "host-2 ↔ host-3 drops TCP.", "TCP connects, but then hangs");
       expect(logOf(one.agent)).not.toMatch(BAD_CONNECTION_LINE);
 
       // Gossip to host-3 fails over UDP and over its fallback TCP, while a connection without data still passes.
@@ -120,13 +119,15 @@ sideBySide(
       await eventually(async () => {
         statuses.push(await statusOn(one));
         const { faults: listed } = await one.json<{ faults: ListedFault[] }>("cluster", "faults");
-        expect(listed.find(({ id, text }) => id !== null && /Consul call.* host-3 failed/.test(text))).toBeDefined();
+        expect(
+          listed.find(({ id, text }) => id !== null && /Consul report.* host-3 as failed/.test(text)),
+        ).toBeDefined();
       }, WITHIN);
       expect(statuses.filter((status) => status.includes("is down"))).toEqual([]);
       await faults.repair([one, two, three]);
       await eventually(async () => {
         const { stdout } = await one.run("cluster", "faults");
-        expect(stdout).toContain("Consul called the running agent on host-3 failed");
+        expect(stdout).toContain("Consul reported the running agent on host-3 as failed");
       }, WITHIN);
     }),
   TEST_TIMEOUT_MS,
@@ -204,7 +205,7 @@ sideBySide(
       for (const router of hosts.slice(7)) await router.space.exec("nft", "delete table ip cut");
       const ended = await eventually(async () => {
         const { stdout } = await one.run("cluster", "report", id);
-        expect(stdout).toContain("It is over");
+        expect(stdout).toContain("The fault has ended");
         return stdout;
       }, WITHIN);
       for (const part of ["10.77.0.2", "10.77.0.3", "10.77.0.8 (hop 2)", "10.77.0.9 (hop 2)"])

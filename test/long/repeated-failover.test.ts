@@ -184,7 +184,7 @@ test(
     await eventually(
       async () => {
         const { stdout, stderr } = await hypercore("cluster", "list", "--consul");
-        expect(stderr).toContain("3 workloads do not run.");
+        expect(stderr).toContain("3 workloads are not running.");
         for (const output of [stdout, stderr]) expect(output).toMatch(reason);
       },
       { ...WITHIN, everyMs: 5_000 },

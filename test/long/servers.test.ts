@@ -214,7 +214,7 @@ describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
       expect(await doctor()).toEqual([expect.stringContaining("Without host-1 and host-3, too few servers are left")]);
       expect((await four.run("cluster", "top", "--consul")).stderr).toContain("the servers host-1 and host-3");
       await Promise.all([one.start(), three.start()]);
-      await expectMessage(/^RESOLVED.*reaches Consul again/);
+      await expectMessage(/^RESOLVED.*can reach Consul again/);
       await expectInHistory(/^Consul had no quorum without host-1 and host-3 for /);
       await old.sidecar.start();
       await old.sidecar.waitReady();
@@ -227,7 +227,7 @@ describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
       await expectStatusLine(
         /^host-2 and host-5 are down\. They have not returned since .* one more failure stops Consul/,
       );
-      await expectInHistory(/^The cluster was not observed for /);
+      await expectInHistory(/^The cluster was not monitored for /);
       for (const { name } of [two, five]) await expectMessage(new RegExp(`FIRING.*${name} is down`));
       expect((await four.run("cluster", "top", "--consul")).stdout).toMatch(/^host-2 and host-5 are down/);
       expect(await doctor()).toEqual([

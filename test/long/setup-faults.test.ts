@@ -163,7 +163,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
         await sleep(60_000);
         expect(await statusOn(reader)).toMatch(new RegExp(`^${clients} nodes reach Consul's servers`));
         await repair(group);
-        await hasTold(firing, /RESOLVED.* nodes did not reach each other/);
+        await hasTold(firing, /RESOLVED.* nodes could not reach each other/);
       },
       TEST_TIMEOUT_MS,
     );
@@ -190,7 +190,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
       await full.sidecar.start();
       await Promise.all([
         names(full, /limits\.http_max_conns_per_client/),
-        names(clone, /has the Consul node ID of host-2/),
+        names(clone, /has the same Consul node ID as host-2/),
         names(blocked, new RegExp(`${host(1).address}:8301 gets no reply`)),
       ]);
     },

@@ -77,8 +77,8 @@ test.each([
       await eventually(async () => expect(await flowsToNew()).toBeGreaterThan(32), WITHIN);
       const mixed = await verdictOf(first);
       expect(mixed.tested).toMatchObject({ unscannedLinks: 5 });
-      expect(mixed.basis).toContain("Not tested on 5 links: large packets, paths, TCP.");
-      expect(mixed.advice).toContain("Loss and delay between these nodes are as usual");
+      expect(mixed.basis).toContain("Not tested on 5 links: MTU, ECMP, TCP.");
+      expect(mixed.advice).toContain("Loss and latency between these nodes are normal");
 
       await install(builtProject(), third, last);
       await eventually(async () => {

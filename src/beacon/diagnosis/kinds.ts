@@ -80,24 +80,24 @@ const delayText = ({ rttUs = 0, usualUs = 0 }: FaultFigures): string =>
   `${timeText(rttUs)} (usually ${timeText(usualUs)})`;
 const tcpText = ({ isStalled, isRejected }: FaultFigures): string =>
   isStalled === true
-    ? "TCP connects, but no later packet passes"
-    : `UDP passes and ${isRejected === true ? "a firewall rejects TCP" : "TCP does not"}`;
+    ? "TCP connects, but then hangs"
+    : `UDP works, but ${isRejected === true ? "a firewall rejects TCP" : "TCP does not"}`;
 const cutOffWords = (service: string) => {
   const cutOff = `cut off from ${service}'s servers`;
-  return words(`runs, but is ${cutOff}`, `run, but are ${cutOff}`, `was ${cutOff}`, `cut off from ${service}`);
+  return words(`is up, but ${cutOff}`, `are up, but ${cutOff}`, `was ${cutOff}`, `cut off from ${service}`);
 };
 
 /** A full connection table stops new flows of TCP too, and its own node counts each one that it drops. */
 function newFlowsCure({ where, scope, worst, counters = [] }: AdviceContext): string {
-  if (worst?.isRejected === true) return `A firewall rejects new connections: look at the firewall rules ${where}.`;
+  if (worst?.isRejected === true) return `A firewall rejects new connections: check the firewall rules ${where}.`;
   const hasTableDropped = counters.some(({ causes }) => causes.some(({ counter }) => isTableCounter(counter)));
   const isTableCounted = counters.length > 0 && counters.every(({ read }) => read.some(isTableCounter));
   if (!hasTableDropped && worst?.newTcpPasses === true)
-    return `New TCP connections pass: open the probe port (UDP 8862 by default) in the firewall ${where}.`;
+    return `New TCP connections work: open the probe port (UDP 8862 by default) in the firewall ${where}.`;
   if (!hasTableDropped && isTableCounted)
-    return `Look for a rule that drops new connections in the firewalls ${where}, then at the connection table of a firewall on the way.`;
+    return `Look for a rule that drops new connections in the firewalls ${where}, then check the connection tables of any firewalls on the path.`;
   return (
-    `Look at the connection table ${scope === "host" ? where : `of the firewalls ${where}`}: it may be full (nf_conntrack_max). ` +
+    `Check the connection table ${scope === "host" ? where : `of the firewalls ${where}`}: it may be full (nf_conntrack_max). ` +
     "Then look for a firewall rule that rejects new connections."
   );
 }
@@ -114,7 +114,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     words: words("has a bad path", "have bad paths", "had a bad path", "bad path"),
     figuresText: ({ shareRatio = 0, lossRatio }) =>
       `${percentText(shareRatio)} of the flows ${lossRatio > 0.9 ? "fail" : `have ${percentText(lossRatio)} loss`}`,
-    cure: ({ where }) => `Look at the bond or the equal-cost routes ${where}: one member is bad.`,
+    cure: ({ where }) => `Check the bond or the equal-cost routes ${where}: one member is bad.`,
   },
   "probe-port": {
     codes: {},
@@ -123,7 +123,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     explainedBy: [],
     release02: "no-answer",
     words: words("cannot be probed", "cannot be probed", "could not be probed", "probes blocked"),
-    figuresText: () => "no reply to probes, while TCP passes",
+    figuresText: () => "no reply to probes, although TCP works",
     cure: ({ where, scope }) =>
       `Open the probe port (UDP 8862 by default) ${scope === "cluster" ? "between all nodes" : `in the firewall ${where}`}.`,
   },
@@ -141,8 +141,8 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     test: "scan",
     explainedBy: DEAD_LINK,
     release02: "loss",
-    words: words("takes no new flows", "take no new flows", "took no new flows", "no new flows"),
-    figuresText: () => "old flows pass and new ones do not",
+    words: words("drops new connections", "drop new connections", "dropped new connections", "no new flows"),
+    figuresText: () => "existing flows work, but new ones fail",
     cure: newFlowsCure,
   },
   "host-stalled": {
@@ -154,8 +154,8 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     figuresText: ({ rttUs = 0 }) => `probes waited for ${Math.round(rttUs / 1e6)} s`,
     cure: ({ node }) =>
       node === undefined
-        ? "A stall is not the network's fault: look at the processors of these nodes, and at the machine that runs them."
-        : `A stall is not the network's fault: look at the processor of ${node}, its CPU quota, and whether it swaps or was paused.`,
+        ? "A stall is not a network problem: check the CPU load of these nodes, and of the machine that hosts them."
+        : `A stall is not a network problem: check the CPU load and CPU quota of ${node}, and whether it is swapping or was paused.`,
   },
   loss: {
     codes: { bad: "loss", degraded: "slight-loss" },
@@ -174,12 +174,12 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     words: words("drops large packets", "drop large packets", "dropped large packets"),
     figuresText: ({ packetBytes, shareRatio }) =>
       shareRatio === undefined
-        ? `no packet above ${bytesText(packetBytes ?? 0)} passes`
+        ? `packets over ${bytesText(packetBytes ?? 0)} are lost`
         : `${percentText(shareRatio)} of the large packets are lost`,
     cure: ({ where, worst }) =>
       worst?.shareRatio === undefined
-        ? `Look at the MTU of the tunnels and switch ports ${where}, or lower the nodes' MTU to ${worst?.packetBytes}.`
-        : `Look at the cables, optics and offloads ${where}, and for one of several paths with a smaller MTU.`,
+        ? `Check the MTU of the tunnels and switch ports ${where}, or lower the nodes' MTU to ${worst?.packetBytes}.`
+        : `Check the cables, optics and offloads ${where}, and whether one of several parallel paths has a smaller MTU.`,
   },
   "consul-port": {
     codes: {},
@@ -189,7 +189,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     words: words("blocks Consul's gossip", "block Consul's gossip", "blocked Consul's gossip", "gossip blocked"),
     figuresText: tcpText,
     cure: ({ where }) =>
-      `Its agent needs no restart: open the gossip port (8301 by default) for TCP and UDP in the firewall ${where}.`,
+      `Open the gossip port (8301 by default) for TCP and UDP in the firewall ${where}. You do not need to restart Consul.`,
   },
   tcp: {
     codes: { bad: "tcp" },
@@ -201,15 +201,15 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     cure: ({ where, worst }) =>
       worst?.isStalled === true
         ? `Look for a stateful firewall that sees only one direction of the traffic ${where}, as on an asymmetric route.`
-        : `Look at the firewall rules ${where}: Consul needs TCP on its gossip port (8301 by default).` +
-          (worst?.isRejected ? "" : " Check too that `consul members` shows the right addresses."),
+        : `Check the firewall rules ${where}: Consul needs TCP on its gossip port (8301 by default).` +
+          (worst?.isRejected ? "" : " Also check that `consul members` shows the right addresses."),
   },
   flapping: {
     codes: { bad: "flapping" },
     test: "probes",
     explainedBy: ["some-paths", ...DEAD_LINK],
     release02: "loss",
-    words: words("fails again and again", "fail again and again", "failed again and again", "flapping"),
+    words: words("is flapping", "are flapping", "flapped", "flapping"),
     figuresText: ({ interruptions = 0 }) => `${interruptions} interruptions`,
   },
   slow: {
@@ -228,15 +228,15 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     release02: "slow",
     words: words("delays some packets", "delay some packets", "delayed some packets", "late packets"),
     figuresText: (fault) => `${percentText(fault.shareRatio ?? 0)} of the round trips take ${delayText(fault)}`,
-    cure: ({ where }) => `Look for a full queue on the path ${where}, or for a busy processor.`,
+    cure: ({ where }) => `Look for a full queue on the path ${where}, or for a busy CPU.`,
   },
   disputed: {
     codes: {},
     test: "probes",
     explainedBy: DEAD_LINK,
     release02: "disputed",
-    words: words("measures what others contradict", "measure what others contradict", "was disputed", "contradicted"),
-    figuresText: () => "its two nodes sign different things of the same packets",
+    words: words("has disputed measurements", "have disputed measurements", "was disputed", "contradicted"),
+    figuresText: () => "the two ends of the link disagree about the same packets",
   },
   "not-publishing": {
     codes: {},
@@ -246,7 +246,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     words: cutOffWords("Consul"),
     figuresText: () => "no new record",
     cure: ({ node }) =>
-      `Look at the way from ${node} to Consul's servers (TCP 8300 by default), then at its sidecar's Consul token, its log and its clock.`,
+      `Check the connection from ${node} to Consul's servers (TCP 8300 by default), then its sidecar's Consul token, log and clock.`,
   },
   "nomad-servers": {
     codes: {},
@@ -261,9 +261,9 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     test: "probes",
     explainedBy: [],
     release02: "slow",
-    words: words("is too busy to judge its links", "are too busy to judge their links", "was too busy", "too busy"),
+    words: words("is too busy to measure reliably", "are too busy to measure reliably", "was too busy", "too busy"),
     figuresText: () => "its sidecar stalls",
-    cure: ({ node }) => `Look at the processor load of ${node}, and at the values in \`hypercore cluster links\`.`,
+    cure: ({ node }) => `Check the CPU load of ${node}, and the values in \`hypercore cluster links\`.`,
   },
 };
 

@@ -17,9 +17,9 @@ import { unreachedServerAdvice } from "./summary/servers.js";
 /** The text for one side of a boundary lists at most this many nodes. */
 const MAX_LISTED_NODES = 3;
 
-/** Returns a text such as `node-3`, `node-1 ↔ node-4`, `The line between zone a and zone b` or `The whole network`. */
+/** Returns a text such as `node-3`, `node-1 ↔ node-4`, `The connection between zone a and zone b` or `The whole network`. */
 export function locationText({ scope, nodes, sides, worst }: Place & Pick<Finding, "worst">): string {
-  if (sides !== undefined) return `The line between ${sides.map(boundarySideText).join(" and ")}`;
+  if (sides !== undefined) return `The connection between ${sides.map(boundarySideText).join(" and ")}`;
   return scope === "cluster" ? "The whole network" : joinEnds(nodes, worst);
 }
 
@@ -66,7 +66,7 @@ function targetHostWords(finding: Finding, service: string): CauseWords {
     text: `${node}, a host of ${service}, ${KINDS[kind].words.one}.`,
     past: `${node}, a host of ${service}, ${KINDS[kind].words.past}`,
     proof: `${links} sidecars lose ${share} of their TCP handshakes with its Consul agent's gossip port.`,
-    cure: `Look at ${node} first: ${suspects}. For more detail, install a sidecar there from the Debian package.`,
+    cure: `Check ${node} first, especially ${suspects}. For more detail, install a sidecar there from the Debian package.`,
   };
 }
 
@@ -122,38 +122,38 @@ function adviceWithoutCounters(finding: Finding, { subject, order = "first" }: A
   const { kind, scope, level, nodes, worst, hint, counters = [] } = finding;
   if (hint?.type === "busy")
     return level === "bad"
-      ? `${busyText(hint.node, hint)} That excuses a delay only for ten minutes, once an hour: limit this traffic.`
-      : `Nothing to do if this traffic of ${hint.node} is meant. The delay counts as bad after ten minutes.`;
+      ? `${busyText(hint.node, hint)} Limit this traffic. IBRL tolerates the delay that it causes for only ten minutes, once an hour.`
+      : `No action is needed if this traffic on ${hint.node} is expected. The delay counts as bad after ten minutes.`;
   if (hint?.type === "gap") return gapWords(hint).cure;
   if (hint?.type === "quorum")
     return `${failureToleranceText(nodes, hint.failureTolerance)} Start it, or add another server.`;
   if (hint?.type === "server") return unreachedServerAdvice("Nomad", hint);
   if (hint?.type === "unknown-sender")
-    return `Probes reach ${hint.node} from ${hint.address}, which is no node of the cluster. Let that gateway keep the source addresses.`;
+    return `Probes reach ${hint.node} from ${hint.address}, which is not a node of the cluster. Configure that gateway to preserve source addresses.`;
   if (hint?.type === "replies-blocked")
-    return "Probes arrive and replies do not. Allow UDP from the probe port (8862 by default) too: see --probe-source-ports.";
+    return "Probes arrive, but their replies do not. Allow UDP from the probe port (8862 by default) too: see --probe-source-ports.";
   const host = subject ?? nodes[0];
   const ofLink = subject === undefined ? "between them" : `of ${subject}`;
   const [where, whereToLook] = (
     {
-      host: [`of ${host}`, `Look at ${host} ${order}.`],
-      link: [ofLink, `Look at the path ${ofLink}: cables, switches, routes.`],
+      host: [`of ${host}`, `Check ${host} ${order}.`],
+      link: [ofLink, `Check the path ${ofLink}: cables, switches, routes.`],
       boundary: [
         "between the groups",
-        "Look at the uplinks and routes between these groups. Their nodes are not at fault.",
+        "Check the uplinks and routes between these groups. Their nodes are not at fault.",
       ],
-      cluster: ["of the network", "Look at what all links have in common: switches, routes, uplinks."],
+      cluster: ["of the network", "Check what all links have in common: switches, routes, uplinks."],
     } as const
   )[scope];
   if (hint?.type === "no-peers")
-    return `Look at the clock and the sidecar's log ${where}: that sidecar probes no peer either.`;
+    return `Check the clock and the sidecar's log ${where}: that sidecar is not sending any probes either.`;
   if (hint?.type === "never-worked")
-    return `No probe has ever passed, so look at the firewall ${where} before cables and routes: open ${BOTH_PORTS_TEXT}.`;
+    return `No probe has ever succeeded, so check the firewall ${where} before cables and routes: open ${BOTH_PORTS_TEXT}.`;
   const node =
     (hint?.type === "stalled" ? hint.node : undefined) ??
     (scope === "host" ? host : scope === "link" ? worst?.to.name : undefined);
   const cure = KINDS[kind].cure?.({ where, node, scope, worst, counters });
-  return cure ?? (hint === undefined ? whereToLook : `Look at the processor of ${node} first: its sidecar stalls.`);
+  return cure ?? (hint === undefined ? whereToLook : `Check the CPU load of ${node} first: its sidecar stalls.`);
 }
 
 function boundarySideText({ label, nodes }: BoundarySide): string {
@@ -163,7 +163,7 @@ function boundarySideText({ label, nodes }: BoundarySide): string {
 }
 
 export const STALLED_NODE_NOTE =
-  "The sidecar stalls, so Consul's tags and Nomad's metadata have no latency or loss for this node. Look at its CPU load.";
+  "The sidecar stalls, so Consul's tags and Nomad's metadata have no latency or loss for this node. Check its CPU load.";
 
 /** Returns `zone c` for the name `c`, and does not repeat the word for a name such as `zone-c`. */
 export function labelText(type: string, name: string): string {

@@ -19,17 +19,17 @@ export function conditionWords(condition: NodeCondition, names: string, count = 
     down: {
       now: `${names} ${is} down`,
       past: `${names} was down`,
-      cure: `Start ${names}. If ${count === 1 ? "it runs" : "they run"}, look at the network there.`,
+      cure: `Start ${names}. If ${count === 1 ? "it is" : "they are"} already running, check the network there.`,
     },
     "cut-off": {
       now: `${names} ${is} cut off`,
       past: `${names} was cut off`,
-      cure: `Look at the network between this side and ${names}, then at what they share, such as power.`,
+      cure: `Check the network between this side and ${names}, then anything that they share, such as power.`,
     },
     silent: {
       now: `${names} ${does} not answer`,
       past: `${names} did not answer`,
-      cure: `Look at ${names}, and at the way there.`,
+      cure: `Check ${names}, and the network in between.`,
     },
     "sidecar-down": {
       now: `The sidecar${s} on ${names} ${is} down`,
@@ -37,20 +37,20 @@ export function conditionWords(condition: NodeCondition, names: string, count = 
       cure:
         `Start the sidecar${s} on ${names}. ` +
         `If Nomad has not placed ${count === 1 ? "it" : "them"}, run \`nomad job eval hypercore-ibrl\`. ` +
-        `If ${count === 1 ? "it" : "one"} runs, its log says why it cannot reach its Consul agent. ` +
-        "If you use `hypercore install`, run it again, which renews the sidecars' CAs and tokens.",
+        `If ${count === 1 ? "it" : "one"} is running, its log shows why it cannot reach its Consul agent. ` +
+        "If you use `hypercore install`, run it again to renew the sidecars' CAs and tokens.",
     },
     "gossip-lost": {
-      now: `Consul calls ${names} failed, but ${count === 1 ? "its agent runs" : "their agents run"}`,
-      past: `Consul called the running agent on ${names} failed`,
+      now: `Consul reports ${names} as failed, but ${count === 1 ? "its agent is" : "their agents are"} running`,
+      past: `Consul reported the running agent on ${names} as failed`,
       cure:
         `Either a firewall blocks the gossip port (8301 by default) of ${names}, or the gossip key differs. ` +
-        "`hypercore doctor` with the key tells which.",
+        "To find out which, run `hypercore doctor` with the gossip key.",
     },
     "agent-down": {
       now: `The Consul agent${s} on ${names} ${is} down`,
       past: `The Consul agent on ${names} was down`,
-      cure: `Start the agent${s} on ${names}. The node itself answers.`,
+      cure: `Start the agent${s} on ${names}. The node itself is reachable.`,
     },
   }[condition];
 }
@@ -73,7 +73,7 @@ export function incidentText(fault: Fault & Partial<Incident>): string {
   const { finding, sinceMs, untilMs, isCutShort, occurrences = 1 } = fault;
   if (sinceMs === undefined || untilMs === undefined) return faultText(fault);
   const time = `${isCutShort ? "at least " : ""}${formatTimeSpan(untilMs - sinceMs)}`;
-  const usual = finding.worst?.becameUsual ? ", which is usual now" : "";
+  const usual = finding.worst?.becameUsual ? ", which now counts as normal" : "";
   return `${pastClause(fault)} ${occurrences > 1 ? `${occurrences} times in` : "for"} ${time}${usual}.`;
 }
 

@@ -75,12 +75,12 @@ export function causeStatements(examination: Examination, measured: readonly Sta
       kind: "no-answer",
       cause: "bridge-route",
       text: `This node, ${node}, routes ${hostsText(peers.map((peer) => ({ node: peer.name })))} to its bridge ${name}.`,
-      proof: `Nothing answers there at ${peers[0]?.address}.`,
+      proof: `Nothing on that bridge answers at ${peers[0]?.address}.`,
       advice: bridgeAdvice(name),
     });
   }
   if (failedJoin?.reason === "node-id") {
-    const text = `${agent.nodeName} has the Consul node ID of ${failedJoin.twin}.`;
+    const text = `${agent.nodeName} has the same Consul node ID as ${failedJoin.twin}.`;
     const proof = "Its agent reports the conflict when it tries to join.";
     return [
       { ...own, kind: "not-publishing", cause: "node-id", text, proof, advice: capitalize(NODE_ID_CURE) },
@@ -108,7 +108,7 @@ export function unreachedClientsStatement(clients: readonly TestedMember[], { no
     place: "this-node",
     nodes: [node],
     text: `This node, ${node}, reaches Consul's servers, but no other client.`,
-    proof: `None of ${clients.length} clients answers.`,
+    proof: `None of the ${clients.length} clients answers.`,
     advice: `In the firewall or security group between the clients, open ${BOTH_PORTS_TEXT}.`,
   };
 }

@@ -85,8 +85,8 @@ async function readSelf(consul: LocalAgent, signal: AbortSignal): Promise<AgentS
     );
   throw new CommandError(
     "timeout",
-    `The Consul agent at ${consul.address} hangs. Look at this node's processor, memory and disk. With ACLs, it can ` +
-      "also wait for its servers: look at the way to their RPC port (TCP 8300 by default). " +
-      "`hypercore doctor` on another node says whether the agent responds at all.",
+    `The Consul agent at ${consul.address} hangs. Check this node's CPU, memory and disk. With ACLs, it may ` +
+      "also be waiting for its servers: check the connection to their RPC port (TCP 8300 by default). " +
+      "`hypercore doctor` on another node shows whether the agent responds at all.",
   );
 }

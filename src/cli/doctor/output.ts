@@ -124,22 +124,22 @@ function notesOf({ key, choice, members, hiddenMembers, replaced, node, agent, .
     run.isInterrupted && `The test was interrupted after ${formatTimeSpan(run.elapsedMs)}.`,
     KEY_WARNINGS[key],
     otherKey.length > 0 &&
-      `The replies of ${named(otherKey)} have another gossip key, ` +
-        "as during a rotation or while encryption is turned on. serf/local.keyring has all keys.",
+      `The replies of ${named(otherKey)} use a different gossip key. ` +
+        "This happens during a key rotation, or while encryption is being enabled. serf/local.keyring contains all keys.",
     choice.by === "sample" &&
-      `${members.length} of ${choice.total} members were tested: the servers, the failed and a sample. --all tests all.`,
+      `${members.length} of ${choice.total} members were tested: the servers, the failed members and a sample of the rest. Use --all to test every member.`,
     hiddenMembers > 0 &&
-      `The token may not read ${pluralize(hiddenMembers, "member")}. It needs node:read on all nodes.`,
-    replaced.length > 0 && `Not tested: ${named(replaced)}, failed. A live member has the same address.`,
+      `The token has no permission to read ${pluralize(hiddenMembers, "member")}. It needs node:read on all nodes.`,
+    replaced.length > 0 && `Not tested: ${named(replaced)} (failed), because a live member now has the same address.`,
     run.failedWanMembers.length > 0 &&
-      `Consul's WAN gossip calls ${named(run.failedWanMembers)} failed: see \`consul members -wan\`. ` +
-        "If such a server runs, look at its advertise_addr_wan and at port 8302 for UDP and TCP.",
+      `Consul's WAN gossip reports ${named(run.failedWanMembers)} as failed: see \`consul members -wan\`. ` +
+        "If such a server is running, check its advertise_addr_wan, and that port 8302 is open for UDP and TCP.",
     ...run.bridges.map(
       ({ name, mtu, uplink }) =>
         uplink.mtu > 0 &&
         mtu > uplink.mtu &&
-        `The bridge ${name} has an MTU of ${mtu}, and ${uplink.name} only ${uplink.mtu}. ` +
-          "If containers' downloads hang, lower the bridge's.",
+        `The bridge ${name} has an MTU of ${mtu}, but ${uplink.name} has only ${uplink.mtu}. ` +
+          "If downloads hang in containers, lower the bridge's MTU.",
     ),
     node !== agent.nodeName && `The agent ${agent.nodeName} runs on another host. The tests start from ${node}.`,
   ].filter((note) => typeof note === "string");
@@ -212,7 +212,7 @@ function columnsOf(examination: Examination): Columns<TestedMember> {
 
 const NOMAD_TEXTS = {
   found: "Nomad runs here, and the sidecar will use it.",
-  unreadable: "Nomad does not let this command read it: set NOMAD_ADDR and NOMAD_TOKEN if the sidecar should use it.",
+  unreadable: "This command cannot read from Nomad: set NOMAD_ADDR and NOMAD_TOKEN if the sidecar should use it.",
   absent: "Nomad was not found, and the sidecar does not need it.",
 };
 
@@ -222,7 +222,7 @@ function nextSteps({ sidecars = [], agent, nomad, ports }: Examination): { needs
   const running = `${sidecars.length === 1 ? "A sidecar runs" : "Sidecars run"} on ${pluralize(sidecars.length, "node")} already`;
   if (sidecars.includes(nodeName))
     return {
-      needs: `${running}, also on this one. Sidecars test both ends of each link, so their verdict says more:`,
+      needs: `${running}, including this one. Sidecars test each link from both ends, so their results are more precise:`,
       commands: ["hypercore cluster links"],
     };
   const portsText = (isFree: boolean): string =>
@@ -236,8 +236,8 @@ function nextSteps({ sidecars = [], agent, nomad, ports }: Examination): { needs
   return {
     needs: sentences(
       sidecars.length > 0
-        ? `${running}: \`hypercore cluster links --consul\` shows their verdict.`
-        : "A sidecar on each node would watch the network all the time, and tell a node from a path.",
+        ? `${running}: \`hypercore cluster links --consul\` shows their results.`
+        : "A sidecar on each node would monitor the network continuously, and distinguish a faulty node from a faulty path.",
       hasAcls === true
         ? "Here it needs a token that reads nodes and this agent, and writes the service ibrl-beacon, the event ibrl " +
             "and its keys under ibrl/."

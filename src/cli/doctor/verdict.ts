@@ -72,9 +72,9 @@ export function doctorVerdict(examination: Examination): DoctorVerdict {
       good.length > 0 && goodLinksText(good.length, examination),
       untested > 0 && `${pluralize(untested, "link")} had too few replies to be judged.`,
       failed.length > 0 &&
-        `Consul calls ${subjectOf(failed)} failed, which this node cannot confirm. Run \`hypercore doctor\` there too.`,
+        `Consul reports ${subjectOf(failed)} as failed, but this node cannot confirm that. Run \`hypercore doctor\` there too.`,
       measured.some(({ place }) => place === "peer") &&
-        "One node cannot tell a fault of a peer from a fault of the path to it. A second run on another node can.",
+        "A test from one node cannot show whether the peer or the path to it is faulty. To find out, run the command on another node too.",
     ),
     basis: good.length === 0 ? "" : basisText(good, examination),
   };
@@ -126,7 +126,7 @@ function findingStatement({ fault, isOwn, peers }: DoctorFinding, examination: E
   const subject = isOwn ? node : subjectOf(peers);
   const named = !isOwn && peers.length > 2 ? "these nodes" : subject;
   const context = { where: `of ${named}`, node: named, scope: "host", worst: fault } as const;
-  const advice = cure?.(context) ?? `Look at ${named} first.`;
+  const advice = cure?.(context) ?? `Check ${named} first.`;
   const figures = figuresOf(fault);
   const base = { kind, level, fault, nodes: isOwn ? [node] : namesOf(peers) };
   if (isOwn) {
@@ -138,7 +138,7 @@ function findingStatement({ fault, isOwn, peers }: DoctorFinding, examination: E
       place: "this-node",
       text: `This node, ${node}, ${isSilence(fault) ? "reaches no other node" : words.one}.`,
       proof: sentences(
-        `${peers.length} of its ${members.length} links show it: ${figures}.`,
+        `${peers.length} of its ${members.length} links are affected: ${figures}.`,
         "The cause is this node or something that all its links share.",
       ),
       advice: sentences(
@@ -152,13 +152,13 @@ function findingStatement({ fault, isOwn, peers }: DoctorFinding, examination: E
   if (isSilence(fault)) {
     const condition = worst.tcp === "refused" ? "agent-down" : "silent";
     const hosts = peers.map(({ name }) => ({ node: name }));
-    const consul = `Consul calls ${peers.length === 1 ? "it" : "them"} ${worst.isFailed ? "failed" : "alive"}.`;
+    const consul = `Consul reports ${peers.length === 1 ? "it" : "them"} as ${worst.isFailed ? "failed" : "alive"}.`;
     const { text, advice: first } = lostHostsWords(condition, hosts);
     const second =
       condition === "silent" &&
-      `If ${worst.name} runs, its advertise_addr ${worst.address} can be wrong: \`hypercore doctor\` there tells.`;
+      `If ${worst.name} is running, its advertise_addr ${worst.address} may be wrong. To check, run \`hypercore doctor\` there.`;
     const firewall =
-      condition === "silent" && !worst.isFailed && `A firewall on the way must allow ${GOSSIP_PORT_TEXT}.`;
+      condition === "silent" && !worst.isFailed && `Any firewall on the path must allow ${GOSSIP_PORT_TEXT}.`;
     return { ...base, place: "peer", text, proof: consul, advice: sentences(first, firewall, second) };
   }
   const counts = kind === "loss" ? ` (${worst.lost} of ${worst.sent} ${unitOf(examination)})` : "";
@@ -178,7 +178,7 @@ export function wordsOf(fault: MemberFault): (typeof KINDS)[FindingKind]["words"
 }
 
 function figuresOf(fault: MemberFault): string {
-  if (fault.kind === "consul-port") return "TCP passes and UDP does not";
+  if (fault.kind === "consul-port") return "TCP works, but UDP does not";
   const figures = KINDS[fault.kind].figuresText(fault);
   if (fault.silentMs === undefined) return figures;
   return `${figures} ${fault.kind === "flapping" ? "of up to" : "for about"} ${formatTimeSpan(fault.silentMs)}`;
@@ -192,7 +192,7 @@ function inboundStatement({ node }: Examination): Statement {
     place: "this-node",
     nodes: [node],
     text: `This node, ${node}, ${words.one}.`,
-    proof: "Its peers answer it, but their pings of its gossip port get no reply.",
+    proof: "It can reach its peers, but their pings to its gossip port get no reply.",
     advice: cure?.({ where: `of ${node}`, node, scope: "host", worst: undefined }) ?? "",
   };
 }
@@ -210,7 +210,7 @@ function serverStatements({ servers, members, node }: Examination): Statement[] 
     const isRunning = result !== "refused" && result !== "hung";
     const cure = isRunning
       ? `Open TCP port ${port} in the firewalls between ${node} and ${names}.`
-      : `Look at the ${of} server on ${names}, then for a firewall rule that rejects the port.`;
+      : `Check the ${of} server on ${names}, then look for a firewall rule that rejects the port.`;
     return {
       kind: "tcp",
       level: "bad",
@@ -219,7 +219,8 @@ function serverStatements({ servers, members, node }: Examination): Statement[] 
       text: `${node} cannot reach ${of}'s RPC port ${port} on ${names}.`,
       proof: sentences(
         `A connection ${result === "hung" ? "opens, but the server does not respond" : tcpFailureText(result as TcpFailure)}.`,
-        all > 1 && `${all - failing.filter((server) => server.of === of).length} of ${all} servers answer there.`,
+        all > 1 &&
+          `${all - failing.filter((server) => server.of === of).length} of ${all} servers answer on that port.`,
       ),
       advice: of === "Nomad" && name === address ? nomadAddressAdvice(address, advertiser, cure) : cure,
     };
@@ -254,7 +255,7 @@ function basisText(good: readonly TestedMember[], examination: Examination): str
   return sentences(
     `Checked: ${listed(true)}. Not tested: ${listed(false)}.`,
     slowest.rttUs !== undefined && `Slowest good link: ${timeText(slowest.rttUs)}, to ${slowest.name}.`,
-    examination.elapsedMs < LONG_TEST_MS && "`--for 5m` sees a smaller loss.",
+    examination.elapsedMs < LONG_TEST_MS && "To detect lower loss rates, use `--for 5m`.",
   );
 }
 

@@ -37,7 +37,7 @@ export function nomadStatusLines({ leader, mode, ineligible, declined }: NomadSt
       .map(({ node, what, reason }) =>
         what === "stays-eligible"
           ? `${node} is bad, but stays eligible: ${reason}`
-          : `Work stays on ${node}: ${reason}`,
+          : `Allocations stay on ${node}: ${reason}`,
       ),
     ...(more > 0 ? [`The leader has declined ${more} more changes. See \`hypercore cluster faults\`.`] : []),
   ].map(printable);

@@ -42,7 +42,7 @@ export function outageLines(silent: readonly DependencyOutage[], nowMs: number):
     ...(staleForMs.length === 0
       ? []
       : [
-          `Consul cannot say which nodes are alive. Values below are up to ${formatDuration(Math.max(...staleForMs))} old.`,
+          `Consul cannot report which nodes are alive. Values below are up to ${formatDuration(Math.max(...staleForMs))} old.`,
         ]),
     "",
   ];
@@ -56,14 +56,14 @@ export function consulAdvice(outage: DependencyOutage): string {
   if (advice !== undefined) return advice;
   if (isTokenRevoked(outage))
     return `The sidecar's Consul token was revoked, has expired or is mistyped. ${REVOKED_TOKEN_FIX}`;
-  if (reason === "refused") return "Look at the sidecar's Consul token.";
+  if (reason === "refused") return "Check the sidecar's Consul token.";
   // A server that cannot write its log gives up the leadership.
   if (reason === "no-leader")
-    return "Look at Consul's servers, at their disks, which may be full, and at the way to them (TCP 8300 by default).";
+    return "Check Consul's servers, their free disk space, and the connection to them (TCP 8300 by default).";
   // An agent that cannot reach its servers can hang too.
   return source === "consul-agent"
-    ? "Look at this node's Consul agent, at its way to the servers (TCP 8300 by default), and at the sidecar's CONSUL_HTTP_ADDR."
-    : "Look at Consul's servers, and at the way to them (TCP 8300 by default).";
+    ? "Check this node's Consul agent, its connection to the servers (TCP 8300 by default), and the sidecar's CONSUL_HTTP_ADDR."
+    : "Check Consul's servers, and the connection to them (TCP 8300 by default).";
 }
 
 /**
@@ -83,7 +83,7 @@ export function nodeFaultLines(nodes: readonly NodeView[], nowMs: number): strin
     const isLast = !isConflict && view.beacon !== undefined && !isCurrent(view);
     return fault === undefined
       ? []
-      : [printable(`${view.name}: ${fault}.${isLast ? " Its values are its last." : ""}`)];
+      : [printable(`${view.name}: ${fault}.${isLast ? " Showing its last known values." : ""}`)];
   });
   if (away.length === 0) return [];
   const others = away.length - MAX_NODES_NAMED;
@@ -123,8 +123,8 @@ function outageSentence({ source, reason, detail = "", leader }: DependencyOutag
   if (ofAgent !== undefined && isOwnAgentFaulty({ detail })) return ofAgent;
   if (reason === "no-leader") return `No Consul leader has been reachable ${when}.`;
   if (reason === "no-writes")
-    return printable(`Consul has accepted no write ${when}.${leader ? ` Its leader is ${leader}.` : ""}`);
-  if (reason === "refused") return printable(`Consul has refused the sidecar ${when}${why}.`);
+    return printable(`Consul has not accepted any writes ${when}.${leader ? ` Its leader is ${leader}.` : ""}`);
+  if (reason === "refused") return printable(`Consul has refused the sidecar's requests ${when}${why}.`);
   if (source === "consul-catalog") return printable(`Consul's catalog could not be read ${when}${why}.`);
   return `${source === "consul-agent" ? "The Consul agent has" : "Consul's servers have"} not answered ${when}.`;
 }

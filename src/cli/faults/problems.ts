@@ -52,7 +52,7 @@ export interface Problem {
 
 type Group<T> = readonly [T, ...T[]];
 
-export const TRUST_LIST_ADVICE = "`hypercore trust list` says why.";
+export const TRUST_LIST_ADVICE = "`hypercore trust list` shows why.";
 
 /** Returns the problems, worst first. */
 export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
@@ -138,7 +138,7 @@ function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: n
   const isFailed =
     scope === "host" &&
     verdict.missed.some(({ node, what }) => node === first.nodes[0] && /^(node|agent)-down$/.test(what));
-  const failed = `That is why Consul calls ${group.length === 1 ? "it" : "them"} failed.`;
+  const failed = `That is why Consul reports ${group.length === 1 ? "it" : "them"} as failed.`;
   const sharedAdvice = areSeveralStalled ? stallsAdvice(hosts) : startAdvice(group, verdict);
   let proof: Sentences;
   if (link === undefined) proof = [capitalize(figures), otherLinksText(verdict)];
@@ -158,7 +158,7 @@ function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: n
 
 function stallsAdvice(hosts: readonly { node: string }[]): string {
   const names = hosts.length > 2 ? "these nodes" : hostsText(hosts);
-  return `A stall is not the network's fault: look at the processors of ${names}, their CPU quotas, and whether they swap or were paused.`;
+  return `A stall is not a network problem: check the CPU load and CPU quotas of ${names}, and whether they are swapping or were paused.`;
 }
 
 /** Returns the advice for outages of a node that has just returned, which its peers' next records will end. */
@@ -166,7 +166,7 @@ function startAdvice(group: Group<Finding>, { justStarted = [] }: ClusterHealth)
   const node = justStarted.find((name) =>
     group.every(({ kind, hint, nodes }) => kind === "no-answer" && hint === undefined && nodes.includes(name)),
   );
-  return node && `The sidecar on ${node} has just started. Look again in half a minute.`;
+  return node && `The sidecar on ${node} has just started. Check again in 30 seconds.`;
 }
 
 /** Returns a sentence such as `4 of 10 links are bad, all with node-3 at one end.` */
@@ -196,7 +196,7 @@ function otherLinksText(verdict: ClusterHealth, named = 0): string | undefined {
   if (measured < allLinks) return `${good} of ${allLinks} links ${good === 1 ? "is" : "are"} known to be good.`;
   const isAll = named + missed.length + refused.length === 0;
   if (good === 1) return `The ${isAll ? "only" : "other"} link is good.`;
-  return `${isAll ? "All" : "The other"} ${good} links are good${named > 0 ? ", also those of these two nodes" : ""}.`;
+  return `${isAll ? "All" : "The other"} ${good} links are good${named > 0 ? ", including those of these two nodes" : ""}.`;
 }
 
 export function lostHostsWords(condition: NodeCondition, hosts: readonly { node: string }[]) {
@@ -220,8 +220,8 @@ export function presentFaultText({ finding, condition, silence }: Fault): string
 
 function partitionText(hosts: readonly UnresponsiveHost[], nowMs: number): string {
   const atMs = Math.min(...hosts.map(({ silentSinceMs, sinceMs }) => sinceMs ?? silentSinceMs ?? Infinity));
-  const when = atMs === Infinity ? "are all gone" : `vanished together at ${formatUtcTime(atMs, nowMs)} UTC`;
-  return `They ${when}, as in a partition.`;
+  const when = atMs === Infinity ? "are all gone" : `disappeared together at ${formatUtcTime(atMs, nowMs)} UTC`;
+  return `They ${when}, which suggests a network partition.`;
 }
 
 function notReturnedText(hosts: readonly UnresponsiveHost[], nowMs: number): string {
@@ -278,8 +278,8 @@ function lostHostsProblem(hosts: Group<UnresponsiveHost>, verdict: ClusterHealth
 function ownNetworkOr(advice: string | undefined, { isolated, reached }: ClusterHealth): Problem["cure"] {
   if (isolated === undefined) return () => advice;
   return reached > 1
-    ? () => `Look at ${isolated}'s own network first: all its links are bad, and it cannot read its peers.`
-    : (order) => `No other node answers: look at ${isolated}'s own network ${order}.`;
+    ? () => `Check ${isolated}'s own network first: all its links are bad, and it cannot read its peers' records.`
+    : (order) => `No other node answers: check ${isolated}'s own network ${order}.`;
 }
 
 /** Returns a sentence such as `Consul and 3 of 3 hosts say so, since 03:04:20 UTC.` */
@@ -310,8 +310,8 @@ function lostSinceText(hosts: readonly UnresponsiveHost[], nowMs: number): strin
 const OUTAGE_WORDS = {
   "no-leader": { now: "has no leader", since: "has had no leader" },
   "no-answer": { now: "does not answer", since: "has not answered" },
-  "no-writes": { now: "accepts no writes", since: "has accepted no write" },
-  refused: { now: "refuses this sidecar", since: "has refused this sidecar" },
+  "no-writes": { now: "is not accepting writes", since: "has not accepted any writes" },
+  refused: { now: "refuses this sidecar's requests", since: "has refused this sidecar's requests" },
 };
 const NUMBER_WORDS = ["Two", "Three", "Four", "Five", "Six"];
 
@@ -349,7 +349,7 @@ function outageProblem(
     const age = verdict.reached > 0 ? `Other values are up to ${oldest} old.` : undefined;
     // A server that autopilot has removed has no vote, so its return would not end the outage.
     const removed = lost.map(({ node }) => node).filter((node) => !downServers?.includes(node));
-    const before = removed.length > 0 ? `${listText(removed)} had failed before.` : undefined;
+    const before = removed.length > 0 ? `${listText(removed)} had already failed earlier.` : undefined;
     const proof = [`${capitalize(since)}.`, before, reachedText(verdict), age, otherLinksText(verdict)];
     return {
       level,
@@ -363,14 +363,14 @@ function outageProblem(
   const isPartition = lost.every(({ isCutOff }) => isCutOff);
   const advice = isPartition
     ? lostHostsWords(conditionOf(first), lost).advice
-    : `Look at ${isOne ? first.node : "these nodes"} first, then at Consul's servers.`;
+    : `Check ${isOne ? first.node : "these nodes"} first, then Consul's servers.`;
   return {
     level,
     text: `${isOne ? first.node : `${NUMBER_WORDS[lost.length - 2] ?? lost.length} nodes`} and Consul do not answer.`,
     proof: [
       (isPartition ? partitionText : lostSinceText)(lost, nowMs),
       downServers === undefined
-        ? `${consul}, and cannot say if ${isOne ? "it is" : "they are"} down.`
+        ? `${consul}, so it cannot confirm that ${isOne ? "it is" : "they are"} down.`
         : `${consul}: ${lostQuorumWords(downServers).clause}.`,
       reachedText(verdict),
       otherLinksText(verdict),
@@ -391,12 +391,12 @@ function reachedText({ reached, hosts, missed }: ClusterHealth): string | undefi
 
 function refusedHostsProblem(verdict: ClusterHealth): Problem {
   const { refused } = verdict;
-  const [is, them] = refused.length === 1 ? ["is", "it"] : ["are", "them"];
+  const [is, their] = refused.length === 1 ? ["is", "Its"] : ["are", "Their"];
   const reasons = [...new Set(refused.map(({ trust }) => trust))].join(", ");
   return {
     level: "bad",
     text: `${hostsText(refused)} ${is} not trusted.`,
-    proof: [`What Consul has of ${them} is refused: ${reasons}.`, otherLinksText(verdict)],
+    proof: [`${their} records in Consul are rejected: ${reasons}.`, otherLinksText(verdict)],
     cure: () => TRUST_LIST_ADVICE,
   };
 }

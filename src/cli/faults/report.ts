@@ -50,7 +50,7 @@ const EXPLANATIONS: Partial<Record<FindingKind, { seen: string; ruledOut?: strin
   "probe-port": { seen: "No UDP test packet gets a reply.", ruledOut: "An outage of the node: it accepts TCP." },
   "new-flows": { seen: "Flows from new source ports fail.", ruledOut: "A broken link: an established flow passes." },
   loss: {
-    seen: "A part of the small UDP test packets is lost.",
+    seen: "Some of the small UDP test packets are lost.",
     ruledOut: "An MTU problem: the lost packets are small.",
   },
   "large-packets": { seen: "Large UDP test packets are lost.", ruledOut: "General loss: small packets fare better." },
@@ -60,15 +60,15 @@ const EXPLANATIONS: Partial<Record<FindingKind, { seen: string; ruledOut?: strin
     ruledOut: "A broken link: test packets pass.",
   },
   "not-publishing": { seen: "Its results do not reach Consul.", ruledOut: "An outage of the node: it still responds." },
-  "nomad-servers": { seen: "Nomad is the scheduler, whose servers must hear from each node over TCP." },
-  flapping: { seen: "The link loses all packets for some seconds, again and again." },
+  "nomad-servers": { seen: "Nomad is the job scheduler. Each node must be able to reach its servers over TCP." },
+  flapping: { seen: "The link repeatedly loses all packets for a few seconds." },
   slow: { seen: "The round-trip time is far above its usual value." },
-  "late-tail": { seen: "A part of the replies takes far longer than usual." },
+  "late-tail": { seen: "Some replies take far longer than usual." },
 };
 
 const RULED_OUT_BY_SCOPE: Partial<Record<Finding["scope"], string>> = {
   host: "A fault of the whole network: the node's peers do not have this fault among themselves.",
-  boundary: "A fault of a single node: it shows on several links between the two groups.",
+  boundary: "A fault of a single node: it affects several links between the two groups.",
 };
 
 export function reportText(inputs: ReportInputs, terminalColumns = Infinity): string {
@@ -104,7 +104,7 @@ function outageRows(outage: DependencyOutage, { nodes, nowMs }: ReportInputs): R
   const where = own && !other ? namedNode(nodes, own.name) : "the node on which the report was written";
   return {
     What: [outageText(outage)],
-    Where: [`This is seen from ${where}.`],
+    Where: [`Observed from ${where}.`],
     When: [whenText({ sinceMs: outage.sinceMs }, nowMs)],
     "Next step": [outage.source !== "this-host" && consulAdvice(outage)],
   };
@@ -150,7 +150,8 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
 }
 
 function lossBasisText({ finding: { worst, links } }: Incident): string {
-  if (worst?.isEarly !== false) return "This figure can rest on a few packets, so the real loss may be far lower.";
+  if (worst?.isEarly !== false)
+    return "This figure may be based on only a few packets, so the real loss may be far lower.";
   return `${links > 1 ? "This is the mean of the faulty links. " : ""}The loss was this high for a minute or more.`;
 }
 
@@ -163,25 +164,25 @@ function whereText({ scope, nodes, sides, links, hint }: Finding, named: (node: 
   const list = (names: readonly string[]): string =>
     names.slice(0, MAX_LISTED_NODES).map(named).join(", ") +
     (names.length > MAX_LISTED_NODES ? ` and ${names.length - MAX_LISTED_NODES} more` : "");
-  const count = links === 0 ? "" : ` It shows on ${pluralize(links, "link")}.`;
+  const count = links === 0 ? "" : ` It affects ${pluralize(links, "link")}.`;
   if (sides !== undefined)
     return `Between two groups of nodes. One has ${list(sides[0].nodes)}. The other has ${list(sides[1].nodes)}.${count}`;
   if (hint?.type === "server")
-    return `On the way from ${list(nodes) || "several nodes"} to the server ${endpointText(hint)}, or at that server.`;
+    return `On the path from ${list(nodes) || "several nodes"} to the server ${endpointText(hint)}, or at that server.`;
   if (hint?.type === "clock") return `At ${list(nodes) || "several nodes"}, and not in the network.`;
   if (hint?.type === "group") return `Between ${hint.size} nodes, among them ${list(hint.named)}.${count}`;
-  if (scope === "link") return `On the way between ${nodes.toSorted().map(named).join(" and ")}.`;
+  if (scope === "link") return `On the path between ${nodes.toSorted().map(named).join(" and ")}.`;
   return scope === "host"
-    ? `At ${list(nodes)}, or on its way into the network.${count}`
-    : `All over the cluster.${count}`;
+    ? `At ${list(nodes)}, or on its connection to the network.${count}`
+    : `Throughout the cluster.${count}`;
 }
 
 function whenText(times: Partial<Pick<Incident, "sinceMs" | "untilMs" | "isCutShort" | "occurrences">>, nowMs: number) {
   const { sinceMs, untilMs, isCutShort, occurrences = 1 } = times;
-  if (sinceMs === undefined) return "Its beginning is unknown. It still lasts.";
-  const span = `${formatTimeSpan((untilMs ?? nowMs) - sinceMs)}${occurrences > 1 ? `, in which it began ${occurrences} times` : ""}`;
-  if (untilMs === undefined) return `Since ${timeText(sinceMs)} (${span}). It still lasts.`;
-  const end = isCutShort ? "The measurement ended then, and no recovery was seen." : "It is over.";
+  if (sinceMs === undefined) return "The start time is unknown. The fault is ongoing.";
+  const span = `${formatTimeSpan((untilMs ?? nowMs) - sinceMs)}${occurrences > 1 ? `, during which it occurred ${occurrences} times` : ""}`;
+  if (untilMs === undefined) return `Since ${timeText(sinceMs)} (${span}). The fault is ongoing.`;
+  const end = isCutShort ? "The measurement ended then, and no recovery was seen." : "The fault has ended.";
   return `From ${timeText(sinceMs)} to ${timeText(untilMs)} (${span}). ${end}`;
 }
 
@@ -239,15 +240,15 @@ function methodRows({ nodes, faults }: ReportInputs): Rows {
   return {
     Method: [
       `A monitoring program (IBRL, the "sidecar") on each node sends UDP test packets${port} of other nodes, ` +
-        "which reply (STAMP, RFC 8762). This report calls such a pair of nodes a link. By default it gets a packet a " +
-        "second, with 112 bytes of payload. Times come from the nodes' clocks. Their addresses are the present ones.",
+        "which reply (STAMP, RFC 8762). This report calls such a pair of nodes a link. By default, each link is tested with one packet per " +
+        "second, with 112 bytes of payload. Times come from the nodes' clocks. The addresses shown are the current ones.",
       mtu !== undefined &&
         `Further tests use changing source ports (each is a flow), IP packets of up to ${bytesText(mtu)}, and TCP.`,
       faults.some(({ finding }) => finding.counters) &&
-        "Counters come from the nodes' Linux kernels. One is listed if it rose with the fault, well above its usual rate.",
+        "Counters come from the nodes' Linux kernels. A counter is listed if it rose much faster than usual during the fault.",
       faults.some(({ finding }) => finding.traces?.some(({ failing }) => failing)) &&
         "Hops come from traceroute with the ports of one flow. The target does not answer it, so even a passing flow " +
-          "ends at the last router. A hop that does not answer is *.",
+          "ends at the last router. A * marks a hop that does not answer.",
     ],
     "Not tested": [
       "Bandwidth, the ports of applications, containers' bridges, overlay networks and other datacenters.",

@@ -11,7 +11,7 @@ import { pauseText } from "../../beacon/diagnosis/summary/pause-status.js";
 import { type LinkTestSummary, NEVER_TESTED } from "../../beacon/diagnosis/summary/test-coverage.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import { locationText } from "../../beacon/diagnosis/wording.js";
-import { bytesText, percentText, timeText } from "../../base/text/figure-text.js";
+import { percentText, timeText } from "../../base/text/figure-text.js";
 import { groupBy } from "../../base/group-by.js";
 import { incidentText } from "../../beacon/incidents/wording.js";
 import { formatSinceUtc, formatUtcTime } from "../../base/text/time-text.js";
@@ -88,7 +88,8 @@ export function displayedStatusLineOf(verdict: ClusterHealth, nowMs: number): St
 
 function remarksOf(verdict: ClusterHealth, nowMs: number): Sentences {
   const { stuckSender, pause } = verdict;
-  const unsent = stuckSender && `Messages are not getting out: run \`hypercore notify test\` on ${stuckSender}.`;
+  const unsent =
+    stuckSender && `Notifications are not being delivered: run \`hypercore notify test\` on ${stuckSender}.`;
   return [
     pause && pauseText(pause, nowMs),
     unsent,
@@ -141,7 +142,7 @@ function downWorkloadsProblem({ count, oldest, reporter }: DownWorkloadReport, n
   });
   return {
     level: "bad",
-    text: count === 1 ? "1 workload does not run." : `${count} workloads do not run.`,
+    text: count === 1 ? "1 workload is not running." : `${count} workloads are not running.`,
     proof,
     cure: () => "`hypercore cluster list` shows each workload with its reason.",
   };
@@ -184,13 +185,17 @@ function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
   const { state, measured, hosts, silenced, silencedLinks, ended, tested, aside } = verdict;
   const last = ended.find(isBadFault);
   if (verdict.areLinksDenied)
-    return { text: "The links were not checked.", proof: ["The Consul token may not read them."], advice: [] };
+    return {
+      text: "The links were not checked.",
+      proof: ["The Consul token has no permission to read them."],
+      advice: [],
+    };
   if (verdict.hasNoSidecar)
     return {
-      text: "No sidecar is in the cluster.",
+      text: "The cluster has no sidecars.",
       proof: ["Nothing is measured."],
       advice: [
-        "Run `hypercore install` to start the sidecars. If they run, their logs say why they have not joined Consul.",
+        "Run `hypercore install` to start the sidecars. If they are already running, their logs show why they have not joined Consul.",
       ],
     };
   if (state === "measuring") return statementOnWaitingLinks(verdict);
@@ -233,7 +238,7 @@ function statementOnWaitingLinks(verdict: ClusterHealth): Statement {
   const names = hostsText(unlinked.map((node) => ({ node })));
   const wait = readyInMs === undefined ? "" : `: about ${formatDuration(readyInMs + 999)} more`;
   return {
-    text: `Still measuring: ${measured} of ${all} ${measured === 1 ? "is" : "are"} known.`,
+    text: `Still measuring: ${measured} of ${all} ${measured === 1 ? "has" : "have"} results.`,
     proof:
       measured === 0
         ? [`They need 20 probes each${wait}.`]
@@ -252,7 +257,7 @@ function statementOnEndedFault({ finding, sinceMs, untilMs }: EndedFault, nowMs:
     return {
       text: `${locationText(finding)} has been slow for a day.`,
       proof: [`From now on, ${timeText(rttUs)} counts as its usual round trip.`],
-      advice: ["Nothing to do if that change was meant."],
+      advice: ["No action is needed if that change was intended."],
     };
   const [since, until] = [sinceMs, untilMs].map((ms) => formatUtcTime(ms, nowMs));
   return {
@@ -273,7 +278,7 @@ function distanceText({ slowest, farNode }: LinkTestSummary): string | undefined
 
 /** Only JSON has this advice. */
 function adviceWhenGood(tested: LinkTestSummary): string {
-  const usual = "Something is slow? Loss and delay between these nodes are as usual";
+  const usual = "Loss and latency between these nodes are normal";
   const distance = distanceText(tested);
   return distance === undefined ? `${usual}.` : `${usual}, but ${distance}`;
 }
@@ -284,16 +289,14 @@ const MAX_STATED_LOSS_RATIO = 0.2;
 /** Says which tests ran and which did not. `beyondScope` names what the sidecars never test. */
 function testedText(tested: LinkTestSummary, beyondScope: readonly string[] = []): string {
   const { maxLossRatio, unscanned, packetBytes, paths, tcp } = tested;
-  const scans = packetBytes === undefined ? [] : [`packets of ${bytesText(packetBytes)}`, `${paths} paths`];
-  const gaps = [...(scans.length > 0 ? [] : ["large packets", "paths"]), ...(tcp ? [] : ["TCP"]), ...beyondScope];
+  const scans = packetBytes === undefined ? [] : [`MTU ${packetBytes}`, `ECMP (${paths} flows)`];
+  const gaps = [...(scans.length > 0 ? [] : ["MTU", "ECMP"]), ...(tcp ? [] : ["TCP"]), ...beyondScope];
   const loss = `loss below ${percentText(maxLossRatio)}${maxLossRatio < 0.01 ? " (1 % per node)" : ""}`;
   const passed = [...(maxLossRatio <= MAX_STATED_LOSS_RATIO ? [loss] : []), ...scans, ...(tcp ? ["TCP"] : [])];
   return joinSentences([
-    passed.length > 0 ? `Passed: ${passed.join(", ")}.` : undefined,
+    passed.length > 0 ? `Checks passed: ${passed.join(", ")}.` : undefined,
     gaps.length > 0 ? `Not tested: ${gaps.join(", ")}.` : undefined,
-    scans.length > 0 && unscanned > 0
-      ? `Not tested on ${pluralize(unscanned, "link")}: large packets, paths, TCP.`
-      : undefined,
+    scans.length > 0 && unscanned > 0 ? `Not tested on ${pluralize(unscanned, "link")}: MTU, ECMP, TCP.` : undefined,
   ]);
 }
 
@@ -361,7 +364,7 @@ function lastFaultText(last: EndedFault | undefined, nowMs: number): string | un
 
 function slowPortsText({ slowPorts: [first, ...others] = [] }: ClusterHealth): string | undefined {
   const nodes = [...new Set(others.map(({ node }) => node))].map((node) => ({ node }));
-  const ports = `${pluralize(others.length, "other port")} ${others.length === 1 ? "is" : "are"}`;
+  const ports = `${pluralize(others.length, "other network port")} ${others.length === 1 ? "is" : "are"}`;
   const more = others.length === 0 ? "" : ` ${ports} slow too, on ${hostsText(nodes)}.`;
   return first && `${slowPortText(first.node, first)}${more}`;
 }
@@ -386,7 +389,7 @@ function watchedHostsTexts({ watchedHosts = [] }: ClusterHealth): Sentences {
   const hidden = hostsText(watchedHosts.filter(({ isMeasured }) => !isMeasured));
   return [
     measured && `Watched without a sidecar: ${measured}.`,
-    hidden && `Not measured: ${hidden}, whose gossip port no sidecar reaches.`,
+    hidden && `Not measured: ${hidden}, because no sidecar can reach the gossip port there.`,
   ];
 }
 
@@ -400,7 +403,7 @@ function excludedNodesText({ aside: all, watchedHosts = [] }: ClusterHealth): st
 
 function newClientsText({ newClients, notices }: ClusterHealth): string | undefined {
   if (newClients === undefined || notices?.some(({ kind }) => kind === "clients-waiting")) return undefined;
-  return `${firstNamesText(newClients)} ${newClients.count === 1 ? "is new, and needs" : "are new, and need"} a second \`hypercore install\`.`;
+  return `${firstNamesText(newClients)} ${newClients.count === 1 ? "is new, and has" : "are new, and have"} no sidecar yet: run \`hypercore install\` again.`;
 }
 
 function ineligibleClientsText(report: NonNullable<ClusterHealth["ineligibleClients"]>[number]): string {
@@ -425,6 +428,6 @@ export function readFailureLines(message: string, { columns, color }: TableOptio
   const [reason = "", ...advice] = message.split("\n");
   return [
     ...wrapWords(reason, columns).map((line) => (color ? `\u001b[${COLORS.bad}m${line}\u001b[0m` : line)),
-    ...[...advice, "These are the last values. Trying again."].flatMap((line) => wrapWords(line, columns)),
+    ...[...advice, "Showing the last known values. Trying again."].flatMap((line) => wrapWords(line, columns)),
   ];
 }

@@ -65,8 +65,9 @@ export interface ClusterReadResult {
 }
 
 const DENIED_WARNINGS: Record<DeniedPart, string> = {
-  pins: "warning: signatures were verified, but not whose keys made them: the Consul token may not read the pinned keys in KV",
-  states: "warning: links, reputation and workloads are unknown: the Consul token may not read the node records in KV",
+  pins: "warning: the signatures are valid, but their keys could not be matched to the nodes: the Consul token has no permission to read the pinned keys in KV",
+  states:
+    "warning: links, reputation and workloads are unknown: the Consul token has no permission to read the node records in KV",
 };
 
 interface ListingDeps<D> {

@@ -62,7 +62,7 @@ export function diagnoseUnansweredRun(target: ProbedTarget, findings: ProbeFindi
     return {
       code: "bad-hmac",
       message:
-        `${pluralize(badHmac, "answer")} had no HMAC or one of another key. ` +
+        `${pluralize(badHmac, "answer")} had no HMAC, or an HMAC made with a different key. ` +
         "Use the reflector's key with --key-file. Without it, probes are unauthenticated.",
     };
   if (reasons.length > 0)
@@ -75,12 +75,12 @@ export function diagnoseUnansweredRun(target: ProbedTarget, findings: ProbeFindi
     const scan =
       target.node === undefined
         ? ""
-        : `\n\`hypercore probe ${printable(target.node)} --scan\` finds the size that passes.`;
+        : `\n\`hypercore probe ${printable(target.node)} --scan\` finds the largest size that gets through.`;
     return {
       code: "no-answer",
       message:
-        `Small probes pass, and these do not (IP packets of ${packetBytes} bytes). ` +
-        `Look at the MTU of the tunnels and switch ports on the path.${scan}`,
+        `Small probes get through, but these do not (IP packets of ${packetBytes} bytes). ` +
+        `Check the MTU of the tunnels and switch ports on the path.${scan}`,
     };
   }
   const isClosed = unreachable === "ECONNREFUSED";
@@ -105,7 +105,7 @@ export function diagnoseUnansweredRun(target: ProbedTarget, findings: ProbeFindi
       message: `${outside}Cannot reach ${address} (${unreachable}). Check the address and this host's routes.`,
     };
   if (summary.sent === 0)
-    return { code: "none-finished", message: "The command ended before a probe was answered or lost." };
+    return { code: "none-finished", message: "The command ended before the first probe was answered or timed out." };
   const mode = target.authenticated
     ? "A reflector with another key, or without a key, does not answer."
     : "A reflector in authenticated mode answers only if you use its key (--key-file).";
@@ -125,7 +125,7 @@ export function clusterNodeRefusalText({
   const node = printable(name);
   if (refusal === "itself") return `${node} is the node that sends the probes. Name another one.`;
   if (refusal === "busy")
-    return `The sidecar at ${at} sends probes for another user now. Try again when that has ended.`;
+    return `The sidecar at ${at} is busy sending probes for another user. Try again when that has finished.`;
   if (node === "" || (refusal !== "no-sidecar" && refusal !== "not-trusted")) return undefined;
   if (isDown(consulStatus)) return `${consulStatusText(node, consulStatus)} Check if the node is up.`;
   if (refusal === "no-sidecar")

@@ -94,7 +94,7 @@ export function scanDocument(given: string, sidecar: string, host: ProbedHost, f
 function traceText(trace: NonNullable<ScanFigures["trace"]>, from: string, to: string): string {
   const last =
     trace.failing === undefined
-      ? "No hop is known. A trace needs traceroute, and a sidecar traces one link in ten minutes."
+      ? "No hop is known. Tracing needs traceroute, and a sidecar traces only one link every ten minutes."
       : lastHopText("this node", trace);
   const lines = [...traceLines(trace), ...(last === undefined ? [] : [last])].map((line) => `  ${line}`);
   return [`Flows from ${from} to ${to} at ${formatIsoTime(trace.atMs)}:`, ...lines]
@@ -126,7 +126,7 @@ export function scanRefusalText(given: string, report: SidecarReport): string {
   if (refusal === "unimplemented") return `${sidecarCannotScanText(at)} ${instead}`;
   if (refusal === "scans-off") return `The sidecar at ${at} runs with --probe-scans off. ${instead}`;
   if (refusal === "peer-takes-no-scans")
-    return `${node} takes no scans: its sidecar is of release 0.2 or older, or runs with --probe-scans off. ${instead}`;
+    return `${node} cannot be scanned: its sidecar is release 0.2 or older, or runs with --probe-scans off. ${instead}`;
   return clusterNodeRefusalText(report) ?? whySidecarDidNotProbe(given, report);
 }
 
@@ -136,8 +136,8 @@ function evaluateScan(host: ProbedHost, figures: ScanFigures): Record<TestName, 
   const reply = passed(rttUs === undefined ? "replies arrive" : `round trip ${timeText(rttUs)}`);
   const size = packetSizeCheck(host, figures);
   if (blocksNewFlows || answeredNewFlows === 0) {
-    const rest = untested("no new flow passes");
-    const message = `the old flow passes, and ${answeredNewFlows || "none"} of ${newFlows} new ones`;
+    const rest = untested("new flows fail");
+    const message = `the existing flow works, but ${answeredNewFlows ? `only ${answeredNewFlows}` : "none"} of ${newFlows} new flows got a reply`;
     const flags = figures.tcp === "connected" ? { newTcpPasses: true as const } : tcpFlags(figures);
     const flows = blocksNewFlows
       ? failed(message, linkFaultAdvice("new-flows", host, flags))
@@ -185,10 +185,10 @@ function lossCheck(host: ProbedHost, { sent, lost, isLossy, badPaths }: ScanFigu
   if (badPaths !== undefined) return failed(message);
   if (isLossy) return failed(message, linkFaultAdvice("loss", host));
   if (sent < MIN_PROBES) return untested(TOO_FEW_PROBES_TEXT);
-  const limit = `This scan sees a loss of ${percentText(smallestVisibleLoss(sent))} or more`;
+  const limit = `This scan can detect a loss of ${percentText(smallestVisibleLoss(sent))} or more`;
   if (lost < MIN_LOSSES_FOR_FAULT || lost / sent < BAD_LINK_LOSS_RATIO) return passed(`${message}. ${limit}`);
   const advice = "The sidecars measure smaller losses over minutes: see `hypercore cluster links`.";
-  return { status: "not-tested", message: `${message}, which can be chance. ${limit}`, advice };
+  return { status: "not-tested", message: `${message}, which may be due to chance. ${limit}`, advice };
 }
 
 function pathsCheck(host: ProbedHost, { sent, newFlows, answeredNewFlows, badPaths }: ScanFigures): CheckResult {
@@ -209,7 +209,7 @@ function packetSizeCheck(host: ProbedHost, { mtu, packetBytes, largePacketLossRa
   }
   if (packetBytes === undefined) return untested("too many small probes are lost, or the time ran out");
   if (packetBytes >= mtu) return passed(`${bytesText(packetBytes)} pass`);
-  const message = `no packet above ${bytesText(packetBytes)} passes, and the nodes' MTU is ${bytesText(mtu)}`;
+  const message = `packets over ${bytesText(packetBytes)} are lost, but the nodes' MTU is ${bytesText(mtu)}`;
   return failed(message, linkFaultAdvice("large-packets", host, { packetBytes }));
 }
 

@@ -54,7 +54,7 @@ export const UP_TO_EXAMPLES = { ratio: "30%", us: "200ms", bytes: "1400" } as co
 export function parseUpTo(given: string, kind: FindingKind): number {
   const unit = figureUnitOf(kind);
   if (unit === undefined)
-    throw new UsageError(`--up-to: a fault of the kind ${kind} has no figure. Leave the flag out.`);
+    throw new UsageError(`--up-to: a fault of the kind ${kind} has no value to limit. Leave the flag out.`);
   const text = trimAndUnquote(given);
   const { value, max, what } = {
     ratio: { value: Number(/^([\d.]+) ?%$/.exec(text)?.[1]) / 100, max: 1, what: "a percentage above 0 and up to 100" },
@@ -67,6 +67,6 @@ export function parseUpTo(given: string, kind: FindingKind): number {
   }[unit];
   if (value > 0 && value <= max) return Number(value.toPrecision(12));
   throw new UsageError(
-    `--up-to: ${JSON.stringify(given)} is not ${what}. For ${kind}, write a figure such as ${UP_TO_EXAMPLES[unit]}.`,
+    `--up-to: ${JSON.stringify(given)} is not ${what}. For ${kind}, write a value such as ${UP_TO_EXAMPLES[unit]}.`,
   );
 }

@@ -47,7 +47,7 @@ export function addedSilenceText(
   ];
   return [
     `${replaced ? "Replaced" : "Added"} ${silenceSummary(silence)}`,
-    ...(covered.length === 0 ? ["It covers no present fault."] : lines("Covered", covered)),
+    ...(covered.length === 0 ? ["It does not match any current fault."] : lines("Covered", covered)),
     ...lines("Not covered", uncovered),
   ].join("\n");
 }
@@ -63,5 +63,5 @@ const COLUMNS: Columns<Silence> = {
 };
 
 export function silenceTable(silences: readonly Silence[], options: TableOptions): string {
-  return silences.length === 0 ? "There is no silence." : layOutTable(COLUMNS, silences, options).lines.join("\n");
+  return silences.length === 0 ? "There are no silences." : layOutTable(COLUMNS, silences, options).lines.join("\n");
 }

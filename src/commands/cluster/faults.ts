@@ -166,11 +166,12 @@ function notesOn({ problem, invalidKeys, isStored }: ReadIncidents, spanMs: numb
   const isBeyond = (limitMs: number): boolean => problem === undefined && spanMs > limitMs + 60_000;
   return [
     problem !== undefined && `Cannot read the stored incidents: ${problem}`,
-    invalidKeys.length > 0 && `Left out, because they are not signed incidents: ${invalidKeys.slice(0, 3).join(", ")}.`,
+    invalidKeys.length > 0 &&
+      `Skipped these keys, because they do not contain a signed incident: ${invalidKeys.slice(0, 3).join(", ")}.`,
     isStored && isBeyond(KEEP_MS) && "Incidents are kept for 30 days.",
     !isStored &&
       isBeyond(DAY_MS) &&
-      "Faults are kept for 24 hours, because no sidecar records incidents, or this one is older than 0.4.",
+      "Faults are kept for 24 hours, because no sidecar records incidents, or this sidecar is older than release 0.4.",
   ].flatMap((note) => (note === false ? [] : printable(note)));
 }
 

@@ -96,7 +96,7 @@ function Notes({ jobs, others, total, missing, assumedJobless, rejected }: Month
   return (
     <div class="quiet">
       <p>
-        {others.some(({ isRemainder }) => isRemainder) && "The remainder was counted for no job. "}
+        {others.some(({ isRemainder }) => isRemainder) && "The remainder is traffic that belongs to no job. "}
         {[total, ...jobs, ...others].some(({ incomplete }) => incomplete) && "An amount with + is incomplete. "}
         {total.hasUnsetPrice &&
           "Some traffic has no price set, and * marks an amount that includes the default price. "}

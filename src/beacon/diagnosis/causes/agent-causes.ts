@@ -46,7 +46,7 @@ interface AgentCause {
 }
 
 const UNREACHED = ["no-answer", "probe-port", "flapping", "consul-port", "tcp"] as const;
-const SET_ADDRESS = "set advertise_addr of NODE to an address that the other nodes reach, and restart its agent";
+const SET_ADDRESS = "set advertise_addr on NODE to an address that the other nodes can reach, and restart its agent";
 
 export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
   "local-address": {
@@ -55,29 +55,29 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     explains: UNREACHED,
     text: "NODE advertises ADDRESS, which is a local address on other nodes.",
     past: "NODE advertised the wrong address ADDRESS",
-    proof: "Packets to it never leave WITNESS, as with the address of Docker's bridge.",
+    proof: "Packets to that address never leave WITNESS. This is typical of a Docker bridge address.",
     cure: `Unless both agents share a host, ${SET_ADDRESS}.`,
   },
   address: {
     signedBy: "itself",
     kind: "consul-port",
     explains: UNREACHED,
-    text: "NODE advertises ADDRESS, and gets no gossip there.",
-    past: "NODE got no gossip at ADDRESS",
-    proof: "It reaches its peers, but from another address.",
+    text: "NODE advertises ADDRESS, but receives no gossip at that address.",
+    past: "NODE received no gossip at ADDRESS",
+    proof: "It can reach its peers, but its packets come from a different address.",
     cure:
-      `If that address is wrong, ${SET_ADDRESS}. If it is right, as behind NAT, forward the gossip port for UDP and TCP. ` +
-      "`ip route get ADDRESS` on another node shows where it leads.",
+      `If that address is wrong, ${SET_ADDRESS}. If it is correct (behind NAT, for example), forward the gossip port for UDP and TCP. ` +
+      "`ip route get ADDRESS` on another node shows the route.",
   },
   "gossip-key": {
     signedBy: "peer",
     kind: "consul-port",
     onlyExplains: true,
     explains: ["no-answer"],
-    text: "The Consul agent on NODE has another gossip key.",
-    past: "The Consul agent on NODE had another gossip key",
-    proof: "WITNESS gets its messages, but they do not match the cluster's encryption.",
-    cure: "Stop that agent, set `encrypt` as on the others, delete serf/local.keyring in its data directory, and start it.",
+    text: "The Consul agent on NODE has a different gossip key.",
+    past: "The Consul agent on NODE had a different gossip key",
+    proof: "WITNESS receives its messages, but they do not match the cluster's encryption settings.",
+    cure: "Stop that agent, set `encrypt` to the cluster's key, delete serf/local.keyring in its data directory, and start it again.",
   },
   certificate: {
     signedBy: "peer",
@@ -94,18 +94,18 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     explains: ["not-publishing"],
     text: "The disk of the Consul server NODE is full.",
     past: "The disk of the Consul server NODE was full",
-    proof: "Its agent cannot store Raft's log, and Consul accepts no writes if most servers cannot.",
-    cure: "Stop no other server. Free some space for the data directory of NODE, but delete nothing in it.",
+    proof: "It cannot write its Raft log. If this happens on most servers, Consul stops accepting writes.",
+    cure: "Do not stop any other server. Free some space for the data directory of NODE, but do not delete files in that directory.",
   },
   raft: {
     signedBy: "peer",
     kind: "not-publishing",
     explains: ["not-publishing"],
-    text: "Raft does not reach the Consul server NODE.",
-    past: "Raft did not reach the Consul server NODE",
+    text: "Raft replication to the Consul server NODE is failing.",
+    past: "Raft replication to the Consul server NODE failed",
     proof: "It is alive in gossip, but the leader WITNESS cannot replicate to it.",
     cure:
-      "Stop no other server. Open the RPC port of NODE (TCP 8300 by default) to all servers, or look at its " +
+      "Do not stop any other server. Open the RPC port of NODE (TCP 8300 by default) to all servers, or check its " +
       "certificate and its disk. `hypercore doctor` on WITNESS shows whether the port is open.",
   },
   "udp-gossip": {
@@ -114,7 +114,7 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     explains: [],
     text: "Consul's gossip over UDP fails at NODE.",
     past: "Consul's gossip over UDP failed at NODE",
-    proof: "The agent on WITNESS warns that these probes pass only over TCP.",
+    proof: "The agent on WITNESS warns that its gossip probes succeed only over TCP.",
     cure:
       "Allow UDP from and to the gossip port (8301 by default) of NODE. If the agent runs in a container, " +
       "publish that port for UDP too, and look for stale entries in `conntrack -L -p udp`.",
@@ -123,10 +123,10 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     kind: "no-answer",
     onlyExplains: true,
     explains: ["no-answer"],
-    text: "The Consul agent on NODE runs, but does not respond.",
+    text: "The Consul agent on NODE is running, but does not respond.",
     past: "The Consul agent on NODE did not respond",
     proof: "The kernel still accepts connections to its gossip port.",
-    cure: "Look at the processor, memory and disk of NODE, and whether the agent was paused.",
+    cure: "Check the CPU, memory and disk of NODE, and whether the agent was paused.",
   },
   replaced: {
     kind: "no-answer",
@@ -148,28 +148,31 @@ export function agentWords({ cause, node, address, witness }: Omit<AgentHint, "t
 }
 
 const JOIN_CURE =
-  "Look at its retry_join, its gossip key (`encrypt`), and whether the servers run and their gossip port is open. " +
-  "The agent's log says which: with another key, it cannot decrypt.";
+  "Check its retry_join and its gossip key (`encrypt`), and that the servers are running with their gossip port open. " +
+  "The agent's log shows the cause. A wrong key appears there as a decryption error.";
 
-/** A node in one of these states cannot read or tell the cluster, so it says only what is true of itself. */
+/**
+ * A node in one of these states cannot read or tell the cluster, so it says only what is true of itself. Each `text` is
+ * data, so do not reword it: `ownAgentText` looks for it in the answer of a sidecar, which can be of another release.
+ */
 export const OWN_AGENT_STATES = {
   "not-joined": { text: "This node's Consul agent has not joined a cluster.", cure: JOIN_CURE },
   "no-servers": { text: "This node's Consul agent has not joined, or has lost all servers.", cure: JOIN_CURE },
   "calls-fail": {
     text: "This node's Consul agent reaches the servers' port, but its calls fail.",
     cure:
-      "Look at the certificates and TLS settings of this agent and of the servers, then at their connection limits. " +
+      "Check the certificates and TLS settings of this agent and of the servers, then their connection limits. " +
       "`consul monitor` on a server shows the reason.",
   },
   "no-leader": {
     text: "This node's Consul server sees no leader.",
     cure:
-      "Run `consul operator raft list-peers` on another server. If that has a leader, look at the way from there to " +
-      "this server's RPC port (TCP 8300 by default), and at the certificates. If not, too few servers reach each other.",
+      "Run `consul operator raft list-peers` on another server. If it shows a leader, check the connection from there to " +
+      "this server's RPC port (TCP 8300 by default), and the certificates. If not, too few servers can reach each other.",
   },
   frozen: {
     text: "This node's Consul agent runs, but does not respond.",
-    cure: "Look at this node's processor, memory and disk, and whether the agent was paused.",
+    cure: "Check this node's CPU, memory and disk, and whether the agent was paused.",
   },
 };
 export type OwnAgentState = keyof typeof OWN_AGENT_STATES;

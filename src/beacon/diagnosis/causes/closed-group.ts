@@ -97,13 +97,13 @@ export function groupWords(kind: FindingKind, { size, named }: GroupHint): Cause
     return {
       text: `${size} nodes cannot probe each other.`,
       past: `${size} nodes could not probe each other`,
-      proof: "TCP passes between them.",
+      proof: "TCP works between them.",
       cure: cure(PROBE_PORT_TEXT),
     };
   return {
     text: `${size} nodes reach Consul's servers, but not each other.`,
-    past: `${size} nodes did not reach each other`,
-    proof: "Consul can call them failed by turns.",
+    past: `${size} nodes could not reach each other`,
+    proof: "Consul may report them as failed from time to time.",
     cure: cure(BOTH_PORTS_TEXT),
   };
 }

@@ -49,6 +49,6 @@ export function lostZoneWords({ zone, nodes }: LostZone) {
   return {
     text: `${labelText("Zone", zone)} is down or cut off.`,
     proof: `${names} do not answer.`,
-    cure: `Look at the power and the uplinks of ${labelText("zone", zone)}, or at your provider's status page.`,
+    cure: `Check the power and the uplinks of ${labelText("zone", zone)}, or your provider's status page.`,
   };
 }

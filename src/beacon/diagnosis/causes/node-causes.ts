@@ -13,8 +13,8 @@ export type NodeCauseHint =
   | { type: "all-overdue" };
 
 export const NO_WRITES_CURE =
-  "Look at the disks of Consul's servers, which may be full or slow, and at their logs. " +
-  "If `consul kv put` works on another node, look at the way from this node to the servers.";
+  "Check the logs of Consul's servers, and whether their disks are full or slow. " +
+  "If `consul kv put` works on another node, check the connection from this node to the servers.";
 
 /** A stolen token can cause a new key too, so no command that accepts it may come before the comparison. */
 export function newKeyWords(node: string): CauseWords {
@@ -23,11 +23,11 @@ export function newKeyWords(node: string): CauseWords {
     past: `The new key of ${node} was refused`,
     proof: "Its records are refused until you accept the key.",
     cure:
-      `First compare the key: \`hypercore identity show\` on ${node}, or its sidecar's log, must have the key that ` +
+      `First compare the key from \`hypercore identity show\` on ${node}, or from its sidecar's log, with the key that ` +
       "`hypercore trust list` shows on another node. " +
-      `If it does, run \`hypercore trust allow ${node}=KEY\`, or without an operator key the command that the list gives. ` +
-      `If it does not, replace the Consul token of ${node}, because another host uses it. ` +
-      "If new machines often take old names, turn on the sidecars' setting `allow-name-reuse`.",
+      `If they match, run \`hypercore trust allow ${node}=KEY\` (without an operator key, use the command in that list). ` +
+      `If they differ, replace the Consul token of ${node}, because another host is using it. ` +
+      "If new machines often reuse old names, turn on the sidecars' setting `allow-name-reuse`.",
   };
 }
 
@@ -35,16 +35,16 @@ export function nomadClientWords(node: string): CauseWords {
   return {
     text: `The Nomad client on ${node} is down.`,
     past: `The Nomad client on ${node} was down`,
-    proof: "The sidecar on the same host cannot reach it, which is not the network's fault.",
-    cure: `Start Nomad on ${node}, and look at its log. If Nomad was removed on purpose, restart the sidecar there.`,
+    proof: "The sidecar on the same host cannot reach it, so this is not a network problem.",
+    cure: `Start Nomad on ${node}, and check its log. If Nomad was removed on purpose, restart the sidecar there.`,
   };
 }
 
 export const ALL_OVERDUE_WORDS: CauseWords = {
-  text: "All records have stopped changing.",
-  past: "No record changed",
-  proof: "Consul serves reads, but has no new record of any node.",
+  text: "All nodes have stopped publishing measurements.",
+  past: "No node published measurements",
+  proof: "Consul still serves reads, but no node has updated its record.",
   cure:
     "The sidecars' Consul token may have been revoked: `hypercore install` replaces it. " +
-    "If `consul kv put` fails too, look at the disks of Consul's servers. Otherwise check this host's clock.",
+    "If `consul kv put` fails too, check the disks of Consul's servers. Otherwise check this host's clock.",
 };

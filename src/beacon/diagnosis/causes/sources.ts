@@ -73,7 +73,7 @@ export const COUNTER_SOURCES: readonly CounterSource[] = [
     // Drivers differ in which of these they use, and some count one packet in several.
     read: sysfs("statistics/rx_missed_errors", "statistics/rx_over_errors", "statistics/rx_fifo_errors"),
     text: "DEVICE of NODE has missed COUNT packets in its receive ring",
-    cure: "Enlarge the ring with `ethtool -G DEVICE rx`.",
+    cure: "Increase the ring size with `ethtool -G DEVICE rx`.",
   },
   {
     name: "allowance",
@@ -87,8 +87,8 @@ export const COUNTER_SOURCES: readonly CounterSource[] = [
         /\b(?:bw_in|bw_out|pps|conntrack)_allowance_exceeded: (\d+)/g,
       );
     },
-    text: "DEVICE of NODE has exceeded the cloud's allowance with COUNT packets",
-    cure: "Choose a larger instance type. `ethtool -S DEVICE` names the allowance.",
+    text: "DEVICE of NODE has exceeded the cloud's network allowance with COUNT packets",
+    cure: "Choose a larger instance type. `ethtool -S DEVICE` shows which allowance was exceeded.",
   },
   {
     name: "send-queue",
@@ -101,7 +101,7 @@ export const COUNTER_SOURCES: readonly CounterSource[] = [
       return sum([...columns(udp, ["SndbufErrors"], 10), sumOf(v6, /^Udp6SndbufErrors\s+(\d+)/gm)]);
     },
     text: "DEVICE of NODE has dropped COUNT UDP packets in its send queue",
-    cure: "Send less, or raise the limit that `tc -s qdisc show dev DEVICE` shows.",
+    cure: "Reduce the traffic, or raise the limit that `tc -s qdisc show dev DEVICE` shows.",
   },
   {
     name: "softnet",
@@ -109,7 +109,7 @@ export const COUNTER_SOURCES: readonly CounterSource[] = [
     of: "node",
     read: async (kernel) => sumOf(await kernel.file("/proc/net/softnet_stat"), /^\w+ (\w+)/gm, 16),
     text: "NODE has dropped COUNT packets in its softnet backlog",
-    cure: "Raise net.core.netdev_max_backlog, or spread the interrupts over more processors.",
+    cure: "Raise net.core.netdev_max_backlog, or spread the interrupts over more CPUs.",
   },
   {
     name: "gossip-socket",
@@ -121,7 +121,7 @@ export const COUNTER_SOURCES: readonly CounterSource[] = [
       return sumOf(tables.join("\n"), new RegExp(`^ *\\d+: \\w+:${port} .* (\\d+) *$`, "gm"));
     },
     text: "Consul's gossip socket on NODE has dropped COUNT packets",
-    cure: "Give the Consul agent more processor time, or raise net.core.rmem_max and restart the agent.",
+    cure: "Give the Consul agent more CPU time, or raise net.core.rmem_max and restart the agent.",
   },
   {
     name: "conntrack",

@@ -43,12 +43,12 @@ export function causesText(reports: readonly NodeCounters[]): string | undefined
   return texts.length === 0 ? undefined : texts.slice(0, MAX_NAMED_CAUSES).join(" ");
 }
 
-/** Returns a sentence such as `No counter of node-3 rose with it (checked: carrier, CRC).`, if there is a report. */
+/** Returns a sentence such as `No error counter on node-3 rose during the fault (checked: carrier, CRC).`, if there is a report. */
 export function noCauseText(reports: readonly NodeCounters[]): string | undefined {
   const read = reports[0]?.read.filter((name) => reports.every((report) => report.read.includes(name))) ?? [];
   if (read.length === 0) return undefined;
   const nodes = reports.map(({ node }) => node).join(" or ");
-  return `No counter of ${nodes} rose with it (checked: ${read.map((name) => sourceOf(name)?.label ?? name).join(", ")}).`;
+  return `No error counter on ${nodes} rose during the fault (checked: ${read.map((name) => sourceOf(name)?.label ?? name).join(", ")}).`;
 }
 
 /** Returns a sentence such as `eth0 of node-3 runs at 100 Mbit/s instead of 1 Gbit/s: check its cable…` */

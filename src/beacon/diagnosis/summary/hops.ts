@@ -43,13 +43,13 @@ export function lastHopText(from: string, trace: PathTrace): string | undefined 
   if (failing.isRejected === true) return `From ${from}, a firewall at ${hop} rejects a failing flow.`;
   return endsEarly(trace)
     ? `From ${from}, the last hop that answers on a failing flow is ${hop}.`
-    : `From ${from}, a failing flow gets as far as a passing one, to ${hop}: it is lost later or on the way back.`;
+    : `From ${from}, failing and working flows both reach ${hop}, so packets are lost after that hop or on the return path.`;
 }
 
 export function bridgeAdvice(bridge: string): string {
   return (
-    `If that address is on another host, give ${bridge} another subnet. ` +
-    "If it is a container's, look at that agent and its advertise_addr."
+    `If that address is on another host, move ${bridge} to a different subnet. ` +
+    "If it belongs to a container, check that Consul agent and its advertise_addr."
   );
 }
 

@@ -20,7 +20,10 @@ export interface OwnFailure {
   resolvedText: string;
 }
 
-/** The clients of Consul and Nomad put this into the error for a token that the agent does not know. */
+/**
+ * The clients of Consul and Nomad put this into the error for a token that the agent does not know. It is data, so do not
+ * reword it: the command looks for it in the answer of a sidecar, which can be of another release.
+ */
 export const UNKNOWN_TOKEN_TEXT = "does not know the ACL token";
 export const REVOKED_TOKEN_FIX =
   "Run `hypercore install`, which replaces the token. If you started the sidecar yourself, give it a valid token.";
@@ -35,7 +38,7 @@ export function revokedTokenFailure(node: string): OwnFailure {
     kind: "token-revoked",
     nodes: [node],
     text: `The Consul token of the sidecar on ${node} was revoked or has expired.`,
-    proof: "Sidecars with this token publish no measurements, and report no faults.",
+    proof: "Sidecars with this token cannot publish measurements or report faults.",
     fix: REVOKED_TOKEN_FIX,
     resolvedText: `The sidecar on ${node} has a valid Consul token again.`,
   };
@@ -69,12 +72,12 @@ function noLeaderFailure(
   { sinceMs, reporter, problem }: NonNullable<WatchdogReports["noLeader"]>,
   nowMs: number,
 ): OwnFailure {
-  const proof = `${reporter} has found none ${formatSinceUtc(sinceMs, nowMs)}, so no rank changes and no work moves.`;
+  const proof = `${reporter} has not seen a leader ${formatSinceUtc(sinceMs, nowMs)}, so ranks are not updated and no allocations are moved.`;
   return {
     id: "no-placement-leader",
     kind: "no-placement-leader",
     nodes: [],
-    text: "Ranks have no placement leader.",
+    text: "There is no placement leader.",
     proof: problem === undefined ? proof : `${proof} ${leaderProblemText(problem)}`,
     fix: noLeaderFix(problem),
     resolvedText: "The placement leader is no longer missing.",
@@ -84,7 +87,7 @@ function noLeaderFailure(
 export function leaderProblemText({ host, isController, isRefused, error }: LeaderProblem): string {
   const who = `${isController ? "controller" : "placer"}${host === "" ? "" : ` on ${host}`}`;
   return isRefused
-    ? `The Nomad token of the ${who} was revoked, or lacks a permission (${error}).`
+    ? `The Nomad token of the ${who} was revoked, or is missing a permission (${error}).`
     : `The ${who} could not read Nomad (${error}).`;
 }
 
@@ -110,12 +113,12 @@ function evictionFailure({ job, count, first }: Eviction): OwnFailure {
     id: `sidecar-evicted-${job}`,
     kind: "sidecar-evicted",
     nodes: first,
-    text: `Nomad has evicted the ${sidecars} for ${evictor}.`,
+    text: `Nomad has evicted the ${sidecars} to make room for ${evictor}.`,
     proof: "A client without a sidecar is not measured, and gets the worst rank.",
     fix:
       "Free the memory, CPU or port that both jobs need, and run `hypercore install`. " +
       "To leave a client without a sidecar, add it to `--exclude`.",
-    resolvedText: `No sidecar is reported as evicted for ${evictor} any more.`,
+    resolvedText: `Sidecars are no longer reported as evicted by ${evictor}.`,
   };
 }
 

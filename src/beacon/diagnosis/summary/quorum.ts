@@ -31,7 +31,7 @@ export function lostQuorumWords(servers: readonly string[]): { clause: string; c
   return {
     clause:
       servers.length === 1 ? `the server ${names} is down or cut off` : `the servers ${names} are down or cut off`,
-    cure: `Start Consul on ${names}. If it runs there, look at the network in between.`,
+    cure: `Start Consul on ${names}. If it is already running, check the network in between.`,
   };
 }
 
@@ -39,10 +39,10 @@ export function gapWords({ downServers }: GapHint): CauseWords {
   const words = (past: string, cure: string) => ({ text: `${past}.`, past, proof: "", cure });
   if (downServers === undefined)
     return words(
-      "The cluster was not observed",
-      "The sidecars were stopped, lacked a valid token, or did not reach Consul. Faults of that time can be missing.",
+      "The cluster was not monitored",
+      "The sidecars were stopped, had no valid token, or could not reach Consul. Faults from that period may be missing.",
     );
   const past =
     downServers.length === 0 ? "Consul was unavailable" : `Consul had no quorum without ${listText(downServers)}`;
-  return words(past, "The logs of Consul's servers say why.");
+  return words(past, "See the logs of Consul's servers for the cause.");
 }

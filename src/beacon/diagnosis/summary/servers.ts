@@ -12,7 +12,7 @@ const FAILURE_TEXTS: Readonly<Record<TcpFailure, string>> = {
   blocked: "gets no reply",
   rejected: "has no route or is rejected by a firewall",
   refused: "is refused",
-  stalled: "opens, but no later packet passes",
+  stalled: "opens, but then hangs",
 };
 
 /** Returns a phrase that continues "A connection to this port …". */
@@ -27,9 +27,9 @@ export function endpointText({ address, port }: { address: string; port: number 
 export function unreachedServerAdvice(service: "Consul" | "Nomad", server: Omit<ServerHint, "type">): string {
   const { name, address, port, failure, advertiser } = server;
   const cure = {
-    blocked: `Open TCP ${port} in the firewalls on the way.`,
-    rejected: `If \`ping ${address}\` passes, open TCP ${port} in that firewall.`,
-    refused: `Check that the server runs, and that no firewall rejects TCP ${port}.`,
+    blocked: `Open TCP ${port} in the firewalls on the path.`,
+    rejected: `If \`ping ${address}\` works, open TCP ${port} in that firewall.`,
+    refused: `Check that the server is running, and that no firewall rejects TCP ${port}.`,
     stalled: "Look for a stateful firewall that sees only one direction.",
   }[failure];
   const where = `${name === undefined ? "" : `${name} `}at ${endpointText(server)}`;
@@ -42,8 +42,8 @@ export function nomadAddressAdvice(address: string, advertiser: string | undefin
   return advertiser === undefined
     ? `${cure} If ${address} is not the server's address on this network, ` +
         "correct `advertise` in its Nomad configuration: see `nomad server members`."
-    : `Nomad's server on ${advertiser} answers at its node's address, but advertises another: see \`nomad server members\`. ` +
-        "Correct `advertise` in its configuration, and restart it. If that address is meant, open the way to it.";
+    : `Nomad's server on ${advertiser} answers at its node's address, but advertises a different one: see \`nomad server members\`. ` +
+        "Correct `advertise` in its configuration, and restart it. If the advertised address is correct, allow traffic to it.";
 }
 
 /** A server on a node that does not respond is left out, because that node has its own finding. */

@@ -131,9 +131,9 @@ function noRecoveryText(due: DueMessage): string {
 }
 
 function whyNoRecovery({ finding, condition }: Incident): string {
-  if (finding.hint?.type === "quorum") return "it was replaced or retired, or a day has passed";
+  if (finding.hint?.type === "quorum") return "the server was replaced or retired, or a day has passed";
   return condition === "down" || condition === "cut-off"
-    ? "it is not watched any more, as after its removal from Consul or Nomad"
+    ? "the node is no longer monitored, for example because it was removed from Consul or Nomad"
     : "its links are not probed any more";
 }
 
@@ -192,8 +192,8 @@ export function leftOutMessage(
   from: Sender,
   hasHandedOver = false,
 ): Message {
-  const end = hasHandedOver ? "Another sidecar tells of the faults now." : "Each fault is told again.";
-  const text = status === "firing" ? "Too many links are faulty to tell of each one." : end;
+  const end = hasHandedOver ? "Another sidecar now reports the faults." : "Faults are reported individually again.";
+  const text = status === "firing" ? "Too many links are faulty to report each one individually." : end;
   const finding = { kind: "too-many-faults", scope: "cluster", level: "bad", nodes: [], sinceMs, text };
   const lines = [`${heading(status, from)} ${text}`, ...firstLines(faults.map(presentText))];
   return message({ id: finding.kind, status, finding }, from, lines);
@@ -232,13 +232,13 @@ export function consulMessage(
 function unreachedWords(node: string, since: string, downServers: readonly string[] | undefined) {
   const quorum = downServers && lostQuorumWords(downServers);
   return {
-    firing: `${node} has not reached Consul ${since}${quorum ? `: ${quorum.clause}` : ""}.`,
-    resolved: `${node} reaches Consul again.`,
-    advice: `${node} sends the notifications. If no other node reaches Consul either, faults are not reported.`,
+    firing: `${node} has been unable to reach Consul ${since}${quorum ? `: ${quorum.clause}` : ""}.`,
+    resolved: `${node} can reach Consul again.`,
+    advice: `${node} sends the notifications. If no other node can reach Consul either, faults are not reported.`,
     cure:
       quorum?.cure ??
-      `Run hypercore cluster top on ${node} for the cause. ` +
-        "If you use hypercore install and Consul works, run the install again, which renews the sidecars' CAs.",
+      `Run hypercore cluster top on ${node} to see the cause. ` +
+        "If you use hypercore install and Consul works, run the install again to renew the sidecars' CAs.",
   };
 }
 
@@ -246,7 +246,7 @@ function noWritesWords(node: string, since: string, leader: string | undefined) 
   const state =
     leader === undefined ? "It has a leader, and serves reads." : `Its leader is ${leader}, and reads still work.`;
   return {
-    firing: `Consul has accepted no write of ${node} ${since}.`,
+    firing: `Consul has not accepted any writes from ${node} ${since}.`,
     resolved: "Consul accepts writes again.",
     advice: `${state} Until Consul accepts writes, faults are not reported.`,
     cure: NO_WRITES_CURE.replaceAll("`", "").replace("this node", node),
@@ -257,7 +257,7 @@ function noWritesWords(node: string, since: string, leader: string | undefined) 
 export function testMessage(from: Sender): Message {
   const text = `${heading("test", from)} This is a test message from IBRL on ${from.node}. No action is needed.`;
   const filler =
-    "This line stands for a fault with its nodes and its worst values, to give the test the size of a real message.";
+    "This line is a placeholder for a fault and its details, so that this test is about as large as a real message.";
   return message({ id: "test", status: "test", finding: null }, from, [
     text,
     ...Array<string>(MAX_SUMMARY_LINES).fill(filler),

@@ -205,7 +205,7 @@ export class Notifier {
     }
     // The receiver may have taken the shorter form only because it has just recovered.
     await postAfterPause(message).catch(() =>
-      logger.warn({ id: message.id, text: message.text }, "the webhook took only a shortened notification"),
+      logger.warn({ id: message.id, text: message.text }, "the webhook accepted only a shortened notification"),
     );
   }
 

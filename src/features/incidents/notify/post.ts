@@ -68,13 +68,16 @@ export function statusError(status: number, retryAfter = "", who = "The webhook"
 
 function adviceOn(status: number): string {
   if (status < 400) return "Use the URL that it redirects to.";
-  if (status === 413) return "It has refused the size of the message.";
+  if (status === 413) return "The message is too large for it.";
   const isAboutBody = status !== 403 && BODY_STATUSES.includes(status);
-  return isAboutBody ? "It has refused the body: check --notify-format." : "Check the URL.";
+  return isAboutBody ? "It rejected the message body: check --notify-format." : "Check the URL.";
 }
 
 function proxyError(status: number): WebhookError {
-  const advice = status === 407 ? "Check the user and password in its URL." : "Check that it may reach the webhook.";
+  const advice =
+    status === 407
+      ? "Check the user and password in its URL."
+      : "Check that the proxy allows connections to the webhook.";
   return new WebhookError("unreachable", `The proxy responded with status ${status}. ${advice}`, status >= 500);
 }
 

@@ -177,7 +177,7 @@ export class Departures {
       if (state === undefined || !isFailedClient) continue;
       await this.#deleteDigests(node, state, signal);
       await consul.deregisterInCatalog(node, SERVICE_NAME, { signal });
-      logger.info({ departed: node }, "signed off for a client that has departed");
+      logger.info({ departed: node }, "deregistered the sidecar of a client that has left the cluster");
     }
   }
 

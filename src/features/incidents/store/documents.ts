@@ -87,6 +87,10 @@ export function verifyLease(key: string, value: Uint8Array): Signed<LeaseRecord>
   return result.ok && key === leaseKey(result.signed.record.datacenter) ? result.signed : undefined;
 }
 
+/**
+ * The result is data, including " (dry run)", so do not reword it. Readers of every release derive it again from the signed
+ * record, and reject a document whose copy differs.
+ */
 function readableIncident({ node, text, incident }: IncidentRecord): object {
   const { id, finding, sinceMs, untilMs, occurrences, actions, silence, partOf = null } = incident;
   return {
@@ -104,6 +108,7 @@ function readableIncident({ node, text, incident }: IncidentRecord): object {
   };
 }
 
+/** The result is data, for the same reason. */
 function readableLease({ node, writtenAtMs, canNotify, hasFinding }: LeaseRecord): object {
   return { node, renewed: isoTime(writtenAtMs), canNotify, hasFinding };
 }

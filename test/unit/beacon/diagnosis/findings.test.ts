@@ -64,7 +64,7 @@ describe("findingsOf: boundaries", () => {
     ["labels that do not fit", (host) => ({ zone: `z${host % 2}` }), "(h1, h2) and (h3, h4 and 4 more)"],
   ])("names the two sides of a boundary with %s, and warns placement of no node", (_, stateOf, sides) => {
     const nodes = cluster(8, across(2), stateOf);
-    expect(found(nodes)).toEqual([`bad boundary: The line between ${sides} loses packets.`]);
+    expect(found(nodes)).toEqual([`bad boundary: The connection between ${sides} loses packets.`]);
     expect(nodesWithWarnings(nodes, NOW_MS).size).toBe(0);
   });
 
@@ -239,7 +239,7 @@ describe("findingsOf: several faults at once", () => {
       ofHost(1, loss(15))(from, to) ?? (isAcross(from, to) ? loss(percent) : undefined);
     expect(found(cluster(8, reportOf, zones))).toEqual([
       "bad host: h1 loses packets.",
-      `${level} boundary: The line between zone a and zone b loses packets.`,
+      `${level} boundary: The connection between zone a and zone b loses packets.`,
     ]);
   });
 
@@ -264,7 +264,7 @@ describe("findingsOf: several faults at once", () => {
     const reportOf = (from: number, to: number): ReportOverrides =>
       from === 1 ? { isUndecided: true } : isAcross(from, to) ? LOSS : undefined;
     expect(found(cluster(7, reportOf))).toEqual([
-      "bad boundary: The line between (h5, h6, h7) and (h1, h2 and 2 more) loses packets.",
+      "bad boundary: The connection between (h5, h6, h7) and (h1, h2 and 2 more) loses packets.",
     ]);
   });
 
@@ -388,7 +388,7 @@ describe("findingsOf: a fault that many links share", () => {
 
   test.each([
     [0.2, []],
-    [0.01, ["bad host: h1 fails again and again."]],
+    [0.01, ["bad host: h1 is flapping."]],
   ])("tells a flapping node from a loss of %f that the other links have not confirmed yet", (lossRatio, expected) => {
     const flapping = ofHost(1, signs("flapping"));
     expect(blamed(cluster(6, (from, to) => flapping(from, to) ?? { present: { lossRatio } }))).toEqual(expected);
@@ -434,14 +434,12 @@ describe("findingsOf: self-reported hints", () => {
 
   test("changes the advice but not the level for a slow node that reports a stall", () => {
     const { findings } = json(cluster(4, ofHost(2, signs("slow", { rttUs: 45_000, usualUs: 500 })), stalled));
-    expect(findings).toMatchObject([
-      { kind: "slow", level: "bad", advice: expect.stringContaining("processor of h2") },
-    ]);
+    expect(findings).toMatchObject([{ kind: "slow", level: "bad", advice: expect.stringContaining("CPU load of h2") }]);
   });
 
   test.each<[string, ReportOverrides, Partial<NodeState>, RegExp]>([
     ["the port is closed", {}, {}, /^Open the probe port/],
-    ["only replies are dropped", { isReceiving: true }, {}, /^Probes arrive and replies do not/],
+    ["only replies are dropped", { isReceiving: true }, {}, /^Probes arrive, but their replies do not/],
     ["a gateway rewrites addresses", {}, { unknownSender: "10.98.0.1" }, /^Probes reach h\d from 10\.98\.0\.1/],
   ])("advises the right firewall change for blocked probes if %s", (_, report, stateOf, advice) => {
     const blocked = { ...signs("no-answer", { tcpPasses: true }), ...report };
@@ -488,18 +486,18 @@ describe("findingsOf: counters", () => {
     (host: number, ...causes: Cause[]) =>
     (signer: number) => ({ counters: { read: ["carrier", "crc"], causes: signer === host ? causes : [] } });
   const CRC_ADVICE = "eth0 of h3 has counted 4,100 CRC errors since 19:59:00 UTC. Replace its cable or transceiver.";
-  const NONE = "Look at h3 first. No counter of h3 rose with it (checked: carrier, CRC).";
+  const NONE = "Check h3 first. No error counter on h3 rose during the fault (checked: carrier, CRC).";
 
   test.each<[string, (host: number) => Partial<NodeState>, string]>([
     ["a cause", reporting(3, CRC), CRC_ADVICE],
     ["no cause", reporting(3), NONE],
     ["only a peer's cause", reporting(1, CRC), NONE],
     ["the cause of an earlier fault", reporting(3, { ...CRC, sinceMs: 0, untilMs: SINCE_MS - 600_000 }), NONE],
-    ["no report", () => ({}), "Look at h3 first."],
+    ["no report", () => ({}), "Check h3 first."],
     [
       "a report from before the fault",
       (host) => ({ ...reporting(3)(host), issuedAtMs: SINCE_MS - 1 }),
-      "Look at h3 first.",
+      "Check h3 first.",
     ],
     [
       "a counter of a later release",
@@ -513,7 +511,7 @@ describe("findingsOf: counters", () => {
   test("names the cause at one end of a link, and keeps the cure of the fault's kind", () => {
     const tooLarge = signs("large-packets", { packetBytes: 1_380 });
     const nodes = cluster(4, (from, to) => (from * to === 3 ? tooLarge : undefined), reporting(3, CRC));
-    expect(json(nodes).advice).toMatch(new RegExp(`^${CRC_ADVICE} Look at the MTU`));
+    expect(json(nodes).advice).toMatch(new RegExp(`^${CRC_ADVICE} Check the MTU`));
   });
 
   test("stays green beside a cause and a slow port, and mentions the port", () => {

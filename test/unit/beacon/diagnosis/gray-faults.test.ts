@@ -30,14 +30,22 @@ async function levelsIn(network: SimulatedNetwork, minutes: number, each = (_sec
 
 /** Maps a fault's name to the expected status line, and to patterns for its evidence and its advice. */
 const SENTENCES: Record<string, [string, RegExp, RegExp]> = {
-  "a host drops packets above 1,400 bytes": ["host-3 drops large packets.", /above 1,400 bytes/, /MTU to 1400/],
+  "a host drops packets above 1,400 bytes": ["host-3 drops large packets.", /over 1,400 bytes/, /MTU to 1400/],
   "one of a host's 8 paths is dead": ["host-3 has a bad path.", /\d+ % of the flows fail/, /bond or the equal-cost/],
-  "a host takes no new flows": ["host-3 takes no new flows.", /old flows pass/, /connection table of host-3/],
-  "a host's gossip port is blocked": ["host-3 blocks Consul's gossip.", /why Consul calls it failed/, /gossip port/],
+  "a host takes no new flows": ["host-3 drops new connections.", /existing flows work/, /connection table of host-3/],
+  "a host's gossip port is blocked": [
+    "host-3 blocks Consul's gossip.",
+    /why Consul reports it as failed/,
+    /gossip port/,
+  ],
   "the probe port is closed everywhere": ["No probe gets through.", /28 of 28 links/, /UDP 8862/],
-  "a sidecar gets 40 % of each 100 ms": ["host-3 stalls.", /7 of 28 links are degraded/, /not the network.*processor/],
+  "a sidecar gets 40 % of each 100 ms": [
+    "host-3 stalls.",
+    /7 of 28 links are degraded/,
+    /not a network problem.*CPU load/,
+  ],
   "the line between two halves loses 15 %": [
-    "The line between (host-1, host-2 and 2 more) and (host-5, host-6 and 2 more) loses packets.",
+    "The connection between (host-1, host-2 and 2 more) and (host-5, host-6 and 2 more) loses packets.",
     /16 of 28 links/,
     /nodes are not at fault/,
   ],
@@ -81,7 +89,7 @@ describe("clusterHealthOf: simulated faults", () => {
     const network = new SimulatedNetwork(4, SEED);
     for (const host of network.hosts) host.stateFields.scanMtu = 9_000;
     await network.time.pass(3 * MINUTE_MS);
-    expect(lineFor(network).basis).toContain("packets of 9,000 bytes");
+    expect(lineFor(network).basis).toContain("MTU 9000");
     network.impairment = ({ bytes, from, to }) => (bytes > 8_951 && (from === 2 || to === 2) ? undefined : 0);
     await network.time.pass(11 * MINUTE_MS);
     expect(network.verdict().findings).toMatchObject([{ nodes: ["host-2"], worst: { packetBytes: 8_951 } }]);
@@ -94,9 +102,9 @@ describe("clusterHealthOf: simulated healthy network", () => {
     for (const host of network.hosts.slice(0, 3)) host.stateFields.scanMtu = 9_000;
     expect(await levelsIn(network, 30)).toEqual(["good"]);
     expect(lineFor(network)).toMatchObject({
-      advice: "Something is slow? Loss and delay between these nodes are as usual.",
+      advice: "Loss and latency between these nodes are normal.",
       basis: expect.stringMatching(
-        /^Passed: loss below 0\.5 % \(1 % per node\), packets of 1,500 bytes, 32 paths, TCP\. Not tested: bandwidth, .*\. Slowest link: 0\.3 ms/,
+        /^Checks passed: loss below 0\.5 % \(1 % per node\), MTU 1500, ECMP \(32 flows\), TCP\. Not tested: bandwidth, .*\. Slowest link: 0\.3 ms/,
       ),
     });
     for (const { sent } of network.hosts) expect(sent.scanBytes).toBeLessThan(sent.steadyBytes / 2);
@@ -127,9 +135,7 @@ describe("clusterHealthOf: simulated healthy network", () => {
     const network = new SimulatedNetwork(4, SEED);
     network.impairment = ({ from, to }) => (from === 4 || to === 4 ? 150 : 0);
     expect(await levelsIn(network, 5)).toEqual(["good"]);
-    expect(lineFor(network).advice).toMatch(
-      /^Something is slow\? Loss and delay .* as usual, but host-4 is 150 ms from the others/,
-    );
+    expect(lineFor(network).advice).toMatch(/^Loss and latency .* are normal, but host-4 is 150 ms from the others/);
   });
 
   test("lists the links of a node that accepts no scans as untested, and never scans it", async () => {
@@ -141,8 +147,8 @@ describe("clusterHealthOf: simulated healthy network", () => {
     };
     expect(await levelsIn(network, 5)).toEqual(["good"]);
     expect(lineFor(network)).toMatchObject({
-      advice: "Something is slow? Loss and delay between these nodes are as usual.",
-      basis: expect.stringContaining("Not tested on 3 links: large packets, paths, TCP."),
+      advice: "Loss and latency between these nodes are normal.",
+      basis: expect.stringContaining("Not tested on 3 links: MTU, ECMP, TCP."),
     });
   });
 });

@@ -9,9 +9,9 @@ describe("the cure of new-flows", () => {
   test.each([
     ["TCP passes and no counter rose", { newTcpPasses: true }, unchanged, /^New TCP.*probe port/],
     ["TCP passes and the counters are unknown", { newTcpPasses: true }, [], /^New TCP.*probe port/],
-    ["TCP passes by luck and the counter rose", { newTcpPasses: true }, risen, /^Look at the connection table of db-7/],
+    ["TCP passes by luck and the counter rose", { newTcpPasses: true }, risen, /^Check the connection table of db-7/],
     ["TCP fails and no counter rose", {}, unchanged, /^Look for a rule that drops/],
-    ["nothing is known", {}, [], /^Look at the connection table of db-7/],
+    ["nothing is known", {}, [], /^Check the connection table of db-7/],
     ["a firewall rejects TCP", { isRejected: true }, unchanged, /^A firewall rejects/],
   ] as const)("fits the evidence if %s", (_, figures, counters, advice) => {
     const worst = { lossRatio: 0, ...figures };

@@ -175,12 +175,12 @@ describe("statusLineOf", () => {
       { faults: all(wasSlow, "1-3", "2-3", "3-4", "3-5") },
       "All 10 links are good.",
       "5 nodes reach each other as usual. The last network fault ended yesterday at 06:46:20 UTC: node-3 was slow for 14 min.",
-      "Something is slow? Loss and delay between these nodes are as usual.",
+      "Loss and latency between these nodes are normal.",
     ],
     [
       "measuring",
       { sent: (pair) => (pair.includes("5") ? 10 : 300) },
-      "Still measuring: 6 of 10 links are known.",
+      "Still measuring: 6 of 10 links have results.",
       "All 6 are good. The others need 20 probes each: about 10 s more.",
       "Nothing to do yet.",
     ],
@@ -188,15 +188,15 @@ describe("statusLineOf", () => {
       "one bad link",
       { faults: { "1-4": { what: "loss", lossRatio: 0.12, sinceMs: at("02:53:31") } } },
       "node-1 ↔ node-4 loses packets.",
-      "12 % loss since 02:53:31 UTC. The other 9 links are good, also those of these two nodes.",
-      "Look at the path between them: cables, switches, routes.",
+      "12 % loss since 02:53:31 UTC. The other 9 links are good, including those of these two nodes.",
+      "Check the path between them: cables, switches, routes.",
     ],
     [
       "two bad links of one host",
       { faults: { "1-3": { ...slow, rttUs: 42_000 }, "3-4": slow } },
       "node-1 ↔ node-3 and node-3 ↔ node-4 are slow.",
       "2 of 10 links are bad, all with node-3 at one end. Worst: node-1 ↔ node-3, 42 ms (usually 0.5 ms) since 03:11:40 UTC.",
-      "Look at the path of node-1 ↔ node-3 and node-3 ↔ node-4: cables, switches, routes.",
+      "Check the path of node-1 ↔ node-3 and node-3 ↔ node-4: cables, switches, routes.",
     ],
     [
       "one bad host",
@@ -206,14 +206,14 @@ describe("statusLineOf", () => {
       },
       "node-3 is slow.",
       "4 of 10 links are bad, all with node-3 at one end. Worst: node-2 ↔ node-3, 42 ms (usually 0.5 ms) since 02:41:07 UTC.",
-      "Look at node-3 first. 2 workloads run there: web, cron.",
+      "Check node-3 first. 2 workloads run there: web, cron.",
     ],
     [
       "two dead hosts",
       { nodes: { 2: down("03:04:20", "a", "b", "c"), 3: down("03:06:02", "d", "e") } },
       "node-2 and node-3 are down.",
       "Consul says so, since 03:04:20 and 03:06:02 UTC. The other 3 links are good.",
-      "Start node-2 and node-3. If they run, look at the network there. " +
+      "Start node-2 and node-3. If they are already running, check the network there. " +
         "If one is gone for good, run `hypercore cluster retire NODE`. 5 workloads ran there.",
     ],
     [
@@ -223,15 +223,15 @@ describe("statusLineOf", () => {
         silent: [noLeader("03:06:10")],
       },
       "Two nodes and Consul do not answer.",
-      "node-2 since 03:04:20 UTC, node-3 since 03:06:02 UTC. Consul has had no leader since 03:06:10 UTC, and cannot say if they are down. This sidecar still reaches both other nodes. The other 3 links are good.",
-      "Look at these nodes first, then at Consul's servers. 1 workload ran there: web.",
+      "node-2 since 03:04:20 UTC, node-3 since 03:06:02 UTC. Consul has had no leader since 03:06:10 UTC, so it cannot confirm that they are down. This sidecar still reaches both other nodes. The other 3 links are good.",
+      "Check these nodes first, then Consul's servers. 1 workload ran there: web.",
     ],
     [
       "only Consul is silent",
       { silent: [noLeader("03:12:13")] },
       "Consul has no leader.",
       "Since 03:12:13 UTC. This sidecar still reaches all 4 other nodes. Other values are up to 27 s old. All 10 links are good.",
-      "Look at Consul's servers, at their disks, which may be full, and at the way to them (TCP 8300 by default).",
+      "Check Consul's servers, their free disk space, and the connection to them (TCP 8300 by default).",
     ],
     [
       "over",
@@ -282,7 +282,7 @@ describe("statusLineOf", () => {
 
   test("says that it is still measuring in a new cluster and after a node joins", () => {
     expect(lineFor({ ...cluster(), links: [] })).toMatchObject({
-      suspect: "Still measuring: 0 of 10 links are known.",
+      suspect: "Still measuring: 0 of 10 links have results.",
       proof: "They need 20 probes each.",
       look: "wait",
     });
@@ -290,7 +290,7 @@ describe("statusLineOf", () => {
     for (const trust of ["pinned", "unverified"] as const) {
       const { beacon: _, ...node } = host("node-5", { trust });
       expect(lineFor({ ...four, nodes: [...four.nodes, node] })).toMatchObject({
-        suspect: "Still measuring: 6 of 10 links are known.",
+        suspect: "Still measuring: 6 of 10 links have results.",
         proof: "All 6 are good. node-5 has no link yet. The others need 20 probes each.",
       });
     }
@@ -301,7 +301,7 @@ describe("statusLineOf", () => {
     const sumOf = (pair: string) => pair.split("-").reduce((sum, number) => sum + Number(number), 0);
     expect(lineFor({ hosts: 20, sent: (pair) => (sumOf(pair) % 5 === 0 ? 5 : 300) }).look).toBe("good");
     expect(lineFor({ hosts: 20, sent: (pair) => (pair.endsWith("-20") ? 5 : 300) }).suspect).toBe(
-      "Still measuring: 171 of 190 links are known.",
+      "Still measuring: 171 of 190 links have results.",
     );
   });
 
@@ -342,7 +342,7 @@ describe("statusLineOf", () => {
     const nodes = { 2: lost("03:12:00"), 3: lost("03:12:00"), 4: lost("03:12:01") };
     expect(lineFor({ hosts: 4, nodes, silent: [noLeader("03:12:02")] })).toMatchObject({
       suspect: "Three nodes and Consul do not answer.",
-      advice: "No other node answers: look at node-1's own network first.",
+      advice: "No other node answers: check node-1's own network first.",
     });
   });
 
@@ -392,7 +392,7 @@ describe("statusLineOf: a zone that fails", () => {
     expect(lineFor({ nodes: failedZone(zone) })).toMatchObject({
       suspect: `${subject} is down or cut off.`,
       proof: expect.stringMatching(/^node-3, node-4 and node-5 do not answer\./),
-      advice: `Look at the power and the uplinks of ${subject.toLowerCase()}, or at your provider's status page.`,
+      advice: `Check the power and the uplinks of ${subject.toLowerCase()}, or your provider's status page.`,
     });
   });
 
@@ -439,7 +439,7 @@ describe("statusLineOf: two nodes with the same fault", () => {
   ] as const)("gives one sentence of advice on two stalls, the second of which shows on a %s", (scope, nodes) => {
     const stalled = (node: string) => ({ nodes: [node], hint: { type: "stalled", node } as const });
     expect(adviceOn(stalled("node-2"), { ...stalled("node-4"), scope, nodes })).toMatch(
-      /^A stall is not the network's fault: look at the processors of node-2 and node-4, [^.]*\.$/,
+      /^A stall is not a network problem: check the CPU load and CPU quotas of node-2 and node-4, [^.]*\.$/,
     );
   });
 
@@ -455,7 +455,7 @@ describe("statusLineOf: nodes that vanish", () => {
     const nodes = { 2: down("02:00:00"), 4: down("03:12:00"), 5: down("03:12:04") };
     const { suspect, advice } = lineFor({ nodes });
     expect(suspect).toBe("node-2 is down. node-4 and node-5 are cut off from here.");
-    expect(advice).toMatch(/^Start node-2\. .* Look at the network between this side and node-4 and node-5/);
+    expect(advice).toMatch(/^Start node-2\. .* Check the network between this side and node-4 and node-5/);
   });
 
   test.each([
@@ -479,15 +479,15 @@ describe("statusLineOf: nodes that vanish", () => {
     expect(verdictJson(clusterHealthOf(cluster({ nodes })), NOW_MS)).toMatchObject({
       state: "hosts-down",
       suspect: "4 nodes are cut off from here.",
-      advice: "No other node answers: look at node-1's own network first.",
+      advice: "No other node answers: check node-1's own network first.",
     });
   });
 
   test("calls it a partition on the side without Consul's servers too", () => {
     const nodes = { 1: lost("03:12:00"), 2: lost("03:12:00"), 3: lost("03:12:01") };
     expect(lineFor({ nodes, silent: [noLeader("03:12:02")] })).toMatchObject({
-      proof: expect.stringMatching(/^They vanished together at 03:12:00 UTC, as in a partition\./),
-      advice: expect.stringMatching(/^Look at the network between this side and the 3 nodes/),
+      proof: expect.stringMatching(/^They disappeared together at 03:12:00 UTC, which suggests a network partition\./),
+      advice: expect.stringMatching(/^Check the network between this side and the 3 nodes/),
     });
   });
 
@@ -508,7 +508,7 @@ describe("statusLineOf: nodes that vanish", () => {
       });
     const suspectWith = (one: object, other: object) =>
       lineFor({ ...of, nodes: { 1: peer(one), 2: peer(other), ...of.nodes } }).suspect;
-    expect(suspectWith({}, {})).toBe("node-3 fails again and again.");
+    expect(suspectWith({}, {})).toBe("node-3 is flapping.");
     expect(suspectWith({}, { untilMs: NOW_MS })).toBe(lineFor(of).suspect);
   });
 });
@@ -525,12 +525,12 @@ describe("statusLineOf: a node that cannot read its peers", () => {
     expect(health).toMatchObject({ state: "consul-silent", findings: [{ scope: "host", nodes: ["node-4"] }] });
     expect(statusLineOf(health, NOW_MS)).toMatchObject({
       suspect: "Consul does not answer. node-4 drops large packets.",
-      advice: expect.stringMatching(/^Look at node-4's own network first.*MTU to 1380\.$/),
+      advice: expect.stringMatching(/^Check node-4's own network first.*MTU to 1380\.$/),
     });
   });
 
   test("advises checking the Consul agent if Consul is unreachable and a local link is good", () => {
-    expect(lineFor(cutFromConsul(linksOf(4).slice(1))).advice).toMatch(/^Look at this node's Consul agent/);
+    expect(lineFor(cutFromConsul(linksOf(4).slice(1))).advice).toMatch(/^Check this node's Consul agent/);
   });
 });
 
@@ -564,7 +564,7 @@ describe("clusterHealthOf: a node that has stopped publishing", () => {
     for (const of of [cluster({ nodes: { 1: probing(), 3: lastSigned(200_000) } }), withExpired(probing())])
       expect(verdictJson(clusterHealthOf(of), NOW_MS)).toMatchObject({
         state: "good",
-        suspect: "node-3 runs, but is cut off from Consul's servers.",
+        suspect: "node-3 is up, but cut off from Consul's servers.",
         proof: expect.stringContaining("All 10 links are good."),
         advice: expect.stringMatching(/8300.*token/),
         links: { measured: 10, waiting: 0 },
@@ -585,7 +585,7 @@ describe("clusterHealthOf: a node that has stopped publishing", () => {
     expect(verdictJson(clusterHealthOf(cluster({ hosts: 3, nodes })), NOW_MS)).toMatchObject({
       state: "consul-silent",
       level: "bad",
-      suspect: "All records have stopped changing.",
+      suspect: "All nodes have stopped publishing measurements.",
       proof: expect.not.stringContaining("good"),
       advice: expect.stringMatching(/token may have been revoked.*disks/),
     });
@@ -596,7 +596,7 @@ describe("clusterHealthOf: a node that has stopped publishing", () => {
     expect(lineFor(cluster({ nodes }))).toMatchObject({
       look: "degraded",
       suspect: "The Nomad client on node-2 is down.",
-      proof: expect.stringMatching(/^Since 03:02:10 UTC.*not the network's fault/),
+      proof: expect.stringMatching(/^Since 03:02:10 UTC.*not a network problem/),
     });
   });
 
@@ -622,7 +622,7 @@ describe("clusterHealthOf: a node that has stopped publishing", () => {
   test("still names the fault of its links after its records expire", () => {
     expect(lineFor(withExpired(probing({ ...mtu(1_380), sinceMs: SINCE_MS })))).toMatchObject({
       suspect: "node-3 drops large packets.",
-      proof: expect.stringContaining("Also: node-3 runs, but is cut off from Consul's servers."),
+      proof: expect.stringContaining("Also: node-3 is up, but cut off from Consul's servers."),
     });
   });
 
@@ -648,7 +648,7 @@ describe("statusLineOf: a node that has rebooted", () => {
 
   test.each([
     [5_000, /^The sidecar on node-2 has just started\./],
-    [25_000, /^Look at the path between them/],
+    [25_000, /^Check the path between them/],
   ])("%i ms after its start, a peer that still signs the outage gets the advice %s", (agoMs, advice) => {
     const started = signed({ issuedAtMs: NOW_MS, links: [{ peer: "node-1", watchedSinceMs: NOW_MS - agoMs }] });
     const line = lineFor({ faults: { "1-2": { what: "no-answer" } }, nodes: { 2: started } });
@@ -663,14 +663,17 @@ describe("statusLineOf: servers that die in turn", () => {
   ])("names the first as an earlier failure, with the outage %j", (known, suspect) => {
     const dead: Partial<NodeView> = { alive: false, fault: { what: "node-down", failureTolerance: 0 } };
     const inputs = cluster({ nodes: { 5: dead }, silent: [{ ...noLeader("03:12:13"), ...known }] });
-    expect(lineFor(inputs)).toMatchObject({ suspect, proof: expect.stringContaining("node-5 had failed before.") });
+    expect(lineFor(inputs)).toMatchObject({
+      suspect,
+      proof: expect.stringContaining("node-5 had already failed earlier."),
+    });
   });
 });
 
 describe("statusLineOf: Consul's writes fail", () => {
   test.each([
-    [{ leader: "node-4" }, "Consul accepts no writes. Its leader is node-4."],
-    [{}, "Consul accepts no writes."],
+    [{ leader: "node-4" }, "Consul is not accepting writes. Its leader is node-4."],
+    [{}, "Consul is not accepting writes."],
   ])("names the leader if the sidecar knows it: %j", (known, suspect) => {
     const inputs = cluster({ silent: [{ ...noLeader("03:12:13"), reason: "no-writes", ...known }] });
     expect(lineFor(inputs).suspect).toBe(suspect);
@@ -713,7 +716,7 @@ describe("statusLineOf: links without a result", () => {
   test("says in amber which nodes are too busy to judge", () => {
     const busy = busyWith({ rtt, isUndecided: true });
     expect(lineFor(undecided({ nodes: { 1: busy, 2: busy } }))).toMatchObject({
-      suspect: "node-1 and node-2 are too busy to judge their links.",
+      suspect: "node-1 and node-2 are too busy to measure reliably.",
       proof: "Their sidecars stall. 4 of 10 links show signs of a fault.",
       look: "degraded",
     });
@@ -727,7 +730,7 @@ describe("statusLineOf: several faults", () => {
       "two nodes with different faults",
       { faults: { ...third, ...all(lossy, ...linksOf(5, 8)) } },
       ["node-5 loses packets.", "node-3 drops large packets."],
-      ["Look at node-5 first.", "of node-3, or lower the nodes' MTU to 1380"],
+      ["Check node-5 first.", "of node-3, or lower the nodes' MTU to 1380"],
     ],
     [
       "two nodes with one kind of fault and different cures",
@@ -757,7 +760,7 @@ describe("statusLineOf: several faults", () => {
 describe("statusLineOf: what was tested", () => {
   test("names what was not tested", () => {
     expect(lineFor({}).basis).toContain(
-      "32 paths, TCP. Not tested: bandwidth, other ports, containers' bridges, overlays, other datacenters, Raft.",
+      "ECMP (32 flows), TCP. Not tested: bandwidth, other ports, containers' bridges, overlays, other datacenters, Raft.",
     );
   });
 
@@ -766,7 +769,7 @@ describe("statusLineOf: what was tested", () => {
     const [link] = inputs.links ?? [];
     const report = { ...link?.fromB?.report, scanned: { paths: 32, packetBytes: 1_500, tcp: false } };
     Object.assign(link ?? {}, { fromB: { report, ageMs: 0 } });
-    expect(lineFor(inputs).basis).toContain("32 paths. Not tested: TCP, bandwidth");
+    expect(lineFor(inputs).basis).toContain("ECMP (32 flows). Not tested: TCP, bandwidth");
   });
 
   test.each([
@@ -787,22 +790,22 @@ describe("statusHeaderLines", () => {
   test("gives a good cluster one line, and one for what was tested", () => {
     expect(headerFor(cluster())).toEqual([
       "All 10 links are good. 5 nodes reach each other as usual.",
-      "Passed: loss below 0.5 % (1 % per node), packets of 1,500 bytes, 32 paths, TCP.",
+      "Checks passed: loss below 0.5 % (1 % per node), MTU 1500, ECMP (32 flows), TCP.",
     ]);
   });
 
   test("leaves out a bound on loss that counts the probes of an ended outage", () => {
     const verdict = clusterHealthOf(cluster());
     const snapshot = { ...cluster(), verdict: { ...verdict, tested: { ...verdict.tested!, maxLossRatio: 0.9 } } };
-    expect(statusHeaderLines(snapshot, { columns: 80, color: false })[1]).toMatch(/^Passed: packets of 1,500 bytes/);
+    expect(statusHeaderLines(snapshot, { columns: 80, color: false })[1]).toMatch(/^Checks passed: MTU 1500/);
   });
 
   test("lists the advice for several faults, each after its fault", () => {
     const inputs = cluster({ nodes: { 5: down("03:04:20") }, faults: all(slow, "1-3", "2-3", "3-4") });
     expect(headerFor(inputs).slice(2)).toEqual([
-      "- node-5 is down. Start node-5. If it runs, look at the network there. If it is",
-      "  gone for good, run `hypercore cluster retire node-5`.",
-      "- node-3 is slow. Look at node-3 too.",
+      "- node-5 is down. Start node-5. If it is already running, check the network",
+      "  there. If it is gone for good, run `hypercore cluster retire node-5`.",
+      "- node-3 is slow. Check node-3 too.",
     ]);
     const { advice } = displayedStatusLineOf(clusterHealthOf(inputs), NOW_MS);
     expect(advice.split(" • ")).toHaveLength(2);

@@ -11,14 +11,14 @@ describe("findingText", () => {
 
 describe("adviceText", () => {
   test("points to the machine under the hosts if the whole cluster stalls", () => {
-    expect(adviceText({ ...stall, scope: "cluster", nodes: [] })).toContain("the machine that runs them");
+    expect(adviceText({ ...stall, scope: "cluster", nodes: [] })).toContain("the machine that hosts them");
   });
 });
 
 describe("linkIssueText", () => {
   test("explains a disputed link without figures", () => {
     expect(linkIssueText({ kind: "disputed", lossRatio: 0 })).toBe(
-      "its two nodes sign different things of the same packets",
+      "the two ends of the link disagree about the same packets",
     );
   });
 });

@@ -17,7 +17,7 @@ describe("Gaps", () => {
   test.each([
     [2, ["b", "a"], "Consul had no quorum without a and b for 10 min."],
     [2, [], "Consul was unavailable for 10 min."],
-    [590, [], "The cluster was not observed for 10 min."],
+    [590, [], "The cluster was not monitored for 10 min."],
   ])(
     "records an outage seen from %i s with the servers %j once, without a message",
     async (sinceS, downServers, text) => {

@@ -44,27 +44,27 @@ describe("doctorDocument", () => {
     [
       "loss",
       six([{ lossRatio: 0.1 }]),
-      /^node-2 loses packets\. ([789]|1[0-3])(\.\d)? % loss \(\d+ of \d+ pings\)\. Look at node-2 first\.$/,
+      /^node-2 loses packets\. ([789]|1[0-3])(\.\d)? % loss \(\d+ of \d+ pings\)\. Check node-2 first\.$/,
     ],
     [
       "a small MTU",
       six([{ mtu: 1_372 }]),
-      /^node-2 drops large packets\. No packet above 1,372 bytes passes\. Look at the MTU/,
+      /^node-2 drops large packets\. Packets over 1,372 bytes are lost\. Check the MTU/,
     ],
     [
       "a dead path",
       six([{ deadShare: 0.125 }]),
-      /^node-2 has a bad path\. \d+(\.\d)? % of the flows fail\. Look at the bond/,
+      /^node-2 has a bad path\. \d+(\.\d)? % of the flows fail\. Check the bond/,
     ],
     ["half of the paths dead", six([{ deadShare: 0.5 }]), /^node-2 has a bad path\./],
-    ["blocked UDP", six([{ lossRatio: 1 }]), /^node-2 blocks Consul's gossip\. TCP passes and UDP does not\./],
-    ["blocked TCP", six([{ tcp: "blocked" }]), /^node-2 drops TCP\. UDP passes and TCP does not\./],
-    ["a dead node", six([{ ...DEAD, isFailed: true }]), /^node-2 does not answer\. Consul calls it failed\./],
+    ["blocked UDP", six([{ lossRatio: 1 }]), /^node-2 blocks Consul's gossip\. TCP works, but UDP does not\./],
+    ["blocked TCP", six([{ tcp: "blocked" }]), /^node-2 drops TCP\. UDP works, but TCP does not\./],
+    ["a dead node", six([{ ...DEAD, isFailed: true }]), /^node-2 does not answer\. Consul reports it as failed\./],
     ["a stopped agent", six([{ lossRatio: 1, tcp: "refused" }]), /^The Consul agent on node-2 is down\./],
     [
       "a frozen agent",
       six([{ lossRatio: 1, tcp: "hung" }]),
-      /^The Consul agent on node-2 runs, but does not respond\./,
+      /^The Consul agent on node-2 is running, but does not respond\./,
     ],
     [
       "an interruption",
@@ -81,14 +81,18 @@ describe("doctorDocument", () => {
           ],
         },
       ]),
-      /^node-2 fails again and again\. 2 interruptions of up to 1\d s\./,
+      /^node-2 is flapping\. 2 interruptions of up to 1\d s\./,
     ],
     [
       "an interruption of all links",
       six([], { frozenMs: [[20_000, 32_000]] }),
       /^This node, node-1, was interrupted\./,
     ],
-    ["loss on all links", six([], { lossRatio: 0.1 }), /^This node, node-1, loses packets\. 6 of its 6 links show it/],
+    [
+      "loss on all links",
+      six([], { lossRatio: 0.1 }),
+      /^This node, node-1, loses packets\. 6 of its 6 links are affected/,
+    ],
     ["a small MTU on all links", six([], { mtu: 1_400 }), /^This node, node-1, drops large packets\..* 1,400 bytes/],
     ["a dead path on all links", six([], { deadShare: 0.25 }), /^This node, node-1, has a bad path\./],
     ["silence on all links", six([], DEAD), /^This node, node-1, reaches no other node\./],
@@ -121,7 +125,7 @@ describe("doctorDocument", () => {
     const rotating = doctorDocument(await examined([{}, { hasOtherKey: true }]));
     expect(rotating).toMatchObject({
       verdict: { level: "unknown" },
-      notes: [expect.stringContaining("another gossip key")],
+      notes: [expect.stringContaining("a different gossip key")],
     });
     expect(doctorDocument(await examined([{}], { durationMs: 5_000 })).verdict.level).toBe("unknown");
   });
@@ -147,7 +151,7 @@ describe("doctorText", () => {
       "node-1 cannot reach Nomad's RPC port 4647 on node-4. A connection gets no reply.\n" +
         "Open TCP port 4647 in the firewalls between node-1 and node-4.",
       expect.stringMatching(
-        /^1 of 3 links from node-1 is good\. One node cannot tell a fault of a peer from a fault of the path/,
+        /^1 of 3 links from node-1 is good\. A test from one node cannot show whether the peer or the path/,
       ),
       expect.stringMatching(/^NODE .*\nnode-3 .* 1400 .*\nnode-4 .* 4647 blocked\nnode-2 .* 1500 .* -$/),
       expect.stringMatching(

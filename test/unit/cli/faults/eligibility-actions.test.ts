@@ -55,8 +55,8 @@ describe("EligibilityActions", () => {
     expect(await lines("held")).toEqual([
       leads,
       held,
-      expect.stringMatching(/^Work stays on node-3: Allocation shop-1 of job shop, group web\. .*fewer than 2/),
-      expect.stringMatching(/^Work stays on node-3: Allocation shop-2 /),
+      expect.stringMatching(/^Allocations stay on node-3: Allocation shop-1 of job shop, group web\. .*fewer than 2/),
+      expect.stringMatching(/^Allocations stay on node-3: Allocation shop-2 /),
       expect.stringMatching(/^node-4 is bad, but stays eligible: At most 1 /),
     ]);
     expect(list.since(Infinity)?.map(({ what }) => what)).toEqual(["stays-eligible", "stays", "stays", "ineligible"]);

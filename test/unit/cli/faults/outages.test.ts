@@ -28,14 +28,14 @@ describe("outageLines", () => {
     [silent("consul-servers", "no-answer"), "Consul's servers have not answered since 09:12:40 UTC (2 min ago)."],
   ])("names the unavailable dependency and the start time within 80 columns", (source, line) => {
     const lines = outageLines([source], NOW_MS);
-    expect(lines).toEqual([line, "Consul cannot say which nodes are alive. Values below are up to 2 min old.", ""]);
+    expect(lines).toEqual([line, "Consul cannot report which nodes are alive. Values below are up to 2 min old.", ""]);
     for (const each of lines) expect(each.length).toBeLessThanOrEqual(80);
   });
 
   test("names a missing ACL permission, and calls no values stale if the nodes are still readable", () => {
     const refused = silent("consul-agent", "refused", "agent.self: the ACL token lacks agent:read");
     expect(outageLines([refused], NOW_MS)).toEqual([
-      "Consul has refused the sidecar since 09:12:40 UTC (2 min ago): the ACL token lacks agent:read.",
+      "Consul has refused the sidecar's requests since 09:12:40 UTC (2 min ago): the ACL token lacks agent:read.",
       "",
     ]);
     expect(outageLines([], NOW_MS)).toEqual([]);
@@ -55,7 +55,7 @@ describe("nodeFaultLines", () => {
     expect(
       nodeFaultLines([fullView(), stopped, bareView("node-4", { trust: "unverified", alive: false }), ailing], NOW_MS),
     ).toEqual([
-      "node-2: sidecar down since 09:12:40 UTC (2 min ago). Its values are its last.",
+      "node-2: sidecar down since 09:12:40 UTC (2 min ago). Showing its last known values.",
       "node-4: down.",
       "node-3: unhealthy in Consul since 09:12:40 UTC (2 min ago).",
       "",

@@ -62,11 +62,11 @@ describe("reportDocument", () => {
       );
       expect(words).toContain("Failing flow from port 40001: 10.0.9.1 > * > 10.0.0.1");
       expect(words).toContain("Failing flows get as far as router 10.0.2.1 from node-2.");
-      expect(words).toContain("From node-4 (192.0.2.4), a failing flow gets as far as a passing one");
+      expect(words).toContain("From node-4 (192.0.2.4), failing and working flows both reach");
       expect(faults[0]?.traces.map(({ lastHop }) => lastHop)).toEqual(["10.0.2.1", "10.0.0.1"]);
     }
-    expect(now.words).toMatch(/Since \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC \(2 min\)\. It still lasts\./);
-    expect(later.words).toContain("UTC (9 min). It is over.");
+    expect(now.words).toMatch(/Since \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC \(2 min\)\. The fault is ongoing\./);
+    expect(later.words).toContain("UTC (9 min). The fault has ended.");
     expect(now.nodes[0]?.record).toBe(Buffer.from(deadPaths[0]!.state!.sealed).toString("base64"));
     expect(later.nodes[0]?.record).toBeNull();
     expect(now.text.split("\n").length).toBeLessThanOrEqual(60);
@@ -74,12 +74,12 @@ describe("reportDocument", () => {
 
   test.each<[string, PlacedFault[], Partial<NodeState>]>([
     [
-      "node-4 routes node-2 to its own bridge br-7. If that address is on another host, give br-7 another subnet.",
+      "node-4 routes node-2 to its own bridge br-7. If that address is on another host, move br-7 to a different subnet.",
       [["2-4", { what: "no-answer" }]],
       { traces: [{ peer: "node-2", atMs: NOW_MS, port: 8862, failingPorts: [40_001], bridge: "br-7" }] },
     ],
     [
-      "Nomad's server on node-1 answers at its node's address, but advertises another",
+      "Nomad's server on node-1 answers at its node's address, but advertises a different one",
       [],
       {
         unreachedNomadServer: {
@@ -127,8 +127,8 @@ describe("reportDocument", () => {
 
   test.each([
     [{ isEarly: false }, "The loss was this high for a minute or more."],
-    [{ isEarly: true }, "can rest on a few packets"],
-    [{}, "can rest on a few packets"],
+    [{ isEarly: true }, "may be based on only a few packets"],
+    [{}, "may be based on only a few packets"],
   ])("says what an incident's loss rests on, if it is stored with %j", (flag, text) => {
     const { finding } = reportOn(lossyLink(100, 0)).present[0]!;
     const { words } = reportOn(cluster([]), stored({ finding: { ...finding, worst: { ...finding.worst!, ...flag } } }));
@@ -147,7 +147,9 @@ describe("reportDocument", () => {
       expect(words).toContain("Next step eth1 of node-2: Replace its cable or transceiver.");
       expect(faults[0]?.counters).toMatchObject([{ node: "node-2", causes: [crc] }]);
     }
-    expect(withCauses().words).toContain("Counters No counter of node-2 rose with it (checked: carrier, CRC).");
+    expect(withCauses().words).toContain(
+      "Counters No error counter on node-2 rose during the fault (checked: carrier, CRC).",
+    );
     expect(reportOn(lossyLink(100, 0)).words).toContain("Counters The kernel's error counters are unknown.");
   });
 
@@ -159,17 +161,17 @@ describe("reportDocument", () => {
       return reportDocument({ nodes, verdict, faults: [], nowMs: NOW_MS }).text;
     };
     const old = { issuedAtMs: sinceMs };
-    expect(textOn(cluster([], { 1: old, 2: old, 4: old, 5: old }))).toContain("seen from node-3 (192.0.2.3).");
-    expect(textOn(cluster([]))).toContain("seen from the node on which the report was written.");
+    expect(textOn(cluster([], { 1: old, 2: old, 4: old, 5: old }))).toContain("Observed from node-3 (192.0.2.3).");
+    expect(textOn(cluster([]))).toContain("Observed from the node on which the report was written.");
   });
 
   test("says what was tested if nothing is wrong", () => {
-    expect(reportOn(cluster([])).words).toMatch(/NO FAULT IS KNOWN State All 10 links are good\..* Passed: /);
+    expect(reportOn(cluster([])).words).toMatch(/NO FAULT IS KNOWN State All 10 links are good\..* Checks passed: /);
   });
 
   test.each([
-    [[2], "node-2 runs, but is cut off from Nomad's servers."],
-    [[2, 3, 4], "Several nodes run, but are cut off from Nomad's servers."],
+    [[2], "node-2 is up, but cut off from Nomad's servers."],
+    [[2, 3, 4], "Several nodes are up, but cut off from Nomad's servers."],
   ])("names Nomad's server and port in one fault, if the nodes %j sign it", (numbers, text) => {
     const unreachedNomadServer = { address: "192.0.2.1", port: 5647, failure: "blocked" as const, sinceMs: NOW_MS };
     const { faults, words } = reportOn(

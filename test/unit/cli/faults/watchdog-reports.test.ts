@@ -25,8 +25,8 @@ function statusWith(report: Partial<NodeState>, view: Partial<NodeView> = {}, ..
 describe("the status line with a watchdog's report", () => {
   test("says that nothing leads, with a cure, and counts that as degraded but as no fault", () => {
     expect(statusWith(NO_LEADER)).toMatchObject({
-      suspect: "Ranks have no placement leader.",
-      proof: expect.stringContaining("web-1 has found none since"),
+      suspect: "There is no placement leader.",
+      proof: expect.stringContaining("web-1 has not seen a leader since"),
       advice: expect.stringContaining("nomad job status hypercore-ibrl-controller"),
       level: "degraded",
       faults: [],
@@ -38,7 +38,7 @@ describe("the status line with a watchdog's report", () => {
     ["move-blocked", "IBRL cannot move 5 jobs", "hypercore cluster explain"],
     ["ranks-frozen", "The ranks of 5 policies are frozen", "hypercore policy remove"],
     ["clients-waiting", "5 new Nomad clients have no sidecar", "hypercore install"],
-    ["sidecar-missing", "The sidecar does not start on 5 Nomad clients", "Nomad has placed no sidecar"],
+    ["sidecar-missing", "The sidecar does not start on 5 Nomad clients", "Nomad has not placed a sidecar"],
     ["certificate-expiring", "5 certificates of the install must be renewed", "hypercore install"],
   ])("shows the notice %s with its count, first names and fix, as degraded but as no fault", (kind, text, fix) => {
     const notices = [{ kind, count: 5, first: ["a", "b", "c"], sinceMs: NOW_MS, reason: "" }];
@@ -73,7 +73,7 @@ describe("the status line with a watchdog's report", () => {
   test("warns of an evicted sidecar, and not of a server that has none", () => {
     const others = ["db-1", "server"].map((name) => bareView(name, { trust: "no-sidecar" }));
     expect(statusWith({ evictions: [{ job: "logs", count: 1, first: ["db-1"] }] }, {}, ...others)).toMatchObject({
-      suspect: "Nomad has evicted the sidecar on db-1 for the job logs.",
+      suspect: "Nomad has evicted the sidecar on db-1 to make room for the job logs.",
       level: "degraded",
       faults: [],
       tones: ["wait", "neutral"],
@@ -92,7 +92,7 @@ describe("the status line with a watchdog's report", () => {
     const dead = fullView({ name: "web-2", key: 2, view: { alive: false, fault: { what: "node-down" } } });
     expect(statusWith(NO_LEADER, {}, dead)).toMatchObject({
       suspect: expect.stringContaining("web-2"),
-      proof: expect.stringContaining("Also: Ranks have no placement leader."),
+      proof: expect.stringContaining("Also: There is no placement leader."),
       advice: expect.stringContaining("--enable-placement"),
     });
   });
@@ -103,12 +103,12 @@ describe("the status line with a watchdog's report", () => {
   );
 
   test.each([
-    [1, ["a"], "a is new, and needs"],
-    [5, ["a", "b", "c"], "a, b, c and 2 more are new, and need"],
+    [1, ["a"], "a is new, and has"],
+    [5, ["a", "b", "c"], "a, b, c and 2 more are new, and have"],
   ])("notes %i new clients without changing the level, until they have a sidecar", (count, first, words) => {
     const waiting = bareView("a", { trust: "no-sidecar" });
     const { proof, level } = statusWith({ newClients: { count, first } }, {}, waiting);
-    expect(proof).toContain(`${words} a second \`hypercore install\`.`);
+    expect(proof).toContain(`${words} no sidecar yet: run \`hypercore install\` again.`);
     expect(level).toBe(statusWith({}, {}, waiting).level);
     const served = fullView({ name: "a", key: 2 });
     expect(statusWith({ newClients: { count, first } }, {}, served).proof).not.toContain("install");

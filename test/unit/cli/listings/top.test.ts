@@ -36,7 +36,7 @@ describe("topFrame and handleKey", () => {
 
   test("replace the status line by the reason if the last read has failed", () => {
     const text = topFrame(INITIAL_TOP_STATE, cluster, size, "Consul has no leader.\nStart it.");
-    expect(text).toMatch(/^Consul has no leader\.\nStart it\.\nThese are the last values\.[^]*\nnode-2 /);
+    expect(text).toMatch(/^Consul has no leader\.\nStart it\.\nShowing the last known values\.[^]*\nnode-2 /);
     expect(text).not.toContain("is good");
   });
 

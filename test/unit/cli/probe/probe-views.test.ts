@@ -118,7 +118,7 @@ describe("diagnoseUnansweredRun", () => {
       { refused: { "bad-hmac": 2 } },
       { authenticated: true },
       "bad-hmac",
-      "2 answers had no HMAC or one of another key",
+      "2 answers had no HMAC, or an HMAC made with a different key",
     ],
     ["another program on the port", { refused: { short: 1, unmatched: 2 } }, {}, "no-stamp", "short 1, unmatched 2"],
   ])("diagnoses %s and gives advice", (_, more, of, code, message) => {
@@ -160,7 +160,7 @@ describe("diagnoseUnansweredRun", () => {
       "no-answer",
       "UDP port 8862.\nA stateless firewall must also allow the replies",
     ],
-    ["large probes where small ones pass", REPORT, { smallProbesPass: true }, "no-answer", "Look at the MTU"],
+    ["large probes where small ones pass", REPORT, { smallProbesPass: true }, "no-answer", "Check the MTU"],
     ["no route, as the system says", REPORT, { unreachable: "ENETUNREACH" }, "unreachable", "Cannot reach 192.0.2.9"],
     [
       "a host without a sidecar",
@@ -184,7 +184,7 @@ describe("diagnoseUnansweredRun", () => {
       "cluster list --node web-17",
     ],
     ["the node itself", { ...REPORT, refusal: "itself" }, {}, "no-answer", "web-17 is the node that sends the probes."],
-    ["another user's run", { ...REPORT, refusal: "busy" }, {}, "no-answer", "for another user now"],
+    ["another user's run", { ...REPORT, refusal: "busy" }, {}, "no-answer", "busy sending probes for another user"],
     [
       "another port than the sidecar's",
       { ...REPORT, refusal: "other-port", port: 9862 },

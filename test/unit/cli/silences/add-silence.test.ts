@@ -30,7 +30,7 @@ describe("planSilence", () => {
     expect(addedSilenceText(silence, { replaced: false, ...effect }).split("\n")).toEqual([
       `Added ${silence.id}: loss at node-3, up to 12.5 %, accepted: DSL`,
       "Covered: node-3 loses packets (loss, 7 % loss).",
-      "Not covered: node-3 drops large packets (large-packets, no packet above 1,492 bytes passes).",
+      "Not covered: node-3 drops large packets (large-packets, packets over 1,492 bytes are lost).",
     ]);
     expect(plan([LOSS], { upTo: "5%" })).toMatchObject({ covered: [], uncovered: [{ kind: "loss" }] });
   });
@@ -63,7 +63,7 @@ describe("the flags of silence add", () => {
     ["is not a percentage", () => parseUpTo("0.3", "loss")],
     ["is not a percentage", () => parseUpTo("101%", "loss")],
     ["is not a time", () => parseUpTo("30%", "slow")],
-    ["has no figure", () => parseUpTo("1", "tcp")],
+    ["has no value to limit", () => parseUpTo("1", "tcp")],
     ["is not KEY=VALUE", () => parseMeta(["spot"])],
     ["the same key twice", () => parseMeta(["a=b", "a=c"])],
     ["one line", () => parseReason("a\nb")],

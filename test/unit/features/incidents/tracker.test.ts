@@ -111,7 +111,7 @@ describe("trackIncidents", () => {
       return { finding: { ...finding, scope: "cluster", hint: { type: "group", size, named: ["a", "b", "c"] } } };
     };
     const night = new Night().pass(20, group(5)).pass(60, group(9)).pass(10, group(3)).pass(15);
-    expect(night.texts).toEqual([expect.stringMatching(/^9 nodes did not reach each other/)]);
+    expect(night.texts).toEqual([expect.stringMatching(/^9 nodes could not reach each other/)]);
     expect(night.pass(20, group(4)).texts).toEqual([expect.stringMatching(/^4 nodes reach/)]);
   });
 

@@ -60,7 +60,7 @@ describe("networkCheck", () => {
 
   test("warns with the finding's text, and keeps it while the finding is the same", () => {
     const shown = networkCheck(named(lossy(0.2)), beacon(400));
-    const output = "a loses packets. Worst link at 1970-01-01 00:00 UTC: a ↔ b, 20 % loss. Look at a first.";
+    const output = "a loses packets. Worst link at 1970-01-01 00:00 UTC: a ↔ b, 20 % loss. Check a first.";
     expect(shown).toMatchObject({ status: "warning", output });
     expect(networkCheck({ ...named(lossy(0.4, "c")), atMs: 600_000 }, beacon(9_000, 0.4), shown)).toBe(shown);
   });

@@ -6,14 +6,14 @@ import { NOW_MS } from "../../../harness/records.js";
 import { DOWN, silencedCluster } from "../../../harness/silenced-cluster.js";
 import { VirtualTime } from "../../../harness/virtual-time.js";
 
-const [RUNS, IS_DOWN] = ["Consul calls node-3 failed, but its agent runs.", "node-3 is down."];
+const [RUNS, IS_DOWN] = ["Consul reports node-3 as failed, but its agent is running.", "node-3 is down."];
 
 describe("FailedAgents", () => {
   test.each<[string, TcpResult[], boolean, string[]]>([
     ["the gossip port answers", ["connected"], false, [RUNS, RUNS]],
     ["the connection stalls after its handshake", ["stalled"], false, [RUNS, RUNS]],
     ["another member has the address", ["connected"], true, [IS_DOWN, IS_DOWN]],
-    ["the agent is frozen", ["hung"], false, ["The Consul agent on node-3 runs, but does not respond."]],
+    ["the agent is frozen", ["hung"], false, ["The Consul agent on node-3 is running, but does not respond."]],
     ["the agent stops", ["connected", "refused"], false, [RUNS, RUNS, RUNS, IS_DOWN]],
     ["the agent has just restarted", ["refused", "connected"], false, [IS_DOWN, IS_DOWN, IS_DOWN, IS_DOWN]],
   ])("tests once in 30 s, and gives the right status line if %s", async (_, results, isShared, expected) => {

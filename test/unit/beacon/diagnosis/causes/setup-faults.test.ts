@@ -64,7 +64,7 @@ describe("clusterHealthOf: clocks", () => {
     const nodes = mesh("abcd", (_, to) => to === "c" && { ...DEAD, tcpPasses: true }).map((view) =>
       view.name === "c" ? { ...view, state: asVerified(state({ node: "c", issuedAtMs: NOW_MS - 100_000 })) } : view,
     );
-    expect(findingsIn(nodes).map((one) => adviceText(one))).toEqual([expect.stringMatching(/^Look at the clock/)]);
+    expect(findingsIn(nodes).map((one) => adviceText(one))).toEqual([expect.stringMatching(/^Check the clock/)]);
   });
 
   test("the table of nodes names the clock too", () => {
@@ -120,7 +120,7 @@ describe("clusterHealthOf: firewalls", () => {
 
   test.each([
     [0, /firewall.*8301.*8862/],
-    [90_000, /^Look at the path/],
+    [90_000, /^Check the path/],
   ])("a link that died %i ms after its first probe gets the advice %s", (afterMs, advice) => {
     const found = findingsIn(mesh("abx", among("ab", { ...DEAD, sinceMs: START_MS + afterMs })));
     expect(found.map((one) => adviceText(one))).toEqual([expect.stringMatching(advice)]);

@@ -27,9 +27,9 @@ describe("the findings on Consul's agents", () => {
     ["Consul's gossip over UDP fails at node-3.", [udp]],
     ["Consul's gossip over UDP fails at several nodes.", [{ ...udp, 1: ["udp-gossip", 1], 2: ["udp-gossip", 2] }]],
     ["node-3 loses packets.", [udp, {}, [["3", { what: "loss", lossRatio: 0.6 }]]]],
-    ["node-3 advertises 192.0.2.99, and gets no gossip there.", [{ 3: ["address", 3] }, DOWN]],
+    ["node-3 advertises 192.0.2.99, but receives no gossip at that address.", [{ 3: ["address", 3] }, DOWN]],
     [
-      "The Consul agent on node-3 has another gossip key.",
+      "The Consul agent on node-3 has a different gossip key.",
       [{ 1: ["gossip-key", 3] }, { fault: { what: "agent-down" } }],
     ],
     ["node-3 is down.", [{ 1: ["gossip-key", 3] }, DOWN]],

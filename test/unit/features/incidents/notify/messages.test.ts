@@ -41,7 +41,7 @@ describe("incidentMessage", () => {
       finding: { kind: "loss", nodes: ["node-3"], untilMs: null, figures: { lossPercent: 9.5 } },
       text:
         "FIRING in dc1: node-3 loses packets. At worst: 9.5 % loss.\n" +
-        "Look at node-3 first.\n" +
+        "Check node-3 first.\n" +
         "It began at 03:04:05 UTC (2 times, the last 20 s ago). Details: hypercore cluster faults --id 3f9a1c07",
     });
   });
@@ -91,7 +91,9 @@ describe("summaryMessage", () => {
 
   test("says of each incident if no recovery was seen", () => {
     expect(linesAbout("gone", "back")).toEqual([
-      expect.stringContaining("gone was down for at least 8 min. No recovery was seen: it is not watched any more"),
+      expect.stringContaining(
+        "gone was down for at least 8 min. No recovery was seen: the node is no longer monitored",
+      ),
       "RESOLVED 1: back was down for 8 min.",
     ]);
   });

@@ -96,7 +96,7 @@ describe("Notifier", () => {
         });
       await pass(MINUTE_MS);
     }
-    const zone = "^FIRING in dc1: Zone west is down or cut off. a, b and c do not answer. Look at .*\n";
+    const zone = "^FIRING in dc1: Zone west is down or cut off. a, b and c do not answer. Check .*\n";
     expect(received).toMatchObject([
       { text: expect.stringMatching(`${zone}Summary`), incidents: [{ id: "a" }, { id: "b" }] },
       { text: expect.stringMatching(`${zone}c is down`), id: "c" },
@@ -326,11 +326,11 @@ describe("Notifier", () => {
     world.isWriter = false;
     await pass(30_000);
     expect(received.map(({ status, text }) => [status, text.split("\n")[0]])).toEqual([
-      ["firing", "FIRING in dc1: node-1 has not reached Consul since 03:00:06 UTC."],
-      ["resolved", "RESOLVED in dc1: node-1 reaches Consul again."],
+      ["firing", "FIRING in dc1: node-1 has been unable to reach Consul since 03:00:06 UTC."],
+      ["resolved", "RESOLVED in dc1: node-1 can reach Consul again."],
     ]);
     expect(received[0]?.text).toContain(
-      "\nRun hypercore cluster top on node-1 for the cause. If you use hypercore install",
+      "\nRun hypercore cluster top on node-1 to see the cause. If you use hypercore install",
     );
     expect(received[1]?.id).toBe(received[0]?.id);
   });
@@ -346,7 +346,7 @@ describe("Notifier", () => {
     await pass(30_000);
     expect(received.map(({ text }) => text)).toEqual([
       expect.stringMatching(
-        /^FIRING in dc1: Consul has accepted no write of node-1 since[^]*Its leader is server-2[^]*disks/,
+        /^FIRING in dc1: Consul has not accepted any writes from node-1 since[^]*Its leader is server-2[^]*disks/,
       ),
       "RESOLVED in dc1: Consul accepts writes again.",
     ]);

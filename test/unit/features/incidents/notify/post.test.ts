@@ -147,8 +147,8 @@ describe("postMessage", () => {
   });
 
   test.each([
-    [400, "refused the body"],
-    [413, "refused the size"],
+    [400, "rejected the message body"],
+    [413, "too large"],
     [404, "Check the URL"],
   ])("explains status %i", async (status, advice) => {
     await expect(

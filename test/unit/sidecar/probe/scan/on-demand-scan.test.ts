@@ -109,12 +109,12 @@ const SILENT = "FAIL -- -- -- --";
 describe("scanNow", () => {
   // The marks are those of reply, loss, new flows, paths, large packets and TCP.
   test.each<[string, Link, string, string]>([
-    ["a good link", {}, "ok ok ok ok ok ok", "This scan sees a loss of"],
+    ["a good link", {}, "ok ok ok ok ok ok", "This scan can detect a loss of"],
     ["0.2 % loss", { drops: (_, random) => random() < 0.002 }, "ok ok ok ok ok ok", "All 6 tests"],
-    ["1.5 % loss", { drops: everyNth(67) }, "ok -- ok ok ok ok", "which can be chance"],
+    ["1.5 % loss", { drops: everyNth(67) }, "ok -- ok ok ok ok", "which may be due to chance"],
     ["5 % loss", { drops: (_, random) => random() < 0.05 }, "ok FAIL ok ok ok ok", "path between this node and web-17"],
     ["an MTU of 1400", { drops: above(1_400) }, "ok ok ok ok FAIL ok", "lower the nodes' MTU to 1400."],
-    ["jumbo frames behind an MTU of 576", { drops: above(576), mtu: 9_000 }, "ok ok ok ok FAIL ok", "above 576 bytes"],
+    ["jumbo frames behind an MTU of 576", { drops: above(576), mtu: 9_000 }, "ok ok ok ok FAIL ok", "over 576 bytes"],
     ["one dead path of four", { drops: ({ flow }) => flow % 4 === 1 }, "ok FAIL ok FAIL ok ok", "% of the flows fail"],
     ["one dead path of eight", { drops: ({ flow }) => flow % 8 === 1 }, "ok FAIL ok FAIL ok ok", "bond"],
     [
@@ -188,7 +188,7 @@ describe("scanRefusal", () => {
   test.each([
     ["unimplemented", `The sidecar at ${AT} cannot scan: it is of release 0.2 or older.`],
     ["scans-off", `The sidecar at ${AT} runs with --probe-scans off.`],
-    ["peer-takes-no-scans", "web-17 takes no scans"],
+    ["peer-takes-no-scans", "web-17 cannot be scanned"],
     ["no-sidecar", "No sidecar runs on web-17."],
     ["unknown-host", "web-17 is not a node of this cluster."],
   ])("explains %s", (refusal, words) => {
