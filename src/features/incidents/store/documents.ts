@@ -56,8 +56,12 @@ const leaseRecord = json.object({
   hasFailed: flag,
   keepsRoster: trueOrAbsent,
 });
-const INCIDENT = jsonPurpose<IncidentRecord>("ibrl/v1/incident", ibrl.v1.PayloadType.INCIDENT, incidentRecord);
-const LEASE = jsonPurpose<LeaseRecord>("ibrl/v1/incident-writer", ibrl.v1.PayloadType.INCIDENT_WRITER, leaseRecord);
+export const INCIDENT = jsonPurpose<IncidentRecord>("ibrl/v1/incident", ibrl.v1.PayloadType.INCIDENT, incidentRecord);
+export const LEASE = jsonPurpose<LeaseRecord>(
+  "ibrl/v1/incident-writer",
+  ibrl.v1.PayloadType.INCIDENT_WRITER,
+  leaseRecord,
+);
 
 export function incidentDocument(incident: Incident, { node, datacenter, identity }: SigningContext, nowMs: number) {
   const record = { node, datacenter, writtenAtMs: nowMs, text: textWithWorst(incident), incident };
