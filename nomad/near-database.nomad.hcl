@@ -26,7 +26,8 @@ job "api" {
     value     = "2"
     weight    = -40
   }
-  # Uses faulty (6) and refused (9) nodes last. Keep target 0.
+  # Uses faulty (6) and refused (9) nodes last.
+  # Do not remove target "0", although no node has that rank.
   spread {
     attribute = "${meta.unique.ibrl.rank.near-pg}"
     weight    = 1

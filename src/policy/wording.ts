@@ -40,7 +40,8 @@ export function failureText({ rule, value, note }: RuleResult): string {
   if (value === undefined) return `${rule.name}: unknown (${limitText(rule)}${note === undefined ? "" : `; ${note}`})`;
   if (rule.unit === "yes-no") return `${rule.name}: ${note ?? valueText(value, rule.unit)}`;
   if (note !== undefined) return `${rule.name}: ${note}`;
-  if (rule.name === "anti_affinity") return `${rule.name}: ${value} of the workloads to keep apart from on it`;
+  if (rule.name === "anti_affinity")
+    return `${rule.name}: conflicts with ${value} running ${value === 1 ? "workload" : "workloads"}`;
   return `${rule.name}: ${valueText(value, rule.unit)} ${rule.sense === "max" ? ">" : "<"} ${valueText(rule.limit, rule.unit)}`;
 }
 

@@ -8,7 +8,7 @@ describe("policy render without a cluster", () => {
     const { code, stdout, stderr } = await render();
     expect([code, stdout.match(/^\w+/gm)]).toEqual([0, ["affinity", "affinity", "spread"]]);
     expect(stdout).toMatch(/^# .*will run in one zone.*\n# .*--spread/m);
-    expect(stderr).toContain("The name near-pg is unchecked");
+    expect(stderr).toContain("The policy name near-pg was not checked");
   });
 
   test("prints the spread as JSON, and for a template", async () => {

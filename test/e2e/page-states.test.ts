@@ -39,7 +39,7 @@ const DOWN = {
   name: "shop",
   node: "node-2",
   status: "waiting",
-  reason: "it was stopped on node-2. It does not move: no node can run it: node-1, node-3: memory exhausted",
+  reason: "it was stopped on node-2. It cannot move yet: no node can run it: node-1, node-3: memory exhausted",
   sinceMs: SINCE_MS,
   decisionId: "",
 };
@@ -527,7 +527,7 @@ describe("web UI, tab Placement", () => {
     await withPage(inTwoZones({ jobs: [api], ranks: [3, 3, 1, 1, 1], borrowers: [3, 5] }), async (page, { url }) => {
       await page.goto(`${url}#placement`);
       await page.locator(".node").first().waitFor();
-      const borrowers = page.locator(".node", { hasText: "rank 1: best, borrowed" }).locator("strong");
+      const borrowers = page.locator(".node", { hasText: "rank 1: best, provisional" }).locator("strong");
       expect((await borrowers.allInnerTexts()).sort()).toEqual(["node-3", "node-5"]);
     });
   });
@@ -543,7 +543,7 @@ describe("web UI, tab Placement", () => {
           /^zone-b\s+0\.34 ms to the database\s+primary\.postgres\s+on node-4$/,
         );
         expect(await page.locator(".node").first().innerText()).toMatch(
-          /^node-1\s+rank 3: next best\s+api moving to node-4$/,
+          /^node-1\s+rank 3: third choice\s+api moving to node-4$/,
         );
         await page.locator(".arrows path[d^=M]").waitFor();
         await expectAccessible(page);

@@ -69,7 +69,7 @@ test("policy check: describes a valid file, only warns about unknown fields in v
     code: 0,
     stderr:
       "warning: rules.max_latency: unknown field. Did you mean max_latency_ms?\n" +
-      "warning: scoring.price_weight: hardly counts. On a scale from $0/GB to $1/GB, a difference of $0.01/GB is a tie. " +
+      "warning: scoring.price_weight: has almost no effect. On a scale from $0/GB to $1/GB, a difference of $0.01/GB is a tie. " +
       'Add "tags": ["ibrl:price-by-ratio"], which needs version 2\n',
   });
   const wrong = await run(

@@ -84,7 +84,7 @@ test(
     expect(both.flatMap((each) => (each.status === "fulfilled" ? [each.value.node] : []))).toEqual(["node-3"]);
     expect(both.flatMap((each) => (each.status === "rejected" ? [(each.reason as Error).message] : []))).toEqual([
       expect.stringMatching(
-        /^no node can run it: .*node-3: has \d+(\.\d+)? Mbit\/s of bandwidth left, and 200 Mbit\/s are asked for$/,
+        /^no node can run it: .*node-3: has \d+(\.\d+)? Mbit\/s of bandwidth left, and the workload requests 200 Mbit\/s$/,
       ),
     ]);
     expect((await spawn(0)).node).not.toBe("");

@@ -341,7 +341,7 @@ test(
         expect(stdout).toContain(`\n  moved     away from node-3: ${why}`);
         return stdout;
       });
-    await explain(improved.id ?? "", "another node was better");
+    await explain(improved.id ?? "", "another node stayed better");
     const explained = await explain(id, "the node broke the policy for ");
     expect(explained).toMatch(/ s: max_price_per_gb: \$0\.5\/GB > \$0\.0025\/GB\n/);
     expect(explained).toContain("  replay    the same result\n");

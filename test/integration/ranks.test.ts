@@ -81,7 +81,7 @@ test.each([
   "%s reports that Consul does not know the policy's service",
   async (command) => {
     // The shipped ACL policies do not let a sidecar read the service.
-    const expected = runsSecured ? '"db"' : 'names the service "db", but Consul knows no healthy instance';
+    const expected = runsSecured ? '"db"' : 'targets the service "db", but it has no healthy instance in Consul';
     await eventually(async () => expect((await hypercore(...command.split(" "))).stderr).toContain(expected));
   },
   TIMEOUT_MS,

@@ -275,7 +275,7 @@ test(
       for (const workload of workloads) await expectExplained(workload, await expectRunsOnce(workload));
       await eventually(async () =>
         expect(await fetchWorkloadStatuses(undefined, { address })).toMatchObject([
-          { id: bound.id, status: "lost", reason: expect.stringMatching(/ It does not move: ./) as string },
+          { id: bound.id, status: "lost", reason: expect.stringMatching(/ It cannot move yet: ./) as string },
         ]),
       );
       note("all is explained");

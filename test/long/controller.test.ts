@@ -317,7 +317,7 @@ describe("hypercore controller", () => {
     expect([await runningOn("web"), await runningOn("cheap")]).toEqual([["node-3"], ["node-3"]]);
     await restartSidecar(1, ["--beacon-price=0.09", ...PLACER_FLAGS]);
     await eventually(async () =>
-      expect((await hypercore("cluster", "explain", "web")).stdout).toContain("a controller's"),
+      expect((await hypercore("cluster", "explain", "web")).stdout).toContain("claims to belong to a controller"),
     );
     await sidecar(2).stop(0);
     killNode(join(cluster.folder, "node-3"), TEST_FOLDER_PREFIX);

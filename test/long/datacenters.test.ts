@@ -199,7 +199,8 @@ test(
     const rank = async (...args: string[]) => (await two.run("policy", "rank", ...args)).stdout;
     for (const policy of ["cost-optimized", join(projectRoot(), "nomad/policies/wasm/low-latency.wasm")]) {
       await eventually(
-        async () => expect(await rank(policy, "--federated")).toMatch(/server\.dc1 +eligible.*local to its cluster/s),
+        async () =>
+          expect(await rank(policy, "--federated")).toMatch(/server\.dc1 +eligible.*measured within its own cluster/s),
         WITHIN,
       );
       expect(await rank(policy)).toMatch(/server\.dc1 +excluded.*policy rank --federated/s);

@@ -190,7 +190,7 @@ describe("--nomad-eligibility on, with node pools and volumes", () => {
     await nomad(neighbour, "node", "drain", "-self", "-enable", "-force", "-yes", "-detach");
     await within(1, async () =>
       expect(await actions()).toContain(
-        `${victim.name} eligible: No other node of pool gpu in datacenter dc1 takes work.`,
+        `${victim.name} eligible: No other node of pool gpu in datacenter dc1 can accept work.`,
       ),
     );
     await sleep(20_000);
@@ -203,7 +203,9 @@ describe("--nomad-eligibility on, with node pools and volumes", () => {
     await faults.get(victim)?.();
     losePackets(neighbour);
     await within(8, async () => expect(await ineligible()).toEqual([neighbour.name]));
-    expect(await actions()).toContain(`${victim.name} eligible: It is not bad, and ${neighbour.name} needs its place.`);
+    expect(await actions()).toContain(
+      `${victim.name} eligible: It is no longer bad, and the limit on ineligible nodes would otherwise keep ${neighbour.name} eligible.`,
+    );
   });
 
   step("releases a lossy node that dies", async () => {

@@ -240,7 +240,9 @@ describe("--nomad-eligibility on", () => {
 
   step("releases the node when the node's sidecar is killed", async () => {
     victim.sidecar?.kill();
-    await within(3, async () => expect((await actions()).at(-1)).toMatch("eligible: Its sidecar does not publish."));
+    await within(3, async () =>
+      expect((await actions()).at(-1)).toMatch("eligible: Its sidecar has stopped publishing measurements."),
+    );
     expect([await ineligible(), (await ledger()).notes]).toEqual([[], []]);
   });
 

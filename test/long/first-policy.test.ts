@@ -149,6 +149,6 @@ step("with one client in each zone, one stop brings two of three allocations nea
   expect(all.map(({ DesiredStatus }) => DesiredStatus).sort()).toEqual(["run", "run", "run", "stop"]);
   const text = await hypercore("cluster explain api");
   process.stderr.write(text);
-  expect(text).toMatch(/2 of 3 allocations on the best nodes.*node-1 +2 \(runner-up\)/s);
+  expect(text).toMatch(/2 of 3 allocations on the best nodes.*node-1 +2 \(second choice\)/s);
   expect(text).toContain(`primary.postgres is on ${third}`);
 });

@@ -102,7 +102,7 @@ describe("following jobs", () => {
   });
 
   independentCase("give up after three misses", async () => {
-    await staysBecause("stubborn", "3 moves gained nothing");
+    await staysBecause("stubborn", "3 moves did not reach a better node");
     expect([await zonesOf("stubborn"), await stopsOf("stubborn")]).toEqual(["aaa", 3]);
   });
 

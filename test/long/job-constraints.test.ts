@@ -141,7 +141,9 @@ describe("cluster explain", () => {
       expect(live.filter(({ DeploymentStatus }) => DeploymentStatus?.Healthy)).toHaveLength(4);
     }, PATIENTLY);
     const text = await explain("shop");
-    expect(text).toMatch(/3 of 3 allocations.*waits for promotion.*cannot judge .*kernel.version.*\w{8} \(canary\)/s);
+    expect(text).toMatch(
+      /3 of 3 allocations.*is waiting for promotion.*cannot evaluate .*kernel.version.*\w{8} \(canary\)/s,
+    );
     await lab.shell(`${/`(nomad job promote .*)`/.exec(text)?.[1]}`);
     await hostsOf("shop");
     const { groups } = JSON.parse(await explain("shop --json")) as JobExplanation;

@@ -220,7 +220,7 @@ step("this month's bill has a job's traffic and the remainder, and every node st
 step("a workload is placed by policy, and survives a drain and then a death", async () => {
   const [spawn = ""] = fromJobPage("cluster spawn");
   await expectPrints(/^Node: +node-3/m, `${spawn} --dry-run`);
-  expect(await lab.run(spawn)).toContain("if node-3 fails, it runs on another node");
+  expect(await lab.run(spawn)).toContain("if node-3 fails, it restarts on another node");
   await lab.run("nomad node drain -enable -yes $ID3");
   await lab.expectRunsOn("ibrl-", "node-2");
   await lab.run("nomad system gc", "nomad node eligibility -enable $ID3");

@@ -146,8 +146,8 @@ describe("jobs with the blocks of near-db", () => {
     expect(text).toMatch(/host-[34] is worse than host-1.*\(rank 1\): latency to .* ms instead of/);
     expect(await explain("single")).toContain("A single allocation is down during a move");
     expect(await explain("plain")).toContain("ibrl_follow_ranks");
-    expect(await explain("periodic")).toContain("This job launches others");
-    expect((await reader().run("cluster", "explain", "db")).stderr).toContain("lacks the blocks");
+    expect(await explain("periodic")).toContain("This job launches child jobs");
+    expect((await reader().run("cluster", "explain", "db")).stderr).toContain("contains no blocks");
     reader().env["NOMAD_ADDR"] = `http://${zoned.leader.address}:4646`;
     const direct = await reader().json<JobExplanation>("cluster", "explain", "api", "--namespace=shop", "--consul");
     delete reader().env["NOMAD_ADDR"];

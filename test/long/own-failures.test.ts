@@ -137,7 +137,9 @@ step("a pause holds a job through a failover and a change of leader, while the r
   expect(await lab.run("hypercore cluster explain api 2>&1")).toContain("Moves are paused until");
 
   const { leader: first } = await lab.leader();
-  expect(await lab.run(`${asReader} cluster leader`)).toContain(`The controller on ${first?.node} leads.`);
+  expect(await lab.run(`${asReader} cluster leader`)).toContain(
+    `The placement leader is the controller on ${first?.node}.`,
+  );
   await lab.run(`nomad alloc signal -s SIGKILL ${first?.allocationId}`);
   await eventually(async () => {
     const { leader, pause } = await lab.leader();

@@ -179,7 +179,7 @@ test(
 test(
   "workloads without a node: the status line, the list, the metric and the web UI give the reason",
   async () => {
-    const reason = /it was stopped on node-1\. It does not move: no node can run it/;
+    const reason = /it was stopped on node-1\. It cannot move yet: no node can run it/;
     await drain("node-1");
     await eventually(
       async () => {
@@ -225,7 +225,7 @@ test(
     await eventually(async () => expect(tasks()).toEqual([]), WITHIN);
     await eventually(
       async () =>
-        expect(await placer.sidecar?.getText("/metrics")).toMatch(/workload_down_seconds\{.*Nomad does not answer/),
+        expect(await placer.sidecar?.getText("/metrics")).toMatch(/workload_down_seconds\{.*Nomad is not responding/),
       WITHIN,
     );
     await placer.nomad?.start();
@@ -259,7 +259,8 @@ test(
     writeTemplate({}, { Count: 3 });
     await restartPlacer();
     await eventually(
-      async () => expect((await spawn()).stderr).toMatch(/warning: .*all 3 copies run there.*hypercore policy render/),
+      async () =>
+        expect((await spawn()).stderr).toMatch(/warning: .*all 3 allocations run there.*hypercore policy render/),
       WITHIN,
     );
   },

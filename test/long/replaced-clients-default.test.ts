@@ -71,7 +71,7 @@ step("the job stays beside its database while that zone loses all its sidecars",
   await eventually(() => expectJobOn(2, 6), MINUTES);
   const { stdout } = await lab.attempt(`hypercore cluster explain ${JOB.name} --consul`);
   lab.note(stdout);
-  expect(stdout).toMatch(/node-6 +1 \(best, borrowed\)/);
+  expect(stdout).toMatch(/node-6 +1 \(best, provisional\)/);
 });
 
 step("new clients of the far zone borrow its frozen rank", async () => {

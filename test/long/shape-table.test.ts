@@ -78,7 +78,7 @@ describe("all shapes side by side", () => {
     await eventually(
       async () =>
         expect(await lab.run("hypercore cluster explain never-ready")).toMatch(
-          /on node-[23] does not pass its check .*never-ready/,
+          /on node-[23] is not passing its check .*never-ready/,
         ),
       { timeoutMs: 240_000, everyMs: 10_000 },
     );

@@ -181,7 +181,7 @@ step("a job with a class goes to the cheapest node of that class", async () => {
   await runJob("batch", "cheap-compute", 1, 'constraint {\n attribute = "${node.class}"\n value = "compute"\n }');
   expect(await nodesOf("batch")).toBe("4");
   expect(await outputOf(0, "hypercore cluster explain batch --consul")).toContain("1 of 1");
-  expect(await outputOf(0, "hypercore policy rank cheap-compute")).toContain("only the ranks in Nomad");
+  expect(await outputOf(0, "hypercore policy rank cheap-compute")).toContain("applies only to the ranks in Nomad");
 });
 
 step("only a job in the pool `all` follows the ranks into another pool", async () => {

@@ -187,7 +187,9 @@ step("each job spreads out again when the zone has been back for five minutes", 
   await expectSides(clientsIn(zones.lost), zones.next);
   note(await lab.run("hypercore cluster explain web3-unchecked --consul || true"));
   await expectShareIn(zones.next);
-  const outward = (await moves()).filter(({ atMs, reason }) => atMs > returnedAtMs && reason.includes("Too much"));
+  const outward = (await moves()).filter(
+    ({ atMs, reason }) => atMs > returnedAtMs && reason.includes("Too many of its group's allocations"),
+  );
   expect(outward).toHaveLength(4);
   expect(outward[0]?.atMs).toBeGreaterThan(returnedAtMs + 300_000);
 });

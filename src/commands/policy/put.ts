@@ -72,7 +72,7 @@ export default class PolicyPut extends PlainCommand {
     }),
     subnets: Flags.string({
       summary:
-        "Zone of each subnet that the host of --near can be in. IBRL resolves the name, and never connects to it.",
+        "Subnets that the --near host can be in, each with its zone. IBRL resolves the name, and never connects to it.",
       helpValue: "ZONE=CIDR,...",
       dependsOn: ["near"],
       exclusive: ["provider", "namespace"],
@@ -103,7 +103,7 @@ export default class PolicyPut extends PlainCommand {
     }),
     "prefer-zone": Flags.boolean({
       summary:
-        "Change an existing policy so that its target's zone wins over close zones. A new --near policy does that already.",
+        "Change an existing policy so that its target's zone ranks above other zones, even if they are very close. A new --near policy does that already.",
       exclusive: ["name", "near", "like", "among", "force"],
     }),
     force: Flags.boolean({
@@ -213,7 +213,7 @@ export default class PolicyPut extends PlainCommand {
     try {
       await withLiveDecision(policy, flags, requireMatch);
     } catch (error) {
-      const what = error instanceof NoMatchError ? "" : "could not try it on the nodes: ";
+      const what = error instanceof NoMatchError ? "" : "could not test the policy against the nodes: ";
       const text = printableLines((error as Error).message);
       this.logToStderr(`warning: ${what}${text.replaceAll("\n", "\n  ")}`);
     }

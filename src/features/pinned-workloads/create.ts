@@ -175,6 +175,6 @@ function checkJobSettings({ jobDrivers, stopOnClientAfterMs, nomadDownAfterMs }:
 function loadJobTemplates({ jobTemplates }: PlacementSettings, logger: Pick<Logger, "warn">) {
   const overrides = jobTemplates === "" ? undefined : jobTemplates;
   return loadTemplates(packagedDirectory("templates"), overrides, (file) =>
-    logger.warn({ file }, "a file of --job-templates is not used: its name must be DRIVER.json"),
+    logger.warn({ file }, "ignoring a file in --job-templates: its name must be DRIVER.json"),
   );
 }

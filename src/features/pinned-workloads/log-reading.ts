@@ -81,7 +81,7 @@ export async function* followLogs(
       if ((await Promise.race([end, systemClock.sleep(END_REPORT_TIMEOUT_MS, signal)])) === undefined)
         throw new PlacementError(
           "unavailable",
-          `Nomad closed the log of allocation ${allocation.id}, which still runs`,
+          `Nomad closed the log of allocation ${allocation.id}, which is still running`,
         );
     });
     for await (const part of mergeStreams(sources)) {

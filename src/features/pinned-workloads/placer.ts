@@ -160,7 +160,7 @@ export class Placer {
     const { requestId } = order;
     const meta = decodeJobMeta(job.meta);
     if (meta === undefined)
-      throw new PlacementError("conflict", `Nomad has another job with the ID ${job.id}, which was not placed here`);
+      throw new PlacementError("conflict", `Nomad already has a job with the ID ${job.id}, which IBRL did not place`);
     const { source, placed } = meta;
     const attempt = { index: job.modifyIndex, generation: source.generation + 1, rejected: [] };
     // A stopped job with a failed allocation started on no node, and is kept only for its log. Its request ID can be
@@ -212,12 +212,12 @@ export class Placer {
     throw new PlacementError(
       "nobody-runs-it",
       [
-        ended === undefined ? `no node can run it: ${reasons}` : `${jobId}: its program ends at once. ${reasons}`,
-        ...(output === "" ? [] : [`Its last lines:\n${output}`]),
-        ...(hasFailed ? [`All of its output: hypercore cluster logs ${ended.id.slice(0, 8)}`] : []),
+        ended === undefined ? `no node can run it: ${reasons}` : `${jobId}: its program exits immediately. ${reasons}`,
+        ...(output === "" ? [] : [`Last lines of its output:\n${output}`]),
+        ...(hasFailed ? [`For the full output, run: hypercore cluster logs ${ended.id.slice(0, 8)}`] : []),
         ...(ended === undefined || hasFailed
           ? []
-          : ["For a program that ends, use `hypercore cluster run`: spawn starts services"]),
+          : ["For a program that runs to completion, use `hypercore cluster run`. The spawn command is for services"]),
         ...warnings.map((warning) => `Note: ${warning}`),
       ].join("\n"),
     );

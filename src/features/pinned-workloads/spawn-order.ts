@@ -98,7 +98,7 @@ export function parseSpawnRequest(raw: RawSpawnRequest, newId: () => string) {
   };
   const workloadPorts = [...order.ports.map(({ workload }) => workload), ...order.dynamicPorts];
   if (new Set(workloadPorts).size < workloadPorts.length)
-    throw invalidFieldError("ports", "have a workload port twice; each can have only one host port");
+    throw invalidFieldError("ports", "must not list a workload port twice, because each can have only one host port");
   return omitUndefined({
     ...order,
     policy: parsePolicy(raw.policy),
@@ -155,7 +155,7 @@ function parseWorkloadName(value: unknown): string | undefined {
   if (typeof value === "string" && WORKLOAD_NAME.test(value)) return value;
   throw invalidFieldError(
     "name",
-    `${describeValue(value)} is not a name for a workload. Use 1 to 64 letters, digits, ".", "_" and "-", and not the form of an ID`,
+    `${describeValue(value)} is not a valid workload name. Use 1 to 64 letters, digits, ".", "_" and "-". The name must not look like an ID`,
   );
 }
 
@@ -204,7 +204,7 @@ function parsePolicy(value: unknown): Uint8Array | undefined {
   if (!(bytes instanceof Uint8Array))
     throw invalidFieldError(
       "policy",
-      "must be a policy file: its text, or its bytes as base64. A name is not possible here",
+      "must be the contents of a policy file, as text or base64. A policy name is not accepted here",
     );
   if (bytes.length > SPAWN_LIMITS.policyBytes)
     throw invalidFieldError("policy", `can have at most ${SPAWN_LIMITS.policyBytes} bytes`);

@@ -33,7 +33,7 @@ const RESPONSE_MARGIN_MS = 300;
 /** The pattern matches the beginning of an allocation ID, as Nomad's command line shows it. */
 const ALLOCATION_PREFIX = /^[0-9a-f]{8}(?:-[0-9a-f-]{0,27})?$/;
 const CONTROLLER_ADVICE =
-  "The controller can, but listens only on its own host. Run the command in its task: " +
+  "The controller can start and stop workloads, but listens only on its own host. Run the command in its task: " +
   "`nomad alloc exec -group controller -job hypercore-ibrl-controller /local/hypercore cluster ...`. " +
   "Before Nomad 1.10, name its allocation instead of the group and job";
 
@@ -99,7 +99,7 @@ export class WorkloadCalls implements Workloads {
       return all.map((one) => {
         const moveWaits = reasons.get(one.id);
         if (moveWaits === undefined) return one;
-        if (needsAttention(one)) return { ...one, reason: `${one.reason}. It does not move: ${moveWaits}` };
+        if (needsAttention(one)) return { ...one, reason: `${one.reason}. It cannot move yet: ${moveWaits}` };
         return one.status === "running" ? { ...one, moveWaits } : one;
       });
     };
@@ -151,7 +151,7 @@ export class WorkloadCalls implements Workloads {
     if (placers.length > 0)
       return `Use one of these nodes' sidecars: ${placers.map(({ name, address }) => `${name} (${address})`).join(", ")}`;
     const hasController = await hasControllerNode(this.deps.consul).catch(() => false);
-    return hasController ? CONTROLLER_ADVICE : "No sidecar in the cluster runs with it";
+    return hasController ? CONTROLLER_ADVICE : "No sidecar in the cluster has that setting";
   }
 
   async #findAllocation(id: string, deadline: Deadline): Promise<JobAllocation> {
@@ -171,15 +171,12 @@ export class WorkloadCalls implements Workloads {
     const named = ALLOCATION_PREFIX.test(id) ? await nomad.allocationsByPrefix(id.slice(0, 8), deadline) : [];
     const matching = named.filter((allocation) => allocation.id.startsWith(id));
     if (matching.length > 1)
-      throw new PlacementError(
-        "not-found",
-        `${id} is the beginning of ${matching.length} allocation IDs. Use more characters`,
-      );
+      throw new PlacementError("not-found", `${id} matches ${matching.length} allocation IDs. Use more characters`);
     const [only] = matching;
     const jobId = only?.jobId ?? (WORKLOAD_NAME.test(id) ? await this.#findJobIdByName(id, deadline) : id);
     const job = jobId.startsWith(JOB_PREFIX) ? await nomad.job(jobId, deadline) : null;
     if (job === null || decodeJobMeta(job.meta) === undefined)
-      throw new PlacementError("not-found", `no workload ${JSON.stringify(id)} was placed here`);
+      throw new PlacementError("not-found", `IBRL has not placed a workload ${JSON.stringify(id)}`);
     const { value: allocations } = await nomad.jobAllocations(job.id, deadline);
     const found = only === undefined ? allocations[0] : allocations.find(({ id: each }) => each === only.id);
     return { job, allocations, allocation: found && { ...found, tasks: sortTasks(found.tasks, job.tasks) } };

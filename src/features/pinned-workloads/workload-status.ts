@@ -86,7 +86,7 @@ export function workloadStatusOf(job: NomadJob, allocations: readonly JobAllocat
         ? { ...base, status: "ended" }
         : { ...base, status: "waiting", reason: `it was stopped on ${base.node}` };
     default: // "lost" and "unknown"
-      return { ...base, status: "lost", reason: `Nomad does not reach ${base.node}` };
+      return { ...base, status: "lost", reason: `Nomad cannot reach ${base.node}` };
   }
 }
 
@@ -147,7 +147,7 @@ export async function listWorkloadsNotRunning(
       ]);
       const status = job === null ? undefined : workloadStatusOf(job, allocations);
       if (status?.status === "starting" && clock.nowMs() - status.sinceMs > SLOW_START_MS)
-        status.reason ||= `Nomad does not get it started. \`nomad job status ${id}\` shows its allocation`;
+        status.reason ||= `Nomad has not been able to start it. \`nomad job status ${id}\` shows its allocation`;
       if (status !== undefined && needsAttention(status)) found.push(status);
     } catch (error) {
       if (!isSingleItemError(error)) throw error;

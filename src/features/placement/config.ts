@@ -34,6 +34,6 @@ export function checkRankedNames(entries: readonly string[]): void {
     throw new SettingsError(
       "--nomad-policies",
       `${JSON.stringify(notAName)} is not a policy name. Store a file with \`hypercore policy put\`, and give its name, ` +
-        "or its beginning followed by *",
+        "or a prefix followed by *",
     );
 }

@@ -33,9 +33,9 @@ export function createSteering(core: Core, placement: Placement): Steering {
   const { settings, clusterPolicy, nodes, wasm, election, lock, pause } = placement;
   if (!settings.placer) {
     if (settings.eligibility !== "off")
-      logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it lacks --enable-placement");
+      logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it runs without --enable-placement");
     if (settings.rankedPolicies.length > 0)
-      logger.warn({}, "--nomad-policies has no effect on this sidecar, because it lacks --enable-placement");
+      logger.warn({}, "--nomad-policies has no effect on this sidecar, because it runs without --enable-placement");
   }
   const leads = () => (election.isLeading ? self.nodeRef?.datacenter : undefined);
   const stillLeads = (signal: AbortSignal) => lock.stillHeld(signal);

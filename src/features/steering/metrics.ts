@@ -11,7 +11,10 @@ export function createSteeringMetrics(registry: Registry) {
   const { setStaying, setRanksCurrent } = leaderGauges(registry);
   return {
     setStays: (stays: readonly Stay[]) => setStaying(countByReason(stays)),
-    rankWrites: counter("hypercore_ibrl_rank_writes_total", "Changes of a Nomad client's ranks by this sidecar."),
+    rankWrites: counter(
+      "hypercore_ibrl_rank_writes_total",
+      "Number of times that this sidecar changed a Nomad client's ranks.",
+    ),
     setRanksCurrent,
   };
 }

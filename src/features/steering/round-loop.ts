@@ -99,7 +99,10 @@ export class RoundLoop {
       for (let round = 0; round < 3 && this.#ledgerState !== "idle"; round++) await this.#runRound("stopping", signal);
       if (this.#refusal !== undefined) throw this.#refusal;
     } catch (error) {
-      this.deps.logger.warn({ err: error }, "hosts may stay ineligible in Nomad until a placing sidecar runs again");
+      this.deps.logger.warn(
+        { err: error },
+        "hosts may stay ineligible in Nomad until a controller or placer runs again",
+      );
     }
   }
 

@@ -47,7 +47,7 @@ async function replayWithParser(
   if (record.rules > DECISION_RULES_VERSION)
     return {
       ok: false,
-      reason: `it was made by version ${record.rules} of the rules, and this program knows only ${DECISION_RULES_VERSION}. Use a newer one`,
+      reason: `it was made by version ${record.rules} of the decision rules, but this program supports only version ${DECISION_RULES_VERSION}. Use a newer release`,
     };
   const policies: Policies = {};
   for (const policy of record.policies) {

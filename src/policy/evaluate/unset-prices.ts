@@ -34,7 +34,7 @@ export function partlyPricedWarning(candidates: readonly Candidate[], policy: Po
 export function basePriceWarning(inputs: PolicyInputs, policy: Policy | undefined): string | undefined {
   if (!inputs.hasInternetPrices || inputs.traffic !== undefined) return undefined;
   if (policy?.version !== 2 || !comparesPrices(policy) || policy.scoring.internetPrice) return undefined;
-  return `the policy compares base prices. To compare those for the internet, add the tag "${INTERNET_PRICE_TAG}".`;
+  return `the policy compares base prices. To compare the prices of internet traffic instead, add the tag "${INTERNET_PRICE_TAG}".`;
 }
 
 function comparesPrices({ scoring }: Policy): boolean {

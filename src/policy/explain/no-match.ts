@@ -63,7 +63,9 @@ function tooFewNodesHints({ applied, table: { size } }: Decision): string[] {
   return applied.flatMap(({ evaluator: { policy }, evaluation: { violations } }) =>
     [["anti_affinity", policy?.antiAffinity] as const, ["spread", policy?.spread] as const].flatMap(([rule, copies]) =>
       copies?.by === "node" && size > 0 && violations.get(rule) === size
-        ? [`${rule}: all nodes have as many copies as they may have. This needs ${size + 1} nodes`]
+        ? [
+            `${rule}: every node already runs the maximum number of allocations. Another allocation needs ${size + 1} nodes`,
+          ]
         : [],
     ),
   );

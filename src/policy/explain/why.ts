@@ -19,12 +19,12 @@ const RULE_LABELS: Readonly<Record<string, string>> = {
   min_reputation_score: "reputation",
   min_bandwidth_mbit: "free bandwidth",
   max_disputed_links: "number of disputed links",
-  anti_affinity: "number of workloads to keep apart from",
-  spread: "number of copies",
+  anti_affinity: "number of conflicting workloads",
+  spread: "number of allocations",
 };
 const TERM_LABELS: Readonly<Record<string, string>> = {
   loss: "packet loss",
-  spread: "number of copies",
+  spread: "number of allocations",
   bandwidth: "free bandwidth",
   module: "the module's score",
 };
@@ -158,7 +158,7 @@ function tieBreakText(by: string, mine: Candidate, others: Candidate): string | 
     case "name":
       return EQUALLY_GOOD_TEXT;
     default:
-      return `${EQUALLY_GOOD_TEXT}, but not by the policy's preference ${by}`;
+      return `${EQUALLY_GOOD_TEXT}, but loses on the policy's tie-breaker ${by}`;
   }
 }
 
@@ -173,7 +173,7 @@ function lessCapacityText(mine: Candidate, others: Candidate): string {
   const known = RESOURCES.flatMap(([name, key]) => (mine[key] === undefined ? [] : [{ name, key, ppm: mine[key] }]));
   const [least] = known.sort((a, b) => a.ppm - b.ppm);
   const percent = (ppm: number | undefined) => (ppm === undefined ? "unknown" : `${Math.round(ppm / 10_000)}%`);
-  if (least === undefined) return "what it has free is unknown";
+  if (least === undefined) return "its free capacity is unknown";
   const [free, best] = [percent(least.ppm), percent(others[least.key])];
   return free === best
     ? `slightly less of its ${least.name} is free`
@@ -211,7 +211,8 @@ function describeBrokenRule({ rule, value, note }: RuleResult, decision: Decisio
       : decision.applied.find((of) => of.role === role)?.evaluator.policy?.links[Number(link)]?.target;
   const named = target && `${"service" in target ? "service " : ""}${targetText(target)}`;
   const name = RULE_LABELS[field ?? rule.name];
-  if (target !== undefined && field === "disputed") return `the ends of the link to ${named} contradict each other`;
+  if (target !== undefined && field === "disputed")
+    return `the two ends of the link to ${named} report conflicting measurements`;
   if (rule.name === "alive") return "it is down";
   if (rule.name === "verified_only" || rule.name === "not_rejected") return `it is not trusted (${note ?? "unknown"})`;
   if (rule.name === "required_capabilities")

@@ -35,7 +35,7 @@ export function findWideScales({ version, scoring }: Policy): PolicyProblem[] {
     return {
       path: `scoring.${term}_weight`,
       message:
-        `hardly counts. On a scale from ${text(range.best)} to ${text(range.worst)}, a difference of ` +
+        `has almost no effect. On a scale from ${text(range.best)} to ${text(range.worst)}, a difference of ` +
         `${text(CLEAR_DIFFERENCES[term])} is a tie. ${advice}${version === 1 ? ", which needs version 2" : ""}`,
     };
   });

@@ -30,9 +30,11 @@ export function parseNodeSelector(text: string): NodeSelector | string {
   if (name === undefined || !values.every((value) => /^[^=\p{C}]\P{C}*$/u.test(value)))
     return "is not ATTRIBUTE=VALUE or ATTRIBUTE!=VALUE, such as node.class=compute";
   if (!NODE_ATTRIBUTES.includes(name) && !/^(attr|meta)\../.test(name))
-    return `names no attribute of Nomad. Use ${NODE_ATTRIBUTES.join(", ")}, attr.NAME or meta.NAME`;
-  if (name.startsWith("meta.unique.ibrl.rank.")) return "names a rank, which would then depend on itself";
-  if (name.startsWith("meta.unique.ibrl.side.")) return "names a side, which depends on the ranks";
+    return `does not use a Nomad attribute. Use ${NODE_ATTRIBUTES.join(", ")}, attr.NAME or meta.NAME`;
+  if (name.startsWith("meta.unique.ibrl.rank."))
+    return "cannot select by rank, because the ranks would then depend on themselves";
+  if (name.startsWith("meta.unique.ibrl.side."))
+    return "cannot select by the near/far side, because that is derived from the ranks";
   const selector = { attribute: `\${${name}}`, isNegated: operator === "!=", values };
   if (formatNodeSelector(selector).length <= MAX_SELECTOR_LENGTH) return selector;
   return `has more than ${MAX_SELECTOR_LENGTH} characters. Give these clients a node class or a meta value, and name that`;

@@ -69,12 +69,12 @@ const mode = required(
   ),
 );
 const jobs = list(
-  "The allocations of these Nomad jobs count as copies. Default: the workload's own job.",
+  "Nomad jobs whose allocations the rule counts. Default: the workload's own job.",
   16,
   text("A job.", {
     max: 128,
     pattern: /^[^*\s]{1,127}\*?$/,
-    means: 'a Nomad job ID, or its beginning followed by *, such as "web-*"',
+    means: 'a Nomad job ID, or a prefix followed by *, such as "web-*"',
   }),
 );
 const max_latency_ms = millisecondsField("Maximum latency of the node.");
@@ -236,7 +236,7 @@ export const VERSION_2_FIELDS = {
       by: choice("Whether to avoid the same node or the same datacenter. Default: node.", ["node", "datacenter"]),
       jobs,
     }),
-    spread: object("Spreads the copies of a job over groups of nodes.", {
+    spread: object("Spreads a job's allocations over groups of nodes.", {
       by: required(
         choice("A group is a node, a datacenter, or the nodes within nearer_than_ms of each other.", [
           "node",
@@ -252,7 +252,7 @@ export const VERSION_2_FIELDS = {
         },
       ),
       max: countField(
-        "Maximum number of copies that already run in the group. Without it, copies affect only the score.",
+        "Maximum number of allocations that already run in the group. Without this field, their number affects only the score.",
         {
           max: 10_000,
         },
@@ -270,7 +270,7 @@ export const VERSION_2_FIELDS = {
       jitter_weight: weightField("low jitter"),
       loss_weight: weightField("low loss"),
       link_weight: weightField("low latency to the farthest target in rules.links"),
-      spread_weight: weightField("few copies in the group (rules.spread)"),
+      spread_weight: weightField("few allocations in the group (rules.spread)"),
       bandwidth_weight: weightField("high free bandwidth"),
       ranges: object(
         "Fixed scales for the terms. A term without one is scaled over the candidates, " +
@@ -283,7 +283,7 @@ export const VERSION_2_FIELDS = {
           jitter_ms: scoreRangeField("jitter", "milliseconds"),
           packet_loss: scoreRangeField("packet loss", "percent"),
           link_ms: scoreRangeField("link latency", "milliseconds"),
-          copies: scoreRangeField("copies in the group", "a count"),
+          copies: scoreRangeField("allocations in the group", "a count"),
           bandwidth_mbit: scoreRangeField("free bandwidth", "Mbit/s"),
         },
       ),

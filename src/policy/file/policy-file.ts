@@ -57,9 +57,15 @@ function readAnyVersion(text: string): ValidatedFile {
   const value = readJson(text, {
     lowerCase: true,
     onDuplicateKey: (path, earlier, later, where) => {
-      repeated.push({ path, message: `is there twice (${where}). Both count, and the later value of each field` });
+      repeated.push({
+        path,
+        message: `appears twice (${where}). Both are merged, and the later value of each field wins`,
+      });
       if (isDecidingField(path) && discardsEarlierValue(earlier, later))
-        overridden.push({ path, message: `is there twice (${where}), so an earlier value has no effect. Keep one` });
+        overridden.push({
+          path,
+          message: `appears twice (${where}), so an earlier value has no effect. Keep only one`,
+        });
       return mergeDuplicate(earlier, later);
     },
   });
@@ -105,7 +111,7 @@ function impossibleCapabilities({ rules }: FileV1): PolicyProblem[] {
       ? []
       : {
           path: `rules.required_capabilities[${i}]`,
-          message: `no node can have ${JSON.stringify(name)}. Use one name for each entry, of at most 32 lower-case letters, digits, . _ -`,
+          message: `${JSON.stringify(name)} is not a valid capability name. Use one name for each entry, of at most 32 lower-case letters, digits, . _ -`,
         },
   );
 }

@@ -229,7 +229,7 @@ export function findFieldConflicts(file: FileV2): PolicyProblem[] {
   check(
     file.rebalance?.min_saving_usd !== undefined && budget === undefined,
     "rebalance.min_saving_usd",
-    "requires rules.budget, which has the amount of traffic",
+    "requires rules.budget, which sets the amount of traffic",
   );
   return problems;
 }

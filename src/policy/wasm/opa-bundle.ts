@@ -47,7 +47,8 @@ function readTar(archive: Buffer): Map<string, Buffer> {
   while (rest.length >= BLOCK_BYTES && rest[0] !== 0) {
     const [name = ""] = rest.toString("utf8", ...HEADER_FIELDS.name).split("\0");
     const sizeBytes = Number.parseInt(rest.toString("latin1", ...HEADER_FIELDS.size), 8);
-    if (!(sizeBytes >= 0 && BLOCK_BYTES + sizeBytes <= rest.length)) throw new Error("it is not a whole tar archive");
+    if (!(sizeBytes >= 0 && BLOCK_BYTES + sizeBytes <= rest.length))
+      throw new Error("it is not a complete tar archive");
     files.set(name.replace(/^\.?\//, ""), rest.subarray(BLOCK_BYTES, BLOCK_BYTES + sizeBytes));
     rest = rest.subarray(BLOCK_BYTES * (1 + Math.ceil(sizeBytes / BLOCK_BYTES)));
   }

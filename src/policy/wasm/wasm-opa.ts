@@ -97,7 +97,7 @@ function parseVerdicts(verdicts: readonly unknown[]): WasmVerdict[] {
     if (typeof pass !== "boolean") throw new AbiError("a verdict's `pass` must be true or false");
     if (!Number.isInteger(scorePpm) || (scorePpm as number) < 0 || (scorePpm as number) > MAX_SCORE_PPM)
       throw new AbiError(`a verdict's \`score_ppm\` must be an integer from 0 to ${MAX_SCORE_PPM}`);
-    if (typeof reason !== "string") throw new AbiError("a verdict's `reason` must be a text");
+    if (typeof reason !== "string") throw new AbiError("a verdict's `reason` must be a string");
     return { pass, scorePpm: scorePpm as number, reason: reason.slice(0, MAX_REASON_LENGTH) };
   });
 }
@@ -105,7 +105,7 @@ function parseVerdicts(verdicts: readonly unknown[]): WasmVerdict[] {
 function readCString(memory: WebAssembly.Memory, at: number): string {
   const bytes = new Uint8Array(memory.buffer, at >>> 0);
   const length = bytes.subarray(0, MAX_TEXT_BYTES).indexOf(0);
-  if (length < 0) throw new AbiError("a text of the module has no end");
+  if (length < 0) throw new AbiError("the module returned an unterminated string");
   return Buffer.from(bytes.subarray(0, length)).toString("utf8");
 }
 

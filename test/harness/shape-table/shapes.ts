@@ -36,8 +36,8 @@ const IN_NOMAD = 'provider = "nomad"';
 const TIMES = 'interval = "5s"\ntimeout = "30s"';
 
 const NO_CHECK = /^None of the group's services has a check.* Add a check/;
-const LISTED_EARLY = /^Nomad's registry lists a replacement before it listens/;
-const ENDS_EARLY = /^The task "main" ends before .* add shutdown_delay = "10s" to the task "main"/;
+const LISTED_EARLY = /^Nomad's registry lists a new allocation before it accepts connections/;
+const ENDS_EARLY = /^The task "main" stops before .* add shutdown_delay = "10s" to the task "main"/;
 const staysBehind = (reason: string) => new RegExp(`^At least one allocation would stay behind.* ${reason}`);
 const SERVES_ALONE = staysBehind("No other allocation on a good node serves");
 

@@ -64,7 +64,7 @@ describe("decide among equal nodes", () => {
   test("counts workloads that were just placed for anti_affinity, although no signed record has them", async () => {
     expect(await spread(5, 5, { rules: { anti_affinity: { jobs: ["ibrl-*"] } } }, counted)).toEqual([1, 1, 1, 1, 1]);
     await expect(spread(6, 5, { rules: { anti_affinity: { jobs: ["ibrl-*"] } } }, counted)).rejects.toThrow(
-      /all 5 nodes: anti_affinity: 1 of the workloads to keep apart from on it[^]*This needs 6 nodes/,
+      /all 5 nodes: anti_affinity: conflicts with 1 running workload[^]*Another allocation needs 6 nodes/,
     );
   });
 });

@@ -58,7 +58,7 @@ export function explanationText(
     workload === undefined
       ? `${record.job ?? "The workload"}: ${chosenNode === undefined ? "no node can run it" : `${chosenNode} ranked first`}.`
       : `${workload.id}${workload.name === undefined ? "" : ` (${workload.name})`} ${workloadStatusText(workload)}.`,
-    workload?.moveWaits !== undefined && `Its move waits: ${workload.moveWaits}.`,
+    workload?.moveWaits !== undefined && `It cannot move yet: ${workload.moveWaits}.`,
     chosenNode !== undefined &&
       replayed.ok &&
       `Why ${chosenNode}: ${whyChosen(replayed.decision, chosenNode, record.counts.eligible + record.counts.violating)}.`,
@@ -70,7 +70,7 @@ export function explanationText(
     others.length > 0 && ["Other nodes:", ...others.slice(0, MAX_OTHER_NODES_NAMED)],
     more > 0 && `  and ${more} more`,
     `Decision ${kept.id}, made by ${record.node} at ${formatIsoTime(record.decidedAtMs)}. ` +
-      `Its values are ${formatDuration(nowMs - record.decidedAtMs)} old. --verbose shows all of it.`,
+      `Its measurements are ${formatDuration(nowMs - record.decidedAtMs)} old. Add --verbose for the full record.`,
     !isVerified && [
       `It is signed with ${signerText(kept, signer)}.`,
       ...replayLines(replayed).map((line) => `Computed again: ${line}`),
@@ -117,7 +117,7 @@ export function decisionDetailsText(kept: VerifiedDecision, replayed: ReplayResu
     replayed.ok ? reasonLines(replayed.decision) : recordedRuleLines(record),
     record.rest && [
       "",
-      `The record has no reasons for ${eligible + violating + excluded - record.candidates.length} more nodes, to stay small.`,
+      `To save space, the record omits the reasons for ${eligible + violating + excluded - record.candidates.length} more nodes.`,
     ],
   );
 }
@@ -129,7 +129,7 @@ const MOVE_CAUSE_TEXTS: Readonly<Record<string, string>> = {
   "node-left": "the node left Consul",
   "node-failed": "the node failed in Consul",
   policy: "the node broke the policy",
-  rebalance: "another node was better for the time that the policy requires",
+  rebalance: "another node stayed better for as long as the policy requires",
 } satisfies Record<MoveCause, string>;
 
 function moveReasonText({ from, cause, broken, brokenForMs }: MoveReason): string {
@@ -180,7 +180,7 @@ function replayLines(replayed: ReplayResult): string[] {
   if (!replayed.ok) return [`not possible: ${replayed.reason}`];
   return replayed.same
     ? ["the same result"]
-    : ["ANOTHER RESULT: the policies and values in the record do not give this decision", ...replayed.differences];
+    : ["DIFFERENT RESULT: the policies and values in the record do not lead to this decision", ...replayed.differences];
 }
 
 /**
@@ -196,7 +196,8 @@ function checkSigner({ signed }: VerifiedDecision, signer: NodeView | undefined)
 function signerText(kept: VerifiedDecision, signer: NodeView | undefined): string {
   const { believed, trust } = checkSigner(kept, signer);
   const { node } = kept.signed.record;
-  if (node === CONTROLLER_NODE) return "a key that claims to be a controller's, which no pin can confirm";
+  if (node === CONTROLLER_NODE)
+    return "a key that claims to belong to a controller. That cannot be verified, because controllers' keys are not pinned";
   return believed === null
     ? `not compared with the key of ${node}`
     : `${believed ? "the" : "NOT the trusted"} key of ${node} (${trust})`;

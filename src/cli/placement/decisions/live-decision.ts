@@ -160,7 +160,7 @@ export async function openClusterPolicy(
 function warnOfClusterPolicy(policies: Policies, nodes: readonly NodeView[]): boolean {
   const missing = policies.cluster === undefined ? reportedClusterPolicyIds(nodes) : [];
   if (missing.length === 0) return false;
-  const advice = "Ask a sidecar that has it, or add --cluster-policy FILE.";
+  const advice = "Query a sidecar that has this policy, or add --cluster-policy FILE.";
   printWarning(`the cluster's policy was not applied (${missing.join(", ")}). ${advice}`);
   return true;
 }

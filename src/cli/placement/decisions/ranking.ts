@@ -64,7 +64,7 @@ function federationNotes(decision: Decision): string[] {
     failuresOf(decision, node).some(({ result }) => result.note === "federated"),
   );
   return [
-    "The latency of a federated node is local to its cluster, and does not include the way there.",
+    "A federated node's latency is measured within its own cluster, and does not include the latency between the clusters.",
     ...(isRefused ? ["To count federated nodes as verified, use `policy rank --federated`."] : []),
   ];
 }
@@ -171,7 +171,7 @@ export function whyNotText(
       !failures.some(({ result }) => result.rule.name === "module") &&
       (placeIfMet === undefined
         ? "Even if it met these rules, it would break another one."
-        : `If it just met these rules, it would be number ${placeIfMet}.`),
+        : `If its values were exactly at these limits, it would be number ${placeIfMet}.`),
     changes.map(winningChangeText),
     changes.length === 0 &&
       placeIfMet !== undefined &&

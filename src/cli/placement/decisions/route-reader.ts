@@ -14,7 +14,8 @@ export interface RouteReaderDependencies {
   warn(text: string): void;
 }
 
-const MISSING_TARGET_WARNING = "Until the policy's target is found, an unknown link excludes no instance.";
+const MISSING_TARGET_WARNING =
+  "Until the policy's target is found, instances are not excluded for having no measured link to it.";
 
 export class RouteReader {
   /** The last view keeps its time, because its values would otherwise expire. */
@@ -32,7 +33,9 @@ export class RouteReader {
     } catch (error) {
       if (this.#view === undefined || signal?.aborted) throw error;
       const time = formatIsoTime(this.#view.nowMs);
-      warnings.push(`Ranking the current instances by the nodes' values of ${time}: ${(error as Error).message}`);
+      warnings.push(
+        `Ranking the current instances by the older measurements from ${time}: ${(error as Error).message}`,
+      );
     }
     const { targets, ...view } = this.#view;
     const found = await route(await instances.read(signal), { ...view, policies: cluster.policies });

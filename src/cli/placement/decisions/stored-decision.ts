@@ -49,7 +49,7 @@ export async function recordDecision(
   if (by?.hash !== policyHash(policy.bytes))
     throw new CommandError(
       "decision-verification",
-      `the sidecar decided by another policy: sha256 ${by?.hash ?? "none"}`,
+      `the sidecar used a different policy: sha256 ${by?.hash ?? "none"}`,
     );
   return { kept, policy };
 }
@@ -85,7 +85,7 @@ export async function findDecision(
   const newest = await stored.decisionFor(decisionOrWorkload);
   if (newest === undefined)
     throw new NotPlacedError(
-      `${JSON.stringify(decisionOrWorkload)} is neither a decision ID (32 hex digits) nor a workload that was placed here`,
+      `${JSON.stringify(decisionOrWorkload)} is neither a decision ID (32 hex digits) nor a workload that IBRL has placed`,
     );
   return { kept: verifyDecisionOrThrow(newest.name, newest.value), workload };
 }
@@ -157,7 +157,7 @@ export async function readDecisionFile(path: string): Promise<VerifiedDecision> 
     return verifyDecisionOrThrow(id, Buffer.from(JSON.stringify(document)));
   } catch (error) {
     if (error instanceof CommandError) throw error;
-    throw new UsageError(`${path} has no decision: ${errorMessage(error)}`);
+    throw new UsageError(`${path} does not contain a decision: ${errorMessage(error)}`);
   }
 }
 

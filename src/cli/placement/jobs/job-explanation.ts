@@ -33,7 +33,10 @@ export function jobExplanationText(job: JobExplanation, options: TableOptions): 
   for (const { labels, reason } of outdatedBlocksAdvice(labelled))
     paragraphs.push([job.groups.length > 1 ? `${labels.join(", ")}: ${reason}` : reason]);
   const status = `nomad job status ${jobArguments({ ...job, jobId: job.job })}`;
-  if (job.launchesJobs) paragraphs.push([`This job launches others. Explain one of those that \`${status}\` lists.`]);
+  if (job.launchesJobs)
+    paragraphs.push([
+      `This job launches child jobs. Run this command for one of the child jobs that \`${status}\` lists.`,
+    ]);
   return paragraphsText(paragraphs);
 }
 
@@ -59,13 +62,13 @@ function groupParagraphs(
 ): Paragraph[] {
   const { policy } = group;
   const title = `Job ${job}, group ${group.group}`;
-  if (policy === null) return [[`${title}: it names no policy.`], adviceLines(group, [])];
+  if (policy === null) return [[`${title}: it does not use a policy.`], adviceLines(group, [])];
   const notes = [group.problems, group.reasonNotSteered ?? [], group.deploymentWait ?? [], group.notes].flat();
   const advice = [...adviceLines(group, [...notes, followingText(group)]), ...detailedNotes(group)];
   if (group.copies.length === 0)
     return [
       [
-        `${title}: it names the policy ${policy}${launchesJobs ? "" : ", and no allocation runs"}.`,
+        `${title}: it uses the policy ${policy}${launchesJobs ? "" : ", and has no running allocations"}.`,
         ...notes,
         ...(group.hasOptedIn ? [followingText(group)] : []),
       ],
@@ -80,7 +83,9 @@ function groupParagraphs(
     [`${title}: ${summaryText(group)}.`, ...placeTexts(group.targets), ...notes, followingText(group), ...group.pauses],
     layOutTable(COLUMNS, allocations, options),
     [
-      ...(allocations.some(showsLoan) ? ["A new client has a borrowed rank until its sidecar has measured it."] : []),
+      ...(allocations.some(showsLoan)
+        ? ["A new client has a provisional rank until its sidecar has measured the network."]
+        : []),
       ...new Set(movable.flatMap(comparisonLines)),
       ...(group.reasonNotToFollow === null ? stayLines(movable, group.pauses) : []),
     ],
@@ -103,7 +108,7 @@ function detailedNotes({ gatheringNote, uncheckedServices }: GroupExplanation): 
   const notes = gatheringNote === null ? [] : [gatheringNote];
   if (uncheckedServices.length > 0)
     notes.push(
-      `A move cannot judge or wait for these services, which have a port but no check: ${listText(uncheckedServices)}.`,
+      `These services have a port but no health check, so a move does not wait for them to become healthy: ${listText(uncheckedServices)}.`,
     );
   return notes.map((note) => `Note: ${note}`);
 }
@@ -125,7 +130,7 @@ function summaryText(group: GroupExplanation): string {
   const policy = `policy ${group.policy}${group.areRanksCurrent ? "" : ", whose ranks are frozen"}`;
   if (best === undefined) return `${allocations}, with the ${policy}`;
   return group.reasonNotSteered === null
-    ? `${best} of ${allocations} on the best nodes by ${policy}${far > 0 ? `, and ${far} far by design` : ""}`
+    ? `${best} of ${allocations} on the best nodes by ${policy}${far > 0 ? `, and ${far} spread out to other zones as intended` : ""}`
     : `not steered by ${policy}, with ${best} of ${allocations} on the best nodes that it may use`;
 }
 
@@ -133,7 +138,7 @@ export function followingText(group: GroupExplanation): string {
   if (group.movingFrom !== undefined) return `An allocation is moving off ${group.movingFrom}.`;
   const obstacle = followingObstacleText(group);
   if (group.isDryRun)
-    return `Dry run: no allocation is stopped for its rank. ${obstacle ?? "`hypercore cluster faults --since 7d` lists the moves that IBRL would have begun."}`;
+    return `Dry run: no allocation is stopped for its rank. ${obstacle ?? "`hypercore cluster faults --since 7d` lists the moves that IBRL would have started."}`;
   return (
     obstacle ?? `Running allocations follow the ranks${group.staysInDatacenter ? " within their datacenter" : ""}.`
   );
@@ -141,10 +146,11 @@ export function followingText(group: GroupExplanation): string {
 
 function followingObstacleText(group: GroupExplanation): string | undefined {
   if (group.reasonNotToFollow !== null)
-    return `${group.isDryRun ? "No move is recorded either." : "Running allocations are not moved."} ${group.reasonNotToFollow}`;
-  if (group.reasonNotSteered !== null) return "The job asks to follow the ranks, but those do not fit it.";
-  if (!group.areRanksCurrent) return "The job asks to follow the ranks, but those are frozen.";
-  return group.reasonToWait === null ? undefined : `The job asks to follow the ranks, but ${group.reasonToWait}.`;
+    return `${group.isDryRun ? "The dry run does not record any moves for this group." : "Running allocations are not moved."} ${group.reasonNotToFollow}`;
+  if (group.reasonNotSteered !== null)
+    return "The job is set to follow the ranks, but the ranks do not match the nodes that it may use.";
+  if (!group.areRanksCurrent) return "The job is set to follow the ranks, but the ranks are frozen.";
+  return group.reasonToWait === null ? undefined : `The job is set to follow the ranks, but ${group.reasonToWait}.`;
 }
 
 function showsLoan(allocation: AllocationExplanation): boolean {
@@ -157,7 +163,7 @@ function comparisonLines(allocation: AllocationExplanation): string[] {
     return [`${nodeOf(allocation)} has a fault: ${allocation.fault}`];
   const nodesByReason = new Map<string, string[]>();
   for (const { node, rank, isBorrowed, why } of allocation.betterNodes) {
-    const reason = `(rank ${rank}${isBorrowed ? ", borrowed" : ""})${why.length === 0 ? "" : `: ${why.join("; ")}`}`;
+    const reason = `(rank ${rank}${isBorrowed ? ", provisional" : ""})${why.length === 0 ? "" : `: ${why.join("; ")}`}`;
     nodesByReason.set(reason, [...(nodesByReason.get(reason) ?? []), node]);
   }
   return [...nodesByReason].map(

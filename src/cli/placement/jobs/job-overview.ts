@@ -34,12 +34,12 @@ const COLUMNS: Columns<Row> = {
 };
 
 const NO_JOBS =
-  "No job has the blocks of `hypercore policy render`. With ACLs, Nomad shows only the jobs that NOMAD_TOKEN may read.";
+  "No job contains blocks from `hypercore policy render`. With ACLs, Nomad shows only the jobs that NOMAD_TOKEN may read.";
 
 /** Gathering can be a choice, so all such groups share this line. */
 const GATHERED =
-  "Note: All allocations run in one zone or on one client, and would fail with it. " +
-  "If you did not choose that, `hypercore cluster explain JOB` says what to do.";
+  "Note: All allocations run in one zone or on one client, which is a single point of failure. " +
+  "If that is not intended, run `hypercore cluster explain JOB` for a fix.";
 
 export function jobOverviewText(jobs: readonly JobExplanation[], options: TableOptions): string {
   const listed = jobs.flatMap(listedGroups);
@@ -55,7 +55,9 @@ export function jobOverviewText(jobs: readonly JobExplanation[], options: TableO
     layOutTable(COLUMNS, rows, options, hidden),
     lines.map(({ labels, reason }) => `${labels.join(", ")}: ${reason}`),
     isFixable
-      ? ["If the ranks do not fit a job, `hypercore cluster explain JOB` prints the commands that fix it."]
+      ? [
+          "If the ranks do not match the nodes that a job may use, `hypercore cluster explain JOB` prints the commands to fix that.",
+        ]
       : [],
   ]);
 }
@@ -99,6 +101,6 @@ function countText({ job, group, runs }: Row): string | undefined {
 
 function shareText(group: Pick<GroupExplanation, "copies" | "count">): string {
   const { best, far, total } = countAllocations(group);
-  if (total === 0) return "no allocation runs";
-  return `${best ?? "?"} of ${total}${far > 0 ? `, ${far} far by design` : ""}`;
+  if (total === 0) return "none running";
+  return `${best ?? "?"} of ${total}${far > 0 ? `, ${far} spread out` : ""}`;
 }

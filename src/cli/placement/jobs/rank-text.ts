@@ -3,16 +3,16 @@ import { RANK, type Rank } from "../../../features/steering/ranks/rank.js";
 
 const RANK_WORDS: Readonly<Record<Rank, string>> = {
   [RANK.best]: "best",
-  [RANK.runnerUp]: "runner-up",
-  [RANK.next]: "next best",
-  [RANK.rest]: "worse",
+  [RANK.runnerUp]: "second choice",
+  [RANK.next]: "third choice",
+  [RANK.rest]: "fourth choice",
   [RANK.noData]: "no data",
   [RANK.poor]: "poor",
   [RANK.refused]: "refused",
 };
 
 export function rankWords(rank: Rank, isBorrowed = false): string {
-  return RANK_WORDS[rank] + (isBorrowed ? ", borrowed" : "");
+  return RANK_WORDS[rank] + (isBorrowed ? ", provisional" : "");
 }
 
 export function rankText(rank: Rank | null, isBorrowed = false): string {

@@ -44,12 +44,14 @@ export async function findRankedJob(
     if (prefix !== undefined && rest !== undefined) job ??= await read({ namespace: prefix, jobId: rest });
   } catch (error) {
     if (!(error instanceof ApiError || error instanceof NomadError)) throw error;
-    const failure = `Cannot ask Nomad for the job ${jobId} in the namespace ${name.namespace}: ${error.message}\n${NEEDED_ACCESS}`;
+    const failure = `Cannot read the job ${jobId} in the namespace ${name.namespace} from Nomad: ${error.message}\n${NEEDED_ACCESS}`;
     if (error.code === "permission") throw new UsageError(failure);
     return failure;
   }
   if (job === undefined) return `No such Nomad job was found in the namespace ${name.namespace} (--namespace).`;
-  return job.rankings.length > 0 ? job : "The Nomad job of this name lacks the blocks of `hypercore policy render`.";
+  return job.rankings.length > 0
+    ? job
+    : "The Nomad job with this name contains no blocks from `hypercore policy render`.";
 }
 
 function readFromNomad(name: JobName, consul?: ConsulApi): Promise<RankedJob | undefined> {

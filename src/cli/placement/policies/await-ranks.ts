@@ -95,9 +95,10 @@ async function readStatus(stored: AwaitRanksDeps["stored"], awaited: AwaitedPoli
 
 function phaseOf(status: RankStatus | undefined, { hash, putAtMs = 0, among = "" }: AwaitedPolicy): Phase {
   const refused = (reason: string): Phase => ({ name: "refused", reason });
+  // This text is data: it quotes the error of release 0.9, so it must not follow a rewording of today's error.
   if (status?.problem?.includes(".subnets: unknown field"))
     return refused(
-      "The placement leader is of release 0.9 or earlier, which lacks --subnets. Run `hypercore install`.",
+      "The placement leader runs release 0.9 or earlier, which does not support --subnets. Run `hypercore install`.",
     );
   if (status?.hash !== hash || (status.putAtMs ?? Infinity) < putAtMs) return { name: "unread" };
   const { problem, targets, pendingClients = 0, warnings, hasMatch } = status;
@@ -105,8 +106,8 @@ function phaseOf(status: RankStatus | undefined, { hash, putAtMs = 0, among = ""
   const locating = targets?.find(({ isBeingLocated }) => isBeingLocated)?.problem;
   if (locating !== undefined) return { name: "locating", reason: locating };
   if (among !== "" && hasMatch === undefined)
-    return refused("The placement leader is of release 0.7, which ignores --among.");
-  if (hasMatch === false) return refused(`${warnings.join(" ")} To correct --among, add --force.`);
+    return refused("The placement leader runs release 0.7, which ignores --among.");
+  if (hasMatch === false) return refused(`${warnings.join(" ")} To correct --among, repeat the command with --force.`);
   return pendingClients === 0 ? { name: "ranked", warnings } : { name: "writing", pendingClients };
 }
 
@@ -118,9 +119,12 @@ function reasonForTimeout(status: RankStatus | undefined, hash: string): string 
   if (status === undefined)
     return (
       "There is no placement leader. " +
-      "Run `hypercore install`, or look in the log of the controller or the placers for a missing permission."
+      "Run `hypercore install`, or check the logs of the controller or the placers for a missing permission."
     );
   if (status.problem !== undefined) return `The placement leader says: ${status.problem}`;
-  if (status.hash !== hash) return "The placement leader has not confirmed it. A leader of release 0.6 cannot do so.";
-  return [`Nomad lacks the ranks of some clients (${status.pendingClients}).`, ...status.warnings].join(" ");
+  if (status.hash !== hash)
+    return "The placement leader has not confirmed the policy. A leader that runs release 0.6 never confirms one.";
+  return [`Nomad does not show the ranks of some clients yet (${status.pendingClients}).`, ...status.warnings].join(
+    " ",
+  );
 }

@@ -47,7 +47,7 @@ export async function likePolicy(name: string, like: string, among: readonly Nod
   if (evaluator.policy?.version === 2)
     return fileOf(name, among, JSON.parse(new TextDecoder().decode(bytes)) as FileV2);
   const kind = evaluator.policy === undefined ? "a WebAssembly module" : 'a policy without "version": 2';
-  throw new UsageError(`--like: ${like} is ${kind}, which cannot hold the selectors of --among.`);
+  throw new UsageError(`--like: ${like} is ${kind}, which cannot be combined with --among.`);
 }
 
 /** Returns the stored or shipped policy with the zone rule. Rejects with UsageError, or with the errors of `stored`. */

@@ -26,7 +26,7 @@ export function parseNear(near: string, flags: NearFlags, policy = "NAME"): Serv
   if (/:\/\/|@|=.*[\s;]/.test(near) || PASSWORD_PARAMETER.test(near))
     throw refusal("a URL or a connection string is not a target");
   const quoted = JSON.stringify(near);
-  if (isIP(host) !== 0) throw refusal(`${quoted} is an address, which says nothing about a failover`);
+  if (isIP(host) !== 0) throw refusal(`${quoted} is an IP address, so IBRL could not follow a failover`);
   if (subnets !== undefined) {
     const service = near.replace(/\.?(:\d{1,5})?$/, "").toLowerCase();
     if (!HOST_RULE.test(service)) throw refusal(`${quoted} is not a full DNS name of at most 128 characters`);
@@ -38,7 +38,7 @@ export function parseNear(near: string, flags: NearFlags, policy = "NAME"): Serv
   if (fields === undefined && KEY_PATH.test(near))
     throw new UsageError(
       `--near: ${quoted} looks like a key in Consul KV, and IBRL cannot follow a key. ` +
-        "Register a service whose check passes only on the primary, and name that service. The recipe is in " +
+        "Register a service whose check passes only on the primary, and pass that service to --near. See " +
         "docs/how-to/run-near-a-database.md#a-database-that-does-not-publish-its-role.",
     );
   if (fields === undefined) throw refusal(`${quoted} is not SERVICE or TAG.SERVICE, such as primary.postgres`);

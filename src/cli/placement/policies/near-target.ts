@@ -53,7 +53,7 @@ async function rejectOtherRegistry({ service, provider }: ServiceFields, source:
   if ((await hasInstance(formatSelector({ service, provider: "nomad" }), source)) !== true) return;
   throw new CommandError(
     "not-found",
-    `Consul knows no instance of "${service}", but Nomad's registry does. Add --provider nomad. ` +
+    `The service "${service}" has no instance in Consul, but has one in Nomad's registry. Add --provider nomad. ` +
       "If you mean a service in Consul, add --provider consul.",
   );
 }
@@ -66,7 +66,7 @@ async function rejectPatroniScope(target: ServiceFields, source: Pick<PlacementR
     if ((await hasInstance(service, source)) !== true) continue;
     throw new CommandError(
       "not-found",
-      `Consul knows no instance of "${target.service}". Did you mean --near ${near}? ` +
+      `The service "${target.service}" has no instance in Consul. Did you mean --near ${near}? ` +
         "Patroni registers its scope in lower case, with hyphens for underscores and dots. " +
         "To store the policy as it is, add --force.",
     );

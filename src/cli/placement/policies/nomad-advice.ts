@@ -5,6 +5,6 @@ import type { NomadError } from "../../../agents/nomad/api.js";
 export function nomadAdvice({ code }: NomadError, permission: string): string {
   if (code === "permission") return `Set NOMAD_TOKEN to a token with ${permission}.`;
   if (code === "too-large")
-    return "Nomad holds more than this command can read. `nomad system gc` removes finished work.";
+    return "Nomad's response is too large for this command. Run `nomad system gc` to remove finished jobs and allocations.";
   return "Check NOMAD_ADDR.";
 }

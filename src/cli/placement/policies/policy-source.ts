@@ -47,7 +47,7 @@ export async function loadPolicy(given: string, stored: StoredRecords): Promise<
   const what = parsePathSetting("policy", given);
   const loaded = await readNamedPolicy(what, stored);
   const among = formatAmong(amongOf(loaded.evaluator.policy));
-  const ignored = `only the ranks in Nomad are limited to ${among}. This command compares all nodes.`;
+  const ignored = `this command compares all nodes. The policy's filter ${among} applies only to the ranks in Nomad.`;
   for (const warning of [...loaded.warnings.map(problemText), ...(among === "" ? [] : [ignored])])
     printWarning(`${what}: ${warning}`);
   return loaded;

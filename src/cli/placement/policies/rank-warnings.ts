@@ -8,7 +8,7 @@ export function rankStatusWarnings(name: string, status: RankStatus | undefined)
   if (status === undefined)
     return [
       `${notWritten} Run a controller or placers, and add ${name} to --nomad-policies, where * matches only stored policies. ` +
-        "If you have done that, look in their logs for a missing permission.",
+        "If you have done that, check their logs for a missing permission.",
     ];
   return status.problem === undefined
     ? status.warnings
@@ -37,11 +37,11 @@ export function checkSpread(policy: Policy | undefined, status: RankStatus | und
   if (status === undefined || status.problem !== undefined || (status.pendingClients ?? 0) > 0)
     return { spread: true, warnings: [SPREAD_NEEDS_SIDES] };
   if (status.hasBothSides === undefined) {
-    const update = "Update the placement leader, which tells these clients apart since release 0.12.";
+    const update = "They also need a placement leader that runs release 0.12 or later, so update the leader.";
     return { spread: true, warnings: [`${SPREAD_NEEDS_SIDES} ${update}`] };
   }
   return withoutSpread(
-    "IBRL does not see healthy clients both inside and outside the target's zone. Render them again once it does.",
+    "IBRL does not see healthy clients both inside and outside the target's zone. Render the blocks again once there are such clients.",
   );
 }
 

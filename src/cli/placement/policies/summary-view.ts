@@ -28,7 +28,7 @@ const STATE_TEXTS: Readonly<Record<SteeringState["state"], string>> = {
   blocked: "its ranks are not updated",
   steers: "steers jobs",
   pending: "its ranks are being written",
-  "not-ranked": "does not steer",
+  "not-ranked": "does not steer jobs",
   "no-leader": "no leader writes its ranks",
 };
 

@@ -36,7 +36,7 @@ export function spawnLines(document: SpawnDocument): string {
   const isPlanned = status === "planned";
   const failover = document.why?.startsWith(ONLY_NODE_TEXT)
     ? "it waits until another node can run it"
-    : `it runs on another node after about ${failoverSeconds} s`;
+    : `it restarts on another node after about ${failoverSeconds} s`;
   return joinLines(
     labelledLines(13, {
       "Workload:": document.id,

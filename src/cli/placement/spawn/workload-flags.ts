@@ -83,7 +83,7 @@ export async function spawnRequest(
 ): Promise<SpawnRequest & { policy?: Uint8Array }> {
   const { ports, dynamicPorts } = parsePorts(flags.ports ?? []);
   // An empty ID is probably an unset shell variable. Generating one instead would make a retry start a second workload.
-  if (flags["request-id"] === "") throw new UsageError("--request-id is empty. Is a variable not set?");
+  if (flags["request-id"] === "") throw new UsageError("--request-id is empty. Check for an unset shell variable.");
   const { policy } = flags;
   const request = omitUndefined({
     image_ref: flags["image-ref"],

@@ -34,14 +34,15 @@ export function createPeerCheck({ tls, clock }: { tls: () => ClientTls; clock: P
       });
       const { node, datacenter } = state.record;
       const opened = verifyRecord(ATTESTATION, sealed, { nowMs: clock.nowMs(), node, datacenter });
-      if (!opened.ok) return `its sidecar at ${address} answers for another node: ${opened.reason}: ${opened.detail}`;
+      if (!opened.ok)
+        return `its sidecar at ${address} responds as a different node: ${opened.reason}: ${opened.detail}`;
       const { key, record } = opened.verified;
       return key.hex === state.key.hex &&
         record.nonce === challenge.nonce &&
         record.audience === certificateHash(credentials.cert) &&
         record.type === challenge.type
         ? undefined
-        : `another sidecar than the one of this node answers at ${address}`;
+        : `the sidecar at ${address} does not belong to this node`;
     } catch (error) {
       return error instanceof ApiError && PEER_FAULT_CODES.has(error.code) && !signal.aborted
         ? `its sidecar at ${address} does not answer: ${error.message}`

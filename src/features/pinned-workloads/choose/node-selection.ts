@@ -106,7 +106,8 @@ export class NodeSelection {
   select(request: SelectionRequest, { signal }: Pick<Deadline, "signal">): Promise<NodeChoice | undefined> {
     return this.#mutexes[request.move === undefined ? "spawn" : "move"].run(async () => {
       for (;;) {
-        if (signal.aborted) throw new PlacementError("unavailable", "nobody waits for it any more");
+        if (signal.aborted)
+          throw new PlacementError("unavailable", "the request was cancelled or timed out before a node was selected");
         const result = await this.#trySelect(request, signal);
         if (result !== "outdated") return result;
       }
@@ -142,7 +143,7 @@ export class NodeSelection {
     if (among.size === 0)
       throw new PlacementError(
         "no-match",
-        `no node can run it: ${views.length === 0 ? "this sidecar knows no node yet" : linesByReason(leftOut).join("; ")}`,
+        `no node can run it: ${views.length === 0 ? "this sidecar has not discovered any nodes yet" : linesByReason(leftOut).join("; ")}`,
       );
     const from = views.find(({ name }) => name === move?.from)?.beacon;
     const { stored, clock } = this.deps;
@@ -243,8 +244,8 @@ function describeBandwidthShortage(requestedKbit: number, freeKbit: number | und
   if (requestedKbit === 0 || (freeKbit !== undefined && freeKbit >= requestedKbit)) return undefined;
   const requested = valueText(requestedKbit, "kbps");
   return freeKbit === undefined
-    ? `its free bandwidth is unknown, and ${requested} are asked for`
-    : `has ${valueText(freeKbit, "kbps")} of bandwidth left, and ${requested} are asked for`;
+    ? `its free bandwidth is unknown, and the workload requests ${requested}`
+    : `has ${valueText(freeKbit, "kbps")} of bandwidth left, and the workload requests ${requested}`;
 }
 
 /** Returns why the node is not a candidate at all, or undefined if it is one. */
@@ -259,7 +260,7 @@ function exclusionReason(
   if (isInService(view) !== true) return "not healthy in Consul";
   if (beacon === undefined) return "has published no beacon";
   if (state === undefined) return "has published no node record";
-  if (state.record.nomadNodeId === undefined) return "its node record names no Nomad client";
+  if (state.record.nomadNodeId === undefined) return "its node record has no Nomad client ID";
   if (!eligible.has(state.record.nomadNodeId)) return "its Nomad client is not ready, not eligible, or draining";
   return driver === undefined || beacon.record.capabilities.includes(driver) ? undefined : `no driver ${driver}`;
 }

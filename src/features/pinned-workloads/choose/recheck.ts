@@ -64,8 +64,8 @@ export class ChosenNodeCheck {
     // is not enough, because any client can claim to run beside any Consul node.
     const beside = client.attributes.get("unique.consul.name");
     if (beside !== node.name)
-      return `its Nomad client ${nomadNodeId} runs beside ${beside === undefined ? "no Consul agent" : `the Consul node ${beside}`}`;
-    if (!client.eligible) return `its Nomad client takes no work now (status ${client.status})`;
+      return `its Nomad client ${nomadNodeId} reports ${beside === undefined ? "no Consul agent" : `a different Consul node, ${beside}`}`;
+    if (!client.eligible) return `its Nomad client is not accepting work (status ${client.status})`;
     const found = client.drivers.get(driver);
     if (found?.detected !== true || !found.healthy) return `its Nomad client has no healthy driver ${driver}`;
     if (allowOverlap) return undefined;
@@ -97,7 +97,7 @@ export class ChosenNodeCheck {
     ]);
     const instance = instances.find(({ node }) => node === view.name);
     if (instance === undefined) return "its sidecar is no longer in Consul's catalog";
-    if (instance.excessive === true) return "it has more entries in Consul's catalog than are read of one node";
+    if (instance.excessive === true) return "its entries in Consul's catalog exceed IBRL's limit for one node";
     // The sidecar's Consul check for network quality is ignored here. Node selection has already considered the
     // network, and takes a node with a bad one only as a last resort.
     const failing = instance.checks.find(({ id, status }) => status !== "passing" && id !== NETWORK_CHECK_ID);
@@ -111,8 +111,8 @@ export class ChosenNodeCheck {
     });
     if (!opened.ok) return `its node record fails verification: ${opened.reason}: ${opened.detail}`;
     if (opened.verified.key.hex !== view.beacon?.key.hex)
-      return "its node record is signed with another key than its beacon";
-    if (opened.verified.record.nomadNodeId !== view.state?.record.nomadNodeId) return "it has another Nomad client now";
+      return "its node record and its beacon are signed with different keys";
+    if (opened.verified.record.nomadNodeId !== view.state?.record.nomadNodeId) return "its Nomad client has changed";
     return instance.port === 0 || instance.port === DISCARD_PORT
       ? undefined
       : this.deps.checkPeer?.({ host: instance.address, port: instance.port }, opened.verified, signal);

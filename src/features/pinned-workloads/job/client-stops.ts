@@ -55,7 +55,7 @@ export async function planStopOnDisconnect(
     ? { timesMs: [] }
     : await undefinedOnError("too-large", nomad.stopsOnClient(id, options));
   if (others === undefined)
-    return "its Nomad client has too many allocations to know when it would stop the workload if the node is cut off";
+    return "its Nomad client has too many allocations to read, so IBRL cannot tell when the workload would stop if the node is cut off";
   const { timesMs } = others;
   const afterMs = hasSimultaneousStopFix(version) ? minMs : await chooseMs(minMs, timesMs);
   const clause = servers.length === 0 ? undefined : stopTimeoutFields([version, ...servers], afterMs);

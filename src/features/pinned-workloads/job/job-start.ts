@@ -58,7 +58,7 @@ export async function waitForStart(
     index = read.index;
     const allocation = read.value.find(({ id }) => !earlier.includes(id));
     isAllocated = allocation !== undefined;
-    if (!isAllocated && isRefused) return { state: "failed", reason: "Nomad made no allocation", allocation };
+    if (!isAllocated && isRefused) return { state: "failed", reason: "Nomad did not create an allocation", allocation };
     const start: StartState = allocation === undefined ? { state: "pending" } : startStateOf(allocation);
     runningSinceRemainingMs =
       start.state === "running" ? (runningSinceRemainingMs ?? deadline.remainingMs()) : undefined;

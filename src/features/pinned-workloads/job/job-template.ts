@@ -53,7 +53,7 @@ export function listTemplateFiles(directory: string): string[] {
     return readdirSync(directory);
   } catch (cause) {
     const { code = "unknown error" } = cause as NodeJS.ErrnoException;
-    throw new SettingsError("--job-templates", `${directory}: is not a folder that can be read (${code})`, { cause });
+    throw new SettingsError("--job-templates", `${directory}: is not a readable directory (${code})`, { cause });
   }
 }
 

@@ -31,7 +31,7 @@ export function templateWarning(template: JsonObject): string | undefined {
   const parts = [template, group, group["Tasks"]].flat() as (JsonObject | null | undefined)[];
   const has = (field: string) => parts.some((part) => isFilledList(part?.[field]));
   const changes = [
-    count > 1 && `all ${count} copies run there`,
+    count > 1 && `all ${count} allocations run there`,
     has("Spreads") && "its spread has no effect",
     has("Affinities") && "its affinity has no effect",
     isSystemJob(template) && "the system job runs only there",

@@ -113,7 +113,7 @@ function stopWithoutServers({ id, meta, allocations }: PlacedJob, awayAtMs: numb
     name: workloadName({ job: id, source }),
     node: placed.node,
     status: "lost",
-    reason: `Nomad does not answer. Without its servers, ${placed.node} stops a workload that lacks --allow-overlap`,
+    reason: `Nomad is not responding. If ${placed.node} cannot reach the Nomad servers, it stops workloads that were started without --allow-overlap`,
     sinceMs: awayAtMs + placed.stopAfterMs,
     decisionId: source.decisionId,
   };

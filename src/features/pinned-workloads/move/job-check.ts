@@ -83,7 +83,7 @@ export class JobChecks {
     const { id, meta, allocations, wasScheduled, count = 1 } = job;
     if (count === 0) return undefined;
     if (count > 1 && this.shouldLog(id, "count", String(count)))
-      logger.warn({ job: id, count, advice: OWN_JOB_ADVICE }, "all copies of a workload are pinned to one node");
+      logger.warn({ job: id, count, advice: OWN_JOB_ADVICE }, "all allocations of a workload are pinned to one node");
     const { placed, source, policy } = meta;
     const consul = livenessOf(placed.node);
     const [newest] = allocations;

@@ -42,7 +42,7 @@ type MoveOutcome =
   | ({ state: "no-node" } & FailedSearch);
 
 const MAX_NODES_TRIED = 10;
-const SERVICE_EXITED_REASON = "its program ended with exit code 0, and a service must continue to run";
+const SERVICE_EXITED_REASON = "its program exited with code 0, but a service must keep running";
 
 export interface JobMovesDeps {
   nomad: Pick<NomadJobs, "document" | "jobAllocations" | "isQueued" | "node" | "serverVersions" | "register">;
@@ -84,7 +84,7 @@ export class JobMoves {
       if (isFirstAttempt)
         this.deps.logger.error(
           { job: id, node: due.from },
-          `workload is stuck: ${SERVICE_EXITED_REASON}. Use \`hypercore cluster run\` for a program that ends`,
+          `workload is stuck: ${SERVICE_EXITED_REASON}. Use \`hypercore cluster run\` for a program that runs to completion`,
         );
       return SERVICE_EXITED_REASON;
     }

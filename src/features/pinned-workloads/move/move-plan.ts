@@ -61,7 +61,7 @@ export interface NoMove {
 
 export function whyNoMove({ from, tried, mayGoTo }: DueMove, { error, rejected }: FailedSearch): NoMove {
   if (mayGoTo === "same-node")
-    return { state: "waits-for-node", text: `it waits for ${from}, which had lost contact with Nomad's servers` };
+    return { state: "waits-for-node", text: `it is waiting for ${from}, which lost contact with Nomad's servers` };
   if (error !== undefined) return { state: "no-node", text: error };
   if (rejected.length > 0)
     return { state: "no-node", text: rejected.map(({ node, reason }) => `${node}: ${reason}`).join("; ") };

@@ -94,7 +94,7 @@ export function describeWait(
   if (decision.cause === "policy") return `${placed.node} breaks the policy, but ${stay}`;
   if (decision.cause === "rebalance")
     return `another node is better, but ${stay}${stayMs === rebalanceCooldownMs ? " (rebalance.cooldown_s)" : ""}`;
-  return `the old copy may run on ${placed.node} ${until}`;
+  return `the old allocation may still be running on ${placed.node} ${until}`;
 }
 
 /**

@@ -258,7 +258,7 @@ export class PlacementLeader {
           ({ id, meta }) =>
             [
               id,
-              `the Nomad client of ${meta.placed.node} may never stop the old copy. If the node is dead, purge it from Nomad`,
+              `the Nomad client of ${meta.placed.node} might never stop the old allocation. If the node is dead, purge it from Nomad`,
             ] as const,
         ),
         ...leaving.flatMap(({ id, wait }) => {
@@ -289,7 +289,7 @@ export class PlacementLeader {
     for (const job of mayBeRunning.filter((one) => isNew(one, "may still run")))
       logger.warn(
         { job: job.id, node: job.meta.placed.node },
-        "a workload does not move: the Nomad client of its node may never stop the old copy " +
+        "cannot move a workload: the Nomad client of its node might never stop the old allocation " +
           "(before 1.10.2 it stops one at a time). If the node is dead, purge it from Nomad",
       );
   }

@@ -37,7 +37,7 @@ async function explainPlacement(
   const opened = verifyDecision(id, value);
   const replayed = opened.ok ? await replay(opened.signed.record) : undefined;
   if (!opened.ok || replayed?.ok !== true)
-    return errorResponse(409, "this decision cannot be computed again here. `hypercore cluster explain` can say more");
+    return errorResponse(409, "this decision cannot be recomputed here. Run `hypercore cluster explain` for details");
   const { decision } = replayed;
   const { record } = opened.signed;
   const node = query.get("node") ?? "";

@@ -149,7 +149,7 @@ function requireTimeMs(field: string, value: unknown): number {
 
 /** Throws CallError for a job ID that is over 1,024 characters long, or has white space or NUL, which Nomad forbids. */
 function requireJobId(job: string): string {
-  if (job.length > 1_024 || /[\s\0]/.test(job)) throw new CallError("job: is no Nomad job ID");
+  if (job.length > 1_024 || /[\s\0]/.test(job)) throw new CallError("job: is not a valid Nomad job ID");
   return job;
 }
 

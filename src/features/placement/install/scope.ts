@@ -21,6 +21,7 @@ export const installScope = json.object({
 export type InstallScope = ReturnType<typeof installScope.read>;
 
 export const STATE_VOLUME = "hypercore-ibrl-state";
+/** This text is data, like the others that reasonIncapable() returns. Do not reword it. */
 export const LACKS_EXEC = "lacks the driver exec";
 const UPLOADED_ARCHITECTURES = ["amd64", "arm64"];
 
@@ -33,7 +34,7 @@ export function reasonOutOfScope(client: ClientDetails, scope: InstallScope, oth
   return undefined;
 }
 
-/** The texts are stored in `knownObstacles`, so a reworded one counts as a new obstacle. */
+/** These texts are data: the install stores them in `knownObstacles`, and a reworded one would raise a notice. */
 export function reasonIncapable(client: ClientDetails, datacenter: string, { downloads, state }: InstallScope) {
   if (!client.hasExecDriver) return LACKS_EXEC;
   if (client.consulDatacenter === undefined) return "has no Consul agent";

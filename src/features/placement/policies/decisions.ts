@@ -100,7 +100,7 @@ export class Decisions {
     else if (first.status === "violating")
       logger.warn(
         { ...logFields, node: first.node },
-        "every node violates the permissive policy: chose the best of them",
+        "every node violates the permissive policy: chose the best one anyway",
       );
   }
 

@@ -48,8 +48,11 @@ export class PolicyQueries {
     if (node === undefined) return requireFound(this.deps.clusterPolicy?.context, "this sidecar has no cluster policy");
     const view = (await this.deps.nodes()).find(({ name }) => name === node);
     if (view === undefined || !isTrusted(view.trust))
-      throw new PolicyQueryError("not-found", `this sidecar knows no trusted node ${JSON.stringify(node)}`);
-    return requireFound(view.state?.record.policy, `the node record of ${node} names no cluster policy`);
+      throw new PolicyQueryError(
+        "not-found",
+        `the node ${JSON.stringify(node)} is unknown to this sidecar, or is not trusted`,
+      );
+    return requireFound(view.state?.record.policy, `the node record of ${node} has no cluster policy`);
   }
 
   async #policyOfWorkload(

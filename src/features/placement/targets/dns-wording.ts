@@ -7,7 +7,7 @@ import { listOf, validZonesText } from "./wording.js";
 
 const DNS_ERRORS: Readonly<Record<string, string>> = {
   ENOTFOUND: "the name does not exist",
-  ENODATA: "the name has no address of the subnets' IP version",
+  ENODATA: "the name has no address in the IP version that the subnets use",
   ETIMEOUT: "the DNS server does not answer",
   ECONNREFUSED: "the DNS server cannot be reached",
 };
@@ -16,7 +16,7 @@ const FIX_SUBNETS = "To correct --subnets, repeat `hypercore policy put` with --
 export function dnsProblemText(selector: string, [instance]: readonly Instance[], context: TargetContext): string {
   const { service: host } = parseSelector(selector);
   if (instance === undefined)
-    return `Only the placement leader resolves ${host}, for a stored policy that it ranks by. It has not done so yet.`;
+    return `The placement leader has not resolved ${host} yet. It resolves a name only if the policy is stored and matches --nomad-policies.`;
   const { dnsError, address, zone } = instance;
   if (dnsError !== undefined)
     return `Cannot resolve ${host}: ${DNS_ERRORS[dnsError] ?? "the query failed"} (${dnsError}).`;
@@ -33,8 +33,8 @@ export function dnsWarningTexts(selector: string, instances: readonly Instance[]
   const warnings = [];
   if (current.length > 1)
     warnings.push(
-      `${host} has addresses in several zones (${listOf(current)}), and each counts as near. ` +
-        "If it is a proxy or a load balancer, name the database's own endpoint instead.",
+      `${host} has addresses in several zones (${listOf(current)}), and all of these zones count as near. ` +
+        "If it is a proxy or a load balancer, use the database's own endpoint instead.",
     );
   if (unknown.length > 0)
     warnings.push(

@@ -2,7 +2,8 @@
 import { quoteForShell } from "../../../base/text/shell-word.js";
 import { parseSelector, selectorName } from "../../../policy/file/service-selector.js";
 
-export const ONE_TARGET_ADVICE = "A job can follow only one service, so name the one that gets the most round trips.";
+export const ONE_TARGET_ADVICE =
+  "A job can follow only one service, so choose the one to which it makes the most round trips.";
 
 const MAX_NAME_LENGTH = 64;
 

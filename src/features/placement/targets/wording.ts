@@ -15,7 +15,7 @@ export type Located = Pick<Target, "selector" | "places">;
 
 /** Takes a target that has no place with a sidecar or a stand-in, and all instances of its service. */
 export function problemText({ selector, places }: Located, all: readonly Instance[], context: TargetContext): string {
-  const named = `The policy names the service "${parseSelector(selector).service}", but`;
+  const named = `The policy targets the service "${parseSelector(selector).service}", but`;
   if (places.length === 0) return `${named} ${whyNoInstance(selector, all)}`;
   const zones = places.flatMap(({ zone }) => zone ?? []);
   return `${named} no sidecar runs on its nodes or in its zone (${listOf(zones)}). ${validZonesText(context)}`;
@@ -32,10 +32,10 @@ function whyNoInstance(selector: string, all: readonly Instance[]): string {
   if (all.length > 0) return `no healthy instance has the tag "${tag}". Its tags: ${tagsOf(all)}.`;
   if (tag?.includes(".")) return `it has no instance. If ${tag}.${service} is a DNS name, the policy needs --subnets.`;
   return namespace === undefined
-    ? "Consul knows no healthy instance of it. Check its spelling. With ACLs, the token needs service:read. " +
+    ? "it has no healthy instance in Consul. Check the name's spelling. With ACLs, the token needs service:read. " +
         "If the service is in Nomad's registry, repeat `policy put --near` with --provider nomad --force, " +
         'or set "provider" in the policy file.'
-    : `Nomad knows no instance of it in the namespace ${namespace}.`;
+    : `it has no instance in the Nomad namespace ${namespace}.`;
 }
 
 export function validZonesText(context: TargetContext): string {
@@ -48,7 +48,7 @@ export function validZonesText(context: TargetContext): string {
 export function warningTexts(target: Located, selected: readonly Instance[]): string[] {
   const hasSeveralPrimaries = hasPrimaryTag(target.selector) && hostsOf(target).length > 1;
   const several = hasSeveralPrimaries
-    ? `${primariesText(target)}. Each counts as near.`
+    ? `${primariesText(target)}. Nodes close to any of these hosts count as near.`
     : severalZonesText(target, selected);
   return [several, unknownAddressText(target, selected)].flatMap((text) => text ?? []);
 }
@@ -64,7 +64,7 @@ function severalZonesText({ selector, places }: Located, selected: readonly Inst
   const zones = new Set(places.flatMap(({ zone }) => zone ?? []));
   if (zones.size < 2) return undefined;
   const { service, tag } = parseSelector(selector);
-  const fact = `The service "${selectorName(selector)}" runs in several zones (${listOf([...zones])}), and each counts as near.`;
+  const fact = `The service "${selectorName(selector)}" runs in several zones (${listOf([...zones])}), and all of these zones count as near.`;
   const doTagsDiffer = selected.some(({ tags = [] }) =>
     tags.some((one) => !selected.every((other) => hasTag(other, one))),
   );
@@ -79,7 +79,7 @@ function unknownAddressText({ selector }: Located, selected: readonly Instance[]
   const first = selected.find(({ unknownAddress }) => unknownAddress !== undefined);
   return (
     first &&
-    `The service "${selectorName(selector)}" has the address ${first.unknownAddress?.slice(0, 253)}, which identifies no Consul member. ` +
+    `The service "${selectorName(selector)}" has the address ${first.unknownAddress?.slice(0, 253)}, which does not belong to any Consul member. ` +
       `IBRL assumes that it runs on ${first.node}, where it is registered. ` +
       "If it runs elsewhere, see docs/how-to/run-near-a-database.md."
   );

@@ -50,6 +50,7 @@ const HEALTHY_TIME_BEFORE_ELIGIBLE_MS = 300_000;
 const UNRESPONSIVE_BEFORE_ELIGIBLE_MS = 30_000;
 /** An ineligible node gives its place to a bad one after this time, so that two flapping nodes do not keep swapping. */
 const NOT_BAD_TIME_BEFORE_YIELDING_MS = 120_000;
+/** This text is data: the next leader, which can run another release, searches the ledger for it. Do not reword it. */
 const LEADER_STOPPED_REASON = "The placement leader stopped.";
 
 /** Returns how many nodes can be ineligible at once in a cluster of this size. */
@@ -109,7 +110,15 @@ export function decideEligibility(input: EligibilityInput): EligibilityDecision 
     // The bad node takes the place in a later round, when Nomad shows the other node as eligible.
     const yielding = entryToYield(client, notes, input, addLimit);
     if (yielding === undefined) skipped.push({ node: host.node, reason });
-    else transitions.set(yielding, nextTransition(yielding, input, `It is not bad, and ${host.node} needs its place.`));
+    else
+      transitions.set(
+        yielding,
+        nextTransition(
+          yielding,
+          input,
+          `It is no longer bad, and the limit on ineligible nodes would otherwise keep ${host.node} eligible.`,
+        ),
+      );
   }
   const decision: EligibilityDecision = { notes: nextNotes(), actions: [], calls: [], skipped };
   for (const [{ node, clientId, isDryRun }, { action, call }] of transitions) {
@@ -144,7 +153,7 @@ function reasonPoolNeeds(
   const others = listed.filter((other) => other.id !== id && other.pool === pool && other.datacenter === datacenter);
   return others.some((other) => other.isReady && other.isEligible && !held.has(other.id))
     ? undefined
-    : `No other node of pool ${pool} in datacenter ${datacenter} takes work.`;
+    : `No other node of pool ${pool} in datacenter ${datacenter} can accept work.`;
 }
 
 /** Returns the entry of an ineligible node that is not bad, and whose release would let `client` become ineligible. */
@@ -229,10 +238,10 @@ function reasonToMakeEligible(
   if (mode === "stopping") return LEADER_STOPPED_REASON;
   if (mode === "off" || (mode === "dry-run" && !note.isDryRun)) return `--nomad-eligibility is ${mode}.`;
   const host = nodes.get(note.node);
-  if (isLongUnresponsive(host)) return "Its sidecar does not publish.";
+  if (isLongUnresponsive(host)) return "Its sidecar has stopped publishing measurements.";
   if (hasRecovered(host)) return "It has been good for five minutes.";
-  if (host?.clientId !== undefined && host.clientId !== note.clientId) return "It has another Nomad client.";
-  if (isOverLimit) return "Too few other nodes take work.";
+  if (host?.clientId !== undefined && host.clientId !== note.clientId) return "Its Nomad client has changed.";
+  if (isOverLimit) return "Too few other nodes can accept work.";
   const client = clients.get(note.clientId);
   return client && reasonPoolNeeds(client, ledger.notes, listed);
 }
@@ -273,9 +282,9 @@ function verifiedClient(
   { clients, datacenter }: EligibilityInput,
 ): NomadClient | string {
   const client = clients.get(clientId);
-  if (client === undefined) return "Nomad does not show the client that the node names.";
+  if (client === undefined) return "The node reports a Nomad client ID that cannot be found in Nomad.";
   if (client.consulNode !== node || client.consulDatacenter !== datacenter)
-    return "The Nomad client that the node names does not run beside its Consul agent.";
+    return "The node reports a Nomad client that does not use this node's Consul agent.";
   return client.isReady ? client : "Its Nomad client is not ready.";
 }
 

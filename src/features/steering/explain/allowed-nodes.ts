@@ -72,7 +72,7 @@ export function findMismatch(allowed: readonly ClientRank[], ranking: GroupRanki
   if (allowed.some(({ rank }) => rank === RANK.best)) return undefined;
   if (among.length > 0 && allowed.every(({ rank }) => rank === RANK.noData))
     return {
-      reason: `The policy ${policy} ranks only nodes with ${formatAmong(among)}, and none that the job may use.`,
+      reason: `The policy ${policy} ranks only nodes with ${formatAmong(among)}, and the job may not use any of them.`,
       selectors,
     };
   const best = compared.filter(({ rank }) => rank === RANK.best);

@@ -52,7 +52,9 @@ export function fixLines(
     `  ${commandLine(["policy", "put", name, "--like", policy, ...among], context)}`,
     `  ${renderCommand(ranking, { name, spread }, context)}`,
     `Replace the blocks of ${policy} in the job with that output, and run the job.`,
-    ...(group.reasonNotToFollow === undefined ? [] : ["To move the allocations that run already:", `  ${restart}`]),
+    ...(group.reasonNotToFollow === undefined
+      ? []
+      : ["To move the allocations that are already running:", `  ${restart}`]),
   ];
 }
 

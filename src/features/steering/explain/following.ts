@@ -44,7 +44,7 @@ export function followingOf(job: RankedJob, group: RankedGroup, inputs: Followin
   const isUntested = inputs.namespaces !== undefined && permission === undefined;
   if (isUntested)
     warnings.push(
-      `The leader has yet to test its permissions in the namespace ${job.namespace}. Ask again in a minute.`,
+      `The leader has not tested its permissions in the namespace ${job.namespace} yet. Try again in a minute.`,
     );
   const wait = isUntested ? "the leader might not be allowed to move it" : reasonToWait(job, group, inputs);
   return { hasOptedIn, follows: !isDryRun, isDryRun, reasonNotToFollow, reasonToWait: wait, warnings };

@@ -53,7 +53,7 @@ export function gatheringNote(ranking: GroupRanking, context: GatheringContext):
   const place = isOnOneClient ? `on one client, ${nameOf(first, context)}` : `in one zone, ${zone}`;
   const hasBothSides = new Set(good.map(sideOf)).size > 1;
   const fix = hasBothSides ? fixBySides(ranking, context) : fixByOwnSpread(ranking, isInOneZone);
-  return `All allocations run ${place}, and would fail with it. ${fix}`;
+  return `All allocations run ${place}, which is a single point of failure. ${fix}`;
 }
 
 /** Returns a note if a client runs half of a complete service, while an equally good client runs none of it. */
@@ -80,7 +80,7 @@ export function crowdingNote(ranking: GroupRanking, context: GatheringContext): 
   const unusedName = nameOf(first.equal, context);
   return (
     `${listText(crowded.map(({ name }) => name).sort())} ${crowded.length === 1 ? "runs" : "each run"} ${first.own.length} ` +
-    `of the group's ${copies.length} allocations, while ${unusedName} is equally good and runs none. IBRL does not even that out. ` +
+    `of the group's ${copies.length} allocations, while ${unusedName} is equally good and runs none. IBRL does not rebalance between equally good nodes. ` +
     `If ${unusedName} has room, let Nomad place one of them again with \`${stopCommand(ranking, first.own[0].id)}\`.`
   );
 }
@@ -108,7 +108,7 @@ export function idleSpreadNote(ranking: GroupRanking, context: GatheringContext)
     ranking.group.blocks === "spread"
       ? "The blocks of --spread therefore prefer none of these clients. " +
         `Replace them with the output of \`${renderCommand(ranking, { spread: false }, context)}\`.`
-      : "The job's spread therefore has no effect, and the group can gather in one zone.";
+      : "The job's spread therefore has no effect, and all allocations can end up in one zone.";
   const labels = "If you do have several zones, label them or run `hypercore install --zone-from-datacenter` instead.";
   return [cause, advice, ...(side === "near" ? [labels] : [])].join(" ");
 }
@@ -135,7 +135,10 @@ function areEquallyGood(own: ClientRank, other: ClientRank, { blocks, hasSideSpr
 function fixBySides(ranking: GroupRanking, context: GatheringContext): string {
   const { hasSideSpread, blocks } = ranking.group;
   const move = context.followsAnywhere ? "IBRL moves some of them once that is safe." : stopAdvice(ranking);
-  if (hasSideSpread) return blocks === "mixed" ? `Replace the job's mixed blocks first. ${move}` : move;
+  if (hasSideSpread)
+    return blocks === "mixed"
+      ? `First replace the job's blocks, which are a mixture of different versions or options. ${move}`
+      : move;
   if (ranking.group.ownRules.includes(`spread on ${sideAttribute(ranking.policy)}`)) return stopAdvice(ranking);
   const render = renderCommand(ranking, { spread: true }, context);
   return `To use other zones too, replace all of the policy's blocks with the output of \`${render}\`, and run the job. ${move}`;

@@ -19,7 +19,7 @@ export function rankNotes(allowed: readonly ClientRank[], ranking: GroupRanking,
   if (allowed.length === 1) notes.push(`Only ${allowed[0]?.name ?? "one node"} can take this group.`);
   if (allowed.length === 0 && clients.length > 0) notes.push("No node with a rank can take this group.");
   if (good.length > 1 && good.every(({ rank }) => rank === good[0]?.rank))
-    notes.push(`All ${good.length} good nodes that the job may use tie, so the ranks do not choose between them.`);
+    notes.push(`All ${good.length} good nodes that the job may use have the same rank, so none of them is preferred.`);
   if (better.length > 0) notes.push(...group.ownRules.map((rule) => `The job's own ${rule} competes with the ranks.`));
   const isBetterElsewhere =
     !isByDatacenter && better.some(({ own, other }) => own.rank !== RANK.poor && own.datacenter !== other.datacenter);
@@ -35,7 +35,7 @@ export function moveOutlook(allowed: readonly ClientRank[], ranking: GroupRankin
   const moveNotes = staysInDatacenter ? [datacenterNote(job)] : [];
   if (group.usesNomadRegistry && group.reasonNotToFollow === undefined)
     moveNotes.push(
-      "Nomad's registry lists a replacement before it listens, so callers need retries or checks of their own.",
+      "Nomad's registry lists a new allocation before it accepts connections, so callers need their own retries or health checks.",
     );
   if (group.hasUnreadChecks && group.reasonNotToFollow === undefined) moveNotes.push(unreadChecksNote(readsConsul));
   return { staysInDatacenter, moveNotes };
@@ -57,8 +57,8 @@ function followsWithoutCrossing({ job, group }: GroupRanking): boolean {
 
 function datacenterNote(job: RankedJob): string {
   return job.crossesDatacenters
-    ? `Healthy allocations do not leave for a better datacenter, because the group's meta turns ${CROSS_DATACENTERS_META_KEY} off.`
-    : `Healthy allocations leave for a better datacenter only with ${CROSS_DATACENTERS_META_KEY} = "true" in the job's meta.`;
+    ? `Healthy allocations do not move to a better datacenter, because the group's meta turns ${CROSS_DATACENTERS_META_KEY} off.`
+    : `Healthy allocations move to a better datacenter only with ${CROSS_DATACENTERS_META_KEY} = "true" in the job's meta.`;
 }
 
 /** Returns the notes that hold whatever the ranks are. */
@@ -68,7 +68,7 @@ export function jobFileNotes(
 ): string[] {
   const notes = requirements
     .filter(({ excludedIds }) => excludedIds === undefined)
-    .map(({ name }) => `This command cannot judge the job's ${name}, which might rule out some nodes.`);
+    .map(({ name }) => `This command cannot evaluate the job's ${name}, which might rule out some nodes.`);
   if (hasUnreadChecks) notes.push(unreadChecksNote(readsConsul));
   if (canCancelRanks)
     notes.push(
@@ -84,11 +84,11 @@ export function deploymentWait(job: RankedJob, { canaries, copies, ownRules }: R
   if (copies.filter(({ id }) => canaries.ids.includes(id)).length < canaries.wanted) {
     const limits = ownRules.filter((rule) => rule.startsWith("distinct_property"));
     const advice = limits.map((rule) => `The job's ${rule} counts canaries too, so it might need a higher value.`);
-    return ["The deployment waits for a canary that does not run.", ...advice].join(" ");
+    return ["The deployment is waiting for a canary that is not running.", ...advice].join(" ");
   }
   return canaries.isAutoPromoted
-    ? "The deployment waits until its canaries are healthy."
-    : `The deployment waits for promotion: \`nomad job promote ${jobArguments(job)}\`.`;
+    ? "The deployment is waiting for its canaries to become healthy."
+    : `The deployment is waiting for promotion: \`nomad job promote ${jobArguments(job)}\`.`;
 }
 
 /** Returns the arguments that name the job in a `nomad job` command. */

@@ -233,7 +233,7 @@ function explainAllocation(
   const better = own === undefined ? [] : betterClients(own, comparison);
   const isBest = (ownRanks?.get(clientId) ?? own?.rank) === RANK.best && fault === null;
   const isLeftOut = ownRanks === undefined && node !== null && own?.rank === RANK.noData && ranking.among.length > 0;
-  const leftOutText = `it lacks data, or does not match ${formatAmong(ranking.among)}`;
+  const leftOutText = `it has missing measurements, or does not match ${formatAmong(ranking.among)}`;
   const failedJob = own?.rank === RANK.noData ? failedJobs.get(clientId) : undefined;
   const whyWorseThan = (other: string, isOtherBorrowed: boolean) => {
     if (failedJob !== undefined) return [`allocations of job ${failedJob} failed to start there`];
@@ -281,15 +281,16 @@ function betterClients(own: ClientRank, { allowed, ranking, ownRanks }: Comparis
 function reasonToStay(own: ClientRank, leadersReason: string | undefined, comparison: Comparison): string | undefined {
   const { ranking, allowed, isMismatched, balance } = comparison;
   if (ranking.group.canaries !== undefined) return undefined;
-  if (own.rank === RANK.noData) return isMismatched ? undefined : "Nothing is moved off a node with rank 5.";
+  if (own.rank === RANK.noData)
+    return isMismatched ? undefined : "IBRL does not move allocations off a node with rank 5 (no data).";
   if (balance === "near" && leadersReason !== undefined) return leadersReason;
   // The leader learns of constraints only from its plan, so it also waits for nodes that the allocation can never reach.
   const worstTarget = isMismatched && own.rank < RANK.poor ? RANK.runnerUp : RANK.rest;
   const targets = allowed.filter(({ rank }) => rank <= worstTarget && isClearlyWorse(own.rank, rank));
   if (targets.length === 0) return undefined;
-  if (own.isBorrowed) return "Nothing is moved off a node with a borrowed rank.";
+  if (own.isBorrowed) return "IBRL does not move allocations off a new node while its rank is provisional.";
   return targets.every(({ isBorrowed }) => isBorrowed)
-    ? "Nothing is moved for a borrowed rank, and all better ranks are borrowed."
+    ? "All better nodes are new, and IBRL does not move allocations to them while their ranks are provisional."
     : leadersReason;
 }
 

@@ -76,12 +76,12 @@ function earlyEndWarning({ task, proxy, neededDelayS }: EarlyEnd): string {
     neededDelayS === undefined
       ? "move that service into the group, and give the group a shutdown_delay"
       : `add shutdown_delay = "${neededDelayS}s" to the task "${task}"`;
-  return `The task "${task}" ends before the task "${proxy}", which has a service. If requests need both tasks, ${fix}.`;
+  return `The task "${task}" stops before the task "${proxy}", which has a service. If requests need both tasks, ${fix}.`;
 }
 
 function uncheckedWarning(waitMs: number): string {
   return (
-    "None of the group's services has a check, so callers get a replacement before it listens, " +
+    "None of the group's services has a check, so a replacement gets requests before it is ready, " +
     `and it counts as healthy only after ${formatTimeSpan(waitMs)}. Add a check to the service that takes the requests.`
   );
 }

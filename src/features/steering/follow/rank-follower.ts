@@ -353,7 +353,7 @@ export class RankFollower implements MoveSearch {
       isStopped: false,
       ...(served && { served }),
       rankReason: ranked.isOutward
-        ? `Too much of its group ran near the target of policy ${policy}.`
+        ? `Too many of its group's allocations ran near the target of policy ${policy}.`
         : `Its node had rank ${rank} by policy ${policy}.`,
       ...(isSingle(ranked) && { isSingle: true }),
       ...(ranked.isOnFaultyNode && { isOffFaultyNode: true }),
@@ -364,7 +364,10 @@ export class RankFollower implements MoveSearch {
   #noteFailure(name: JobName, reason: StayReason): void {
     const waiting = this.#waits.of(name);
     if (waiting.length > 0 && waiting.every((one) => !isDeepStrictEqual(one.reason, reason)))
-      this.deps.logger.warn({ namespace: name.namespace, job: name.jobId, reason }, "a job cannot follow its ranks");
+      this.deps.logger.warn(
+        { namespace: name.namespace, job: name.jobId, reason },
+        "cannot move a job's allocations to better ranks",
+      );
     for (const one of waiting) one.reason = reason;
   }
 }

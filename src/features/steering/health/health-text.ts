@@ -18,7 +18,7 @@ export interface Shortfall {
 export function shortfallText({ allocationId, node, service, check }: Shortfall): string {
   const subject = `Allocation ${allocationId.slice(0, 8)} on ${node}`;
   if (check === undefined) return `${subject} has not registered "${service}".`;
-  return `${subject} does not pass ${check.isOfNode ? "its node's" : "its"} check "${check.name}".`;
+  return `${subject} is not passing ${check.isOfNode ? "its node's" : "its"} check "${check.name}".`;
 }
 
 export function healthText({ allocationId, node, problem }: UnhealthyAllocation): string {
@@ -27,7 +27,7 @@ export function healthText({ allocationId, node, problem }: UnhealthyAllocation)
     case "starting":
       return `${subject} has not become healthy yet.`;
     case "other-version":
-      return `${subject} runs another version of the job.`;
+      return `${subject} runs a different version of the job.`;
     case "task-down":
       return `${subject} is not running its task "${problem.task}".`;
     case "task-restarting":
@@ -38,13 +38,13 @@ export function healthText({ allocationId, node, problem }: UnhealthyAllocation)
     case "check-failing":
       return `${subject} fails a check (${problem.check}).`;
     case "unregistered":
-      return `${subject} lacks one of its services in Nomad's registry.`;
+      return `${subject} has a service that is missing from Nomad's registry.`;
     case "unreadable":
       return `${subject} has checks that cannot be read: ${problem.error}`;
     case "checks-missing":
       return problem.provider === "nomad"
         ? `${subject} has no result for one of its checks.`
-        : `${subject} lacks one of its services or checks in Consul. With ACLs, the leader's token needs service:read, ` +
+        : `${subject} has a service or check that is missing from Consul. With ACLs, the leader's token needs service:read, ` +
             "which the policy of `hypercore acl render --role services` grants.";
   }
 }

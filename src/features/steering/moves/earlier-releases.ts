@@ -2,6 +2,7 @@
 import type { LedgerAction } from "../ledger.js";
 import { allocationText, type NamedAllocation } from "./move-step.js";
 
+/** The pattern is data: it quotes the text that those leaders store, so it must not follow a rewording of our errors. */
 export function permissionInRefusal(refusal: string): string | undefined {
   return /lacks namespace:([\w-]+)/.exec(refusal)?.[1];
 }

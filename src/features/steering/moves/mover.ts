@@ -94,7 +94,7 @@ export class Mover {
     if (!(await pause.allowsMoves(round.signal))) return;
     const ageMs = clock.monoMs() - readAtMs;
     if (ageMs > MAX_READING_AGE_MS) {
-      logger.warn({ job: move.jobId, ageMs }, "skipped a stop, because the reading of the group's health is too old");
+      logger.warn({ job: move.jobId, ageMs }, "did not stop an allocation, because the group's health data is too old");
       follower?.postpone(move, 1.5 * CALL_LOST_AFTER_MS, { code: "reading-too-old" });
       return;
     }

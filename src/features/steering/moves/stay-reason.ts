@@ -15,17 +15,17 @@ import { healthText, type Shortfall, shortfallText, type UnhealthyAllocation } f
 const REASONS = {
   /** The job file keeps all allocations of the group in place. */
   jobFile: {
-    "not-opted-in": () => `The job's meta lacks ${FOLLOW_META_KEY} = "true".`,
+    "not-opted-in": () => `The job's meta does not set ${FOLLOW_META_KEY} = "true".`,
     "opted-out": ({ key }: { key: string }) => `The group's meta turns ${key} off.`,
-    "not-a-service": () => "Only service jobs follow.",
-    "not-one-policy": () => "The group's affinities must name the ranks of exactly one policy.",
+    "not-a-service": () => "Only service jobs can follow the ranks.",
+    "not-one-policy": () => "The group's affinities must refer to the ranks of exactly one policy.",
     "invalid-min-healthy": () => `The group's ${MIN_HEALTHY_META_KEY} must be a whole number, such as "1".`,
     "group-too-small": tooSmallText,
     "not-rescheduled": () =>
-      "Nomad would not reschedule a failed replacement, so the group leaves only faulty nodes. Allow attempts in its reschedule block.",
+      "Nomad would not reschedule a failed replacement, so IBRL moves these allocations only if their node is faulty. Allow attempts in the group's reschedule block.",
     "restarts-itself": ({ service }: { service: string }) =>
       `A template of the group lists its own service "${service}", so a move would restart all of its allocations. ` +
-      'The group therefore leaves only faulty nodes. Give that template change_mode = "signal" with a change_signal, or "noop".',
+      'IBRL therefore moves them only if their node is faulty. Give that template change_mode = "signal" with a change_signal, or "noop".',
     "sticky-disk": () => "The group's ephemeral disk is sticky or migrates.",
     "sticky-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is sticky.`,
     "per-allocation-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is per allocation.`,
@@ -42,7 +42,7 @@ const REASONS = {
     "none-serving": ({ service }: { service: string }) =>
       `No allocation on a good node serves "${service}", so the move waits until one does.`,
     "too-few-serving": (sibling: Shortfall) =>
-      `The move waits until all other allocations serve "${sibling.service}" as well as this one. ${shortfallText(sibling)}`,
+      `The move waits until the service "${sibling.service}" is at least as healthy in all other allocations as in this one. ${shortfallText(sibling)}`,
     "too-few-healthy": ({ needed }: { needed: number }) =>
       needed === 1
         ? "The group has no healthy allocation on another good node."
@@ -56,25 +56,25 @@ const REASONS = {
     "no-room-on-far-nodes": ({ obstacles }: { obstacles: readonly string[] }) =>
       `No node outside the target's zone has room for it: ${obstacles.join(", ")}.`,
     "too-few-better-nodes": ({ needed, sampled }: { needed: number; sampled: number }) =>
-      `Fewer than ${needed} better nodes have room for it. Nomad scores only ${sampled} nodes, and could miss them.`,
+      `Fewer than ${needed} better nodes have room for it. Nomad scores only a sample of ${sampled} nodes, which might not include a better one.`,
     "too-many-misses": tooManyMissesText,
     "poor-node-chosen": ({ untilMs }: { untilMs: number }, nowMs) =>
-      `After the last stop, Nomad chose a node of rank 6 or 9 again, so the leader waits until ${formatUtcTime(untilMs, nowMs)} UTC. ` +
-      "The usual cause is a spread of the job's own, or older blocks than `hypercore policy render` prints now.",
+      `Nomad placed the last replacement on a node of rank 6 or 9 again, so the leader waits until ${formatUtcTime(untilMs, nowMs)} UTC. ` +
+      "The usual cause is the job's own spread block, or outdated blocks from `hypercore policy render`.",
     "no-lasting-gain": ({ moves }: { moves: number }) =>
-      `The allocation moved ${moves} times without a lasting gain, so it stays. Its own traffic might spoil the ranks.`,
+      `The allocation moved ${moves} times without a lasting improvement, so it stays. Its own traffic might worsen the rank of each node that it runs on.`,
   },
   /** The allocation is where the ranks and the job's own rules want it. */
   wellPlaced: {
     "small-gain": () => "The node is nearly as good as the best ones, so a move is not worth the outage.",
     "better-nodes-taken": () =>
-      "No better node with a measured rank runs fewer of the group's allocations than this node.",
+      "Each better node already runs at least as many of the group's allocations as this one, or has only a provisional rank.",
     "far-by-design": () => "The job's spread keeps up to half of the group outside the target's zone.",
     "ranks-count-alike": () =>
-      "The job's spread chooses a side, and treats all healthy nodes on that side alike, so a move would gain nothing.",
+      "The job's spread only distinguishes nodes inside and outside the target's zone, so a move to a better rank would not help.",
     "no-far-node": ({ needsToCross }: { needsToCross: boolean }) =>
       needsToCross
-        ? "The other zones are other datacenters. To let the group spread out again, " +
+        ? "The other zones are separate Nomad datacenters, and IBRL does not move this group between datacenters. To let the group spread out again, " +
           `add ${CROSS_DATACENTERS_META_KEY} = "true" to the job's meta.`
         : "The group cannot spread out, because it has no healthy node to move to outside the target's zone.",
     "own-rules": ({ rules }: { rules: readonly string[] }) =>
@@ -83,30 +83,30 @@ const REASONS = {
   /** The reason usually ends by itself. Until then, it hides any other one. */
   transient: {
     "old-version": () => "The allocation does not run the job's current version.",
-    "group-incomplete": () => "The group is being deployed, or lacks an allocation.",
+    "group-incomplete": () => "The group is being deployed, or one of its allocations is missing.",
     deploying: () => "The move waits until the job's deployment has ended.",
     paused: () => "An operator has paused all moves.",
-    queued: () => "The allocation waits for its turn, because a job moves one allocation at a time.",
+    queued: () => "The allocation is waiting for its turn, because a job moves one allocation at a time.",
     moving: () => "The allocation is being moved.",
     "dry-run": ({ atMs }: { atMs: number }, nowMs) =>
       `Without the dry run, the leader would have moved the allocation at ${formatUtcTime(atMs, nowMs)} UTC.`,
     "dry-run-queued": () => "The dry run has recorded the group's first move, and cannot tell which would come next.",
-    "dry-run-full": () => "The dry run can record no more moves, because too many allocations are waiting in it.",
+    "dry-run-full": () => "The dry run cannot record this move, because it has reached its limit of pending moves.",
     "ranks-unknown": () =>
-      "The wait is paused, because the leader cannot read the policy, or its service is missing or has a second primary.",
-    "ranks-changing": () => "The wait is paused while the ranks change.",
+      "The countdown to the move is paused, because the leader cannot read the policy, or the policy's service is missing or has a second primary.",
+    "ranks-changing": () => "The countdown to the move is paused while the ranks are changing.",
     "ranks-not-written": () => "The move waits until the leader has written all changed ranks.",
     waiting: ({ untilMs }: { untilMs: number }, nowMs) =>
       `The allocation can move after ${formatUtcTime(untilMs, nowMs)} UTC, if its node stays worse.`,
     "waiting-to-spread": ({ untilMs, isProlonged }: { untilMs: number; isProlonged?: boolean }, nowMs) =>
-      `Too much of the group runs in the target's zone. It can spread out after ${formatUtcTime(untilMs, nowMs)} UTC.` +
+      `Too many of the group's allocations run in the target's zone. Some can move to other zones after ${formatUtcTime(untilMs, nowMs)} UTC.` +
       (isProlonged
         ? " The wait is longer than usual, because the nodes outside that zone have had repeated faults."
         : ""),
     "unresponsive-node": ({ node }: { node: string }) =>
-      `The group waits to spread out, because Nomad could still choose ${node}, which is unresponsive or shows an outdated side.`,
+      `The move to another zone is on hold, because Nomad could still choose ${node}, which is unresponsive or has an outdated near/far label.`,
     "retry-backoff": ({ backoffMs }: { backoffMs: number }) =>
-      `The group's last move gained nothing. The leader tries again ${formatTimeSpan(backoffMs)} after that move.`,
+      `The group's last move did not reach a better node. The leader tries again ${formatTimeSpan(backoffMs)} after that move.`,
     "target-flapping": ({ untilMs }: { untilMs: number }, nowMs) =>
       `The policy's service keeps failing over. Moves for a better rank are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
     "dns-name-changing": () =>
@@ -116,9 +116,9 @@ const REASONS = {
     "too-many-replacements": ({ count }: { count: number }) =>
       `The replacements of ${count} earlier moves are not healthy yet. The leader waits up to an hour for each.`,
     "other-replacement": ({ jobId }: { jobId: string }) =>
-      `A group of one is down during its move, so it waits up to an hour until the replacement in job ${jobId} is healthy.`,
+      `A group with one allocation is down during its move, so this move waits up to an hour until the replacement in job ${jobId} is healthy.`,
     "reading-too-old": () =>
-      "The leader skipped the stop, because Consul or Nomad responded too slowly. It will try again.",
+      "The leader did not stop the allocation, because Consul or Nomad responded too slowly. It will try again.",
   },
   /** The leader cannot do its work, and sends a notice if that lasts. */
   blocked: {
@@ -171,7 +171,7 @@ function tooManyMissesText({
   moves: number;
   isAfterFailures?: boolean | undefined;
 }): string {
-  const misses = `${moves === 1 ? "The last move" : `${moves} moves`} gained nothing`;
+  const misses = `${moves === 1 ? "The last move" : `${moves} moves`} did not reach a better node`;
   if (!isAfterFailures) return `${misses}, so the group stays until the ranks or the job's placement rules change.`;
   return (
     `${misses}, and a replacement failed. The leader tries to spread the group out again after the job's next deployment. ` +

@@ -103,10 +103,18 @@ function commentedBlocks(policy: string, { count, hard = false, spread = false }
     : rankAffinities(policy, count).map((affinity, step) => [preferenceText(step), affinity]);
   const spreads: Commented<Spread>[] = spread
     ? [
-        ["Puts half to two thirds near the target. These percentages are not shares.", sideSpread(policy)],
-        ["Uses unmeasured (5), faulty (6) and refused (9) nodes last. Keep target 0.", guard],
+        ["Puts half to two thirds near the target. The percentages are only weights.", sideSpread(policy)],
+        [
+          'Uses unmeasured (5), faulty (6) and refused (9) nodes last.\n# Do not remove target "0", although no node has that rank.',
+          guard,
+        ],
       ]
-    : [["Uses faulty (6) and refused (9) nodes last. Keep target 0.", guard]];
+    : [
+        [
+          'Uses faulty (6) and refused (9) nodes last.\n# Do not remove target "0", although no node has that rank.',
+          guard,
+        ],
+      ];
   const constraints: Commented<Constraint>[] = hard
     ? [["Rules out the nodes that the policy refuses.", rankConstraint(policy)]]
     : [];

@@ -47,7 +47,7 @@ export class FailingClients {
     const byJob = groupByKey([...this.#marks.values()], ({ jobId }) => jobId);
     const warnings = [...byJob].map(([jobId, marks]) => {
       const names = marks.map(({ clientName }) => clientName).join(", ");
-      return `Allocations of job ${jobId} failed to start on ${names}. Such a client gets rank 5 for an hour.`;
+      return `Allocations of job ${jobId} failed to start on ${names}. A client with failed starts gets rank 5 for an hour.`;
     });
     if (this.#readError !== undefined) warnings.push(`The leader cannot see failed allocations: ${this.#readError}`);
     return warnings;

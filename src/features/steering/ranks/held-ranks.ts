@@ -166,8 +166,8 @@ export class HeldRanks {
     if (scopes.every((scope) => countBest(scope) === 0))
       warnings.push(
         scopes.flat().some(isHealthy)
-          ? "No node with the best rank can take work at present, so jobs go to worse ranks."
-          : "No node has a good rank, because each is refused or lacks data.",
+          ? "No node with the best rank can currently accept work, so jobs are placed on nodes with worse ranks."
+          : "No node has a good rank, because each one is refused by the policy or has missing measurements.",
       );
     else if (scopes.some((scope) => countBest(scope) < nodesNeededForSample(scope.length)))
       warnings.push("Fewer than 5 % of the nodes have the best rank. Nomad scores only 100 nodes, and can miss them.");

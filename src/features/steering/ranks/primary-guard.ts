@@ -37,7 +37,7 @@ export class PrimaryGuard {
 
 function frozenText(target: Target): string {
   return (
-    `${primariesText(target)}. The ranks are frozen, and may still favour the stale one. Remove its tag. ` +
+    `${primariesText(target)}. The ranks are frozen, and may still favour the old primary. Remove its tag. ` +
     "If several are intended, repeat `hypercore policy put` to accept them."
   );
 }

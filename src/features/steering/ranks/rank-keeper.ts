@@ -253,7 +253,8 @@ export class RankKeeper {
     const atMs = clock.monoMs();
     await failingClients.update(clients, signal);
     const nodes = await this.deps.nodes();
-    if (nodes === undefined) throw new PlacementError("unavailable", "the view of the nodes is stale");
+    if (nodes === undefined)
+      throw new PlacementError("unavailable", "the leader's data about the nodes is out of date");
     const warned = nodesWithWarnings(nodes, clock.nowMs(), cache);
     // Any client can claim to run beside a good node, so the node must have signed the client's ID too.
     const signedIds = new Map(nodes.map(({ name, state }) => [name, state?.record.nomadNodeId]));

@@ -212,7 +212,7 @@ function reasonForTie(terms: readonly ScoreTermResult[], decision: RankDecision)
   const main = terms.toSorted((a, b) => b.term.weight - a.term.weight)[0]?.term.name;
   if (main === "link") return reasonForLatencyTie(decision);
   if (main === "price" && decision.table.candidates.every((candidate) => configuredPrice(candidate) === undefined))
-    return "None has a price. Set --beacon-price.";
+    return "None of them has a price. Set --beacon-price.";
   if (main === "price" && decision.table.candidates.some(isScoredPriceUnset))
     return "Only some have a price. Set --beacon-price on the others, to 0 if their traffic is free.";
   return `Their ${main ?? "score"} is about the same.`;

@@ -70,7 +70,7 @@ export class TargetHistory {
       this.#isFailing = false;
     } catch (error) {
       if (!(error instanceof ConsulError) || signal.aborted) throw error;
-      this.#warnOnce(error, "cannot read where the targets were under the previous leader");
+      this.#warnOnce(error, "cannot read the target locations that the previous leader stored");
     }
   }
 
@@ -88,7 +88,7 @@ export class TargetHistory {
       this.#stored = value;
       this.#isFailing = false;
     } catch (error) {
-      if (!signal.aborted) this.#warnOnce(error, "cannot store where the targets are for the next leader");
+      if (!signal.aborted) this.#warnOnce(error, "cannot store the target locations for the next leader");
     } finally {
       this.#isWriting = false;
     }

@@ -44,7 +44,7 @@ export function Placement() {
           <Sentence text='Only jobs with `ibrl_follow_ranks = "true"` are shown. `hypercore ui` with `NOMAD_ADDR` also finds the others. ' />
         )}
         {placement?.picture?.target !== undefined &&
-          "If the database's host has no sidecar, the round trips are those to the nodes of its zone. "}
+          "If the database's host has no sidecar, round trips are measured to the nodes in its zone instead. "}
         <Sentence text="This tab does not read health checks or constraints, but `hypercore cluster explain` does." />
       </p>
     </div>
@@ -103,8 +103,7 @@ function Reasons(picture: PolicyPicture) {
   const { policy, status, stays, advice, pauses } = picture;
   const warnings = rankStatusWarnings(policy, status);
   const homeRanks = homeZones(picture).flatMap(({ nodes }) => nodes.flatMap(({ rank }) => rank ?? []));
-  const lag =
-    "No node beside the database has the best rank. After a failover, the ranks take about a minute to change.";
+  const lag = "No node near the database has the best rank. After a failover, the ranks take about a minute to change.";
   const isBehind = homeRanks.length > 0 && !homeRanks.includes(RANK.best);
   return (
     <>

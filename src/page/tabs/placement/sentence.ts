@@ -39,7 +39,7 @@ function placeSentence(picture: PolicyPicture, nodes: readonly RankedNode[]): st
   if (home.length > 0)
     return `${share(home.flatMap((zone) => zone.nodes))} beside ${target} in ${listText(home.map(({ name }) => name))}.`;
   if (nodes.every(({ rank }) => rank === undefined))
-    return `${share(nodes)}, but no rank by policy ${policy} is known.`;
+    return `${share(nodes)}, but the ranks of policy ${policy} are unknown.`;
   const best = nodes.filter(({ rank, fault }) => rank === RANK.best && fault === undefined);
   return `${share(best)} on the best nodes by policy ${policy}.`;
 }

@@ -141,9 +141,7 @@ describe("createPeerCheck", () => {
   test("reports a problem if a sidecar with another key responds", async () => {
     const at = await peer(2);
     await eventually(async () =>
-      expect(await peerCheckWith(ops)(at, state, signal)).toMatch(
-        /^another sidecar than the one of this node answers at /,
-      ),
+      expect(await peerCheckWith(ops)(at, state, signal)).toMatch(/^the sidecar at \S+ does not belong to this node/),
     );
   });
 

@@ -211,9 +211,9 @@ describe("GrpcApi: statuses and responses", () => {
     });
     const { Decide, GetStored, FindServices } = PoliciesDefinition;
     const refused: [Promise<unknown>, string][] = [
-      [callSidecar(Decide, { job: "a b" }, options), "job: is no Nomad job ID"],
+      [callSidecar(Decide, { job: "a b" }, options), "job: is not a valid Nomad job ID"],
       [callSidecar(GetStored, { decision: "x" }, options), 'decision: "x" is not valid'],
-      [callSidecar(GetStored, { decision_for: "a b" }, options), "job: is no Nomad job ID"],
+      [callSidecar(GetStored, { decision_for: "a b" }, options), "job: is not a valid Nomad job ID"],
       [callSidecar(GetStored, { policy: "../x" }, options), 'policy: "../x" is not valid'],
       [callSidecar(GetStored, { policy_hash: "x" }, options), 'policy_hash: "x" is not valid'],
       [callSidecar(GetStored, { usage: { node: "a/b" } }, options), 'usage.node: "a/b" is not valid'],

@@ -147,7 +147,7 @@ describe("Events.Dispatch: POLICY_QUERY", () => {
     own = undefined;
     const refused: [cluster.services.api.PolicyQuery.$Properties, string, string][] = [
       [{}, "invalid", "has no cluster policy"],
-      [{ context: { node: "node-2" } }, "invalid", "this sidecar knows no trusted node"],
+      [{ context: { node: "node-2" } }, "invalid", "is unknown to this sidecar, or is not trusted"],
       [{ workload_id: "ibrl-9" }, "invalid", "no workload"],
       [{ workload_id: workload(3).id }, "invalid", "no workload"],
       [{ workload_id: workload(2).id, policy_type: "cluster" }, "invalid", "has no cluster policy"],

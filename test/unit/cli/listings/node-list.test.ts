@@ -15,7 +15,7 @@ const status = (of: Partial<WorkloadStatus>): WorkloadStatus => ({
   allocationId: web.id,
   node: "node-1",
   status: "lost",
-  reason: "Nomad does not reach node-1",
+  reason: "Nomad cannot reach node-1",
   sinceMs: NOW_MS - 5_000,
   exitCode: undefined,
   decisionId: "d",
@@ -69,7 +69,7 @@ describe("nodeList", () => {
     expect(workloadsIn(nodeList(nodes, at(80), NOW_MS, lost))).toEqual([
       "web       00000001                   node-1  lost     5 s",
       `db        ${db.job}  node-1  waiting  5 s`,
-      "web, db: Nomad does not reach node-1",
+      "web, db: Nomad cannot reach node-1",
     ]);
     expect(nodeList(nodes, at(80), NOW_MS, "Nomad does not answer")).toMatch(
       /\nWorkloads that do not run: unknown\. Nomad does not answer$/,

@@ -51,7 +51,7 @@ Node: 9e8d7c6b-0000-4000-8000-000000000000
       allocationId: "a",
       node: "node-1",
       status: "lost",
-      reason: "Nomad does not reach node-1",
+      reason: "Nomad cannot reach node-1",
       sinceMs: NOW_MS - 60_000,
       exitCode: undefined,
       decisionId: "d",
@@ -60,7 +60,7 @@ Node: 9e8d7c6b-0000-4000-8000-000000000000
     const text = workloadListing([away], NOW_MS, [lost]);
     expect(text).toContain("web-1/app  was running  1 min\n");
     expect(text).toMatch(
-      /\nWorkloads that do not run:\n {4}ibrl-1 {2}lost {2}node-1 {2}1 min {2}Nomad does not reach node-1\n$/,
+      /\nWorkloads that do not run:\n {4}ibrl-1 {2}lost {2}node-1 {2}1 min {2}Nomad cannot reach node-1\n$/,
     );
     expect(workloadListing([away], NOW_MS, "no answer")).toContain("Workloads that do not run: unknown. no answer\n");
   });

@@ -198,7 +198,7 @@ describe("Placer.spawn", () => {
     [job, allocations] = [undefined, []];
     await expect(spawn()).rejects.toMatchObject({
       code: "nobody-runs-it",
-      message: expect.stringContaining("its program ends at once") as string,
+      message: expect.stringContaining("its program exits immediately") as string,
     });
     expect(job).toBeUndefined();
   });

@@ -90,7 +90,7 @@ describe("workloadStatusOf", () => {
       allocation("failed", [{ type: "Driver Failure", message: "no such file", atNs: 1 }]),
       { status: "failed", reason: "task main: Driver Failure: no such file", exitCode: undefined },
     ],
-    ["lost", allocation("lost"), { status: "lost", reason: "Nomad does not reach node-2" }],
+    ["lost", allocation("lost"), { status: "lost", reason: "Nomad cannot reach node-2" }],
     ["ended", allocation("complete", [ended(0)]), { status: "ended", exitCode: 0 }],
     [
       "drained",

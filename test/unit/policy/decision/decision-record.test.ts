@@ -327,7 +327,7 @@ describe("replay by version of the decision algorithm", () => {
     expect(made.rules).toBe(2);
     expect(await replay({ ...made, rules: DECISION_RULES_VERSION + 1 })).toMatchObject({
       ok: false,
-      reason: expect.stringContaining("Use a newer one") as string,
+      reason: expect.stringContaining("Use a newer release") as string,
     });
   });
 });

@@ -30,7 +30,7 @@ describe("whyNot", () => {
       changes: [{ fact: "latency", from: 120_000, to: 92_500 }],
     });
     expect(answer && whyNotText(answer, decision)).toBe(
-      "node-2 is excluded. node-1 is first.\n  latency is 120 ms, at most 100 ms is allowed\nIf it just met these rules, it would be number 3.\n  latency is 120 ms; at 92.5 ms or less it would be first.",
+      "node-2 is excluded. node-1 is first.\n  latency is 120 ms, at most 100 ms is allowed\nIf its values were exactly at these limits, it would be number 3.\n  latency is 120 ms; at 92.5 ms or less it would be first.",
     );
   });
 

@@ -24,9 +24,9 @@ describe("parseNodeSelector", () => {
     ["node.class=a,,b", "is not ATTRIBUTE=VALUE"],
     ["attr.cpu.numcores>=4", "is not ATTRIBUTE=VALUE"],
     ["class=compute", "Use node.class"],
-    ["meta.=x", "names no attribute"],
-    ["meta.unique.ibrl.rank.cheap=1", "names a rank"],
-    ["meta.unique.ibrl.side.near-db=far", "names a side"],
+    ["meta.=x", "does not use a Nomad attribute"],
+    ["meta.unique.ibrl.rank.cheap=1", "cannot select by rank"],
+    ["meta.unique.ibrl.side.near-db=far", "cannot select by the near/far side"],
     [`meta.a=${"x".repeat(47)}`, "more than 53 characters"],
   ])("refuses %s", (text, reason) => expect(parseNodeSelector(text)).toEqual(expect.stringContaining(reason)));
 

@@ -25,7 +25,7 @@ test("WasmEvaluator: names the node for which Rego has no verdict", async () => 
 
 test.each([
   ["is cut off", bundle.subarray(0, 900), "cannot be unpacked"],
-  ["has a cut archive", gzipSync(archive.subarray(0, 9_000)), "not a whole tar archive"],
+  ["has a cut archive", gzipSync(archive.subarray(0, 9_000)), "not a complete tar archive"],
   ["is too large", gzipSync(Buffer.alloc(17 * 1024 * 1024)), "unpacks to more than 16 MiB"],
   ["has no module", edited("policy.wasm", "policy.rego"), "opa build -t wasm"],
   ["has data", edited("{}\n", "[1]"), "has values in data.json"],

@@ -35,10 +35,10 @@ export function unlocatedText(service: string, instances: readonly Instance[], c
   const [found] = instances.flatMap((one) => measurementOf(one) ?? []);
   // The valid labels would lack the host's own zone, and a wrong one would outlast the outage.
   if (found?.state === "failed" && found.reason === "site-gone")
-    return `Cannot locate ${hosts} while the nearest sidecars are gone.`;
+    return `Cannot locate ${hosts} while the nearest sidecars are down.`;
   const advice =
     found === undefined
-      ? 'Add `meta { zone = "ZONE" }` to the service\'s registration. The placement leader needs no label if the host has a Consul agent.'
+      ? 'Add `meta { zone = "ZONE" }` to the service\'s registration. If the host has a Consul agent, the placement leader can locate it without a label.'
       : labelAdvice(instances);
   return `Cannot locate ${hosts}: ${reasonText(found)}. ${advice} ${validLabelsText(context)}`;
 }
@@ -86,7 +86,9 @@ export function measuredWarnings(
     ...(unlocated.length === 0 ? [] : [unlocatedText(service, unlocated, context)]),
     ...(unlisted.size === 0
       ? []
-      : [`The service "${service}" has too many hosts without a sidecar. Not watched: ${unlisted.size}.`]),
+      : [
+          `The service "${service}" has too many hosts without a sidecar. IBRL does not monitor ${unlisted.size} of them.`,
+        ]),
   ];
 }
 
@@ -101,7 +103,7 @@ function doubtText(instance: Instance, context: TargetContext): string | undefin
   const hasOtherZone = context.nodes.some((view) => (zoneOf(view, context) ?? found.zone) !== found.zone);
   if (found.isClear || !hasOtherZone) return undefined;
   return (
-    `No zone is clearly the nearest to ${instance.node} yet. If that lasts, label the host. ` +
+    `No zone is clearly the nearest to ${instance.node} yet. If this persists, give the host a zone label. ` +
     `${labelAdvice([instance])} ${validLabelsText(context)}`
   );
 }

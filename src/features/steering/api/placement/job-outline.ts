@@ -54,5 +54,5 @@ function isOnRank({ constraint }: NodeRequirement): boolean {
 function obstacleText(obstacle: GroupObstacle, nowMs: number): string {
   return PUBLIC_OBSTACLES.includes(obstacle.code)
     ? stayText(obstacle, nowMs)
-    : "The reason is in the job file, and `hypercore cluster explain` names it.";
+    : "The cause is in the job file. Run `hypercore cluster explain` for details.";
 }

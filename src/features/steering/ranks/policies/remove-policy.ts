@@ -26,7 +26,7 @@ export async function removePolicy(deps: RemovePolicyDeps, name: string, signal:
   if (!entry) throw new PlacementError("not-found", `no policy ${name} is stored. See \`hypercore policy list\``);
   const isListed = (await listedNames(deps, signal)).includes(name);
   if (isListed && !shippedPolicies().has(name))
-    throw new PlacementError("conflict", `--nomad-policies names ${name}. Remove it there first`);
+    throw new PlacementError("conflict", `${name} is listed in --nomad-policies. Remove it from that setting first`);
   // A client without the key passes a job's constraint, and looks like the best to its affinities. A listed name
   // keeps its keys, because it then means the shipped policy.
   const jobs = isListed ? [] : await userJobs.jobsNaming(rankAttribute(name), { signal });

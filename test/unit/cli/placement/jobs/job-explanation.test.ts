@@ -60,7 +60,7 @@ describe("jobExplanationText", () => {
     { says: /cluster faults --since 7d.*api-1: No better node has room/s },
     {
       namespaces: [{ name: "default", refusal: "plan: the Nomad ACL token lacks namespace:submit-job" }],
-      says: /No move is recorded either.*--follow-namespace default/,
+      says: /The dry run does not record any moves for this group.*--follow-namespace default/,
     },
   ])("shows a dry run, and says $says", async ({ says, ...setting }) => {
     const text = await explained([1, 4, 5], { Meta: { ibrl_follow_ranks: "dry-run" } }, true, setting);
@@ -78,7 +78,7 @@ describe("jobExplanationText", () => {
   test("shows each allocation's rank, the better nodes of its pool, and why it stays", async () => {
     expect((await explained([1, 4, 5])).split("\n")).toEqual([
       "Job api, group web: 1 of 3 allocations on the best nodes by policy near.",
-      "All 2 good nodes that the job may use tie, so the ranks do not choose between them.",
+      "All 2 good nodes that the job may use have the same rank, so none of them is preferred.",
       "Running allocations follow the ranks within their datacenter.",
       "",
       "ALLOCATION  NODE     RANK",
@@ -88,10 +88,10 @@ describe("jobExplanationText", () => {
       "",
       "nomad-5 is worse than node-1, node-2 (rank 1): it has no sidecar",
       "node-4 is worse than node-1, node-2 (rank 1): it loses packets",
-      "api-2: Nothing is moved off a node with rank 5.",
+      "api-2: IBRL does not move allocations off a node with rank 5 (no data).",
       "api-1: No better node has room for it.",
       "",
-      `Note: Healthy allocations leave for a better datacenter only with ibrl_cross_datacenters = "true" in the job's meta.`,
+      `Note: Healthy allocations move to a better datacenter only with ibrl_cross_datacenters = "true" in the job's meta.`,
     ]);
   });
 
@@ -115,7 +115,7 @@ describe("jobExplanationText", () => {
       namespaces: [{ name: "default", refusal: "plan: the Nomad ACL token lacks namespace:submit-job" }],
       says: "hypercore install --follow-namespace default",
     },
-    { namespaces: [{ name: "ibrl" }], says: "has yet to test its permissions in the namespace default" },
+    { namespaces: [{ name: "ibrl" }], says: "has not tested its permissions in the namespace default" },
     { stays: [{ allocationId: "api-1", code: "health-unknown", reason: "" }], says: "some allocations cannot move" },
     { last: { isLive: false }, says: "a missing or unhealthy allocation" },
   ])("does not claim that allocations follow, but says once: $says", async ({ says, ...setting }) => {
@@ -175,7 +175,7 @@ describe("jobExplanationText", () => {
   });
 
   test("does not say that allocations follow frozen ranks", async () => {
-    expect(await explained([1, 1, 2], {}, true, { currentPolicies: [] })).toContain("but those are frozen");
+    expect(await explained([1, 1, 2], {}, true, { currentPolicies: [] })).toContain("but the ranks are frozen");
   });
 
   test("names the job's own blocks only if a better node exists", async () => {
@@ -232,7 +232,7 @@ describe("jobExplanationText", () => {
       group: { Volumes: { data: { Type: "host" } } },
       followsRanks: true,
     },
-    { reason: `The job's meta lacks ibrl_follow_ranks = "true"`, on: [1, 2, 4], group: {}, followsRanks: false },
+    { reason: `The job's meta does not set ibrl_follow_ranks = "true"`, on: [1, 2, 4], group: {}, followsRanks: false },
   ])("says of a group that does not follow: $reason", async ({ reason, on, group, followsRanks }) => {
     expect(await explained(on, group, followsRanks)).toContain(`Running allocations are not moved. ${reason}`);
   });

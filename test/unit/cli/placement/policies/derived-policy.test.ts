@@ -171,7 +171,7 @@ describe("awaitRanks", () => {
 
   test.each([
     [{}, "release 0.7, which ignores --among"],
-    [{ hasMatch: false, warnings: ["No match."] }, "No match. To correct --among, add --force."],
+    [{ hasMatch: false, warnings: ["No match."] }, "No match. To correct --among, repeat the command with --force."],
   ])("with --among and the status %j, fails at once", async (fields, reason) => {
     const value = Buffer.from(JSON.stringify({ ranks: [{ policy: "p", hash: "h", ...fields }] }));
     const stored = { eligibility: async () => [{ name: "ibrl/v1/placement/dc1/mover", value }] };
@@ -186,7 +186,8 @@ describe("awaitRanks", () => {
     ["There is no placement leader", undefined],
     ["to --nomad-policies on each placer", [{ policy: "far-*" }]],
     ["at most 16", [{ policy: "near-*", problem: "at most 16" }]],
-    ["lacks --subnets", [{ policy: "near-pg", problem: "is not valid: traffic[0].subnets: unknown field" }]],
+    // This literal is the error of release 0.9. Do not update it with a rewording.
+    ["does not support --subnets", [{ policy: "near-pg", problem: "is not valid: traffic[0].subnets: unknown field" }]],
     ["release 0.6", [{ policy: "near-pg" }]],
   ])("gives up: %s", async (reason, status) => {
     await expect(put(twoZones(), status && (() => status), "a.pg")).rejects.toThrow(reason);

@@ -50,7 +50,7 @@ describe("parseNear", () => {
 
   test.each([
     ["orders", subnets, "not a full DNS name"],
-    ["10.0.1.7", subnets, "is an address"],
+    ["10.0.1.7", subnets, "is an IP address"],
     [RDS, [""], "needs 1 to 32 entries"],
     [RDS, ["10.0.1.0/24"], "is not ZONE=CIDR"],
     [RDS, ["10.0.1.0/24\t10.0.2.0/24"], '"10.0.1.0/24" is not ZONE=CIDR'],

@@ -49,7 +49,7 @@ describe("readPolicySummaries", () => {
     expect(policySummaryList(summaries, TERMINAL).split("\n").slice(0, 3)).toEqual([
       "cheap: steers jobs",
       "  Ranks the nodes by price, latency.",
-      "balanced (shipped): does not steer",
+      "balanced (shipped): does not steer jobs",
     ]);
   });
 

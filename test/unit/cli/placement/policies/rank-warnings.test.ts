@@ -27,7 +27,7 @@ describe("checkSpread", () => {
     [near, { hasBothSides: false }, false, /without --spread, because.*both inside and outside/],
     [near, { hasBothSides: false, problem: "no token" }, true, /--spread need healthy clients/],
     [near, { hasBothSides: false, pendingClients: 2 }, true, /--spread need healthy clients/],
-    [near, {}, true, /--spread need healthy clients.*Update the placement leader/],
+    [near, {}, true, /--spread need healthy clients.*release 0\.12 or later, so update the leader/],
     [near, { policy: "other" }, true, /--spread need healthy clients.*target\.$/],
     [{ scoring: { price_weight: 1 } }, { policy: "other" }, false, /without --spread, because.*no target/],
   ])("judges the policy %j with the status %j", (fields, reported, spread, expected) => {

@@ -115,7 +115,7 @@ describe("NodeSelection with bandwidth reservations", () => {
       reason: {
         code: "no-match",
         message:
-          "no node can run it: node-1: has 0 Mbit/s of bandwidth left, and 200 Mbit/s are asked for; node-2: its free bandwidth is unknown, and 200 Mbit/s are asked for",
+          "no node can run it: node-1: has 0 Mbit/s of bandwidth left, and the workload requests 200 Mbit/s; node-2: its free bandwidth is unknown, and the workload requests 200 Mbit/s",
       },
     });
   });

@@ -95,7 +95,12 @@ describe("ChosenNodeCheck.findNodeProblem", () => {
       stateOf("node-2"),
       /node record fails verification: wrong-node/,
     ],
-    ["its record is signed with another key", [healthy], stateOf("node-1", 2), /another key than its beacon/],
+    [
+      "its record is signed with another key",
+      [healthy],
+      stateOf("node-1", 2),
+      /its beacon are signed with different keys/,
+    ],
     [
       "its record has expired",
       [healthy],

@@ -85,7 +85,7 @@ describe("waitForStart", () => {
       };
       return waitForStart(nomad, "j", [], { signal: new AbortController().signal, remainingMs: () => remainingMs });
     };
-    expect(await start(0, [])).toEqual({ state: "failed", reason: "Nomad made no allocation" });
+    expect(await start(0, [])).toEqual({ state: "failed", reason: "Nomad did not create an allocation" });
     expect(await start(8, [allocation("running", [["Started"]])])).toMatchObject({
       state: "running",
       allocation: { id: "a" },
@@ -215,7 +215,10 @@ describe("followLogs", () => {
     const closed = followed(["running"], async function* () {
       yield "line";
     });
-    await expect(closed).rejects.toMatchObject({ code: "unavailable", message: expect.stringContaining("still runs") });
+    await expect(closed).rejects.toMatchObject({
+      code: "unavailable",
+      message: expect.stringContaining("is still running"),
+    });
   });
 
   test("reads the log of an ended workload if Nomad was slow to start the stream", async () => {

@@ -237,7 +237,9 @@ describe("loadTemplates with an operator's directory", () => {
     writeFileSync(join(directory, "Docker.json"), "{}");
     expect(loadTemplates(PACKAGED, directory, (file) => unused.push(file))).toEqual(loadTemplates(PACKAGED));
     expect(unused.sort()).toEqual(["Docker.json", "docker.nomad.json"]);
-    expect(() => loadTemplates(PACKAGED, join(directory, "none"))).toThrow(/^--job-templates: .*none: is not a folder/);
+    expect(() => loadTemplates(PACKAGED, join(directory, "none"))).toThrow(
+      /^--job-templates: .*none: is not a readable directory/,
+    );
     expect(() => loadTemplates(PACKAGED, join(directory, "Docker.json"))).toThrow(SettingsError);
   });
 

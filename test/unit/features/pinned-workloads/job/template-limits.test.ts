@@ -23,7 +23,7 @@ describe("templateRefusal", () => {
 
 describe("templateWarning", () => {
   test.each<[JsonObject, RegExp]>([
-    [{ TaskGroups: [{ Count: 4 }] }, /all 4 copies run there.*hypercore policy render/],
+    [{ TaskGroups: [{ Count: 4 }] }, /all 4 allocations run there.*hypercore policy render/],
     [{ Spreads: [{}], TaskGroups: [{}] }, /its spread has no effect/],
     [{ TaskGroups: [{ Tasks: [{ Affinities: [{}] }] }] }, /its affinity has no effect/],
   ])("warns of %j", (template, expected) => {

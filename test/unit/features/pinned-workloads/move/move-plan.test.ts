@@ -39,7 +39,7 @@ describe("whyNoMove", () => {
   const full = [{ node: "b", reason: "no memory" }];
 
   test.each<[Partial<DueMove>, string | undefined, typeof full, string, string]>([
-    [{ mayGoTo: "same-node" }, "no match", full, "waits-for-node", "it waits for a, which had lost contact"],
+    [{ mayGoTo: "same-node" }, "no match", full, "waits-for-node", "it is waiting for a, which lost contact"],
     [{ tried: ["a"] }, "no match", full, "no-node", "no match"],
     [{ tried: ["a"] }, undefined, full, "no-node", "b: no memory"],
     [{ tried: ["a"] }, undefined, [], "failed-everywhere", "it failed on every node"],

@@ -299,7 +299,10 @@ describe("describeWait", () => {
       "node-1 breaks the policy, but it stays until 13:50:40 UTC, 5 min after it was placed",
       { violatesPolicy: true, placed: justMoved },
     ],
-    ["the old copy may run on node-1 until 13:46:57 UTC", { consul: "failed", ...disconnectedFor(20_000) }],
+    [
+      "the old allocation may still be running on node-1 until 13:46:57 UTC",
+      { consul: "failed", ...disconnectedFor(20_000) },
+    ],
     [undefined, { violatesPolicy: true }],
   ])("at 13:46:40 UTC, returns %s", (text, more) => {
     expect(describeWait(decideWith(more), inputWith(more))).toBe(text);

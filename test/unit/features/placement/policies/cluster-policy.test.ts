@@ -97,10 +97,13 @@ describe("readClusterPolicy", () => {
     ['"verison": 2', "verison: unknown field"],
     ['"verified_only": true', 'verified_only: has no effect without "version": 2'],
     ['"federated": "refuse"', 'federated: has no effect without "version": 2'],
-    ['"rules": {"max_latency_ms": 1, "max_latency_ms": 50}', "max_latency_ms: is there twice"],
-    ['"rules": {"max_jitter_ms": 1}, "rules": {"max_jitter_ms": 50}', "rules: is there twice"],
-    ['"mode": "permissive"', "mode: is there twice"],
-    ['"rules": {"required_capabilities": ["vm", "Docker"]}', 'required_capabilities[1]: no node can have "Docker"'],
+    ['"rules": {"max_latency_ms": 1, "max_latency_ms": 50}', "max_latency_ms: appears twice"],
+    ['"rules": {"max_jitter_ms": 1}, "rules": {"max_jitter_ms": 50}', "rules: appears twice"],
+    ['"mode": "permissive"', "mode: appears twice"],
+    [
+      '"rules": {"required_capabilities": ["vm", "Docker"]}',
+      'required_capabilities[1]: "Docker" is not a valid capability name',
+    ],
     [`${MANY_NOTES}, "rules": {"max_latency": 1}`, "rules.max_latency: unknown field"],
   ])("rejects a rule without effect anywhere in the file: %#", (fields, message) => {
     expect(() => readText(fields)).toThrow(message);

@@ -81,7 +81,7 @@ describe("Decisions: metrics and logs", () => {
     expect(await sample("evaluations_total")).toEqual({ match: 1 });
     expect(await sample("violations_total")).toEqual({ max_latency_ms: 1 });
     expect(lines).toMatchObject([
-      { level: 40, node: "node-2", msg: "every node violates the permissive policy: chose the best of them" },
+      { level: 40, node: "node-2", msg: "every node violates the permissive policy: chose the best one anyway" },
     ]);
   });
 

@@ -49,6 +49,6 @@ describe("readTargets", () => {
   test("leaves a DNS name to the leader", async () => {
     const { read } = await readerOf([]);
     const [target] = await read("db.example.com[subnets=a=10.0.0.0/8]");
-    expect(target?.problem).toContain("Only the placement leader resolves db.example.com");
+    expect(target?.problem).toContain("The placement leader has not resolved db.example.com");
   });
 });

@@ -162,7 +162,7 @@ describe("EligibilityKeeper: limit on ineligible nodes", () => {
     await model.pass(25);
     expect(model.ineligible).toEqual([3]);
     await model.pass(15);
-    expect((await model.ledger()).actions.at(-1)?.reason).toBe("Too few other nodes take work.");
+    expect((await model.ledger()).actions.at(-1)?.reason).toBe("Too few other nodes can accept work.");
     expect(model.ineligible).toEqual([]);
   });
 });
@@ -177,7 +177,9 @@ describe("EligibilityKeeper: a bad node needs the place of another", () => {
     expect(model.ineligible).toEqual([3]);
     await model.pass(15);
     expect(model.calls).toEqual(["client-3 ineligible", "client-3 eligible", "client-5 ineligible"]);
-    expect((await model.ledger()).actions[1]?.reason).toBe("It is not bad, and node-5 needs its place.");
+    expect((await model.ledger()).actions[1]?.reason).toBe(
+      "It is no longer bad, and the limit on ineligible nodes would otherwise keep node-5 eligible.",
+    );
   });
 
   test("releases only as many degraded nodes as bad ones need", async () => {
@@ -609,6 +611,8 @@ describe("EligibilityKeeper: modes", () => {
     await model.stop();
     expect(model.ineligible).toEqual([]);
     expect((await model.ledger()).notes).toEqual([]);
+    // Leaders of other releases search the ledger for this literal. Do not update it with a rewording.
+    expect((await model.ledger()).actions.at(-1)?.reason).toBe("The placement leader stopped.");
     model.startLeader();
     await model.pass(2);
     expect(model.ineligible).toEqual([3]);

@@ -133,15 +133,15 @@ test("explainJob says which ranks are borrowed, and that nothing moves for them"
   const text = await explained({ on: [3, 4, 1], borrowers: [1, 2, 4] });
   expect(text).toContain(
     [
-      "alloc-2     node-1  1 (best, borrowed)",
-      "alloc-0     node-3  3 (next best)",
-      "alloc-1     node-4  3 (next best, borrowed)",
+      "alloc-2     node-1  1 (best, provisional)",
+      "alloc-0     node-3  3 (third choice)",
+      "alloc-1     node-4  3 (third choice, provisional)",
       "",
-      "A new client has a borrowed rank until its sidecar has measured it.",
-      "node-3 is worse than node-1, node-2 (rank 1, borrowed)",
-      "node-4 is worse than node-1, node-2 (rank 1, borrowed)",
-      "alloc-0: Nothing is moved for a borrowed rank, and all better ranks are borrowed.",
-      "alloc-1: Nothing is moved off a node with a borrowed rank.",
+      "A new client has a provisional rank until its sidecar has measured the network.",
+      "node-3 is worse than node-1, node-2 (rank 1, provisional)",
+      "node-4 is worse than node-1, node-2 (rank 1, provisional)",
+      "alloc-0: All better nodes are new, and IBRL does not move allocations to them while their ranks are provisional.",
+      "alloc-1: IBRL does not move allocations off a new node while its rank is provisional.",
     ].join("\n"),
   );
 });
@@ -151,12 +151,12 @@ describe("explainJob, if the ranks do not fit the group", () => {
     expect((await explained({ on: [5, 5, 3], ...ON_WORKERS })).split("\n")).toEqual([
       "Job api, group web: not steered by policy fast, with 1 of 3 allocations on the best nodes that it may use.",
       "The best nodes, such as node-1, are ruled out by the job's constraint ${node.class} = worker.",
-      "The job asks to follow the ranks, but those do not fit it.",
+      "The job is set to follow the ranks, but the ranks do not match the nodes that it may use.",
       "",
       "ALLOCATION  NODE    RANK",
-      "alloc-2     node-3  3 (next best)",
-      "alloc-0     node-5  4 (worse)",
-      "alloc-1     node-5  4 (worse)",
+      "alloc-2     node-3  3 (third choice)",
+      "alloc-0     node-5  4 (fourth choice)",
+      "alloc-1     node-5  4 (fourth choice)",
       "",
       "node-5 is worse than node-3, node-4 (rank 3): latency 90 ms instead of 60 ms",
       "",
@@ -243,7 +243,7 @@ describe("explainJob, if the ranks fit the group", () => {
 
   test("does not blame the values of a node that the policy leaves out", async () => {
     const text = await explained({ on: [1], ranks: [5, 5, 1, 1, 3, 5], tags: ["ibrl:among:node.class=worker"] });
-    expect(text).toContain("(rank 1): it lacks data, or does not match node.class=worker");
+    expect(text).toContain("(rank 1): it has missing measurements, or does not match node.class=worker");
   });
 
   test("says in the first line that the ranks are frozen", async () => {
@@ -258,13 +258,13 @@ describe("explainJob, if the ranks fit the group", () => {
     { name: 'device "nvidia/gpu"', group: { Tasks: [{ Resources: { Devices: [{ Name: "nvidia/gpu" }] } }] } },
   ])("says that it cannot judge the $name", async ({ name, group }) => {
     expect(await explained({ on: [1], group, failing: { refused: "refused" } })).toContain(
-      `cannot judge the job's ${name},`,
+      `cannot evaluate the job's ${name},`,
     );
   });
 
   test("is silent about distinct_hosts, and the constraints that Nomad adds", async () => {
     for (const group of [where("", "distinct_hosts"), where("${attr.consul.version}", "semver", ">= 1.8.0")])
-      expect(await explained({ on: [1], group })).not.toContain("judge");
+      expect(await explained({ on: [1], group })).not.toContain("cannot evaluate");
   });
 });
 
@@ -276,14 +276,14 @@ describe("explainJob, during a deployment", () => {
 
   test("marks the canary, does not count it, and names the promotion in place of the leader's reason", async () => {
     const text = await explained({ on: [5, 1, 2, 1], deployment: deployment({}) });
-    expect(text).toMatch(/2 of 3 allocations.*waits for promotion: `nomad job promote api`.*alloc-3 \(canary\)/s);
+    expect(text).toMatch(/2 of 3 allocations.*is waiting for promotion: `nomad job promote api`.*alloc-3 \(canary\)/s);
     expect(text).not.toContain("can move after");
   });
 
   test("names the limit that can keep a canary from being placed", async () => {
     const group = where("${meta.zone}", "distinct_property", "2");
     const text = await explained({ on: [1, 1, 2], group, deployment: deployment({ PlacedCanaries: null }) });
-    expect(text).toContain("a canary that does not run. The job's distinct_property on ${meta.zone} counts canaries");
+    expect(text).toContain("a canary that is not running. The job's distinct_property on ${meta.zone} counts canaries");
   });
 
   test("asks for no promotion that is automatic, done or cancelled", async () => {
@@ -305,14 +305,14 @@ describe("both forms of cluster explain, before a failover", () => {
     {
       job: { Meta: { ibrl_follow_ranks: "true" } },
       follows: "in its datacenter",
-      says: "Note: Healthy allocations leave",
+      says: "Note: Healthy allocations move",
     },
     {
       group: { Meta: { ibrl_cross_datacenters: "false" } },
       follows: "in its datacenter",
       says: "the group's meta turns",
     },
-    { group: served("nomad"), on: [], follows: "not now", says: "Note: Nomad's registry lists a replacement" },
+    { group: served("nomad"), on: [], follows: "not now", says: "Note: Nomad's registry lists a new allocation" },
     { group: served("consul"), follows: "yes", says: "cannot see all of the group's checks" },
     { deployment: { Status: "running", TaskGroups: {} }, follows: "not now", says: "its deployment must end first" },
     {
@@ -368,7 +368,7 @@ describe("a group with the spread over the sides", () => {
   ])("has no obstacle on the nodes $on", async ({ on, share, job }) => {
     const stays = [{ allocationId: "alloc-0", code: "no-room-on-better-nodes", reason: "It stays." }];
     const setting = { ...ZONED, on, job, stays, group: { ...SPREAD, Count: on.length } };
-    expect((await listed(setting)).split("\n").slice(1)).toEqual([expect.stringContaining(`${share} far by design`)]);
+    expect((await listed(setting)).split("\n").slice(1)).toEqual([expect.stringContaining(`${share} spread out`)]);
     expect(await explained(setting)).not.toMatch(/worse than|competes|It stays|Note/);
     expect((await explanationOf(setting)).groups[0]?.copies[0]).toMatchObject({
       isOnBestNode: false,
@@ -384,7 +384,7 @@ describe("a group with the spread over the sides", () => {
   ])("is not far by design with too much far, a fault or no spread (case %#)", async (setting) => {
     const text = await explained({ ...ZONED, group: SPREAD, ...setting });
     expect(text).toContain("node-3 is worse than");
-    expect(text).not.toContain("by design");
+    expect(text).not.toMatch(/\d spread out/);
   });
 
   test("keeps the spread in the fix for ranks that do not fit", async () => {
@@ -397,7 +397,7 @@ describe("a group with the spread over the sides", () => {
     const stays = [{ allocationId: "alloc-0", code, reason: "It gained nothing." }];
     for (const form of [explained, listed]) {
       const text = await form({ ...ZONED, on: [3, 1, 2], group: SPREAD, stays });
-      expect(text).toMatch(/^(?!.*by design).*some allocations cannot move|^(?!.*by design).*not now/s);
+      expect(text).toMatch(/^(?!.*\d spread out).*some allocations cannot move|^(?!.*\d spread out).*not now/s);
       expect(text).toContain(": It gained nothing.");
     }
   });
@@ -452,10 +452,19 @@ describe("a gathered group", () => {
   test.each<Setting & { note: RegExp }>([
     { on: [1, 1, 2], note: /in one zone, east.*`hypercore policy render fast --spread`.*IBRL moves/ },
     { on: [2, 2, 2], job: { Meta: {} }, note: /on one client, node-2.*--spread.*`nomad alloc stop alloc-0`/ },
-    { on: [1, 1, 2], job: { Meta: {} }, group: SPREAD, note: /fail with it. A spread places only new.*alloc stop/ },
+    {
+      on: [1, 1, 2],
+      job: { Meta: {} },
+      group: SPREAD,
+      note: /single point of failure. A spread places only new.*alloc stop/,
+    },
     { on: [1, 1, 2], job: { Meta: { ibrl_follow_ranks: "true" } }, note: /alloc stop/ },
-    { on: [1, 1, 2], group: SPREAD, note: /^(?!.*--spread).*fail with it. IBRL moves/s },
-    { on: [1, 1, 2], group: { Spreads: SPREAD.Spreads }, note: /Replace the job's mixed blocks first. IBRL moves/ },
+    { on: [1, 1, 2], group: SPREAD, note: /^(?!.*--spread).*single point of failure. IBRL moves/s },
+    {
+      on: [1, 1, 2],
+      group: { Spreads: SPREAD.Spreads },
+      note: /First replace the job's blocks, which are a mixture of different versions or options. IBRL moves/,
+    },
     { on: [4, 5, 5], far: [], note: /in one zone, north.*the attribute that has your zones.*alloc stop/ },
     { on: [1, 1, 1], job: { Datacenters: ["east"] }, note: /on one client.*over \$\{node.unique.id\}/ },
   ])("gets the note $note", async ({ note, ...setting }) => {
@@ -470,14 +479,14 @@ describe("a gathered group", () => {
     { on: [1, 1, 2], ranks: [1, 1, 6, 6, 5, 1] },
     { on: [1, 1, 1], job: { Type: "batch" } },
   ])("is not reported for %j", async (setting) => {
-    expect(await explained({ ...ZONED, ...setting })).not.toContain("would fail");
+    expect(await explained({ ...ZONED, ...setting })).not.toContain("single point of failure");
   });
 
   test("shares one line of the list with the others, and still follows", async () => {
     const api = await explanationOf({ ...ZONED, on: [1, 1, 2] });
     const shop = await explanationOf({ ...ZONED, on: [2, 2, 2], job: { Meta: {} } });
     expect(jobOverviewText([api, { ...shop, job: "shop" }], PLAIN)).toMatch(
-      /yes\n.*no\n\napi, shop: Note: All .*says what to do\.$/,
+      /yes\n.*no\n\napi, shop: Note: All .*for a fix\.$/,
     );
   });
 });
@@ -497,7 +506,7 @@ describe("a group with outdated blocks", () => {
     const renderCommand = `hypercore policy render fast${flags}`;
     expect(jobDocument(job).groups[0]).toMatchObject({ blocks, renderCommand });
     for (const text of [jobExplanationText(job, PLAIN), jobOverviewText([job], PLAIN)])
-      expect(text).toMatch(new RegExp(`Warning: .*outdated blocks.*output of \`${renderCommand}\`\\.$`));
+      expect(text).toMatch(new RegExp(`Warning: .*are outdated.*output of \`${renderCommand}\`\\.$`));
   });
 
   test("shares one line of the list with the others", async () => {
@@ -637,8 +646,9 @@ describe("a group's checks", () => {
   const Tasks = [{ Name: "main", Services: [{ Name: "metrics", PortLabel: "metrics", Checks: [{}] }] }];
 
   test("leave out services with a port, which one line names", async () => {
-    const linesFor = async (group: object) => (await explained({ on: [1, 1, 2], group })).match(/cannot judge.*/g);
-    expect(await linesFor({ Services, Tasks })).toEqual([expect.stringMatching(/no check: api and admin\.$/)]);
+    const linesFor = async (group: object) =>
+      (await explained({ on: [1, 1, 2], group })).match(/These services have a port.*/g);
+    expect(await linesFor({ Services, Tasks })).toEqual([expect.stringMatching(/become healthy: api and admin\.$/)]);
     expect([await linesFor({ Services }), await linesFor({ Tasks })]).toEqual([null, null]);
   });
 
@@ -675,11 +685,11 @@ describe("jobOverviewText", () => {
       "encode  web    fast    0 of 3         no",
       "",
       "api: It can move after 12:05 UTC.",
-      `blog, docs: Running allocations are not moved. The job's meta lacks ibrl_follow_ranks = "true".`,
+      `blog, docs: Running allocations are not moved. The job's meta does not set ibrl_follow_ranks = "true".`,
       "encode: The best nodes, such as node-1, are ruled out by the job's constraint ${node.class} = worker.",
       expect.stringMatching(/^docs, encode: Note: All allocations run in one zone or on one client/),
       "",
-      "If the ranks do not fit a job, `hypercore cluster explain JOB` prints the commands that fix it.",
+      "If the ranks do not match the nodes that a job may use, `hypercore cluster explain JOB` prints the commands to fix that.",
     ]);
   });
 
@@ -700,6 +710,6 @@ describe("jobOverviewText", () => {
   });
 
   test("says that a token can hide jobs, if there are none", () => {
-    expect(jobOverviewText([], PLAIN)).toMatch(/^No job has the blocks.*NOMAD_TOKEN/);
+    expect(jobOverviewText([], PLAIN)).toMatch(/^No job contains blocks.*NOMAD_TOKEN/);
   });
 });

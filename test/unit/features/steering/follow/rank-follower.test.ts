@@ -471,7 +471,7 @@ describe("RankFollower", () => {
     expect((await model.ledger()).following?.stays).toMatchObject([
       { code: "call-failed", reason: expect.stringContaining(`${call}: permission`) },
     ]);
-    expect(model.log).toEqual(["a job cannot follow its ranks"]);
+    expect(model.log).toEqual(["cannot move a job's allocations to better ranks"]);
     model.failures.clear();
     await pass(4);
     expect(model.calls).toEqual(["stop api-2"]);

@@ -226,7 +226,7 @@ describe("an outward move", () => {
     expect([await after(4.5), await model.stayCodes()]).toEqual(["112222", ["waiting-to-spread"]]);
     expect(await after(3)).toBe("112233");
     expect((await model.ledger()).actions[0]?.reason).toContain(
-      "Too much of its group ran near the target of policy near.",
+      "Too many of its group's allocations ran near the target of policy near.",
     );
     await after(32);
     expect([model.calls.length, (await model.ledger()).following?.attempts]).toEqual([2, []]);

@@ -191,7 +191,7 @@ describe("the measured location of a host", () => {
     const cluster = await started([{ rttUs }], labelled(zones));
     for (const index of lost) cluster.change(index, { lacksSidecar: true, isDown: true });
     await cluster.pass(60);
-    expect(JSON.stringify(cluster.status)).toContain("while the nearest sidecars are gone.");
+    expect(JSON.stringify(cluster.status)).toContain("while the nearest sidecars are down.");
     expect(JSON.stringify(cluster.status)).not.toMatch(/node_meta|Valid zones/);
   });
 
@@ -272,7 +272,7 @@ describe("the list of hosts", () => {
     const cluster = await started([replica, ...Array.from({ length: 9 }, () => replica), { rttUs: IN_B }]);
     expect([await cluster.pass(0), cluster.status.warnings]).toEqual([
       "3311",
-      [expect.stringContaining("Not watched: 3.")],
+      [expect.stringContaining("does not monitor 3 of them.")],
     ]);
   });
 

@@ -58,7 +58,7 @@ describe("MoveTracker with a healthy replacement that does not serve", () => {
     model.warningNodes.add("node-1");
     expect(await stateAfter(4_000)).toBe("failed");
     expect((await model.ledger()).following?.stays[0]?.reason).toContain(
-      `on nomad-1 does not pass its node's check "Disk"`,
+      `on nomad-1 is not passing its node's check "Disk"`,
     );
     expect(stops()).toBe(1);
     model.warningNodes.clear();

@@ -60,7 +60,7 @@ describe("a second primary", () => {
     const writes = cluster.writes;
     expect([await tag([0, 2]), cluster.writes, keeper().targetOf(NAME)]).toEqual(["113333", writes, undefined]);
     expect(status()).toMatchObject({ hasSecondPrimary: true, warnings: [] });
-    expect(status()?.problem).toMatch(/on 2 hosts: node-1, node-3\. .*may still favour the stale one/);
+    expect(status()?.problem).toMatch(/on 2 hosts: node-1, node-3\. .*may still favour the old primary/);
     const ranksForMoves = keeper()
       .current()
       ?.map(({ ranks }) => ranks.get(NAME) ?? "-");
@@ -110,7 +110,7 @@ describe("a second primary", () => {
   test("is accepted by another put, which warns and waits for the new ranks", async () => {
     const { cluster, stored, put, tag, note } = await ranked([0]);
     await tag([0, 2]);
-    expect(await note()).toMatch(/^warning: A second primary had frozen the ranks of near-cache\./);
+    expect(await note()).toMatch(/^warning: The ranks of near-cache were frozen because of a second primary\./);
     const progress: string[] = [];
     const done = awaitRanks({ stored, clock: cluster.time, onProgress: (text) => progress.push(text) }, await put());
     const result = done.then((warnings) => ({ warnings, ranks: cluster.ranks(NAME) }));
@@ -118,7 +118,7 @@ describe("a second primary", () => {
     expect(await result).toEqual({
       ranks: "111133",
       warnings: [
-        'The service "cache" has the tag "master" on 2 hosts: node-1, node-3. Each counts as near.',
+        'The service "cache" has the tag "master" on 2 hosts: node-1, node-3. Nodes close to any of these hosts count as near.',
         expect.stringContaining('The policy accepts several hosts with the tag "master"'),
       ],
     });
@@ -136,7 +136,7 @@ describe("a second primary", () => {
 
 test("a repeated put says that nothing has changed, but only of the same content", async () => {
   const { note, stored } = await ranked([0]);
-  expect(await note()).toBe("Nothing has changed in the policy near-cache, which was already stored.");
+  expect(await note()).toBe("The policy near-cache was already stored, and is unchanged.");
   expect(await note(nearPolicy(NAME, { service: "other" }))).toBeUndefined();
   expect(await repeatedPutNote("near-new", nearPolicy("near-new", { service: "cache" }), stored)).toBeUndefined();
 });

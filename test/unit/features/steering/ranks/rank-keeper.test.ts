@@ -64,13 +64,13 @@ describe("RankKeeper", () => {
     cluster.change(3, { runsDatabase: false });
     await time.pass(SETTLE_MS);
     expect(cluster.ranks("near-db")).toBe("3311");
-    expect(keeper.status()[0]?.problem).toContain('"db", but Consul knows no healthy');
+    expect(keeper.status()[0]?.problem).toContain('"db", but it has no healthy instance in Consul');
   });
 
   test.each<{ warning: string; hosts: HostSpec[] }>([
     { warning: "Each Consul datacenter has its own best nodes", hosts: [CHEAP, DEAR, { consulDatacenter: "dc2" }] },
     { warning: "All healthy nodes tie. Their price is about the same", hosts: [DEAR, DEAR, { lacksSidecar: true }] },
-    { warning: "All healthy nodes tie. None has a price", hosts: [{}, {}] },
+    { warning: "All healthy nodes tie. None of them has a price", hosts: [{}, {}] },
     { warning: "All healthy nodes tie. Only some have a price", hosts: [DEAR, {}, {}] },
     { warning: "No node has a good rank", hosts: [{ usdPerGb: 2 }, { lacksSidecar: true }] },
   ])("warns: $warning", async ({ warning, hosts }) => {
@@ -81,7 +81,9 @@ describe("RankKeeper", () => {
     const { cluster, keeper, time } = await ranked([CHEAP, { usdPerGb: 0.03 }, DEAR], COST);
     cluster.change(0, { isDrained: true });
     await time.pass(30_000);
-    expect(keeper.status()[0]?.warnings).toEqual([expect.stringContaining("No node with the best rank can take work")]);
+    expect(keeper.status()[0]?.warnings).toEqual([
+      expect.stringContaining("No node with the best rank can currently accept work"),
+    ]);
     await time.pass(SETTLE_MS);
     expect(keeper.status()[0]?.warnings).toEqual([]);
   });
@@ -111,7 +113,7 @@ describe("RankKeeper", () => {
     cluster.isViewStale = true;
     await time.pass(SETTLE_MS);
     expect(keeper.current()).toBeUndefined();
-    expect(keeper.status()[0]?.problem).toMatch(/stale/);
+    expect(keeper.status()[0]?.problem).toMatch(/out of date/);
     cluster.isViewStale = false;
     cluster.holdsLock = false;
     await time.pass(SETTLE_MS);

@@ -104,7 +104,7 @@ describe("PlacementReader", () => {
     expect((await setUp({ jobs }, "all").read()).picture?.stays).toEqual([
       {
         labels: ["private"],
-        reason: `Running allocations are not moved. The job's meta lacks ibrl_follow_ranks = "true".`,
+        reason: `Running allocations are not moved. The job's meta does not set ibrl_follow_ranks = "true".`,
       },
     ]);
   });
@@ -128,7 +128,7 @@ describe("PlacementReader", () => {
     ];
     expect((await setUp({ jobs, far: [1, 2] }).read()).picture?.advice).toContainEqual({
       labels: ["api", "cart"],
-      reason: expect.stringMatching(/outdated blocks.*`hypercore policy render near-db --spread --hard`\.$/) as string,
+      reason: expect.stringMatching(/are outdated.*`hypercore policy render near-db --spread --hard`\.$/) as string,
     });
   });
 
@@ -171,7 +171,7 @@ describe("PlacementReader", () => {
   test("quotes nothing from a job file", async () => {
     const group = { Meta: { password: "secret" }, Volumes: { secret: { Type: "host" } } };
     const result = await setUp({ jobs: [{ ...API, group }] }).read();
-    expect(result.picture?.stays[0]?.reason).toContain("`hypercore cluster explain` names it");
+    expect(result.picture?.stays[0]?.reason).toContain("Run `hypercore cluster explain` for details");
     expect(JSON.stringify(result)).not.toContain("secret");
   });
 

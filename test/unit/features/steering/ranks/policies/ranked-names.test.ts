@@ -66,15 +66,15 @@ describe("removePolicy", () => {
     const cluster = twoNodes();
     await cluster.store("cheap", CHEAP_ONLY);
     await expect(remove(cluster, "cheap", { jobs: ["api"] })).rejects.toThrow("used by api (namespace shop)");
-    await expect(remove(cluster, "cheap", { names: ["cheap"] })).rejects.toThrow("--nomad-policies names cheap");
+    await expect(remove(cluster, "cheap", { names: ["cheap"] })).rejects.toThrow("cheap is listed in --nomad-policies");
     await remove(cluster, "cheap");
     expect([...cluster.kv.entries.keys()]).toEqual([expect.stringMatching(/[0-9a-f]{64}$/)]);
     await expect(remove(cluster, "cheap")).rejects.toMatchObject({ code: "not-found" });
   });
 
   test.each([
-    { name: "cheap", entries: ["cheap"], jobs: [], expected: "--nomad-policies names cheap" },
-    { name: "cheap", entries: ["cheap", "*"], jobs: [], expected: "--nomad-policies names cheap" },
+    { name: "cheap", entries: ["cheap"], jobs: [], expected: "cheap is listed in --nomad-policies" },
+    { name: "cheap", entries: ["cheap", "*"], jobs: [], expected: "cheap is listed in --nomad-policies" },
     { name: "cheap", entries: ["cost-optimized", "*"], jobs: [], expected: "removed" },
     { name: "cost-optimized", entries: ["cost-optimized", "*"], jobs: ["api"], expected: "removed" },
     { name: "low-latency", entries: ["cost-optimized", "*"], jobs: ["api"], expected: "used by api" },
