@@ -18,8 +18,7 @@ job "cheapest" {
     value     = "2"
     weight    = -40
   }
-  # Uses faulty (6) and refused (9) nodes last.
-  # Do not remove target "0", although no node has that rank.
+  # Uses faulty (6) and refused (9) nodes last. Do not remove the target "0".
   spread {
     attribute = "${meta.unique.ibrl.rank.cost-optimized}"
     weight    = 1

@@ -104,17 +104,9 @@ function commentedBlocks(policy: string, { count, hard = false, spread = false }
   const spreads: Commented<Spread>[] = spread
     ? [
         ["Puts half to two thirds near the target. The percentages are only weights.", sideSpread(policy)],
-        [
-          'Uses unmeasured (5), faulty (6) and refused (9) nodes last.\n# Do not remove target "0", although no node has that rank.',
-          guard,
-        ],
+        ['Uses unmeasured (5), faulty (6) and refused (9) nodes last. Do not remove "0".', guard],
       ]
-    : [
-        [
-          'Uses faulty (6) and refused (9) nodes last.\n# Do not remove target "0", although no node has that rank.',
-          guard,
-        ],
-      ];
+    : [['Uses faulty (6) and refused (9) nodes last. Do not remove the target "0".', guard]];
   const constraints: Commented<Constraint>[] = hard
     ? [["Rules out the nodes that the policy refuses.", rankConstraint(policy)]]
     : [];

@@ -25,10 +25,10 @@ describe("parseNear", () => {
   });
 
   test.each([
-    ["10.0.3.7", "an address", "HOST.DOMAIN --subnets"],
-    ["10.0.3.7:5432", "an address", "TAG.SERVICE"],
-    ["fd00::7", "an address", "TAG.SERVICE"],
-    ["[fd00::7]:5432", "an address", "TAG.SERVICE"],
+    ["10.0.3.7", "an IP address", "HOST.DOMAIN --subnets"],
+    ["10.0.3.7:5432", "an IP address", "TAG.SERVICE"],
+    ["fd00::7", "an IP address", "TAG.SERVICE"],
+    ["[fd00::7]:5432", "an IP address", "TAG.SERVICE"],
     ["orders.query.consul", "a prepared query", "TAG.SERVICE"],
     ["orders.query.dc2.consul:5432", "a prepared query", "TAG.SERVICE"],
     ["db-1.node.consul", "not SERVICE", "TAG.SERVICE"],
