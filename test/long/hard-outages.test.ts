@@ -183,7 +183,7 @@ independentCase("the following job leaves a far zone that loses packets, with on
   try {
     await expectRanks(/^51166[234]$/);
     note(`zone b has rank 6\n${await explain()}`);
-    expect(await explain()).toMatch(/line\s+between[^]*has\s+lost\s+packets/);
+    expect(await explain()).toMatch(/connection\s+between[^]*has\s+lost\s+packets/);
     await eventually(async () => expect(await layoutOf("following")).toMatch(/^[ac]{6}$/), {
       ...MINUTES,
       timeoutMs: 10 * MINUTE_MS,

@@ -60,7 +60,7 @@ export function findLossyBoundaries(
       !outer.zones.includes(name) &&
       inner.nodes.length * 2 >= members.length;
     if (!isWholeZone || outer.zones.length === 0) return { fault: faultText(finding, nowMs) };
-    const place = `the line between ${labelText("zone", name)} and ${outerText(outer.zones)}`;
+    const place = `the connection between ${labelText("zone", name)} and ${outerText(outer.zones)}`;
     const healthy = outer.zones.filter((one) => outer.zones.some((other) => other !== one && reachWell(one, other)));
     const zone = { name, nodes: new Set([...members, ...inner.nodes]), healthyZones: new Set(healthy) };
     return { fault: faultText(finding, nowMs, place), ...(healthy.length > 0 && { zone }) };

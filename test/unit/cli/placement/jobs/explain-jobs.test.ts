@@ -26,7 +26,7 @@ describe("explainJobs", () => {
     cluster.losesPackets = (a, b) => a.zone !== b.zone;
     const now = jest.spyOn(Date, "now").mockReturnValue(cluster.time.nowMs());
     const warnings = await warningsFor(["balanced"], cluster.resample(0)).finally(() => now.mockRestore());
-    expect(warnings.at(-1)).toMatch(/^The line between zone a and zone b has lost packets since /);
+    expect(warnings.at(-1)).toMatch(/^The connection between zone a and zone b has lost packets since /);
   });
 
   test("advises only to store a policy that is gone, once for all its jobs", async () => {

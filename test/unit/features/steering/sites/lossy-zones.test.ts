@@ -139,9 +139,9 @@ describe("the words for a lossy boundary", () => {
   test.each([
     [
       "aabbcc",
-      /^The line between zone c and the other zones \(a, b\) has lost packets since .* loss\)\. The clients of zone c get rank 6/,
+      /^The connection between zone c and the other zones \(a, b\) has lost packets since .* loss\)\. The clients of zone c get rank 6/,
     ],
-    ["aaacc", /^The line between zone c and zone a has lost packets since .*\. That changes no rank/],
+    ["aaacc", /^The connection between zone c and zone a has lost packets since .*\. That changes no rank/],
   ])("name the datacenters of the cluster %s", async (zones, text) => {
     const { lossyBoundaries } = await viewOf(zones, inDatacenter);
     expect(lossyBoundaries.map(lossyBoundaryWarning)).toEqual([expect.stringMatching(text)]);
@@ -151,7 +151,7 @@ describe("the words for a lossy boundary", () => {
     const { nodes, lossyBoundaries } = await viewOf("aabbcc", labelled);
     const clients = [3, 5, 6].map((n) => ({ id: `node-${n}`, rank: (n === 6 ? 3 : 6) as Rank }));
     expect([...withLossyZones(new Map(), lossyBoundaries, nodes, clients)]).toEqual([
-      ["node-5", expect.stringContaining("the line between zone c and")],
+      ["node-5", expect.stringContaining("the connection between zone c and")],
     ]);
   });
 });
