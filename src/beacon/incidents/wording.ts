@@ -19,7 +19,7 @@ export function conditionWords(condition: NodeCondition, names: string, count = 
     down: {
       now: `${names} ${is} down`,
       past: `${names} was down`,
-      cure: `Start ${names}. If ${count === 1 ? "it is" : "they are"} already running, check the network there.`,
+      cure: `Start ${names}. If ${count === 1 ? "it is" : "they are"} up, check the network there.`,
     },
     "cut-off": {
       now: `${names} ${is} cut off`,

@@ -213,7 +213,7 @@ describe("statusLineOf", () => {
       { nodes: { 2: down("03:04:20", "a", "b", "c"), 3: down("03:06:02", "d", "e") } },
       "node-2 and node-3 are down.",
       "Consul says so, since 03:04:20 and 03:06:02 UTC. The other 3 links are good.",
-      "Start node-2 and node-3. If they are already running, check the network there. " +
+      "Start node-2 and node-3. If they are up, check the network there. " +
         "If one is gone for good, run `hypercore cluster retire NODE`. 5 workloads ran there.",
     ],
     [
@@ -803,8 +803,8 @@ describe("statusHeaderLines", () => {
   test("lists the advice for several faults, each after its fault", () => {
     const inputs = cluster({ nodes: { 5: down("03:04:20") }, faults: all(slow, "1-3", "2-3", "3-4") });
     expect(headerFor(inputs).slice(2)).toEqual([
-      "- node-5 is down. Start node-5. If it is already running, check the network",
-      "  there. If it is gone for good, run `hypercore cluster retire node-5`.",
+      "- node-5 is down. Start node-5. If it is up, check the network there. If it is",
+      "  gone for good, run `hypercore cluster retire node-5`.",
       "- node-3 is slow. Check node-3 too.",
     ]);
     const { advice } = displayedStatusLineOf(clusterHealthOf(inputs), NOW_MS);
