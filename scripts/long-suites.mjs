@@ -253,7 +253,8 @@ export const LONG_SUITES = [
       "Fills the database's zone, and lets a client in the other zone lose packets. Groups with and without " +
       "`--spread` must leave that client without a wasted stop.",
     needs: ["root", "micromamba"],
-    minutes: 15,
+    minutes: 10,
+    gate: true,
     tests: long("full-zone"),
   },
   {

@@ -16,7 +16,7 @@ const NAME = "near-cache";
 async function ranked(primaries: number[], fields: Partial<ServiceFields> = {}) {
   const target = { service: "cache", tag: "master", ...fields };
   const bytes = nearPolicy(NAME, target);
-  const cluster = new RankedCluster([..."aabbcc"].map((zone) => ({ zone, datacenter: zone, runsDatabase: true })));
+  const cluster = new RankedCluster("aabbcc".split("").map((zone) => ({ zone, datacenter: zone, runsDatabase: true })));
   let keeper = cluster.lead("near-*");
   const stored = {
     ...storedRecordsInConsul(cluster.kv),
@@ -127,7 +127,7 @@ describe("a second primary", () => {
 
   test("leaves room for the advice in a notice, however many hosts there are", async () => {
     const { cluster, tag, status } = await ranked([0], { service: "s".repeat(63) });
-    cluster.external = [..."abcdefghij"].map((letter) => ({ node: letter.repeat(60), tags: ["master"] }));
+    cluster.external = "abcdefghij".split("").map((letter) => ({ node: letter.repeat(60), tags: ["master"] }));
     await tag([0]);
     expect(status()?.problem).toContain("on 11 hosts");
     expect(status()?.problem?.length).toBeLessThanOrEqual(MAX_REASON_LENGTH);
