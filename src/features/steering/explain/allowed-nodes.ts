@@ -65,7 +65,7 @@ export function findMismatch(allowed: readonly ClientRank[], ranking: GroupRanki
   );
   const limits = limitsOf(ranking).filter(({ allows }) => !compared.every(allows));
   const ofLimits = limits.flatMap(({ selector }) => selector ?? []);
-  // An allocation of a policy keeps the old selectors unless it gets a new one.
+  // `policy put --like` keeps the original's selectors unless it gets new ones, so the list must not be empty.
   const selectors = pool === ALL_POOLS || ofLimits.length === 0 ? [`node.pool=${pool}`, ...ofLimits] : ofLimits;
   if (!isAcrossPools && new Set(allowed.map((client) => client.pool)).size > 1)
     return { reason: "The job may use all node pools, but the ranks compare nodes only within each pool.", selectors };

@@ -85,7 +85,7 @@ export function crowdingNote(ranking: GroupRanking, context: GatheringContext): 
   );
 }
 
-/** Returns the only side that a group with the spread may use, unless an outage might have taken the other one. */
+/** Returns the side of the group's good clients if they are all on one, unless an outage might explain that. */
 export function onlySide({ group }: GroupRanking, context: GatheringContext): Side | undefined {
   const { allowed, sites } = context;
   const good = allowed.filter(({ rank }) => isGood(rank));

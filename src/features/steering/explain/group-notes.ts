@@ -5,7 +5,7 @@ import { isClearlyWorse, RANK } from "../ranks/rank.js";
 import { alternativesTo, type GroupRanking } from "./allowed-nodes.js";
 import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
 
-/** Returns the notes for a group whose `allowed` clients the ranks do compare. Allocations on `usedIds` could gain by a move. */
+/** Returns the notes for a group that the ranks do steer. `usedIds` has the clients of its allocations that may move. */
 export function rankNotes(allowed: readonly ClientRank[], ranking: GroupRanking, usedIds: readonly string[]): string[] {
   const { job, group, clients, isByDatacenter } = ranking;
   const used = clients.filter(({ id }) => usedIds.includes(id));

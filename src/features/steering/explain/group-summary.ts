@@ -14,7 +14,7 @@ export function shareReasons(remarks: readonly { label: string; reason: string }
   return [...groupByKey(remarks, ({ reason }) => reason)].map(([reason, same]) => ({ labels: labelsOf(same), reason }));
 }
 
-/** The leader's reason for a stay often names the problem or the pause already. */
+/** Returns what blocks the group's moves. A problem or a pause is left out if a reason to stay already contains it. */
 export function obstacleLines(group: GroupExplanation): string[] {
   const reasons = reasonsOf(group);
   const isNew = (line: string) => !reasons.some((reason) => reason.includes(line));

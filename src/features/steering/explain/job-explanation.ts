@@ -41,7 +41,7 @@ export interface GroupExplanation extends GroupFollowing {
   areRanksCurrent: boolean;
   /** Why the best ranks do not mark the best nodes that the group may use. */
   reasonNotSteered: string | null;
-  /** The lines that say how to end that. Each command is indented by two spaces. */
+  /** The lines that say how to fix `reasonNotSteered`. Each command is indented by two spaces. */
   cure: string[];
   /** What a deployment with canaries waits for. No allocation of the group moves until then. */
   deploymentWait: string | null;
@@ -158,7 +158,7 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
   const ownRanks = mismatch && decision && rankAmong(allowed, ranking, standingsOf(decision, inputs.warned), names);
   const balance = balanceOf(ranking);
   const comparison = { ranking, balance, allowed, names, decision, ownRanks, isMismatched: mismatch !== undefined };
-  // A single node leaves nothing to choose.
+  // If the group may use only one node, other ranks would change nothing, so no fix is offered.
   const fixable = allowed.length > 1 ? mismatch : undefined;
   const copies = group.copies.map(({ id, clientId }) => explainAllocation(id, clientId, comparison, inputs));
   const movable = copies.filter(({ isFarByDesign }) => !isFarByDesign);
@@ -238,7 +238,7 @@ function explainAllocation(
   const whyWorseThan = (other: string, isOtherBorrowed: boolean) => {
     if (failedJob !== undefined) return [`allocations of job ${failedJob} failed to start there`];
     if (isLeftOut) return [leftOutText];
-    // A borrower has no values to compare.
+    // A client with a borrowed rank has no measurements to compare yet.
     return own?.isBorrowed ? [] : whyWorse(node, other, isOtherBorrowed ? undefined : decision, warned);
   };
   const stay = stays.find((one) => one.allocationId === allocationId);

@@ -153,7 +153,10 @@ function cached<T>(cache: Map<string, T>, key: string, create: () => T): T {
   return value;
 }
 
-/** Lists the clients that have a rank, the best first. It takes a call for each rank, the loans and the far side. */
+/**
+ * Lists the clients that have a rank, the best first. It makes nine Nomad requests: one for each of the seven ranks,
+ * one for the clients with borrowed ranks, and one for those on the far side.
+ */
 export async function readClientRanks(
   nomad: Pick<NomadSteering, "clientsWithMeta">,
   policy: string,

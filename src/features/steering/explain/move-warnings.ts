@@ -48,13 +48,16 @@ export function uncheckedServices(services: readonly GroupService[]): string[] {
   return [...new Set(services.filter(({ hasPort, hasCheck }) => hasPort && !hasCheck).map(({ name }) => name))];
 }
 
-/** A template of the group itself is a reason to stay, and needs no warning. */
+/** Leaves out the group's own templates, because those already prevent its moves (`restarts-itself`). */
 function otherGroupsOf({ namespace, jobId, document }: MovableJob, name: string): DependentJob {
   const TaskGroups = taskGroups.read(document).filter(({ Name }) => Name !== name);
   return { namespace, jobId, services: servicesThatRestart({ TaskGroups }) };
 }
 
-/** Applies the leader's last check to a healthy group, to find an active instance beside standbys before a failover does. */
+/**
+ * Warns if a healthy group would fail the leader's last check before a stop, as an active instance with standbys does.
+ * Its owner then learns of that before a failover.
+ */
 export function callerWarning(members: readonly (Health & Omit<Sibling, "instances">)[]): string | undefined {
   if (members.some(({ problem }) => problem !== undefined)) return undefined;
   const all = members.map((one) => ({ ...one, instances: one.instances ?? [] }));

@@ -15,7 +15,7 @@ const MAX_VALUES = 32;
 
 /** Rejects with NomadError. */
 export async function propertyLimitWarnings(job: MovableJob, group: MovableGroup, clients: ClientLookup) {
-  // Without any client, the constraint is not the cause.
+  // If the group may use no client at all, `distinct_property` is not what limits it.
   if (clients.allowedIds.length === 0) return [];
   const { count, maxCount = count } = group;
   const inOtherGroups = [...job.groups.values()].reduce((sum, one) => sum + one.count, 0) - count;

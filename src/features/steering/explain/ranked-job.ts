@@ -62,7 +62,7 @@ const groupFields = {
   warnings: optional(array(text)),
   /** Present if the group's callers could not do without one of its allocations. */
   callerWarning: optional(string),
-  /** A sidecar of release 0.10 omits the following fields. The job's values of the first two then apply. */
+  /** A sidecar of release 0.10 omits the following fields. The job's `hasOptedIn` and `crossesDatacenters` then apply. */
   hasOptedIn: optional(boolean),
   crossesDatacenters: optional(boolean),
   usesNomadRegistry: optional(boolean),

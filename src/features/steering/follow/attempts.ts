@@ -1,7 +1,8 @@
 /**
- * Limits how often allocations are stopped without a lasting gain. A move is a miss if Nomad puts the replacement on a node
- * that is no better, which can be chance. A gain does not last if the job spoils its new node's rank. For a move to the other
- * side, its clients count as the better ones. Outward moves have limits of their own. It does no I/O.
+ * Limits how often allocations are stopped without a lasting gain. It does no I/O. A move is a "gain" if Nomad puts the
+ * replacement on a better node, and otherwise a "miss", which can happen by chance. A gain does not last if the job's
+ * own traffic worsens its new node's rank. For a move to the other side, that side's clients count as the better ones.
+ * Moves to the far side have separate limits.
  */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
@@ -134,13 +135,13 @@ function reviewGain(
   const hasMoreChoice = () =>
     isComplete && countBetterClients(goal, group.count, followed) > (streak.betterClients ?? Infinity);
   if (isOld && (hasGained || (streak.misses > 0 && hasMoreChoice()) || (hasShifted && !mayBeSpoiled))) return undefined;
-  // A miss after a failed replacement says nothing about the job's rules. It ends when the client can have its rank back.
-  // Each move of a group of one is an outage, so its moves still count toward their limit.
+  // A miss after a failed replacement does not show that the job's rules are against the move, so it is forgotten when the
+  // client's mark for failed starts expires. A group of one keeps its count of moves, because each is an outage.
   if (streak.hasFailed && ageMs >= MARK_TTL_MS) return group.count === 1 ? withMisses(0) : undefined;
   return withMisses(hasGained || hasShifted ? 0 : streak.misses);
 }
 
-/** Returns the IDs of both clients, if Nomad has answered a stop on a poor client by choosing that one or another poor one. */
+/** If an allocation left a poor client and Nomad placed its replacement on a poor one again, returns both clients' IDs. */
 function poorClientsOfMiss(attempt: FollowAttempt, policy: string, { all, clients }: FollowedJob) {
   const stopped = all.find(({ id }) => id === attempt.allocationId);
   if (stopped === undefined || attempt.rank < RANK.poor || !attempt.streak?.misses) return undefined;
@@ -156,12 +157,15 @@ function wantedSide(group: MovableGroup, rank: number, isOutward: boolean | unde
   return rank < RANK.poor && renderedBlocksOf(group) === "spread" ? "near" : undefined;
 }
 
-/** Clients outside the policy's selectors have the rank for no data, and no side. */
+/** Returns true if a move to the client would reach the goal. That is never so outside the policy's selectors. */
 function meets({ policy, rank, side }: Goal, { ranks, sides }: RankedClient): boolean {
   return side ? sides?.get(policy) === side : (ranks.get(policy) ?? rank) < Math.min(rank, RANK.noData);
 }
 
-/** A client with a borrowed rank counts as better, because landing there says nothing about the job's rules. */
+/**
+ * Counts the allocations that are not on a better client. One with a borrowed rank counts as better, because a
+ * replacement that lands there does not show that the job's rules are against the move.
+ */
 function countShortOf(goal: Goal, { live, clients }: FollowedJob): number {
   const isBorrowed = ({ borrowedPolicies }: RankedClient) =>
     goal.side !== "far" && borrowedPolicies?.includes(goal.policy);
@@ -169,7 +173,10 @@ function countShortOf(goal: Goal, { live, clients }: FollowedJob): number {
   return live.filter(({ group, clientId }) => group === goal.group && !better.has(clientId)).length;
 }
 
-/** Nomad avoids putting a group's allocations together, so each better client helps until there is one for each of them. */
+/**
+ * Counts the better clients, up to the group's size. Nomad avoids putting a group's allocations together, so up to that
+ * number each further client makes a gain more likely.
+ */
 function countBetterClients(goal: Goal, groupSize: number, followed: FollowedJob): number {
   const { job, clients, allRanked } = followed;
   const [ranked] = allRanked;
@@ -177,7 +184,7 @@ function countBetterClients(goal: Goal, groupSize: number, followed: FollowedJob
   return ranked ? Math.min(countReachable(ranked, job, better, { outsiders: new Set() }), groupSize) : 0;
 }
 
-/** After a failover, neither a miss nor the end of a gain says anything about the job. */
+/** Returns true after a failover, which changes the ranks. A miss or a lost gain is then not the job's fault. */
 function hasServiceMoved({ serviceId }: Streak, now: TargetState | undefined): boolean {
   return now !== undefined && now.id !== serviceId;
 }

@@ -14,7 +14,7 @@ import type { RankedAllocation } from "./follow-rules.js";
 const MAX_RECORDS = 200;
 const MAX_WAITING = 1_000;
 
-/** An allocation whose node turns poor has a new reason to move. */
+/** The key changes when the node's rank becomes poor, so that this new reason to move gets a new record. */
 function keyOf({ allocation, rank }: RankedAllocation): string {
   return `${allocation.id}${rank >= RANK.poor ? "/poor" : ""}`;
 }

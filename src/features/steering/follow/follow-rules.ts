@@ -104,7 +104,7 @@ export function followingAllocations(
   return allRanked.sort((a, b) => b.rank - a.rank);
 }
 
-/** Returns the clients that take work, are clearly better, and are a reason to stop the allocation. */
+/** Returns the schedulable clients whose ranks are better by enough to justify stopping the allocation. */
 export function betterClients(
   ranked: RankedAllocation,
   job: MovableJob,
@@ -194,7 +194,8 @@ export function targetsOf(
     ranked.client.sides?.get(ranked.policy) === "far" && sides?.get(ranked.policy) === "near";
   const targets = preferred.clients
     .filter(({ id }) => !ranked.group.hasDistinctHosts || countOn(id) === 0)
-    // The runner-up exists so that a lone best node does not get all allocations. A spread over the sides ensures that already.
+    // Rank 2 exists so that a single best node does not get all allocations. An allocation therefore leaves it only for a
+    // node with fewer of the group, or for the near side if a spread already keeps the group apart.
     .filter(
       (one) =>
         ranked.rank !== RANK.runnerUp ||

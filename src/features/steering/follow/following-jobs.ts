@@ -33,7 +33,7 @@ export class FollowingJobs {
     return this.names;
   }
 
-  /** The job can be as old as the list, but is not older than its `allocations`. */
+  /** Returns the cached job, or reads it again if one of the live `allocations` has a newer version. */
   async get(name: JobName, allocations: readonly GroupAllocation[], signal: AbortSignal): Promise<MovableJob> {
     const known = this.#jobs.get(jobKey(name));
     const isCurrent = known && allocations.every(({ isLive, jobVersion }) => !isLive || jobVersion <= known.version);

@@ -116,7 +116,7 @@ export class RankFollower implements MoveSearch {
   /** Pauses all waits until the next search, because the time in which the ranks were not observed must not count. */
   pauseWaits(): void {
     this.#waits.pauseAll();
-    // Another leader can have seen replacements fail meanwhile.
+    // The limit starts again at its minimum, because replacements may have failed under another leader meanwhile.
     this.limit.reset();
   }
 
@@ -158,10 +158,10 @@ export class RankFollower implements MoveSearch {
       hasTurn: (name) => hasTurn(name, moves, this.limit.value, this.deps.clock.nowMs()),
       goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
     });
-    // The replacements of this failover say nothing about those of the next one.
+    // All moves have ended. Their success does not predict that of the next failover's moves, so the limit starts again.
     if (step === undefined && replacing.length === 0) this.limit.reset();
     const nowMs = this.deps.clock.nowMs();
-    // Allocations that are far by design stay for ever, and must not crowd out the other reasons.
+    // Well-placed allocations stay for ever, so they go last, and cannot push other reasons out of the limited list.
     const stays = this.stays()
       .sort((a, b) => Number(isWellPlaced(a.reason)) - Number(isWellPlaced(b.reason)))
       .concat(this.#staysOf({ isDryRun: true }))
@@ -269,7 +269,7 @@ export class RankFollower implements MoveSearch {
     return safe.stay === undefined ? { targets, ...safe } : safe;
   }
 
-  /** Returns a reason that holds however long the allocation has waited. */
+  /** Returns a reason to stay that applies regardless of how long the allocation has waited. */
   #reasonToHold(
     ranked: RankedAllocation,
     targets: readonly string[],
@@ -376,7 +376,8 @@ function proposedStop(
   { allocation, group, isOnFaultyNode }: RankedAllocation,
   avoided: ReadonlySet<string>,
 ): ProposedStop {
-  // Ranks gather allocations on few nodes. Two of three on one node could never leave it if they did not count each other.
+  // Other allocations on the same node may count as healthy. Otherwise, if two of three ran on a bad node, neither could
+  // ever leave it.
   const otherAvoided = new Set([...avoided].filter((id) => id !== allocation.clientId));
   return { allocation, isOnFaultyNode, avoided: otherAvoided, minHealthyOthers: minHealthyOthers(group) };
 }

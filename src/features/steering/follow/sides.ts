@@ -17,7 +17,7 @@ export interface Split {
   isMostlyNear: boolean;
 }
 
-/** The gap between these limits ensures that a move in one direction never calls for one in the other. */
+/** The largest share of a group on each side. The gap between the limits keeps allocations from moving back and forth. */
 const MAX_SHARE = { near: 0.75, far: 0.5 };
 
 /** The targets of each spread that `policy render` prints, or has printed. Any other spread is one of the job's own rules. */

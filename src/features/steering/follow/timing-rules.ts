@@ -13,15 +13,15 @@ export interface FollowDelays {
   usualMs: number;
   afterFailoverMs: number;
   /**
-   * Nothing follows a flapping target until that has rested, and a DNS name's settling counts as waiting. An explicit
-   * --nomad-follow-after turns both off.
+   * True if moves wait until a flapping target is stable, and the time that a DNS name took to settle counts toward the
+   * delay. It is false with an explicit --nomad-follow-after.
    */
   awaitsRest: boolean;
 }
 
 export type PastMoves = Pick<Ledger, "replacing" | "lastFailure">;
 
-/** With the minute for which a changed rank is held, a bad node is left about as soon as by --nomad-eligibility. */
+/** Together with the ranks' hold-down of one minute, this matches the two minutes of --nomad-eligibility. */
 const MAX_WAIT_ON_FAULTY_NODE_MS = 60_000;
 const PAUSE_AFTER_FAILURE_MS = 300_000;
 /** A DNS name has pointed to its new zone for this long when the leader accepts the failover. */
@@ -46,8 +46,9 @@ export function reasonToWait(wait: Wait, forMs: number, monoMs: number): StayRea
 }
 
 /**
- * Returns the targets that have been healthy for long enough, once the group's surplus has lasted for the usual wait. The
- * group's `waits` count as one, so that a newer allocation on the most crowded client is not passed over.
+ * Returns the far clients that have been healthy for long enough, once the group has had too many near allocations for
+ * the usual delay. All `waits` of the group share one start, so that a newer allocation on the most crowded client can
+ * go first.
  */
 export function awaitFarTargets(
   waits: readonly Since[],
@@ -97,7 +98,8 @@ export function reasonToAwaitReplacements(
 ): StayReason | undefined {
   const { replacing = [] } = moves;
   const { isOnFaultyNode } = ranked;
-  // A group of one has no other allocation to fall back on. Only a faulty node lets it overtake the larger groups.
+  // A group of one is down during its move, so it waits for all earlier replacements. On a faulty node, it waits only for
+  // those that have failed or belong to another group of one.
   const awaited = replacing.find((move) => !isOnFaultyNode || move.isSingle === true || move.hasFailed === true);
   if (isSingle(ranked) && awaited !== undefined) return { code: "other-replacement", jobId: awaited.jobId };
   if (isOnFaultyNode) return undefined;
@@ -112,8 +114,8 @@ export function pauseAfterFailure({ lastFailure }: PastMoves, nowMs: number): St
 }
 
 /**
- * A job must wait for its own replacement, and for a place among the groups that recover side by side. A failed move for
- * a better rank takes no place, so that it keeps no job on a faulty node.
+ * Returns true if the job awaits no replacement of its own, and fewer than `limit` other moves await theirs. A failed
+ * move off a healthy node does not count toward the limit, so that it cannot keep another job on a faulty node.
  */
 export function hasTurn(name: JobName, { replacing = [] }: PastMoves, limit: number, nowMs: number): boolean {
   const takesPlace = (move: AllocationMove) =>

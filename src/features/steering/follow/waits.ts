@@ -36,7 +36,7 @@ export interface Since {
   sinceMs: number;
 }
 
-/** Each pause shifts the beginning of a wait. */
+/** One allocation's countdown to its move. After a pause, its start is moved forward by the pause's length. */
 export interface Wait extends Since {
   readonly ranked: RankedAllocation;
   readonly targetId: string | undefined;
@@ -59,7 +59,10 @@ export class Waits {
     return this.#byJob.get(jobKey(name)) ?? [];
   }
 
-  /** An allocation with a wait in each direction gets the reason that holds up a move. */
+  /**
+   * Returns one reason for each allocation. If it waits both for a better rank and to spread out, the reason that
+   * blocks a move wins.
+   */
   stays(name: JobName): Stay[] {
     const stays = this.of(name).map(({ ranked, state, reason }): Stay => ({
       namespace: name.namespace,
@@ -118,7 +121,7 @@ export class Waits {
     return { ranked, targetId, state: { name: "counting" }, reason: { code: "queued" }, ...beginning };
   }
 
-  /** A poor rank is known without the target. */
+  /** A wait on a poor node continues while the target is unknown, because that rank does not depend on the target. */
   #resumeIfKnown(wait: Wait): void {
     const isKnown = !this.#isTargetUnknown(wait) || wait.ranked.rank === RANK.poor;
     this.#enter(wait, isKnown ? "counting" : "ranks-unknown");

@@ -58,9 +58,9 @@ export class HealthReader {
     const declared = [rules, ...expectedTasks(allocation, rules)].flatMap(({ services }) => services);
     const { instances, failure, gap } = await this.#readRegistry(allocation, declared, reading);
     return {
-      // A move ends when its replacement is only settling, so that state must not hide a failing check.
+      // `task-settling` is good enough to end a move, so a failing check or a missing service takes precedence over it.
       problem: inTasks?.code === "task-settling" ? (failure ?? gap ?? inTasks) : (inTasks ?? failure ?? gap),
-      // Nomad deregisters the services of a task that is down, which explains the gap.
+      // If a task is down, missing services are expected, because Nomad deregisters them. The list is then complete.
       instances: gap === undefined || inTasks?.code === "task-down" ? instances : undefined,
     };
   }

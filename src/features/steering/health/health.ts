@@ -9,7 +9,7 @@ export type HealthProblem =
   | { code: "other-version" }
   /** The task has crashed, or `check_restart` has ended it. */
   | { code: "task-down" | "task-restarted"; task: string }
-  /** The same two phases of a restart that is not a failure, such as one for a template. */
+  /** A task is restarting or has just restarted, but not because of a failure. A changed template is a typical cause. */
   | { code: "task-restarting" | "task-settling"; task: string }
   | { code: "check-failing"; check: string }
   /** Nomad's registry lacks a service, as during the `shutdown_delay` before a restart. */

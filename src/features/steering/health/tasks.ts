@@ -40,7 +40,7 @@ function judgeTask(
   if (state !== "running" && restarts === 0) return { code: "starting" };
   // After the signal, a task still counts as running during its `shutdown_delay` and its `kill_timeout`.
   const pendingSignal = state === "running" ? signalOfLastRun(events) : undefined;
-  // A script often needs several tries until the main task listens.
+  // The restart of a one-off script is harmless, because it often needs several tries until the main task listens.
   const isScript = mayFinish && services.length === 0;
   const isHarmless = isScript || isOrdered(pendingSignal ?? signalOfLastRestart(events));
   if (state !== "running" || pendingSignal !== undefined)

@@ -25,7 +25,7 @@ export function createHandshakes({ agents, runtime, self, settings, watch }: Cor
         ? { result: "refused" }
         : testTcpPort(endpoint, { signal, source: consulHealth.bindAddress }),
   });
-  // The core reports a token that may not read KV.
+  // A token that may not read KV is ignored here, because the sidecar's core already reports it.
   const follow = (signal: AbortSignal) => undefinedOnError("permission", handshaker.followList(signal));
   return {
     loops: {

@@ -16,7 +16,7 @@ const SUSPICIOUS_FOR_MS = 60_000;
 
 export class HandshakeWindow {
   #window: readonly Handshake[] = [];
-  /** The handshakes since the last answer. They count as loss only if they end before they are an outage. */
+  /** The handshakes since the last answer. They count as loss if an answer follows soon, and otherwise as an outage. */
   #unanswered: readonly Handshake[] = [];
   #lossSinceMs: number | undefined;
 
@@ -71,14 +71,18 @@ export class HandshakeWindow {
     if (firstUnanswered && this.#isSilent) return { sinceMs: firstUnanswered.atMs, lossRatio: 1 };
     const sinceMs = this.#lossSinceMs;
     if (sinceMs === undefined) return undefined;
-    // The whole window would understate a new loss, which would then outgrow a silence that is sized by it.
+    // The ratio covers only the time since the loss began. Over the whole window it would start too low and keep rising,
+    // and so exceed the limit of a silence that an operator has created from the first figure.
     const since = this.#window.slice(this.#window.findIndex((one) => isLost(one) && one.atMs >= sinceMs) + 1);
     const lossRatio = Math.min(MAX_LOSS_RATIO, since.filter(isLost).length / since.length);
     return { sinceMs, lossRatio };
   }
 }
 
-/** A stray loss long before the others does not date the fault. The last two always remain, for the first figure. */
+/**
+ * Returns when the loss began, ignoring an isolated loss long before the others. The last two lost handshakes are never
+ * the start, so that the first loss ratio has some data.
+ */
 function onsetMs(lost: readonly Handshake[]): number | undefined {
   const timesMs = lost.slice(0, -2).map(({ atMs }) => atMs);
   return timesMs.findLast((atMs, i) => atMs - (timesMs[i - 1] ?? -Infinity) > SUSPICIOUS_FOR_MS);

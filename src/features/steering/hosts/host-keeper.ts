@@ -19,7 +19,7 @@ import { chooseMeasurers, type MeasuringView } from "./measurers.js";
 
 /** Consul can call a starved agent failed for a moment. */
 const DOWN_AFTER_MS = 30_000;
-/** The times without an instance after which a host is no longer tested, and loses its location. */
+/** How long a host can be without an instance until its tests pause, and until its location is dropped. */
 const UNUSED_MS = { paused: 25_000, dropped: 600_000 };
 const RENEW_AFTER_MS = 3_600_000;
 
@@ -148,7 +148,7 @@ export class HostKeeper {
       host.isInMaintenance = unusable === "maintenance" && (isFirst || host.isInMaintenance !== false);
       host.usedAtMs = atMs;
       if (selected.has(nodeId)) host.selectedAtMs = atMs;
-      // A sample of the hosts would make only their zones count as near.
+      // If only some of the hosts were located, only their zones would count as near. So none is located.
       const isSample = selected.size > MAX_HOSTS_PER_SERVICE && host.measurement.state !== "unlisted";
       return { ...instance, measurement: isSample ? { state: "failed", reason: "too-many" } : host.measurement };
     });

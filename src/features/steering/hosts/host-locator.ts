@@ -46,7 +46,7 @@ export class HostLocator {
       const isUnreached = gap !== undefined && gap.hasReported && gap.measurers.length > 0;
       return { state: "failed", reason: isUnreached ? "unreached" : "no-measurer", zone: gap?.zone };
     }
-    // The successors of replaced measurers are as near as those were.
+    // A new site is accepted only if it is as near as the lost one, as it is if the measurers were merely replaced.
     if (nearest.minUs > (this.location?.rttUs ?? Infinity) + CLEAR_LEAD_US / 2)
       return { state: "failed", reason: "site-gone" };
     this.location = undefined;
@@ -71,7 +71,7 @@ export class HostLocator {
     const { isClear } = settled;
     const rttUs = before !== undefined && site === home ? steadyRttUs(site, before.rttUs) : site.minUs;
     this.location = { near: site.measurers.length > 0 ? site.measurers : (before?.near ?? []), rttUs, isClear };
-    // A smaller twin can be a node that is really slow. Of two halves, neither is known to be the slow one.
+    // Twin sites of the same size are joined. A smaller twin is left out, because it can be a node that is really slow.
     const halves = distances.filter(
       (one) => one === site || (areTwins(one, site) && one.nodes.length === site.nodes.length),
     );
@@ -99,13 +99,16 @@ function areTwins(a: Distance, b: Distance): boolean {
   return a.zone === b.zone && Math.abs(a.minUs - b.minUs) < CLEAR_LEAD_US;
 }
 
-/** Twins must not cost each other the lead. */
+/** Keeps one of each set of twin sites. Otherwise they would tie, and their zone would never have a clear lead. */
 function withoutTwins(nearestFirst: readonly Distance[], home: Distance): Distance[] {
   const homeFirst = nearestFirst.toSorted((a, b) => Number(b === home) - Number(a === home));
   return homeFirst.filter((one, index) => !homeFirst.slice(0, index).some((other) => areTwins(one, other)));
 }
 
-/** Each change of the figure costs a write. The minimum of a short window tends to be too high. */
+/**
+ * Applies a deadband to the round trip, because each change costs a write to Consul. An increase counts only from a
+ * full window, because the minimum of a few samples tends to be too high.
+ */
 function steadyRttUs({ minUs, hasFullWindow }: Distance, storedUs: number): number {
   const isReliable = minUs < storedUs || (hasFullWindow && minUs < Infinity);
   return isReliable && Math.abs(minUs - storedUs) > Math.max(CLEAR_LEAD_US, RTT_DEADBAND_SHARE * storedUs)

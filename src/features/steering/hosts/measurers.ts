@@ -6,7 +6,7 @@ import type { Sites } from "../sites/site-latencies.js";
 
 const PER_SITE = 2;
 const MAX_SITES = MAX_MEASURERS / PER_SITE;
-/** Enough for two witnesses even if one or two have a fault of their own. */
+/** Enough that two measurers can confirm a host's fault, even if one or two others have a fault of their own. */
 const MIN_MEASURERS = 4;
 
 export interface MeasuringView {
@@ -20,7 +20,10 @@ export interface MeasuredSite {
   /** The site's nodes that are in service. */
   nodes: readonly string[];
   measurers: readonly string[];
-  /** True for a single node apart from the rest of its zone, as a slow one is. No location waits for it. */
+  /**
+   * True for a single node that is apart from the rest of its zone, such as a slow one. Hosts are located without
+   * waiting for it.
+   */
   isStray: boolean;
 }
 

@@ -38,7 +38,7 @@ export function reasonToStay(
   const counted = others.filter(({ clientId }) => !avoided.has(clientId));
   if (counted.length < minHealthyOthers) return { code: "too-few-healthy", needed: minHealthyOthers };
   if (healthOf === undefined) return undefined;
-  // In a group of one, only the allocation's own health shows that its replacement can be judged.
+  // Without siblings, the allocation itself must be healthy. That shows that its replacement's health can be read too.
   for (const one of others.length === 0 ? members : counted) {
     const reason = unhealthy(one, healthOf);
     if (reason !== undefined && !sharesFault(one, stop, healthOf)) return reason;
@@ -53,7 +53,10 @@ function unhealthy(allocation: GroupAllocation, healthOf: HealthOf): StayReason 
   return { code, allocationId: allocation.id, node: allocation.clientName, problem };
 }
 
-/** A healthy sibling need not serve, because `on_update` can excuse a check for which callers avoid that sibling. */
+/**
+ * Returns a reason if the stop would harm the group's callers. A sibling can be healthy for Nomad and still get no
+ * requests, because `on_update` can make Nomad ignore a failing check.
+ */
 function harmToCallers(
   { allocation, isOnFaultyNode }: ProposedStop,
   counted: readonly GroupAllocation[],
@@ -68,7 +71,8 @@ function harmToCallers(
   const others = siblings.map(({ instances }) => instances);
   if (own !== undefined)
     return lackOfStandIns(own, siblings) ?? (isOnFaultyNode ? undefined : outageOf([own, ...others]));
-  // A bad network often hides the allocation's own state. It can still leave if nothing could serve better than its siblings.
+  // A bad network often makes the allocation's own checks unreadable. It may still leave if all checks of its siblings
+  // pass.
   const areFlawless = others.every((all) => all.length > 0 && all.every(({ level }) => level === LEVEL.passing));
   return others.length > 0 && areFlawless ? undefined : unhealthy(allocation, healthOf);
 }

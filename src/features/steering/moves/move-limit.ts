@@ -5,9 +5,9 @@
 import type { StoredMove } from "../ledger.js";
 import { isOverdue } from "./move-progress.js";
 
-/** If no replacement gets healthy, this many groups lose an allocation for a better rank in each hour. */
+/** The initial limit. If no replacement becomes healthy, moves cost this many groups an allocation each hour. */
 const MIN_LIMIT = 5;
-/** If starts begin to hang after many have succeeded, at most this many groups lose one, and at most a tenth of the jobs. */
+/** The highest limit, which bounds the harm if starts suddenly hang. The limit also stays within a tenth of the jobs. */
 const MAX_LIMIT = 20;
 const JOBS_PER_MOVE = 10;
 

@@ -42,7 +42,7 @@ export class MoveTracker {
 
   /** Returns true if a replacement serves or none is needed, however long ago the stop was. Rejects with NomadError. */
   async isReplaced(stopped: Omit<StoredMove, "atMs" | "isStopped">, signal: AbortSignal): Promise<boolean> {
-    // A move that has just begun cannot end by a deadline.
+    // The move is dated now, so that it cannot count as over merely because its deadline has passed.
     const phase = await this.#readPhase({ ...stopped, isStopped: true, atMs: this.deps.clock.nowMs() }, signal);
     return phase === "over" || phase === "served";
   }

@@ -45,7 +45,7 @@ export class Mover {
         { job: parts.lastFailure.jobId },
         "a replacement has failed: pausing moves for a better rank",
       );
-    // Each step of a move toward a better rank brings the next job's turn closer.
+    // The next job's move waits for this one, so the next round starts early.
     if (round.ledger.move?.kind === "rank") round.confirmSoon();
     if (move !== undefined && stop !== undefined) await this.#stop(move, stop.readAtMs, round);
     return true;
@@ -88,7 +88,7 @@ export class Mover {
     };
   }
 
-  /** If the stop does not happen, the recorded move ends like one whose call was lost. */
+  /** If the stop is skipped or fails, the move stays in the ledger until it times out, as after a lost call to Nomad. */
   async #stop(move: AllocationMove, readAtMs: number, round: Round): Promise<void> {
     const { nomad, follower, pause, clock, logger } = this.deps;
     if (!(await pause.allowsMoves(round.signal))) return;

@@ -4,7 +4,10 @@ import { findRankStatus, type RankStatus } from "../ranks/rank-status.js";
 import { MAX_REASON_LENGTH, seenNow, type StoredNotices } from "./stored-notices.js";
 
 const WAIT_MS = 600_000;
-/** This outlasts the overlap of a switchover. It has its own start, because the target can have been missing before. */
+/**
+ * The delay of the notice about a second primary, which is longer than two primaries overlap in a planned switchover.
+ * It counts from the second primary's appearance, because the ranks may have been frozen earlier for another reason.
+ */
 const SECOND_PRIMARY_WAIT_MS = 120_000;
 
 type FrozenRanks = Pick<StoredNotices, "frozenRanks" | "provenPolicies">;

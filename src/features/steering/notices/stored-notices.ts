@@ -88,7 +88,7 @@ function summarize<Entry extends Timing & { reason?: string; secondPrimarySinceM
   entries: readonly Entry[],
   nameOf: (entry: Entry) => string,
 ): SignedNotice[] {
-  // A notice has room for one reason, and a second primary endangers data.
+  // A notice can state only one reason. A second primary comes first, because it endangers data.
   const urgency = (entry: Entry) => Number(entry.secondPrimarySinceMs !== undefined);
   const due = entries.filter(({ isDue }) => isDue).sort((a, b) => urgency(b) - urgency(a) || a.sinceMs - b.sinceMs);
   const [oldest] = due;

@@ -57,7 +57,7 @@ function rankOfBand(better: number, size: number, wanted: number, isNearBest: bo
   return isNearBest || better === 1 || better + size <= wanted ? RANK.runnerUp : RANK.next;
 }
 
-/** A drained client does not set the top of a band, because the best band would then have no place for work. */
+/** Returns the size of the best band in `sorted`. Its top is a schedulable client, so that the band can take work. */
 function firstBandLength(sorted: readonly Contender[], bestPpm: number, tolerancePpm: number): number {
   const top = sorted.find(({ isSchedulable }) => isSchedulable);
   if (top === undefined) return sorted.length;
@@ -69,7 +69,7 @@ function firstBandLength(sorted: readonly Contender[], bestPpm: number, toleranc
     const wasMember = rank !== undefined && rank <= worstKeptRank && rank === (top.rank ?? rank);
     return top.scorePpm - scorePpm < widthPpm * (wasMember ? LEAVE_BAND_WIDTHS : 1);
   };
-  // Every client that scores as high as a member is a member too, whatever its past.
+  // Hysteresis must not invert the order, so each client that scores at least as high as a member joins the band.
   const lowestPpm = (sorted.findLast(isMember) ?? top).scorePpm;
   return sorted.filter(({ scorePpm }) => scorePpm >= lowestPpm).length;
 }

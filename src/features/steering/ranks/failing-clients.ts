@@ -19,7 +19,7 @@ export interface FailingClientsDeps {
 
 interface Mark {
   atMonoMs: number;
-  /** The status names this job, which is one of those in the evidence. */
+  /** The job that the leader's status reports for this mark. It is one of those in `evidence`. */
   jobId: string;
   clientName: string;
   evidence: readonly FailedAllocation[];

@@ -28,7 +28,7 @@ interface HeldSide {
 export interface RankRound {
   clients: readonly RankedClient[];
   monoMs: number;
-  /** Allocations fail to start on the clients with these IDs. That is no noise, so the ranks that it changes are not held. */
+  /** The IDs of the clients on which allocations fail to start. The resulting changes of rank skip the hold-down. */
   failing: ReadonlySet<string>;
   /** Returns what each borrower gets, given the standings of the other clients. */
   lend: (standingOf: (client: RankedClient) => Standing) => ReadonlyMap<string, Borrowed>;
@@ -108,7 +108,7 @@ export class HeldRanks {
       for (const { id, rank } of contenders) {
         const next = borrowed.get(id)?.rank ?? (computed.get(id) as Rank);
         const skipsHoldDown = hasNewBest || ((isFailover || hasNewFailing) && isGood(rank));
-        // A zone that the target has left for its loss must not keep the best rank.
+        // If the target has failed over because its zone loses packets, that zone must lose the best rank at once.
         const isDue = skipsHoldDown && (isGood(next) || failing.has(id) || lossyIds.has(id));
         const held = isDue ? { rank: next } : this.#hold(id, rank, next, monoMs);
         updated.set(id, { ...held, withoutBorrowers: withoutBorrowers?.get(id) });
@@ -119,7 +119,7 @@ export class HeldRanks {
       if (farNodes === undefined || !isGood(rank)) return { side: undefined };
       const { lender = client, side: lent } = borrowed.get(client.id) ?? {};
       const side = lent ?? (farNodes.has(lender.node ?? "") ? "far" : "near");
-      // A node without data would pass for a near one.
+      // A node without a good rank keeps its last side, because missing data would make it look near.
       if (!isGood(next)) return { side: this.#lastSide(client), wrongSinceMs: monoMs };
       const hasNewRank = rank !== this.#lastRank(client, borrowed.has(client.id));
       return isFailover || hasNewRank ? { side } : this.#holdSide(client, side, monoMs);
@@ -188,8 +188,8 @@ export class HeldRanks {
   }
 
   /**
-   * Returns the rank from which the hold-down starts. A borrowed rank is not held past its loan, because it would then pass
-   * for a measured one. Nor does it return once Nomad shows a rank that is not good.
+   * Returns the rank from which the hold-down starts. A borrowed rank is dropped when its loan ends, because it would
+   * then look like a measured one. It is also dropped once Nomad shows a rank that is not good.
    */
   #lastRank({ id, ranks, loanEndsAtMs }: RankedClient, mayKeepBorrowed: boolean): Rank | undefined {
     const shown = ranks.get(this.policy);

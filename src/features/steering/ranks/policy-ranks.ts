@@ -69,8 +69,8 @@ export class PolicyRanks {
   }
 
   /**
-   * Returns the client's rank if a move may rely on it. A loan is never the reason for a stop, so a borrower has no data
-   * here, and pushes no other client down.
+   * Returns the client's rank if a move may rely on it. A borrowed rank must never cause a stop. So a borrower gets the
+   * rank for no data, and the other clients are ranked no worse than they would be without the borrowers.
    */
   rankForMoves(client: RankedClient): Rank | undefined {
     if (client.loanEndsAtMs !== undefined) return RANK.noData;
@@ -78,7 +78,7 @@ export class PolicyRanks {
     return rank && (Math.min(rank, this.held.rankWithoutBorrowers(client.id) ?? rank) as Rank);
   }
 
-  /** Neither a borrowed side nor a frozen one is a reason for a stop. */
+  /** Returns the client's side if a move may rely on it, which excludes a borrowed or a frozen one. */
   sideForMoves(client: RankedClient): Side | undefined {
     return this.#isTargetMissing || client.loanEndsAtMs !== undefined ? undefined : this.held.confirmedSide(client);
   }
@@ -121,7 +121,7 @@ export class PolicyRanks {
     const round: RankRound = { clients, monoMs: atMs, failing, lend: (standingOf) => lend(lending, standingOf) };
     this.#isTargetMissing = missing.length > 0 || primaries.problems.length > 0;
     if (this.#isTargetMissing) {
-      // The other terms alone would rank the nodes, and jobs would follow them away from the target.
+      // The ranks are frozen. Without the target, the policy's other terms would decide, and could lead jobs away from it.
       held.keep(round, warned);
       if (primaries.problems.length > 0)
         return { ...status, hasSecondPrimary: true, problem: primaries.problems.join(" "), warnings: [] };
@@ -136,7 +136,7 @@ export class PolicyRanks {
     }
     const services = servicesOf(targets);
     const decision = await decideForRanks({ nodes, policies, services, sites, nowMs, ...(among && { among }) });
-    // Only the registry can tell of a failover. A place also changes with what the sidecars measure.
+    // Failovers are detected from the registered instances. Their locations would also change with the measurements.
     const isFailover = this.history.moves.observe(instances, atMs, nowMs);
     this.#dnsName = dnsNameOf(instances);
     held.update(round, standingsOf(decision, warned), isFailover);

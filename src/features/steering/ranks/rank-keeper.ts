@@ -240,7 +240,7 @@ export class RankKeeper {
     if (metadata.isPoolShared(clients)) warnings.push(SHARED_POOL_WARNING);
     const error = admitted.map(({ client }) => metadata.writeErrorOf(client.id)).find(Boolean);
     if (error === undefined) return { warnings };
-    // A leader that only removes keys has no policy's status to report the error in.
+    // If the leader only removes keys, there is no policy status that could report the error, so the round fails.
     if (names.length === 0) throw error;
     // One unreachable client must not hold up the ranks of the others, but a missing permission concerns all.
     if (error.code === "permission") return { problem: error.message, warnings };
@@ -307,7 +307,7 @@ export class RankKeeper {
       const side = held.sideOf(client.id);
       if (side !== client.sides?.get(policy)) meta[sideKey(policy)] = side ?? null;
     }
-    // The mark comes and goes in the same write as the ranks that it describes.
+    // The loan's mark is added and removed in the same write as the ranks that it describes.
     const hasRanks = this.#ranks.size > 0 || [...client.ranks.keys()].some((policy) => !retired.includes(policy));
     const loan = hasRanks ? view.loans.get(client.id) : undefined;
     if (loan?.endsAtMs !== client.loanEndsAtMs) meta[LOAN_KEY] = loan ? loanMark(loan.endsAtMs) : null;

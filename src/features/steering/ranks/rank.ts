@@ -43,9 +43,12 @@ export interface RankedClient {
   sides?: ReadonlyMap<string, Side>;
   /** Present while Nomad shows that the ranks are borrowed. */
   loanEndsAtMs?: number | undefined;
-  /** The policies by which the client has borrowed a good rank. Only moves get these, together with rank 5 in `ranks`. */
+  /**
+   * The policies by which the client has borrowed a good rank. Set only in the view for moves, whose `ranks` has 5 for
+   * them.
+   */
   borrowedPolicies?: readonly string[];
-  /** Those of `sides` that the last round computed again from the client's own measurements. Only moves get these. */
+  /** The `sides` that the last round confirmed from the client's own measurements. Set only in the view for moves. */
   confirmedSides?: ReadonlyMap<string, Side>;
 }
 

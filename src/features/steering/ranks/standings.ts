@@ -1,4 +1,7 @@
-/** Applies a policy to the nodes for all jobs at once, and says of each node how it stands. It does no I/O. */
+/**
+ * Applies a policy to the nodes for all jobs at once, and returns each node's standing: its state and score. It does no
+ * I/O.
+ */
 import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
 import { type LinkView, measuredLinks } from "../../../beacon/quality/links.js";
 import { PPM } from "../../../base/fields.js";
@@ -40,7 +43,7 @@ export interface Standings {
   isAcrossPools: boolean;
   /** If all good nodes tie, these sentences say why. */
   reasonForTie: string;
-  /** The nodes that the zone rule would put behind, if the policy lacks that rule. */
+  /** If the policy lacks the zone rule (--prefer-zone), the nodes whose scores that rule would lower. */
   sparedOutsiders: ReadonlySet<string>;
   /** The nodes that are known to be outside the target's zone. Undefined if the policy has no target. */
   farNodes: ReadonlySet<string> | undefined;
@@ -167,7 +170,7 @@ export function standingsOf(decision: RankDecision, warned: ReadonlyMap<string, 
     policy,
   );
   const termsByIndex = scored.map(({ terms }) => terms);
-  // The only sidecar has no peer to measure, and no rival.
+  // A cluster's only sidecar has no peer to measure, so its missing values do not give it the rank for no data.
   const isAlone = table.candidates.filter(isVerifiedAndUp).length === 1;
   const hasModule = applied.some((one) => one.evaluator.policy === undefined);
   const knownTerms = new Set(termsByIndex.flat().flatMap(({ term, value }) => (value === undefined ? [] : term.name)));

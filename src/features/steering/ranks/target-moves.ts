@@ -56,7 +56,7 @@ export class TargetMoves {
     const observed = [...(services?.keys() ?? [])].map((selector) => {
       const places = selectedInstances(selector, services).map(placeOf);
       const keys = new Set(places.map(keyOf));
-      // The old and the new primary can both be registered for a moment, so a new place is no former one.
+      // Only places that were there before are kept. Otherwise a failover would go unnoticed if both primaries overlap.
       return { selector, places, kept: before.get(selector)?.filter((one) => keys.has(keyOf(one))) };
     });
     this.#placesBySelector = new Map(

@@ -23,7 +23,8 @@ export function guessZones(
       .sort(([, aUs], [, bUs]) => aUs - bUs);
     const byZone = new Map(peers.toReversed().map(([peer, us]) => [zones.get(peer) as string, us]));
     const [nearest = "", nearestUs = Infinity] = peers[0] ?? [];
-    // A sample of peers can lack the node's own zone. The nearest peer then has much nearer neighbours than the node.
+    // The probed peers may include none of the node's own zone. In that case, the nearest peer is much closer to its own
+    // neighbours than to this node.
     const isNeighbour = nearestUs - Math.min(...(minUs.get(nearest)?.values() ?? [])) < CLEAR_LEAD_US;
     const isConclusive = nearestUs < MAX_DISTANCE_US && (byZone.size === names.size || isNeighbour);
     const former = before?.get(node);

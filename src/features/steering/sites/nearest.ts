@@ -27,7 +27,7 @@ export function settleNearest(
   if (kept === undefined) return leader;
   const keptUs = minUsByName.get(kept.name);
   if (keptUs === undefined) return kept;
-  // The first measurements can be incomplete, and no zone has won by an unclear choice.
+  // A clear choice replaces an unclear one at once, because the unclear one may come from incomplete measurements.
   if (leader.isClear && !kept.isClear) return leader;
   if (keptUs - minUs < Math.max(CLEAR_LEAD_US, CHALLENGE.share * keptUs)) return kept;
   const challenger = before?.challenger?.name === name ? before.challenger : { name, sinceMs: atMs };

@@ -22,7 +22,7 @@ const EQUAL_SIZE_SHARE = 0.75;
  * so each new sample of links could otherwise refuse or admit a whole site that is near the limit.
  */
 const DEADBAND_SHARE = 0.1;
-/** The extra minimum round trip from which a zone counts as farther, and that down to which it stays so. */
+/** The hysteresis for "farther": a zone becomes so at `enter` more minimum round trip, and stays so down to `leave`. */
 const FARTHER_BY_US = { enter: 150, leave: 75 };
 
 export interface TimedLink {
@@ -36,7 +36,7 @@ export interface TimedLink {
 interface Site {
   zone: string | undefined;
   nodes: readonly string[];
-  /** Sites that only their zones divide share this set. */
+  /** The nodes of the site's latency group. Sites that differ only by zone share the same set. */
   group: ReadonlySet<string>;
   isLabelled: boolean;
   rttUsTo: Map<Site, number>;
@@ -50,7 +50,7 @@ interface Site {
 export interface Sites {
   /** Returns undefined if none of the node's links is probed. */
   of(node: string): Site | undefined;
-  /** Returns the nodes of the zone's largest site, or of all that tie unless one is plainly the slow one. */
+  /** Returns the nodes of the zone's largest site. Sites of equal size are joined, unless one is clearly slower. */
   largestIn(zone: string): readonly string[];
   /** Returns undefined if no link between the nodes' two sites is probed. */
   betweenUs(a: string, b: string): number | undefined;
@@ -176,7 +176,10 @@ function fastestUs({ minUsTo }: Site): number {
   return Math.min(...minUsTo.values());
 }
 
-/** Even a zone's fastest link must be slower, so a role that has nodes beside the site does not count. */
+/**
+ * Returns the zones whose fastest link is slower than the site's own links. A datacenter that is only a role, such as
+ * `web`, has nodes beside the site, and so does not count.
+ */
 function fartherZones(home: Site, before: Sites | undefined): Set<string | undefined> {
   // A zone that is not measured at present stays as it was.
   const farther = new Set(

@@ -1,4 +1,7 @@
-/** Places allocations by the nodes' signed workloads. Those can lag, so the leader's ledger decides about moves. */
+/**
+ * Finds each allocation's node in the nodes' signed workload lists. The lists can lag, so moves are taken from the
+ * leader's ledger.
+ */
 import { type JobName, launcherOf } from "../../../../agents/nomad/job-name.js";
 import { groupByKey } from "../../../../base/group-by.js";
 import type { Workload } from "../../../../beacon/records/record.js";
@@ -18,7 +21,7 @@ export interface LocatedAllocation extends Omit<PageAllocation, "label"> {
 
 type SignedWorkload = Workload & { view: NodeView };
 
-/** The leader's clock dates a move, and that of a Nomad server dates its replacement. */
+/** The allowed skew between the leader's clock, which dates a move, and a Nomad server's, which dates the replacement. */
 const CLOCK_TOLERANCE_MS = 5_000;
 
 const groupKey = ({ namespace, jobId, group }: GroupName) => JSON.stringify([namespace, jobId, group]);

@@ -1,7 +1,7 @@
 /**
- * Holds what the tab "Placement" needs from Nomad, for all visitors together. It reads only on request. After loading,
- * each interval has one list of jobs, two changed jobs, the loans, and the far side and seven ranks of one policy.
- * That is at most 60 calls a minute.
+ * Caches what the tab "Placement" needs from Nomad, for all visitors together. It reads only on request. After the
+ * first load, each interval makes at most 12 requests: one lists the jobs, two read changed jobs, and nine read one
+ * policy's ranks. That is at most 60 requests a minute.
  */
 import { undefinedOnError } from "../../../../agents/agent-error.js";
 import { forEachConcurrently } from "../../../../base/for-each-concurrently.js";
@@ -70,7 +70,7 @@ export class NomadCache {
     };
   }
 
-  /** The policies that visitors watch take turns. */
+  /** Returns the policy's cached ranks. If visitors watch several policies, these are refreshed in rotation. */
   async ranks(policy: string): Promise<ClientRank[] | NomadError> {
     const { nomad, clock } = this.deps;
     const nowMs = clock.monoMs();
@@ -98,7 +98,7 @@ export class NomadCache {
         { triedAtMs: 0, ...this.#jobs.get(jobKey(name)), name, index },
       ]),
     );
-    // A job that the token may not read must not take every turn.
+    // The job that was tried longest ago is first, so that retries of an unreadable job do not starve the others.
     const due = [...this.#jobs.values()].filter(isOutdated).sort((a, b) => a.triedAtMs - b.triedAtMs);
     await forEachConcurrently(due.slice(0, maxReads), MAX_CONCURRENT_READS, (cached) => this.#readJob(cached));
   }

@@ -98,7 +98,7 @@ function groupsOf(jobs: readonly RankedJob[], input: PictureInput): ShownGroup[]
   });
 }
 
-/** Without the jobs, the ledger still has the moves and the reasons, though for all policies together. */
+/** The fallback if Nomad did not list the jobs. The ledger has the moves and the reasons to stay, but not by policy. */
 function groupsInLedger({ nodes, leader }: PictureInput): ShownGroup[] {
   const allocationsOf = allocationFinder(nodes, leader.ledger);
   const jobsById = new Map(nodes.flatMap(({ state }) => state?.record.workloads ?? []).map(({ id, job }) => [id, job]));
@@ -133,7 +133,7 @@ function rankedNodes(groups: readonly ShownGroup[], { nodes, clients, decision, 
   return [...new Set([...viewsById.keys(), ...clientsById.keys()])].map((id) => {
     const [view, client] = [viewsById.get(id), clientsById.get(id)];
     const name = view?.name ?? client?.name ?? id;
-    // Only a sidecar would know whether its node has a label.
+    // If the cluster uses zone labels, a client without a sidecar has an unknown zone, because sidecars report the labels.
     const datacenter = view === undefined && hasLabels ? undefined : client?.datacenter;
     return {
       name,

@@ -10,7 +10,7 @@ import type { Loan } from "./loans.js";
 /** The keys from which the sidecars' job takes a client's own prices. */
 const PRICE_ATTRIBUTES = ["${meta.ibrl_price}", "${meta.ibrl_price_to}", "${meta.ibrl_price_from}"];
 
-/** A borrower counts like its lender. Without a lender, it has a fixed rank and side. */
+/** What a new client borrows: the standing of a measured neighbour (its lender), or else a fixed rank and side. */
 export type Borrowed =
   | { lender: RankedClient; rank?: never; side?: never }
   | { lender?: never; rank: Rank; side?: Side };
@@ -49,12 +49,12 @@ export function lend(view: LendingView, standingOf: (client: RankedClient) => St
     const shown = client.ranks.get(policy);
     if (outsiders.has(client.id) || (shown !== undefined && !isGood(shown))) return { rank: RANK.noData };
     const lender = medians.get(kindOf(client));
-    // One refused neighbour does not end a loan that a healthy one supports.
+    // A refused neighbour prevents a new loan. A running loan continues if it has a healthy lender.
     if (refusedZones.has(zoneOf(client)) && (shown === undefined || lender === undefined)) return { rank: RANK.noData };
     if (lender !== undefined) return { lender };
     const side = isFar(labelOf(client), client.datacenter) ? "far" : "near";
     const byZone = side === "far" ? RANK.next : RANK.best;
-    // Only a lender can show what a client's own price is worth, so that client gets no more than its last lender gave it.
+    // Without a lender, the effect of the client's own price is unknown, so its rank cannot become better than it is.
     const byPrice = pricesOf(client).some(Boolean) ? (shown ?? RANK.noData) : RANK.best;
     return { rank: Math.max(byZone, byPrice) as Rank, side };
   };

@@ -1,4 +1,7 @@
-/** Decides which clients borrow their ranks, and until when. A loan covers all policies. */
+/**
+ * Decides which clients borrow their ranks, and until when. A new client has no measurements yet, so it gets a
+ * provisional rank from its neighbours. The code calls that a loan, and one loan covers all policies.
+ */
 import { type ConsulApi, ConsulError } from "../../../../agents/consul/api.js";
 import { forEachConcurrently } from "../../../../base/for-each-concurrently.js";
 import type { ClientDetails } from "../../../../agents/nomad/admin/clients.js";
@@ -105,7 +108,10 @@ function track({ loanEndsAtMs = Infinity }: RankedClient, atMs: number): Tracked
   return { endsAtMs: loanEndsAtMs, seenAtMs: atMs, nextReadAtMs: atMs, identifiedAtMs: atMs };
 }
 
-/** A client that the install would serve can wait for a person. If its loan expired, jobs would gather on the old clients. */
+/**
+ * Returns how long a loan may last. It has no limit for a client that the install covers, because that client's sidecar
+ * may be waiting for an operator. If the loan expired, jobs would gather on the old clients.
+ */
 function limitByInstallMs(client: ClientDetails | undefined, scope: InstallScope | undefined, datacenter: string) {
   if (client === undefined || scope === undefined) return MAX_LOAN_MS.withoutInstall;
   const withConsul = { ...client, consulDatacenter: datacenter };
